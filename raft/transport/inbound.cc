@@ -23,7 +23,8 @@ Error stopping() {
 }
 
 Error blank() {
-  return make_error(ErrorCode::kNoQuorum, "it has a blank disk, and waits for its first start");
+  return make_error(ErrorCode::kNoQuorum,
+                    "it has no usable data, and waits for a place in a cluster: see its log");
 }
 }  // namespace
 

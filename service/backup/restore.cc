@@ -11,6 +11,7 @@
 
 #include "raft/base/hash.h"
 #include "service/backup/import.h"
+#include "service/directory/anchor.h"
 #include "service/directory/data_directory.h"
 #include "service/directory/random.h"
 #include "service/state/accounts.h"
@@ -262,12 +263,10 @@ Result<BackupSummary> build_state(const BackupSource& backup, std::uint64_t atte
 }  // namespace
 
 Result<BackupSummary> restore_state(const BackupSource& backup, std::uint64_t attempt,
-                                    const fs::path& data_directory, const OpenDatabase& open) {
-  auto summary = build_state(backup, attempt, data_directory / "state", open);
+                                    const fs::path& state_directory, const OpenDatabase& open) {
+  auto summary = build_state(backup, attempt, state_directory, open);
   if (!summary.ok()) return summary;
-  for (const fs::path& directory : {data_directory / "state", data_directory}) {
-    if (Status synced = sync_directory(directory); !synced.ok()) return synced.error();
-  }
+  if (Status synced = sync_directory(state_directory); !synced.ok()) return synced.error();
   return summary;
 }
 
@@ -289,23 +288,37 @@ Result<RestoreResult> restore_member(const BackupSource& backup, const RestoreOp
     return make_error(ErrorCode::kIo, "cannot create {}: {}", options.data_directory.string(),
                       error.message());
   }
+  const auto anchor = Anchor::open(options.data_directory);
+  if (!anchor) return anchor.error();
+  const auto shown = [](Error failure) {
+    failure.message = with_given_paths(failure.message);
+    return failure;
+  };
+  const fs::path state = anchor->path() / "state";
   // Claims the directory, so that a failure cannot remove the state of a concurrent restore.
-  if (!fs::create_directory(options.data_directory / "state", error) && !error) {
+  if (!fs::create_directory(state, error) && !error) {
     return make_error(ErrorCode::kInUse, "another restore is writing {}",
                       options.data_directory.string());
   }
-  const auto summary = restore_state(backup, options.attempt, options.data_directory, open_state);
-  if (!summary.ok()) {
-    fs::remove_all(options.data_directory / "state", error);
-    if (created) fs::remove(options.data_directory, error);
-    return summary.error();
+  auto summary = restore_state(backup, options.attempt, state, open_state);
+  if (!anchor->is_in_place()) {
+    summary = make_error(ErrorCode::kIo,
+                         "{} was moved or mounted over during the restore: check that the right "
+                         "directory is in place, and restore again",
+                         options.data_directory.string());
   }
-  if (Status synced = sync_directory(options.data_directory.parent_path()); !synced.ok())
-    return synced.error();
+  if (!summary.ok()) {
+    fs::remove_all(state, error);
+    if (created && anchor->is_in_place()) fs::remove(options.data_directory, error);
+    return shown(summary.error());
+  }
+  for (const fs::path& directory : {anchor->path(), options.data_directory.parent_path()}) {
+    if (Status synced = sync_directory(directory); !synced.ok()) return shown(synced.error());
+  }
   // Written last, because coordd refuses a directory that has no identity.
   const Identity identity = identity_of(summary->label, options);
-  Status written = replace_file(options.data_directory / "identity", to_text(identity));
-  if (!written.ok()) return written.error();
+  Status written = replace_file(anchor->path() / "identity", to_text(identity));
+  if (!written.ok()) return shown(written.error());
   const bool jumps = !summary->imported || summary->imported->jumps;
   return RestoreResult{
       .cluster = identity.cluster,

@@ -60,9 +60,10 @@ struct RestoreResult {
 // directory that both coordd and another restore refuse.
 Result<RestoreResult> restore_member(const BackupSource& backup, const RestoreOptions& options);
 
-// Only builds the state, in a data directory that has none. The caller writes the identity.
+// Only builds the state, in an empty directory. The caller syncs the data directory, and then
+// writes the identity.
 Result<BackupSummary> restore_state(const BackupSource& backup, std::uint64_t attempt,
-                                    const std::filesystem::path& data_directory,
+                                    const std::filesystem::path& state_directory,
                                     const OpenDatabase& open);
 
 }  // namespace coord::service

@@ -3,8 +3,11 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/file.h>
+#include <sys/stat.h>
 #include <unistd.h>
+#include <array>
 #include <cerrno>
+#include <cstdio>
 #include <cstring>
 #include <fstream>
 #include <sstream>
@@ -20,18 +23,30 @@ namespace fs = std::filesystem;
 namespace {
 
 constexpr int kFormatVersion = 6;
+// snapshot/ needs no anchor: nothing in it outlives a start.
+constexpr std::array kAnchored = {"log", "state"};
 
-Result<int> take_lock(const fs::path& path) {
-  const int file = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0644);
-  if (file < 0) return file_error("open", path);
-  if (::flock(file, LOCK_EX | LOCK_NB) == 0) return file;
-  const Error error =
-      errno == EWOULDBLOCK
-          ? make_error(ErrorCode::kInUse, "the data directory {} is in use by another process",
-                       path.parent_path().string())
-          : file_error("lock", path);
-  ::close(file);
-  return error;
+// The lock on the directory outlasts the removal of the file. The file is for older versions, and
+// for NFS, which locks only what is open for writing.
+Result<FileDescriptor> take_lock(const Anchor& root) {
+  const Error in_use =
+      make_error(ErrorCode::kInUse, "the data directory {} is in use by another process",
+                 root.given().string());
+  if (::flock(root.descriptor(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) return in_use;
+  const fs::path path = root.given() / "lock";
+  FileDescriptor file(::openat(root.descriptor(), "lock", O_RDWR | O_CREAT | O_CLOEXEC, 0644));
+  if (!file.valid()) return file_error("open", path);
+  if (::flock(file.get(), LOCK_EX | LOCK_NB) == 0) return file;
+  return errno == EWOULDBLOCK ? in_use : file_error("lock", path);
+}
+
+// Renaming "." always fails, but Linux compares the mounts first. Subvolumes differ in the device.
+bool can_rename_between(const fs::path& from, const fs::path& to) {
+  struct stat one = {};
+  struct stat other = {};
+  if (::stat(from.c_str(), &one) != 0 || ::stat(to.c_str(), &other) != 0) return true;
+  return one.st_dev == other.st_dev &&
+         (::rename((from / ".").c_str(), (to / ".").c_str()) == 0 || errno != EXDEV);
 }
 
 Status same_identity(const fs::path& path, const Identity& found, const Identity& wanted) {
@@ -47,27 +62,6 @@ Status same_identity(const fs::path& path, const Identity& found, const Identity
                       path.string(), found.name, wanted.name);
   }
   return Status::success();
-}
-
-// Verifies the identity file, or creates it. Returns true if it was created.
-Result<bool> establish_identity(const fs::path& path, const Identity& wanted) {
-  const auto found = DataDirectory::read_identity(path);
-  if (!found) return found.error();
-  if (*found) {
-    if (Status same = same_identity(path, **found, wanted); !same.ok()) return same.error();
-    return false;
-  }
-  std::error_code error;
-  if (fs::exists(path / "log", error) || fs::exists(path / "state", error)) {
-    return make_error(ErrorCode::kCorrupt,
-                      "the data directory {} has a log or a state but no identity file, so their "
-                      "owner is unknown",
-                      path.string());
-  }
-  if (Status written = replace_file(path / "identity", to_text(wanted)); !written.ok()) {
-    return written.error();
-  }
-  return true;
 }
 
 // The incarnations that this member recorded while it had an identity in `cluster`.
@@ -180,7 +174,7 @@ Result<FoundingRecord> DataDirectory::read_founding(const fs::path& path) {
 Status DataDirectory::set_founding(const FoundingRecord& record) {
   const std::string text =
       fmt::format("vote {:016x}\ncluster {:016x}\n", record.vote.value(), record.cluster.value());
-  Status written = replace_file(path_ / "founding", with_checksum(text));
+  Status written = replace_file(root_.path() / "founding", with_checksum(text));
   if (written.ok()) founding_ = record;
   return written;
 }
@@ -193,13 +187,38 @@ Result<DataDirectory> DataDirectory::lock(const fs::path& given) {
     return make_error(ErrorCode::kIo, "cannot create the data directory {}: {}", path.string(),
                       error.message());
   }
-  auto lock = take_lock(path / "lock");
+  auto root = Anchor::open(path);
+  if (!root) return root.error();
+  auto lock = take_lock(*root);
   if (!lock) return lock.error();
-  DataDirectory directory(path, *lock);
+  DataDirectory directory(std::move(*root), std::move(*lock));
+  directory.anchor_subdirectories();
   const auto has_participated = marker_exists(path / "begun");
   if (!has_participated) return has_participated.error();
   directory.has_participated_ = *has_participated;
   return directory;
+}
+
+// Verifies the identity file, or creates it. Returns true if it was created.
+Result<bool> DataDirectory::establish_identity(const Identity& wanted) const {
+  const auto found = read_identity(root_.path());
+  if (!found) return found.error();
+  if (*found) {
+    if (Status same = same_identity(path_, **found, wanted); !same.ok()) return same.error();
+    return false;
+  }
+  for (const char* name : {"log", "state", "begun", "founding", "removed", "damaged"}) {
+    std::error_code error;
+    if (!fs::exists(fs::symlink_status(root_.path() / name, error))) continue;
+    return make_error(ErrorCode::kCorrupt,
+                      "the data directory {} has '{}' but no identity file, so its owner is "
+                      "unknown. If files were moved away, put them back",
+                      path_.string(), name);
+  }
+  if (Status written = replace_file(root_.path() / "identity", to_text(wanted)); !written.ok()) {
+    return written.error();
+  }
+  return true;
 }
 
 Result<DataDirectory> DataDirectory::open(const fs::path& given, const Identity& identity) {
@@ -207,9 +226,10 @@ Result<DataDirectory> DataDirectory::open(const fs::path& given, const Identity&
   if (!locked) return locked.error();
   DataDirectory directory = std::move(*locked);
   const fs::path& path = directory.path_;
+  const fs::path& root = directory.root_.path();
   // A killed process may have left directory entries that are not durable yet. Sync them before
   // anything durable comes to depend on them.
-  if (Status synced = sync_directory(path); !synced.ok()) return synced.error();
+  if (Status synced = sync_directory(root); !synced.ok()) return synced.error();
   const auto plan = directory.rebuild_plan();
   if (!plan) return plan.error();
   if (*plan && (*plan)->member != identity.member) {
@@ -217,33 +237,51 @@ Result<DataDirectory> DataDirectory::open(const fs::path& given, const Identity&
                       path.string());
   }
   directory.is_being_rebuilt_ = plan->has_value();
-  const auto is_new = establish_identity(path, identity);
+  const auto is_new = directory.establish_identity(identity);
   if (!is_new) return is_new.error();
   directory.is_new_ = *is_new;
-  // Left by a start_over() that was interrupted, or that returned to this cluster.
-  if (Status found =
-          rename_if_exists(incarnations_path_for(path, identity.cluster), directory.incarnations());
-      !found.ok()) {
-    return found.error();
-  }
   if (const auto unusable = directory.why_unusable()) return *unusable;
   const auto founding = read_founding(path);
   if (!founding) return founding.error();
   directory.founding_ = *founding;
-  std::error_code error;
-  if (directory.has_participated_ &&
-      (!fs::exists(directory.log(), error) || fs::is_empty(directory.log(), error))) {
+  if (directory.has_participated_ && !directory.has_log()) {
     return make_error(ErrorCode::kCorrupt,
                       "the data directory {} has lost its log, and with it this member's vote and "
-                      "acknowledged entries: it must not take part in consensus",
+                      "acknowledged entries: it must not take part in consensus. If the log was "
+                      "moved away or is not mounted, bring it back",
                       path.string());
   }
+  Status status = directory.check_in_place();
+  // Left by a start_over() that was interrupted, or that returned to this cluster.
+  if (status.ok()) {
+    status = rename_if_exists(incarnations_path_for(root, identity.cluster),
+                              directory.anchored(directory.incarnations()));
+  }
+  if (status.ok()) status = directory.create_subdirectories();
+  if (!status.ok()) return status.error();
   return directory;
+}
+
+bool DataDirectory::has_log() const {
+  std::error_code error;
+  for (fs::directory_iterator entry(anchored(log()), error), end; !error && entry != end;
+       entry.increment(error)) {
+    if (entry->path().extension() == ".log") return true;
+  }
+  // A log that cannot be listed is not lost. Opening it reports the cause.
+  return error && error != std::errc::no_such_file_or_directory;
+}
+
+fs::path DataDirectory::snapshot() const {
+  std::error_code error;
+  const fs::path usual = path_ / "snapshot";
+  const bool fits = can_rename_between(fs::exists(usual, error) ? usual : path_, state());
+  return fits ? usual : state() / "receiving";
 }
 
 Status DataDirectory::mark_participated() {
   if (has_participated_) return Status::success();
-  Status marked = replace_file(path_ / "begun", "this member has a log\n");
+  Status marked = replace_file(root_.path() / "begun", "this member has a log\n");
   has_participated_ = marked.ok();
   return marked;
 }
@@ -252,29 +290,30 @@ Status DataDirectory::mark_participated() {
 // Recorded incarnations are never deleted: the old list may be used again, and peers then rely on
 // this member to recognize one that has lost its disk (first_start.h).
 Status DataDirectory::start_over(const Identity& identity) {
-  const auto found = read_identity(path_);
+  const auto found = read_identity(root_.path());
   if (!found) return found.error();
   CHECK(*found && (*found)->incarnation == identity.incarnation, "not of this directory");
   const auto files = find_member_files(path_);
   if (!files) return files.error();
   // This must come first: the file `begun` without a log is treated as corruption.
-  if (Status gone = remove_durably({path_ / "begun", path_ / "founding"}); !gone.ok()) return gone;
-  if (Status gone = remove_durably(files->data); !gone.ok()) return gone;
+  if (Status gone = remove_files({path_ / "begun", path_ / "founding"}); !gone.ok()) return gone;
+  if (Status gone = remove_files(files->data); !gone.ok()) return gone;
   founding_ = {};
   has_participated_ = false;
-  if (Status kept =
-          rename_if_exists(incarnations(), incarnations_path_for(path_, (*found)->cluster));
+  if (Status kept = rename_if_exists(anchored(incarnations()),
+                                     incarnations_path_for(root_.path(), (*found)->cluster));
       !kept.ok()) {
     return kept;
   }
-  if (Status written = replace_file(path_ / "identity", to_text(identity)); !written.ok()) {
+  if (Status written = replace_file(root_.path() / "identity", to_text(identity)); !written.ok()) {
     return written;
   }
-  return rename_if_exists(incarnations_path_for(path_, identity.cluster), incarnations());
+  return rename_if_exists(incarnations_path_for(root_.path(), identity.cluster),
+                          anchored(incarnations()));
 }
 
 Status DataDirectory::mark_removed(const std::string& why) const {
-  return replace_file(path_ / "removed", why);
+  return replace_file(root_.path() / "removed", why);
 }
 
 std::optional<Error> DataDirectory::why_unusable() const {
@@ -319,7 +358,7 @@ Status DataDirectory::check_reset() const {
   }
   if (Status status = check_removable(path_, *files); !status.ok()) return status;
   // The plan is written before any space is freed.
-  const fs::path draft = path_ / "rebuild.new";
+  const fs::path draft = root_.path() / "rebuild.new";
   const Status written = write_and_sync(draft, "test\n");
   fs::remove(draft, error);
   return written;
@@ -327,58 +366,105 @@ Status DataDirectory::check_reset() const {
 
 Status DataDirectory::reset_for_rebuild(const Identity& identity, const RebuildPlan& plan,
                                         const std::function<Status()>& fill) {
+  if (Status status = check_in_place(); !status.ok()) return status;
   std::string text =
       fmt::format("{:016x} {}\n", plan.member.value(), plan.learner ? "learner" : "voter");
   for (const std::string& address : plan.others) text += address + "\n";
-  if (Status noted = replace_file(path_ / "rebuild", with_checksum(text)); !noted.ok()) {
+  if (Status noted = replace_file(root_.path() / "rebuild", with_checksum(text)); !noted.ok()) {
     return noted;
   }
   const auto files = find_member_files(path_);
   if (!files) return files.error();
   // Durably, or a power failure could bring back an old file next to the new identity.
-  if (Status gone = remove_durably(files->data); !gone.ok()) return gone;
-  if (Status gone = remove_durably(files->records); !gone.ok()) return gone;
+  if (Status gone = remove_files(files->data); !gone.ok()) return gone;
+  if (Status gone = remove_files(files->records); !gone.ok()) return gone;
+  if (Status created = create_subdirectories(); !created.ok()) return created;
   if (Status filled = fill ? fill() : Status(); !filled.ok()) return filled;
-  return replace_file(path_ / "identity", to_text(identity));
+  return replace_file(root_.path() / "identity", to_text(identity));
 }
 
 Status DataDirectory::end_rebuild() {
   std::error_code error;
-  fs::remove(path_ / "rebuild", error);
+  fs::remove(root_.path() / "rebuild", error);
   is_being_rebuilt_ = false;
-  if (!error) return sync_directory(path_);
+  if (!error) return sync_directory(root_.path());
   return make_error(ErrorCode::kIo, "cannot remove {}: {}", (path_ / "rebuild").string(),
                     error.message());
 }
 
 Status DataDirectory::mark_damaged(const std::string& why) const {
-  return mark_damaged(path_, why);
+  return mark_damaged(root_.path(), why);
 }
 
 Status DataDirectory::mark_damaged(const fs::path& path, const std::string& why) {
   return replace_file(path / "damaged", why);
 }
 
-DataDirectory::DataDirectory(DataDirectory&& other) noexcept
-    : path_(std::move(other.path_)),
-      lock_(std::exchange(other.lock_, -1)),
-      is_new_(other.is_new_),
-      has_participated_(other.has_participated_),
-      is_being_rebuilt_(other.is_being_rebuilt_),
-      founding_(other.founding_) {}
-
-DataDirectory& DataDirectory::operator=(DataDirectory&& other) noexcept {
-  std::swap(path_, other.path_);
-  std::swap(lock_, other.lock_);
-  std::swap(is_new_, other.is_new_);
-  std::swap(has_participated_, other.has_participated_);
-  std::swap(is_being_rebuilt_, other.is_being_rebuilt_);
-  std::swap(founding_, other.founding_);
-  return *this;
+Status DataDirectory::unmark_damaged() const {
+  return remove_files({path_ / "damaged"});
 }
 
+// --- Anchors -------------------------------------------------------------------------------------
+
+// After a refused start, an empty directory would be in the way of the one that is moved back.
 DataDirectory::~DataDirectory() {
-  if (lock_ >= 0) ::close(lock_);
+  for (const fs::path& path : created_) ::rmdir(path.c_str());
+}
+
+// If one cannot be opened, the log or the store reports why.
+void DataDirectory::anchor_subdirectories() {
+  for (const char* name : kAnchored) {
+    if (subdirectories_.contains(name)) continue;
+    if (auto anchor = root_.open_child(name)) subdirectories_.emplace(name, std::move(*anchor));
+  }
+}
+
+Status DataDirectory::create_subdirectories() {
+  for (const char* name : kAnchored) {
+    if (::mkdirat(root_.descriptor(), name, 0777) == 0) created_.push_back(root_.path() / name);
+  }
+  anchor_subdirectories();
+  return created_.empty() ? Status() : sync_directory(root_.path());
+}
+
+fs::path DataDirectory::anchored(const fs::path& path) const {
+  std::error_code error;
+  const fs::path inside = fs::absolute(path, error).lexically_relative(path_);
+  if (inside.empty() || *inside.begin() == "..") return path;
+  const auto found = subdirectories_.find(inside.begin()->string());
+  if (found == subdirectories_.end()) return inside == "." ? root_.path() : root_.path() / inside;
+  const fs::path rest = inside.lexically_relative(found->first);
+  return rest == "." ? found->second.path() : found->second.path() / rest;
+}
+
+Status DataDirectory::check_in_place() const {
+  const auto moved = [](const Anchor& anchor) {
+    return make_error(ErrorCode::kIo,
+                      "{} is no longer the directory that this member opened: it was moved, "
+                      "deleted or mounted over. All that the member has written is in the earlier "
+                      "one. Check that the right directory is in place",
+                      anchor.given().string());
+  };
+  if (!root_.is_in_place()) return moved(root_);
+  for (const auto& [name, anchor] : subdirectories_) {
+    if (!anchor.is_in_place()) return moved(anchor);
+  }
+  return Status::success();
+}
+
+Status DataDirectory::check_unchanged(const std::string& stamp) const {
+  if (stamp_member_files(path_) == stamp) return check_in_place();
+  return make_error(ErrorCode::kIo,
+                    "the files in {} have changed since they were checked, so they are not erased. "
+                    "Start this member again",
+                    path_.string());
+}
+
+// The files were listed by path, so that must still lead here.
+Status DataDirectory::remove_files(std::vector<fs::path> paths) const {
+  if (Status status = check_in_place(); !status.ok()) return status;
+  for (fs::path& path : paths) path = anchored(path);
+  return remove_durably(paths);
 }
 
 // --- Small files ---------------------------------------------------------------------------------

@@ -2,12 +2,12 @@
 //
 //   identity   origin, member id, name, incarnation and initial members; written once
 //   founding   the vote and the cluster id of the first start (first_start.h)
-//   lock       held by the process that uses the directory
+//   lock       held by the process that uses the directory, as is the directory itself
 //   met        the peers' incarnations (incarnations.h)
 //   met-...    the same, recorded under another identity: see start_over()
 //   begun      marker: the member takes part in consensus, so its log must exist
 //   removed    marker: the member was removed from its cluster; holds the error message
-//   damaged    marker: the data must not be used; holds the error message
+//   damaged    marker: peers have shown the data to be wrong; holds the error message
 //   rebuild    the plan of a rebuild in progress (rebuild.h)
 //   cluster-file.last  the last valid cluster file that lists this member (cluster_file.h)
 //   cluster-events     recent events (event_recorder.h)
@@ -27,9 +27,11 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 #include "raft/base/result.h"
 #include "raft/base/types.h"
+#include "service/directory/anchor.h"
 #include "service/state/results.h"
 
 namespace coord::service {
@@ -95,16 +97,27 @@ class DataDirectory {
   // Takes the lock; checks neither owner nor contents. Errors: kInUse, kIo.
   static Result<DataDirectory> lock(const std::filesystem::path& path);
 
-  DataDirectory(DataDirectory&& other) noexcept;
-  DataDirectory& operator=(DataDirectory&& other) noexcept;
+  DataDirectory(DataDirectory&& other) noexcept = default;
   ~DataDirectory();
 
+  // Turns a path in the directory into one that leads there after any rename or mount. All that
+  // writes or deletes must use it. Other paths are returned as they are.
+  std::filesystem::path anchored(const std::filesystem::path& path) const;
+  // Fails with kIo if path(), log() or state() no longer leads to the directory that was opened.
+  [[nodiscard]] Status check_in_place() const;
+  // Also fails if the files differ from `stamp`: see stamp_member_files().
+  [[nodiscard]] Status check_unchanged(const std::string& stamp) const;
+
+  // The paths as the operator knows them.
   const std::filesystem::path& path() const { return path_; }
   std::filesystem::path log() const { return path_ / "log"; }
   std::filesystem::path state() const { return path_ / "state"; }
-  std::filesystem::path snapshot() const { return path_ / "snapshot"; }
+  // In state() if that is on another mount, because a snapshot is installed by renaming its files.
+  std::filesystem::path snapshot() const;
   std::filesystem::path incarnations() const { return path_ / "met"; }
   std::filesystem::path events() const { return path_ / "cluster-events"; }
+  // log() has a segment.
+  bool has_log() const;
   // The directory had no identity before open().
   bool is_new() const { return is_new_; }
   // This member has been allowed to take part in consensus (the marker `begun`).
@@ -118,11 +131,12 @@ class DataDirectory {
   [[nodiscard]] Status start_over(const Identity& identity);
   // Permanently marks this member as removed from its cluster.
   [[nodiscard]] Status mark_removed(const std::string& why) const;
-  // Permanently marks the data as unusable. `why` names the corrupt file or the evidence.
+  // Marks the data as unusable, for a reason that a start cannot find in the files.
   [[nodiscard]] Status mark_damaged(const std::string& why) const;
   // The same for a directory that is open elsewhere in this process.
   [[nodiscard]] static Status mark_damaged(const std::filesystem::path& path,
                                            const std::string& why);
+  [[nodiscard]] Status unmark_damaged() const;
 
   // Returns kMemberRemoved or kCorrupt if the directory has the corresponding marker.
   std::optional<Error> why_unusable() const;
@@ -140,10 +154,19 @@ class DataDirectory {
   [[nodiscard]] Status end_rebuild();
 
  private:
-  DataDirectory(std::filesystem::path path, int lock) : path_(std::move(path)), lock_(lock) {}
+  DataDirectory(Anchor root, FileDescriptor lock)
+      : path_(root.given()), root_(std::move(root)), lock_(std::move(lock)) {}
+
+  void anchor_subdirectories();
+  Status create_subdirectories();
+  Status remove_files(std::vector<std::filesystem::path> paths) const;
+  Result<bool> establish_identity(const Identity& wanted) const;
 
   std::filesystem::path path_;
-  int lock_ = -1;
+  Anchor root_;
+  FileDescriptor lock_;
+  std::map<std::string, Anchor> subdirectories_;  // by name; they may be links or mount points
+  std::vector<std::filesystem::path> created_;    // removed again if they stay empty
   bool is_new_ = false;
   bool has_participated_ = false;
   bool is_being_rebuilt_ = false;

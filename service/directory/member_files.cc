@@ -1,7 +1,9 @@
 #include "service/directory/member_files.h"
 
 #include <fcntl.h>
+#include <fmt/format.h>
 #include <fnmatch.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -39,7 +41,7 @@ std::vector<Subdirectory> subdirectories() {
   return {{"log", {"#.log", "[0-9]*.spare", "segment.tmp", "spare.tmp"}},
           {"state",
            {"data.mdb", "lock.mdb", "lock", "journal", "journal.new", "migrating", "#.values",
-            "shrinking"}},
+            "shrinking", "receiving"}},
           {"snapshot", {"in", "out"}}};
 }
 
@@ -103,6 +105,23 @@ Result<MemberFiles> find_member_files(const fs::path& directory) {
     }
   }
   return files;
+}
+
+std::string stamp_member_files(const fs::path& directory) {
+  const auto files = find_member_files(directory);
+  if (!files) return files.error().message;
+  std::set<fs::path> paths = {directory / "rebuild"};
+  paths.insert(files->records.begin(), files->records.end());
+  paths.insert(files->data.begin(), files->data.end());
+  paths.erase(directory / "state" / "lock.mdb");  // LMDB's readers write it too
+  std::string stamp;
+  for (const fs::path& path : paths) {
+    struct stat file = {};
+    if (::stat(path.c_str(), &file) != 0) continue;
+    stamp += fmt::format("{} {} {} {} {}.{}\n", path.filename().string(), file.st_dev, file.st_ino,
+                         file.st_size, file.st_ctim.tv_sec, file.st_ctim.tv_nsec);
+  }
+  return stamp;
 }
 
 Status check_removable(const fs::path& directory, const MemberFiles& files) {

@@ -7,6 +7,7 @@
 #pragma once
 
 #include <filesystem>
+#include <string>
 #include <vector>
 
 #include "raft/base/result.h"
@@ -23,6 +24,10 @@ struct MemberFiles {
 
 // Errors: kIo.
 Result<MemberFiles> find_member_files(const std::filesystem::path& directory);
+
+// A text that changes when one of the member's files appears, vanishes, or is replaced or written.
+// A verdict on the files holds only as long as the stamp that was taken before it.
+std::string stamp_member_files(const std::filesystem::path& directory);
 
 // Checks that this process may delete the files, and create others in their place. Errors: kIo.
 [[nodiscard]] Status check_removable(const std::filesystem::path& directory,

@@ -13,14 +13,17 @@
 #include <atomic>
 #include <cerrno>
 #include <csignal>
+#include <cstdlib>
 #include <filesystem>
 #include <memory>
 #include <mutex>
 #include <string>
 #include <system_error>
+#include <utility>
+#include <vector>
 
 #include "raft/base/json_writer.h"
-#include "service/directory/data_directory.h"
+#include "service/directory/anchor.h"
 #include "service/server/config/settings.h"
 #include "service/server/resource_limits.h"
 
@@ -44,15 +47,21 @@ std::string json_string(std::string_view text) {
   return json.text(JsonWriter::kItem, text).take();
 }
 
-class JsonMessage final : public spdlog::custom_flag_formatter {
+class LogMessage final : public spdlog::custom_flag_formatter {
  public:
+  explicit LogMessage(LogFormat format) : format_(format) {}
+
   void format(const spdlog::details::log_msg& line, const std::tm&,
               spdlog::memory_buf_t& out) override {
-    out.append(json_string({line.payload.data(), line.payload.size()}));
+    const std::string text = with_given_paths({line.payload.data(), line.payload.size()});
+    out.append(format_ == LogFormat::kJson ? json_string(text) : text);
   }
   std::unique_ptr<custom_flag_formatter> clone() const override {
-    return std::make_unique<JsonMessage>();
+    return std::make_unique<LogMessage>(format_);
   }
+
+ private:
+  const LogFormat format_;
 };
 
 // Member names never need JSON escaping.
@@ -68,6 +77,12 @@ std::filesystem::path data_directory;
 char** restart_arguments = nullptr;
 bool (*restart_applies)(const Error&) = nullptr;
 std::string sigbus_line;  // preformatted, because a signal handler cannot allocate
+
+// Passes damage on across a restart. It is empty the first time, so that the files get a second
+// check: they may have been put back meanwhile. But a large state is checked only while the member
+// serves, so the second time it holds the error, or the member would restart without end.
+constexpr const char* kDamageVariable = "_COORDD_DAMAGE";
+std::optional<std::string> inherited_damage;
 
 // Uses only async-signal-safe calls. The raised signal is delivered on return and kills the process
 // with the default action.
@@ -107,12 +122,15 @@ void set_up_logging(const ServerConfig& config) {
     logger = std::make_shared<spdlog::logger>("coordd",
                                               std::make_shared<spdlog::sinks::stderr_sink_mt>());
     auto formatter = std::make_unique<spdlog::pattern_formatter>(spdlog::pattern_time_type::utc);
-    formatter->add_flag<JsonMessage>('*').set_pattern(json_pattern(config.name));
+    formatter->add_flag<LogMessage>('*', config.log_format).set_pattern(json_pattern(config.name));
     logger->set_formatter(std::move(formatter));
   } else {
     logger = std::make_shared<spdlog::logger>(
         "coordd", std::make_shared<spdlog::sinks::stderr_color_sink_mt>());
-    logger->set_pattern("%Y-%m-%d %H:%M:%S.%e %^%-5l%$ " + config.name + "  %v");
+    auto formatter = std::make_unique<spdlog::pattern_formatter>();
+    formatter->add_flag<LogMessage>('*', config.log_format)
+        .set_pattern("%Y-%m-%d %H:%M:%S.%e %^%-5l%$ " + config.name + "  %*");
+    logger->set_formatter(std::move(formatter));
   }
   logger->set_level(spdlog::level::from_str(config.log_level));
   logger->flush_on(spdlog::level::info);
@@ -148,6 +166,13 @@ std::string explain(const Error& error) {
 void enable_restart(char** arguments, bool (*applies)(const Error&)) {
   restart_arguments = arguments;
   restart_applies = applies;
+  if (const char* damage = std::getenv(kDamageVariable)) inherited_damage = damage;
+  ::unsetenv(kDamageVariable);
+}
+
+std::optional<Error> take_inherited_damage() {
+  if (inherited_damage.value_or("").empty()) return std::nullopt;
+  return make_error(ErrorCode::kCorrupt, "{}", *std::exchange(inherited_damage, std::nullopt));
 }
 
 bool restarts_after(const Error& error) {
@@ -169,7 +194,14 @@ void note_stop_signals() {
   mask_stop_signals(SIG_UNBLOCK);
 }
 
-void restart() {
+namespace {
+
+// `assignment` is added to the environment, unless it is null.
+[[noreturn]] void restart_with(char* assignment) {
+  std::vector<char*> variables;
+  for (char** variable = environ; *variable != nullptr; ++variable) variables.push_back(*variable);
+  variables.push_back(assignment);
+  variables.push_back(nullptr);
   // A blocked signal stays pending across the exec, also for PID 1, until there is a handler again.
   mask_stop_signals(SIG_BLOCK);
   is_restarting = true;
@@ -182,26 +214,27 @@ void restart() {
     for (int file = STDERR_FILENO + 1; file < end; ++file) ::fcntl(file, F_SETFD, FD_CLOEXEC);
   }
   // NOLINTNEXTLINE(performance-no-int-to-ptr): the kernel passes the path's address as a number
-  ::execv(reinterpret_cast<const char*>(::getauxval(AT_EXECFN)), restart_arguments);
+  ::execve(reinterpret_cast<const char*>(::getauxval(AT_EXECFN)), restart_arguments,
+           variables.data());
   spdlog::critical("cannot restart: {}", std::generic_category().message(errno));
   ::_exit(1);
 }
 
+}  // namespace
+
+void restart() {
+  restart_with(nullptr);
+}
+
 void die(const Error& error) {
   if (error.code == ErrorCode::kCorrupt) {
-    static std::mutex marking;  // never released: the first thread ends the process
-    marking.lock();
+    static std::mutex dying;  // never released: the first thread ends the process
+    dying.lock();
     spdlog::critical("{}", restarts_after(error) ? error.message : explain(error));
     spdlog::default_logger()->flush();
-    // Writing the marker to a broken disk may hang, so bound the time.
-    constexpr unsigned kSecondsMax = 5;
-    std::signal(SIGALRM, [](int) { ::_exit(kExitDiskUnusable); });
-    ::alarm(kSecondsMax);
-    if (const Status marked = DataDirectory::mark_damaged(data_directory, error.message);
-        !marked.ok()) {
-      spdlog::error("cannot mark the data directory as damaged: {}", marked.error().message);
-    } else if (restarts_after(error)) {
-      restart();
+    if (restarts_after(error)) {
+      const std::string damage = inherited_damage ? with_given_paths(error.message) : "";
+      restart_with(fmt::format("{}={}", kDamageVariable, damage).data());
     }
   } else {
     spdlog::critical("{}; exiting (this member can be restarted)", error.message);

@@ -2,6 +2,7 @@
 // disk errors.
 #pragma once
 
+#include <optional>
 #include <string>
 
 #include "raft/base/result.h"
@@ -33,11 +34,14 @@ void note_stop_signals();
 // Executes coordd again in this process, so that no supervisor is needed, or exits if it was asked
 // to stop. Any thread.
 [[noreturn]] void restart();
+// The damage for which die() has restarted this process, if a start does not find it in time. Call
+// it once.
+std::optional<Error> take_inherited_damage();
 
 // Logs one line and exits, after a disk failure or when the data is unusable (kCorrupt; the message
-// names the file and the defect). For kCorrupt it also marks the data directory, so that the next
-// start fails at once. Runs no destructors, because other threads may be inside the write that
-// failed. Any thread.
+// names the file and the defect). It leaves no marker: each start checks the files again, so
+// putting the right ones back is enough. Runs no destructors, because other threads may be inside
+// the write that failed. Any thread.
 //
 // An unreadable memory-mapped file does not come here: it logs a line and kills the process with
 // SIGBUS.

@@ -22,6 +22,7 @@
 #include <vector>
 
 #include "schema/rpc/loop.h"
+#include "service/directory/anchor.h"
 #include "service/etcd/command/command.h"
 #include "service/server/config/config.h"
 #include "service/server/logging.h"
@@ -205,7 +206,7 @@ int run(const ServerConfig& config, bool ignores_hangup) {
   auto started = Server::start(loop, config, ended);
   if (!started) {
     if (!config.cluster_file.empty() && started.error().code == ErrorCode::kCancelled) restart();
-    std::fprintf(stderr, "coordd: %s\n", explain(started.error()).c_str());
+    std::fprintf(stderr, "coordd: %s\n", with_given_paths(explain(started.error())).c_str());
     return exit_code_of(started.error());
   }
   server = std::move(*started);

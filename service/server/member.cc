@@ -194,11 +194,12 @@ void Member::connect_peers(kj::Own<kj::ConnectionReceiver> receiver) {
   digests_ = std::make_unique<DigestChecker>(
       applier_->digests(), environment_.timer,
       [this](MemberId other) { return transport_->service_of(other); },
-      DigestChecker::Handlers{.differs =
-                                  [this](MemberId other, const Error& error) {
-                                    peers_.protocol_error(environment_.now(), other, error);
-                                  },
-                              .outvoted = [this](const Error& error) { environment_.die(error); }});
+      DigestChecker::Handlers{
+          .differs =
+              [this](MemberId other, const Error& error) {
+                peers_.protocol_error(environment_.now(), other, error);
+              },
+          .outvoted = [this](const Error& error) { membership_.outvoted(error); }});
 }
 
 void Member::build_front_ends() {
@@ -461,7 +462,7 @@ ApiOptions Member::api_options() const {
   options.slow_request = config_.slow_request;
   options.token_ttl = config_.token_ttl;
   options.password_cost = config_.password_cost;
-  options.audit_log = config_.audit_log;
+  options.audit_log = membership_.directory().anchored(config_.audit_log);
   options.leader_priority = config_.leader_priority;
   options.election_timeout = config_.election;
   for (const auto& [id, member] : membership_.identity().initial) {

@@ -83,6 +83,7 @@ struct MemberParts {
   std::vector<ExtraPort> extra_ports;
   std::shared_ptr<MemberTls> tls;  // null if the configuration has no TLS
   raft::Configuration configuration;
+  std::filesystem::path data_directory;  // this and the next four are anchored (anchor.h)
   std::filesystem::path log_directory;
   std::filesystem::path state_directory;
   std::filesystem::path snapshot_directory;

@@ -9,10 +9,12 @@
 #include <vector>
 
 #include "schema/rpc/net/network.h"
+#include "service/directory/member_files.h"
 #include "service/directory/random.h"
 #include "service/etcd/command/command.h"
 #include "service/server/config/cluster_settings.h"
 #include "service/server/config/initial_cluster.h"
+#include "service/server/logging.h"
 #include "service/server/member.h"
 #include "service/server/member_tls.h"
 #include "service/server/membership/applicant.h"
@@ -44,8 +46,10 @@ class Server::Impl {
         member_(real_environment(loop_), config, data_, std::move(identity), std::move(parts),
                 std::move(ended)),
         turn_end_(loop_.on_turn_end([this] { member_.end_turn(); })),
-        rebuilding_(finish_rebuild(dialer, config_, data_)) {}
+        rebuilding_(finish_rebuild(dialer, config_, data_)),
+        watching_(watch_directory().promise().eagerlyEvaluate(nullptr)) {}
   ~Impl() {
+    watching_ = kj::READY_NOW;
     rebuilding_ = kj::READY_NOW;
     turn_end_.reset();
     member_.finish(loop_.wait_scope());
@@ -55,6 +59,27 @@ class Server::Impl {
   Member& member() { return member_; }
 
  private:
+  // The anchors protect a directory that takes this one's place. But the member must not go on
+  // acknowledging writes that its next start would not find.
+  rpc::Task<void> watch_directory() {
+    for (;;) {
+      co_await loop_.timer().afterDelay(100 * kj::MILLISECONDS);
+      if (const Status status = data_.check_in_place(); !status.ok()) leave(status.error());
+    }
+  }
+
+  // A restart on an empty path could found a cluster, and would be in the way of undoing a move.
+  [[noreturn]] void leave(const Error& why) const {
+    const auto identity = DataDirectory::read_identity(data_.path());
+    std::error_code error;
+    if (config_.cluster_file.empty() || !identity || !*identity ||
+        !std::filesystem::exists(data_.state() / kDataFile, error)) {
+      die(why);
+    }
+    spdlog::error("{}", why.message);
+    restart();
+  }
+
   static std::vector<std::string> addresses_of_others(const raft::Restored& restored,
                                                       MemberId self) {
     std::vector<std::string> addresses;
@@ -71,6 +96,7 @@ class Server::Impl {
   Member member_;
   rpc::Loop::HookHandle turn_end_;
   kj::Promise<void> rebuilding_;
+  kj::Promise<void> watching_;
 };
 
 namespace {
@@ -171,6 +197,9 @@ raft::Configuration initial_configuration(const Identity& identity, const std::s
 Result<Identity> identity_of(Dialer dialer, const ServerConfig& config) {
   auto found = DataDirectory::read_identity(config.data_dir);
   if (!found) return found.error();
+  if (!*found && !config.cluster_file.empty()) {
+    return make_error(ErrorCode::kCancelled, "the identity file has just vanished");
+  }
   if (!*found) return config.join.empty() ? first_identity(config) : find_cluster(dialer, config);
   Identity identity = std::move(**found);
   // Use the configured name, so that DataDirectory::open() rejects another member's directory.
@@ -201,10 +230,11 @@ Result<std::optional<MemberParts>> open_parts(rpc::Loop& loop, const ServerConfi
                                               const DataDirectory& data, const Identity& identity) {
   std::optional<MemberParts> parts(std::in_place);
   parts->configuration = initial_configuration(identity, config.advertise_peer);
-  parts->log_directory = data.log();
-  parts->state_directory = data.state();
-  parts->snapshot_directory = data.snapshot();
-  parts->event_file = data.events();
+  parts->data_directory = data.anchored(data.path());
+  parts->log_directory = data.anchored(data.log());
+  parts->state_directory = data.anchored(data.state());
+  parts->snapshot_directory = data.anchored(data.snapshot());
+  parts->event_file = data.anchored(data.events());
   if (Status status = open_storage(loop, identity.cluster, identity.member, *parts); !status.ok()) {
     return status.error();
   }
@@ -260,8 +290,11 @@ struct OpenedDirectory {
 Result<OpenedDirectory> open_directory(Dialer dialer, const ServerConfig& config) {
   auto identity = identity_of(dialer, config);
   if (!identity) return identity.error();
+  unmark_if_log_is_back(config.data_dir, *identity);
   auto data = DataDirectory::open(config.data_dir, *identity);
   if (!data) return data.error();
+  // Before the storage, whose recovery writes.
+  if (const auto known = Incarnations::read(data->incarnations()); !known) return known.error();
   auto parts = open_parts(dialer.loop, config, *data, *identity);
   if (!parts) return parts.error();
   if (Status checked = check_initial_cluster(dialer.loop, config, *data, *identity, *parts);
@@ -277,15 +310,23 @@ Result<OpenedDirectory> open_directory(Dialer dialer, const ServerConfig& config
 // With a cluster file: runs an applicant first, unless the directory has usable data.
 Result<OpenedDirectory> open_or_apply(Dialer dialer, const ServerConfig& config,
                                       Applicant::Parts parts) {
+  parts.stamp = stamp_member_files(config.data_dir);
+  parts.unusable = take_inherited_damage();
+  if (config.rebuild) parts.unusable = make_error(ErrorCode::kCorrupt, "--rebuild was given");
   const auto identity = DataDirectory::read_identity(config.data_dir);
-  if (config.rebuild) {
-    parts.unusable = make_error(ErrorCode::kCorrupt, "--rebuild was given");
-  } else if (!identity.ok() || *identity) {
-    auto opened = open_directory(dialer, config);
-    if (opened.ok() || !Applicant::can_replace(opened.error())) return opened;
-    parts.unusable = opened.error();
+  if (!parts.unusable && (!identity.ok() || *identity)) {
+    // Files may be put back during an attempt.
+    constexpr int kAttempts = 3;
+    for (int attempt = 0; attempt < kAttempts; ++attempt) {
+      auto opened = open_directory(dialer, config);
+      if (opened.ok() || !Applicant::can_replace(opened.error())) return opened;
+      parts.unusable = opened.error();
+      parts.unusable->message = with_given_paths(opened.error().message);
+      const std::string stamp = stamp_member_files(config.data_dir);
+      if (std::exchange(parts.stamp, stamp) == stamp) break;
+    }
   }
-  parts.storage = Applicant::real_storage(config.data_dir, open_state);
+  parts.storage = Applicant::real_storage(open_state);
   {
     Applicant applicant(real_environment(dialer.loop), config, std::move(parts));
     const Status placed = applicant.run().promise().wait(dialer.loop.wait_scope());

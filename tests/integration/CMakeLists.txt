@@ -38,6 +38,9 @@ foreach(case Size EmptiedVolumes StoppedMember ListOfOnlyNewNames Rebuild Addres
              ClusterOfInitialCluster)
   coord_python_test(ClusterFile.${case}_UnderLoad cluster_file_test.py -k test_${case}_)
 endforeach()
+foreach(case Late Undo Place)
+  coord_python_test(Directory.${case}_LosesNothing directory_test.py -k test_${case}_)
+endforeach()
 set(config ${PROJECT_SOURCE_DIR}/jepsen/setup.cfg)
 add_test(NAME Grpc.PythonFile_HasNoFindings
          COMMAND sh -c "mypy --config-file=${config} --cache-dir=/dev/null grpc_test.py && \

@@ -98,6 +98,17 @@ class FirstAdmin(unittest.TestCase):
         ready(member)
         self.assertEqual((status_of_read(member), status_of_read(member, ROOT)), (401, 404))
 
+    def test_changes_by_the_cluster_file_are_audited(self):
+        first, second = self.prepare(2)
+        self.file.write_text("first secret")
+        listed = self.cluster.directory / "cluster"
+        for member, members in ((first, f"n1={first.peer_address}"), (second, self.cluster.member_list)):
+            listed.write_text(f"members = {members}\n")
+            member.start("--cluster-file", str(listed), *self.settings)
+            ready(member)
+        for step in ("adding n2", "promoting n2"):
+            eventually(f"{step} is audited", lambda: f"cluster file: {step}" in (first.data / "audit.log").read_text())
+
     def test_a_backup_keeps_its_users_only_with_access_control_on(self):
         (member,) = self.prepare(1)
         member.flags += self.settings

@@ -142,10 +142,17 @@ class ClusterFile(unittest.TestCase):
         self.expect_replaced(member, ids)
 
     def test_ListOfOnlyNewNames_FoundsNoSecondCluster(self):
+        self.edit()
+        links = {member: member.data.with_suffix(".conf") for member in self.cluster.members}
+        for member, link in links.items():
+            link.symlink_to(self.file)
+            member.flags[1] = str(link)
         self.found()
+        leader = self.cluster.leader()
+        links[leader].unlink()  # the edit does not reach the leader
         self.cluster.members = self.all[3:]
         self.edit()
-        eventually("the edit is in force", lambda: all("n4=" in member.log() for member in self.all[:3]))
+        eventually("the edit is in force", lambda: all("n4=" in each.log() for each in links if each is not leader))
         monitoring = f"127.0.0.1:{free_port()}"
         self.all[3].flags += ["--listen-metrics", monitoring]
         for member in self.cluster.members:
@@ -154,6 +161,7 @@ class ClusterFile(unittest.TestCase):
         with closing(HTTPConnection(monitoring, timeout=30)) as connection:
             connection.request("GET", "/metrics")
             self.assertIn(b"\ncoord_is_leader 0", connection.getresponse().read())  # for the alerts
+        links[leader].symlink_to(self.file)
         self.resize(5)
 
     def test_Rebuild_KeepsAnotherMembersDirectory(self):

@@ -41,11 +41,23 @@ Status set_members(ClusterFile& file, const std::string& value) {
   return {};
 }
 
+// The usual forms of ISO 8601. The zone is required, because those of the members may differ.
+std::optional<std::uint64_t> parse_deadline(std::string text) {
+  if (const auto time = parse_rfc3339(text)) return time;
+  if (text.ends_with("UTC")) text.replace(text.size() - 3, 3, "Z");
+  if (text.size() > 15 && text[8] == 'T') {  // 20270105T100000Z
+    text.insert(13, ":").insert(11, ":").insert(6, "-").insert(4, "-");
+  }
+  constexpr std::size_t kZoneAtLeast = std::string_view("2027-01-05T10:00").size();
+  if (text.find_first_of("Z+-", kZoneAtLeast) == std::string::npos) return std::nullopt;
+  return parse_date_time(text, 0);
+}
+
 // An empty value selects the default, as in the settings file.
 Status set_key(ClusterFile& file, const std::string& name, const std::string& value) {
   if (name == "members") return set_members(file, value);
   if (name == "found-before") {
-    file.found_before_ms = parse_rfc3339(value);
+    file.found_before_ms = parse_deadline(value);
     if (file.found_before_ms || value.empty()) return {};
     return bad_file(printable(value) +
                     " is not a time with its zone, such as 2027-01-05T10:00:00Z");
@@ -123,6 +135,8 @@ Result<ClusterFile> parse_cluster_file(std::string text, const std::filesystem::
     return bad_file(path.string() + " has no line members = NAME=HOST:PORT, ...");
   }
   file.may_be_cut_off = set_at.at("members") == lines->back().line && may_be_cut_off(text);
+  file.ends_before_value =
+      may_be_cut_off(text) && (trim(text).ends_with('=') || trim(text).ends_with(':'));
   file.text = std::move(text);
   return file;
 }
@@ -140,6 +154,25 @@ Result<ClusterFile> read_cluster_file(const std::filesystem::path& path) {
   return parse_cluster_file(text->value_or(""), path);
 }
 
+std::string to_comments(const ClusterFile& file) {
+  std::string text = "# From the cluster file:\n";
+  const auto add = [&text](const char* key, const std::string& value) {
+    text += fmt::format("#   {} = {}\n", key, to_file_value(value));
+  };
+  add("members", to_text(file.members));
+  add("found-before", file.found_before_ms ? format_time_rounded_up(*file.found_before_ms) : "");
+  add("restore-from", file.restore_from);
+  add("restore-attempt", std::to_string(file.restore_attempt));
+  add("first-admin", file.first_admin);
+  add("first-admin-password-file", file.first_admin_password_file);
+  if (file.may_be_cut_off || file.ends_before_value) {
+    text +=
+        "# Warning: the cluster file may be half-written. If it is complete, add a line end and "
+        "then a last line: # end\n";
+  }
+  return text;
+}
+
 std::filesystem::path cluster_file_copy(const std::filesystem::path& data_directory) {
   return data_directory / "cluster-file.last";
 }
@@ -153,6 +186,7 @@ bool ClusterFileWatch::poll(Instant now) {
   Result<ClusterFile> found = read_cluster_file(path_);
   const std::string& seen = found.ok() ? found->text : found.error().message;
   if (std::exchange(seen_, seen) != seen) seen_since_ = now;
+  is_changing_ = now - seen_since_ < kSettleTime && seen != file_.text;
   if (now - seen_since_ < kSettleTime) return false;
   if (!found.ok()) {
     const std::string problem =

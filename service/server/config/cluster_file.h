@@ -24,12 +24,16 @@ struct ClusterFile {
   std::filesystem::path first_admin_password_file = {};
   // The syntax cannot show that the list is complete, so no member is removed for being unlisted.
   bool may_be_cut_off = false;
+  bool ends_before_value = false;  // in "restore-from =", without a line end
   std::string text = {};
 };
 
 // `path` is for errors, which are kInvalidArgument and name the line.
 Result<ClusterFile> parse_cluster_file(std::string text, const std::filesystem::path& path);
 Result<ClusterFile> read_cluster_file(const std::filesystem::path& path);
+
+// The values as comments of a settings file, for --check-config.
+std::string to_comments(const ClusterFile& file);
 
 // Where a member keeps the last valid file that lists it, to start with if the file does not.
 std::filesystem::path cluster_file_copy(const std::filesystem::path& data_directory);
@@ -47,6 +51,8 @@ class ClusterFileWatch {
   bool poll(Instant now);
 
   const ClusterFile& file() const { return file_; }
+  // The last poll found a text that has not settled.
+  bool is_changing() const { return is_changing_; }
   // Why the file on disk is not the one in force. Empty if it is.
   const std::string& problem() const { return problem_; }
 
@@ -56,6 +62,7 @@ class ClusterFileWatch {
   std::string problem_;
   std::string seen_;  // the text or error of the last poll
   Instant seen_since_{};
+  bool is_changing_ = false;
 };
 
 }  // namespace coord::service

@@ -503,6 +503,9 @@ std::string format_effective_settings(const Values& values, const ServerConfig& 
                         to_file_value(is_derived ? found->second : value.text),
                         value.text.empty() ? "default" : value.source);
   }
+  if (!config.cluster_file.empty()) {
+    text += to_comments(parse_cluster_file(config.cluster_text, config.cluster_file).value());
+  }
   for (const std::string& warning : config.warnings) text += "# Warning: " + warning + "\n";
   return text;
 }

@@ -5,6 +5,7 @@
 
 #include "raft/base/check.h"
 #include "raft/base/text.h"
+#include "service/directory/anchor.h"
 #include "service/etcd/snapshot/writer.h"
 #include "service/server/disk/storage.h"
 #include "service/state/state.h"
@@ -203,7 +204,7 @@ std::string StateSnapshots::describe_refusal() const {
   return fmt::format(
       "has not enough disk space for the leader's state (it needs {} in {}, and can spare {}: free "
       "space there or enlarge the disk{})",
-      format_size(refused_.bytes), options_.directory.string(), format_size(room),
+      format_size(refused_.bytes), with_given_paths(options_.directory), format_size(room),
       fits_alone ? ", or restart it with --rebuild, which discards its old state first" : "");
 }
 

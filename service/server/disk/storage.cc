@@ -86,7 +86,7 @@ Status migrate_state(const std::filesystem::path& directory) {
 }
 
 Status open_storage(rpc::Loop& loop, ClusterId cluster, MemberId self, MemberParts& parts) {
-  const auto disk = read_disk_usage(parts.log_directory.parent_path());
+  const auto disk = read_disk_usage(parts.data_directory);
   parts.shares = disk_budget(disk.ok() ? disk->total : 0);
   parts.files = std::make_unique<LogFiles>(loop);
   parts.state_files = std::make_unique<raft::PosixFileSystem>();

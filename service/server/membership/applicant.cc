@@ -29,6 +29,8 @@ constexpr milliseconds kApplyInterval{250};
 // Longer than the pause between two attempts of a cluster to dial a member.
 constexpr seconds kClaimLifetime{5};
 constexpr seconds kBackupRetryDelay{5};
+// Files that are being copied in must stay the same for this long before they are opened.
+constexpr seconds kCopyPause{2};
 
 Result<BackupSource> open_backup_file(const std::filesystem::path& given) {
   const std::filesystem::path path = etcd::find_database(given);
@@ -82,13 +84,21 @@ class Applicant::Impl {
       if (Status status = reread(); !status.ok()) co_return status;
       auto asking = ask_members();
       co_await std::move(asking);
+      if (!data_->check_unchanged(stamp_).ok()) {
+        auto waiting = await_whole_directory();
+        co_return co_await std::move(waiting);
+      }
+      facts_.file_is_changing = watch_.is_changing();
       facts_.wall_ms = environment_.wall_ms();
       if (environment_.now() >= dialled_at_ + kClaimLifetime) facts_.dialled_by.clear();
       const ApplicantStep step = next_step(facts_);
       offers_ = step.kind == Kind::kOffer || step.kind == Kind::kFound;
       if (step.kind == Kind::kFound || step.kind == Kind::kJoin) {
         auto taking = take_place(step);
-        co_return co_await std::move(taking);
+        const Status taken = co_await std::move(taking);
+        const bool has_changed = !taken.ok() && taken.error().code == ErrorCode::kCancelled;
+        if (has_changed || !data_->check_in_place().ok()) continue;
+        co_return taken;
       }
       if (step.kind == Kind::kPrepare && environment_.now() >= listened_at) {
         auto preparing = prepare();
@@ -108,6 +118,7 @@ class Applicant::Impl {
     auto locked = DataDirectory::lock(config_.data_dir);
     if (!locked) return locked.error();
     data_.emplace(std::move(*locked));
+    stamp_ = parts_.stamp ? *parts_.stamp : stamp_member_files(data_->path());
     const auto files = find_member_files(data_->path());
     if (!files) return files.error();
     const auto identity = DataDirectory::read_identity(data_->path());
@@ -115,10 +126,11 @@ class Applicant::Impl {
     const auto plan = data_->rebuild_plan();
     // An interrupted erasure has given up the data already.
     const bool is_given_up = plan.ok() && plan->has_value();
-    const bool has_files = std::ranges::any_of(files->data, [](const auto& path) {
-      std::error_code error;
-      return !std::filesystem::is_directory(path, error);
-    });
+    const bool has_files =
+        data_->has_participated() || std::ranges::any_of(files->data, [](const auto& path) {
+          std::error_code error;
+          return !std::filesystem::is_directory(path, error);
+        });
     if (identity.ok() && *identity && (*identity)->name != config_.name && !is_given_up) {
       return make_error(ErrorCode::kWrongMember,
                         "the data directory {} is not erased, because it belongs to the member "
@@ -131,14 +143,31 @@ class Applicant::Impl {
         facts_.holds = cluster_of(**identity, *founding);
     } else if (!facts_.is_blank && !is_given_up && !config_.rebuild) {
       return make_error(ErrorCode::kCorrupt,
-                        "the data in {} is not erased, because its cluster is unknown: {}",
+                        "the data in {} is not erased, because its cluster is unknown: {}. If that "
+                        "file was moved or changed, put it back",
                         data_->path().string(),
                         parts_.unusable ? parts_.unusable->message : "there is no identity file");
     }
-    spdlog::info("coordd {}: waiting on {} for a place in the cluster of {}, because {}",
-                 version_text(), config_.listen_peer, config_.cluster_file.string(),
-                 parts_.unusable ? parts_.unusable->message : "the data directory is empty");
+    const bool is_damaged =
+        parts_.unusable && parts_.unusable->code == ErrorCode::kCorrupt && !config_.rebuild;
+    spdlog::log(is_damaged ? spdlog::level::err : spdlog::level::info,
+                "coordd {}: waiting on {} for a place in the cluster of {}, because {}",
+                version_text(), config_.listen_peer, config_.cluster_file.string(),
+                parts_.unusable ? parts_.unusable->message : "the data directory is empty");
     return data_->check_reset();
+  }
+
+  // A volume was mounted, or files were put back or deleted. The next start judges them.
+  rpc::Task<Status> await_whole_directory() {
+    offers_ = facts_.is_blank = false;
+    spdlog::warn("{} has changed: this member starts again with what is there",
+                 data_->path().string());
+    problem_.set(environment_.now(), "its data directory is changing");
+    do {
+      stamp_ = stamp_member_files(data_->path());
+      co_await environment_.timer.afterDelay(to_kj(kCopyPause));
+    } while (stamp_member_files(data_->path()) != stamp_);
+    co_return make_error(ErrorCode::kCancelled, "the data directory has changed");
   }
 
   Status reread() {
@@ -213,7 +242,10 @@ class Applicant::Impl {
                    facts_.is_blank ? "" : ", and erasing the old data");
     }
     problem_.set(environment_.now(), "this member prepares its data directory");
-    auto writing = in_background([this, identity, restores] {
+    auto writing = in_background([this, identity, restores]() -> Status {
+      if (const Status same = data_->check_unchanged(stamp_); !same.ok()) {
+        return make_error(ErrorCode::kCancelled, "{}", same.error().message);
+      }
       const RebuildPlan plan{.member = identity.member, .learner = false, .others = {}};
       const Status status = data_->reset_for_rebuild(identity, plan, [this, restores] {
         parts_.storage.erase();
@@ -226,7 +258,8 @@ class Applicant::Impl {
 
   // On the worker thread.
   Status restore() const {
-    const auto id = parts_.storage.restore(facts_.file.restore_from, facts_.file.restore_attempt);
+    const auto id = parts_.storage.restore(facts_.file.restore_from, facts_.file.restore_attempt,
+                                           data_->anchored(data_->state()));
     if (id.ok() && *id == backup_) return {};
     return make_error(ErrorCode::kIo, "cannot restore {}: {}", facts_.file.restore_from.string(),
                       id.ok() ? "it was replaced meanwhile" : id.error().message);
@@ -295,6 +328,7 @@ class Applicant::Impl {
   raft::Transport::Handlers transport_handlers() {
     raft::Transport::Handlers handlers;
     handlers.identify = [this, id = random_id<MemberId>()] {
+      facts_.was_asked = true;
       raft::Identification self;
       self.member = id;
       self.name = config_.name;
@@ -322,6 +356,7 @@ class Applicant::Impl {
   const Parts parts_;
   const std::shared_ptr<MemberTls> tls_;
   std::optional<DataDirectory> data_;
+  std::string stamp_;  // of the files that `facts_` describes
   ClusterFileWatch watch_;
   ApplicantFacts facts_;
   Instant dialled_at_{};
@@ -348,25 +383,26 @@ bool Applicant::can_replace(const Error& error) {
           error.message.find(LocalMembership::kHasLostEntries) == std::string::npos);
 }
 
-Applicant::Storage Applicant::real_storage(const std::filesystem::path& path, OpenDatabase open) {
-  return {
-      .verify_backup = [](const std::filesystem::path& file) -> Result<std::uint64_t> {
-        const auto backup = open_backup_file(file);
-        if (!backup) return backup.error();
-        const auto summary = read_backup(*backup);
-        if (!summary || !summary->imported) return id_of(summary);
-        if (Status lossless = check_losses(*backup, *summary); !lossless) return lossless.error();
-        for (const std::string& note : summary->imported->notes) {
-          spdlog::warn("restore-from: {}", note);
-        }
-        return id_of(summary);
-      },
-      .restore = [path, open = std::move(open)](const std::filesystem::path& file,
-                                                std::uint64_t attempt) -> Result<std::uint64_t> {
-        const auto backup = open_backup_file(file);
-        if (!backup) return backup.error();
-        return id_of(restore_state(*backup, attempt, path, open));
-      }};
+Applicant::Storage Applicant::real_storage(OpenDatabase open) {
+  return {.verify_backup = [](const std::filesystem::path& file) -> Result<std::uint64_t> {
+            const auto backup = open_backup_file(file);
+            if (!backup) return backup.error();
+            const auto summary = read_backup(*backup);
+            if (!summary || !summary->imported) return id_of(summary);
+            if (Status lossless = check_losses(*backup, *summary); !lossless)
+              return lossless.error();
+            for (const std::string& note : summary->imported->notes) {
+              spdlog::warn("restore-from: {}", note);
+            }
+            return id_of(summary);
+          },
+          .restore = [open = std::move(open)](
+                         const std::filesystem::path& file, std::uint64_t attempt,
+                         const std::filesystem::path& path) -> Result<std::uint64_t> {
+            const auto backup = open_backup_file(file);
+            if (!backup) return backup.error();
+            return id_of(restore_state(*backup, attempt, path, open));
+          }};
 }
 
 Applicant::Applicant(MemberEnvironment environment, const ServerConfig& config, Parts parts)

@@ -13,6 +13,7 @@
 #include <memory>
 #include <optional>
 #include <span>
+#include <string>
 
 #include "raft/base/result.h"
 #include "schema/rpc/task.h"
@@ -26,7 +27,8 @@ class Applicant final {
   struct Storage {
     // Both return the backup's id.
     std::function<Result<std::uint64_t>(const std::filesystem::path&)> verify_backup = {};
-    std::function<Result<std::uint64_t>(const std::filesystem::path&, std::uint64_t attempt)>
+    std::function<Result<std::uint64_t>(const std::filesystem::path&, std::uint64_t attempt,
+                                        const std::filesystem::path& state_directory)>
         restore = {};
     // Called when the files in the data directory have been deleted.
     std::function<void()> erase = [] {};
@@ -39,20 +41,22 @@ class Applicant final {
     std::span<ExtraPort> extra_ports = {};
     std::shared_ptr<MemberTls> tls = {};  // null if the configuration has no TLS
     std::optional<Error> unusable = {};   // why the data directory cannot be opened
+    // From stamp_member_files(), before the files were judged. By default, as run() finds them.
+    std::optional<std::string> stamp = {};
     Storage storage = {};
   };
 
   // Whether a member that has ended or failed to start with this error may become an applicant.
   static bool can_replace(const Error& error);
-  // Restores real backups into the data directory at `path`.
-  static Storage real_storage(const std::filesystem::path& path, OpenDatabase open);
+  // Restores real backups.
+  static Storage real_storage(OpenDatabase open);
 
   Applicant(MemberEnvironment environment, const ServerConfig& config, Parts parts);
   ~Applicant();
 
   // Completes when the data directory has a new identity. The task must be dropped first. Errors:
-  // kCancelled (settings that come from the file have changed: start again), kCorrupt (the data's
-  // cluster is unknown), and those of the directory.
+  // kCancelled (the directory, or settings from the file, have changed: start again), kCorrupt (the
+  // data's cluster is unknown), and those of the directory.
   rpc::Task<Status> run();
 
  private:

@@ -47,6 +47,13 @@ const raft::Identification* best_informed(const ApplicantFacts& facts) {
   return best == nullptr ? nullptr : &*best->second;
 }
 
+std::string not_reached(const ApplicantFacts& facts) {
+  return fmt::format(
+      "no member has reached this process at {}: check that their cluster files list it, that no "
+      "other process runs as {}, and listen-peer",
+      facts.file.members.at(facts.name), facts.name);
+}
+
 ApplicantStep step_to_join(const ApplicantFacts& facts, const raft::Identification& member) {
   if (!may_replace_data(facts, member.cluster)) {
     return wait_step(
@@ -54,7 +61,7 @@ ApplicantStep step_to_join(const ApplicantFacts& facts, const raft::Identificati
         "data is never erased: to give it up, stop this member and empty the directory",
         facts.holds.value(), sanitize(member.name), member.cluster.value());
   }
-  if (has_vacancy(facts, member))
+  if (has_vacancy(facts, member) && facts.was_asked)
     return {.kind = ApplicantStep::Kind::kJoin, .cluster = member.cluster};
   const std::string& problem = member.enrolment.problem;
   const std::string report =
@@ -65,8 +72,9 @@ ApplicantStep step_to_join(const ApplicantFacts& facts, const raft::Identificati
         "waiting for the cluster {:016x} to have a leader that follows a cluster file{}",
         member.cluster.value(), report);
   }
-  return wait_step("waiting for the leader of the cluster {:016x} to admit this member{}",
-                   member.cluster.value(), report);
+  return wait_step("waiting for the leader of the cluster {:016x} to admit this member{}{}",
+                   member.cluster.value(), report,
+                   facts.was_asked ? "" : "; " + not_reached(facts));
 }
 
 // Why the listed member keeps a cluster from being founded, if it does.
@@ -115,6 +123,14 @@ ApplicantStep step_to_found(const ApplicantFacts& facts) {
         "To found a cluster, set found-before to a time in the future",
         format_time_rounded_up(*facts.file.found_before_ms));
   }
+  if (facts.file_is_changing) return wait_step("the file is being written");
+  // Other founders confirm the list, the deadline and the backup by their own files.
+  const bool is_alone = facts.file.members.size() == 1;
+  if (is_alone && (facts.file.may_be_cut_off || facts.file.ends_before_value)) {
+    return wait_step(
+        "no cluster of one is founded from a file that may be half-written. If it is complete, "
+        "add a line end and then a last line: # end");
+  }
   if (facts.founds.is_zero()) return {.kind = ApplicantStep::Kind::kPrepare};
   for (const auto& [address, other] : facts.found) {
     if (!other.ok() || other->enrolment.founds == facts.founds) continue;
@@ -123,6 +139,9 @@ ApplicantStep step_to_found(const ApplicantFacts& facts) {
                     (other->enrolment.founds.is_zero()
                          ? " is not ready to found the cluster: see its log"
                          : " has another backup, restore-attempt or version than this member")};
+  }
+  if (!is_alone && !facts.was_asked) {
+    return {.kind = ApplicantStep::Kind::kOffer, .text = not_reached(facts)};
   }
   return {.kind = ApplicantStep::Kind::kFound};
 }

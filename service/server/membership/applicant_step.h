@@ -27,6 +27,10 @@ struct ApplicantFacts {
   std::uint64_t wall_ms = 0;
   std::string dialled_by = {};  // the address of a cluster's member that has just dialled this one
   Identifications found = {};   // at the other listed addresses, and at their leaders'
+  // A leader or a founder asks at the listed address first. So a process that nobody has asked is
+  // not at that address, and the place is not meant for it.
+  bool was_asked = false;
+  bool file_is_changing = false;  // another text is on disk, and not in force yet
 };
 
 struct ApplicantStep {

@@ -3,10 +3,14 @@
 #include <spdlog/spdlog.h>
 
 #include <algorithm>
+#include <cstdlib>
+#include <string_view>
 #include <utility>
 #include <variant>
 
 #include "raft/base/printable.h"
+#include "raft/storage/log.h"
+#include "raft/storage/posix_file_system.h"
 #include "schema/rpc/sync.h"
 #include "service/state/access_control.h"
 
@@ -16,6 +20,8 @@ namespace {
 constexpr kj::Duration kClaimLogInterval = 10 * kj::MINUTES;
 constexpr kj::Duration kSurveyPauseMin = 10 * kj::MILLISECONDS;
 constexpr kj::Duration kSurveyPauseMax = 500 * kj::MILLISECONDS;
+// In the markers of every version, before the index.
+constexpr std::string_view kHadAcknowledged = "had acknowledged entries up to ";
 }  // namespace
 
 LocalMembership::LocalMembership(DataDirectory& data, Identity identity, const Options& options,
@@ -28,7 +34,8 @@ LocalMembership::LocalMembership(DataDirectory& data, Identity identity, const O
       has_cluster_file_(options.has_cluster_file),
       was_added_first_(options.was_added_first),
       handlers_(std::move(handlers)),
-      incarnations_(data.incarnations(), options.incarnations, disk, handlers_.failed),
+      incarnations_(data.anchored(data.incarnations()), options.incarnations, disk,
+                    handlers_.failed),
       state_(state),
       timer_(timer),
       disk_(disk),
@@ -131,11 +138,11 @@ void LocalMembership::on_fact(const raft::Fact& fact) {
   }
   if (std::holds_alternative<raft::Removed>(fact)) removed();
   if (const auto* forgotten = std::get_if<raft::EntriesForgotten>(&fact)) {
-    stop_as_outdated(
-        fmt::format("was put back to an older copy: it ends with entry {}, and this member, {}, "
-                    "had acknowledged entries up to {}. Its later votes and entries are lost, so "
-                    "it must not take part in consensus",
-                    forgotten->last.index, identity_.name, forgotten->acknowledged));
+    stop_as_outdated(fmt::format(
+        "was put back to an older copy: it ends with entry {}, and this member, {}, "
+        "{}{}. Its later votes and entries are lost, so "
+        "it must not take part in consensus, unless the newest files are put back",
+        forgotten->last.index, identity_.name, kHadAcknowledged, forgotten->acknowledged));
   }
   if (const auto* contradicted = std::get_if<raft::StateContradicted>(&fact)) {
     stop_as_outdated(
@@ -256,6 +263,14 @@ void LocalMembership::stop_as_outdated(const std::string& what) {
       make_error(ErrorCode::kCorrupt, "the data directory {} {}", data_.path().string(), what));
 }
 
+// Blocks the loop on purpose, so that nothing more is read from the state.
+void LocalMembership::outvoted(const Error& error) {
+  if (const Status marked = data_.mark_damaged(error.message); !marked.ok()) {
+    spdlog::error("cannot mark the data directory as damaged: {}", marked.error().message);
+  }
+  handlers_.failed(error);
+}
+
 void LocalMembership::stop(Error error) {
   stop_task_ = kj::evalLater([this, error = std::move(error)] {
                  handlers_.ended(error);
@@ -291,6 +306,23 @@ std::optional<std::string> LocalMembership::why_not_serving() const {
   return fmt::format(
       "this member waits to be added to the cluster: coordctl member add {} --peer {}",
       identity_.name, peer_address_);
+}
+
+void unmark_if_log_is_back(const std::filesystem::path& directory, const Identity& identity) {
+  const auto data = DataDirectory::lock(directory);
+  const auto marker = data.ok() ? data->why_unusable() : std::nullopt;
+  if (!marker || !data->has_log()) return;
+  const std::size_t at = marker->message.find(kHadAcknowledged);
+  if (at == std::string::npos) return;
+  const Index acknowledged(
+      std::strtoull(marker->message.c_str() + at + kHadAcknowledged.size(), nullptr, 10));
+  raft::PosixFileSystem files;
+  const auto log = raft::Log::open(files, {.directory = data->anchored(data->log()),
+                                           .cluster = identity.cluster,
+                                           .member = identity.member,
+                                           .prepare_in_background = false});
+  if (!log.ok() || acknowledged.is_zero() || (*log)->recovered().last.index < acknowledged) return;
+  if (data->unmark_damaged().ok()) spdlog::info("the log has entry {} again", acknowledged);
 }
 
 }  // namespace coord::service

@@ -66,6 +66,7 @@ class LocalMembership {
   LocalMembership& operator=(const LocalMembership&) = delete;
 
   const Identity& identity() const { return identity_; }
+  const DataDirectory& directory() const { return data_; }
   // The id that peers and clients see. Zero until a first start has settled it.
   ClusterId cluster() const;
   raft::FoundingStatus founding_status() const;
@@ -73,6 +74,8 @@ class LocalMembership {
   // Sets the configuration at startup. Later changes arrive through on_fact().
   void begin(const raft::Configuration& configuration);
   void on_fact(const raft::Fact& fact);
+  // The state differs from that of a majority. Marks the directory, and calls `failed`.
+  void outvoted(const Error& error);
   // Ends the surveys. Must be called before the transport is destroyed.
   void disconnect() { first_start_tasks_.clear(); }
 
@@ -134,5 +137,9 @@ class LocalMembership {
   kj::Promise<void> stop_task_;
   std::vector<kj::Promise<void>> first_start_tasks_;
 };
+
+// Removes the marker of a member that had lost acknowledged entries, if its log has them again:
+// the older copy was replaced with the right one. Errors are left to DataDirectory::open().
+void unmark_if_log_is_back(const std::filesystem::path& directory, const Identity& identity);
 
 }  // namespace coord::service

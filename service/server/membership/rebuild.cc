@@ -19,6 +19,7 @@
 #include "schema/coord.capnp.h"
 #include "schema/rpc/connection.h"
 #include "schema/rpc/task.h"
+#include "service/directory/member_files.h"
 #include "service/server/membership/join.h"
 #include "service/server/membership/reserved_place.h"
 #include "service/state/state.h"
@@ -104,9 +105,8 @@ rpc::Task<Result<MemberId>> change_members(Dialer dialer, std::vector<std::strin
 // The peer addresses in the log's last configuration. Empty if the log is unreadable or has none.
 std::set<std::string> peers_in_log(const DataDirectory& data, const Identity& identity) {
   raft::PosixFileSystem files;
-  std::error_code error;
-  if (!std::filesystem::exists(data.log(), error)) return {};
-  const auto log = raft::Log::open(files, {.directory = data.log(),
+  if (!data.has_log()) return {};
+  const auto log = raft::Log::open(files, {.directory = data.anchored(data.log()),
                                            .cluster = identity.cluster,
                                            .member = identity.member,
                                            .prepare_in_background = false});
@@ -167,7 +167,7 @@ Result<DescribedAt> find_others(Dialer dialer, const ServerConfig& config,
     if (!found.ok()) {
       note(found.error().message);
     } else if (found->cluster.is_zero()) {
-      note(fmt::format("{} has a blank disk too", peer));
+      note(fmt::format("{} has no usable data either", peer));
     } else if (found->client_address.empty()) {
       note(fmt::format("{} advertises no client address", peer));
     } else {
@@ -382,8 +382,9 @@ Status begin_rebuild(Dialer dialer, const ServerConfig& config, kj::ConnectionRe
       *plan ? std::nullopt : cluster_with_data_in(*data, identity);
   std::vector<std::string> clients = config.join;
   if (*plan) clients.insert(clients.end(), (*plan)->others.begin(), (*plan)->others.end());
-  const auto found = find_others(dialer, config, known_peers(config, *data, identity),
-                                 std::move(clients), own_cluster);
+  const std::set<std::string> peers = known_peers(config, *data, identity);
+  const std::string stamp = stamp_member_files(data->path());
+  const auto found = find_others(dialer, config, peers, std::move(clients), own_cluster);
   if (!found) return found.error();
   const auto& [cluster, asked_at] = *found;
   const std::vector<MemberRecord> previous =
@@ -417,16 +418,17 @@ Status begin_rebuild(Dialer dialer, const ServerConfig& config, kj::ConnectionRe
     if (!status.ok()) return status;
   }
 
+  if (Status status = data->check_unchanged(stamp); !status.ok()) return status;
   spdlog::warn(
       "rebuilding this member, {}: {}. It is replaced by a new member of the same name, and its "
       "data in {} by the cluster's",
-      config.name, unusable ? unusable->message : "its data directory shows no damage",
-      config.data_dir.string());
+      config.name, unusable ? unusable->message : "--rebuild was given", config.data_dir.string());
   for (const auto& old_member : previous) {
     if (Status status = remove_from_cluster(dialer, next.others, old_member); !status.ok())
       return status;
   }
   next.member = fresh.member;
+  if (Status status = data->check_unchanged(stamp); !status.ok()) return status;
   return data->reset_for_rebuild(fresh, next);
 }
 

@@ -61,7 +61,8 @@ rpc::Task<void> Roster::follow_file() {
 
 void Roster::save_copy() {
   if (!listed().contains(deps_.config.name)) return;
-  deps_.disk.run([path = cluster_file_copy(deps_.config.data_dir), text = watch_.file().text] {
+  const DataDirectory& data = deps_.membership.directory();
+  deps_.disk.run([path = data.anchored(cluster_file_copy(data.path())), text = watch_.file().text] {
     if (const Status saved = replace_file(path, text); !saved.ok()) {
       spdlog::warn("cannot keep a copy of the cluster file: {}", saved.error().message);
     }
@@ -253,7 +254,7 @@ Roster::Addresses Roster::addresses(Addresses configured) const {
     }
   }
   // The listed servers cannot find this cluster. Being dialled keeps them from founding another.
-  if (!lists_a_member && deps_.node.confirmed_leader())
+  if (!lists_a_member && configured.contains(deps_.membership.identity().member))
     configured[kNobody] = listed().begin()->second;
   for (const auto& [id, address] : found_) configured[id] = address;
   return configured;

@@ -43,6 +43,23 @@ TEST(ClusterFile, Mistake_IsRefusedWithItsLine) {
   }
 }
 
+TEST(ClusterFile, Deadline_TakesTheUsualForms_ButNeedsAZone) {
+  const auto deadline = [](const std::string& time) -> std::uint64_t {
+    const auto file = parse_cluster_file("members = a=h:1\nfound-before = " + time, "f");
+    return file.ok() ? file->found_before_ms.value() : 0;
+  };
+  for (const char* time :
+       {"1970-01-02T00:00:00+0000", "1970-01-02T01:00:00+01", "1970-01-02T00:00Z",
+        "1970-01-01 22:30:00 -0130", "1970-01-02 00:00:00 UTC", "19700102T000000Z",
+        "1970-01-02T00:00:00.000+0000"}) {
+    EXPECT_EQ(deadline(time), 86'400'000u) << time;
+  }
+  for (const char* time :
+       {"1970-01-02T00:00:00", "1970-13-02T00:00Z", "10:00Z", "1970-01-02 00:00:00 CET"}) {
+    EXPECT_EQ(deadline(time), 0u) << time;
+  }
+}
+
 TEST(ClusterFile, CutAnywhere_NeverPassesForAShorterList) {
   for (const std::string text : {"members = a=h:11, b=h:22\n", "members = a=h:11,\r\n b=h:22\r\n",
                                  "members:\n- a=h:11\n- b=h:22\n# end\n"}) {

@@ -6,6 +6,7 @@
 #include <fstream>
 #include <string>
 
+#include "service/directory/member_files.h"
 #include "tests/temporary_directory.h"
 
 namespace coord::service {
@@ -134,8 +135,9 @@ TEST_F(DataDirectories, ResetForRebuild_KeepsOnlyThePlanAndTheNewIdentity) {
 
 TEST_F(DataDirectories, ResetForRebuild_DeletesOnlyTheMembersFiles) {
   const test::TemporaryDirectory other_disk;
+  ASSERT_TRUE(DataDirectory::open(path_, self_).ok());
+  fs::create_directory_symlink(other_disk.path(), path_ / "log");
   auto holder = DataDirectory::open(path_, self_);
-  fs::create_directory_symlink(other_disk.path(), holder->log());
   const auto own = {"met-0000000000000abc", "log/1.spare", "state/data.mdb", "snapshot/in/state"};
   const auto foreign = {"coord.backup", "lost+found/x",       "met-notes",    "log/syslog.log",
                         "audit.log.1",  "state/data.mdb.bak", "snapshot/mine"};
@@ -150,6 +152,36 @@ TEST_F(DataDirectories, ResetForRebuild_DeletesOnlyTheMembersFiles) {
   for (const char* name : own) EXPECT_FALSE(fs::exists(path_ / name)) << name;
   for (const char* name : foreign) EXPECT_TRUE(fs::exists(path_ / name)) << name;
   EXPECT_TRUE(fs::is_symlink(holder->log()));
+}
+
+TEST_F(DataDirectories, ReplacedDirectory_IsNeitherWrittenNorErased) {
+  for (const std::string name : {"a", "b/log", "c/state"}) {
+    auto holder = DataDirectory::open(path_ / name.substr(0, 1) / "", self_);
+    const fs::path place = path_ / name;
+    const fs::path aside = path_ / (name + ".aside");
+    EXPECT_TRUE(holder->check_in_place().ok());
+    fs::rename(place, aside);
+    EXPECT_FALSE(holder->check_in_place().ok());
+    fs::create_directory(place);
+    EXPECT_FALSE(holder->reset_for_rebuild(self_, {self_.member, false, {}}).ok());
+    EXPECT_FALSE(holder->start_over(self_).ok());
+    EXPECT_TRUE(holder->mark_participated().ok());
+    EXPECT_TRUE(replace_file(holder->anchored(place / "x"), "x").ok());
+    EXPECT_TRUE(fs::is_empty(place)) << name;
+    EXPECT_TRUE(fs::exists(aside / "x")) << name;
+    EXPECT_EQ(with_given_paths(holder->anchored(place / "x")), (place / "x").string());
+    EXPECT_EQ(holder->anchored(path_ / "outside"), path_ / "outside");
+    EXPECT_EQ(holder->anchored({}), fs::path());
+  }
+}
+
+TEST_F(DataDirectories, CheckUnchanged_NoticesOnlyTheMembersFiles) {
+  const auto holder = DataDirectory::open(path_, self_);
+  for (const std::string name : {"state/data.mdb", "state/data.mdb", "begun", "notes"}) {
+    const std::string stamp = stamp_member_files(path_);
+    ASSERT_TRUE(replace_file(path_ / name, "x").ok());
+    EXPECT_EQ(holder->check_unchanged(stamp).ok(), name == "notes") << name;
+  }
 }
 
 TEST_F(DataDirectories, CheckReset_Fails_InTheDirectoryOfAnotherProgram) {
@@ -210,6 +242,8 @@ TEST_F(DataDirectories, Open_RestoresIncarnations_WhenStartOverWasInterrupted) {
 TEST_F(DataDirectories, Open_Fails_WhileLocked) {
   auto holder = DataDirectory::open(path_, self_);
   ASSERT_TRUE(holder.ok());
+  EXPECT_EQ(error(self_), ErrorCode::kInUse);
+  fs::remove(path_ / "lock");
   EXPECT_EQ(error(self_), ErrorCode::kInUse);
   { const DataDirectory gone = std::move(*holder); }
   EXPECT_TRUE(DataDirectory::open(path_, self_).ok());

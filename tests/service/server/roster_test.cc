@@ -58,7 +58,8 @@ class Applying : public testing::Test {
   raft::Identification& peer(char name) { return *facts_.found.at(address_of(name)); }
   ApplicantStep::Kind kind() const { return next_step(facts_).kind; }
 
-  ApplicantFacts facts_{.name = "a", .file = {.members = list_of("abc")}, .founds = kOurs};
+  ApplicantFacts facts_{
+      .name = "a", .file = {.members = list_of("abc")}, .founds = kOurs, .was_asked = true};
 };
 
 TEST_F(Applying, AllBlank_FoundsOnceAllOfferTheSame) {
@@ -94,6 +95,29 @@ TEST_F(Applying, DataAnywhere_PreventsFounding) {
   EXPECT_TRUE(waits(facts_, "snapshot recover"));
   answers(facts_, server_named('c', kOurs)).enrolment.problem = "two are lost";
   EXPECT_TRUE(waits(facts_, "c reports: two are lost"));
+}
+
+TEST_F(Applying, FileThatMayBeCutOff_FoundsOnlyIfOthersConfirmIt) {
+  facts_.file.may_be_cut_off = true;
+  EXPECT_EQ(kind(), ApplicantStep::Kind::kFound);
+  facts_.found.clear();
+  for (const char* cut :
+       {"members = a=a:1", "members:\n- a=a:1\n", "members = a=a:1\nrestore-from = "}) {
+    facts_.file = parse_cluster_file(cut, "f").value();
+    EXPECT_TRUE(waits(facts_, "# end")) << cut;
+    facts_.file = parse_cluster_file(std::string(cut) + "\n# end", "f").value();
+    EXPECT_EQ(kind(), ApplicantStep::Kind::kFound) << cut;
+  }
+  facts_.file_is_changing = true;
+  EXPECT_TRUE(waits(facts_, "being written"));
+}
+
+TEST_F(Applying, ProcessThatNobodyHasAsked_TakesNoPlace) {
+  facts_.was_asked = false;
+  EXPECT_EQ(kind(), ApplicantStep::Kind::kOffer);
+  answers(facts_, server_named('c', kOurs)).enrolment = {.leader_address = "c:1",
+                                                         .vacancies = "a=a:1"};
+  EXPECT_TRUE(waits(facts_, "no other process runs as a"));
 }
 
 TEST_F(Applying, DialledByAnUnlistedMember_DoesNotFound) {

@@ -282,11 +282,10 @@ void Member::start_with_file() {
 }
 
 void Member::apply(const service::ServerConfig& config, std::optional<Error> unusable) {
-  auto storage = service::Applicant::real_storage(config.data_dir,
-                                                  [this](const std::filesystem::path& directory) {
-                                                    std::filesystem::create_directories(directory);
-                                                    return databases_.opener()("/state");
-                                                  });
+  auto storage = service::Applicant::real_storage([this](const std::filesystem::path& directory) {
+    std::filesystem::create_directories(directory);
+    return databases_.opener()("/state");
+  });
   storage.erase = [this] {
     erasing(*this);
     cluster_ = {};
@@ -323,7 +322,7 @@ Status Member::open(const service::ServerConfig& config, const service::Identity
   auto data = service::DataDirectory::open(config.data_dir, identity);
   if (!data.ok()) return data.error();
   // The log is on a simulated disk; without a stand-in the directory would look damaged.
-  std::filesystem::create_directories(config.data_dir / "log" / "simulated");
+  std::filesystem::create_directories(config.data_dir / "log" / "simulated.log");
   process->data.emplace(std::move(*data));
   auto parts = open_parts(*process, identity);
   if (!parts.ok()) return parts.error();

@@ -35,6 +35,10 @@ Result<FileDescriptor> take_lock(const Anchor& root) {
   if (::flock(root.descriptor(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) return in_use;
   const fs::path path = root.given() / "lock";
   FileDescriptor file(::openat(root.descriptor(), "lock", O_RDWR | O_CREAT | O_CLOEXEC, 0644));
+  // Disaster recovery reads disks that are mounted read-only.
+  if (!file.valid() && errno == EROFS) {
+    file = FileDescriptor(::openat(root.descriptor(), "lock", O_RDONLY | O_CLOEXEC));
+  }
   if (!file.valid()) return file_error("open", path);
   if (::flock(file.get(), LOCK_EX | LOCK_NB) == 0) return file;
   return errno == EWOULDBLOCK ? in_use : file_error("lock", path);

@@ -103,13 +103,14 @@ void PeerHealth::failed(Instant now, MemberId peer, const std::string& why) {
 void PeerHealth::protocol_error(Instant now, MemberId peer, const Error& error) {
   const auto found = peers_.find(peer);
   const bool non_member = found == peers_.end();
-  const std::string text = sanitize(error.message);
-  if (!non_member && found->second.last_protocol_error == text) return;
+  const std::string text = fmt::format("{}: {}", sanitize(name_of_(peer)), sanitize(error.message));
+  std::string& last = non_member ? last_non_member_error_ : found->second.last_protocol_error;
+  if (last == text) return;
   if (!(non_member ? non_member_limiter_ : found->second.limiter).try_acquire(now)) return;
-  if (!non_member) found->second.last_protocol_error = text;
+  last = text;
   lines_.push_back(
       {.level = error.code == ErrorCode::kCorrupt ? spdlog::level::err : spdlog::level::warn,
-       .text = fmt::format("{}: {}", sanitize(name_of_(peer)), text)});
+       .text = text});
 }
 
 void PeerHealth::set_wait_reason(MemberId peer, const std::string& reason) {

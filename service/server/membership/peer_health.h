@@ -103,6 +103,7 @@ class PeerHealth {
   const std::function<std::string(MemberId)> name_of_;
   std::map<MemberId, Peer> peers_;
   LogLimiter non_member_limiter_;
+  std::string last_non_member_error_;
   std::vector<Line> lines_;
 };
 

@@ -136,6 +136,11 @@ TEST_F(PeerHealthTest, ProtocolErrors_AreRateLimitedPerPeer) {
   EXPECT_EQ(lines().size(), PeerHealth::kLinesMax - 1);
 }
 
+TEST_F(PeerHealthTest, RepeatedErrorOfANonMember_IsLoggedOnce) {
+  for (int i = 0; i < 5; ++i) misbehave(MemberId(9), "nonsense");
+  EXPECT_EQ(lines(), Lines{"n9: nonsense"});
+}
+
 TEST_F(PeerHealthTest, TextFromAPeer_IsEscapedAndTruncated) {
   misbehave(kSecond, "a\nb\x1b[2J" + std::string(1'000'000, 'x'));
   const Lines logged = lines();

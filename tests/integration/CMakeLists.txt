@@ -40,3 +40,6 @@ foreach(case Size EmptiedVolumes StoppedMember ListOfOnlyNewNames Rebuild Addres
              ClusterOfInitialCluster)
   coord_python_test(ClusterFile.${case}_UnderLoad cluster_file_test.py -k test_${case}_)
 endforeach()
+foreach(case Late Undo Place)
+  coord_python_test(Directory.${case}_LosesNothing directory_test.py -k test_${case}_)
+endforeach()

@@ -41,6 +41,13 @@ void Core::Impl::on(const Message& message, const SnapshotReply& reply) {
   Progress* peer = peer_of_leader(message.from);
   if (peer == nullptr) return;
   peer->heard(now_);
+  // Deviation: a follower without room for the log may request a snapshot, which can be smaller.
+  if (reply.last.index.is_zero()) {
+    if (!peer->in_snapshot() && peer->match() < commit_ && peer->may_begin_snapshot(now_)) {
+      begin_snapshot(message.from, *peer);
+    }
+    return;
+  }
   if (!peer->in_snapshot()) return;
   peer->stored_snapshot(reply.last, reply.received);
   out_.stored.push_back({message.from, reply.last, reply.id, reply.received, reply.number});

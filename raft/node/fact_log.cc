@@ -106,7 +106,8 @@ void FactLog::on(const MessageRefused& fact) {
 
 void FactLog::on(const PeerNeedsSnapshot& fact) {
   ++counts_.snapshots_needed;
-  logger_.info("member {} needs entries that were cut from the log: sending a snapshot", fact.peer);
+  if (logged_send_failures_.contains(fact.peer)) return;
+  logger_.info("member {} cannot catch up by the log: sending a snapshot", fact.peer);
 }
 
 void FactLog::on(const ConfigurationChanged& fact) {

@@ -14,6 +14,8 @@ constexpr int kRejectionsMax = 2;
 constexpr int kProbeTimeoutExtensionMax = 3;
 // A busy loop sends each chunk slightly late. The rate limiter catches up by at most this much.
 constexpr Duration kCatchUpMax = milliseconds(20);
+// See SnapshotReply. No chunk has this number.
+constexpr std::uint64_t kRefusalNumber = 0;
 }  // namespace
 
 struct SnapshotSender::State {
@@ -100,6 +102,9 @@ void SnapshotSender::stored(const StoredByPeer& report, Instant now) {
       report.id != state.snapshot->id() || report.received > state.snapshot->size() ||
       report.number > state.number) {
     return;
+  }
+  if (report.number == kRefusalNumber) {
+    return state.fail(make_error(ErrorCode::kStorageFull, "the member has no room for it"));
   }
   // Replies may be reordered: ignore one for an earlier chunk. The peer replies twice to a chunk
   // only if it had the whole snapshot and found it corrupt; the second reply reports zero bytes.
@@ -237,6 +242,11 @@ void SnapshotReceiver::arrived(ArrivedChunk arrived) {
                         if (state->closed) return;
                         if (!stored.ok()) {
                           if (stored.error().code == ErrorCode::kCancelled) return;
+                          if (stored.error().code == ErrorCode::kStorageFull) {
+                            report.received = 0;
+                            report.number = kRefusalNumber;
+                            state->handlers.stored(report);
+                          }
                           return state->handlers.failed(stored.error());
                         }
                         report.received = *stored;

@@ -3,7 +3,7 @@
 //
 // One thread at a time uses a Log (LogWriter decides which; a simulation has only one). Any I/O
 // error after open() is fatal: the file's state is unknown (a failed fsync may have lost the
-// pages), and the process must stop.
+// pages), and the process must stop. The exception is LogOptions::wait_for_space.
 #pragma once
 
 #include <filesystem>
@@ -30,7 +30,7 @@ struct LogOptions {
   std::size_t first_segment_bytes = 4 * limits::kMiB;
   // Prepare the next segment on a separate thread. If false (simulations), write() prepares it.
   bool prepare_in_background = true;
-  // Called on the writing thread when the log must grow and the disk is full. It waits briefly and
+  // Called on the writing thread when a write finds the disk full. It waits briefly and
   // returns true to retry. If it returns false or is null, the write fails.
   std::function<bool()> wait_for_space = {};
 };
@@ -60,6 +60,8 @@ class Log {
 
   // Asynchronous write(). `done` runs later, as described at BlockFile::begin_write(), and the log
   // must not be used until then. Returns false and does nothing if this write would block.
+  // After kStorageFull, with LogOptions::wait_for_space, the next call must be write(), which
+  // writes these batches again before its own.
   [[nodiscard]] virtual bool begin_write(std::span<const Durable> batches,
                                          std::function<void(Status)> done) = 0;
 

@@ -114,6 +114,11 @@ class LogWriter::Impl {
 
   void end_write(const Group& group, const Status& written) {
     writing_ = false;
+    if (!written.ok() && written.error().code == ErrorCode::kStorageFull) {
+      // Only the thread may wait for space. The log still has the group's records.
+      held_.emplace(held_.begin())->ticket = group.last;
+      return send_to_thread();
+    }
     loop_->sync_durations.record(group.elapsed());
     written.ok() ? note(group) : void(failed_ = written.error());
     start_queued();

@@ -26,6 +26,21 @@ std::uint64_t block_start(std::uint64_t position) {
   return position / kBlockBytes * kBlockBytes;
 }
 
+bool lacks_space(const Status& status) {
+  return !status.ok() && status.error().code == ErrorCode::kStorageFull;
+}
+
+// A copy-on-write file system needs space even to overwrite or rename. `attempt` must not be a bare
+// sync: it must supply all its data again, so that it relies on no page that a failure dropped.
+template <class Attempt>
+Status when_space_allows(const LogOptions& options, const Attempt& attempt) {
+  Status status = attempt();
+  while (lacks_space(status) && options.wait_for_space && options.wait_for_space()) {
+    status = attempt();
+  }
+  return status;
+}
+
 // The encoded size of the batch's records.
 std::size_t records_bytes(const Durable& batch) {
   std::size_t bytes = 0;
@@ -92,6 +107,8 @@ bool SegmentedLog::begin_write(std::span<const Durable> batches, std::function<v
   CHECK(put.ok(), "batches that fit must not cause a flush");
   output_->begin_write(block_start(group_start_), fill_blocks(),
                        [this, done = std::move(done)](Status written) {
+                         if (lacks_space(written) && options_.wait_for_space)
+                           return done(std::move(written));
                          end_group();
                          if (written.ok()) prepare_next();
                          done(latch_error(std::move(written)));
@@ -175,7 +192,8 @@ Status SegmentedLog::put(Record record) {
 
 Status SegmentedLog::flush() {
   if (group_.empty()) return {};
-  Status written = output_->write(block_start(group_start_), fill_blocks());
+  Status written = when_space_allows(
+      options_, [this] { return output_->write(block_start(group_start_), fill_blocks()); });
   end_group();
   return written;
 }
@@ -242,9 +260,11 @@ Status SegmentedLog::begin_segment(std::size_t record_bytes) {
   if (!output.ok()) return output.error();
   blocks_.resize(1);
   encode_segment_header(header, blocks_.front().bytes);
-  if (Status done = (*output)->write(0, blocks_); !done.ok()) return done;
+  const auto write_header = [&] { return (*output)->write(0, blocks_); };
+  if (Status done = when_space_allows(options_, write_header); !done.ok()) return done;
   const auto path = options_.directory / segment_name(number);
-  if (Status done = file_system_.rename(*source, path); !done.ok()) return done;
+  const auto rename = [&] { return file_system_.rename(*source, path); };
+  if (Status done = when_space_allows(options_, rename); !done.ok()) return done;
   if (Status done = file_system_.sync_directory(options_.directory); !done.ok()) return done;
 
   segments_.push_back(std::make_unique<Segment>(path, std::move(*file), header, *file_bytes));
@@ -315,7 +335,8 @@ Result<Index> SegmentedLog::cut(Index through) {
   // Oldest first, each removal durable before the next, so that no crash leaves a gap.
   while (segments_.size() > 1 && segments_[1]->previous().index <= through) {
     const Segment& oldest = *segments_.front();
-    Status done = spares_.retire(oldest.path(), oldest.file_bytes());
+    Status done = when_space_allows(
+        options_, [&] { return spares_.retire(oldest.path(), oldest.file_bytes()); });
     if (done.ok()) done = file_system_.sync_directory(options_.directory);
     if (!done.ok()) return latch_error(Result<Index>(done.error()));
     segments_.pop_front();

@@ -22,7 +22,7 @@ namespace {
 using Patterns = std::vector<std::string>;
 
 Patterns record_names() {
-  Patterns names = {"met-#"};
+  Patterns names = {"met-#", "ballast"};
   for (const std::string name : {"identity", "founding", "met", "begun", "removed", "damaged",
                                  "cluster-file.last", "cluster-events"}) {
     names.insert(names.end(), {name, name + ".new"});

@@ -15,15 +15,18 @@
 #include <cstdlib>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <variant>
 #include <vector>
 
+#include "raft/base/backoff.h"
 #include "schema/rpc/loop.h"
 #include "service/etcd/command/command.h"
 #include "service/server/config/config.h"
+#include "service/server/disk/ballast.h"
 #include "service/server/logging.h"
 #include "service/server/membership/applicant.h"
 #include "service/server/resource_limits.h"
@@ -144,7 +147,19 @@ void arm_shutdown_timeout() {
   ::alarm(kStopSecondsMax);
 }
 
-int run(const ServerConfig& config, bool ignores_hangup) {
+// The rebuilds that a member requests for lack of space (disk/full_follower.h). Its data is intact,
+// so if the cluster does not remove it, it runs on that data again.
+struct SpaceRebuild {
+  static constexpr auto kAdmissionTimeout = 45 * kj::SECONDS;
+
+  bool wanted = false;  // by the next run()
+  Instant not_before{};
+  Backoff backoff{seconds(30), seconds(3600)};
+};
+
+// Returns the exit code, or nothing if the member must be run again.
+std::optional<int> run(const ServerConfig& config, bool ignores_hangup, SpaceRebuild& rebuild) {
+  const bool rebuilds_for_space = std::exchange(rebuild.wanted, false);
   rpc::Loop loop;
   loop.set_busy_poll(config.busy_poll_with(processors_allowed()));
   std::unique_ptr<Server> server;
@@ -189,6 +204,17 @@ int run(const ServerConfig& config, bool ignores_hangup) {
   };
   wait_for_signal();
   const auto ended = [&](const Error& error) {
+    if (error.code == ErrorCode::kStorageFull) {
+      if (stopping || exit_code != 0 || loop.now() < rebuild.not_before) return;
+      rebuild.not_before = loop.now() + rebuild.backoff.next();
+      rebuild.wanted = true;
+      spdlog::warn("{}", error.message);
+      exit_code = 1;  // if the shutdown times out
+      arm_shutdown_timeout();
+      signalled = server->drain().then([&] { shut_down(); }).eagerlyEvaluate(nullptr);
+      return;
+    }
+    rebuild.wanted = false;
     restarts = restarts_after(error);
     if (restarts) {
       spdlog::warn("{}", error.message);
@@ -202,9 +228,24 @@ int run(const ServerConfig& config, bool ignores_hangup) {
     if (!stopping) arm_shutdown_timeout();
     shut_down();
   };
+  kj::Promise<void> giving_up = kj::READY_NOW;
+  if (rebuilds_for_space && !config.cluster_file.empty()) {
+    giving_up = loop.timer()
+                    .afterDelay(SpaceRebuild::kAdmissionTimeout)
+                    .then([] { restart(); })
+                    .eagerlyEvaluate(nullptr);
+  }
   auto started = Server::start(loop, config, ended);
+  giving_up = kj::READY_NOW;
   if (!started) {
     if (!config.cluster_file.empty() && started.error().code == ErrorCode::kCancelled) restart();
+    if (rebuilds_for_space) {
+      spdlog::error("the rebuild failed, and is tried again later: {}", started.error().message);
+      return std::nullopt;
+    }
+    if (started.error().code == ErrorCode::kStorageFull && Ballast::remove(config.data_dir)) {
+      return std::nullopt;
+    }
     std::fprintf(stderr, "coordd: %s\n", explain(started.error()).c_str());
     return exit_code_of(started.error());
   }
@@ -214,7 +255,19 @@ int run(const ServerConfig& config, bool ignores_hangup) {
   if (restarts) restart();
   signalled = kj::READY_NOW;
   server.reset();  // while a second signal is still handled
-  return exit_code;
+  if (!rebuild.wanted) return int{exit_code};
+  ::alarm(0);
+  exit_code = 0;
+  return stopping ? std::optional(0) : std::nullopt;
+}
+
+int run_until_exit(ServerConfig config, bool ignores_hangup) {
+  for (SpaceRebuild rebuild;;) {
+    const bool was_wanted = rebuild.wanted;
+    if (const auto code = run(config, ignores_hangup, rebuild)) return *code;
+    if (was_wanted || rebuild.wanted) config.rebuild = rebuild.wanted;
+    if (rebuild.wanted) Ballast::remove(config.data_dir);
+  }
 }
 
 }  // namespace
@@ -233,5 +286,5 @@ int main(int argc, char** argv) {
   set_up_logging(config);
   if (!config.cluster_file.empty()) enable_restart(argv, Applicant::can_replace);
   for (const std::string& warning : config.warnings) spdlog::warn("{}", warning);
-  return run(config, ignores_hangup);
+  return run_until_exit(config, ignores_hangup);
 }

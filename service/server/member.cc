@@ -82,6 +82,7 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
                                       config, environment_.network, environment_.now))),
       budget_(parts.shares),
       space_(std::filesystem::absolute(config.data_dir), config.name, config.storage_reserve),
+      ballast_(parts.log_directory.parent_path()),
       files_(std::move(parts.files)),
       state_files_(std::move(parts.state_files)),
       store_(std::move(parts.store)),
@@ -93,7 +94,7 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
                return member == Roster::kNobody ? "the first listed server" : api_->name_of(member);
              }),
       membership_(data, identity, membership_options(config, data, identity, parts), *state_,
-                  environment_.timer, disk_, membership_handlers(std::move(ended))),
+                  environment_.timer, disk_, membership_handlers(ended)),
       applier_(std::make_unique<Applier>(*state_, clock())),
       links_(membership_),
       wakeup_(environment_.timer) {
@@ -104,6 +105,9 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
                                   clock()},
       std::move(parts.event_file));
   connect_peers(kj::mv(parts.peers));
+  full_follower_ = std::make_unique<FullFollower>(FullFollower::Dependencies{
+      space_, ballast_, *snapshots_, *node_, links_,
+      [this](MemberId peer) { return transport_->service_of(peer) != nullptr; }, std::move(ended)});
   build_front_ends();
   follow_settings();
   applier_->after_apply([this] { follow_settings(); });
@@ -125,7 +129,8 @@ void Member::build_consensus(MemberParts& parts) {
               [this] {
                 return StateSnapshots::Disk{.available = space_.usage().available,
                                             .reserve = space_.reserve(),
-                                            .for_snapshot = space_.temporary_bytes_max()};
+                                            .for_snapshot = space_.snapshot_bytes_max(),
+                                            .for_state = space_.state_bytes_max()};
               },
           .open = std::move(parts.open_state),
           .random = environment_.random,
@@ -173,9 +178,11 @@ void Member::build_service() {
   api_ = std::make_unique<Api>(api_options(), api_dependencies());
   keys_ = std::make_unique<KeyCounter>(*state_, environment_.timer);
   observers_->attach(membership_, *api_, *compactor_, *leases_, *watches_, *keys_);
-  disk_policy_ = std::make_unique<DiskPolicy>(
-      DiskPolicy::Dependencies{space_, *state_, *store_, *log_, *node_, *applier_, *checkpoints_,
-                               *compactor_, *api_, clock()});
+  disk_policy_ = std::make_unique<DiskPolicy>(DiskPolicy::Dependencies{
+      space_, *state_, *store_, *log_, *node_, *applier_, *checkpoints_, *compactor_, *api_,
+      clock(), ballast_, disk_, *snapshots_, files_.get()});
+  disk_policy_->set_log_bytes_kept(std::min(config_.log_bytes_kept, budget_.log_bytes_kept));
+  if (files_ != nullptr) files_->start_waiting();
 }
 
 void Member::connect_peers(kj::Own<kj::ConnectionReceiver> receiver) {
@@ -281,7 +288,7 @@ void Member::follow_settings() {
   etcd_->shared().set_limits(extended_limits(config.limits));
   zookeeper_->set_limits(config.limits);
   compactor_->set_options(compactor_options(config));
-  node_->set_log_bytes_kept(std::min(config.log_bytes_kept, budget_.log_bytes_kept));
+  disk_policy_->set_log_bytes_kept(std::min(config.log_bytes_kept, budget_.log_bytes_kept));
 }
 
 Member::~Member() {
@@ -587,7 +594,9 @@ std::string Member::why_no_leader() const {
 }
 
 void Member::receive(raft::Message message) {
-  if (!membership_.accepts_from(message.from) || !space_.may_receive(message)) return;
+  if (!membership_.accepts_from(message.from)) return;
+  disk_policy_->poll_if_written();
+  if (!full_follower_->may_receive(message, environment_.now())) return;
   message.cluster = membership_.identity().cluster;  // see TransportLinks
   node_->receive(std::move(message));
 }
@@ -596,6 +605,7 @@ void Member::end_turn() {
   if (!membership_.participates()) return;  // a sole voter would elect itself
   const Instant now = environment_.now();
   api_->leader_changes().on_turn(now);
+  disk_policy_->poll_if_written();
   node_->pump(now);
   wakeup_.set(now, node_->deadline());
 }
@@ -607,6 +617,7 @@ rpc::Task<void> Member::run_periodic_tasks() {
     follow_settings();  // after a snapshot, which no entry may follow
     disk_policy_->poll();
     snapshots_->poll();
+    full_follower_->poll(environment_.now());
     checkpoints_->poll(environment_.now());
     contact_->poll();
     recorder_->poll();

@@ -30,6 +30,7 @@
 #include "service/server/disk/checkpoints.h"
 #include "service/server/disk/disk_policy.h"
 #include "service/server/disk/disk_space.h"
+#include "service/server/disk/full_follower.h"
 #include "service/server/disk/state_snapshots.h"
 #include "service/server/disk/storage.h"
 #include "service/server/event_recorder.h"
@@ -114,7 +115,7 @@ http::Options http_options(const ServerConfig& config);
 
 class Member {
  public:
-  // For `ended`, see LocalMembership::Handlers.
+  // For `ended`, see LocalMembership::Handlers and FullFollower::Dependencies::rebuild.
   Member(MemberEnvironment environment, const ServerConfig& config, DataDirectory& data,
          Identity identity, MemberParts parts, std::function<void(const Error&)> ended);
   // Discards unwritten state, like a crash. For a clean shutdown, call finish() first.
@@ -173,6 +174,7 @@ class Member {
   const std::shared_ptr<MemberTls> tls_;
   const DiskBudget budget_;
   DiskSpace space_;
+  Ballast ballast_;
 
   // In construction order: later components refer to earlier ones.
   std::unique_ptr<LogFiles> files_;
@@ -198,6 +200,7 @@ class Member {
   frontend::MemoryBudget client_memory_{environment_.timer, config_.client_memory};
   std::unique_ptr<Api> api_;
   std::unique_ptr<DiskPolicy> disk_policy_;
+  std::unique_ptr<FullFollower> full_follower_;
   std::unique_ptr<EventRecorder> recorder_;
   std::unique_ptr<raft::Transport> transport_;
   std::unique_ptr<Roster> roster_;  // null without a cluster file

@@ -1,10 +1,11 @@
 #include "service/store/lmdb_database.h"
 
 #include <fcntl.h>
+#include <linux/fs.h>
 #include <lmdb.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -51,13 +52,30 @@ MDB_txn* begin(MDB_env* env, unsigned flags) {
   return txn;
 }
 
-// A file system that fills up does a short write, which LMDB reports as EIO.
-bool is_on_full_disk(MDB_env* env) {
-  constexpr std::uint64_t kNearlyFullBytes = std::uint64_t{4} << 20;
-  mdb_filehandle_t file = -1;
-  struct statvfs system = {};
-  if (mdb_env_get_fd(env, &file) != MDB_SUCCESS || ::fstatvfs(file, &system) != 0) return false;
-  return std::uint64_t{system.f_bavail} * system.f_frsize < kNearlyFullBytes;
+// Frees the transaction whether or not it succeeds. A full disk or a quota causes a short write,
+// which LMDB reports as EIO. Only a write or sync that has really failed also sets errno to that.
+void commit_transaction(MDB_txn* txn) {
+  errno = 0;
+  const int code = mdb_txn_commit(txn);
+  lmdb_check(code == EIO && errno != EIO ? ENOSPC : code, "txn_commit");
+}
+
+// LMDB writes its lock file through a mapping, where a lack of space raises SIGBUS. So a new one
+// gets its blocks first and, on btrfs, keeps them when it is overwritten.
+Status allocate_lock_file(const std::filesystem::path& path) {
+  constexpr off_t kLockFileBytes = 8192;
+  const FileDescriptor file(::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+  if (!file.valid()) return {};  // it exists, or LMDB reports the error
+  int flags = 0;
+  if (::ioctl(file.get(), FS_IOC_GETFLAGS, &flags) == 0) {
+    flags |= FS_NOCOW_FL;
+    ::ioctl(file.get(), FS_IOC_SETFLAGS, &flags);
+  }
+  errno = ::posix_fallocate(file.get(), 0, kLockFileBytes);
+  if (errno != ENOSPC && errno != EDQUOT) return {};
+  const Error error = file_error("allocate", path);
+  ::unlink(path.c_str());
+  return error;
 }
 
 // Records from below kLargeStateLevel may span many pages, which would be read one at a time.
@@ -153,10 +171,7 @@ class LmdbWrite final : public WriteTransaction {
                    {reinterpret_cast<const char*>(&*next_layer_), sizeof *next_layer_});
     }
     close_cursors();
-    MDB_env* const env = mdb_txn_env(txn_);
-    // Frees the transaction whether or not it succeeds.
-    const int code = mdb_txn_commit(std::exchange(txn_, nullptr));
-    lmdb_check(code == EIO && is_on_full_disk(env) ? ENOSPC : code, "txn_commit");
+    commit_transaction(std::exchange(txn_, nullptr));
   }
 
  private:
@@ -315,7 +330,7 @@ class LmdbDatabase final : public Database {
       MDB_val v = val_of(kStoreVersion);
       lmdb_check(mdb_put(txn.get(), databases_.properties, &k, &v, 0), "put");
     }
-    lmdb_check(mdb_txn_commit(txn.release()), "txn_commit");
+    commit_transaction(txn.release());
   }
 
   std::filesystem::path directory_;
@@ -329,8 +344,10 @@ Result<std::unique_ptr<Database>> open_database(const std::filesystem::path& dir
   std::error_code error;
   std::filesystem::create_directories(directory, error);
   if (error) {
-    return make_error(ErrorCode::kIo, "cannot create {}: {}", directory.string(), error.message());
+    errno = error.value();
+    return file_error("create", directory);
   }
+  if (Status made = allocate_lock_file(directory / kLockFile); !made.ok()) return made.error();
   auto database = std::make_unique<LmdbDatabase>(directory, is_draft);
   try {
     database->open(map_bytes);

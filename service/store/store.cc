@@ -153,6 +153,11 @@ class Store::Impl {
     if (!replacing_ && std::exchange(storage_full_, false)) step();
   }
 
+  std::uint64_t pending_bytes() const {
+    const auto frozen = static_cast<double>(frozen_ != nullptr ? frozen_->bytes() : 0);
+    return active_->bytes() + static_cast<std::uint64_t>(frozen * (1 - progress_));
+  }
+
   void reclaim(Database::Room room) {
     std::erase_if(pinned_, [](const auto& transaction) { return transaction.expired(); });
     room.pinned = is_pinned();
@@ -188,6 +193,7 @@ class Store::Impl {
     } catch (const DatabaseFailure& failure) {
       die(failure.error);
     }
+    stats.failed_writes = failed_writes_;
     return stats;
   }
   const DurationHistogram& checkpoint_durations() const { return checkpoint_durations_; }
@@ -271,11 +277,12 @@ class Store::Impl {
     if (!reclaiming_) return;
     reclaim_due_ = false;
     writer_.run(
-        [database = database_.get()]() -> Result<Database::Reclaimed> {
+        [this, database = database_.get()]() -> Result<Database::Reclaimed> {
           try {
             return database->reclaim();
           } catch (const DatabaseFailure& failure) {
             if (failure.error.code != ErrorCode::kStorageFull) return failure.error;
+            ++failed_writes_;
             return Database::Reclaimed::kNeedsRoom;
           }
         },
@@ -325,6 +332,7 @@ class Store::Impl {
       if (step.done.error().code != ErrorCode::kStorageFull)
         return failed_(explain(step.done.error()));
       storage_full_ = stuck_ = true;
+      ++failed_writes_;
       return;
     }
     stuck_ = false;
@@ -417,6 +425,7 @@ class Store::Impl {
   double progress_ = 0;
   bool storage_full_ = false;
   bool stuck_ = false;  // since the disk was found full, until a step succeeds
+  std::atomic<std::uint64_t> failed_writes_ = 0;
   std::chrono::steady_clock::time_point checkpoint_began_;
   DurationHistogram checkpoint_durations_;
   DurationHistogram step_durations_;
@@ -482,6 +491,9 @@ bool Store::storage_full() const {
 }
 void Store::retry_checkpoint() {
   impl_->retry_checkpoint();
+}
+std::uint64_t Store::pending_bytes() const {
+  return impl_->pending_bytes();
 }
 void Store::pin(std::function<void(Result<PinnedState>)> done) {
   impl_->pin(std::move(done));

@@ -73,6 +73,8 @@ class Store final : public Tables {
   // True if a checkpoint is paused because the disk is full. retry_checkpoint() resumes it.
   bool storage_full() const;
   void retry_checkpoint();
+  // The approximate size of the changes that are not on disk yet.
+  std::uint64_t pending_bytes() const;
 
   // Gives unused space back to the file system, in the background and within that room. Cheap if
   // there is nothing to do; call it a few times per second.
@@ -99,6 +101,7 @@ class Store final : public Tables {
     std::uint64_t checkpoints = 0;
     std::uint64_t overlay_bytes = 0;
     Database::Space disk;
+    std::uint64_t failed_writes = 0;  // steps that found the disk full
   };
   Stats stats() const;
   // Of the finished checkpoints, in real time.

@@ -15,6 +15,7 @@ constexpr std::size_t kWritesWaitingMax = 8192;
 // The history that is kept even on a full disk.
 constexpr std::uint64_t kHistoryBytesMin = limits::kMiB;
 constexpr seconds kCompactTimeout{10};
+constexpr std::uint64_t kPollEveryBytes = 2 * limits::kMiB;
 
 }  // namespace
 
@@ -26,18 +27,50 @@ std::optional<Error> DiskPolicy::refuse_writes() const {
   return error;
 }
 
-void DiskPolicy::poll() {
+std::uint64_t DiskPolicy::pending_bytes() const {
+  return deps_.store.pending_bytes() + deps_.node.core().unapplied_bytes();
+}
+
+void DiskPolicy::poll_if_written() {
+  const std::uint64_t pending = pending_bytes();
+  pending_bytes_ = std::min(pending_bytes_, pending);
+  if (pending >= pending_bytes_ + kPollEveryBytes) poll();
+}
+
+void DiskPolicy::poll_space() {
   const bool has_history = deps_.state.oldest_within(kHistoryBytesMin) > deps_.state.compacted() ||
                            deps_.state.compacting();
-  deps_.space.poll({.reusable = deps_.store.stats().disk.free_bytes,
+  const Store::Stats store = deps_.store.stats();
+  const std::uint64_t log_waits = deps_.log_files != nullptr ? deps_.log_files->waits() : 0;
+  pending_bytes_ = pending_bytes();
+  deps_.space.poll({.reusable = store.disk.free_bytes,
                     .log_room = deps_.log.stats().room_bytes,
                     .checkpoint_blocked = deps_.store.storage_full(),
-                    .pinned = deps_.store.is_pinned()},
+                    .pinned = deps_.store.is_pinned(),
+                    .log_blocked = std::exchange(log_waits_, log_waits) != log_waits,
+                    .pending = pending_bytes_,
+                    .state_bytes = store.disk.file_bytes,
+                    .log_bytes = deps_.log.stats().disk_bytes,
+                    .ballast = deps_.ballast.bytes(),
+                    .quota = deps_.ballast.quota()},
                    has_history);
+  deps_.ballast.poll(
+      deps_.space,
+      {.failed_writes = store.failed_writes + log_waits + deps_.snapshots.failed_writes(),
+       .snapshot = deps_.snapshots.is_receiving()},
+      deps_.worker, deps_.clock.now());
+}
+
+void DiskPolicy::poll() {
+  poll_space();
   const DiskUsage& usage = deps_.space.usage();
   deps_.store.reclaim({.available = usage.total == 0 ? UINT64_MAX : usage.available,
                        .spare = deps_.space.temporary_bytes_max()});
-  deps_.checkpoints.set_low_space(deps_.space.level() >= DiskLevel::kShort);
+  // The budgets of the log and of checkpoints were chosen before a quota was known.
+  deps_.checkpoints.set_low_space(
+      deps_.space.level() >= DiskLevel::kShort ||
+      (usage.quota != 0 && usage.free() < disk_budget(UINT64_MAX).reserve));
+  deps_.node.set_log_bytes_kept(std::min(log_bytes_kept_, disk_budget(usage.quota).log_bytes_kept));
   const SpaceStatus& space_status = deps_.api.space_status();
   deps_.applier.limit_deletes(space_status.delete_bytes_max);
   const bool refuses =

@@ -41,6 +41,19 @@ SpaceStatus::Amount amount_at(DiskLevel level) {
   return level == DiskLevel::kShort ? SpaceStatus::Amount::kShort : SpaceStatus::Amount::kEnough;
 }
 
+// The limit that the file system's free space does not show, if there is one.
+std::string hidden_limit(const DiskUsage& usage) {
+  if (usage.lacks_inodes) return "; the file system has no free inodes: remove other files from it";
+  if (usage.quota != 0) {
+    return fmt::format("; a disk quota limits this member to about {}: raise it, or delete keys",
+                       format_size(usage.quota));
+  }
+  const bool is_blocked = usage.checkpoint_blocked || usage.log_blocked;
+  return is_blocked && usage.available >= usage.ballast + kAmpleBytes
+             ? "; the file system refuses writes nevertheless: check for a disk quota"
+             : "";
+}
+
 }  // namespace
 
 Result<DiskUsage> read_disk_usage(const std::filesystem::path& directory) {
@@ -54,7 +67,8 @@ Result<DiskUsage> read_disk_usage(const std::filesystem::path& directory) {
                       std::generic_category().message(errno));
   }
   return DiskUsage{.total = std::uint64_t{system.f_blocks} * system.f_frsize,
-                   .available = std::uint64_t{system.f_bavail} * system.f_frsize};
+                   .available = std::uint64_t{system.f_bavail} * system.f_frsize,
+                   .lacks_inodes = system.f_files != 0 && system.f_favail == 0};
 }
 
 DiskBudget disk_budget(std::uint64_t disk_bytes) {
@@ -81,14 +95,16 @@ DiskLevel disk_level(const DiskUsage& usage, std::uint64_t reserve, bool has_his
   const auto is_used_up = [&](std::uint64_t bytes, DiskLevel level) {
     return bytes < (before >= level ? 2 * log_headroom : log_headroom);
   };
-  if (is_used_up(usage.available + usage.log_room, DiskLevel::kExhausted)) {
+  if (is_used_up(usage.available + usage.log_room, DiskLevel::kExhausted) ||
+      is_used_up(excess(free, usage.pending + log_headroom), DiskLevel::kExhausted)) {
     return DiskLevel::kExhausted;
   }
   const bool starts_refusing =
       free < reserve - 2 * step || (free < reserve && !has_history_to_compact);
   const bool keeps_refusing =
       (before >= DiskLevel::kFull && is_below(reserve, DiskLevel::kFull, step)) ||
-      is_used_up(usage.available, DiskLevel::kFull) || usage.checkpoint_blocked;
+      is_used_up(usage.available, DiskLevel::kFull) || usage.checkpoint_blocked ||
+      usage.log_blocked;
   if (starts_refusing || keeps_refusing) return DiskLevel::kFull;
   // Hysteresis, so that history is not compacted again every few seconds.
   if (is_below(reserve, DiskLevel::kShort, reserve / 2)) return DiskLevel::kShort;
@@ -104,6 +120,7 @@ std::string room_to_resume(const DiskUsage& usage, std::uint64_t reserve) {
     conditions.push_back(format_size(outside) + " are free outside the state file");
   }
   if (usage.checkpoint_blocked) conditions.emplace_back("the pending checkpoint fits");
+  if (usage.log_blocked) conditions.emplace_back("the log can be written");
   return fmt::format("{}", fmt::join(conditions, " and "));
 }
 
@@ -116,7 +133,13 @@ void DiskSpace::poll(const DiskUsage& inside, bool has_history_to_compact) {
   if (!usage.ok() || usage->total == 0) return;  // keep the last known values
   usage_ = inside;
   usage_.total = usage->total;
-  usage_.available = usage->available;
+  usage_.available = usage->available + inside.ballast;
+  usage_.lacks_inodes = usage->lacks_inodes;
+  if (inside.quota != 0) {
+    usage_.total = std::min(usage_.total, inside.quota);
+    usage_.available =
+        std::min(usage_.available, excess(inside.quota, inside.state_bytes + inside.log_bytes));
+  }
   reserve_ = configured_reserve_.value_or(disk_budget(usage_.total).reserve);
   const DiskLevel before =
       std::exchange(level_, disk_level(usage_, reserve_, has_history_to_compact, level_));
@@ -132,8 +155,8 @@ void DiskSpace::poll(const DiskUsage& inside, bool has_history_to_compact) {
   if (level_ != before) log_change(before);
 }
 
-bool DiskSpace::may_receive(const raft::Message& message) const {
-  return level_ < DiskLevel::kExhausted || fits_log(usage_, message);
+bool DiskSpace::log_has_room() const {
+  return usage_.available + usage_.log_room >= log_headroom_for(reserve_);
 }
 
 bool fits_log(const DiskUsage& usage, const raft::Message& message) {
@@ -147,18 +170,32 @@ bool fits_log(const DiskUsage& usage, const raft::Message& message) {
   return bytes <= (usage.available + usage.log_room) / kFreeSpaceDivisor;
 }
 
+std::uint64_t DiskSpace::working_bytes() const {
+  return std::min(reserve_, disk_budget(usage_.total).reserve) / 2;
+}
+
 std::uint64_t DiskSpace::temporary_bytes_max() const {
   if (usage_.total == 0) return UINT64_MAX;  // unknown
-  const std::uint64_t kept = std::min(reserve_, disk_budget(usage_.total).reserve) / 2;
-  return usage_.available > kept ? usage_.available - kept : 0;
+  return excess(usage_.available, working_bytes());
+}
+
+// It may borrow from the reserve what the replaced state gives back.
+std::uint64_t DiskSpace::snapshot_bytes_max() const {
+  if (usage_.total == 0) return UINT64_MAX;
+  return std::min(state_bytes_max(), excess(usage_.available, working_bytes() / 16));
+}
+
+std::uint64_t DiskSpace::state_bytes_max() const {
+  return excess(usage_.available + usage_.state_bytes, working_bytes());
 }
 
 std::string DiskSpace::describe_space() const {
   const std::string resume = level_ >= DiskLevel::kFull ? room_to_resume(usage_, reserve_) : "";
   return fmt::format(
-      "{} are free in {} ({} of them inside the state file), and {} are kept in reserve{}{}{}",
+      "{} are free in {} ({} of them inside the state file), and {} are kept in reserve{}{}{}{}",
       format_size(usage_.free()), directory_.string(), format_size(usage_.reusable),
-      format_size(reserve_), resume.empty() ? "" : "; writes resume once ", resume,
+      format_size(reserve_), hidden_limit(usage_), resume.empty() ? "" : "; writes resume once ",
+      resume,
       usage_.pinned ? "; a snapshot or backup is being sent, and space returns only after it" : "");
 }
 
@@ -171,7 +208,10 @@ void DiskSpace::log_change(DiskLevel before) const {
   } else if (begins(DiskLevel::kFull)) {
     spdlog::error("the disk is full: this member has no room for new data; {}", space);
   } else if (begins(DiskLevel::kShort)) {
-    spdlog::warn("disk space is below the reserve: compacting history; {}", space);
+    spdlog::warn(
+        "disk space is below the reserve: history is compacted if that holds for the leader or a "
+        "majority; {}",
+        space);
   } else if (begins(DiskLevel::kLow)) {
     spdlog::warn("disk space is low; {}", space);
   } else if (ends(DiskLevel::kFull)) {

@@ -22,13 +22,28 @@
 
 namespace coord::service {
 
+// A write that fails although the file system has this much free has met another limit.
+inline constexpr std::uint64_t kAmpleBytes = 16 * limits::kMiB;
+
+// Saturating subtraction.
+constexpr std::uint64_t excess(std::uint64_t bytes, std::uint64_t over) {
+  return bytes > over ? bytes - over : 0;
+}
+
 struct DiskUsage {
-  std::uint64_t total = 0;          // size of the file system; 0: unknown
-  std::uint64_t available = 0;      // free in the file system for this process
+  std::uint64_t total = 0;          // size of the file system, or the quota; 0: unknown
+  std::uint64_t available = 0;      // free in it for this process, with the ballast
   std::uint64_t reusable = 0;       // free inside the state file
   std::uint64_t log_room = 0;       // free inside the log's files
   bool checkpoint_blocked = false;  // a checkpoint is blocked by lack of space
   bool pinned = false;              // a snapshot or backup keeps freed space from returning
+  bool log_blocked = false;
+  bool lacks_inodes = false;
+  std::uint64_t pending = 0;  // committed, and not yet in the state's files
+  std::uint64_t state_bytes = 0;
+  std::uint64_t log_bytes = 0;
+  std::uint64_t ballast = 0;
+  std::uint64_t quota = 0;  // the measured limit on those three; 0: none is known
 
   std::uint64_t free() const { return available + reusable; }
 };
@@ -55,7 +70,7 @@ enum class DiskLevel : std::uint8_t {
   kLow,        // below twice the reserve: warn
   kShort,      // below the reserve: compact history
   kFull,       // compaction was not enough: refuse new data
-  kExhausted,  // the log is nearly full too: accept only small entries from the leader
+  kExhausted,  // the reserve is nearly used up: see full_follower.h
 };
 // `before` is the previous level. Hysteresis: leaving a level takes somewhat more free space than
 // the threshold for entering it.
@@ -84,11 +99,14 @@ class DiskSpace {
   DiskLevel level() const { return level_; }
   // The level in the form that the leader and this member's API use.
   const SpaceStatus& space_status() const { return space_status_; }
-  // Whether a message may be passed to the core. If not, it is dropped as if lost, and the leader
-  // resends it later. Heartbeats and votes always pass.
-  bool may_receive(const raft::Message& message) const;
+  bool log_has_room() const;
+  // The part of the reserve that deletes and their checkpoints need.
+  std::uint64_t working_bytes() const;
   // The space available for temporary files.
   std::uint64_t temporary_bytes_max() const;
+  // The space for a received snapshot: beside the present state, and without it.
+  std::uint64_t snapshot_bytes_max() const;
+  std::uint64_t state_bytes_max() const;
 
  private:
   std::string describe_space() const;

@@ -196,15 +196,20 @@ std::string StateSnapshots::why_no_room() const {
   return is_current ? describe_refusal() : "";
 }
 
+bool StateSnapshots::fits_only_alone(Index after) const {
+  const Disk disk = options_.disk();
+  return refused_.last > after && refused_.bytes > disk.for_snapshot &&
+         refused_.bytes <= disk.for_state;
+}
+
 std::string StateSnapshots::describe_refusal() const {
   const std::uint64_t room = options_.disk().for_snapshot;
-  const std::uint64_t missing = refused_.bytes - std::min(refused_.bytes, room);
-  const bool fits_alone = store_.stats().disk.file_bytes >= missing;
   return fmt::format(
       "has not enough disk space for the leader's state (it needs {} in {}, and can spare {}: free "
-      "space there or enlarge the disk{})",
+      "space there, enlarge the disk, or delete keys and compact{})",
       format_size(refused_.bytes), options_.directory.string(), format_size(room),
-      fits_alone ? ", or restart it with --rebuild, which discards its old state first" : "");
+      fits_only_alone({}) ? "; otherwise it tries --rebuild, which discards its old state first"
+                          : "");
 }
 
 // Starts over with the snapshot of this chunk, if it is the first one.
@@ -288,8 +293,9 @@ void StateSnapshots::store(raft::SnapshotChunk chunk,
         // whole of it was rejected.
         if (!written.failure || written.failure->code == ErrorCode::kCorrupt) return done(end);
         discard();
-        done(written.failure->code == ErrorCode::kStorageFull ? refuse(*incoming)
-                                                              : *written.failure);
+        if (written.failure->code != ErrorCode::kStorageFull) return done(*written.failure);
+        ++failed_writes_;
+        done(refuse(*incoming));
       });
 }
 
@@ -312,7 +318,10 @@ void StateSnapshots::finish(raft::LogId last, std::function<void(Result<Received
       [this, incoming = incoming_, done = std::move(done)](Built built) {
         if (incoming != incoming_) return done(dropped());
         staged_ = std::move(built.database);
-        if (!built.received.ok()) discard();
+        if (!built.received.ok()) {
+          if (built.received.error().code == ErrorCode::kStorageFull) ++failed_writes_;
+          discard();
+        }
         done(std::move(built.received));
       });
 }

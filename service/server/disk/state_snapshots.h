@@ -36,6 +36,7 @@ class StateSnapshots final : public raft::SnapshotStore {
     std::uint64_t available = UINT64_MAX;  // in the file system
     std::uint64_t reserve = 0;
     std::uint64_t for_snapshot = UINT64_MAX;  // what a received snapshot may still take
+    std::uint64_t for_state = 0;              // the same if the present state were gone
   };
   struct Options {
     std::filesystem::path directory;  // owned by this object, which empties it
@@ -76,6 +77,11 @@ class StateSnapshots final : public raft::SnapshotStore {
   void poll();
   // Empty unless the leader's snapshot does not fit on the disk. To follow the member's name.
   std::string why_no_room() const;
+  // Whether such a snapshot ends after that entry, and would fit without the present state.
+  bool fits_only_alone(Index after) const;
+  bool is_receiving() const { return incoming_ != nullptr; }
+  // Counts the snapshots that seemed to fit, but could not be written.
+  std::uint64_t failed_writes() const { return failed_writes_; }
 
  private:
   // A snapshot that is being received.
@@ -131,6 +137,7 @@ class StateSnapshots final : public raft::SnapshotStore {
   std::shared_ptr<Database> staged_;
   std::uint64_t overhead_bytes_ = 0;  // SnapshotLoader::overhead_bytes(), at most, since an install
   Refused refused_;
+  std::uint64_t failed_writes_ = 0;
 
   std::atomic<bool> stopping_ = false;
   const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);

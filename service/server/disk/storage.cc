@@ -140,10 +140,11 @@ LogFiles::~LogFiles() {
   if (finished_) finished_->release();
 }
 
-bool LogFiles::wait_for_space() const {
+bool LogFiles::wait_for_space() {
   constexpr milliseconds kPause{50};
-  if (!stopping_) std::this_thread::sleep_for(kPause);
-  return !stopping_;
+  ++waits_;
+  if (may_wait_) std::this_thread::sleep_for(kPause);
+  return may_wait_;
 }
 
 void LogFiles::listen() {

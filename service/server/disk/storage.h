@@ -3,6 +3,7 @@
 
 #include <asio/posix/stream_descriptor.hpp>
 #include <atomic>
+#include <cstdint>
 #include <filesystem>
 #include <memory>
 #include <optional>
@@ -34,9 +35,12 @@ class LogFiles {
   raft::FileSystem& file_system() { return file_system_; }
 
   // See LogOptions::wait_for_space.
-  bool wait_for_space() const;
+  bool wait_for_space();
+  std::uint64_t waits() const { return waits_; }
+  // Until this call wait_for_space() gives up, because nothing would release the ballast.
+  void start_waiting() { may_wait_ = true; }
   // Makes wait_for_space() give up, because the process is exiting.
-  void stop_waiting() { stopping_ = true; }
+  void stop_waiting() { may_wait_ = false; }
 
  private:
   void listen();
@@ -45,7 +49,8 @@ class LogFiles {
       background_;  // null if asynchronous I/O is unavailable
   std::optional<asio::posix::stream_descriptor> finished_;
   raft::PosixFileSystem file_system_;
-  std::atomic<bool> stopping_ = false;
+  std::atomic<bool> may_wait_ = false;
+  std::atomic<std::uint64_t> waits_ = 0;
 };
 
 }  // namespace coord::service

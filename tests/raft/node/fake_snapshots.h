@@ -73,6 +73,7 @@ class FakeStore final : public SnapshotStore {
   }
   Status room_to_send() const override { return room; }
   void store(SnapshotChunk chunk, std::function<void(Result<std::uint64_t>)> done) override {
+    if (!room.ok()) return later_.add([this, done = std::move(done)] { done(room.error()); });
     if (chunk.offset == stored) stored += chunk.data.size();
     later_.add([this, done = std::move(done)] { done(stored); });
   }

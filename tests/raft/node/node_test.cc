@@ -606,6 +606,24 @@ TEST_F(LogAfterASnapshot, IsCut_WhenTheDiskHasNoRoom) {
   EXPECT_GT(cut() - last_, 15u);
 }
 
+TEST_F(LogAfterASnapshot, RequestedSnapshot_IsReleasedWhenRefused_AndReopenedAfterAPause) {
+  const auto is_open_after = [&](std::uint64_t peer, SnapshotReply reply) {
+    receive(peer, node_->term().value(), reply);
+    for (int turn = 0; turn < 3; ++turn) {
+      pump();
+      later_.run();
+    }
+    return store_.snapshot.use_count() > 1;
+  };
+  EXPECT_FALSE(is_open_after(2, {})) << "this member lacks nothing";
+  EXPECT_TRUE(is_open_after(4, {}));
+  EXPECT_FALSE(is_open_after(4, {.last = store_.snapshot->last(), .id = store_.snapshot->id()}));
+  write_for(seconds(1));
+  EXPECT_FALSE(is_open_after(4, {}));
+  write_for(seconds(2));
+  EXPECT_TRUE(is_open_after(4, {}));
+}
+
 TEST_F(NodeTest, Log_IsNotCut_WhenRetentionIsUnlimited) {
   log_bytes_kept_ = std::uint64_t{1} << 62;
   applied_before_ = at(1, 100);

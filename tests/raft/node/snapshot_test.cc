@@ -389,6 +389,13 @@ TEST_F(SnapshotReceiverTest, Receiver_ReportsProgressAndCompletion) {
   EXPECT_EQ(received_[0].configuration, voters({1, 2, 3}));
 }
 
+TEST_F(SnapshotReceiverTest, SnapshotThatDoesNotFit_IsRefusedAtOnce) {
+  store_.room = make_error(ErrorCode::kStorageFull, "no room");
+  arrive(0, 100);
+  EXPECT_EQ(stored(), std::vector<std::uint64_t>{0});
+  EXPECT_EQ(answered_, std::vector<std::uint64_t>{0});
+}
+
 TEST_F(SnapshotReceiverTest, CorruptSnapshot_IsRequestedAgainFromTheStart) {
   store_.damaged = true;
   arrive(0, 300);

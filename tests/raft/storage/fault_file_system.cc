@@ -176,8 +176,8 @@ std::uint64_t FaultFileSystem::bytes_in_use() const {
 }
 
 Status FaultFileSystem::sync_inode(const InodePtr& inode) {
-  Status allowed = std::exchange(fail_sync_, false) ? Status(make_error(ErrorCode::kIo, "injected"))
-                                                    : operate([] {});
+  const auto failure = std::exchange(fail_sync_, std::nullopt);
+  Status allowed = failure ? Status(make_error(*failure, "injected")) : operate([] {});
   if (stopped_) return allowed;
   const std::uint64_t through = inode->first_unsynced + inode->unsynced.size();
   const Step step{Step::Kind::kSync, inode, through, !allowed.ok()};

@@ -38,7 +38,7 @@ class FaultFileSystem final : public FileSystem {
   void stop_at_operation(std::uint64_t n) { stop_at_ = operations_ + n; }
   bool stopped() const { return stopped_; }
   // The next sync fails.
-  void fail_next_sync() { fail_sync_ = true; }
+  void fail_next_sync(ErrorCode code = ErrorCode::kIo) { fail_sync_ = code; }
   // Limits the total size of all files.
   void set_capacity(std::uint64_t bytes) { capacity_ = bytes; }
 
@@ -203,7 +203,7 @@ class FaultFileSystem final : public FileSystem {
   std::uint64_t operations_ = 0;
   std::optional<std::uint64_t> fail_at_;
   std::optional<std::uint64_t> stop_at_;
-  bool fail_sync_ = false;
+  std::optional<ErrorCode> fail_sync_;
   std::uint64_t capacity_ = UINT64_MAX;
   bool stopped_ = false;
   std::uint64_t life_ = 0;

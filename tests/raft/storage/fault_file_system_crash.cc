@@ -35,7 +35,7 @@ void FaultFileSystem::restart() {
   stopped_ = false;
   fail_at_.reset();
   stop_at_.reset();
-  fail_sync_ = false;
+  fail_sync_.reset();
   ++life_;
 }
 

@@ -226,6 +226,24 @@ TEST_F(LogTest, FullDisk_CausesSmallerSegments_ThenWaiting) {
   EXPECT_EQ(log->recovered().last, at(1, last)) << "nothing is lost";
 }
 
+// The failed sync loses its data, so another sync alone would not do.
+TEST_F(LogTest, Overwrite_WithoutSpace_IsRepeatedWithAllItsData) {
+  options_.wait_for_space = [] { return true; };
+  auto log = open();
+  write(*log, {append({entry(1, 1, 10)})});
+  files_.fail_next_sync(ErrorCode::kStorageFull);
+  write(*log, {append({entry(1, 2, 10)})});
+  files_.fail_next_sync(ErrorCode::kStorageFull);
+  const std::vector<Durable> batch = {append({entry(1, 3, 10)})};
+  Status written;
+  ASSERT_TRUE(log->begin_write(batch, [&](Status status) { written = std::move(status); }));
+  files_.report_write();
+  ASSERT_FALSE(written.ok());
+  EXPECT_TRUE(log->write({}).ok());
+  files_.power_cut(1);
+  EXPECT_EQ(open()->recovered().last, at(1, 3));
+}
+
 TEST_F(LogTest, FullDisk_FailsTheWrite_WhenNotWaitingForSpace) {
   options_.prepare_in_background = false;
   options_.wait_for_space = [] { return false; };

@@ -206,6 +206,18 @@ TEST_F(LogWriterTest, Loop_Writes_OnlyAfterTheThreadsCompletionsHaveRun) {
   EXPECT_EQ(gate_.called().back(), "begin 1");
 }
 
+TEST_F(LogWriterTest, WriteFromTheLoop_WithoutSpace_IsFinishedByTheThread) {
+  gate_.may_begin = true;
+  start();
+  writer_->submit(batch(1));
+  gate_.end_begun(make_error(ErrorCode::kStorageFull, "full"));
+  EXPECT_TRUE(persisted_.empty());
+  gate_.allow(1);
+  ASSERT_TRUE(loop_.run_until([&] { return !persisted_.empty() || !failures_.empty(); }));
+  EXPECT_EQ(persisted_, std::vector<Ticket>{Ticket(1)});
+  EXPECT_EQ(gate_.called(), (std::vector<std::string>{"begin 1", "write 1"}));
+}
+
 TEST_F(LogWriterTest, FailedWriteFromTheLoop_IsReportedOnce_AndNothingIsPersistedAfterIt) {
   gate_.may_begin = true;
   gate_.allow(10);

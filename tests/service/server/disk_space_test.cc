@@ -45,7 +45,9 @@ constexpr Row kTable[] = {
     {9, 400, 2, true, kEnough, kFull, "but it can use space in its own files"},
     {15, 400, 20, true, kFull, kFull, ""},
     {15, 400, 0, true, kExhausted, kExhausted, ""},
-    {20, 0, 0, true, kExhausted, kFull, ""},
+    {19, 0, 20, true, kFull, kExhausted, "room is kept for a snapshot"},
+    {29, 0, 0, true, kExhausted, kExhausted, ""},
+    {30, 0, 0, true, kExhausted, kFull, ""},
     {20, 400, 0, true, kExhausted, kEnough, ""},
     {0, 0, 0, false, kEnough, kExhausted, ""},
 };

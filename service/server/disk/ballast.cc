@@ -1,0 +1,135 @@
+#include "service/server/disk/ballast.h"
+
+#include <fcntl.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <utility>
+
+namespace coord::service {
+
+namespace {
+
+constexpr const char* kBallastFile = "ballast";
+// The unit of allocation. btrfs frees an extent only as a whole.
+constexpr std::uint64_t kBallastStepBytes = 4 * limits::kMiB;
+// Never released while the member runs: a start or a rebuild must write a few small files.
+constexpr std::uint64_t kBallastBytesMin = 256 * limits::kKiB;
+// A measurement briefly takes all that is left of the quota, so it is rare unless writes fail.
+constexpr seconds kMeasureIntervalFull{2};
+constexpr seconds kMeasureIntervalLow{30};
+
+// Beyond this the kernel sends SIGXFSZ.
+std::uint64_t file_size_limit() {
+  rlimit limit{};
+  return ::getrlimit(RLIMIT_FSIZE, &limit) == 0 ? limit.rlim_cur : UINT64_MAX;
+}
+
+}  // namespace
+
+Ballast::Ballast(std::filesystem::path directory)
+    : directory_(std::move(directory)),
+      file_(::open((directory_ / kBallastFile).c_str(), O_RDWR | O_NOFOLLOW | O_CLOEXEC)) {
+  struct stat status = {};
+  if (!file_.valid() || ::fstat(file_.get(), &status) != 0) return;
+  // A copy of the file may be sparse.
+  bytes_ = static_cast<std::uint64_t>(std::min<off_t>(status.st_size, status.st_blocks * 512));
+}
+
+bool Ballast::remove(const std::filesystem::path& directory) {
+  return ::unlink((directory / kBallastFile).c_str()) == 0;
+}
+
+bool Ballast::is_spent() const {
+  return bytes_ <= kBallastBytesMin;
+}
+
+void Ballast::poll(const DiskSpace& space, Demand demand, Worker& worker, Instant now) {
+  if (resizing_) return;
+  const std::uint64_t wanted = std::max(target(space, demand), std::min(bytes(), kBallastBytesMin));
+  if (std::exchange(failed_writes_, demand.failed_writes) != demand.failed_writes) {
+    suspects_quota_ = space.reserve() > 0;
+  }
+  const auto is_due = [&](DiskLevel level, Duration interval) {
+    return (suspects_quota_ || (quota_ != 0 && space.level() >= level)) &&
+           now - measured_at_ >= interval;
+  };
+  const bool measures = is_due(DiskLevel::kFull, kMeasureIntervalFull) ||
+                        is_due(DiskLevel::kLow, kMeasureIntervalLow);
+  if (!measures && wanted == bytes_) return;
+  if (measures) {
+    measured_at_ = now;
+    suspects_quota_ = false;
+  }
+  resizing_ = true;
+  worker.run(
+      [this, wanted, measures] {
+        if (!measures) return resize(wanted);
+        // A quota that leaves more than this has no effect on the level.
+        const std::uint64_t far = 3 * disk_budget(UINT64_MAX).reserve;
+        const auto disk = read_disk_usage(directory_);
+        const std::uint64_t room = disk.ok() ? excess(disk->available, kAmpleBytes) : 0;
+        const auto stopped_at = resize(bytes_ + std::min(far, room));
+        resize(wanted);
+        return stopped_at;
+      },
+      [this, &space, measures](std::optional<std::uint64_t> stopped_at) {
+        resizing_ = false;
+        if (stopped_at) {
+          quota_ = space.usage().state_bytes + space.usage().log_bytes + *stopped_at;
+        } else if (measures) {
+          quota_ = 0;
+        }
+      });
+}
+
+std::uint64_t Ballast::target(const DiskSpace& space, Demand demand) const {
+  const auto whole_steps = [](std::uint64_t size) { return size - size % kBallastStepBytes; };
+  const DiskUsage& usage = space.usage();
+  const std::uint64_t held = bytes_;
+  const std::uint64_t most = whole_steps(space.working_bytes());
+  const std::uint64_t outside = excess(usage.available, held);
+  if (demand.snapshot && outside < most) return 0;
+  // In parts, because a file that keeps growing takes whatever is released and not used.
+  if (demand.failed_writes != failed_writes_) return std::min(most, whole_steps(held / 4 * 3));
+  // A member with little data has little to free. Pending changes may be written twice.
+  const std::uint64_t useful = whole_steps(usage.state_bytes + 2 * usage.pending);
+  if (held >= std::min(most, useful)) return std::min({held, most, 2 * useful});
+  if (usage.checkpoint_blocked || usage.log_blocked || demand.snapshot) return held;
+  const std::uint64_t affordable = whole_steps(held + excess(outside, usage.pending + most / 2));
+  return std::max(held, std::min({most, useful, affordable}));
+}
+
+std::optional<std::uint64_t> Ballast::resize(std::uint64_t bytes) {
+  bytes = std::min(bytes, file_size_limit());
+  int failure = 0;
+  if (!file_.valid()) {
+    const int file = ::open((directory_ / kBallastFile).c_str(),
+                            O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (file < 0) failure = errno;
+    file_ = FileDescriptor(file);
+  }
+  while (failure == 0 && bytes_ < bytes) {
+    const std::uint64_t unit = bytes_ < kBallastBytesMin ? kBallastBytesMin : kBallastStepBytes;
+    const std::uint64_t step = std::min(bytes - bytes_, unit - bytes_ % unit);
+    // Not posix_fallocate(), which falls back to writing.
+    if (::fallocate(file_.get(), 0, static_cast<off_t>(bytes_), static_cast<off_t>(step)) == 0) {
+      bytes_ += step;
+    } else {
+      failure = errno;
+    }
+  }
+  // Also undoes a partial allocation.
+  bytes = std::min<std::uint64_t>(bytes, bytes_);
+  if (file_.valid() && ::ftruncate(file_.get(), static_cast<off_t>(bytes)) == 0) bytes_ = bytes;
+  if (failure == ENOSPC) {
+    const auto disk = read_disk_usage(directory_);
+    if (disk.ok() && disk->available >= kAmpleBytes && !disk->lacks_inodes) failure = EDQUOT;
+  }
+  return failure == EDQUOT ? std::optional(bytes) : std::nullopt;
+}
+
+}  // namespace coord::service

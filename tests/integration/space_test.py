@@ -100,7 +100,7 @@ class SpaceTest(unittest.TestCase):
                    == [False] * 3)
         self.cluster.members[1].kill()
         self.await_writes()
-        self.assertEqual(get(follower, "kv/kept/0?raw").body, VALUE)
+        self.assertEqual(get(follower, "kv/kept/0").body, VALUE)
 
     def test_Follower_takes_a_small_snapshot_and_keeps_its_id(self) -> None:
         self.create(3)
@@ -207,7 +207,7 @@ class SpaceTest(unittest.TestCase):
         member.kill()
         member.start()
         eventually("the quota is named again", lambda: b"disk quota" in put(member, "old/0").body)
-        self.assertEqual(get(member, "kv/kept/0?raw").body, VALUE)
+        self.assertEqual(get(member, "kv/kept/0").body, VALUE)
         run("btrfs", "qgroup", "limit", "2G", member.data)
         self.await_writes()
 

@@ -22,6 +22,17 @@ constexpr std::uint64_t kBallastBytesMin = 256 * limits::kKiB;
 constexpr seconds kMeasureIntervalFull{2};
 constexpr seconds kMeasureIntervalLow{30};
 
+std::uint64_t whole_steps(std::uint64_t bytes) {
+  return bytes - bytes % kBallastStepBytes;
+}
+
+// How far a measurement goes. A quota that leaves more has no effect on the level.
+std::uint64_t probe_bytes(const std::filesystem::path& directory) {
+  const auto disk = read_disk_usage(directory);
+  if (!disk.ok()) return 0;
+  return std::min(3 * disk_budget(disk->total).reserve, excess(disk->available, kAmpleBytes));
+}
+
 // Beyond this the kernel sends SIGXFSZ.
 std::uint64_t file_size_limit() {
   rlimit limit{};
@@ -54,7 +65,7 @@ void Ballast::poll(const DiskSpace& space, Demand demand, Worker& worker, Instan
     suspects_quota_ = space.reserve() > 0;
   }
   const auto is_due = [&](DiskLevel level, Duration interval) {
-    return (suspects_quota_ || (quota_ != 0 && space.level() >= level)) &&
+    return (suspects_quota_ || (quota_ != 0 && !demand.snapshot && space.level() >= level)) &&
            now - measured_at_ >= interval;
   };
   const bool measures = is_due(DiskLevel::kFull, kMeasureIntervalFull) ||
@@ -67,13 +78,10 @@ void Ballast::poll(const DiskSpace& space, Demand demand, Worker& worker, Instan
   resizing_ = true;
   worker.run(
       [this, wanted, measures] {
-        if (!measures) return resize(wanted);
-        // A quota that leaves more than this has no effect on the level.
-        const std::uint64_t far = 3 * disk_budget(UINT64_MAX).reserve;
-        const auto disk = read_disk_usage(directory_);
-        const std::uint64_t room = disk.ok() ? excess(disk->available, kAmpleBytes) : 0;
-        const auto stopped_at = resize(bytes_ + std::min(far, room));
-        resize(wanted);
+        const auto stopped_at = resize(measures ? bytes_ + probe_bytes(directory_) : wanted);
+        // At a quota, leave the writers some room at once.
+        const bool grew_to_quota = stopped_at && wanted > *stopped_at;
+        resize(grew_to_quota ? std::max(whole_steps(*stopped_at / 2), kBallastBytesMin) : wanted);
         return stopped_at;
       },
       [this, &space, measures](std::optional<std::uint64_t> stopped_at) {
@@ -87,7 +95,6 @@ void Ballast::poll(const DiskSpace& space, Demand demand, Worker& worker, Instan
 }
 
 std::uint64_t Ballast::target(const DiskSpace& space, Demand demand) const {
-  const auto whole_steps = [](std::uint64_t size) { return size - size % kBallastStepBytes; };
   const DiskUsage& usage = space.usage();
   const std::uint64_t held = bytes_;
   const std::uint64_t most = whole_steps(space.working_bytes());

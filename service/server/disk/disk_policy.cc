@@ -66,12 +66,12 @@ void DiskPolicy::poll() {
   const DiskUsage& usage = deps_.space.usage();
   deps_.store.reclaim({.available = usage.total == 0 ? UINT64_MAX : usage.available,
                        .spare = deps_.space.temporary_bytes_max()});
+  const SpaceStatus& space_status = deps_.api.space_status();
   // The budgets of the log and of checkpoints were chosen before a quota was known.
   deps_.checkpoints.set_low_space(
-      deps_.space.level() >= DiskLevel::kShort ||
+      space_status.amount != SpaceStatus::Amount::kEnough ||
       (usage.quota != 0 && usage.free() < disk_budget(UINT64_MAX).reserve));
   deps_.node.set_log_bytes_kept(std::min(log_bytes_kept_, disk_budget(usage.quota).log_bytes_kept));
-  const SpaceStatus& space_status = deps_.api.space_status();
   deps_.applier.limit_deletes(space_status.delete_bytes_max);
   const bool refuses =
       deps_.node.confirmed_leader() && space_status.amount == SpaceStatus::Amount::kNone;

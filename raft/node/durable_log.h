@@ -28,6 +28,9 @@ class WriterLog final : public DurableLog {
   void submit(Durable batch) override;
   void load(Load request) override;
   void cut(Index through) override;
+  void scrub(std::size_t bytes) {
+    if (writer_) writer_->scrub(bytes);
+  }
 
   LogWriter::Stats stats() const { return writer_ ? writer_->stats() : LogWriter::Stats{}; }
   DurationHistogram sync_durations() const {

@@ -2,6 +2,7 @@
 // unsynced data. PosixFileSystem is the real implementation.
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstddef>
 #include <cstdint>
@@ -38,6 +39,8 @@ class File {
   [[nodiscard]] virtual Status allocate(std::uint64_t size) = 0;
   [[nodiscard]] virtual Status truncate(std::uint64_t size) = 0;
   [[nodiscard]] virtual Result<std::uint64_t> size() = 0;
+  // For check_file_in_use(); negative if the file is simulated.
+  virtual int descriptor() const { return -1; }
 };
 
 // A file that is written in whole blocks, bypassing the page cache if the file system allows it.
@@ -78,5 +81,15 @@ class FileSystem {
   // Makes creations, renames and removals in it durable.
   [[nodiscard]] virtual Status sync_directory(const std::filesystem::path& directory) = 0;
 };
+
+// As FileSystem::list(), but a directory that its parent does not have is empty.
+inline Result<std::vector<std::string>> list_if_exists(FileSystem& files,
+                                                       const std::filesystem::path& directory) {
+  auto names = files.list(directory);
+  if (names.ok()) return names;
+  const auto beside = files.list(directory.parent_path());
+  if (!beside.ok() || std::ranges::count(*beside, directory.filename().string()) > 0) return names;
+  return std::vector<std::string>();
+}
 
 }  // namespace coord::raft

@@ -33,6 +33,8 @@ struct LogOptions {
   // Called on the writing thread when the log must grow and the disk is full. It waits briefly and
   // returns true to retry. If it returns false or is null, the write fails.
   std::function<bool()> wait_for_space = {};
+  // open() changes no file. The repairs wait for repair(), or for the first write().
+  bool defer_repair = false;
 };
 
 // What open() found on disk.
@@ -52,6 +54,8 @@ class Log {
   virtual ~Log() = default;
 
   virtual RecoveredLog recovered() const = 0;
+  // See LogOptions::defer_repair. Must precede begin_write(), cut(), scrub() and room_bytes().
+  [[nodiscard]] virtual Status repair() { return {}; }
 
   // Writes the batches in order and makes them durable with one sync (more if they do not fit into
   // one segment). A crash leaves a prefix of the records. Hard state is written first, so that no
@@ -75,6 +79,10 @@ class Log {
   // Removes whole segments whose entries are all at or below `through`, durably. Returns the first
   // index that is still kept.
   [[nodiscard]] virtual Result<Index> cut(Index through) = 0;
+
+  // Checks the segments with check_file_in_use(), and verifies about that many more bytes of the
+  // closed ones, starting again at their end.
+  [[nodiscard]] virtual Status scrub(std::size_t /*bytes*/) { return {}; }
 
   // Bytes that the segments take on disk.
   virtual std::uint64_t disk_bytes() const = 0;

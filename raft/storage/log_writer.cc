@@ -29,7 +29,11 @@ struct CutRequest {
   std::function<void(Index)> done;
 };
 
-using Request = std::variant<Durable, ReadRequest, CutRequest>;
+struct ScrubRequest {
+  std::size_t bytes;
+};
+
+using Request = std::variant<Durable, ReadRequest, CutRequest, ScrubRequest>;
 
 // Describes batches that are written together. Construct it when the write starts.
 struct Group {
@@ -160,6 +164,7 @@ class LogWriter::Impl {
       write(group);
       if (auto* read = std::get_if<ReadRequest>(&request)) serve(std::move(*read));
       if (auto* cut = std::get_if<CutRequest>(&request)) serve(std::move(*cut));
+      if (auto* scrub = std::get_if<ScrubRequest>(&request)) serve(*scrub);
     }
     write(group);
   }
@@ -211,6 +216,12 @@ class LogWriter::Impl {
     if (!first.ok()) return fail(first.error());
     note_disk_bytes();
     post(1, [done = std::move(request.done), first = *first](LoopSide&) { done(first); });
+  }
+
+  void serve(ScrubRequest request) {
+    if (failed_) return;
+    if (const Status intact = log_->scrub(request.bytes); !intact.ok()) return fail(intact.error());
+    post(1, [](LoopSide&) {});
   }
 
   void fail(const Error& error) {
@@ -284,6 +295,10 @@ void LogWriter::read(Index from, Index through, std::size_t bytes_max,
 
 void LogWriter::cut(Index through, std::function<void(Index)> done) {
   impl_->submit(CutRequest{through, std::move(done)});
+}
+
+void LogWriter::scrub(std::size_t bytes) {
+  impl_->submit(ScrubRequest{bytes});
 }
 
 LogWriter::Stats LogWriter::stats() const {

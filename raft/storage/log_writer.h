@@ -46,6 +46,8 @@ class LogWriter {
             std::function<void(Result<Log::Slice>)> done);
   // Loop thread; `done` gets the first index still kept.
   void cut(Index through, std::function<void(Index first)> done);
+  // Loop thread. Damage goes to Handlers::failed.
+  void scrub(std::size_t bytes);
 
   struct Stats {
     std::uint64_t disk_bytes = 0;  // size of the log on disk

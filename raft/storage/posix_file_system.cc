@@ -92,6 +92,8 @@ class PosixFile final : public File {
     return static_cast<std::uint64_t>(status.st_size);
   }
 
+  int descriptor() const override { return descriptor_; }
+
  private:
   const int descriptor_;
 };

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "raft/base/check.h"
+#include "raft/storage/file_in_use.h"
 
 namespace coord::raft {
 
@@ -75,6 +76,7 @@ Status SegmentedLog::write(std::span<const Durable> batches) {
 }
 
 Status SegmentedLog::write_batches(std::span<const Durable> batches) {
+  if (Status done = repair(); !done.ok()) return done;
   if (Status done = put_batches(batches); !done.ok()) return done;
   if (Status done = flush(); !done.ok()) return done;
   prepare_next();
@@ -312,6 +314,8 @@ Result<Log::Slice> SegmentedLog::read(Index from, Index through, std::size_t byt
 
 Result<Index> SegmentedLog::cut(Index through) {
   if (failed_) return *failed_;
+  // Segments are removed by name, which must not hit the files of another log.
+  if (Status done = scrub(0); !done.ok()) return done.error();
   // Oldest first, each removal durable before the next, so that no crash leaves a gap.
   while (segments_.size() > 1 && segments_[1]->previous().index <= through) {
     const Segment& oldest = *segments_.front();
@@ -323,6 +327,28 @@ Result<Index> SegmentedLog::cut(Index through) {
   const Index first = base().index.next();
   while (terms_.size() > 1 && terms_[1].index <= first) terms_.pop_front();
   return first;
+}
+
+Status SegmentedLog::scrub(std::size_t bytes) {
+  if (failed_) return *failed_;
+  for (const auto& segment : segments_) {
+    const Status there =
+        check_file_in_use(segment->file().descriptor(), segment->path(), segment->file_bytes());
+    if (!there.ok()) failed_ = there.error();  // but every deleted segment is written back
+  }
+  if (failed_) return *failed_;
+  // Pages of the active segment in the cache would slow its direct writes.
+  const Index last = active().previous().index;
+  scrub_credit_ = std::min<std::int64_t>(scrub_credit_, 0) + static_cast<std::int64_t>(bytes);
+  if (scrub_credit_ <= 0 || last <= base().index) return {};
+  if (scrubbed_ < base().index || scrubbed_ >= last) scrubbed_ = base().index;
+  const auto slice = read(scrubbed_.next(), last, bytes);
+  if (!slice.ok()) return slice.error();
+  for (const Entry& entry : slice->entries) {
+    scrubbed_ = entry.id.index;
+    scrub_credit_ -= static_cast<std::int64_t>(entry.payload.size());
+  }
+  return {};
 }
 
 std::uint64_t SegmentedLog::disk_bytes() const {

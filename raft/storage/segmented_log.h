@@ -22,10 +22,12 @@ class SegmentedLog final : public Log {
   [[nodiscard]] Status recover();
 
   RecoveredLog recovered() const override { return recovered_; }
+  Status repair() override;
   Status write(std::span<const Durable> batches) override;
   bool begin_write(std::span<const Durable> batches, std::function<void(Status)> done) override;
   Result<Slice> read(Index from, Index through, std::size_t bytes_max) override;
   Result<Index> cut(Index through) override;
+  Status scrub(std::size_t bytes) override;
   std::uint64_t disk_bytes() const override;
   std::uint64_t room_bytes() const override;
 
@@ -44,7 +46,8 @@ class SegmentedLog final : public Log {
   Status check_continuity(const std::filesystem::path& path, const SegmentHeader& header) const;
   // Replays a record of the last segment opened; returns a description if it is invalid.
   std::optional<std::string> replay(const Record& record, std::uint64_t position);
-  Status repair_tail(Segment& segment, SegmentReader& content);
+  Status repair_end(Segment& segment, std::vector<std::byte> last_group);
+  static Status erase_tail(Segment& segment);
   // Prepares to append after the segment's last record.
   Status resume(Segment& segment);
 
@@ -85,7 +88,18 @@ class SegmentedLog final : public Log {
   SpareSegments spares_;
   RecoveredLog recovered_;
 
-  // Never empty after recover().
+  // What recover() has found for repair() to do.
+  struct Repairs {
+    std::vector<std::string> names;  // in the directory
+    std::vector<std::byte> last_group = {};
+    bool has_torn_tail = false;
+  };
+  std::optional<Repairs> repairs_;
+
+  Index scrubbed_;                 // the last entry that scrub() has read
+  std::int64_t scrub_credit_ = 0;  // in bytes; a large entry leaves a debt
+
+  // Never empty after repair().
   std::deque<std::unique_ptr<Segment>> segments_;
   HardState hard_state_;
   LogId last_;

@@ -2,6 +2,7 @@
 // read durable. recovery.md has the table of cases.
 
 #include <algorithm>
+#include <utility>
 
 #include "raft/base/check.h"
 #include "raft/storage/segment.h"
@@ -10,23 +11,41 @@
 namespace coord::raft {
 
 Status SegmentedLog::recover() {
-  if (Status done = file_system_.create_directories(options_.directory); !done.ok()) return done;
-  const auto names = file_system_.list(options_.directory);
+  if (!options_.defer_repair) {
+    if (Status done = file_system_.create_directories(options_.directory); !done.ok()) return done;
+  }
+  const auto names = list_if_exists(file_system_, options_.directory);
   if (!names.ok()) return names.error();
-  if (Status done = spares_.adopt(*names); !done.ok()) return done;
+  repairs_ = Repairs{.names = *names};
 
   std::vector<std::uint64_t> numbers;
   for (const std::string& name : *names) {
     if (const auto number = parse_segment_name(name)) numbers.push_back(*number);
   }
-  Status done = numbers.empty() ? begin_segment(0) : open_segments(numbers);
-  if (!done.ok()) return done;
+  if (Status done = open_segments(numbers); !done.ok()) return done;
 
   recovered_ = {.hard_state = hard_state_,
-                .first_index = base().index.next(),
+                .first_index = numbers.empty() ? Index(1) : base().index.next(),
                 .last = last_,
                 .terms = {terms_.begin(), terms_.end()}};
-  return {};
+  return options_.defer_repair ? Status() : repair();
+}
+
+Status SegmentedLog::repair() {
+  if (!repairs_) return {};
+  Repairs repairs = *std::exchange(repairs_, std::nullopt);
+  if (options_.defer_repair) {
+    if (Status done = file_system_.create_directories(options_.directory); !done.ok()) return done;
+  }
+  if (Status done = spares_.adopt(repairs.names); !done.ok()) return done;
+  if (segments_.empty()) return begin_segment(0);
+  if (Status done = repairs.has_torn_tail ? erase_tail(active()) : Status(); !done.ok())
+    return done;
+  if (Status done = repair_end(active(), std::move(repairs.last_group)); !done.ok()) return done;
+  // After a process kill, the data that was read may exist only in the page cache. It must be
+  // durable before the member relies on it.
+  if (Status done = active().sync(); !done.ok()) return done;
+  return file_system_.sync_directory(options_.directory);
 }
 
 Status SegmentedLog::open_segments(const std::vector<std::uint64_t>& numbers) {
@@ -38,10 +57,7 @@ Status SegmentedLog::open_segments(const std::vector<std::uint64_t>& numbers) {
     const bool newest = i + 1 == numbers.size();
     if (Status done = open_segment(numbers[i], newest); !done.ok()) return done;
   }
-  // After a process kill, the data just read may exist only in the page cache. It must be durable
-  // before the member relies on it.
-  if (Status done = active().sync(); !done.ok()) return done;
-  return file_system_.sync_directory(options_.directory);
+  return {};
 }
 
 Status SegmentedLog::open_segment(std::uint64_t number, bool newest) {
@@ -70,7 +86,7 @@ Status SegmentedLog::open_segment(std::uint64_t number, bool newest) {
   segments_.push_back(std::make_unique<Segment>(path, std::move(*file), *header, *size));
 
   Segment& segment = active();
-  std::vector<std::byte> last_group;
+  std::vector<std::byte>& last_group = repairs_->last_group;
   const auto end = scan_records(
       path, content, header->seed,
       [&](const Record& record, std::uint64_t position, std::span<const std::byte> bytes) {
@@ -84,7 +100,13 @@ Status SegmentedLog::open_segment(std::uint64_t number, bool newest) {
       });
   if (!end.ok()) return end.error();
   if (!newest) return {};
-  if (Status done = repair_tail(segment, content); !done.ok()) return done;
+  const auto clean = is_zero_from(content, segment.end());
+  if (!clean.ok()) return clean.error();
+  repairs_->has_torn_tail = !*clean;
+  return *clean ? Status() : check_tail(path, content, header->seed, segment.end());
+}
+
+Status SegmentedLog::repair_end(Segment& segment, std::vector<std::byte> last_group) {
   // With buffered writes (here, and on file systems without O_DIRECT) a failed sync may leave its
   // pages in the cache marked clean: they are readable, but the next sync skips them. So rewrite
   // the last group to dirty them again, from the bytes read earlier, because the file may have
@@ -92,7 +114,7 @@ Status SegmentedLog::open_segment(std::uint64_t number, bool newest) {
   // rewrite zeroes as far as a torn group can reach, in case those of an earlier repair never
   // reached the disk.
   const std::uint64_t begin = segment.end() - last_group.size();
-  last_group.resize(std::min(last_group.size() + kGroupBytesMax, *size - begin));
+  last_group.resize(std::min(last_group.size() + kGroupBytesMax, segment.file_bytes() - begin));
   if (Status done = segment.file().write_at(begin, last_group); !done.ok()) return done;
   return resume(segment);
 }
@@ -162,18 +184,11 @@ std::optional<std::string> SegmentedLog::replay(const Record& record, std::uint6
   return "a record of unknown type";
 }
 
-Status SegmentedLog::repair_tail(Segment& segment, SegmentReader& content) {
-  const auto clean = is_zero_from(content, segment.end());
-  if (!clean.ok()) return clean.error();
-  if (*clean) return {};
-  if (Status tail = check_tail(segment.path(), content, segment.header().seed, segment.end());
-      !tail.ok()) {
-    return tail;
-  }
+Status SegmentedLog::erase_tail(Segment& segment) {
   // Erase the remains of a torn group: they would become valid again once the log grows up to them.
   // The caller syncs before any new record is written.
   constexpr std::uint64_t kStepBytes = 1 * limits::kMiB;
-  const std::uint64_t file_bytes = content.file_bytes();
+  const std::uint64_t file_bytes = segment.file_bytes();
   const std::vector<std::byte> zeroes(std::min(kStepBytes, file_bytes - segment.end()));
   for (std::uint64_t at = segment.end(); at < file_bytes; at += zeroes.size()) {
     const auto step = std::min<std::uint64_t>(zeroes.size(), file_bytes - at);

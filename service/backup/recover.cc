@@ -1,21 +1,22 @@
 #include "service/backup/recover.h"
 
+#include <algorithm>
 #include <memory>
 #include <span>
-#include <system_error>
+#include <utility>
 
-#include "raft/node/durable_log.h"
-#include "raft/storage/log.h"
+#include "raft/storage/log_tail.h"
 #include "raft/storage/posix_file_system.h"
 #include "service/backup/backup_file.h"
 #include "service/backup/import.h"
+#include "service/backup/salvage.h"
+#include "service/backup/stopped_state.h"
 #include "service/directory/data_directory.h"
 #include "service/state/records.h"
 #include "service/state/state.h"
-#include "service/store/files.h"
+#include "service/store/fault_guard.h"
 #include "service/store/lmdb_database.h"
 #include "service/store/snapshot.h"
-#include "service/store/store.h"
 
 namespace coord::service {
 
@@ -23,72 +24,111 @@ namespace fs = std::filesystem;
 
 namespace {
 
-// The store runs without an event loop. What its threads post is dropped, as in a crash, so the
-// changes that are applied stay in memory.
-Result<std::unique_ptr<Store>> open_store(const DataDirectory& data, raft::FileSystem& files) {
-  std::error_code error;
-  if (!fs::exists(data.state() / kDataFile, error)) {
-    return make_error(ErrorCode::kCorrupt, "{} has no state", data.state().string());
-  }
-  auto store = Store::open(
-      {.directory = data.state(), .open = {}}, files, [](const std::function<void()>&) {},
-      [](const Error& failure) { throw DatabaseFailure{failure}; });
-  if (store.ok() || store.error().code != ErrorCode::kUnsupported) return store;
-  return make_error(ErrorCode::kUnsupported,
-                    "{}. If an older version wrote it, start the member once with this one, which "
-                    "converts its data, and stop it again",
-                    store.error().message);
+// A checkpoint, and the entries after it.
+struct Remains {
+  std::unique_ptr<StateView> state;
+  raft::LogTail log;
+  bool is_damaged = false;  // the state
+};
+
+Error beyond_salvage(const Error& error) {
+  return make_error(error.code,
+                    "{}. Nothing can be saved without that: put the right file back, or use "
+                    "another member's directory or a backup",
+                    error.message);
 }
 
-std::uint64_t newest_time(const State& state, const Tables& tables) {
-  const auto bytes = tables.get(Table::kMeta, kMetaKey);
-  if (!bytes || state.level() < 2) return 0;
-  return read_record<Meta>(Table::kMeta, kMetaKey, *bytes).time_ms;
-}
-
-Result<SurvivingState> recover_from(const DataDirectory& data, const Identity& identity,
-                                    const ByteSink& sink,
-                                    const std::function<bool(const SurvivingState&)>& confirm) {
+Result<Remains> read_remains(const DataDirectory& data, const Identity& identity,
+                             SurvivingState& found) {
   raft::PosixFileSystem files;
-  auto log = raft::Log::open(files, {.directory = data.log(),
-                                     .cluster = identity.cluster,
-                                     .member = identity.member,
-                                     .prepare_in_background = false});
-  if (!log.ok()) return log.error();
-  auto store = open_store(data, files);
-  if (!store.ok()) return store.error();
-  NoObserver observer;
-  State state(**store, observer);
-  auto restored = raft::restore(**log, state.position().applied, raft::Configuration(),
-                                (*store)->installed_at());
-  if (!restored.ok()) return restored.error();
-
-  SurvivingState found;
-  found.name = identity.name;
-  const auto founding = DataDirectory::read_founding(data.path());
-  found.cluster = founding.ok() ? cluster_of(identity, *founding) : identity.cluster;
-  if (const auto unusable = data.why_unusable()) found.warning = unusable->message;
-  found.committed = state.revision();
-  found.entries_in_doubt = restored->entries.size();
-  for (const raft::Entry& entry : restored->entries) state.apply(entry, nullptr);
-  state.save();
-  found.last = state.position().applied;
-  found.revision = state.revision();
-  found.changed_ms = newest_time(state, **store);
-  if (!confirm(found)) return make_error(ErrorCode::kCancelled, "nothing was written");
-
-  const auto written = write_snapshot(**store, found.last, sink);
-  if (!written.ok()) return written.error();
-  if (Status labelled = sink(label_text(new_label(found.cluster))); !labelled.ok()) {
-    return labelled.error();
+  const raft::LogOptions log{
+      .directory = data.log(), .cluster = identity.cluster, .member = identity.member};
+  auto state = open_stopped_state(data.state());
+  if (!state.ok() && state.error().code == ErrorCode::kUnsupported) {
+    return make_error(ErrorCode::kUnsupported,
+                      "{}. If an older version wrote it, start the member once with this one, "
+                      "which converts its data, and stop it again",
+                      state.error().message);
   }
-  return found;
+  const Status intact = state.ok() ? (*state)->check(UINT64_MAX) : Status(state.error());
+  if (!intact.ok()) {
+    found.damage = intact.error().message;
+    // A log that was never cut can replace the state.
+    auto whole = raft::read_log_tail(files, log, {}, {});
+    if (whole.ok() && whole->problem.empty() && !whole->entries.empty() &&
+        (!state.ok() || whole->last.index >= (*state)->applied().index)) {
+      return Remains{StateView::empty(), std::move(*whole)};
+    }
+    if (!state.ok()) return beyond_salvage(state.error());
+  }
+  auto tail = raft::read_log_tail(files, log, (*state)->applied(), (*state)->installed());
+  if (!tail.ok()) return tail.error();
+  if (!tail->has_segments && data.has_participated()) tail->problem = "the log is missing";
+  if ((*state)->applied().index.is_zero() && tail->entries.empty()) {
+    return beyond_salvage(make_error(ErrorCode::kCorrupt, "{} has no state{}{}",
+                                     data.state().string(), tail->problem.empty() ? "" : ", and ",
+                                     tail->problem));
+  }
+  if (!intact.ok()) (*state)->skip_damage();
+  return Remains{std::move(*state), std::move(*tail), !intact.ok()};
+}
+
+Meta meta_in(const Tables& tables) {
+  const auto bytes = tables.get(Table::kMeta, kMetaKey);
+  return bytes ? read_record<Meta>(Table::kMeta, kMetaKey, *bytes) : Meta();
+}
+
+// Applies the entries before the first that needs a lost record, and returns their number. That one
+// could have another effect than it had, and then so could every later one.
+std::size_t replay(StateView& tables, std::span<const raft::Entry> entries) {
+  if (entries.empty()) return 0;
+  std::size_t applied = 0;
+  try {
+    NoObserver observer;
+    State state(tables, observer);
+    for (; applied < entries.size(); ++applied) state.apply(entries[applied], nullptr);
+    state.save();
+    return applied;
+  } catch (const StateView::Inexact&) {
+    tables.discard_writes();
+    return replay(tables, entries.first(std::min(applied, entries.size() - 1)));
+  }
+}
+
+// Brings the state to the end of the log, or as close to it as the damage allows.
+void complete_state(const Remains& remains, SurvivingState& found) {
+  StateView& state = *remains.state;
+  found.committed = meta_in(state).revision;
+  for (std::size_t i = 0; i < kTableCount; ++i) {
+    // Compaction scans the history, but that changes no key.
+    const auto table = static_cast<Table>(i);
+    const bool decides = table != Table::kTombstones;
+    state.set_exact(table, {.gets = decides, .cursors = decides && !is_queue(table)});
+  }
+  found.entries_in_doubt = replay(state, remains.log.entries);
+  for (std::size_t i = 0; i < kTableCount; ++i) state.set_exact(static_cast<Table>(i), {});
+
+  const Meta meta = meta_in(state);
+  found.last = meta.applied;
+  found.revision = meta.revision;
+  found.changed_ms = meta.level < 2 ? 0 : meta.time_ms;
+  if (remains.is_damaged) {
+    found.losses = salvage(state);
+    found.history_dropped_from = meta.compacted;
+  }
+  const bool stopped = found.entries_in_doubt < remains.log.entries.size();
+  if (!stopped && remains.log.problem.empty()) return;
+  found.losses.push_back(fmt::format(
+      "all changes after revision {} (entry {}; the log is known up to entry {}), so keys, rights "
+      "and access control may have OLDER values: {}",
+      meta.revision, meta.applied.index, remains.log.last.index,
+      stopped ? "the next entry needs a damaged record" : remains.log.problem));
 }
 
 }  // namespace
 
 Result<SurvivingState> recover_state(const fs::path& data_directory, const ByteSink& sink,
-                                     const std::function<bool(const SurvivingState&)>& confirm) {
+                                     const std::function<Status(const SurvivingState&)>& confirm) {
   const auto identity = DataDirectory::read_identity(data_directory);
   if (!identity.ok()) return identity.error();
   if (!*identity) {
@@ -97,11 +137,25 @@ Result<SurvivingState> recover_state(const fs::path& data_directory, const ByteS
   }
   const auto data = DataDirectory::lock(data_directory);
   if (!data.ok()) return data.error();
-  try {
-    return recover_from(*data, **identity, sink, confirm);
-  } catch (const DatabaseFailure& failure) {
-    return failure.error;
-  }
+  SurvivingState found;
+  found.name = (*identity)->name;
+  const auto founding = DataDirectory::read_founding(data->path());
+  found.cluster = founding.ok() ? cluster_of(**identity, *founding) : (*identity)->cluster;
+  if (const auto unusable = data->why_unusable()) found.warning = unusable->message;
+  const auto remains = read_remains(*data, **identity, found);
+  if (!remains.ok()) return remains.error();
+
+  Status written;
+  const Status read = guard_faults([&] {
+    complete_state(*remains, found);
+    written = confirm(found);
+    if (!written.ok()) return;
+    const auto size = write_snapshot(*remains->state, found.last, sink);
+    written = size.ok() ? sink(label_text(new_label(found.cluster))) : Status(size.error());
+  });
+  if (!read.ok()) return beyond_salvage(name_state_file(data->state(), read.error()));
+  if (!written.ok()) return written.error();
+  return found;
 }
 
 }  // namespace coord::service

@@ -6,7 +6,9 @@
 #include <cstdint>
 #include <filesystem>
 #include <functional>
+#include <optional>
 #include <string>
+#include <vector>
 
 #include "raft/base/result.h"
 #include "raft/core/types.h"
@@ -26,14 +28,17 @@ struct SurvivingState {
   Revision committed;
   std::uint64_t entries_in_doubt = 0;
   std::string warning;  // why the member stopped using its data; empty if it did not
+
+  std::string damage;  // the first that was found in the state; empty: none
+  std::optional<Revision> history_dropped_from;  // up to `revision`
+  std::vector<std::string> losses;               // of current data, one line each
 };
 
-// Reads everything, calls `confirm`, and writes the backup to `sink` if that returns true;
-// otherwise fails with kCancelled. The member must not be running. Its directory may be marked as
-// damaged or removed, and is left as the member's next start would find it. Errors: kInUse,
-// kCorrupt, kUnsupported, kIo, kStorageFull.
+// Reads everything, calls `confirm`, and writes the backup to `sink` unless that fails. The member
+// must not be running. Its directory may be damaged, or marked as damaged or removed, and is only
+// read. Errors: kInUse, kCorrupt, kUnsupported, kIo, kStorageFull.
 Result<SurvivingState> recover_state(const std::filesystem::path& data_directory,
                                      const ByteSink& sink,
-                                     const std::function<bool(const SurvivingState&)>& confirm);
+                                     const std::function<Status(const SurvivingState&)>& confirm);
 
 }  // namespace coord::service

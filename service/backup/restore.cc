@@ -10,6 +10,8 @@
 #include <utility>
 
 #include "raft/base/hash.h"
+#include "raft/node/durable_log.h"
+#include "raft/storage/posix_file_system.h"
 #include "service/backup/import.h"
 #include "service/directory/data_directory.h"
 #include "service/directory/random.h"
@@ -259,6 +261,18 @@ Result<BackupSummary> build_state(const BackupSource& backup, std::uint64_t atte
   }
 }
 
+// Without a log that starts after it, a lost state would be taken for that of a new member.
+Status begin_log(const fs::path& directory, const Identity& identity, raft::LogId position) {
+  raft::PosixFileSystem files;
+  const auto log = raft::Log::open(files, {.directory = directory,
+                                           .cluster = identity.cluster,
+                                           .member = identity.member,
+                                           .prepare_in_background = false});
+  if (!log.ok()) return log.error();
+  const auto reset = raft::restore(**log, position, {}, position);
+  return reset.ok() ? Status() : Status(reset.error());
+}
+
 }  // namespace
 
 Result<BackupSummary> restore_state(const BackupSource& backup, std::uint64_t attempt,
@@ -295,15 +309,18 @@ Result<RestoreResult> restore_member(const BackupSource& backup, const RestoreOp
                       options.data_directory.string());
   }
   const auto summary = restore_state(backup, options.attempt, options.data_directory, open_state);
-  if (!summary.ok()) {
-    fs::remove_all(options.data_directory / "state", error);
+  const auto undo = [&](const Error& failure) {
+    for (const char* name : {"log", "state"}) fs::remove_all(options.data_directory / name, error);
     if (created) fs::remove(options.data_directory, error);
-    return summary.error();
-  }
+    return failure;
+  };
+  if (!summary.ok()) return undo(summary.error());
+  const Identity identity = identity_of(summary->label, options);
+  const Status begun = begin_log(options.data_directory / "log", identity, summary->position);
+  if (!begun.ok()) return undo(begun.error());
   if (Status synced = sync_directory(options.data_directory.parent_path()); !synced.ok())
     return synced.error();
   // Written last, because coordd refuses a directory that has no identity.
-  const Identity identity = identity_of(summary->label, options);
   Status written = replace_file(options.data_directory / "identity", to_text(identity));
   if (!written.ok()) return written.error();
   const bool jumps = !summary->imported || summary->imported->jumps;

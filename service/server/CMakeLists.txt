@@ -2,7 +2,7 @@ find_package(CLI11 REQUIRED)
 
 coord_library(service_server
   SOURCES disk/checkpoints.cc disk/disk_policy.cc disk/disk_space.cc disk/state_snapshots.cc
-          disk/storage.cc
+          disk/scrubber.cc disk/storage.cc
           client_port.cc logging.cc member.cc member_tls.cc monitoring.cc resource_limits.cc
           etcd_metrics.cc event_recorder.cc first_admin.cc server.cc tls_trial.cc
           zookeeper_monitoring.cc

@@ -61,7 +61,9 @@ std::string json_pattern(const std::string& name) {
 }
 
 constexpr const char* kRebuildAdvice =
-    "To restore this member from the others, start it once with --rebuild and its usual settings";
+    "If a file was moved or replaced, put the right one back. To restore this member from the "
+    "others, start it once with --rebuild and its usual settings. Without a majority of others, "
+    "run coordctl snapshot recover FILE --data-dir DIR --salvage, and restore that file";
 
 // Set once, before other threads start.
 std::filesystem::path data_directory;
@@ -83,9 +85,8 @@ void install_sigbus_handler(const ServerConfig& config) {
   data_directory = std::filesystem::absolute(config.data_dir, error);
   const std::string text = fmt::format(
       "cannot read a memory-mapped file in {}: it was truncated, or the disk has failed (SIGBUS). "
-      "Exiting. Check the disk; if the file is damaged, start this member once with --rebuild and "
-      "its usual settings",
-      data_directory.string());
+      "Exiting. Check the disk. {}",
+      data_directory.string(), kRebuildAdvice);
   if (config.log_format == LogFormat::kJson) {
     sigbus_line = fmt::format(R"({{"level":"critical","member":"{}","message":{}}})", config.name,
                               json_string(text));

@@ -182,6 +182,11 @@ void Member::connect_peers(kj::Own<kj::ConnectionReceiver> receiver) {
   transport_ = std::make_unique<raft::Transport>(tls_->peer_network(), environment_.timer,
                                                  transport_options(), transport_handlers());
   links_.attach(*transport_, api_->drain());
+  scrubber_ = std::make_unique<Scrubber>(
+      Scrubber::Dependencies{
+          *store_, *log_, *node_,
+          [this](MemberId peer) { return transport_ != nullptr && transport_->connected(peer); }},
+      config_.scrub_interval);
   if (!config_.cluster_file.empty()) {
     roster_ = std::make_unique<Roster>(Roster::Dependencies{
         config_, *node_, *transport_, tls_->peer_network(), membership_, *api_, disk_, clock(),
@@ -229,6 +234,7 @@ void Member::build_front_ends() {
       *state_,
       *store_,
       *log_,
+      *scrubber_,
       space_,
       *node_,
       *transport_,
@@ -608,6 +614,7 @@ rpc::Task<void> Member::run_periodic_tasks() {
     disk_policy_->poll();
     snapshots_->poll();
     checkpoints_->poll(environment_.now());
+    scrubber_->poll(environment_.now());
     contact_->poll();
     recorder_->poll();
   }

@@ -30,6 +30,7 @@
 #include "service/server/disk/checkpoints.h"
 #include "service/server/disk/disk_policy.h"
 #include "service/server/disk/disk_space.h"
+#include "service/server/disk/scrubber.h"
 #include "service/server/disk/state_snapshots.h"
 #include "service/server/disk/storage.h"
 #include "service/server/event_recorder.h"
@@ -198,6 +199,7 @@ class Member {
   frontend::MemoryBudget client_memory_{environment_.timer, config_.client_memory};
   std::unique_ptr<Api> api_;
   std::unique_ptr<DiskPolicy> disk_policy_;
+  std::unique_ptr<Scrubber> scrubber_;
   std::unique_ptr<EventRecorder> recorder_;
   std::unique_ptr<raft::Transport> transport_;
   std::unique_ptr<Roster> roster_;  // null without a cluster file

@@ -312,6 +312,10 @@ std::string Monitoring::metrics(const http::PrefixFilter& may_see) const {
   add_state(out, deps_.state, deps_.keys);
   add_watches(out, deps_.watches.stats());
   add_storage(out, deps_.log, deps_.store);
+  out.counter("coord_scrub_passes_total", "Scrubs of the whole state that found no damage.",
+              deps_.scrubber.passes());
+  out.gauge("coord_scrub_damage", "1 if the scrub has found a damaged record.",
+            !deps_.scrubber.warning().empty());
   add_disk(out, deps_.space);
   if (deps_.turn_durations) {
     out.histogram("coord_event_loop_turn_duration_seconds",
@@ -376,6 +380,7 @@ ServerStats Monitoring::stats() const {
   stats.log_syncs = deps_.log.sync_durations();
   stats.resident_bytes = metrics::resident_bytes().value_or(0);
   stats.warnings = deps_.tls.warnings(deps_.state.access().enabled());
+  if (!deps_.scrubber.warning().empty()) stats.warnings.push_back(deps_.scrubber.warning());
   const std::vector<std::string> rejections = deps_.tls.rejections();
   stats.restart_risk = rejections.empty() ? deps_.tls_trial.failure() : rejections.front();
   if (!deps_.tls_trial.failure().empty()) stats.warnings.push_back(deps_.tls_trial.failure());

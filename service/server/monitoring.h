@@ -13,6 +13,7 @@
 #include "service/api/api.h"
 #include "service/server/client_port.h"
 #include "service/server/disk/disk_space.h"
+#include "service/server/disk/scrubber.h"
 #include "service/server/key_counter.h"
 #include "service/server/loop_timing.h"
 #include "service/server/membership/local_membership.h"
@@ -29,6 +30,7 @@ class Monitoring final {
     const State& state;
     const Store& store;
     const raft::WriterLog& log;
+    const Scrubber& scrubber;
     const DiskSpace& space;
     const raft::Node& node;
     raft::Transport& transport;

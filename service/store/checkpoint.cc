@@ -22,7 +22,7 @@ bool is_any(Table, const Overlay::Record&) {
 
 Result<bool> exists(raft::FileSystem& files, const std::filesystem::path& directory,
                     const char* name) {
-  const auto names = files.list(directory);
+  const auto names = raft::list_if_exists(files, directory);
   if (!names.ok()) return names.error();
   return std::ranges::find(*names, name) != names->end();
 }
@@ -197,15 +197,9 @@ Status Checkpoint::trim_some() {
   return Status::success();
 }
 
-namespace {
-
-// Loads the journal if the database does not contain all of it yet.
-Result<std::optional<UnfinishedCheckpoint>> recover_journal(raft::FileSystem& files,
-                                                            const std::filesystem::path& directory,
-                                                            const StoredPosition& stored) {
-  if (Status status = remove_if_exists(files, directory, kNewJournal); !status.ok()) {
-    return status.error();
-  }
+Result<std::optional<UnfinishedCheckpoint>> find_journal(raft::FileSystem& files,
+                                                         const std::filesystem::path& directory,
+                                                         const StoredPosition& stored) {
   const auto there = exists(files, directory, kJournal);
   if (!there.ok()) return there.error();
   const bool copying = stored.copying != raft::LogId();
@@ -218,7 +212,6 @@ Result<std::optional<UnfinishedCheckpoint>> recover_journal(raft::FileSystem& fi
   if (!journal.ok()) return journal.error();
   const RecordFileHeader& header = journal->header();
   if (!copying && header.position.index <= stored.complete.index) {
-    if (Status status = files.remove(directory / kJournal); !status.ok()) return status.error();
     return std::optional<UnfinishedCheckpoint>();
   }
   if (header.base != stored.complete || (copying && header.position != stored.copying)) {
@@ -232,6 +225,8 @@ Result<std::optional<UnfinishedCheckpoint>> recover_journal(raft::FileSystem& fi
   }
   return std::optional(std::move(unfinished));
 }
+
+namespace {
 
 // Removes what was appended for a checkpoint that never became durable.
 void shorten_tables(Database& database) {
@@ -250,8 +245,12 @@ void shorten_tables(Database& database) {
 Result<std::optional<UnfinishedCheckpoint>> recover(Database& database, raft::FileSystem& files,
                                                     const std::filesystem::path& directory) {
   try {
-    auto unfinished = recover_journal(files, directory, position_in(*database.read()));
-    if (unfinished.ok() && !*unfinished) shorten_tables(database);
+    auto unfinished = find_journal(files, directory, position_in(*database.read()));
+    if (!unfinished.ok()) return unfinished;
+    Status removed = remove_if_exists(files, directory, kNewJournal);
+    if (removed.ok() && !*unfinished) removed = remove_if_exists(files, directory, kJournal);
+    if (!removed.ok()) return removed.error();
+    if (!*unfinished) shorten_tables(database);
     return unfinished;
   } catch (const DatabaseFailure& failure) {
     return failure.error;

@@ -100,6 +100,10 @@ struct UnfinishedCheckpoint {
   raft::LogId position;
   std::unique_ptr<Overlay> overlay;
 };
+// Loads the journal if the database does not contain all of it yet. Changes no file.
+Result<std::optional<UnfinishedCheckpoint>> find_journal(raft::FileSystem& files,
+                                                         const std::filesystem::path& directory,
+                                                         const StoredPosition& stored);
 // Implements the table above, and removes leftovers of checkpoints that never became durable.
 // Returns nothing if there is no journal to copy.
 [[nodiscard]] Result<std::optional<UnfinishedCheckpoint>> recover(

@@ -39,6 +39,8 @@ class ReadTransaction {
     const auto at = seek(table, from);
     while (at->valid() && visit(at->key(), at->value().size())) at->next();
   }
+  // For errors: the path of the file with that value of Table::kValues; empty: the database's own.
+  virtual std::string file_of_value(std::string_view /*key*/) const { return {}; }
   // A small metadata record of the store, by name; empty if there is none.
   virtual std::string property(std::string_view name) const = 0;
   virtual std::vector<std::string> property_names() const = 0;
@@ -84,6 +86,9 @@ class Database {
   virtual std::unique_ptr<ReadTransaction> read() = 0;
   virtual std::unique_ptr<WriteTransaction> write() = 0;
   virtual Space space() = 0;
+  // Fails if a file is missing, shorter or older than it must be: see raft::check_file_in_use(). It
+  // counts as a writer.
+  [[nodiscard]] virtual Status check_files() { return {}; }
   // Atomically replaces the database in that directory with this one, which stays open. A crash
   // leaves one of the two intact.
   [[nodiscard]] virtual Status move_to(const std::filesystem::path& directory) = 0;

@@ -15,7 +15,9 @@
 #include <utility>
 
 #include "raft/base/check.h"
+#include "raft/storage/file_in_use.h"
 #include "raft/storage/posix_file_system.h"
+#include "service/store/fault_guard.h"
 #include "service/store/files.h"
 #include "service/store/layers.h"
 #include "service/store/lmdb_length.h"
@@ -26,10 +28,12 @@ namespace coord::service {
 
 namespace {
 
-constexpr const char* kLockFile = "lock.mdb";
 constexpr std::string_view kVersionName = "version";
 constexpr std::string_view kNextLayerName = "next_layer";
 
+enum class LmdbUse : std::uint8_t { kDurable, kDraft, kRead };
+
+// Zero stands for one that the file lacks, which only a reader leaves so.
 struct Databases {
   std::array<MDB_dbi, kTableCount> tables{};
   MDB_dbi layers = 0;
@@ -68,6 +72,54 @@ void read_ahead(std::string_view value) {
   ::madvise(const_cast<char*>(value.data()) - before, before + value.size(), MADV_WILLNEED);
 }
 
+class EmptyCursor final : public Cursor {
+ public:
+  bool valid() const override { return false; }
+  std::string_view key() const override { return {}; }
+  std::string_view value() const override { return {}; }
+  void next() override {}
+};
+
+class EmptyDatabase final : public Database {
+ public:
+  std::unique_ptr<ReadTransaction> read() override { return std::make_unique<Read>(); }
+  std::unique_ptr<WriteTransaction> write() override { throw DatabaseFailure{read_only()}; }
+  Space space() override { return {}; }
+  Status move_to(const std::filesystem::path&) override { return read_only(); }
+
+ private:
+  struct Read final : ReadTransaction {
+    std::optional<std::string_view> get(Table, std::string_view) const override { return {}; }
+    std::unique_ptr<Cursor> seek(Table, std::string_view) const override {
+      return std::make_unique<EmptyCursor>();
+    }
+    std::string property(std::string_view) const override { return {}; }
+    std::vector<std::string> property_names() const override { return {}; }
+    void renew() override {}
+  };
+  static Error read_only() { return make_error(ErrorCode::kIo, "the database is read-only"); }
+};
+
+// How far the file has come. Neither number ever falls.
+struct FileMark {
+  std::uint64_t transaction = 0;
+  std::uint64_t bytes = 0;
+};
+
+int descriptor_of(MDB_env* env) {
+  mdb_filehandle_t file = -1;
+  lmdb_check(mdb_env_get_fd(env, &file), "env_get_fd");
+  return file;
+}
+
+FileMark mark_of(MDB_env* env) {
+  MDB_envinfo info;
+  struct stat status = {};
+  lmdb_check(mdb_env_info(env, &info), "env_info");
+  const bool has_size = ::fstat(descriptor_of(env), &status) == 0;
+  return {info.me_last_txnid, has_size ? static_cast<std::uint64_t>(status.st_size) : 0};
+}
+
 class LmdbRead final : public ReadTransaction {
  public:
   LmdbRead(MDB_env* env, const Databases& databases)
@@ -75,11 +127,13 @@ class LmdbRead final : public ReadTransaction {
   ~LmdbRead() override { mdb_txn_abort(txn_); }
 
   std::optional<std::string_view> get(Table table, std::string_view key) const override {
+    if (databases_.of(table).own == 0) return std::nullopt;
     const auto value = layers_get(txn_, databases_.of(table), key);
     if (value) read_ahead(*value);
     return value;
   }
   std::unique_ptr<Cursor> seek(Table table, std::string_view from) const override {
+    if (databases_.of(table).own == 0) return std::make_unique<EmptyCursor>();
     return std::make_unique<LayerCursor>(txn_, databases_.of(table), from);
   }
   std::string property(std::string_view name) const override {
@@ -105,8 +159,8 @@ class LmdbRead final : public ReadTransaction {
 
 class LmdbWrite final : public WriteTransaction {
  public:
-  LmdbWrite(MDB_env* env, const Databases& databases)
-      : databases_(databases), txn_(begin(env, 0)) {}
+  LmdbWrite(MDB_env* env, const Databases& databases, FileMark& mark)
+      : databases_(databases), mark_(mark), txn_(begin(env, 0)) {}
   ~LmdbWrite() override { end(); }
 
   std::optional<std::string_view> get(Table table, std::string_view key) override {
@@ -157,6 +211,7 @@ class LmdbWrite final : public WriteTransaction {
     // Frees the transaction whether or not it succeeds.
     const int code = mdb_txn_commit(std::exchange(txn_, nullptr));
     lmdb_check(code == EIO && is_on_full_disk(env) ? ENOSPC : code, "txn_commit");
+    mark_ = mark_of(env);
   }
 
  private:
@@ -209,6 +264,7 @@ class LmdbWrite final : public WriteTransaction {
   }
 
   const Databases& databases_;
+  FileMark& mark_;
   MDB_txn* txn_;
   std::array<TableCursor, kTableCount> cursors_;
   std::optional<std::uint64_t> next_layer_;
@@ -216,8 +272,8 @@ class LmdbWrite final : public WriteTransaction {
 
 class LmdbDatabase final : public Database {
  public:
-  LmdbDatabase(std::filesystem::path directory, bool is_draft)
-      : directory_(std::move(directory)), is_draft_(is_draft) {}
+  LmdbDatabase(std::filesystem::path directory, LmdbUse use)
+      : directory_(std::move(directory)), use_(use) {}
   ~LmdbDatabase() override {
     if (env_ != nullptr) mdb_env_close(env_);
   }
@@ -228,6 +284,7 @@ class LmdbDatabase final : public Database {
     // A corrupt file can trip LMDB's assertions.
     lmdb_check(mdb_env_set_assert(env_,
                                   [](MDB_env*, const char* what) {
+                                    leave_guarded_read();
                                     check_failed(__FILE__, __LINE__, what,
                                                  "the state's data.mdb is damaged");
                                   }),
@@ -236,10 +293,34 @@ class LmdbDatabase final : public Database {
     lmdb_check(mdb_env_set_maxdbs(env_, kTableCount + 2), "env_set_maxdbs");
     // No NOSYNC of any kind: commits must be durable. NOTLS: a transaction belongs to an object,
     // not to a thread. NORDAHEAD: lookups are random, and readahead would evict pages in use.
-    lmdb_check(mdb_env_open(env_, directory_.c_str(), MDB_NOTLS | MDB_NORDAHEAD, 0600), "env_open");
+    // NOLOCK: even a reader would write to the lock file.
+    const unsigned access = use_ == LmdbUse::kRead ? MDB_RDONLY | MDB_NOLOCK : 0;
+    lmdb_check(mdb_env_open(env_, directory_.c_str(), MDB_NOTLS | MDB_NORDAHEAD | access, 0600),
+               "env_open");
+    if (use_ == LmdbUse::kRead) {
+      size_status_ = guard_faults([this] { check_size(); });
+      const Status opened = guard_faults([this] {
+        if (!is_new()) open_databases();
+      });
+      if (!opened.ok()) throw DatabaseFailure{(size_status_.ok() ? opened : size_status_).error()};
+      return;
+    }
     check_size();
     open_databases();
-    if (is_draft_) lmdb_check(mdb_env_set_flags(env_, MDB_NOSYNC, 1), "env_set_flags");
+    mark_ = mark_of(env_);
+    if (use_ == LmdbUse::kDraft)
+      lmdb_check(mdb_env_set_flags(env_, MDB_NOSYNC, 1), "env_set_flags");
+  }
+  // Nothing was ever committed.
+  bool is_new() const { return mark_of(env_).transaction == 0; }
+
+  Status check_files() override {
+    if (use_ == LmdbUse::kRead) return size_status_;
+    const std::filesystem::path path = directory_ / kDataFile;
+    Status there = raft::check_file_in_use(descriptor_of(env_), path, mark_.bytes);
+    if (!there.ok() || mark_of(env_).transaction == mark_.transaction) return there;
+    return make_error(ErrorCode::kCorrupt, "{} was damaged while in use: it was overwritten",
+                      path.string());
   }
 
   std::unique_ptr<ReadTransaction> read() override {
@@ -247,8 +328,8 @@ class LmdbDatabase final : public Database {
   }
   std::unique_ptr<WriteTransaction> write() override {
     // Maps the file again, with the same size.
-    if (is_draft_) lmdb_check(mdb_env_set_mapsize(env_, 0), "env_set_mapsize");
-    return std::make_unique<LmdbWrite>(env_, databases_);
+    if (use_ == LmdbUse::kDraft) lmdb_check(mdb_env_set_mapsize(env_, 0), "env_set_mapsize");
+    return std::make_unique<LmdbWrite>(env_, databases_, mark_);
   }
 
   Space space() override {
@@ -260,7 +341,7 @@ class LmdbDatabase final : public Database {
     std::uint64_t used = 2;  // LMDB's meta pages
     const auto count = [&](MDB_dbi database) {
       MDB_stat stat;
-      if (mdb_stat(txn, database, &stat) != MDB_SUCCESS) return;
+      if (database == 0 || mdb_stat(txn, database, &stat) != MDB_SUCCESS) return;
       used += stat.ms_branch_pages + stat.ms_leaf_pages + stat.ms_overflow_pages;
     };
     for (const MDB_dbi table : databases_.tables) count(table);
@@ -294,11 +375,13 @@ class LmdbDatabase final : public Database {
 
   void open_databases() {
     const auto abort = [](MDB_txn* txn) { mdb_txn_abort(txn); };
-    std::unique_ptr<MDB_txn, decltype(abort)> txn(begin(env_, 0), abort);
+    const bool reads = use_ == LmdbUse::kRead;
+    std::unique_ptr<MDB_txn, decltype(abort)> txn(begin(env_, reads ? MDB_RDONLY : 0), abort);
     const auto open_one = [&](const std::string& name, MDB_dbi& database) {
-      lmdb_check(mdb_dbi_open(txn.get(), name.c_str(), MDB_CREATE, &database), "dbi_open");
+      return lmdb_found(mdb_dbi_open(txn.get(), name.c_str(), reads ? 0 : MDB_CREATE, &database),
+                        "dbi_open");
     };
-    open_one("store", databases_.properties);
+    if (!open_one("store", databases_.properties)) lmdb_failed(MDB_CORRUPTED, "dbi_open");
     const std::string version = property_in(txn.get(), databases_.properties, kVersionName);
     if (!version.empty() && version != kStoreVersion) {
       throw DatabaseFailure{make_error(ErrorCode::kUnsupported,
@@ -306,11 +389,11 @@ class LmdbDatabase final : public Database {
                                        "knows \"{}\"",
                                        version.substr(0, 64), kStoreVersion)};
     }
-    open_one("layers", databases_.layers);
+    if (!open_one("layers", databases_.layers)) lmdb_failed(MDB_CORRUPTED, "dbi_open");
     for (std::size_t i = 0; i < kTableCount; ++i) {
       open_one("t" + std::to_string(i), databases_.tables[i]);
     }
-    if (version.empty()) {
+    if (version.empty() && !reads) {
       MDB_val k = val_of(kVersionName);
       MDB_val v = val_of(kStoreVersion);
       lmdb_check(mdb_put(txn.get(), databases_.properties, &k, &v, 0), "put");
@@ -319,31 +402,43 @@ class LmdbDatabase final : public Database {
   }
 
   std::filesystem::path directory_;
-  const bool is_draft_;
+  const LmdbUse use_;
+  FileMark mark_;  // after this process's last commit
+  Status size_status_;
   MDB_env* env_ = nullptr;
   Databases databases_;
 };
 
 Result<std::unique_ptr<Database>> open_database(const std::filesystem::path& directory,
-                                                std::size_t map_bytes, bool is_draft) {
+                                                std::size_t map_bytes, LmdbUse use) {
   std::error_code error;
   std::filesystem::create_directories(directory, error);
   if (error) {
     return make_error(ErrorCode::kIo, "cannot create {}: {}", directory.string(), error.message());
   }
-  auto database = std::make_unique<LmdbDatabase>(directory, is_draft);
+  auto database = std::make_unique<LmdbDatabase>(directory, use);
   try {
     database->open(map_bytes);
   } catch (const DatabaseFailure& failure) {
-    Error described = failure.error;
-    described.message =
-        fmt::format("{}: {}", (directory / kDataFile).string(), failure.error.message);
-    return described;
+    return name_state_file(directory, failure.error);
   }
   // LMDB syncs the file's contents, but not its directory entry.
   for (const auto& path : {directory, std::filesystem::absolute(directory).parent_path()}) {
     if (Status synced = sync_directory(path); !synced.ok()) return synced.error();
   }
+  return std::unique_ptr<Database>(std::move(database));
+}
+
+Result<std::unique_ptr<Database>> open_lmdb_to_read(const std::filesystem::path& directory) {
+  std::error_code error;
+  if (std::filesystem::file_size(directory / kDataFile, error) == 0 ||
+      error == std::errc::no_such_file_or_directory) {
+    return empty_database();
+  }
+  auto database = std::make_unique<LmdbDatabase>(directory, LmdbUse::kRead);
+  const Status opened = guard_faults([&] { database->open(kMapBytes); });
+  if (!opened.ok()) return name_state_file(directory, opened.error());
+  if (database->is_new()) return empty_database();
   return std::unique_ptr<Database>(std::move(database));
 }
 
@@ -356,7 +451,7 @@ raft::PosixFileSystem& real_files() {
 
 Result<std::unique_ptr<Database>> open_lmdb(const std::filesystem::path& directory,
                                             std::size_t map_bytes) {
-  return open_database(directory, map_bytes, false);
+  return open_database(directory, map_bytes, LmdbUse::kDurable);
 }
 
 Result<std::unique_ptr<Database>> open_state(const std::filesystem::path& directory) {
@@ -365,8 +460,9 @@ Result<std::unique_ptr<Database>> open_state(const std::filesystem::path& direct
 }
 
 Result<std::unique_ptr<Database>> open_draft(const std::filesystem::path& directory) {
-  return with_value_files([](const auto& path) { return open_database(path, kMapBytes, true); },
-                          real_files())(directory);
+  return with_value_files(
+      [](const auto& path) { return open_database(path, kMapBytes, LmdbUse::kDraft); },
+      real_files())(directory);
 }
 
 Status sync_draft(const std::filesystem::path& directory) {
@@ -374,6 +470,20 @@ Status sync_draft(const std::filesystem::path& directory) {
   const FileDescriptor file(::open(path.c_str(), O_RDWR | O_CLOEXEC));
   if (!file.valid() || ::fsync(file.get()) != 0) return file_error("sync", path);
   return {};
+}
+
+Result<std::unique_ptr<Database>> open_state_to_read(const std::filesystem::path& directory) {
+  return with_value_files_to_read(open_lmdb_to_read, real_files())(directory);
+}
+
+std::unique_ptr<Database> empty_database() {
+  return std::make_unique<EmptyDatabase>();
+}
+
+Error name_state_file(const std::filesystem::path& directory, Error error) {
+  if (error.message.find((directory / "").string()) != std::string::npos) return error;
+  error.message = fmt::format("{}: {}", (directory / kDataFile).string(), error.message);
+  return error;
 }
 
 }  // namespace coord::service

@@ -14,6 +14,7 @@
 namespace coord::service {
 
 inline constexpr const char* kDataFile = "data.mdb";
+inline constexpr const char* kLockFile = "lock.mdb";
 // The version of the file's layout. Increase it for any change that an older coordd would misread.
 inline constexpr std::string_view kStoreVersion = "coord store 9";
 
@@ -28,5 +29,14 @@ Result<std::unique_ptr<Database>> open_state(const std::filesystem::path& direct
 // unmaps the pages that the last has read. Nothing is durable before sync_draft().
 Result<std::unique_ptr<Database>> open_draft(const std::filesystem::path& directory);
 [[nodiscard]] Status sync_draft(const std::filesystem::path& directory);
+// A member's database for reading, while no process writes to it. Creates and changes no file, and
+// is empty if data.mdb is missing or empty. Only check_files() reports a truncated file, so read
+// within guard_faults() until it has passed.
+Result<std::unique_ptr<Database>> open_state_to_read(const std::filesystem::path& directory);
+// For reading only.
+std::unique_ptr<Database> empty_database();
+
+// Prefixes the message with the path of data.mdb, unless it names a file in that directory.
+Error name_state_file(const std::filesystem::path& directory, Error error);
 
 }  // namespace coord::service

@@ -2,16 +2,13 @@
 
 #include <sys/stat.h>
 
-#include <atomic>
 #include <cerrno>
-#include <csetjmp>
-#include <csignal>
 #include <cstddef>
 #include <cstring>
 #include <memory>
-#include <mutex>
 #include <optional>
 
+#include "service/store/fault_guard.h"
 #include "service/store/layers.h"
 
 namespace coord::service {
@@ -42,39 +39,6 @@ std::optional<std::uint64_t> count_free_pages(MDB_cursor* free_list, PageNumber 
   return code == MDB_NOTFOUND ? std::optional(count) : std::nullopt;
 }
 
-std::mutex bus_handler_mutex;
-struct sigaction previous_bus_handler;
-thread_local std::atomic<sigjmp_buf*> bus_error_target = nullptr;
-
-void leave_free_list(int signal) {
-  if (sigjmp_buf* const target = bus_error_target) siglongjmp(*target, 1);
-  // The fault is another thread's.
-  ::sigaction(signal, &previous_bus_handler, nullptr);
-  ::raise(signal);
-}
-
-// The free list's own pages may be among those that were cut off, and LMDB does not say where they
-// are, so the fault is caught. Jumping out is safe: a read cursor neither locks nor allocates.
-std::optional<std::uint64_t> count_free_pages_guarded(MDB_cursor* free_list, PageNumber first) {
-  const std::lock_guard lock(bus_handler_mutex);
-  struct sigaction action = {};
-  action.sa_handler = leave_free_list;
-  ::sigaction(SIGBUS, &action, &previous_bus_handler);
-  const auto end_guard = [] {
-    bus_error_target = nullptr;
-    ::sigaction(SIGBUS, &previous_bus_handler, nullptr);
-  };
-  sigjmp_buf target;
-  if (sigsetjmp(target, 1) != 0) {
-    end_guard();
-    return std::nullopt;
-  }
-  bus_error_target = &target;
-  const auto count = count_free_pages(free_list, first);
-  end_guard();
-  return count;
-}
-
 }  // namespace
 
 LmdbLength measure_lmdb(MDB_env* env) {
@@ -97,7 +61,10 @@ LmdbLength measure_lmdb(MDB_env* env) {
   const std::unique_ptr<MDB_txn, void (*)(MDB_txn*)> abort_txn(txn, mdb_txn_abort);
   MDB_cursor* cursor = nullptr;
   lmdb_check(mdb_cursor_open(txn, kFreeList, &cursor), "cursor_open");
-  length.truncated = count_free_pages_guarded(cursor, whole_pages) != pages - whole_pages;
+  // The free list's own pages may be among those that were cut off.
+  std::optional<std::uint64_t> free_pages;
+  const Status read = guard_faults([&] { free_pages = count_free_pages(cursor, whole_pages); });
+  length.truncated = !read.ok() || free_pages != pages - whole_pages;
   mdb_cursor_close(cursor);
   return length;
 }

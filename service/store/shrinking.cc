@@ -31,6 +31,7 @@ class Shrinking final : public Database {
   std::unique_ptr<ReadTransaction> read() override { return std::make_unique<Read>(*this); }
   std::unique_ptr<WriteTransaction> write() override { return std::make_unique<Write>(*this); }
   Space space() override { return current()->space(); }
+  Status check_files() override { return current()->check_files(); }
   Status move_to(const fs::path& directory) override {
     Status moved = current()->move_to(directory);
     if (moved.ok()) directory_ = directory;

@@ -12,6 +12,7 @@
 #include "service/store/files.h"
 #include "service/store/lmdb_database.h"
 #include "service/store/overlay.h"
+#include "service/store/scrub.h"
 #include "service/store/stored_tables.h"
 #include "service/store/worker.h"
 
@@ -19,8 +20,6 @@ namespace coord::service {
 
 namespace {
 
-// A database up to this size is scrubbed before use, which takes a fraction of a second.
-constexpr std::uint64_t kScrubFirstBytes = std::uint64_t{64} << 20;
 // The fraction of the new overlay that may be filled when a checkpoint starts. The rest is released
 // as it progresses, so that writes which outpace the disk are throttled evenly.
 constexpr double kInitialRoom = 0.25;
@@ -54,7 +53,7 @@ class Store::Impl {
     database_ = std::move(*database);
     try {
       const bool small = database_->space().file_bytes <= kScrubFirstBytes;
-      if (small) {
+      if (small && !options_.is_checked) {
         const Status scrubbed = scrub(*database_, [] { return true; });
         if (!scrubbed.ok()) return explain(scrubbed.error());
       }
@@ -173,6 +172,22 @@ class Store::Impl {
   void report_damage(const Error& error) const { failed_(explain(error)); }
   std::filesystem::path data_file() const { return options_.directory / kDataFile; }
 
+  // On the writer's thread, so that no file is being created, renamed or removed.
+  void scrub_some(std::uint64_t pass_seconds_max, std::function<void(Result<bool>)> done) {
+    if (replacing_) return done(false);
+    writer_.run(
+        [this, database = database_.get(), pass_seconds_max] {
+          const Status files = database->check_files();
+          return std::pair(
+              files, files.ok() ? scrub_.step(*database, pass_seconds_max) : Result<bool>(false));
+        },
+        [this, done = std::move(done)](const std::pair<Status, Result<bool>>& result) {
+          const auto& [files, completed] = result;
+          if (!files.ok()) return failed_(explain(files.error()));
+          done(completed.ok() ? completed : Result<bool>(explain(completed.error())));
+        });
+  }
+
   void replace(std::shared_ptr<Database> later, std::function<void()> done) {
     CHECK(!replacing_, "one replacement at a time");
     replacing_ = Replacing{std::move(later), std::move(done)};
@@ -224,11 +239,7 @@ class Store::Impl {
     std::unique_ptr<Cursor> cursor_;
   };
 
-  // Prefixes the message with the path of the database file.
-  Error explain(Error error) const {
-    error.message = fmt::format("{}: {}", (options_.directory / kDataFile).string(), error.message);
-    return error;
-  }
+  Error explain(Error error) const { return name_state_file(options_.directory, std::move(error)); }
   [[noreturn]] void die(const Error& error) const {
     failed_(explain(error));
     check_failed(__FILE__, __LINE__, "the state can be read", error.message);
@@ -368,9 +379,13 @@ class Store::Impl {
   }
 
   void begin_replacing() {
-    writer_.run([later = replacing_->later,
-                 directory = options_.directory] { return later->move_to(directory); },
-                [this](const Status& moved) { on_moved(moved); });
+    writer_.run(
+        [later = replacing_->later, earlier = database_.get(), directory = options_.directory] {
+          // The files that it overwrites must be this store's.
+          const Status own = earlier->check_files();
+          return own.ok() ? later->move_to(directory) : own;
+        },
+        [this](const Status& moved) { on_moved(moved); });
   }
 
   void on_moved(const Status& moved) {
@@ -427,6 +442,7 @@ class Store::Impl {
   std::uint64_t available_ = 0;  // when reclaiming last began
   bool reclaiming_ = false;
 
+  Scrub scrub_;  // the writer's
   std::atomic<bool> stopping_ = false;
   Worker writer_;
   Worker background_;
@@ -491,6 +507,9 @@ bool Store::is_pinned() const {
 }
 void Store::report_damage(const Error& error) const {
   impl_->report_damage(error);
+}
+void Store::scrub_some(std::uint64_t pass_seconds_max, std::function<void(Result<bool>)> done) {
+  impl_->scrub_some(pass_seconds_max, std::move(done));
 }
 std::filesystem::path Store::data_file() const {
   return impl_->data_file();

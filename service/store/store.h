@@ -37,6 +37,8 @@ struct StoreOptions {
   std::size_t transaction_records = 0;
   // The Worker::Run for all background work; null: the store starts its own threads.
   std::function<void(std::function<void()>)> run = {};
+  // The caller has scrubbed a database of up to kScrubFirstBytes already.
+  bool is_checked = false;
 };
 
 class Store final : public Tables {
@@ -85,6 +87,9 @@ class Store final : public Tables {
   bool is_pinned() const;  // as of the last reclaim()
   // For corruption that the reader of a pinned state has found. Stops the process.
   void report_damage(const Error& error) const;
+  // Checks the files, and runs one Scrub::step() in the background. A damaged record does not stop
+  // the process; `done` receives it.
+  void scrub_some(std::uint64_t pass_seconds_max, std::function<void(Result<bool>)> done);
   // The file to prefetch before a scan of the whole state.
   std::filesystem::path data_file() const;
 

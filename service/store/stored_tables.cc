@@ -28,14 +28,18 @@ std::uint64_t stored_checksum(std::string_view stored) {
   return checksum;
 }
 
-std::string_view verified(Table table, std::string_view key, std::string_view stored) {
+std::string_view verified(Table table, std::string_view key, std::string_view stored,
+                          const ReadTransaction* read = nullptr) {
   if (stored.size() >= kChecksumBytes) {
     const std::string_view value = stored.substr(0, stored.size() - kChecksumBytes);
     if (checksum_of(table, key, value) == stored_checksum(stored)) return value;
   }
-  throw DatabaseFailure{make_error(
-      ErrorCode::kCorrupt, "checksum mismatch in a record of table {}{}", static_cast<int>(table),
-      table == Table::kValues ? ", whose values are in the *.values files" : "")};
+  const std::string file =
+      table == Table::kValues && read != nullptr ? read->file_of_value(key) : "";
+  throw DatabaseFailure{
+      file.empty() ? make_error(ErrorCode::kCorrupt, "checksum mismatch in a record of table {}",
+                                static_cast<int>(table))
+                   : make_error(ErrorCode::kCorrupt, "{}: checksum mismatch in a value", file)};
 }
 
 std::string front_name(Table queue) {
@@ -95,7 +99,16 @@ void TableSum::remove(std::string_view stored) {
 }
 
 void VerifiedCursor::verify() {
-  if (cursor_->valid()) value_ = verified(table_, cursor_->key(), cursor_->value());
+  if (cursor_->valid()) value_ = verified(table_, cursor_->key(), cursor_->value(), &read_);
+}
+
+bool VerifiedCursor::is_found_by_key() const {
+  if (table_ == Table::kValues) {  // get() would read the value again
+    const auto at = read_.seek(table_, key());
+    return at->valid() && at->key() == key();
+  }
+  const auto found = read_.get(table_, key());
+  return found && found->data() == stored().data();
 }
 
 StoredPosition position_in(const ReadTransaction& read) {
@@ -110,11 +123,11 @@ std::optional<std::string_view> StoredTables::get(Table table, std::string_view 
   if (key < front(table)) return std::nullopt;
   const auto stored = read_.get(table, key);
   if (!stored) return std::nullopt;
-  return verified(table, key, *stored);
+  return verified(table, key, *stored, &read_);
 }
 
 std::unique_ptr<Cursor> StoredTables::seek(Table table, std::string_view from) const {
-  return std::make_unique<VerifiedCursor>(read_.seek(table, std::max(from, front(table))), table);
+  return std::make_unique<VerifiedCursor>(read_, table, std::max(from, front(table)));
 }
 
 void StoredTables::visit_sizes(Table table, const ReadTransaction::VisitSize& visit) const {
@@ -126,6 +139,11 @@ void StoredTables::visit_sizes(Table table, const ReadTransaction::VisitSize& vi
 TableSum StoredTables::sum(Table table) const {
   const std::string name = sum_name(table);
   return from_bytes<TableSum>(read_property(read_.property(name), name));
+}
+
+std::string StoredTables::end(Table table) const {
+  const std::string name = end_name(table);
+  return read_property(read_.property(name), name);
 }
 
 void StoredTables::renewed() {
@@ -226,79 +244,6 @@ void StoredTablesWriter::commit() {
     if (sums_[i]) write_property(write_, sum_name(static_cast<Table>(i)), to_bytes(*sums_[i]));
   }
   write_.commit();
-}
-
-namespace {
-
-constexpr std::uint64_t kPollEvery = 4096;
-
-Error damaged(Table table, const char* how) {
-  return make_error(ErrorCode::kCorrupt, "table {} is damaged: {}", static_cast<int>(table), how);
-}
-
-// Returns false if it was stopped early.
-Result<bool> scrub_table(const ReadTransaction& read, Table table,
-                         const std::function<bool()>& keep_going) {
-  const StoredTables tables(read);
-  const TableSum expected = tables.sum(table);
-  TableSum found;
-  std::string last;
-  // All records, including those before a queue's front that have not been removed yet.
-  for (VerifiedCursor cursor(read.seek(table, {}), table); cursor.valid(); cursor.next()) {
-    const std::string_view key = cursor.key();
-    if (found.records > 0 && key <= last) return damaged(table, "its keys are not in order");
-    // Branch pages may be corrupt even though iteration reaches the record.
-    const auto value = read.get(table, key);
-    if (!value || value->data() != cursor.stored().data()) {
-      return damaged(table, "a record is not found by its key");
-    }
-    found.add(cursor.stored());
-    last = key;
-    if (found.records % kPollEvery == 0 && !keep_going()) return false;
-  }
-  if (found != expected) return damaged(table, "records are missing or duplicated");
-  return true;
-}
-
-// The large values may take minutes to read, which is too long for one transaction.
-Result<bool> scrub_values(Database& database, const std::function<bool()>& keep_going) {
-  constexpr std::size_t kTransactionBytes = std::size_t{16} << 20;
-  const auto read = database.read();
-  std::uint64_t records = 0;
-  read->visit_sizes(Table::kValues, {},
-                    [&](std::string_view, std::size_t) { return ++records > 0; });
-  if (records != StoredTables(*read).sum(Table::kValues).records) {
-    return damaged(Table::kValues, "records are missing or duplicated");
-  }
-  for (std::string from; keep_going(); read->renew()) {
-    VerifiedCursor at(read->seek(Table::kValues, from), Table::kValues);
-    for (std::size_t bytes = 0; at.valid() && bytes < kTransactionBytes; at.next()) {
-      bytes += at.stored().size();
-    }
-    if (!at.valid()) return true;
-    if (at.key() <= from) return damaged(Table::kValues, "its keys are not in order");
-    from = at.key();
-  }
-  return false;
-}
-
-}  // namespace
-
-Status scrub(Database& database, const std::function<bool()>& keep_going) {
-  try {
-    for (std::size_t i = 0; i < kTableCount; ++i) {
-      // One transaction per table, because an open one keeps freed space from being reused.
-      const auto table = static_cast<Table>(i);
-      const auto completed = table == Table::kValues
-                                 ? scrub_values(database, keep_going)
-                                 : scrub_table(*database.read(), table, keep_going);
-      if (!completed.ok()) return completed.error();
-      if (!*completed) return Status::success();
-    }
-    return Status::success();
-  } catch (const DatabaseFailure& failure) {
-    return failure.error;
-  }
 }
 
 }  // namespace coord::service

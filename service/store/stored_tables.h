@@ -54,8 +54,8 @@ StoredPosition position_in(const ReadTransaction& read);
 // Iterates over a table in the database and verifies each record's checksum.
 class VerifiedCursor final : public Cursor {
  public:
-  VerifiedCursor(std::unique_ptr<Cursor> cursor, Table table)
-      : cursor_(std::move(cursor)), table_(table) {
+  VerifiedCursor(const ReadTransaction& read, Table table, std::string_view from)
+      : read_(read), cursor_(read.seek(table, from)), table_(table) {
     verify();
   }
   bool valid() const override { return cursor_->valid(); }
@@ -67,10 +67,13 @@ class VerifiedCursor final : public Cursor {
   }
   // The value with its checksum.
   std::string_view stored() const { return cursor_->value(); }
+  // Branch pages may be corrupt even though iteration reaches the record.
+  bool is_found_by_key() const;
 
  private:
   void verify();
 
+  const ReadTransaction& read_;
   const std::unique_ptr<Cursor> cursor_;
   const Table table_;
   std::string_view value_;
@@ -86,6 +89,8 @@ class StoredTables final : public Tables {
   std::unique_ptr<Cursor> seek(Table table, std::string_view from) const override;
   std::string_view front(Table queue) const { return fronts_[static_cast<std::size_t>(queue)]; }
   TableSum sum(Table table) const;
+  // The recorded last key of one of kAppended.
+  std::string end(Table table) const;
   // As ReadTransaction::visit_sizes, for the whole table. Verifies nothing.
   void visit_sizes(Table table, const ReadTransaction::VisitSize& visit) const;
 
@@ -129,11 +134,5 @@ class StoredTablesWriter {
   std::array<std::optional<TableSum>, kTableCount> sums_;
   std::string buffer_;
 };
-
-// Reads the whole database and verifies checksums, record counts and checksum sums. This finds
-// corruption that no read has hit yet, especially missing records, and returns kCorrupt. Any
-// thread; takes about a microsecond per record. Polls `keep_going`, and returns success early if it
-// is false.
-[[nodiscard]] Status scrub(Database& database, const std::function<bool()>& keep_going);
 
 }  // namespace coord::service

@@ -9,7 +9,9 @@
 #include <utility>
 #include <vector>
 
+#include "raft/storage/file_in_use.h"
 #include "service/state/encoding.h"
+#include "service/store/lmdb_database.h"
 #include "service/store/stored_tables.h"
 
 namespace coord::service {
@@ -72,10 +74,12 @@ struct FileSet {
   std::uint64_t base = 0;
   std::uint64_t next = 1;
   std::map<std::uint64_t, File> files;
+  fs::path directory = {};  // for errors
 
   std::string name(std::uint64_t number) const {
     return fmt::format("{:016x}{}", base + number, kSuffix);
   }
+  std::string path(std::uint64_t number) const { return (directory / name(number)).string(); }
   std::uint64_t total(std::uint64_t File::*field) const {
     std::uint64_t sum = 0;
     for (const auto& [number, file] : files) sum += file.*field;
@@ -107,22 +111,25 @@ struct FileSet {
     buffer.resize(place.size);
     const auto into = std::as_writable_bytes(std::span(buffer));
     if (checked(found->second.file->read_at(place.offset, into)) < place.size) {
-      damaged(name(place.file) + " is truncated");
+      damaged(path(place.file) + " is truncated");
     }
     return buffer;
   }
 };
 using FileSetPtr = std::shared_ptr<const FileSet>;
 
+enum class ValueAccess : std::uint8_t { kRead, kWrite };
+
 class ValueFiles final : public Database {
  public:
   ValueFiles(std::unique_ptr<Database> inner, raft::FileSystem& files, fs::path directory,
-             std::uint64_t file_bytes_min)
+             std::uint64_t file_bytes_min, ValueAccess access)
       : inner_(std::move(inner)),
         files_(files),
         directory_(std::move(directory)),
         file_bytes_min_(file_bytes_min) {
-    recover();
+    open_files(access);
+    if (access == ValueAccess::kWrite) remove_leftovers();
   }
 
   std::unique_ptr<ReadTransaction> read() override;
@@ -133,6 +140,7 @@ class ValueFiles final : public Database {
     space.file_bytes += set->total(&FileSet::File::size);
     return space;
   }
+  Status check_files() override;
   Status move_to(const fs::path& directory) override;
   void set_room(Room room) override {
     is_low_ = room.spare < room.available / 4 * 3;
@@ -152,6 +160,7 @@ class ValueFiles final : public Database {
     return set_;
   }
   void publish(FileSet set) {
+    set.directory = directory_;
     FileSetPtr next = std::make_shared<const FileSet>(std::move(set));
     const std::lock_guard lock(mutex_);
     set_.swap(next);
@@ -163,7 +172,8 @@ class ValueFiles final : public Database {
   // disk has no other room, new values must be able to use them.
   bool reusing_pages() const { return is_short_ && inner_->space().free_bytes > 2 * kStepBytes; }
 
-  void recover();
+  void open_files(ValueAccess access);
+  void remove_leftovers();
   std::vector<std::uint64_t> numbers_in(const fs::path& directory) const;
   void remove_strays(const FileSet& set) const;
   bool choose_sparse_files();
@@ -183,6 +193,7 @@ class ValueFiles final : public Database {
   FileSetPtr set_;
 
   // The writer's.
+  Status files_status_;             // once a failure, it stays one
   std::set<std::uint64_t> sparse_;  // the files that are being emptied
   std::string moving_from_;         // the key at which that continues
   // Removed files. The last close frees their space, which would block a reader for long.
@@ -234,6 +245,11 @@ class ValueFiles::Read final : public ReadTransaction {
     if (table != Table::kValues) return inner_->visit_sizes(table, from, visit);
     const auto at = inner_->seek(table, place_key(from));
     while (at->valid() && visit(at->key().substr(1), Place::of(at->value()).size)) at->next();
+  }
+  std::string file_of_value(std::string_view key) const override {
+    const auto record = inner_->get(Table::kValues, place_key(key));
+    const std::uint64_t file = record ? Place::of(*record).file : 0;
+    return file == 0 ? "" : set_->path(file);
   }
   std::string property(std::string_view name) const override { return inner_->property(name); }
   std::vector<std::string> property_names() const override { return inner_->property_names(); }
@@ -387,10 +403,12 @@ std::unique_ptr<ReadTransaction> ValueFiles::read() {
   return std::make_unique<Read>(*this);
 }
 std::unique_ptr<WriteTransaction> ValueFiles::write() {
+  // A commit lets files and log entries be deleted, so the next start must be able to find it.
+  check(check_files());
   return std::make_unique<Write>(*this);
 }
 
-void ValueFiles::recover() {
+void ValueFiles::open_files(ValueAccess access) {
   FileSet set;
   const std::string recorded = read_property(inner_->read()->property(kProperty), kProperty);
   Decoder in(recorded);
@@ -399,27 +417,48 @@ void ValueFiles::recover() {
   while (in.ok() && !in.complete()) {
     const std::uint64_t number = in.u64();
     FileSet::File file{.file = nullptr, .size = in.u64(), .live = in.u64()};
+    const fs::path path = directory_ / set.name(number);
     if (!std::ranges::binary_search(present, set.base + number)) {
-      damaged(set.name(number) + " is missing");
+      files_status_ = make_error(ErrorCode::kCorrupt, "{} is missing", path.string());
+      continue;
     }
-    file.file =
-        checked(files_.open(directory_ / set.name(number), raft::FileSystem::Mode::kOpenExisting));
-    const std::uint64_t size = checked(file.file->size());
-    if (size < file.size) {
-      damaged(
-          fmt::format("{} is truncated: it has {} of {} bytes", set.name(number), size, file.size));
+    using Mode = raft::FileSystem::Mode;
+    file.file = checked(files_.open(
+        path, access == ValueAccess::kRead ? Mode::kReadExisting : Mode::kOpenExisting));
+    if (const std::uint64_t size = checked(file.file->size()); size < file.size) {
+      files_status_ = make_error(ErrorCode::kCorrupt, "{} is truncated: it has {} of {} bytes",
+                                 path.string(), size, file.size);
     }
-    if (size > file.size) check(file.file->truncate(file.size));
     set.files.emplace(number, std::move(file));
   }
-  remove_strays(set);
   publish(std::move(set));
+}
+
+void ValueFiles::remove_leftovers() {
+  check(files_status_);
+  const FileSetPtr set = current();
+  for (const auto& [number, file] : set->files) {
+    if (checked(file.file->size()) > file.size) check(file.file->truncate(file.size));
+  }
+  remove_strays(*set);
+}
+
+Status ValueFiles::check_files() {
+  if (!files_status_.ok()) return files_status_;
+  files_status_ = inner_->check_files();
+  const FileSetPtr set = current();
+  // Goes on after a failure, so that every deleted file is written back.
+  for (const auto& [number, file] : set->files) {
+    Status there = raft::check_file_in_use(file.file->descriptor(), set->path(number), file.size);
+    if (files_status_.ok()) files_status_ = std::move(there);
+  }
+  return files_status_;
 }
 
 // Of the value files' names, in ascending order.
 std::vector<std::uint64_t> ValueFiles::numbers_in(const fs::path& directory) const {
   std::vector<std::uint64_t> numbers;
-  for (const std::string& name : checked(files_.list(directory))) {
+  for (const std::string& name : checked(raft::list_if_exists(files_, directory))) {
     std::uint64_t number = 0;
     std::from_chars(name.data(), name.data() + name.size(), number, 16);
     if (name == FileSet().name(number)) numbers.push_back(number);
@@ -451,6 +490,7 @@ Status ValueFiles::move_to(const fs::path& directory) {
     }
     check(inner_->move_to(directory));
     directory_ = directory;
+    publish(*current());
     remove_strays(*current());
     return Status::success();
   } catch (const DatabaseFailure& failure) {
@@ -459,6 +499,7 @@ Status ValueFiles::move_to(const fs::path& directory) {
 }
 
 Database::Reclaimed ValueFiles::reclaim() {
+  check(check_files());
   // The caller has renewed its reader since the last step.
   closing_ = std::exchange(removed_, {});
   const bool lacks_room = sparse_.empty() && !choose_sparse_files();
@@ -515,21 +556,30 @@ void ValueFiles::move_values() {
   moving_from_ = at->valid() ? at->key() : "w";
 }
 
+OpenDatabase open_value_files(OpenDatabase inner, raft::FileSystem& files,
+                              std::uint64_t file_bytes_min, ValueAccess access) {
+  return [inner = std::move(inner), &files, file_bytes_min,
+          access](const fs::path& directory) -> Result<std::unique_ptr<Database>> {
+    auto database = inner(directory);
+    if (!database.ok()) return database;
+    try {
+      return std::unique_ptr<Database>(std::make_unique<ValueFiles>(
+          std::move(*database), files, directory, file_bytes_min, access));
+    } catch (const DatabaseFailure& failure) {
+      return name_state_file(directory, failure.error);
+    }
+  };
+}
+
 }  // namespace
 
 OpenDatabase with_value_files(OpenDatabase inner, raft::FileSystem& files,
                               std::uint64_t file_bytes_min) {
-  return [inner = std::move(inner), &files,
-          file_bytes_min](const fs::path& directory) -> Result<std::unique_ptr<Database>> {
-    auto database = inner(directory);
-    if (!database.ok()) return database;
-    try {
-      return std::unique_ptr<Database>(
-          std::make_unique<ValueFiles>(std::move(*database), files, directory, file_bytes_min));
-    } catch (const DatabaseFailure& failure) {
-      return make_error(failure.error.code, "{}: {}", directory.string(), failure.error.message);
-    }
-  };
+  return open_value_files(std::move(inner), files, file_bytes_min, ValueAccess::kWrite);
+}
+
+OpenDatabase with_value_files_to_read(OpenDatabase inner, raft::FileSystem& files) {
+  return open_value_files(std::move(inner), files, 0, ValueAccess::kRead);
 }
 
 }  // namespace coord::service

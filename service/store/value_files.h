@@ -25,5 +25,8 @@ namespace coord::service {
 // outlive the databases.
 OpenDatabase with_value_files(OpenDatabase inner, raft::FileSystem& files,
                               std::uint64_t file_bytes_min = std::uint64_t{2} << 20);
+// The same without those actions. check_files() reports a missing or short file, and the values in
+// the others can be read.
+OpenDatabase with_value_files_to_read(OpenDatabase inner, raft::FileSystem& files);
 
 }  // namespace coord::service

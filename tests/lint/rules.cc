@@ -39,7 +39,7 @@ const std::vector<Row>& table() {
       // The tables' interface belongs to the state, which is written against it.
       {"service/store",
        {"raft/base", "raft/core", "raft/storage/file_system.h", "raft/storage/posix_file_system.h",
-        "service/state/tables.h", "service/state/encoding.h"},
+        "raft/storage/file_in_use.h", "service/state/tables.h", "service/state/encoding.h"},
        {"lmdb", "absl", "posix", "fmt"}},
       {"service/migration",
        {"raft/base", "raft/core", "service/state", "service/store/layers.h",

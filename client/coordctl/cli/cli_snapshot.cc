@@ -93,6 +93,8 @@ void add_recover(CLI::App& snapshot, Action& action) {
   auto arguments = bind_arguments<SnapshotRecoverArguments>(command, action, snapshot_recover);
   add_destination(command, arguments->file, arguments->overwrite);
   add_data_dir(command, arguments->data_dir, "The data directory of a stopped member");
+  command.add_flag("--salvage", arguments->salvage,
+                   "Save what is intact although current data is damaged, and list the rest");
   command.add_flag("--yes", arguments->yes,
                    "Do not ask for confirmation; required without a terminal");
   command.footer(

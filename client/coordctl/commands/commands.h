@@ -217,6 +217,7 @@ struct SnapshotRecoverArguments {
   std::string file;
   bool overwrite = false;
   std::string data_dir;
+  bool salvage = false;
   bool yes = false;  // skip the confirmation
 };
 ExitCode snapshot_recover(Context& context, const SnapshotRecoverArguments& arguments);

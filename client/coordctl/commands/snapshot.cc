@@ -179,6 +179,14 @@ ExitCode save_and_prune(const Printer& out, const SnapshotSaveArguments& argumen
 
 void print_recovery_warnings(const Printer& out, const service::SurvivingState& found) {
   if (!found.warning.empty()) out.note("this disk is marked as unusable: " + found.warning);
+  if (!found.damage.empty()) {
+    out.note("the state is damaged: " + found.damage);
+    out.note(found.history_dropped_from
+                 ? fmt::format("the history of revisions {} to {} is dropped, as in any restore",
+                               *found.history_dropped_from, found.revision)
+                 : "the log has every entry, so the backup is made from the log alone");
+  }
+  for (const std::string& loss : found.losses) out.note("dropped: " + loss);
   out.note(fmt::format(
       "{} has revision {} (entry {} of term {}{}). Anything that only the lost members had is "
       "lost, including writes that were acknowledged after that revision",
@@ -291,9 +299,16 @@ ExitCode snapshot_recover(Context& context, const SnapshotRecoverArguments& argu
         "recovery loses the writes that only other members had; without a terminal to confirm on, "
         "it needs --yes");
   }
-  const auto confirm = [&](const service::SurvivingState& found) {
+  const auto confirm = [&](const service::SurvivingState& found) -> Status {
     print_recovery_warnings(out, found);
-    return arguments.yes || confirmed(out, "this writes " + arguments.file);
+    if (!found.losses.empty() && !arguments.salvage) {
+      return make_error(
+          ErrorCode::kCorrupt,
+          "current data is damaged, so nothing was written. Put the right files back, use another "
+          "member's directory, or add --salvage to save all but what is listed as dropped");
+    }
+    if (arguments.yes || confirmed(out, "this writes " + arguments.file)) return {};
+    return make_error(ErrorCode::kCancelled, "nothing was written");
   };
   return save_backup(out, arguments.file, arguments.overwrite, [&](const service::ByteSink& sink) {
     const auto recovered = service::recover_state(arguments.data_dir, sink, confirm);

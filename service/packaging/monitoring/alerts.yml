@@ -99,6 +99,12 @@ groups:
 
   - name: coord-resources
     rules:
+      - alert: CoordDataDamaged
+        expr: coord_scrub_damage == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has a damaged record, and the quorum depends on it"
+          description: The member stops when a request needs the record. Its log has the file and the next step.
       - alert: CoordDiskFull
         expr: coord_disk_full == 1
         for: 1m

@@ -83,6 +83,8 @@ tests:
   - name: resources
     interval: 1m
     input_series:
+      - {series: 'coord_scrub_damage{instance="good"}', values: 0x20}
+      - {series: 'coord_scrub_damage{instance="bad"}', values: 1x20}
       - {series: 'coord_disk_full{instance="good"}', values: 0x20}
       - {series: 'coord_disk_full{instance="bad"}', values: 1x20}
       - {series: 'coord_disk_free_bytes{instance="good"}', values: 300x20}
@@ -101,6 +103,7 @@ tests:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples:
+          - {value: 1, labels: '{alertname="CoordDataDamaged",instance="bad"}'}
           - {value: 1, labels: '{alertname="CoordDiskFull",instance="bad"}'}
           - {value: 1, labels: '{alertname="CoordDiskLow",instance="bad"}'}
           - {value: 1, labels: '{alertname="CoordQuotaNearlyUsed",instance="bad"}'}

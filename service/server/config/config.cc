@@ -456,6 +456,7 @@ Result<ServerConfig> derive_config(const Values& values, bool rebuild) {
                                              : config.data_dir / "audit.log";
   config.token_ttl = milliseconds(values.number("token-ttl-ms"));
   if (values.has("storage-reserve")) config.storage_reserve = values.number("storage-reserve");
+  config.scrub_interval = *parse_duration(values.text("scrub-interval"));
   return config;
 }
 

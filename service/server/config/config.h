@@ -88,6 +88,7 @@ struct ServerConfig {
   std::uint64_t history_bytes = 8 * 1024 * std::uint64_t{limits::kMiB};  // upper bound; 0: none
   // Disk space to keep free. Unset: DiskBudget::reserve.
   std::optional<std::uint64_t> storage_reserve;
+  milliseconds scrub_interval{0};                        // zero: no periodic scrub
   std::uint64_t log_bytes_kept = limits::kLogBytesKept;  // see raft::NodeOptions
   // Enforced only while this member leads. Entries that another leader accepted are never rejected.
   RequestLimits limits;

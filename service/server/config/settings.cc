@@ -68,6 +68,12 @@ std::vector<Setting> table() {
        .default_help = "288 MiB, at most a quarter of the disk",
        .min = 0,
        .max = kUnbounded},
+      {.name = "scrub-interval",
+       .kind = Kind::kDuration,
+       .group = kMember,
+       .help = "Longest time for one background check of all stored data; a small state is checked "
+               "more often. 0 disables this",
+       .default_value = "1d"},
       {.name = "client-memory",
        .kind = Kind::kBytes,
        .group = kMember,

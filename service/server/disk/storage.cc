@@ -1,14 +1,18 @@
 #include "service/server/disk/storage.h"
 
+#include <algorithm>
+#include <functional>
 #include <future>
 #include <system_error>
 #include <thread>
 #include <utility>
+#include "service/backup/stopped_state.h"
 #include "service/migration/format1.h"
 #include "service/server/logging.h"
 #include "service/server/member.h"
 #include "service/state/records.h"
 #include "service/store/lmdb_database.h"
+#include "service/store/scrub.h"
 #include "service/store/snapshot.h"
 
 namespace coord::service {
@@ -61,28 +65,60 @@ Result<raft::Configuration> configuration_of(const State& state,
   return std::move(*configuration);
 }
 
+// Fails unless the log continues the state that has that position.
+using MatchLog = std::function<Status(raft::LogId applied, raft::LogId installed)>;
+
+constexpr const char* kMigrating = "migrating";
+
+// Converts a state of format 1. Atomic: a crash leaves either the old state or the new one.
+Status migrate_state(const std::filesystem::path& directory, const MatchLog& match_log) {
+  const std::filesystem::path building = directory / kMigrating;
+  std::error_code error;
+  std::filesystem::remove_all(building, error);  // of a migration that was interrupted
+  const auto database = build_from_format1(directory / kDataFile, building, read_format1, false);
+  Status status;
+  if (database.ok()) {
+    const StoredPosition position = position_in(*(*database)->read());
+    status = match_log(position.complete, position.installed);
+  } else {
+    status = make_error(database.error().code, "cannot convert the state in {} to this version: {}",
+                        directory.string(), database.error().message);
+  }
+  if (status.ok()) status = (*database)->move_to(directory);
+  std::filesystem::remove_all(building, error);
+  if (status.ok()) std::filesystem::remove(directory / "lock", error);  // of format 1
+  return status;
+}
+
+Status check_state(const std::filesystem::path& directory, const MatchLog& match_log) {
+  const auto state = open_stopped_state(directory);
+  if (!state.ok()) return state.error();
+  if (Status intact = (*state)->check(kScrubFirstBytes); !intact.ok()) return intact;
+  return match_log((*state)->applied(), (*state)->installed());
+}
+
+// A missing database looks like a new one, except for the files that are created after it.
+Status check_data_file_exists(const MemberParts& parts) {
+  const bool has_log = parts.log->disk_bytes() > 0;
+  const std::filesystem::path file = parts.state_directory / kDataFile;
+  std::error_code error;
+  if (std::filesystem::file_size(file, error) > 0 && !error) return {};
+  const auto names = raft::list_if_exists(*parts.state_files, parts.state_directory);
+  if (!names.ok()) return names.error();
+  const auto is_later = [&](const std::string& name) {
+    return name.ends_with(".values") || (name == kLockFile && !has_log);
+  };
+  if (parts.log->recovered().first_index <= Index(1) && std::ranges::none_of(*names, is_later))
+    return {};
+  return make_error(ErrorCode::kCorrupt, "{} is missing or empty", file.string());
+}
+
 }  // namespace
 
 Result<std::unique_ptr<Database>> load_format1_snapshot(const std::filesystem::path& file,
                                                         const std::filesystem::path& directory) {
   if (!is_format1(file)) return make_error(ErrorCode::kCorrupt, "the snapshot has no known format");
   return build_from_format1(file, directory, read_format1_snapshot, true);
-}
-
-Status migrate_state(const std::filesystem::path& directory) {
-  const std::filesystem::path building = directory / "migrating";
-  std::error_code error;
-  std::filesystem::remove_all(building, error);  // of a migration that was interrupted
-  if (!is_format1(directory / kDataFile)) return Status::success();
-  auto database = build_from_format1(directory / kDataFile, building, read_format1, false);
-  if (!database.ok()) {
-    return make_error(database.error().code, "cannot convert the state in {} to this version: {}",
-                      directory.string(), database.error().message);
-  }
-  if (Status moved = (*database)->move_to(directory); !moved.ok()) return moved;
-  std::filesystem::remove_all(building, error);
-  std::filesystem::remove(directory / "lock", error);  // of format 1
-  return Status::success();
 }
 
 Status open_storage(rpc::Loop& loop, ClusterId cluster, MemberId self, MemberParts& parts) {
@@ -99,33 +135,53 @@ Status open_storage(rpc::Loop& loop, ClusterId cluster, MemberId self, MemberPar
          .cluster = cluster,
          .member = self,
          .segment_bytes = parts.shares.segment_bytes,
-         .wait_for_space = [files = parts.files.get()] { return files->wait_for_space(); }});
+         .wait_for_space = [files = parts.files.get()] { return files->wait_for_space(); },
+         .defer_repair = true});
   });
-  auto store = [&]() -> Result<std::unique_ptr<Store>> {
-    if (Status migrated = migrate_state(parts.state_directory); !migrated.ok()) {
-      return migrated.error();
+  // No file changes before this has passed, so putting the right file back undoes a mistake.
+  const MatchLog match_log = [&](raft::LogId applied, raft::LogId installed) -> Status {
+    auto log = opening.get();
+    if (!log) return log.error();
+    parts.log = std::move(*log);
+    if (Status exists = check_data_file_exists(parts); !exists.ok()) return exists;
+    auto restored = raft::restore(*parts.log, applied, {}, installed);
+    if (!restored) {
+      return make_error(restored.error().code, "{} does not match {}: {}",
+                        (parts.state_directory / kDataFile).string(), parts.log_directory.string(),
+                        restored.error().message);
     }
-    return Store::open(
-        {.directory = parts.state_directory,
-         .open = open_state,
-         .checkpoint_bytes = parts.shares.checkpoint_bytes},
-        *parts.state_files, [&loop](std::function<void()> work) { loop.post(std::move(work)); },
-        [](const Error& error) { die(error); });
-  }();
-  auto log = opening.get();
-  if (!log) return log.error();
-  parts.log = std::move(*log);
+    parts.restored = std::move(*restored);
+    return parts.log->repair();
+  };
+  const auto prepare = is_format1(parts.state_directory / kDataFile) ? migrate_state : check_state;
+  if (Status matches = prepare(parts.state_directory, match_log); !matches.ok()) {
+    // The log's error comes first: it may say that the files are another member's.
+    if (!opening.valid()) return matches;
+    const auto log = opening.get();
+    return log.ok() ? matches.error() : log.error();
+  }
+  std::error_code ignored;
+  std::filesystem::remove_all(parts.state_directory / kMigrating, ignored);
+  auto store = Store::open(
+      {.directory = parts.state_directory,
+       .open = open_state,
+       .checkpoint_bytes = parts.shares.checkpoint_bytes,
+       .is_checked = true},
+      *parts.state_files, [&loop](std::function<void()> work) { loop.post(std::move(work)); },
+      [](const Error& error) { die(error); });
   if (!store) return store.error();
   parts.store = std::move(*store);
 
   parts.observers = std::make_unique<Observers>();
   parts.state = std::make_unique<State>(*parts.store, *parts.observers);
+  if (parts.state->position().applied != parts.restored.applied) {
+    return make_error(ErrorCode::kCorrupt, "{} has records of entry {} in a checkpoint of entry {}",
+                      parts.store->data_file().string(), parts.state->position().applied,
+                      parts.restored.applied);
+  }
   auto configuration = configuration_of(*parts.state, parts.configuration);
   if (!configuration) return configuration.error();
-  auto restored = raft::restore(*parts.log, parts.state->position().applied,
-                                std::move(*configuration), parts.store->installed_at());
-  if (!restored) return restored.error();
-  parts.restored = std::move(*restored);
+  parts.restored.configuration = std::move(*configuration);
   return Status::success();
 }
 

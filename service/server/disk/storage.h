@@ -18,10 +18,6 @@ namespace coord::service {
 Result<std::unique_ptr<Database>> load_format1_snapshot(const std::filesystem::path& file,
                                                         const std::filesystem::path& directory);
 
-// Converts the state in `directory` if an older version wrote it. Atomic: a crash leaves either the
-// old state or the new one.
-[[nodiscard]] Status migrate_state(const std::filesystem::path& directory);
-
 // The log's file system. Delivers completions of its asynchronous writes to the event loop. Loop
 // thread, except for file_system(). Must outlive the log.
 class LogFiles {

@@ -109,7 +109,8 @@ std::set<std::string> peers_in_log(const DataDirectory& data, const Identity& id
   const auto log = raft::Log::open(files, {.directory = data.log(),
                                            .cluster = identity.cluster,
                                            .member = identity.member,
-                                           .prepare_in_background = false});
+                                           .prepare_in_background = false,
+                                           .defer_repair = true});
   if (!log.ok()) return {};
   std::set<std::string> peers;
   const raft::RecoveredLog end = (*log)->recovered();

@@ -22,9 +22,7 @@ namespace {
 constexpr int kFormatVersion = 6;
 
 Result<int> take_lock(const fs::path& path) {
-  int file = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0644);
-  // Disaster recovery reads disks that are mounted read-only.
-  if (file < 0 && errno == EROFS) file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
+  const int file = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0644);
   if (file < 0) return file_error("open", path);
   if (::flock(file, LOCK_EX | LOCK_NB) == 0) return file;
   const Error error =

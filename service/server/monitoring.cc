@@ -380,9 +380,12 @@ ServerStats Monitoring::stats() const {
   stats.log_syncs = deps_.log.sync_durations();
   stats.resident_bytes = metrics::resident_bytes().value_or(0);
   stats.warnings = deps_.tls.warnings(deps_.state.access().enabled());
-  if (!deps_.scrubber.warning().empty()) stats.warnings.push_back(deps_.scrubber.warning());
   const std::vector<std::string> rejections = deps_.tls.rejections();
   stats.restart_risk = rejections.empty() ? deps_.tls_trial.failure() : rejections.front();
+  if (const std::string& damage = deps_.scrubber.warning(); !damage.empty()) {
+    stats.warnings.push_back(damage);
+    stats.restart_risk = damage;
+  }
   if (!deps_.tls_trial.failure().empty()) stats.warnings.push_back(deps_.tls_trial.failure());
   if (const std::string why = deps_.api.context().deps.why_no_snapshot(); !why.empty()) {
     stats.warnings.push_back("this member " + why);

@@ -99,6 +99,7 @@ void StateView::reject_journal(Error why) {
 }
 
 void StateView::skip_damage() {
+  reader_->renew();  // an earlier read may have failed
   const bool is_half_copied = !journal_ && position_.copying != raft::LogId();
   for (std::size_t i = 0; i < kTableCount; ++i) {
     damage_[i] = survey_table(*reader_, static_cast<Table>(i));

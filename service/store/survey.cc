@@ -1,6 +1,7 @@
 #include "service/store/survey.h"
 
 #include <algorithm>
+#include <functional>
 #include <utility>
 
 #include "service/store/fault_guard.h"
@@ -10,10 +11,17 @@ namespace coord::service {
 
 namespace {
 
+// After a damaged page, LMDB refuses all reads until the transaction is renewed.
+bool try_read(ReadTransaction& transaction, const std::function<void()>& read) {
+  const bool succeeded = guard_faults(read).ok();
+  if (!succeeded) transaction.renew();
+  return succeeded;
+}
+
 // Finds the first intact record after a gap that begins after `last`.
 class GapSearch {
  public:
-  GapSearch(const ReadTransaction& read, Table table, std::string last)
+  GapSearch(ReadTransaction& read, Table table, std::string last)
       : read_(read), table_(table), last_(std::move(last)) {}
 
   std::optional<std::string> run() {
@@ -25,25 +33,25 @@ class GapSearch {
   // Whether a seek leads to an intact record after the gap, or to the table's end.
   bool probe(std::string_view from) {
     bool is_past = false;
-    const Status read = guard_faults([&] {
+    const bool read = try_read(read_, [&] {
       const VerifiedCursor at(read_, table_, from);
       is_past = !at.valid() || (at.key() > last_ && at.is_found_by_key());
       if (is_past && at.valid() && (!found_ || at.key() < *found_)) found_ = at.key();
     });
-    return read.ok() && is_past;
+    return read && is_past;
   }
 
   bool step_over_records() {
-    bool is_sound = true;
-    const Status read = guard_faults([&] {
-      std::string key = last_;
-      for (const auto at = read_.seek(table_, last_ + '\0'); at->valid(); at->next()) {
-        is_sound = at->key() > key;
-        key = at->key();
-        if (!is_sound || (probe(key) && found_ == key)) return;
-      }
-    });
-    return read.ok() && is_sound && found_;
+    for (std::string key = last_; !found_;) {
+      std::string next;
+      const bool read = try_read(read_, [&] {
+        if (const auto at = read_.seek(table_, key + '\0'); at->valid()) next = at->key();
+      });
+      if (!read || next <= key) return false;
+      key = std::move(next);
+      probe(key);
+    }
+    return true;
   }
 
   // The smallest byte from `first` on that leads past the gap when it follows `prefix`; else 256.
@@ -72,7 +80,7 @@ class GapSearch {
     }
   }
 
-  const ReadTransaction& read_;
+  ReadTransaction& read_;
   const Table table_;
   const std::string last_;
   std::optional<std::string> found_;
@@ -86,13 +94,13 @@ const TableDamage::Gap* TableDamage::gap_at(std::string_view key) const {
   return gap != gaps.end() && (gap->after.empty() || gap->after < key) ? &*gap : nullptr;
 }
 
-TableDamage survey_table(const ReadTransaction& read, Table table) {
+TableDamage survey_table(ReadTransaction& read, Table table) {
   TableDamage damage;
   TableSum found;
   std::string last;
   for (std::optional<std::string> from(std::in_place); from;) {
     bool is_sound = true;
-    const Status scanned = guard_faults([&] {
+    const bool scanned = try_read(read, [&] {
       for (VerifiedCursor at(read, table, *from); at.valid(); at.next()) {
         is_sound = at.key() > last && at.is_found_by_key();
         if (!is_sound) return;
@@ -100,12 +108,12 @@ TableDamage survey_table(const ReadTransaction& read, Table table) {
         last = at.key();
       }
     });
-    if (scanned.ok() && is_sound) break;
+    if (scanned && is_sound) break;
     from = GapSearch(read, table, last).run();
     damage.gaps.push_back({.after = last, .before = from});
   }
   TableSum expected;
-  const bool has_sum = guard_faults([&] { expected = StoredTables(read).sum(table); }).ok();
+  const bool has_sum = try_read(read, [&] { expected = StoredTables(read).sum(table); });
   damage.records_lost = expected.records - std::min(expected.records, found.records);
   damage.anywhere = !has_sum || (damage.gaps.empty() && found != expected);
   return damage;

@@ -27,6 +27,7 @@ struct TableDamage {
   bool affects(std::string_view key) const { return anywhere || gap_at(key) != nullptr; }
 };
 
-TableDamage survey_table(const ReadTransaction& read, Table table);
+// Renews the transaction, so the database must have no writer.
+TableDamage survey_table(ReadTransaction& read, Table table);
 
 }  // namespace coord::service

@@ -8,7 +8,7 @@ import struct
 import sys
 import unittest
 
-from harness import ROOT, Cluster, eventually
+from harness import ROOT, Cluster, Group, eventually
 
 sys.path.append(str(ROOT / "tests/zookeeper"))
 import raw_client as zk  # noqa: E402
@@ -70,7 +70,7 @@ class Case(unittest.TestCase):
         return response.body.decode() if response.status == 200 else response.status
 
     def checkpoint(self):
-        self.ctl("--endpoints", self.member.address, "snapshot", "save", str(self.backup), "--stale")
+        Group([self.member]).coordctl("snapshot", "save", str(self.backup), "--stale")
 
     def restore(self):
         self.member.kill()
@@ -204,7 +204,7 @@ class Scrub(Case):
         self.fill(1)
         damage(self.values, b"<a>")
         eventually("it is found", lambda: metric(self.member, "scrub_damage"))
-        self.assertFalse(self.cluster.healthy())
+        eventually("the strict check fails", lambda: not self.cluster.healthy())
         damage(self.values, b"<a?")
         eventually("it is healthy", self.cluster.healthy)
 

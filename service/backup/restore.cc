@@ -10,6 +10,8 @@
 #include <utility>
 
 #include "raft/base/hash.h"
+#include "raft/node/durable_log.h"
+#include "raft/storage/posix_file_system.h"
 #include "service/backup/import.h"
 #include "service/directory/anchor.h"
 #include "service/directory/data_directory.h"
@@ -260,6 +262,18 @@ Result<BackupSummary> build_state(const BackupSource& backup, std::uint64_t atte
   }
 }
 
+// Without a log that starts after it, a lost state would be taken for that of a new member.
+Status begin_log(const fs::path& directory, const Identity& identity, raft::LogId position) {
+  raft::PosixFileSystem files;
+  const auto log = raft::Log::open(files, {.directory = directory,
+                                           .cluster = identity.cluster,
+                                           .member = identity.member,
+                                           .prepare_in_background = false});
+  if (!log.ok()) return log.error();
+  const auto reset = raft::restore(**log, position, {}, position);
+  return reset.ok() ? Status() : Status(reset.error());
+}
+
 }  // namespace
 
 Result<BackupSummary> restore_state(const BackupSource& backup, std::uint64_t attempt,
@@ -307,16 +321,19 @@ Result<RestoreResult> restore_member(const BackupSource& backup, const RestoreOp
                          "directory is in place, and restore again",
                          options.data_directory.string());
   }
-  if (!summary.ok()) {
-    fs::remove_all(state, error);
+  const auto undo = [&](const Error& failure) {
+    for (const char* name : {"log", "state"}) fs::remove_all(anchor->path() / name, error);
     if (created && anchor->is_in_place()) fs::remove(options.data_directory, error);
-    return shown(summary.error());
-  }
+    return shown(failure);
+  };
+  if (!summary.ok()) return undo(summary.error());
+  const Identity identity = identity_of(summary->label, options);
+  const Status begun = begin_log(anchor->path() / "log", identity, summary->position);
+  if (!begun.ok()) return undo(begun.error());
   for (const fs::path& directory : {anchor->path(), options.data_directory.parent_path()}) {
     if (Status synced = sync_directory(directory); !synced.ok()) return shown(synced.error());
   }
   // Written last, because coordd refuses a directory that has no identity.
-  const Identity identity = identity_of(summary->label, options);
   Status written = replace_file(anchor->path() / "identity", to_text(identity));
   if (!written.ok()) return shown(written.error());
   const bool jumps = !summary->imported || summary->imported->jumps;

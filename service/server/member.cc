@@ -83,7 +83,7 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
                                       config, environment_.network, environment_.now))),
       budget_(parts.shares),
       space_(std::filesystem::absolute(config.data_dir), config.name, config.storage_reserve),
-      ballast_(parts.log_directory.parent_path()),
+      ballast_(parts.data_directory),
       files_(std::move(parts.files)),
       state_files_(std::move(parts.state_files)),
       store_(std::move(parts.store)),
@@ -190,6 +190,11 @@ void Member::connect_peers(kj::Own<kj::ConnectionReceiver> receiver) {
   transport_ = std::make_unique<raft::Transport>(tls_->peer_network(), environment_.timer,
                                                  transport_options(), transport_handlers());
   links_.attach(*transport_, api_->drain());
+  scrubber_ = std::make_unique<Scrubber>(
+      Scrubber::Dependencies{
+          *store_, *log_, *node_,
+          [this](MemberId peer) { return transport_ != nullptr && transport_->connected(peer); }},
+      config_.scrub_interval);
   if (!config_.cluster_file.empty()) {
     roster_ = std::make_unique<Roster>(Roster::Dependencies{
         config_, *node_, *transport_, tls_->peer_network(), membership_, *api_, disk_, clock(),
@@ -238,6 +243,7 @@ void Member::build_front_ends() {
       *state_,
       *store_,
       *log_,
+      *scrubber_,
       space_,
       *node_,
       *transport_,
@@ -630,6 +636,7 @@ rpc::Task<void> Member::run_periodic_tasks() {
     snapshots_->poll();
     full_follower_->poll(environment_.now());
     checkpoints_->poll(environment_.now());
+    scrubber_->poll(environment_.now());
     contact_->poll();
     recorder_->poll();
   }

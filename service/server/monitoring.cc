@@ -312,6 +312,10 @@ std::string Monitoring::metrics(const http::PrefixFilter& may_see) const {
   add_state(out, deps_.state, deps_.keys);
   add_watches(out, deps_.watches.stats());
   add_storage(out, deps_.log, deps_.store);
+  out.counter("coord_scrub_passes_total", "Scrubs of the whole state that found no damage.",
+              deps_.scrubber.passes());
+  out.gauge("coord_scrub_damage", "1 if the scrub has found a damaged record.",
+            !deps_.scrubber.warning().empty());
   add_disk(out, deps_.space);
   if (deps_.turn_durations) {
     out.histogram("coord_event_loop_turn_duration_seconds",
@@ -378,6 +382,10 @@ ServerStats Monitoring::stats() const {
   stats.warnings = deps_.tls.warnings(deps_.state.access().enabled());
   const std::vector<std::string> rejections = deps_.tls.rejections();
   stats.restart_risk = rejections.empty() ? deps_.tls_trial.failure() : rejections.front();
+  if (const std::string& damage = deps_.scrubber.warning(); !damage.empty()) {
+    stats.warnings.push_back(damage);
+    stats.restart_risk = damage;
+  }
   if (!deps_.tls_trial.failure().empty()) stats.warnings.push_back(deps_.tls_trial.failure());
   if (const std::string why = deps_.api.context().deps.why_no_snapshot(); !why.empty()) {
     stats.warnings.push_back("this member " + why);

@@ -320,7 +320,8 @@ void unmark_if_log_is_back(const std::filesystem::path& directory, const Identit
   const auto log = raft::Log::open(files, {.directory = data->anchored(data->log()),
                                            .cluster = identity.cluster,
                                            .member = identity.member,
-                                           .prepare_in_background = false});
+                                           .prepare_in_background = false,
+                                           .defer_repair = true});
   if (!log.ok() || acknowledged.is_zero() || (*log)->recovered().last.index < acknowledged) return;
   if (data->unmark_damaged().ok()) spdlog::info("the log has entry {} again", acknowledged);
 }

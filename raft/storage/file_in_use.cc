@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <cstdio>
 #include <string>
 #include <system_error>
 
@@ -15,20 +16,22 @@ namespace coord::raft {
 
 namespace {
 
-// Returns what happened, and the next step. Overwrites nothing.
+// Returns what happened, and the next step. Leaves a file at `path` as it is.
 std::string rescue(int descriptor, const struct stat& file, const std::filesystem::path& path) {
-  const std::string beside = path.string() + ".rescued";
+  const std::string draft = path.string() + ".rescuing";
+  const std::string beside = path.string() + kRescuedSuffix;
   const int copy =
-      ::open(beside.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, file.st_mode & 0777);
+      ::open(draft.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, file.st_mode & 0777);
   bool copied = copy >= 0;
   for (off_t at = 0; copied && at < file.st_size;) {
     copied = ::sendfile(copy, descriptor, &at, static_cast<std::size_t>(file.st_size - at)) > 0;
   }
   copied = copied && ::fsync(copy) == 0;
+  const bool is_back = copied && ::link(draft.c_str(), path.c_str()) == 0;
+  copied = is_back || (copied && ::rename(draft.c_str(), beside.c_str()) == 0);
   const std::string why = std::generic_category().message(errno);
   if (copy >= 0) ::close(copy);
-  const bool is_back = copied && ::link(beside.c_str(), path.c_str()) == 0;
-  if (is_back || (copy >= 0 && !copied)) ::unlink(beside.c_str());
+  ::unlink(draft.c_str());
   if (!copied) {
     return "deleted, and cannot be written back (" + why + "). The next start reports what is lost";
   }
@@ -38,6 +41,11 @@ std::string rescue(int descriptor, const struct stat& file, const std::filesyste
 }
 
 }  // namespace
+
+std::shared_timed_mutex& file_checks() {
+  static std::shared_timed_mutex mutex;
+  return mutex;
+}
 
 Status check_file_in_use(int descriptor, const std::filesystem::path& path,
                          std::uint64_t bytes_min) {

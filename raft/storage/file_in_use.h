@@ -4,10 +4,17 @@
 
 #include <cstdint>
 #include <filesystem>
+#include <shared_mutex>
 
 #include "raft/base/result.h"
 
 namespace coord::raft {
+
+inline constexpr const char* kRescuedSuffix = ".rescued";
+
+// Each series of checks shares this lock, and a failing process takes it before it exits. Otherwise
+// the first thread to fail would cut off another's copies.
+std::shared_timed_mutex& file_checks();
 
 // Fails with kCorrupt if the file is shorter than `bytes_min`, and with kIo if `path` no longer
 // names it. The process must then stop. A file that has no name left would end with the process, so

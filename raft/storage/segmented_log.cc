@@ -352,7 +352,7 @@ Result<Index> SegmentedLog::cut(Index through) {
 
 Status SegmentedLog::scrub(std::size_t bytes) {
   if (failed_) return *failed_;
-  for (const auto& segment : segments_) {
+  for (const std::shared_lock checking(file_checks()); const auto& segment : segments_) {
     const Status there =
         check_file_in_use(segment->file().descriptor(), segment->path(), segment->file_bytes());
     if (!there.ok()) failed_ = there.error();  // but every deleted segment is written back

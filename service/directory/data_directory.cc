@@ -13,6 +13,7 @@
 #include <sstream>
 #include <utility>
 #include "raft/base/hash.h"
+#include "raft/storage/file_in_use.h"
 #include "service/directory/member_files.h"
 #include "service/store/files.h"
 
@@ -326,6 +327,17 @@ std::optional<Error> DataDirectory::why_unusable() const {
     const auto why = read_file(path_ / name);
     if (!why) return why.error();
     if (*why && !blames_short_state_file(**why)) return make_error(code, "{}", **why);
+  }
+  for (const fs::path& directory : {log(), state()}) {
+    std::error_code error;
+    for (fs::directory_iterator entry(directory, error), end; !error && entry != end;
+         entry.increment(error)) {
+      if (entry->path().extension() != raft::kRescuedSuffix) continue;
+      return make_error(ErrorCode::kCorrupt,
+                        "{} was replaced while in use. The right content is now in {}: move that "
+                        "file over it",
+                        entry->path().stem().string(), entry->path().string());
+    }
   }
   return std::nullopt;
 }

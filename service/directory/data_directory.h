@@ -8,6 +8,7 @@
 //   begun      marker: the member takes part in consensus, so its log must exist
 //   removed    marker: the member was removed from its cluster; holds the error message
 //   damaged    marker: peers have shown the data to be wrong; holds the error message
+//   suspect    marker: the state had damage, so the next start reads all of it before it serves
 //   rebuild    the plan of a rebuild in progress (rebuild.h)
 //   cluster-file.last  the last valid cluster file that lists this member (cluster_file.h)
 //   cluster-events     recent events (event_recorder.h)
@@ -35,6 +36,8 @@
 #include "service/state/results.h"
 
 namespace coord::service {
+
+inline constexpr const char* kSuspectMarker = "suspect";
 
 struct Identity {
   // The origin, which labels the log. Peers and clients see cluster_of().
@@ -138,7 +141,8 @@ class DataDirectory {
                                            const std::string& why);
   [[nodiscard]] Status unmark_damaged() const;
 
-  // Returns kMemberRemoved or kCorrupt if the directory has the corresponding marker.
+  // Returns kMemberRemoved or kCorrupt if the directory has the corresponding marker, and
+  // kCorrupt while a rescued file (raft/storage/file_in_use.h) is not back in its place.
   std::optional<Error> why_unusable() const;
 
   // True while a rebuild plan exists.

@@ -24,7 +24,7 @@ namespace {
 using Patterns = std::vector<std::string>;
 
 Patterns record_names() {
-  Patterns names = {"met-#", "ballast"};
+  Patterns names = {"met-#", "ballast", "suspect"};
   for (const std::string name : {"identity", "founding", "met", "begun", "removed", "damaged",
                                  "cluster-file.last", "cluster-events"}) {
     names.insert(names.end(), {name, name + ".new"});
@@ -38,10 +38,10 @@ struct Subdirectory {
 };
 
 std::vector<Subdirectory> subdirectories() {
-  return {{"log", {"#.log", "[0-9]*.spare", "segment.tmp", "spare.tmp"}},
+  return {{"log", {"#.log", "[0-9]*.spare", "segment.tmp", "spare.tmp", "#.log.rescu*"}},
           {"state",
            {"data.mdb", "lock.mdb", "lock", "journal", "journal.new", "migrating", "#.values",
-            "shrinking", "receiving"}},
+            "shrinking", "receiving", "data.mdb.rescu*", "#.values.rescu*"}},
           {"snapshot", {"in", "out"}}};
 }
 

@@ -23,6 +23,7 @@
 #include <vector>
 
 #include "raft/base/json_writer.h"
+#include "raft/storage/file_in_use.h"
 #include "service/directory/anchor.h"
 #include "service/server/config/settings.h"
 #include "service/server/resource_limits.h"
@@ -76,13 +77,13 @@ constexpr const char* kRebuildAdvice =
 
 // Set once, before other threads start.
 std::filesystem::path data_directory;
-char** restart_arguments = nullptr;
+std::vector<char*> restart_arguments;
 bool (*restart_applies)(const Error&) = nullptr;
 std::string sigbus_line;  // preformatted, because a signal handler cannot allocate
 
 // Passes damage on across a restart. It is empty the first time, so that the files get a second
-// check: they may have been put back meanwhile. But a large state is checked only while the member
-// serves, so the second time it holds the error, or the member would restart without end.
+// check: they may have been put back meanwhile. But a start does not find every kind of
+// damage, so the second time it holds the error, or the member would restart without end.
 constexpr const char* kDamageVariable = "_COORDD_DAMAGE";
 std::optional<std::string> inherited_damage;
 
@@ -165,7 +166,14 @@ std::string explain(const Error& error) {
 }
 
 void enable_restart(char** arguments, bool (*applies)(const Error&)) {
-  restart_arguments = arguments;
+  // --rebuild condemns the data that was there at the start, not what a restart finds.
+  for (; *arguments != nullptr; ++arguments) {
+    const std::string_view word = *arguments;
+    if (!word.starts_with("--rebuild") && !word.starts_with("--coord-rebuild")) {
+      restart_arguments.push_back(*arguments);
+    }
+  }
+  restart_arguments.push_back(nullptr);
   restart_applies = applies;
   if (const char* damage = std::getenv(kDamageVariable)) inherited_damage = damage;
   ::unsetenv(kDamageVariable);
@@ -215,7 +223,7 @@ namespace {
     for (int file = STDERR_FILENO + 1; file < end; ++file) ::fcntl(file, F_SETFD, FD_CLOEXEC);
   }
   // NOLINTNEXTLINE(performance-no-int-to-ptr): the kernel passes the path's address as a number
-  ::execve(reinterpret_cast<const char*>(::getauxval(AT_EXECFN)), restart_arguments,
+  ::execve(reinterpret_cast<const char*>(::getauxval(AT_EXECFN)), restart_arguments.data(),
            variables.data());
   spdlog::critical("cannot restart: {}", std::generic_category().message(errno));
   ::_exit(1);
@@ -228,9 +236,10 @@ void restart() {
 }
 
 void die(const Error& error) {
+  static std::mutex dying;  // never released: the first thread ends the process
+  dying.lock();
+  const std::unique_lock no_check_runs(raft::file_checks(), seconds(60));  // a broken disk may hang
   if (error.code == ErrorCode::kCorrupt) {
-    static std::mutex dying;  // never released: the first thread ends the process
-    dying.lock();
     spdlog::critical("{}", restarts_after(error) ? error.message : explain(error));
     spdlog::default_logger()->flush();
     if (restarts_after(error)) {

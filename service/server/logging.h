@@ -39,7 +39,7 @@ void note_stop_signals();
 std::optional<Error> take_inherited_damage();
 
 // Logs one line and exits, after a disk failure or when the data is unusable (kCorrupt; the message
-// names the file and the defect). It leaves no marker: each start checks the files again, so
+// names the file and the defect). The next start checks the files again, so
 // putting the right ones back is enough. Runs no destructors, because other threads may be inside
 // the write that failed. Any thread.
 //

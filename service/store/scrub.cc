@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "service/store/fault_guard.h"
+
 namespace coord::service {
 
 namespace {
@@ -65,13 +67,16 @@ Result<bool> Scrub::step(Database& database, std::uint64_t pass_seconds_max) {
     const auto read = database.read();
     credit_ = std::min<std::int64_t>(credit_, 0) +
               scrub_bytes_per_second(database.space(), StoredTables(*read), pass_seconds_max);
-    while (credit_ > 0 && continue_table(*read)) {
-      table_ = (table_ + 1) % kTableCount;
-      if (table_ == 0) return true;
-    }
-    return false;
+    bool completed = false;
+    const Status intact = guard_faults([&] {
+      while (!completed && credit_ > 0 && continue_table(*read)) {
+        table_ = (table_ + 1) % kTableCount;
+        completed = table_ == 0;
+      }
+    });
+    if (!intact.ok()) return intact.error();
+    return completed;
   } catch (const DatabaseFailure& failure) {
-    credit_ = 0;
     return failure.error;
   }
 }

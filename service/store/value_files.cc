@@ -445,6 +445,7 @@ void ValueFiles::remove_leftovers() {
 
 Status ValueFiles::check_files() {
   if (!files_status_.ok()) return files_status_;
+  const std::shared_lock checking(raft::file_checks());
   files_status_ = inner_->check_files();
   const FileSetPtr set = current();
   // Goes on after a failure, so that every deleted file is written back.

@@ -223,6 +223,42 @@ class Scrub(Case):
         os.truncate(self.values, 10)
         self.expect_exit(5, "truncated")
 
+    def test_a_start_does_not_pass_over_a_rescued_file(self):
+        self.fill(1)
+        shutil.copy(self.segment, self.backup)
+        self.put("b", "acknowledged")
+        self.backup.rename(self.segment)
+        self.expect_exit(1, ".log.rescued")
+        self.expect_refusal(".log.rescued")
+        self.segment.with_suffix(".log.rescued").rename(self.segment)
+        self.cluster.start()
+        self.assertEqual(self.get("b"), "acknowledged")
+
+    def test_a_damaged_page_does_not_end_a_single_member(self):
+        self.fill(1)
+        for number in range(120):
+            self.put(f"k{number:03}", f"<k{number:03}>" + "." * 200)
+        self.member.stop()
+        self.cluster.start()
+        eventually("a pass ends", lambda: metric(self.member, "scrub_passes_total"))
+        damage(self.database, b"<k060>", page=b"\0")
+        eventually("it is found", lambda: metric(self.member, "scrub_damage"))
+        self.assertEqual(self.get("a"), large("a"))
+
+    def test_a_large_state_that_had_damage_is_read_before_it_is_served_again(self):
+        self.fill(1)
+        for number in range(70):
+            self.put(f"k{number}", "." * 1_000_000)
+        self.member.stop()
+        damage(self.values, b"<a>")
+        self.member.start()
+        self.expect_exit(5, "checksum mismatch")
+        self.assertTrue((self.data / "suspect").exists())
+        self.expect_refusal("checksum mismatch")
+        damage(self.values, b"<a?")
+        self.cluster.start()
+        self.assertFalse((self.data / "suspect").exists())
+
 
 class Recover(Case):
     def save_and_restore(self, *losses):

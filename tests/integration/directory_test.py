@@ -8,7 +8,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from harness import Cluster, Member, eventually
+from harness import Cluster, Member, eventually, wait_until
 
 VALUE = b"precious" * 1000  # large enough for a value file
 
@@ -159,6 +159,26 @@ class Directory(unittest.TestCase):
         self.expect_log(member, "waiting on")
         self.assertRegex(member.log(), "error .* waiting on")
         undo()
+        self.expect_value()
+
+    def test_Undo_MayMoveTheDamagedDirectoryAwayFirst(self):
+        member, = self.found(1, True)
+        shutil.copytree(member.data, aside(member.data))
+        self.damage_while_running(member)
+        self.expect_log(member, "waiting on")
+        member.data.rename(member.data.with_name("damaged"))
+        self.expect_log(member, "has changed")
+        self.assertFalse(wait_until(member.data.exists, 4))
+        aside(member.data).rename(member.data)
+        self.expect_value()
+
+    def test_Late_Volume_IsNotCondemnedByAnEarlierRebuild(self):
+        member, = self.found(1, True)
+        self.edit("\nfound-before = 2020-01-01T00:00:00Z\n")
+        member.data.rename(aside(member.data))
+        member.start(*member.flags, "--rebuild")
+        self.expect_log(member, "waiting on")
+        swap(member.data)
         self.expect_value()
 
     def test_Undo_OfAnOlderCopy_LiftsTheMarker(self):

@@ -1,6 +1,7 @@
 #include "service/server/disk/storage.h"
 
 #include <algorithm>
+#include <fstream>
 #include <functional>
 #include <future>
 #include <system_error>
@@ -90,10 +91,11 @@ Status migrate_state(const std::filesystem::path& directory, const MatchLog& mat
   return status;
 }
 
-Status check_state(const std::filesystem::path& directory, const MatchLog& match_log) {
+Status check_state(const std::filesystem::path& directory, std::uint64_t scrub_bytes_max,
+                   const MatchLog& match_log) {
   const auto state = open_stopped_state(directory);
   if (!state.ok()) return state.error();
-  if (Status intact = (*state)->check(kScrubFirstBytes); !intact.ok()) return intact;
+  if (Status intact = (*state)->check(scrub_bytes_max); !intact.ok()) return intact;
   return match_log((*state)->applied(), (*state)->installed());
 }
 
@@ -153,14 +155,20 @@ Status open_storage(rpc::Loop& loop, ClusterId cluster, MemberId self, MemberPar
     parts.restored = std::move(*restored);
     return parts.log->repair();
   };
-  const auto prepare = is_format1(parts.state_directory / kDataFile) ? migrate_state : check_state;
-  if (Status matches = prepare(parts.state_directory, match_log); !matches.ok()) {
+  std::error_code ignored;
+  const std::filesystem::path suspect = parts.data_directory / kSuspectMarker;
+  const std::uint64_t scrub_bytes_max =
+      std::filesystem::exists(suspect, ignored) ? UINT64_MAX : kScrubFirstBytes;
+  Status matches = is_format1(parts.state_directory / kDataFile)
+                       ? migrate_state(parts.state_directory, match_log)
+                       : check_state(parts.state_directory, scrub_bytes_max, match_log);
+  if (!matches.ok()) {
     // The log's error comes first: it may say that the files are another member's.
     if (!opening.valid()) return matches;
     const auto log = opening.get();
     return log.ok() ? matches.error() : log.error();
   }
-  std::error_code ignored;
+  std::filesystem::remove(suspect, ignored);
   std::filesystem::remove_all(parts.state_directory / kMigrating, ignored);
   auto store = Store::open(
       {.directory = parts.state_directory,
@@ -168,7 +176,11 @@ Status open_storage(rpc::Loop& loop, ClusterId cluster, MemberId self, MemberPar
        .checkpoint_bytes = parts.shares.checkpoint_bytes,
        .is_checked = true},
       *parts.state_files, [&loop](std::function<void()> work) { loop.post(std::move(work)); },
-      [](const Error& error) { die(error); });
+      [suspect](const Error& error) {
+        // Not synced, because a broken disk may hang.
+        if (error.code == ErrorCode::kCorrupt) std::ofstream(suspect).close();
+        die(error);
+      });
   if (!store) return store.error();
   parts.store = std::move(*store);
 

@@ -159,14 +159,17 @@ class Applicant::Impl {
 
   // A volume was mounted, or files were put back or deleted. The next start judges them.
   rpc::Task<Status> await_whole_directory() {
+    // Data that was moved away must not make room for an empty cluster.
+    const bool had_data = !facts_.is_blank;
     offers_ = facts_.is_blank = false;
-    spdlog::warn("{} has changed: this member starts again with what is there",
-                 data_->path().string());
+    spdlog::warn("{} has changed: this member starts again with what is there{}",
+                 data_->path().string(),
+                 had_data ? ". To begin with an empty directory, restart it" : "");
     problem_.set(environment_.now(), "its data directory is changing");
     do {
       stamp_ = stamp_member_files(data_->path());
       co_await environment_.timer.afterDelay(to_kj(kCopyPause));
-    } while (stamp_member_files(data_->path()) != stamp_);
+    } while (stamp_member_files(data_->path()) != stamp_ || (had_data && stamp_.empty()));
     co_return make_error(ErrorCode::kCancelled, "the data directory has changed");
   }
 

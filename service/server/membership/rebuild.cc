@@ -370,7 +370,9 @@ Status begin_rebuild(Dialer dialer, const ServerConfig& config, kj::ConnectionRe
   const auto plan = data->rebuild_plan();
   if (!plan) return plan.error();
   const std::optional<Error> unusable = data->why_unusable();
-  if (*plan && identity && identity->member == (*plan)->member && !unusable) {
+  std::error_code error;
+  if (*plan && identity && identity->member == (*plan)->member && !unusable &&
+      !std::filesystem::exists(data->path() / kSuspectMarker, error)) {
     spdlog::info("resuming the interrupted rebuild of {}", config.data_dir.string());
     return {};
   }

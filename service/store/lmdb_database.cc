@@ -1,9 +1,7 @@
 #include "service/store/lmdb_database.h"
 
 #include <fcntl.h>
-#include <linux/fs.h>
 #include <lmdb.h>
-#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -20,6 +18,7 @@
 #include "service/store/files.h"
 #include "service/store/layers.h"
 #include "service/store/lmdb_length.h"
+#include "service/store/lmdb_lock_file.h"
 #include "service/store/shrinking.h"
 #include "service/store/value_files.h"
 
@@ -58,24 +57,6 @@ void commit_transaction(MDB_txn* txn) {
   errno = 0;
   const int code = mdb_txn_commit(txn);
   lmdb_check(code == EIO && errno != EIO ? ENOSPC : code, "txn_commit");
-}
-
-// LMDB writes its lock file through a mapping, where a lack of space raises SIGBUS. So a new one
-// gets its blocks first and, on btrfs, keeps them when it is overwritten.
-Status allocate_lock_file(const std::filesystem::path& path) {
-  constexpr off_t kLockFileBytes = 8192;
-  const FileDescriptor file(::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
-  if (!file.valid()) return {};  // it exists, or LMDB reports the error
-  int flags = 0;
-  if (::ioctl(file.get(), FS_IOC_GETFLAGS, &flags) == 0) {
-    flags |= FS_NOCOW_FL;
-    ::ioctl(file.get(), FS_IOC_SETFLAGS, &flags);
-  }
-  errno = ::posix_fallocate(file.get(), 0, kLockFileBytes);
-  if (errno != ENOSPC && errno != EDQUOT) return {};
-  const Error error = file_error("allocate", path);
-  ::unlink(path.c_str());
-  return error;
 }
 
 // Records from below kLargeStateLevel may span many pages, which would be read one at a time.
@@ -253,6 +234,7 @@ class LmdbDatabase final : public Database {
     // not to a thread. NORDAHEAD: lookups are random, and readahead would evict pages in use.
     lmdb_check(mdb_env_open(env_, directory_.c_str(), MDB_NOTLS | MDB_NORDAHEAD, 0600), "env_open");
     check_size();
+    detach_lock_file(directory_ / kLockFile);
     open_databases();
     if (is_draft_) lmdb_check(mdb_env_set_flags(env_, MDB_NOSYNC, 1), "env_set_flags");
   }

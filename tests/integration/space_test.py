@@ -35,7 +35,7 @@ def fill(disk: Path) -> None:
     """Takes the last byte with an unrelated file."""
     with contextlib.suppress(OSError), (disk / "filler").open("ab", buffering=0) as filler:
         while True:
-            filler.write(VALUE)
+            filler.write(VALUE[:4096])
 
 
 class SpaceTest(unittest.TestCase):

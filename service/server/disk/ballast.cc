@@ -131,7 +131,14 @@ std::optional<std::uint64_t> Ballast::resize(std::uint64_t bytes) {
   }
   // Also undoes a partial allocation.
   bytes = std::min<std::uint64_t>(bytes, bytes_);
-  if (file_.valid() && ::ftruncate(file_.get(), static_cast<off_t>(bytes)) == 0) bytes_ = bytes;
+  if (file_.valid() && ::ftruncate(file_.get(), static_cast<off_t>(bytes)) == 0) {
+    bytes_ = bytes;
+  } else if (bytes < bytes_) {
+    // At its quota btrfs refuses to truncate a file, but not to remove it.
+    remove(directory_);
+    file_ = FileDescriptor();
+    bytes_ = 0;
+  }
   if (failure == ENOSPC) {
     const auto disk = read_disk_usage(directory_);
     if (disk.ok() && disk->available >= kAmpleBytes && !disk->lacks_inodes) failure = EDQUOT;

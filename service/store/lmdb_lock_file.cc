@@ -1,0 +1,58 @@
+#include "service/store/lmdb_lock_file.h"
+
+#include <fcntl.h>
+#include <linux/magic.h>
+#include <sys/mman.h>
+#include <sys/vfs.h>
+#include <unistd.h>
+
+#include <cstdint>
+#include <cstdio>
+#include <fstream>
+#include <string>
+#include <system_error>
+
+#include "raft/base/check.h"
+#include "service/store/files.h"
+
+namespace coord::service {
+
+namespace {
+
+bool is_on_btrfs(const std::filesystem::path& path) {
+  struct statfs system = {};
+  return ::statfs(path.c_str(), &system) == 0 &&
+         static_cast<std::uint32_t>(system.f_type) == BTRFS_SUPER_MAGIC;
+}
+
+}  // namespace
+
+Status allocate_lock_file(const std::filesystem::path& path) {
+  constexpr std::size_t kLockFileBytes = 8192;  // with the default number of readers
+  const int create = is_on_btrfs(path) ? 0 : O_CREAT | O_EXCL;
+  const FileDescriptor file(::open(path.c_str(), O_WRONLY | O_CLOEXEC | create, 0600));
+  if (!file.valid()) return {};  // it has its blocks, or LMDB reports the error
+  Status written = write_fully(file.get(), std::string(kLockFileBytes, '\0'), path);
+  if (!written.ok() && create != 0) ::unlink(path.c_str());
+  return written;
+}
+
+void detach_lock_file(const std::filesystem::path& path) {
+  std::error_code error;
+  const std::string name = " " + std::filesystem::canonical(path, error).string();
+  if (error || !is_on_btrfs(path)) return;
+  std::ifstream mappings("/proc/self/maps");
+  for (std::string line; std::getline(mappings, line);) {
+    void* begin = nullptr;
+    void* end = nullptr;
+    if (!line.ends_with(name) || std::sscanf(line.c_str(), "%p-%p", &begin, &end) != 2) continue;
+    const std::string content(static_cast<char*>(begin), static_cast<char*>(end));
+    const void* memory = ::mmap(begin, content.size(), PROT_READ | PROT_WRITE,
+                                MAP_SHARED | MAP_ANONYMOUS | MAP_FIXED, -1, 0);
+    CHECK(memory == begin, "no memory for LMDB's locks");
+    content.copy(static_cast<char*>(begin), content.size());
+    return;
+  }
+}
+
+}  // namespace coord::service

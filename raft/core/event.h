@@ -96,6 +96,7 @@ struct SnapshotRead {
 };
 struct SnapshotFailed {
   MemberId peer;
+  Duration pause = {};  // before the next snapshot, if above the election timeout
 };
 
 // Answer to Output::chunks: after chunk `number`, `received` bytes of the snapshot from `from` are

@@ -126,8 +126,9 @@ void Core::Impl::on(const Message& message, const AppendReply& reply) {
   } else {
     const bool news = peer->accepted(reply.match, now_);
     // After this snapshot the peer may still need entries that were cut meanwhile. The next send
-    // then starts another snapshot.
-    if (peer->in_snapshot() && (peer->has_snapshot() || peer->next() >= log_first_)) {
+    // then starts another snapshot. One that the peer has requested ends early only if its log
+    // grows.
+    if (peer->in_snapshot() && (peer->has_snapshot() || (news && peer->next() >= log_first_))) {
       peer->end_snapshot();
       out_.snapshot_transfers.push_back({.peer = message.from, .wanted = false});
     }

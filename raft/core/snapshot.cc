@@ -6,6 +6,7 @@
 // Deviation: a complete snapshot is installed asynchronously, not in the step that receives its
 // last chunk, because replacing the state takes time. Meanwhile the follower keeps storing and
 // acknowledging entries, but passes none to the state machine.
+#include <algorithm>
 #include <utility>
 
 #include "raft/core/impl.h"
@@ -33,7 +34,7 @@ void Core::Impl::on(const SnapshotFailed& event) {
   peer->end_snapshot();
   // The peer's next reply would trigger another snapshot. Wait first: the cause of this failure (a
   // full disk, say) would make an immediate retry fail too.
-  peer->no_snapshot_before(now_ + options_.election_timeout_min);
+  peer->no_snapshot_before(now_ + std::max<Duration>(options_.election_timeout_min, event.pause));
   peer->pause();
 }
 

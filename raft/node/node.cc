@@ -4,7 +4,6 @@
 #include <cstdint>
 #include <deque>
 #include <map>
-#include <optional>
 #include <utility>
 
 #include "raft/base/check.h"
@@ -27,11 +26,13 @@ constexpr Duration kApplyTimeMax = microseconds(300);
 // Handling one output may trigger another, such as a proposal on becoming leader. Outputs beyond
 // this limit wait for the next turn.
 constexpr int kOutputsPerPumpMax = 4;
-// An open snapshot keeps the leader from freeing space. After a transfer has failed for lack of
-// space, the next one waits for this multiple of its duration, within these bounds.
-constexpr int kNoRoomPauseFactor = 10;
-constexpr Duration kNoRoomPauseMin = seconds(2);
-constexpr Duration kNoRoomPauseMax = seconds(30);
+
+// An open snapshot keeps the leader from freeing space. So after a transfer has failed for lack of
+// space, the next one waits for a multiple of its duration.
+Duration pause_after(const Error& failure, Duration transfer) {
+  if (failure.code != ErrorCode::kStorageFull) return {};
+  return std::clamp<Duration>(10 * transfer, seconds(2), seconds(30));
+}
 
 }  // namespace
 
@@ -142,13 +143,6 @@ class Node::Impl {
     Instant since;
   };
 
-  // The pacing of the snapshots for one peer.
-  struct Attempts {
-    Instant began;                // the last one
-    Instant not_before;           // the next one
-    std::optional<Index> wanted;  // the entry that it must include, while the core waits for it
-  };
-
   static Error cancelled() {
     return make_error(ErrorCode::kCancelled, "this member is shutting down");
   }
@@ -173,14 +167,18 @@ class Node::Impl {
   void execute_snapshot_output(Output& output) {
     for (const SnapshotTransfer& transfer : output.snapshot_transfers) {
       if (!transfer.wanted) {
-        attempts_.erase(transfer.peer);
         if (senders_.erase(transfer.peer) == 0) continue;
         resuming_[transfer.peer] = {.match = {}, .since = now_};
         continue;
       }
-      if (!senders_.contains(transfer.peer)) attempts_[transfer.peer].wanted = transfer.at_least;
+      auto& sender = senders_[transfer.peer];
+      if (sender) continue;
+      transfer_began_ = now_;
+      // A pending cut may move the start of the log past `at_least`.
+      sender = std::make_unique<SnapshotSender>(
+          transfer.peer, std::max(transfer.at_least, cut_requested_), dependencies_.snapshots,
+          options_.snapshots, [this](SnapshotRead event) { step(std::move(event)); });
     }
-    start_senders();
     for (const StoredByPeer& report : output.stored) {
       const auto sender = senders_.find(report.peer);
       if (sender != senders_.end()) sender->second->stored(report, now_);
@@ -194,31 +192,12 @@ class Node::Impl {
     }
   }
 
-  // Runs with each output, so at least once per heartbeat.
-  void start_senders() {
-    for (auto& [peer, attempts] : attempts_) {
-      if (!attempts.wanted || now_ < attempts.not_before) continue;
-      // A pending cut may move the start of the log past the wanted entry.
-      senders_[peer] = std::make_unique<SnapshotSender>(
-          peer, std::max(*attempts.wanted, cut_requested_), dependencies_.snapshots,
-          options_.snapshots, [this](SnapshotRead event) { step(std::move(event)); });
-      attempts.began = now_;
-      attempts.wanted.reset();
-    }
-  }
-
   void run_senders() {
     std::erase_if(senders_, [this](const auto& entry) {
       const Status running = entry.second->run(now_);
       if (running.ok()) return false;
       facts_.note_send_failure(entry.first, running.error());
-      if (running.error().code == ErrorCode::kStorageFull) {
-        Attempts& attempts = attempts_[entry.first];
-        attempts.not_before =
-            now_ + std::clamp<Duration>(kNoRoomPauseFactor * (now_ - attempts.began),
-                                        kNoRoomPauseMin, kNoRoomPauseMax);
-      }
-      step(SnapshotFailed{entry.first});
+      step(SnapshotFailed{entry.first, pause_after(running.error(), now_ - transfer_began_)});
       return true;
     });
   }
@@ -399,7 +378,7 @@ class Node::Impl {
   ApplyQueue to_apply_;
   LogBudget budget_;
   std::map<MemberId, std::unique_ptr<SnapshotSender>> senders_;
-  std::map<MemberId, Attempts> attempts_;
+  Instant transfer_began_{};               // the latest, to any peer
   std::map<MemberId, Resuming> resuming_;  // peers that got a snapshot and have not caught up since
   SnapshotReceiver receiver_;
   bool verdict_due_ = false;  // the next output installs or rejects a received snapshot

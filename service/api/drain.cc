@@ -1,5 +1,6 @@
 #include "service/api/drain.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "raft/core/quorum.h"
@@ -14,6 +15,7 @@ namespace {
 // Leaves time for the last responses within 2 s.
 constexpr milliseconds kDrainTimeMax{1900};
 constexpr milliseconds kHandOverTimeMax{1000};
+constexpr milliseconds kSendAwayTimeMin{600};
 constexpr kj::Duration kDrainStep = 2 * kj::MILLISECONDS;
 constexpr kj::Duration kDrainedPoll = 1 * kj::SECONDS;
 
@@ -51,7 +53,11 @@ rpc::Task<void> Drain::run() {
     if (!stopping_) co_await api_.succession.refresh();
     const bool sent_before =
         std::exchange(sends_clients_away_, stopping_ || api_.succession.others_serve());
-    if (sends_clients_away_ && (first || !sent_before)) co_await send_clients_away(deadline);
+    if (sends_clients_away_ && (first || !sent_before)) {
+      // The polls of a voter that hangs may have used up the time.
+      const Instant until = std::max<Instant>(deadline, clock.now() + kSendAwayTimeMin);
+      co_await send_clients_away(until);
+    }
     drained_.notify();
     const bool just_elected = api_.leader.is_local() && api_.deps.node.term() != handed_over_;
     if (just_elected) continue;

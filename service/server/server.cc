@@ -258,8 +258,10 @@ Status rejoin_as_reserved(rpc::Loop& loop, const ServerConfig& config, PeerPort 
   auto data = DataDirectory::lock(config.data_dir);
   if (!data || !is_of_failed_founder(loop, config, *data)) return {};
   if (Status status = data->check_reset(); !status.ok()) return status;
-  const auto identity =
-      take_reserved_place(port, config, random_id<Incarnation>()).promise().wait(loop.wait_scope());
+  constexpr auto kPatience = 5 * kj::SECONDS;  // the other founders may be waiting for this one
+  const auto identity = take_reserved_place(port, config, random_id<Incarnation>(), kPatience)
+                            .promise()
+                            .wait(loop.wait_scope());
   if (!identity && identity.error().code == ErrorCode::kMemberNotFound) return identity.error();
   if (!identity || !is_of_failed_founder(loop, config, *data)) return {};
   const Status reset = data->reset_for_rebuild(

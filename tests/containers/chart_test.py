@@ -129,6 +129,11 @@ class Chart(unittest.TestCase):
             self.assertIn("COORDCTL_TLS_KEY", [each["name"] for each in pod["initContainers"][0]["env"]])
             self.assertIn("certificate", [each["name"] for each in pod["initContainers"][0]["volumeMounts"]])
 
+    def test_unready_members_are_evicted_only_by_request(self):
+        for values, policy in ({}, None), ({"evictUnready": True}, "AlwaysAllow"):
+            budget = render(DEADLINE | values)["PodDisruptionBudget"]["spec"]
+            self.assertEqual(budget.get("unhealthyPodEvictionPolicy"), policy)
+
     def test_port_2181_is_on_the_pods_and_both_services_only_by_request(self):
         self.assertNotIn("2181", json.dumps(render(DEADLINE)["StatefulSet"]))
         for wanted in (False, True, None):  # an upgrade with --reuse-values from an older chart has no value

@@ -49,7 +49,7 @@ class SpaceTest(unittest.TestCase):
     def mount(self, member: Member, *source: str | Path) -> None:
         member.data.mkdir()
         if subprocess.run(["mount", *source, member.data]).returncode != 0:
-            self.skipTest("cannot mount a file system")
+            skip("cannot mount a file system")
         self.addCleanup(run, "umount", "--lazy", member.data)
 
     def small_disk(self, member: Member, options: str = "size=96m") -> None:
@@ -184,7 +184,7 @@ class SpaceTest(unittest.TestCase):
 
     def test_Quota_is_named_and_freed_by_deletes_or_by_raising_it(self) -> None:
         if shutil.which("mkfs.btrfs") is None:
-            self.skipTest("no mkfs.btrfs")
+            skip("no mkfs.btrfs")
         member, = self.create(1)
         image = self.cluster.directory / "image"
         run("truncate", "--size=3G", image)

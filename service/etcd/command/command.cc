@@ -177,7 +177,8 @@ class Translator {
     std::vector<Url> listened = urls("listen-peer-urls", "http://localhost:2380");
     std::vector<Url> advertised = urls("initial-advertise-peer-urls");
     if (advertised.empty()) advertised = listed_members()[name];
-    if (advertised.empty()) advertised = listened;
+    if (advertised.empty())
+      advertised = listened.front().https ? std::vector{listened.front()} : listened;
     const bool https = advertised.front().https;
     std::stable_partition(listened.begin(), listened.end(),
                           [https](const Url& url) { return url.https == https; });
@@ -333,7 +334,8 @@ class Translator {
     if (bytes == 0) return;
     set("max-prefix-bytes", fmt::format("={}", bytes), false);
     if (has_own("max-prefix-bytes")) note("quota-backend-bytes", "gives way to max-prefix-bytes");
-    set("history-bytes", fmt::to_string(bytes), false);
+    constexpr std::uint64_t kDefaultHistoryBytes = std::uint64_t{8} << 30;
+    if (bytes < kDefaultHistoryBytes) set("history-bytes", fmt::to_string(bytes), false);
   }
 
   void request_size() {

@@ -184,7 +184,8 @@ std::string replace_bitnami_variable(std::string_view name, const std::string& v
   if (flag_of_variable(name) || (variables.contains("BITNAMI_ROOT_DIR") && !in_file)) return {};
   if (in_file) name.remove_suffix(kFile.size());
   const std::optional<bool> on = parse_switch(value);
-  if (name == "ETCD_ROOT_PASSWORD" || (name == "ALLOW_NONE_AUTHENTICATION" && on != true)) {
+  if (name == "ETCD_ROOT_PASSWORD" || (name == "ALLOW_NONE_AUTHENTICATION" && on != true &&
+                                       !variables.contains("COORD_FIRST_ADMIN"))) {
     return "use COORD_FIRST_ADMIN=root and COORD_FIRST_ADMIN_PASSWORD_FILE";
   }
   if ((name == "ETCD_START_FROM_SNAPSHOT" || name == "ETCD_DISASTER_RECOVERY") && on != false) {

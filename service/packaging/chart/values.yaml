@@ -46,6 +46,7 @@ monitoring:  # for the Prometheus Operator
   labels: {}  # by which Prometheus selects both
 
 spread: preferred  # or `required`: never two members on one node
+evictUnready: false  # whether a node's drain may always evict members that are not ready
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""

@@ -57,12 +57,13 @@ std::string explain(const raft::DialFailure& failure, const Identity& self, Clus
   }
   if (ours == *theirs && found.cluster.is_zero()) {
     return "it has the same --initial-cluster, but not the same backup: restore all members from "
-           "one file and with one --attempt, or none. Or its --initial-cluster-token differs";
+           "one file and with one --attempt, or none. Or its --initial-cluster-token differs: "
+           "version 0.3 ignores it, so omit it beside that";
   }
   if (ours == *theirs) {
     return "it belongs to another cluster with the same --initial-cluster: one of the two data "
            "directories is left from an earlier cluster, or was restored from a backup. Or its "
-           "--initial-cluster-token differs";
+           "--initial-cluster-token differs: omit it if version 0.3 has founded the cluster";
   }
   return fmt::format("{} belongs to another cluster, with the members {}", who, to_text(*theirs));
 }

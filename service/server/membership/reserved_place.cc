@@ -14,7 +14,6 @@ namespace coord::service {
 namespace {
 
 constexpr auto kClaimPause = 250 * kj::MILLISECONDS;
-constexpr auto kClaimPatience = 60 * kj::SECONDS;
 
 // The next step after a refusal that no retry changes. Null for other errors.
 const char* advice_after(const Error& refusal) {
@@ -53,14 +52,14 @@ kj::Promise<void> answer_probes(PeerPort port, const ServerConfig& config,
 }
 
 rpc::Task<Result<Identity>> take_reserved_place(PeerPort port, const ServerConfig& config,
-                                                Incarnation incarnation) {
+                                                Incarnation incarnation, kj::Duration patience) {
   // An identification must have some id.
   Identity identity{.cluster = {},
                     .member = MemberId(incarnation.value()),
                     .name = config.name,
                     .incarnation = incarnation};
   const auto answering = answer_probes(port, config, identity);
-  const kj::TimePoint give_up = port.timer.now() + kClaimPatience;
+  const kj::TimePoint give_up = port.timer.now() + patience;
   for (std::string logged;;) {
     std::string reasons;
     for (const std::string& peer : config.join_peers) {

@@ -26,8 +26,10 @@ kj::Promise<void> answer_probes(PeerPort port, const ServerConfig& config,
 
 // Asks the peers in `config.join_peers` until their leader grants the place (claim_place() in
 // api/reconfigure.h). The place is lost unless the caller stores the result. Errors:
-// kMemberNotFound, kMemberExists, kUnsupported, and kUnreachable after a minute without a decision.
+// kMemberNotFound, kMemberExists, kUnsupported, and kUnreachable after `patience` without a
+// decision.
 rpc::Task<Result<Identity>> take_reserved_place(PeerPort port, const ServerConfig& config,
-                                                Incarnation incarnation);
+                                                Incarnation incarnation,
+                                                kj::Duration patience = 60 * kj::SECONDS);
 
 }  // namespace coord::service

@@ -617,6 +617,11 @@ TEST_F(LogAfterASnapshot, RequestedSnapshot_IsReleasedWhenRefused_AndReopenedAft
   };
   EXPECT_FALSE(is_open_after(2, {})) << "this member lacks nothing";
   EXPECT_TRUE(is_open_after(4, {}));
+  AppendReply nothing_new{};
+  nothing_new.accepted = true;
+  nothing_new.match = node_->status().peers.at(MemberId(4)).match;
+  receive(4, node_->term().value(), nothing_new);
+  EXPECT_TRUE(is_open_after(2, {})) << "the reply to an earlier probe has ended it";
   EXPECT_FALSE(is_open_after(4, {.last = store_.snapshot->last(), .id = store_.snapshot->id()}));
   write_for(seconds(1));
   EXPECT_FALSE(is_open_after(4, {}));

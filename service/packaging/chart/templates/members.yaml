@@ -27,7 +27,9 @@ metadata:
   {{- include "coord.metadata" (list . "") | nindent 2 }}
 spec:
   maxUnavailable: 1
-  unhealthyPodEvictionPolicy: AlwaysAllow {{- /* a release that never becomes ready must not block a node's drain */}}
+  {{- if .Values.evictUnready }}
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  {{- end }}
   selector:
     matchLabels: { {{- include "coord.memberLabels" . -}} }
 ---

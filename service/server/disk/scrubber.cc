@@ -6,6 +6,8 @@
 #include <chrono>
 #include <vector>
 
+#include "service/directory/anchor.h"
+
 namespace coord::service {
 
 void Scrubber::poll(Instant now) {
@@ -46,7 +48,7 @@ void Scrubber::on_step(const Result<bool>& completed) {
       "the state is damaged: {}. This member serves until a request needs that record, because "
       "there is no quorum without it. Bring the other members back, so that it can be rebuilt; or "
       "stop it, run coordctl snapshot recover FILE --data-dir DIR --salvage, and restore that file",
-      completed.error().message);
+      with_given_paths(completed.error().message));
   spdlog::error("{}", warning_);
 }
 

@@ -84,6 +84,8 @@ struct SnapshotChunk {
 };
 // The first `received` bytes of the snapshot are stored; the leader should continue from there. A
 // follower that does not need the snapshot sends an AppendReply instead.
+// For a follower without disk space, a zero `number` refuses the snapshot, and a zero `last`
+// requests one. Older leaders ignore both.
 struct SnapshotReply {
   LogId last{};
   std::uint64_t id = 0;

@@ -115,6 +115,7 @@ class Receiver {
   }
   std::string why_no_room() { return sender_.snapshots().why_no_room(); }
   void set_room(std::uint64_t bytes) { sender_.disk.for_snapshot = bytes; }
+  void set_room_alone(std::uint64_t bytes) { sender_.disk.for_state = bytes; }
 
  private:
   StoredState& stored_state_;
@@ -207,6 +208,8 @@ TEST(SnapshotTransferTest, IsRefusedWithTheReason_UntilThereIsRoom) {
   Receiver receiver(behind);
   receiver.set_room(all.size() - 1);
   EXPECT_EQ(receiver.store(*snapshot, 0, all).error().code, ErrorCode::kStorageFull);
+  EXPECT_EQ(receiver.why_no_room().find("--rebuild"), std::string::npos);
+  receiver.set_room_alone(all.size());
   EXPECT_NE(receiver.why_no_room().find("--rebuild"), std::string::npos);
   receiver.set_room(all.size());
   EXPECT_EQ(receiver.why_no_room(), "");

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 from pathlib import Path
 from random import Random
@@ -84,19 +83,19 @@ class Mistake:
         return self.older / path.relative_to(self.member.data)
 
     def _prepare(self, dice: Random) -> str:
-        """Creates the wrong thing at `aside`, and returns the manner: "missing" if there is no copy or no room."""
-        manner = self.kind.manner
-        source = self._older(self.path) if manner == "older" else self.path
+        """Creates the wrong thing at `aside`, and returns the manner. Without a copy or room, older is missing."""
+        manner, older, room = self.kind.manner, self._older(self.path), shutil.disk_usage(self.path).free // 2
+        if manner == "cut off":
+            size = int(min(size_of(self.path), room) * dice.random())
+            size = dice.choice([0, size, size - size % 4096])
+            self.aside.write_bytes(self.path.read_bytes()[:size])
+            return f"cut off after {size} bytes"
         if manner == "empty":
             self.aside.mkdir()
-        elif manner == "missing" or not source.exists() or size_of(source) > shutil.disk_usage(self.path).free // 2:
-            return "missing"
+        elif manner == "older" and older.exists() and size_of(older) <= room:
+            sh("cp", "--archive", "--sparse=never", str(older), str(self.aside))
         else:
-            sh("cp", "--archive", "--sparse=never", str(source), str(self.aside))
-        if manner == "cut off":
-            size = int(size_of(source) * dice.random())
-            os.truncate(self.aside, size := dice.choice([0, size, size - size % 4096]))
-            return f"cut off after {size} bytes"
+            return "missing"
         return manner
 
     def volume_arrives(self, dice: Random) -> None:

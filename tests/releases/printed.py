@@ -58,12 +58,14 @@ def differences(pinned, actual, where=""):
 def record(binaries, level):
     """The steps that apply to a release, each with its answer."""
     pinned = []
+    # From level 2 on, the first write has revision 2.
+    varying = VARYING | ({"revision", "create_revision", "mod_revision", "found_mod_revision"} if level < 2 else set())
     with caller(binaries, binaries, level) as call:
         for line in Path(__file__).with_name("steps.txt").read_text().splitlines():
             needed, varies, step = re.fullmatch(r"(?:@(\d+) )?(~ )?(.*)", line).groups()
             if step and not step.startswith("#") and int(needed or 1) <= level:
                 answer = call(step)
-                pinned.append(answer | {"json": masked(answer["json"], VARYING, everything=bool(varies))})
+                pinned.append(answer | {"json": masked(answer["json"], varying, everything=bool(varies))})
     return pinned
 
 

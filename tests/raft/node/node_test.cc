@@ -607,6 +607,8 @@ TEST_F(LogAfterASnapshot, IsCut_WhenTheDiskHasNoRoom) {
 }
 
 TEST_F(LogAfterASnapshot, RequestedSnapshot_IsReleasedWhenRefused_AndReopenedAfterAPause) {
+  const LogId newest{node_->term(), node_->applied()};
+  store_.snapshot = std::make_shared<FakeSnapshot>(later_, newest, 1);
   const auto is_open_after = [&](std::uint64_t peer, SnapshotReply reply) {
     receive(peer, node_->term().value(), reply);
     for (int turn = 0; turn < 3; ++turn) {
@@ -617,10 +619,7 @@ TEST_F(LogAfterASnapshot, RequestedSnapshot_IsReleasedWhenRefused_AndReopenedAft
   };
   EXPECT_FALSE(is_open_after(2, {})) << "this member lacks nothing";
   EXPECT_TRUE(is_open_after(4, {}));
-  AppendReply nothing_new{};
-  nothing_new.accepted = true;
-  nothing_new.match = node_->status().peers.at(MemberId(4)).match;
-  receive(4, node_->term().value(), nothing_new);
+  learner_has(last_);
   EXPECT_TRUE(is_open_after(2, {})) << "the reply to an earlier probe has ended it";
   EXPECT_FALSE(is_open_after(4, {.last = store_.snapshot->last(), .id = store_.snapshot->id()}));
   write_for(seconds(1));

@@ -451,7 +451,9 @@ class Operations(Case):
         [watch] = call("GET", "/v1/watches?prefix=seen/&sort=lag")["watches"]
         self.assertEqual([watch[field] for field in ("protocol", "kind", "end")], ["sse", "range", "t"])
         self.assertEqual(call("GET", f"/v1/connections?connection={watch['connection']}")["total"], 1)
-        self.assertEqual(len(call("GET", "/v1/top?prefix=seen/")["flows"]), 1)
+        flows = eventually("a put is among the samples", lambda: call("PUT", "/v1/kv/seen/%ff", "v")
+                           and call("GET", "/v1/top?prefix=seen/")["flows"])
+        self.assertEqual(len(flows), 1)
         call("DELETE", f"/v1/connections/{watch['id']}", status=400)
         call("DELETE", f"/v1/watches/{watch['id']}")
         self.assertEqual([message for _, message in events][-1]["error"]["code"], "permissionDenied")

@@ -344,7 +344,8 @@ class Applicant::Impl {
       return self;
     };
     handlers.dialled_by_other_cluster = [this](ClusterId, const std::string& address) {
-      facts_.dialled_by = address;
+      // Several members dial in turn, and a reason that keeps changing is never logged.
+      if (facts_.dialled_by.empty()) facts_.dialled_by = address;
       dialled_at_ = environment_.now();
     };
     handlers.authenticate = [this](const rpc::Remote& remote,

@@ -101,7 +101,7 @@ Result<raft::Identification> TestCluster::identify(const std::string& address) {
         .incarnation = incarnation,
         .empty = member->node().status().configuration.members().empty(),
         .version = "test",
-        .client_address = fmt::format("client-of-n{}:1", member->id()),
+        .client_address = fmt::format("127.0.1.{}:1", member->id()),
         .feature_level = old_.contains(member->id()) ? std::uint16_t{1} : kFeatureLevel};
   }
   return make_error(ErrorCode::kUnreachable, "{} cannot be reached: nobody there", address);

@@ -139,7 +139,7 @@ TEST_F(MembershipCalls, AddPromoteAndRemove_WorkAtAnyMember) {
   EXPECT_EQ(names(cluster_.leader()).size(), 3u);
   // The new member's client address is known before that member has published it.
   const auto members = cluster_.wait(cluster_.leader().cluster().membersRequest().send());
-  EXPECT_EQ(members.getMembers()[2].getClientAddress(), "client-of-n4:1");
+  EXPECT_EQ(members.getMembers()[2].getClientAddress(), "127.0.1.4:1");
 }
 
 TEST_F(MembershipCalls, InvalidNewMember_IsRejectedWithTheReason) {

@@ -272,7 +272,8 @@ raft::Enrolment Roster::enrolment() const {
   if (!deps_.membership.participates()) {
     enrolment.problem = *deps_.membership.why_not_serving() +
                         ". If the cluster has never had a leader, it has nothing to lose: stop all "
-                        "members and empty their data directories";
+                        "members and empty their data directories. If it has had one and finds no "
+                        "other, restore it from coordctl snapshot recover";
   }
   const raft::CoreStatus core = deps_.node.status();
   const Addresses all = addresses(core.configuration.addresses);

@@ -63,6 +63,8 @@ class Deployment {
   raft::Configuration members_of(ClusterId id) const { return clusters_.at(id).members; }
   // The committed members are the listed ones, and all have their volumes.
   bool matches_file();
+  // Replaces the client, which stays with the first cluster id that it sees.
+  void start_load();
   // Waits for one.
   Member& leader();
 
@@ -84,7 +86,6 @@ class Deployment {
   Truth& truth_of(ClusterId id) { return truths_.try_emplace(id, simulation).first->second; }
   void observe(const Member& member);
   void check_erasure(const Member& member);
-  void start_load();
   rpc::Task<void> write(ClientHost& host);
 
   const std::filesystem::path directory_;

@@ -115,9 +115,12 @@ void volume_lost_while_founding(Deployment& d) {
   const auto has_committed = [&d] { return d.clusters() > 0; };
   d.simulation.run_until(d.simulation.now() + up_to(d.rng, seconds(3)), has_committed);
   d.empty(host);
-  if (!d.simulation.run_until(d.simulation.now() + seconds(20), has_committed)) {
-    d.expect_logged("empty their data directories");
+  // A founder that has not completed its first start cannot show that its own disk was never lost.
+  // So this loss can cost the quorum even after the first election.
+  if (!d.simulation.run_until(d.simulation.now() + seconds(90), [&] { return d.matches_file(); })) {
+    d.expect_logged(has_committed() ? "snapshot recover" : "empty their data directories");
     d.empty_all();
+    d.start_load();
   }
   d.converge();
 }

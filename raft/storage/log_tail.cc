@@ -125,4 +125,25 @@ Result<LogTail> read_log_tail(FileSystem& files, const LogOptions& options, LogI
   return std::move(reader).finish(installed);
 }
 
+std::optional<LogOptions> identify_log(FileSystem& files, const std::filesystem::path& directory) {
+  const auto names = list_if_exists(files, directory);
+  if (!names.ok()) return std::nullopt;
+  for (const std::string& name : *names) {
+    if (!parse_segment_name(name)) continue;
+    const auto path = directory / name;
+    const auto file = files.open(path, FileSystem::Mode::kReadExisting);
+    if (!file.ok()) continue;
+    SegmentReader content(path, **file, kBlockBytes);
+    const auto block = content.at(0, kBlockBytes);
+    if (!block.ok()) continue;
+    std::uint32_t version = 0;
+    const auto decoded = decode_segment_header(*block, version);
+    if (const auto* header = std::get_if<SegmentHeader>(&decoded)) {
+      return LogOptions{
+          .directory = directory, .cluster = header->cluster, .member = header->member};
+    }
+  }
+  return std::nullopt;
+}
+
 }  // namespace coord::raft

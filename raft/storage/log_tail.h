@@ -2,6 +2,8 @@
 // writes nothing, and reads past damage: what precedes the checkpoint is not needed.
 #pragma once
 
+#include <filesystem>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -20,5 +22,8 @@ struct LogTail {
 // kUnsupported, kIo.
 Result<LogTail> read_log_tail(FileSystem& files, const LogOptions& options, LogId applied,
                               LogId installed);
+
+// The cluster and the member in the first intact segment header of that directory.
+std::optional<LogOptions> identify_log(FileSystem& files, const std::filesystem::path& directory);
 
 }  // namespace coord::raft

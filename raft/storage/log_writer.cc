@@ -69,6 +69,8 @@ class LogWriter::Impl {
     }
     wake_.notify_one();
     if (thread_.joinable()) thread_.join();
+    // The last chance to write a deleted segment back. The next start reports what this finds.
+    if (!failed_) static_cast<void>(log_->scrub(0).ok());
   }
 
   void submit(Request request) {

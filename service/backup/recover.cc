@@ -38,6 +38,21 @@ Error beyond_salvage(const Error& error) {
                     error.message);
 }
 
+// The log's segments repeat what is needed of a lost `identity`.
+Result<Identity> owner_of(const fs::path& directory) {
+  const auto identity = DataDirectory::read_identity(directory);
+  if (identity.ok() && *identity) return **identity;
+  if (!identity.ok() && identity.error().code != ErrorCode::kCorrupt) return identity.error();
+  raft::PosixFileSystem files;
+  if (const auto log = raft::identify_log(files, directory / "log")) {
+    return Identity{
+        .cluster = log->cluster, .member = log->member, .name = "this disk", .incarnation = {}};
+  }
+  if (!identity.ok()) return identity.error();
+  return make_error(ErrorCode::kInvalidArgument, "{} is not the data directory of a member",
+                    directory.string());
+}
+
 Result<Remains> read_remains(const DataDirectory& data, const Identity& identity,
                              SurvivingState& found) {
   raft::PosixFileSystem files;
@@ -129,20 +144,17 @@ void complete_state(const Remains& remains, SurvivingState& found) {
 
 Result<SurvivingState> recover_state(const fs::path& data_directory, const ByteSink& sink,
                                      const std::function<Status(const SurvivingState&)>& confirm) {
-  const auto identity = DataDirectory::read_identity(data_directory);
+  const auto identity = owner_of(data_directory);
   if (!identity.ok()) return identity.error();
-  if (!*identity) {
-    return make_error(ErrorCode::kInvalidArgument, "{} is not the data directory of a member",
-                      data_directory.string());
-  }
   const auto data = DataDirectory::lock(data_directory);
   if (!data.ok()) return data.error();
+  if (const auto rescued = data->find_rescued_file()) return *rescued;
   SurvivingState found;
-  found.name = (*identity)->name;
+  found.name = identity->name;
   const auto founding = DataDirectory::read_founding(data->path());
-  found.cluster = founding.ok() ? cluster_of(**identity, *founding) : (*identity)->cluster;
+  found.cluster = founding.ok() ? cluster_of(*identity, *founding) : identity->cluster;
   if (const auto unusable = data->why_unusable()) found.warning = unusable->message;
-  const auto remains = read_remains(*data, **identity, found);
+  const auto remains = read_remains(*data, *identity, found);
   if (!remains.ok()) return remains.error();
 
   Status written;

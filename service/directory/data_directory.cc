@@ -328,6 +328,10 @@ std::optional<Error> DataDirectory::why_unusable() const {
     if (!why) return why.error();
     if (*why && !blames_short_state_file(**why)) return make_error(code, "{}", **why);
   }
+  return find_rescued_file();
+}
+
+std::optional<Error> DataDirectory::find_rescued_file() const {
   for (const fs::path& directory : {log(), state()}) {
     std::error_code error;
     for (fs::directory_iterator entry(directory, error), end; !error && entry != end;
@@ -457,8 +461,9 @@ Status DataDirectory::check_in_place() const {
   const auto moved = [](const Anchor& anchor) {
     return make_error(ErrorCode::kIo,
                       "{} is no longer the directory that this member opened: it was moved, "
-                      "deleted or mounted over. All that the member has written is in the earlier "
-                      "one. Check that the right directory is in place",
+                      "deleted or mounted over. The member has written only to the earlier one, so "
+                      "if that was deleted, start it with --rebuild or restore a backup. Otherwise "
+                      "check that the right directory is in place",
                       anchor.given().string());
   };
   if (!root_.is_in_place()) return moved(root_);

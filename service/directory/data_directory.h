@@ -144,6 +144,7 @@ class DataDirectory {
   // Returns kMemberRemoved or kCorrupt if the directory has the corresponding marker, and
   // kCorrupt while a rescued file (raft/storage/file_in_use.h) is not back in its place.
   std::optional<Error> why_unusable() const;
+  std::optional<Error> find_rescued_file() const;  // only the last of these
 
   // True while a rebuild plan exists.
   bool is_being_rebuilt() const { return is_being_rebuilt_; }

@@ -78,6 +78,7 @@ constexpr const char* kRebuildAdvice =
 // Set once, before other threads start.
 std::filesystem::path data_directory;
 std::vector<char*> restart_arguments;
+bool drops_rebuild = false;
 bool (*restart_applies)(const Error&) = nullptr;
 std::string sigbus_line;  // preformatted, because a signal handler cannot allocate
 
@@ -171,6 +172,8 @@ void enable_restart(char** arguments, bool (*applies)(const Error&)) {
     const std::string_view word = *arguments;
     if (!word.starts_with("--rebuild") && !word.starts_with("--coord-rebuild")) {
       restart_arguments.push_back(*arguments);
+    } else {
+      drops_rebuild = true;
     }
   }
   restart_arguments.push_back(nullptr);
@@ -215,7 +218,7 @@ namespace {
   mask_stop_signals(SIG_BLOCK);
   is_restarting = true;
   if (is_asked_to_stop) ::_exit(0);
-  spdlog::info("restarting");
+  spdlog::info("restarting{}", drops_rebuild ? ", without --rebuild" : "");
   ::alarm(0);
   // Asio and LMDB leave descriptors open across an exec. Linux before 5.11 lacks this call.
   if (::close_range(STDERR_FILENO + 1, ~0U, CLOSE_RANGE_CLOEXEC) != 0) {

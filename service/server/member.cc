@@ -192,7 +192,7 @@ void Member::connect_peers(kj::Own<kj::ConnectionReceiver> receiver) {
   links_.attach(*transport_, api_->drain());
   scrubber_ = std::make_unique<Scrubber>(
       Scrubber::Dependencies{
-          *store_, *log_, *node_,
+          *store_, *log_, *node_, api_->drain(),
           [this](MemberId peer) { return transport_ != nullptr && transport_->connected(peer); }},
       config_.scrub_interval);
   if (!config_.cluster_file.empty()) {

@@ -339,6 +339,22 @@ Result<OpenedDirectory> open_directory(Dialer dialer, const ServerConfig& config
   return OpenedDirectory{std::move(*identity), std::move(*data), std::move(*parts)};
 }
 
+// Whether the directory holds the intact data of an interrupted rebuild.
+bool resumes_rebuild(Dialer dialer, const ServerConfig& config) {
+  const auto identity = DataDirectory::read_identity(config.data_dir);
+  if (!identity || !*identity) return false;
+  {
+    const auto data = DataDirectory::lock(config.data_dir);
+    if (!data || data->why_unusable()) return false;
+    const auto plan = data->rebuild_plan();
+    if (!plan || !*plan || (*plan)->member != (*identity)->member) return false;
+  }
+  const auto opened = open_directory(dialer, config);
+  if (!opened && opened.error().code == ErrorCode::kCorrupt) return false;
+  spdlog::info("resuming the interrupted rebuild of {}", config.data_dir.string());
+  return true;
+}
+
 // With a cluster file: runs an applicant first, unless the directory has usable data.
 Result<OpenedDirectory> open_or_apply(Dialer dialer, const ServerConfig& config,
                                       Applicant::Parts parts) {
@@ -389,7 +405,7 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
   if (!loaded) return loaded.error();
   const std::shared_ptr<MemberTls> tls = std::move(*loaded);
   const Dialer dialer{loop, tls->client_network(), tls->peer_network()};
-  if (config.rebuild && config.cluster_file.empty()) {
+  if (config.rebuild && config.cluster_file.empty() && !resumes_rebuild(dialer, config)) {
     if (Status begun = begin_rebuild(dialer, config, *peers->receiver, *tls); !begun.ok()) {
       return begun.error();
     }

@@ -183,8 +183,9 @@ class Store::Impl {
     writer_.run(
         [this, database = database_.get(), pass_seconds_max] {
           const Status files = database->check_files();
-          return std::pair(
-              files, files.ok() ? scrub_.step(*database, pass_seconds_max) : Result<bool>(false));
+          const bool reads = files.ok() && pass_seconds_max > 0;
+          return std::pair(files,
+                           reads ? scrub_.step(*database, pass_seconds_max) : Result<bool>(false));
         },
         [this, done = std::move(done)](const std::pair<Status, Result<bool>>& result) {
           const auto& [files, completed] = result;

@@ -182,6 +182,23 @@ class Start(Case):
         self.cluster.start()
         self.assertEqual(self.get("k5"), "5" * 900_000)
 
+    def test_an_interrupted_rebuild_starts_again_if_its_data_is_damaged(self):
+        self.start(3)
+        self.put("a", "kept")
+        self.cluster.await_discoverable()
+        self.member.stop()
+        plan = self.data / "rebuild"
+        self.member.start(*self.member.flags, "--rebuild")
+        # The plan is put back later, so that the test need not kill the member at the right moment.
+        text = eventually("the rebuild begins", lambda: plan.exists() and plan.read_text())
+        eventually("it ends", lambda: not plan.exists())
+        self.member.stop()
+        plan.write_text(text)
+        os.truncate(self.database, 5000)
+        self.member.start(*self.member.flags, "--rebuild")
+        eventually("it ends again", lambda: not plan.exists())
+        self.assertEqual(self.get("a"), "kept")
+
 
 class Scrub(Case):
     def fill(self, size):
@@ -195,8 +212,10 @@ class Scrub(Case):
         eventually("a pass ends", lambda: metric(self.member, "scrub_passes_total"))
         other = self.cluster.members[2]
         other.stop()
+        eventually("it leads", lambda: self.ctl("leader", "transfer", "n1", check=False).returncode == 0)
         damage(self.values, b"<a>")
         eventually("it is found", lambda: metric(self.member, "scrub_damage"))
+        eventually("the intact member leads", lambda: self.cluster.leader() is self.cluster.members[1])
         self.ctl("put", "b", "served")
         other.start()
         self.expect_exit(5, f"{self.values}: checksum mismatch")
@@ -223,6 +242,19 @@ class Scrub(Case):
         os.truncate(self.values, 10)
         self.expect_exit(5, "truncated")
 
+    def test_a_deleted_log_is_written_back_without_a_scrub_and_at_a_stop(self):
+        self.start(1, "--scrub-interval", "0")
+        self.put("a", "acknowledged")
+        self.segment.unlink()
+        self.expect_exit(1, "It has been written back")
+        self.cluster.start()
+        self.segment.unlink()
+        self.member.process.terminate()
+        self.member.process.wait(30)
+        self.member.process = None
+        self.cluster.start()
+        self.assertEqual(self.get("a"), "acknowledged")
+
     def test_a_start_does_not_pass_over_a_rescued_file(self):
         self.fill(1)
         shutil.copy(self.segment, self.backup)
@@ -230,6 +262,7 @@ class Scrub(Case):
         self.backup.rename(self.segment)
         self.expect_exit(1, ".log.rescued")
         self.expect_refusal(".log.rescued")
+        self.assertEqual(self.recover("--salvage").returncode, 1)
         self.segment.with_suffix(".log.rescued").rename(self.segment)
         self.cluster.start()
         self.assertEqual(self.get("b"), "acknowledged")
@@ -281,6 +314,15 @@ class Recover(Case):
         damage(self.values, b"<a>")
         self.assertIn("from the log alone", self.save_and_restore())
         self.assertEqual(self.get("a"), large("a"))
+
+    def test_the_identity_is_not_needed(self):
+        self.start()
+        self.put("a", large("a"))
+        for lose in os.unlink, lambda file: os.truncate(file, 40):
+            self.member.stop()
+            lose(self.data / "identity")
+            self.save_and_restore()
+            self.assertEqual(self.get("a"), large("a"))
 
     def test_damage_to_the_past_loses_nothing(self):
         self.start_restored()

@@ -72,7 +72,7 @@ std::vector<Setting> table() {
        .kind = Kind::kDuration,
        .group = kMember,
        .help = "Longest time for one background check of all stored data; a small state is checked "
-               "more often. 0 disables this",
+               "more often. 0 checks only that the files are in place",
        .default_value = "1d"},
       {.name = "client-memory",
        .kind = Kind::kBytes,

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <tuple>
 #include <vector>
 
 #include "service/directory/anchor.h"
@@ -13,11 +14,11 @@ namespace coord::service {
 void Scrubber::poll(Instant now) {
   // Appends wait for the log's step, so it is small.
   constexpr std::size_t kLogStepBytes = 64 * limits::kKiB;
-  if (interval_ == milliseconds(0) || stepping_ || now < next_step_at_) return;
+  if (stepping_ || now < next_step_at_) return;
   next_step_at_ = now + seconds(1);
   stepping_ = true;
   // A failed read of the log always stops the member.
-  deps_.log.scrub(others_have_quorum() ? kLogStepBytes : 0);
+  deps_.log.scrub(interval_ > milliseconds(0) && others_have_quorum() ? kLogStepBytes : 0);
   deps_.store.scrub_some(static_cast<std::uint64_t>(std::chrono::ceil<seconds>(interval_).count()),
                          [this](const Result<bool>& completed) { on_step(completed); });
 }
@@ -39,6 +40,7 @@ void Scrubber::on_step(const Result<bool>& completed) {
     ++passes_;
     if (!warning_.empty()) spdlog::info("the scrub finds no damage any more");
     warning_.clear();
+    if (std::exchange(has_drained_, false)) deps_.drain.undo();
     return;
   }
   if (others_have_quorum()) return deps_.store.report_damage(completed.error());
@@ -50,6 +52,8 @@ void Scrubber::on_step(const Result<bool>& completed) {
       "stop it, run coordctl snapshot recover FILE --data-dir DIR --salvage, and restore that file",
       with_given_paths(completed.error().message));
   spdlog::error("{}", warning_);
+  has_drained_ = deps_.node.status().configuration.voters.size() > 1 && !deps_.drain.is_draining();
+  if (has_drained_) std::ignore = deps_.drain.begin(Drain::Until::kUndone);
 }
 
 }  // namespace coord::service

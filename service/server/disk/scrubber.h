@@ -1,6 +1,7 @@
 // Runs the periodic scrub of the state and the log, and acts on damaged records. A member with such
 // a record stops, to be rebuilt. But while the cluster would lose its quorum by that, the member
-// only reports the damage: no request has needed the record yet.
+// reports the damage and drains: no request has needed the record yet, but a leader's next snapshot
+// would.
 //
 // Event loop thread only.
 #pragma once
@@ -11,6 +12,7 @@
 #include <utility>
 
 #include "raft/node/durable_log.h"
+#include "service/api/drain.h"
 #include "service/store/store.h"
 
 namespace coord::service {
@@ -21,9 +23,11 @@ class Scrubber final {
     Store& store;
     raft::WriterLog& log;
     const raft::Node& node;
+    Drain& drain;
     std::function<bool(MemberId)> is_connected;
   };
-  // `interval`: the longest time for a pass over the state; zero: no scrub.
+  // `interval`: the longest time for a pass over the state; zero: only the files' names and sizes
+  // are checked.
   Scrubber(Dependencies dependencies, milliseconds interval)
       : deps_(std::move(dependencies)), interval_(interval) {}
 
@@ -44,6 +48,7 @@ class Scrubber final {
   bool stepping_ = false;
   std::uint64_t passes_ = 0;
   bool is_pass_clean_ = true;
+  bool has_drained_ = false;  // an operator's drain is not undone
   std::string warning_;
 };
 

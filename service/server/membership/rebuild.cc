@@ -370,13 +370,6 @@ Status begin_rebuild(Dialer dialer, const ServerConfig& config, kj::ConnectionRe
   const auto plan = data->rebuild_plan();
   if (!plan) return plan.error();
   const std::optional<Error> unusable = data->why_unusable();
-  std::error_code error;
-  if (*plan && identity && identity->member == (*plan)->member && !unusable &&
-      !std::filesystem::exists(data->path() / kSuspectMarker, error)) {
-    spdlog::info("resuming the interrupted rebuild of {}", config.data_dir.string());
-    return {};
-  }
-
   if (Status status = data->check_reset(); !status.ok()) {
     return make_error(status.error().code, "nothing was changed: {}", status.error().message);
   }

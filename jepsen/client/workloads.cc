@@ -242,7 +242,8 @@ void keep_hold(Worker& worker, std::uint64_t id, const std::string& name, Result
       history.observe(holding, "lost", {});
       signalled.count_down();
     });
-    for (; kept && worker.time_left(); worker.sleep(kLookInterval)) {
+    for (bool last = false; kept && !last; worker.sleep(kLookInterval)) {
+      last = !worker.time_left();  // read first: the reported answer must be from after the end
       const std::uint64_t asked_at = now_ns();
       kept = held->held();
       if (kept) held_until = asked_at;

@@ -92,9 +92,10 @@ func (w *worker) holdToTheEnd(h *held) {
 		}
 		close(signalled)
 	}()
-	kept := h.check()
-	for ; kept && w.timeLeft(); kept = h.check() {
-		time.Sleep(10 * time.Millisecond) // the polling interval
+	kept := true
+	for last := false; kept && !last; time.Sleep(10 * time.Millisecond) {
+		last = !w.timeLeft() // read first: the reported answer must be from after the end
+		kept = h.check()
 	}
 	if !kept {
 		<-signalled

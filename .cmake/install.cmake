@@ -39,7 +39,8 @@ install(FILES ${packaging}/monitoring/alerts.yml ${packaging}/monitoring/dashboa
 install(FILES service/MANUAL.md service/BY_HAND.md service/CONTAINERS.md service/SECURITY.md service/ETCD.md
               service/ZOOKEEPER.md
         DESTINATION ${CMAKE_INSTALL_DOCDIR}/service COMPONENT server)
-install(FILES client/MANUAL.md client/HTTP.md DESTINATION ${CMAKE_INSTALL_DOCDIR}/client COMPONENT client)
+install(FILES client/MANUAL.md client/HTTP.md client/CONTRACT.md
+        DESTINATION ${CMAKE_INSTALL_DOCDIR}/client COMPONENT client)
 foreach(language go python)
   install(FILES client/${language}/README.md DESTINATION ${CMAKE_INSTALL_DOCDIR}/client/${language}
           COMPONENT client)

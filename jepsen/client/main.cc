@@ -37,8 +37,6 @@ const std::map<std::string, Workload>& workloads() {
       {"lock", {lock, read_all("l/")}},
       {"election", {election, read_all("e/"), observe}},
       {"lease", {lease}},
-      {"hold", {[](Worker&) {}, {}, hold}},
-      {"lead", {[](Worker&) {}, {}, lead}},
   };
   return all;
 }
@@ -63,7 +61,6 @@ int main(int argc, char** argv) {
   app.add_option("--workers", workers, "Number of threads")->check(CLI::Range(1, 100));
   app.add_option("--pause-ms", pause_ms, "Mean time between two operations of a worker");
   app.add_option("--ttl-ms", ttl_ms, "TTL of the sessions");
-  app.add_option("--name", plan.name, "The lock of hold, or the election of lead");
   app.add_option("--seed", plan.seed, "Random seed of the workers");
   CLI11_PARSE(app, argc, argv);
 

@@ -16,7 +16,6 @@ struct Plan {
   std::atomic<bool> over = false;  // the load has ended
   milliseconds pause{20};          // mean time between two operations of a worker
   std::uint64_t seed = 0;
-  std::string name = "l/0";  // of the lock or election that hold() or lead() takes
 };
 
 class Worker {
@@ -24,7 +23,6 @@ class Worker {
   Worker(Client& client, History& history, const Plan& plan, int number);
 
   bool time_left() const { return !plan_.over; }
-  const Plan& plan() const { return plan_; }
   // Sleeps for up to twice the plan's pause.
   void rest();
   void sleep(milliseconds time);
@@ -82,9 +80,5 @@ void lock(Worker& worker);
 void election(Worker& worker);
 void observe(Worker& worker);  // the leaders of that election
 void lease(Worker& worker);
-
-// For tests/clients: one lock or leadership, kept until it is lost or the load stops.
-void hold(Worker& worker);
-void lead(Worker& worker);
 
 }  // namespace coord::jepsen

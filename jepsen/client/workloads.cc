@@ -2,9 +2,7 @@
 
 #include <fmt/format.h>
 
-#include <latch>
 #include <map>
-#include <stop_token>
 
 namespace coord::jepsen {
 
@@ -223,40 +221,6 @@ void use_hold(Worker& worker, std::uint64_t id, const std::string& name, Result<
   write_too_late(worker, guard, name);
 }
 
-// The same, but keeps the hold, and records when its loss is signalled. Its one guarded write comes
-// when the load stops.
-template <class Held>
-void keep_hold(Worker& worker, std::uint64_t id, const std::string& name, Result<Held>& held) {
-  constexpr milliseconds kLookInterval{10};
-  History& history = worker.history();
-  if (!held) return history.fail(id, held.error());
-  const Guard guard = held->guard();
-  history.succeed(id, Json().number("token", guard.token.value()));
-  const auto holding =
-      history.begin("hold", Json().text("name", name).number("token", guard.token.value()));
-  std::uint64_t held_until = 0;
-  bool kept = true;
-  {
-    std::latch signalled(1);
-    const std::stop_callback on_loss(held->stop_token(), [&] {
-      history.observe(holding, "lost", {});
-      signalled.count_down();
-    });
-    for (bool last = false; kept && !last; worker.sleep(kLookInterval)) {
-      last = !worker.time_left();  // read first: the reported answer must be from after the end
-      const std::uint64_t asked_at = now_ns();
-      kept = held->held();
-      if (kept) held_until = asked_at;
-    }
-    if (!kept) signalled.wait();
-  }
-  history.succeed(holding, Json().flag("held", kept));
-  if (!kept) end_hold(history, name, *held, held_until);
-  while (worker.time_left()) worker.sleep(kLookInterval);
-  worker.put(name, worker.unique(), {.guard = guard});
-  if (kept) end_hold(history, name, *held, held_until);
-}
-
 }  // namespace
 
 void lock(Worker& worker) {
@@ -294,21 +258,6 @@ void election(Worker& worker) {
     use_hold(worker, id, name, held);
     worker.rest();
   }
-}
-
-void hold(Worker& worker) {
-  const std::string& name = worker.plan().name;
-  const auto id = worker.history().begin("lock", Json().text("name", name));
-  auto held = worker.client().lock(name);
-  keep_hold(worker, id, name, held);
-}
-
-void lead(Worker& worker) {
-  const Plan& plan = worker.plan();
-  const auto id =
-      worker.history().begin("lock", Json().text("name", plan.name).text("value", plan.client));
-  auto held = worker.client().campaign(plan.name, plan.client);
-  keep_hold(worker, id, plan.name, held);
 }
 
 namespace {

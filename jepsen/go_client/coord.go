@@ -20,8 +20,7 @@ type client = coord.Client
 const noLease = coord.LeaseID(0)
 
 var (
-	ttlMs    = flag.Int("ttl-ms", 3000, "TTL of every session and lock")
-	holdName = flag.String("name", "l/0", "the lock of hold, and the election of lead")
+	ttlMs = flag.Int("ttl-ms", 3000, "TTL of every session and lock")
 
 	background = context.Background()
 )
@@ -31,8 +30,6 @@ var workloads = map[string]workload{
 	"watch":        {regular: watchedWrites, last: readAll("w/"), first: watch},
 	"lock":         {regular: lock, last: readAll("l/")},
 	"election":     {regular: election, last: readAll("e/"), first: observe},
-	"hold":         {first: func(w *worker) { w.holdToTheEnd(w.lock(*holdName)) }},
-	"lead":         {first: func(w *worker) { w.holdToTheEnd(w.campaign(*holdName, w.history.client)) }},
 }
 
 func connect(endpoints, name string) *client {

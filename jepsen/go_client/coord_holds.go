@@ -7,7 +7,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"coord"
 )
@@ -75,38 +74,6 @@ func (w *worker) holdBriefly(h *held) {
 	w.release(h)
 	// Imitates a holder that does not know that it has lost the lock.
 	if w.random.Intn(4) == 0 {
-		w.putGuarded(h)
-	}
-}
-
-// Holds until the load stops or the lock is lost, and then makes one guarded write.
-func (w *worker) holdToTheEnd(h *held) {
-	if h == nil {
-		return
-	}
-	call := w.history.begin("hold", object{"name": h.name, "token": h.Token()})
-	ended, signalled := h.Context().Done(), make(chan struct{})
-	go func() {
-		if <-ended; errors.Is(h.Err(), coord.ErrLockLost) {
-			call.observe("lost", nil)
-		}
-		close(signalled)
-	}()
-	kept := true
-	for last := false; kept && !last; time.Sleep(10 * time.Millisecond) {
-		last = !w.timeLeft() // read first: the reported answer must be from after the end
-		kept = h.check()
-	}
-	if !kept {
-		<-signalled
-	}
-	call.succeed(object{"held": kept})
-	if kept {
-		w.putGuarded(h)
-	}
-	w.release(h)
-	if !kept {
-		w.awaitTheEnd()
 		w.putGuarded(h)
 	}
 }

@@ -59,9 +59,6 @@ func main() {
 		if number == 0 && chosen.first != nil {
 			work = chosen.first
 		}
-		if work == nil {
-			break
-		}
 		running.Add(1)
 		go func(w *worker) {
 			defer running.Done()

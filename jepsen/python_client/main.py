@@ -195,40 +195,14 @@ class Worker:
                 leader = await finished(self.client.leader("e/0"))
                 answer.update({"token": leader.token, "value": leader.text} if leader else {"token": None})
 
-    async def keep(self, lock: Any, name: str) -> None:
-        operation = self.history.begin("hold", name=name, token=lock.token)
-        try:
-            while self.still_holds(lock) and not self.plan.over:
-                await asyncio.sleep(0.01)
-            if not lock.held:
-                await finished(asyncio.Future() if self.plan.asyncio else lock.lost.wait())  # until the cancellation
-        finally:
-            if lock.lost.is_set():
-                self.history.write(operation, observed="lost")
-            self.history.succeed(operation, held=not lock.lost.is_set())
-        if not lock.lost.is_set():
-            await self.write(name, lock)
-
-    async def hold(self, value: str | None = None) -> None:
-        lock = await self.use(self.keep, self.plan.name, value, wait=None)
-        if lock and lock.lost.is_set():
-            while not self.plan.over:
-                await asyncio.sleep(0.01)
-            await self.write(self.plan.name, lock)
-
-    async def lead(self) -> None:
-        await self.hold(self.plan.client)
-
 
 Task = Callable[[Worker], Any]
 # What the first worker does, what the others do, and the prefix that is read at the end.
-WORKLOADS: dict[str, tuple[Task, Task | None, str | None]] = {
+WORKLOADS: dict[str, tuple[Task, Task, str]] = {
     "exactly-once": (Worker.exactly_once, Worker.exactly_once, "n/"),
     "watch": (Worker.watch, Worker.watched_writes, "w/"),
     "lock": (Worker.lock, Worker.lock, "l/"),
     "election": (Worker.observe, Worker.election, "e/"),
-    "hold": (Worker.hold, None, None),
-    "lead": (Worker.lead, None, None),
 }
 
 
@@ -236,11 +210,11 @@ async def run(plan: argparse.Namespace) -> None:
     first, others, prefix = WORKLOADS[plan.workload]
     history = History(plan.client)
     client: Any = (coord.AsyncClient if plan.asyncio else coord.Client)(plan.endpoints, timeout=3, name=plan.client)
-    tasks = [first] + ([others] * (plan.workers - 1) if others else [])
+    tasks = [first] + [others] * (plan.workers - 1)
     works = [task(Worker(client, history, plan, number)) for number, task in enumerate(tasks)]
     await asyncio.gather(*(work if plan.asyncio else asyncio.to_thread(asyncio.run, work) for work in works))
     for _ in range(10):
-        if prefix is None or await Worker(client, history, plan, plan.workers).read(prefix=prefix) is not None:
+        if await Worker(client, history, plan, plan.workers).read(prefix=prefix) is not None:
             break
     await finished(client.close())
 
@@ -250,7 +224,7 @@ def main() -> None:
     parser.add_argument("workload", choices=WORKLOADS)
     parser.add_argument("--asyncio", action="store_true")
     parser.add_argument("--endpoints", required=True)
-    defaults = {"client": "c1", "name": "l/0", "seed": 0, "workers": 3, "pause-ms": 20, "ttl-ms": 3000}
+    defaults = {"client": "c1", "seed": 0, "workers": 3, "pause-ms": 20, "ttl-ms": 3000}
     for flag, default in defaults.items():
         parser.add_argument(f"--{flag}", type=type(default), default=default)
     plan = parser.parse_args(namespace=argparse.Namespace(over=False))

@@ -1,6 +1,12 @@
-coord_tests_run(jepsen-client)
-coord_python_test(Clients.TellAHolderBeforeTheNextOneStarts contract_test.py Losses)
-coord_python_test(Clients.LoseNothingInTenKillsOfTheLeader contract_test.py Failovers)
+add_executable(contract-driver contract/drivers/driver.cc)
+target_link_libraries(contract-driver PRIVATE coord)
+coord_tests_run(jepsen-client contract-driver)
+coord_python_test(Contract.CoversEveryPairAndNoticesWrongHistories contract_test.py)
+# Twice the usual TTL doubles every limit, for a machine that runs other tests too.
+coord_python_test(Clients.TellAHolderBeforeTheNextOneStarts contract/run --ttl 20
+                  direct/silence direct/pause direct/break)
+coord_python_test(Clients.KeepTheContractInASampleOfSituations contract/run --ttl 20 --sample 3)
+coord_python_test(Clients.LoseNothingInTenKillsOfTheLeader failover_test.py)
 coord_python_test(PythonClient.ServesKeysWatchesAndLocks python_test.py)
 coord_python_test(PythonClient.ConnectsSecurelyToOneCluster python_connect_test.py)
 coord_python_test(PythonClient.InstallsFromAWheelAndFromGit python_install_test.py)

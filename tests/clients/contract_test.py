@@ -1,188 +1,128 @@
-"""One contract for libcoord, Python (blocking and asyncio) and Go.
+"""The contract's table covers every pair, and its judge notices wrong histories. contract/run runs the table."""
 
-Each client is driven through its program in jepsen/, which writes a history of its calls. The workloads `hold` and
-`lead` take one lock or leadership, and record when it was last seen as held and when its loss was signalled. When
-their input ends they make one guarded write. The verdicts come from those histories alone.
-
-COORD_CLIENTS selects clients, for example COORD_CLIENTS=go,python.
-"""
-
-import contextlib
-import os
-import shutil
-import signal
-import subprocess
+import itertools
 import sys
-import time
 import unittest
-from concurrent.futures import ThreadPoolExecutor
-from types import SimpleNamespace
 
-from harness import BIN, ENVIRONMENT, ROOT, Cluster, eventually, free_port, skip, wait_until
-from proxy import Proxy
+from harness import ROOT
 
 sys.path.append(str(ROOT / "jepsen"))
 
-from judges.history import parse  # noqa: E402
-from protocols import prepare_client  # noqa: E402
-from workloads import WORKLOADS  # noqa: E402
-
-CLIENTS = os.environ.get("COORD_CLIENTS", "coord,python,python-asyncio,go").split(",")
-# For each workload: the route, and the command of coordctl.
-KINDS = {"hold": ("locks", "lock"), "lead": ("elections", "elect")}
-TTL = 6
+from contract import table  # noqa: E402
+from contract.clients import CLIENTS  # noqa: E402
+from contract.history import RIVAL, Claim, History  # noqa: E402
+from contract.judge import judge  # noqa: E402
 
 
-class Driver:
-    """One running client program."""
+class Table(unittest.TestCase):
+    def test_every_client_meets_every_possible_pair(self):
+        columns = [table.SURROUNDINGS, table.FAULTS, ["acquiring", "waiting", "holding", "releasing"],
+                   list(itertools.product(["lock", "elect"], [False, True]))]
+        pairs = {pair for two in itertools.combinations(columns, 2) for pair in itertools.product(*two)}
+        for client in CLIENTS:
+            met = {pair for row in table.ROWS for moment, _, terms in table.parts_of(row, client)
+                   for pair in itertools.combinations([*row.split("/"), moment, terms], 2)}
+            self.assertEqual(pairs - met, {(place, "proxy-errors") for place in ("direct", "tls", "distant")})
 
-    def __init__(self, client, workload, name, cluster, endpoints, *flags):
-        self.protocol, self.workload, self.name, self.cluster = client.protocol, workload, name, cluster
-        self.output = cluster.directory / f"{name}.history"
-        command = client.command(workload, name, SimpleNamespace(endpoints=endpoints), 1)
-        with self.output.open("w") as file:
-            self.process = subprocess.Popen([*command[:-1], "--name", name, *flags, workload], stdin=subprocess.PIPE,
-                                            stdout=file, env=ENVIRONMENT)
+    def test_every_row_has_a_holder_with_and_without_a_delay(self):
+        for row, client in itertools.product(table.ROWS, CLIENTS):
+            delays = {delayed for moment, _, (_, delayed) in table.parts_of(row, client) if moment == "holding"}
+            self.assertEqual(delays, {False, True})
 
-    def lines(self):
-        return self.output.read_text().splitlines(keepends=True)
-
-    def operation(self, name):
-        return next(parse(self.lines()).named(name), None)
-
-    def successes(self):
-        return self.output.read_text().count('"ok"')
-
-    def finish(self):
-        self.process.stdin.close()
-        assert self.process.wait(60) == 0, f"{self.name} exited with {self.process.returncode}"
-
-    def close(self):
-        self.process.kill()
-        self.process.wait()
-        self.process.stdin.close()
+    def test_a_sample_follows_its_seed_and_is_varied(self):
+        rows = table.sample(table.ROWS, 5, 1)
+        self.assertEqual(rows, table.sample(table.ROWS, 5, 1))
+        self.assertNotEqual(rows, table.sample(table.ROWS, 5, 2))
+        self.assertEqual(len({part for row in rows for part in row.split("/")}), 10)
 
 
-@contextlib.contextmanager
-def silence(holder, proxy):
-    proxy.silent = True
-    yield
-    proxy.silent = False
-    proxy.drop_connections()  # they have lost bytes
+def claim(client="go", delay=0, wait=0, **events):
+    """An event is a time, a time and a detail, or None if it did not occur."""
+    made = Claim(client, "job", 10, delay=delay, wait=wait)
+    for event, value in events.items():
+        if value is not None:
+            at, detail = value if isinstance(value, tuple) else (value, "")
+            made.record(event, detail, at)
+    return made
 
 
-@contextlib.contextmanager
-def sigstop(holder, proxy):
-    holder.process.send_signal(signal.SIGSTOP)
-    yield
-    holder.process.send_signal(signal.SIGCONT)
+def holder(until, **changes):
+    return claim(**dict(asked=90, granted=(91, "1"), end=until, stopped=until, ended=until) | changes)
 
 
-@contextlib.contextmanager
-def broken(holder, proxy):
-    holder.cluster.coordctl(KINDS[holder.workload][1], "--break", holder.name)
-    yield
+def loser(at, **changes):
+    return holder(at, **dict(end=None, lost=at, ended=(at, "sessionExpired")) | changes)
 
 
-# Each fault lasts until a successor holds the lock. After all of them the loss must be signalled, and the old holder's
-# guarded write refused. The columns: by when `held` must be false, and by when the signal must come, in seconds after
-# the successor's start. A stopped process can get no signal, but must not see `held` as true when it continues.
-BEHAVIOURS = [
-    (silence, 0, 0),
-    (sigstop, 0, None),
-    (broken, TTL / 4, TTL / 4),
-]
+def waiter(granted_at, client=RIVAL, **changes):
+    return claim(client, **dict(asked=99, queued=99, granted=granted_at and (granted_at, "2")) | changes)
 
 
-class Contract(unittest.TestCase):
-    def prepare(self, cluster):
-        self.enterContext(cluster)
-        if "go" in CLIENTS and shutil.which("go") is None:
-            with self.subTest("go"):
-                skip("needs Go")
-            CLIENTS.remove("go")
-        return [prepare_client(protocol, BIN, cluster.directory) for protocol in CLIENTS]
-
-    def start(self, *arguments):
-        return self.enterContext(contextlib.closing(Driver(*arguments)))
+SILENCE = {"unreachable_until": 115}
+OUTAGE = SILENCE | {"outage_until": 115}
+PAUSE = SILENCE | {"paused_until": 115}
 
 
-class Losses(Contract):
-    def test_every_behaviour(self):
-        # Nothing listens at the advertised address, so that discovery finds no way around a proxy.
-        cluster = Cluster(1, ["--advertise-client", f"127.0.0.1:{free_port()}"])
-        cases = []
-        for client in self.prepare(cluster):
-            for workload in KINDS:
-                for behaviour in BEHAVIOURS:
-                    proxy = self.enterContext(contextlib.closing(Proxy(cluster.members[0])))
-                    name = f"{client.protocol}-{workload}-{behaviour[0].__name__}"
-                    holder = self.start(client, workload, name, cluster, proxy.address, "--ttl-ms", str(TTL * 1000))
-                    eventually(f"{name} holds", lambda: holder.operation("hold"))
-                    cases.append((holder, proxy, *behaviour))
-        with ThreadPoolExecutor(len(cases)) as pool:
-            for holder, verdict in [(case[0], pool.submit(self.judge, *case)) for case in cases]:
-                with self.subTest(holder.name):
-                    verdict.result()
+class Judge(unittest.TestCase):
+    """The TTL is 10 s, and the fault begins at 100."""
 
-    def judge(self, holder, proxy, fault, held_limit, signal_limit):
-        member = holder.cluster.members[0]
-        session = member.request("POST", "/v1/sessions?ttl=5m").json()["id"]
-        path = f"/v1/{KINDS[holder.workload][0]}/{holder.name}?session={session}&keep_place"
-        self.assertEqual(member.request("POST", path).status, 202)
-        self.assertFalse(holder.operation("hold").observed)
-        with fault(holder, proxy):
-            self.assertEqual(member.request("POST", f"{path}&wait=25s").status, 200)
-            succeeded_at = time.monotonic()
-        eventually("the loss is signalled", lambda: holder.operation("hold").observed)
-        holder.finish()
+    def check(self, finding, claims_for, right, wrong, **fault):
+        """Two histories that differ in one value."""
+        def verdict(value):
+            return [text for _, text in judge(History(10, began=100, claims=claims_for(value), **fault))]
+        self.assertEqual(verdict(right), [])
+        self.assertIn(finding, "; ".join(verdict(wrong)))
 
-        hold, release, write = map(holder.operation, ("hold", "release", "write"))
-        self.assertIs(hold.answer["held"], False)
-        self.assertLess(release.call["held_until"] / 1e9 - succeeded_at, held_limit)
-        if signal_limit is not None:
-            self.assertLess(hold.observed[0]["at"] - succeeded_at, signal_limit)
-        self.assertFalse(release.ok)
-        self.assertEqual((write.outcome, write.answer.get("error")), ("notApplied", "staleToken"))
-        self.assertEqual(member.request("GET", f"/v1/kv/{holder.name}").status, 404)
+    def test_two_holders(self):
+        self.check("at once", lambda at: [holder(105), waiter(at)], 105.1, 104.9)
+        self.check("at once", lambda at: [holder(at), waiter(106)], 105, None)
+        self.check("at once", lambda at: [loser(115, stopped=at), waiter(110)], 100, 115, **PAUSE)
+        self.check("at once", lambda at: [loser(at, breaking=100, broken=100), waiter(100)], 102, 103)
 
+    def test_a_late_or_missing_signal(self):
+        self.check("signalled too late", lambda at: [loser(108, lost=at), waiter(110)], 109, 111, **SILENCE)
+        self.check("signalled too late", lambda at: [loser(100, lost=at), waiter(110)], 116, 119, **PAUSE)
+        self.check("without a signal", lambda at: [loser(108, lost=at)], 108, None, **SILENCE)
+        self.check("counted as held", lambda seen: [loser(108, lost=(108, seen))], "", "held", **SILENCE)
+        for wrong in "", "cancelled unknown":
+            self.check("not report", lambda error: [loser(108, ended=(108, error))], "lockLost", wrong, **SILENCE)
 
-class Failovers(Contract):
-    def test_ten_kills_of_the_leader(self):
-        cluster = Cluster(3, ["--election-ms", "250"])
-        flags = {"hold": [], "lead": [], "exactly-once": ["--pause-ms", "5"], "watch": ["--workers", "2"]}
-        clients = self.prepare(cluster)
-        cluster.await_discoverable()
-        # One endpoint: the other members must be discovered.
-        drivers = [self.start(client, workload, f"{client.protocol}-{workload}", cluster, cluster.members[0].address,
-                              "--ttl-ms", "10000", *flags[workload])
-                   for client in clients for workload in flags]
-        holders = [driver for driver in drivers if driver.workload in KINDS]
+    def test_fencing(self):
+        refused = 117, "staleToken notApplied"
+        self.check("token", lambda token: [holder(105, granted=(91, token)), waiter(106)], "1", "2")
+        self.check("stale guard", lambda result: [loser(108, write=116, wrote=result)], refused, 117, **SILENCE)
+        self.check("stale guard", lambda at: [loser(108, write=116, wrote=refused, stored=at)], None, 118, **SILENCE)
 
-        def wait_for_progress():
-            for driver, before in [(driver, driver.successes()) for driver in drivers if driver not in holders]:
-                if not wait_until(lambda: driver.successes() > before + 3, 30):
-                    self.fail(f"{driver.name} makes no progress:\n{''.join(driver.lines()[-8:])}")
-        for holder in holders:
-            eventually(f"{holder.name} holds", lambda: holder.operation("hold"))
-        for _ in range(10):
-            wait_for_progress()
-            cluster.leader().kill()
-            wait_for_progress()
-            cluster.start()
-        for driver in drivers:
-            driver.process.stdin.close()
-        for driver in drivers:
-            driver.finish()
+    def test_the_delay(self):
+        self.check("skipped", lambda at: [loser(106, delay=7), waiter(at)], 117, 107, **SILENCE)
+        self.check("skipped", lambda at: [loser(106, delay=7), waiter(at)], 123, 116, **OUTAGE)
+        self.check("too late", lambda at: [holder(105, delay=7), waiter(at)], 106, 112)
 
-        for holder in holders:
-            with self.subTest(holder.name):
-                self.assertEqual(holder.operation("hold").answer, {"held": True})
-                self.assertTrue(holder.operation("write").ok and holder.operation("release").ok, holder.lines())
-        for workload in "exactly-once", "watch":
-            with self.subTest(workload):
-                history = parse(line for driver in drivers if driver.workload == workload for line in driver.lines())
-                self.assertEqual([finding.text for judge in WORKLOADS[workload] for finding in judge(history)], [])
+    def test_a_needless_loss(self):
+        self.check("needlessly", lambda ending: [ending(108)], holder, loser)
+        self.check("needlessly", lambda ending: [ending(108)], holder, loser, unreachable_until=102)
+        self.check("needlessly", lambda at: [loser(at)], 106, 101, **OUTAGE)
+        self.check("needlessly", lambda at: [loser(117, granted=(at, "1"))], 91, 116, **OUTAGE)
+
+    def test_a_lock_that_does_not_pass_on(self):
+        self.check("never got", lambda at: [holder(105), waiter(at)], 106, None)
+        self.check("too late", lambda at: [loser(108, delay=7), waiter(at)], 133, 140, **OUTAGE)
+        self.check("not return", lambda at: [holder(105, ended=at)], 110, None)
+
+    def test_an_abandoned_claim_that_blocks(self):
+        self.check("too late", lambda at: [holder(101), waiter(at)], 116, 125, **OUTAGE)
+        self.check("too late", lambda at: [waiter(None, "go", end=101, ended=101), waiter(at)], 116, 125, **OUTAGE)
+        self.check("too late", lambda at: [claim(asked=100, ended=105), waiter(at, "go", asked=120, queued=None)],
+                   121, 125, **OUTAGE)
+
+    def test_only_a_client_that_closed_without_a_quorum_may_leave_a_claim(self):
+        self.check("too late", lambda at: [holder(101, closed=at), waiter(125)], 106, None, **OUTAGE)
+        self.check("too late", lambda at: [holder(101, closed=102), waiter(at)], 102, 111)
+
+    def test_a_wait_that_ends_at_the_wrong_time(self):
+        self.check("gave up", lambda at: [waiter(None, "go", wait=3, ended=at)], 102, 101, **OUTAGE)
+        self.check("outlasted", lambda at: [waiter(None, "go", wait=3, ended=at)], 103, 105, **OUTAGE)
+        self.check("outlasted", lambda at: [waiter(None, "go", end=101, ended=at)], 102, None)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,1 @@
+"""The test of client/CONTRACT.md. README.md has the map."""

@@ -1,0 +1,136 @@
+// The contract's driver for Go. ../clients.py describes its input and output.
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"syscall"
+	"time"
+	"unsafe"
+
+	"coord"
+)
+
+type claim struct {
+	name    string
+	end     chan struct{}
+	granted chan *coord.Lock // for a later write
+}
+
+// CLOCK_MONOTONIC in nanoseconds. Go's own monotonic time starts with the process.
+func now() int64 {
+	var clock syscall.Timespec
+	syscall.RawSyscall(syscall.SYS_CLOCK_GETTIME, 1, uintptr(unsafe.Pointer(&clock)), 0)
+	return clock.Nano()
+}
+
+func (c claim) report(event string, err error) {
+	var failure *coord.Error
+	if errors.As(err, &failure) {
+		fmt.Println(c.name, event, now(), string(failure.Code), string(failure.Outcome), err)
+	} else if err != nil {
+		fmt.Println(c.name, event, now(), err)
+	} else {
+		fmt.Println(c.name, event, now())
+	}
+}
+
+func (c claim) acquire(ctx context.Context, client *coord.Client, kind string, options []coord.LockOption) (*coord.Lock, error) {
+	if kind == "lock" {
+		return client.Lock(ctx, c.name, options...)
+	}
+	leadership, err := client.Campaign(ctx, c.name, "value", options...)
+	if err != nil {
+		return nil, err
+	}
+	return leadership.Lock, nil
+}
+
+func (c claim) run(client *coord.Client, kind string, options []coord.LockOption) error {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	returned := make(chan struct{})
+	go func() {
+		select {
+		case <-c.end:
+			cancel()
+		case <-returned:
+		}
+	}()
+	lock, err := c.acquire(ctx, client, kind, options)
+	close(returned)
+	if err != nil {
+		return err
+	}
+	c.granted <- lock
+	fmt.Println(c.name, "stopped", c.work(lock))
+	return lock.Release()
+}
+
+// Returns the last time at which the lock counted as held.
+func (c claim) work(lock *coord.Lock) int64 {
+	heldAt, signal := now(), lock.Context().Done()
+	fmt.Println(c.name, "granted", heldAt, lock.Token())
+	for askedAt := now(); lock.Held(); askedAt = now() {
+		heldAt = askedAt
+		if c.end == nil {
+			return heldAt
+		}
+		select {
+		case <-c.end:
+			c.end = nil
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+	if <-signal; errors.Is(lock.Err(), coord.ErrLockLost) {
+		c.report("lost", lock.Err())
+	}
+	return heldAt
+}
+
+func main() {
+	input := bufio.NewReader(os.Stdin)
+	readDuration := func() time.Duration {
+		var count int64
+		if _, err := fmt.Fscan(input, &count); err != nil {
+			log.Fatal(err)
+		}
+		return time.Duration(count) * time.Millisecond
+	}
+	client, err := coord.New(coord.Config{TTL: readDuration(), Timeout: readDuration()})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+	claims := map[string]claim{}
+	for {
+		var command, name string
+		if _, err := fmt.Fscan(input, &command, &name); err != nil {
+			return
+		}
+		switch c := claims[name]; command {
+		case "end":
+			close(c.end)
+		case "write":
+			go func() {
+				_, err := client.Put(context.Background(), name, []byte("late"), coord.Guard(<-c.granted))
+				c.report("wrote", err)
+			}()
+		default:
+			var options []coord.LockOption
+			if delay := readDuration(); delay > 0 {
+				options = append(options, coord.Delay(delay))
+			}
+			if wait := readDuration(); wait > 0 {
+				options = append(options, coord.Wait(wait))
+			}
+			c = claim{name, make(chan struct{}), make(chan *coord.Lock, 1)}
+			claims[name] = c
+			go func() { c.report("ended", c.run(client, command, options)) }()
+		}
+	}
+}

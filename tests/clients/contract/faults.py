@@ -1,0 +1,148 @@
+"""The faults. Each starts, yields while the clients act, lasts for its time, and heals.
+
+It notes in the history how long it kept the clients from a quorum. That is all that the judge excuses.
+"""
+
+import signal
+import time
+
+from .clients import path_of
+from .history import RIVAL
+from .network import dropping
+
+
+def leader_killed(stage):
+    stage.site.members[0].kill()
+    yield
+    stage.sleep_until(1)
+    stage.site.start()
+
+
+def leader_hung(stage, index=0):
+    stage.site.members[index].signal(signal.SIGSTOP)
+    yield
+    stage.sleep_until(1.5)
+    stage.site.members[index].signal(signal.SIGCONT)
+
+
+def follower_hung(stage):
+    yield from leader_hung(stage, index=1)
+
+
+def leader_cut_off(stage):
+    with dropping(["127.1.1.2", "127.1.1.3", "127.1.2.1", "127.1.3.1"]):
+        yield
+        stage.sleep_until(1.5)
+
+
+def short_outage(stage, ttls=0.08):
+    for member in stage.site.members:
+        member.kill()
+    yield
+    stage.sleep_until(ttls)
+    end_outage(stage)
+
+
+def long_outage(stage):
+    yield from short_outage(stage, ttls=1.5)
+
+
+def outage_until_loss(stage):
+    """The members hang, and return just when the first holder with a delay reports its loss."""
+    for member in stage.site.members:
+        member.signal(signal.SIGSTOP)
+    yield
+    stage.sleep_until(1, lambda: any("lost" in claim and claim.delay for claim in stage.history.claims))
+    for member in stage.site.members:
+        member.signal(signal.SIGCONT)
+    end_outage(stage)
+
+
+def end_outage(stage):
+    stage.site.start()
+    stage.history.outage_until = stage.history.unreachable_until = time.monotonic()
+
+
+def proxy_errors(stage):
+    stage.site.balancer.restart(failing=True)
+    yield
+    stage.sleep_until(0.2)
+    stage.site.balancer.restart()
+    stage.history.unreachable_until = time.monotonic()
+
+
+def dns_down(stage, failing=True, latency=0):
+    """The leader is killed too, so that the clients need new connections."""
+    dns = stage.site.dns
+    dns.failing, dns.latency = failing, latency
+    yield from leader_killed(stage)
+    dns.failing, dns.latency = False, 0
+    stage.history.unstartable_until = time.monotonic()
+
+
+def dns_slow(stage):
+    yield from dns_down(stage, failing=False, latency=5)
+
+
+def certificate_rotated(stage):
+    """During a failover, the clients' key does not match their certificate. Then the members change their CA."""
+    site = stage.site
+
+    def renew(*names):
+        for name in names:
+            site.replace(f"used/{name}", site.read(f"new/{name}"))
+    renew("app.key")
+    site.members[0].kill()
+    yield
+    stage.sleep_until(1)
+    renew("app.crt", "ca.crt", *(f"{member.name}.{kind}" for member in site.members for kind in ("key", "crt")))
+    stage.history.unstartable_until = time.monotonic()
+    site.start()
+    site.lead(site.members[0])  # no client has a connection to it
+
+
+def password_rotated(stage):
+    """The clients' file changes a little later than the password."""
+    stage.site.coordctl("user", "passwd", "app", "--password-stdin", stdin="second",
+                        environment={"COORDCTL_TOKEN": stage.site.token})
+    yield
+    stage.sleep_until(0.15)
+    stage.site.replace("password", "second")
+    stage.history.unreachable_until = time.monotonic()
+
+
+def silence(stage):
+    with dropping(stage.site.entrances):
+        yield
+        await_successors(stage)
+    stage.history.unreachable_until = time.monotonic()
+
+
+def pause(stage):
+    processes = [process for client in stage.clients for process in client.processes]
+    for process in processes:
+        process.send_signal(signal.SIGSTOP)
+    yield
+    await_successors(stage)
+    for process in processes:
+        process.send_signal(signal.SIGCONT)
+    stage.history.paused_until = stage.history.unreachable_until = time.monotonic()
+
+
+def await_successors(stage):
+    stage.sleep_until(1.2)
+    rivals = [claim for claim in stage.history.claims if claim.client == RIVAL]
+    held = {claim.name for claim in holders(stage)}
+    stage.sleep_until(3, lambda: all("granted" in claim for claim in rivals if claim.name in held))
+
+
+def holders(stage):
+    return [claim for claim in stage.history.claims if claim.client != RIVAL and claim["granted"] < stage.history.began]
+
+
+def broken(stage):
+    for claim in holders(stage):
+        claim.record("breaking")
+        stage.site.call("DELETE", f"{path_of(claim)}?break")
+        claim.record("broken")
+    yield

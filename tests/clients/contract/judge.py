@@ -1,0 +1,120 @@
+"""The verdict on a History, by the rules of client/CONTRACT.md. It does not know which fault or scene made it."""
+
+import itertools
+
+from .history import NEVER, RIVAL
+
+# Limits, in TTLs.
+HARMLESS = 0.25  # an interruption that costs no lock
+NOTICE = 0.25  # for the signal after a break or a pause
+HANDOVER = 0.6  # for a free lock to reach its waiter; includes a failover and the grace period
+FIRST_GRANT = 0.8  # for a new claim, which may need a connection, a login and a session first
+OVERRUN = 0.2  # of a wait's limit, or of a cancellation
+
+
+def judge(history):
+    """Returns (name, text) for each violation."""
+    findings = []
+    for name in sorted({claim.name for claim in history.claims}):
+        claims = [claim for claim in history.claims if claim.name == name]
+        for half, rules in ("unsafe", (one_holder, fenced)), ("not live", (kept, waits_end_rightly, passed_on)):
+            findings += [(name, f"{half}: {text}") for rule in rules for text in rule(history, claims)]
+    return findings
+
+
+def one_holder(history, claims):
+    holders = sorted((claim for claim in claims if "granted" in claim), key=lambda claim: claim["granted"])
+    for first, second in itertools.pairwise(holders):
+        if int(first.details["granted"]) >= int(second.details["granted"]):
+            yield "the token did not grow"
+        limit = first["broken"] + NOTICE * history.ttl if "broken" in first else second["granted"]
+        if first["stopped"] > limit:
+            yield "two holders worked at once"
+        if history.paused_until:  # a stopped process gets no signal, but must not count as holding when it continues
+            limit = max(limit, history.paused_until + NOTICE * history.ttl)
+        if limit < first["lost"] < NEVER:
+            yield "the loss was signalled too late"
+        if "lost" in first and first.delay:
+            start = min(first["stopped"], first["breaking"])
+            # The delay does not run during an outage, whose end is noted a little late.
+            if second["granted"] < start + first.delay or second["granted"] < history.outage_until + first.delay / 2:
+                yield "the delay was skipped after a loss"
+
+
+def fenced(history, claims):
+    for claim in claims:
+        if claim.details.get("lost") == "held":
+            yield "the lock counted as held after its loss"
+        if claim["stopped"] < NEVER and "lost" not in claim and "end" not in claim and claim.client != RIVAL:
+            yield "the work stopped without a signal of the loss"
+        if "lost" in claim and claim.details.get("ended", "").partition(" ")[0] in ("", "cancelled"):
+            yield "the release did not report the loss"
+        refused = claim.details.get("wrote", "").startswith("staleToken notApplied") and "stored" not in claim
+        if "write" in claim and not refused:
+            yield "a write with a stale guard was not refused as such"
+
+
+def kept(history, claims):
+    excused = history.unreachable_until - history.began > HARMLESS * history.ttl
+    for claim in claims:
+        if claim["lost"] < claim["breaking"]:
+            interrupted = excused and claim["granted"] < history.unreachable_until
+            if not interrupted or claim["lost"] < history.began + HARMLESS * history.ttl:
+                yield "the lock was lost needlessly"
+
+
+def waits_end_rightly(history, claims):
+    for claim in claims:
+        if "granted" in claim:
+            if "stopped" in claim and "ended" not in claim:
+                yield "the release did not return"
+            continue
+        # The client starts to count its limit between these two events.
+        earliest, due = wanted_until(claim), wanted_until(claim, "queued" if "queued" in claim else "asked")
+        if "queued" in claim and claim["ended"] < earliest - 0.01:  # clients round to milliseconds
+            yield "a waiter gave up"
+        if claim["ended"] > max(due, history.paused_until) + OVERRUN * history.ttl:
+            yield "a wait outlasted its limit or its cancellation"
+
+
+def passed_on(history, claims):
+    """A call may fail before it is queued. The application then repeats it, and the time counts from the first."""
+    for index, claim in enumerate(claims):
+        repeated = any(later.client == claim.client != RIVAL for later in claims[index + 1:])
+        if repeated or ("granted" not in claim and wanted_until(claim) < NEVER):
+            continue
+        ready = max(history.began, history.outage_until if claim.client == RIVAL else history.unreachable_until)
+        if "queued" in claim:
+            due = max(ready, claim["asked"]) + HANDOVER * history.ttl
+        else:
+            asked = next(each["asked"] for each in claims if each.client == claim.client)
+            due = max(ready, asked, history.unstartable_until if "closed" in claim else 0) + FIRST_GRANT * history.ttl
+        for earlier in claims[:index]:
+            if earlier.client != claim.client or "granted" in earlier or left_to_expire(history, earlier):
+                due = max(due, free_at(history, earlier) + HANDOVER * history.ttl)
+        if "granted" not in claim:
+            yield f"{claim.client} never got the lock"
+        elif claim["granted"] > due:
+            yield f"{claim.client} got the lock {claim['granted'] - due:.1f} s too late"
+
+
+def wanted_until(claim, start="asked"):
+    return min(claim["end"], claim[start] + (claim.wait or NEVER))
+
+
+def given_up_at(claim):
+    return claim["stopped"] if "granted" in claim else min(wanted_until(claim, "queued"), claim["ended"])
+
+
+def left_to_expire(history, claim):
+    unreleased = "closed" in claim and (claim.client == RIVAL or given_up_at(claim) < history.unreachable_until)
+    return unreleased or "lost" in claim
+
+
+def free_at(history, claim):
+    """From when the claim must not block the lock."""
+    if "broken" in claim:
+        return claim["broken"] + claim.delay
+    if left_to_expire(history, claim):
+        return max(given_up_at(claim), history.outage_until) + claim.ttl + claim.delay
+    return max(given_up_at(claim), history.outage_until if claim.client == RIVAL else history.unreachable_until)

@@ -1,0 +1,94 @@
+"""A row's private loopback network: its name server, dropped packets, and distance. Use it only inside the sandbox."""
+
+import asyncio
+import contextlib
+import socket
+import struct
+import threading
+from pathlib import Path
+
+from world.sandbox import sh
+
+
+def background(function, *arguments):
+    thread = threading.Thread(target=function, args=arguments, daemon=True)
+    thread.start()
+    return thread
+
+
+@contextlib.contextmanager
+def dropping(addresses):
+    """Drops all packets from and to these addresses."""
+    listed, table = ", ".join(addresses), "to_" + addresses[0].replace(".", "_")
+    sh("nft", "-f", "-", stdin=f"""table ip {table} {{
+        chain input {{ type filter hook input priority 0; ip daddr {{ {listed} }} drop; ip saddr {{ {listed} }} drop; }}
+    }}\n""")
+    yield
+    sh("nft", "delete", "table", "ip", table)
+
+
+def name_of(address):
+    return f"h{address.replace('.', '-')}.test"
+
+
+class NameServer:
+    """The resolver of all processes in the sandbox. It knows the results of name_of()."""
+
+    def __init__(self, directory):
+        self.failing, self.latency = False, 0
+        self.socket = socket.socket(type=socket.SOCK_DGRAM)
+        self.socket.bind(("127.0.0.1", 53))
+        # Without these files, the defaults have the same server.
+        for name, text in ("resolv.conf", "nameserver 127.0.0.1\noptions timeout:10\n"), \
+                          ("nsswitch.conf", "hosts: files dns\n"):
+            if Path("/etc", name).exists():
+                (directory / name).write_text(text)
+                sh("mount", "--bind", str(directory / name), f"/etc/{name}")
+        background(self.serve)
+
+    def serve(self):
+        while True:
+            query, sender = self.socket.recvfrom(4096)
+            if self.latency:
+                threading.Timer(self.latency, self.socket.sendto, [self.response(query), sender]).start()
+            else:
+                self.socket.sendto(self.response(query), sender)
+
+    def response(self, query):
+        """RFC 1035, section 4.1."""
+        server_failure, no_such_name, type_a = 2, 3, b"\0\1"
+        question = query[12:query.index(0, 12) + 5]
+        label = question[1:1 + question[0]].decode()
+        code = server_failure if self.failing else 0 if label.startswith("h127-") else no_such_name
+        answer = b""
+        if code == 0 and question[-4:-2] == type_a:
+            answer = struct.pack("!HHHIH", 0xC00C, 1, 1, 0, 4) + socket.inet_aton(label[1:].replace("-", "."))
+        return query[:2] + struct.pack("!5H", 0x8580 | code, 1, bool(answer), 0, 0) + question + answer
+
+
+def relay(address, target, round_trip):
+    """Forwards connections with that latency. Many kernels lack netem."""
+    async def copy(source, sink):
+        loop = asyncio.get_running_loop()
+        with contextlib.suppress(OSError):
+            while data := await source.read(65536):
+                loop.call_later(round_trip / 2, lambda data=data: sink.is_closing() or sink.write(data))
+        loop.call_later(round_trip / 2, sink.close)
+
+    async def connect(reader, writer):
+        await asyncio.sleep(round_trip)  # TCP's handshake
+        try:
+            far_reader, far_writer = await asyncio.open_connection(*target)
+        except OSError:
+            return writer.close()
+        await asyncio.gather(copy(reader, far_writer), copy(far_reader, writer))
+
+    async def serve(listener):
+        tasks = []  # the event loop holds only weak references
+        server = await asyncio.start_server(lambda *ends: tasks.append(asyncio.create_task(connect(*ends))),
+                                            sock=listener)
+        await server.serve_forever()
+
+    listener = socket.create_server(address)
+    listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    background(asyncio.run, serve(listener))

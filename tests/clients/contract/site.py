@@ -1,0 +1,138 @@
+"""Three members in their surroundings, inside a sandbox. n1 leads, and only outages affect n3.
+
+    127.0.1.N   member N               127.0.4.N   the balancer, for client N
+    127.0.2.N   the same without TLS   127.0.5.N   advertised behind a balancer, and out of reach
+    127.0.3.N   the same, far away     127.1.M.N   peer N as member M dials it, so that each link can be cut
+"""
+
+import contextlib
+import shutil
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+from harness import ENVIRONMENT, Group, Member, eventually
+from world.sandbox import sh
+
+from .balancers import FRONTS, PORT
+from .network import NameServer, dropping, name_of, relay
+
+NUMBERS = 1, 2, 3
+ROUND_TRIPS = {2: 0.04, 3: 0.15}
+
+
+@dataclass(frozen=True)
+class Surroundings:
+    names: bool = False
+    tls: bool = False
+    distant: bool = False
+    balancer: type | None = None
+    keep_alive: bool = True
+    client_certificate: bool = False
+    password: bool = False
+
+
+class Site(Group):
+    """It needs no cleanup: its processes and files end with the sandbox."""
+
+    def __init__(self, surroundings):
+        self.surroundings, self.directory = surroundings, Path("/run/site")
+        self.directory.mkdir()
+        super().__init__([Member(f"n{number}", self.directory, f"127.0.1.{number}") for number in NUMBERS])
+        sh("ip", "link", "set", "lo", "up")
+        self.dns = NameServer(self.directory)
+        self.plain = [Member(f"n{number}", self.directory, f"127.0.2.{number}") for number in NUMBERS]
+        self.headers, self.variables, self.lasting = {}, {}, contextlib.ExitStack()
+        self.advertised = [f"127.0.{5 if surroundings.balancer else 1}.{number}" for number in NUMBERS]
+        if surroundings.distant:
+            for number, round_trip in ROUND_TRIPS.items():
+                self.advertised[number - 1] = f"127.0.3.{number}"
+                relay((f"127.0.3.{number}", PORT), (f"127.0.1.{number}", PORT), round_trip)
+        self.entrances = list(FRONTS.values()) if surroundings.balancer else self.advertised
+        for number, member in enumerate(self.members, 1):
+            self.configure(number, member)
+        if surroundings.tls:
+            self.set_up_tls()
+        self.start()
+        for member in self.plain:
+            eventually("the endpoints are published",
+                       lambda: all(each["endpoint"] for each in member.request("GET", "/v1/members").json()["members"]))
+        if surroundings.password:
+            self.set_up_users()
+        if surroundings.balancer:
+            self.lasting.enter_context(dropping(self.advertised[:2]))  # the third refuses connections
+            self.balancer = surroundings.balancer(self.directory, self.endpoints.split(","), surroundings)
+            self.balancer.restart()
+        self.lead(self.members[0])
+
+    @property
+    def endpoints(self):
+        return ",".join(member.address for member in self.plain)
+
+    def healthy(self):
+        return self.plain[2].request("GET", "/v1/kv/none", headers=self.headers).status == 404
+
+    def host(self, address):
+        return name_of(address) if self.surroundings.names else address
+
+    def configure(self, number, member):
+        hosts = self.replace(f"{member.name}.hosts", "".join(f"127.1.{number}.{to} peer{to}\n" for to in NUMBERS))
+        member.wrapper = ["unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', hosts]
+        member.peer_address = f"0.0.0.0:{4710 + number}"
+        member.flags = ["--initial-cluster", ",".join(f"n{each}=peer{each}:{4710 + each}" for each in NUMBERS),
+                        "--listen-plain", self.plain[number - 1].address, "--heartbeat-ms", "100",
+                        "--advertise-client", f"{self.host(self.advertised[number - 1])}:{PORT}",
+                        "--http-hosts", ",".join(map(name_of, FRONTS.values()))]
+
+    def set_up_tls(self):
+        """Two authorities, `old` and `new`. Everybody starts with a certificate of the old one, and trusts both."""
+        hosts = ",".join(map(self.host, self.entrances))
+        for authority in self.directory / "old", self.directory / "new":
+            self.coordctl("cert", "init", str(authority))
+            self.coordctl("cert", "issue", str(authority), "--host", hosts, "--member", "n1,n2,n3", "--user", "app")
+        both = self.read("old/ca.crt") + self.read("new/ca.crt")
+        used = shutil.copytree(self.directory / "old", self.directory / "used")
+        self.replace("used/ca.crt", both)
+        self.replace("balancer.pem", self.read("old/n1.crt") + self.read("old/n1.key"))
+        self.variables["COORDCTL_TLS_CA"] = self.replace("both.crt", both)
+        if self.surroundings.client_certificate:
+            self.variables |= {"COORDCTL_TLS_CERT": f"{used}/app.crt", "COORDCTL_TLS_KEY": f"{used}/app.key"}
+        for member in self.members:
+            member.flags += ["--tls-ca", f"{used}/ca.crt", "--tls-cert", f"{used}/{member.name}.crt",
+                             "--tls-key", f"{used}/{member.name}.key", "--peer-tls-mode", "off"]
+
+    def set_up_users(self):
+        for user in "root", "app":
+            self.coordctl("user", "add", user, "--role", "admin", "--password-stdin", stdin="first")
+        self.coordctl("auth", "enable")
+        self.token = self.call("POST", "/v1/login", {"user": "root", "password": "first"})["token"]
+        self.headers = {"Authorization": f"Bearer {self.token}"}
+        self.variables |= {"COORDCTL_USER": "app", "COORDCTL_PASSWORD_FILE": self.replace("password", "first")}
+
+    def environment(self, client):
+        addresses = [FRONTS[client]] if self.surroundings.balancer else self.advertised
+        endpoints = ",".join(f"{self.host(address)}:{PORT}" for address in addresses)
+        return ENVIRONMENT | self.variables | {"COORDCTL_ENDPOINTS": endpoints}
+
+    def read(self, name):
+        return (self.directory / name).read_text()
+
+    def replace(self, name, text):
+        """Writes a file atomically, and returns its path."""
+        partial = self.directory / "partial"
+        partial.touch(0o600)
+        partial.write_text(text)
+        return str(partial.replace(self.directory / name))
+
+    def lead(self, member):
+        eventually(f"{member.name} leads", lambda: self.call("GET", "/v1/leader").get("name") == member.name
+                   or self.call("POST", "/v1/leader", {"to": member.name}).get("name") == member.name)
+
+    def call(self, method, target, body=None):
+        """Repeats a request at n3 until the cluster responds. Returns the JSON, also of an error."""
+        def attempt():
+            while not self.members[2].running():
+                time.sleep(0.2)
+            response = self.plain[2].request(method, target, body, self.headers)
+            return response if response.status < 500 and response.status != 429 else time.sleep(0.1)
+        return eventually(f"the cluster responds to {method} {target}", attempt, 120).json()

@@ -106,7 +106,7 @@ class Judge(unittest.TestCase):
 
     def test_a_lock_that_does_not_pass_on(self):
         self.check("never got", lambda at: [holder(105), waiter(at)], 106, None)
-        self.check("too late", lambda at: [loser(108, delay=7), waiter(at)], 133, 140, **OUTAGE)
+        self.check("too late", lambda at: [loser(108, delay=7), waiter(at)], 141, 143, **OUTAGE)
         self.check("not return", lambda at: [holder(105, ended=at)], 110, None)
 
     def test_an_abandoned_claim_that_blocks(self):

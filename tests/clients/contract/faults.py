@@ -143,6 +143,7 @@ def holders(stage):
 def broken(stage):
     for claim in holders(stage):
         claim.record("breaking")
-        stage.site.call("DELETE", f"{path_of(claim)}?break")
+        response = stage.site.call("DELETE", f"{path_of(claim)}?break&token={claim.details['granted']}")
+        assert "error" not in response, response
         claim.record("broken")
     yield

@@ -4,10 +4,11 @@ import itertools
 
 from .history import NEVER, RIVAL
 
+GRACE_SECONDS_MAX = 10
 # Limits, in TTLs.
 HARMLESS = 0.25  # an interruption that costs no lock
 NOTICE = 0.25  # for the signal after a break or a pause
-HANDOVER = 0.6  # for a free lock to reach its waiter; includes a failover and the grace period
+HANDOVER = 0.6  # for a free lock to reach its waiter; includes a failover
 FIRST_GRANT = 0.8  # for a new claim, which may need a connection, a login and a session first
 OVERRUN = 0.2  # of a wait's limit, or of a cancellation
 
@@ -91,7 +92,7 @@ def passed_on(history, claims):
             due = max(ready, asked, history.unstartable_until if "closed" in claim else 0) + FIRST_GRANT * history.ttl
         for earlier in claims[:index]:
             if earlier.client != claim.client or "granted" in earlier or left_to_expire(history, earlier):
-                due = max(due, free_at(history, earlier) + HANDOVER * history.ttl)
+                due = max(due, successor_due(history, earlier))
         if "granted" not in claim:
             yield f"{claim.client} never got the lock"
         elif claim["granted"] > due:
@@ -111,10 +112,12 @@ def left_to_expire(history, claim):
     return unreleased or "lost" in claim
 
 
-def free_at(history, claim):
-    """From when the claim must not block the lock."""
+def successor_due(history, claim):
     if "broken" in claim:
-        return claim["broken"] + claim.delay
+        return claim["broken"] + claim.delay + HANDOVER * history.ttl
     if left_to_expire(history, claim):
-        return max(given_up_at(claim), history.outage_until) + claim.ttl + claim.delay
-    return max(given_up_at(claim), history.outage_until if claim.client == RIVAL else history.unreachable_until)
+        # Neither a failover nor an outage counts against the TTL, and both can start the grace period.
+        start = max(given_up_at(claim), history.began + HARMLESS * history.ttl, history.outage_until)
+        return start + claim.ttl + min(claim.ttl, GRACE_SECONDS_MAX) + claim.delay
+    reachable = history.outage_until if claim.client == RIVAL else history.unreachable_until
+    return max(given_up_at(claim), reachable) + HANDOVER * history.ttl

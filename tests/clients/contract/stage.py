@@ -77,6 +77,8 @@ class Stage:
                 print(f"  {scene.name}: {'; '.join(texts) or 'ok'}")
                 for claim in [claim for claim in history.claims if claim.name == scene.name][-4:]:
                     print(f"      {claim.describe(history.began)}")
+        for member in self.site.members if verbose else []:
+            print(f"--- {member.name}\n{member.log()}", end="")
         return FAILED if findings else PASSED
 
 

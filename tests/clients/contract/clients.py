@@ -19,13 +19,12 @@ import subprocess
 import time
 from pathlib import Path
 
-from .history import RIVAL
+from .history import RIVAL, TIMEOUT
 from .network import background
 
 DRIVERS = Path(__file__).with_name("drivers")
 CLIENTS = ["libcoord", "coordctl", "python", "python-asyncio", "python-gevent", "go"]
 NATIVE = {"libcoord", "coordctl"}
-TIMEOUT = 0.5  # in TTLs, as with the defaults
 
 
 def missing_for(client):

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 NEVER = math.inf
 RIVAL = "rival"  # the client name of the test's own claims
+TIMEOUT = 0.5  # of the clients, in TTLs, as with the defaults
 
 
 @dataclass

@@ -2,7 +2,7 @@
 
 import itertools
 
-from .history import NEVER, RIVAL
+from .history import NEVER, RIVAL, TIMEOUT
 
 GRACE_SECONDS_MAX = 10
 # Limits, in TTLs.
@@ -74,6 +74,8 @@ def waits_end_rightly(history, claims):
         earliest, due = wanted_until(claim), wanted_until(claim, "queued" if "queued" in claim else "asked")
         if "queued" in claim and claim["ended"] < earliest - 0.01:  # clients round to milliseconds
             yield "a waiter gave up"
+        if "closed" in claim and "end" in claim:  # an interrupted coordctl must withdraw its claim before it exits
+            due += TIMEOUT * history.ttl
         if claim["ended"] > max(due, history.paused_until) + OVERRUN * history.ttl:
             yield "a wait outlasted its limit or its cancellation"
 

@@ -8,10 +8,10 @@ AsyncClient has the same methods for asyncio. Durations are in seconds.
 """
 
 from . import txn
-from ._async_client import AsyncClient, AsyncLease, AsyncLock, AsyncWatch
-from ._client import Client, Lease, Lock, Watch
+from ._async_client import AsyncAcquirer, AsyncClient, AsyncLease, AsyncLock, AsyncWatch
+from ._client import Acquirer, Client, Lease, Lock, Watch
 from ._errors import Error, LockBusy, LockLost
 from ._values import Event, Item, Leader, Page, Result
 
-__all__ = ["AsyncClient", "AsyncLease", "AsyncLock", "AsyncWatch", "Client", "Error", "Event", "Item", "Leader",
-           "Lease", "Lock", "LockBusy", "LockLost", "Page", "Result", "Watch", "txn"]
+__all__ = ["Acquirer", "AsyncAcquirer", "AsyncClient", "AsyncLease", "AsyncLock", "AsyncWatch", "Client", "Error",
+           "Event", "Item", "Leader", "Lease", "Lock", "LockBusy", "LockLost", "Page", "Result", "Watch", "txn"]

@@ -3,32 +3,98 @@
 import asyncio
 import contextlib
 import functools
-from collections.abc import AsyncIterator, Callable, Coroutine
-from contextlib import AbstractAsyncContextManager
+import inspect
+import sys
+from collections.abc import Awaitable, Callable, Coroutine
+from types import EllipsisType, FrameType
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from . import _holds, _operations, _watches
 from ._core import Core
-from ._engine import BaseClient
+from ._engine import BaseClient, Job
 from ._errors import Error
-from ._holds import Hold, LeaseHandle, LockHandle
+from ._handles import BaseAcquirer, Handle, LeaseHandle, LockHandle, bind
+from ._threads import Signal
 from ._values import Data, Event, Leader
 
 P = ParamSpec("P")
 T = TypeVar("T")
-H = TypeVar("H", "AsyncLock", "AsyncLease")
+H = TypeVar("H", bound="_Handle")
 
 
-class AsyncLock(LockHandle):
-    """A lock or a leadership. Its loss cancels the block, and sets `lost`."""
-
+class _Handle(Handle):
     lost: asyncio.Event
 
+    async def release(self) -> None:
+        """Ends this use, from any task. Raises LockLost if it was lost."""
+        with self._reporting_loss():
+            job = self._start_release()
+            await _until(job.done)  # the release continues after a cancellation
+            job.result()
 
-class AsyncLease(LeaseHandle):
+    async def _acquire(self) -> None:
+        self.lost = asyncio.Event()
+        self._block = _Block(self.lost)
+        self._hold.on_loss = _on_this_loop(self._block.interrupt)
+        try:
+            await _wait(self._start_acquire())
+            if self._hold.loss is not None:
+                raise self._hold.loss
+        except BaseException:
+            with contextlib.suppress(Error):
+                await self.release()
+            raise
+
+
+class AsyncLock(LockHandle, _Handle):
+    """One grant of a lock or a leadership. Its loss cancels the block, and sets `lost`."""
+
+
+class AsyncLease(LeaseHandle, _Handle):
     """A lease that the client renews. Its loss cancels the block, and sets `lost`."""
 
-    lost: asyncio.Event
+
+class AsyncAcquirer(BaseAcquirer[H]):
+    """Like Acquirer. A loss cancels a block or a decorated call. After acquire() it only sets `lost`."""
+
+    # These are plain functions, so that they see the caller even if wait_for() runs their result in another task.
+    def acquire(self, *, wait: float | None | EllipsisType = ...) -> Coroutine[Any, Any, H]:
+        return self._acquire(self._new_handle(wait), None)
+
+    def __aenter__(self) -> Coroutine[Any, Any, H]:
+        return self._acquire(self._new_handle(), sys._getframe(1))
+
+    async def release(self) -> None:
+        await self._pop().release()
+
+    @property
+    def lost(self) -> asyncio.Event:
+        return self._own().lost
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        handle = self._pop(sys._getframe(1))
+        interrupted = handle._block.leave() and kind is asyncio.CancelledError
+        try:
+            await handle.release()
+        except Error:
+            if kind is None or interrupted:
+                raise
+
+    def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+        if inspect.isasyncgenfunction(function) or inspect.isgeneratorfunction(function):
+            raise TypeError(f"a loss cannot cancel a suspended generator: hold the {self._terms} around its loop")
+
+        async def call(*args: P.args, **kwargs: P.kwargs) -> T:
+            async with self:
+                return await function(*args, **kwargs)
+        functools.update_wrapper(call, function)
+        return call
+
+    async def _acquire(self, handle: H, frame: FrameType | None) -> H:
+        await handle._acquire()
+        if frame is not None:
+            handle._block.enter()
+        return self._add(handle, frame)
 
 
 class AsyncWatch(_watches.Feed[T]):
@@ -37,20 +103,11 @@ class AsyncWatch(_watches.Feed[T]):
     async def next(self, timeout: float | None = None) -> T:
         """Raises TimeoutError after `timeout`. The watch continues where it was, also after a cancellation."""
         async with asyncio.timeout(timeout):
-            while not self._items and not self._closed:
-                await self._advance()
+            while signal := self._pending():
+                await _until(signal)
         if self._closed:
             raise StopAsyncIteration
-        return self._items.popleft()[1]
-
-    async def _advance(self) -> None:
-        poll = self._current_poll()
-        if not poll.done():
-            done = asyncio.Event()
-            notify = _on_this_loop(done.set)
-            poll.add_done_callback(lambda _: notify())
-            await done.wait()
-        self._collect(poll)
+        return self._take()
 
     async def __anext__(self) -> T:
         return await self.next()
@@ -59,8 +116,8 @@ class AsyncWatch(_watches.Feed[T]):
         return self
 
     async def __aenter__(self) -> "AsyncWatch[T]":
-        if not self._started:
-            await self._advance()
+        while signal := self._pending(start_only=True):
+            await _until(signal)
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -77,10 +134,25 @@ def _on_this_loop(function: Callable[[], None]) -> Callable[[], None]:
     return schedule
 
 
+async def _until(signal: Signal) -> None:
+    event = asyncio.Event()
+    with signal.calling(_on_this_loop(event.set)):
+        if not signal.is_set():
+            await event.wait()
+
+
+async def _wait(job: Job[T]) -> T:
+    try:
+        await _until(job.done)
+    finally:
+        job.cancel()
+    return job.result()
+
+
 def _method(operation: Callable[Concatenate[Core, P], Coroutine[Any, Any, T]]
             ) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, T]]:
     async def method(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await asyncio.wrap_future(self._engines.submit(operation, *args, **kwargs))
+        return await _wait(self._engines.submit(bind(operation, *args, **kwargs)))
     functools.update_wrapper(method, operation)
     return method
 
@@ -103,17 +175,18 @@ class AsyncClient(BaseClient):
     proclaim = _method(_operations.proclaim)
 
     def lock(self, *names: Data, ttl: float = 10, wait: float | None = None, shared: bool = False, permits: int = 1,
-             take: int = 1, delay: float = 0) -> AbstractAsyncContextManager[AsyncLock]:
+             take: int = 1, delay: float = 0) -> AsyncAcquirer[AsyncLock]:
         """Like Client.lock(). A loss cancels the `async with` block, which then raises LockLost."""
-        hold = _holds.for_lock(names, ttl=ttl, wait=wait, shared=shared, permits=permits, take=take, delay=delay)
-        return self._holding(AsyncLock(hold))
+        terms = _holds.for_lock(names, ttl=ttl, wait=wait, shared=shared, permits=permits, take=take, delay=delay)
+        return AsyncAcquirer(self._engines, AsyncLock, terms)
 
     def campaign(self, election: Data, value: Data, *, ttl: float = 10, wait: float | None = None,
-                 delay: float = 0) -> AbstractAsyncContextManager[AsyncLock]:
-        return self._holding(AsyncLock(_holds.for_election(election, value, ttl=ttl, wait=wait, delay=delay)))
+                 delay: float = 0) -> AsyncAcquirer[AsyncLock]:
+        terms = _holds.for_election(election, value, ttl=ttl, wait=wait, delay=delay)
+        return AsyncAcquirer(self._engines, AsyncLock, terms)
 
-    def lease(self, ttl: float = 10) -> AbstractAsyncContextManager[AsyncLease]:
-        return self._holding(AsyncLease(_holds.for_lease(ttl)))
+    def lease(self, ttl: float = 10) -> AsyncAcquirer[AsyncLease]:
+        return AsyncAcquirer(self._engines, AsyncLease, _holds.for_lease(ttl))
 
     def watch(self, key: Data, *, prefix: bool = False, after: int | None = None,
               previous: bool = False) -> AsyncWatch[Event]:
@@ -123,7 +196,7 @@ class AsyncClient(BaseClient):
         return AsyncWatch(self._engines, _watches.leaders_of(election), None)
 
     async def close(self) -> None:
-        await asyncio.shield(asyncio.wrap_future(self._engines.close()))
+        await _until(self._engines.close())
 
     async def __aenter__(self) -> "AsyncClient":
         return self
@@ -131,41 +204,9 @@ class AsyncClient(BaseClient):
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    def _holding(self, handle: H) -> AbstractAsyncContextManager[H]:
-        handle._manager = manager = self._manage(handle)
-        return manager
-
-    @contextlib.asynccontextmanager
-    async def _manage(self, handle: H) -> AsyncIterator[H]:
-        hold = handle._hold
-        handle.lost = asyncio.Event()
-        block = _Block(handle.lost)
-        hold.on_loss = _on_this_loop(block.interrupt)
-        try:
-            await asyncio.wrap_future(self._engines.submit(_holds.acquire, hold))
-            if hold.loss is not None:
-                raise hold.loss
-            with block:
-                yield handle
-        except BaseException:
-            with contextlib.suppress(Error):
-                await self._release(hold)
-            raise
-        await self._release(hold)
-
-    async def _release(self, hold: Hold) -> None:
-        try:
-            await asyncio.shield(asyncio.wrap_future(self._engines.submit(_holds.release, hold)))
-        except Error:
-            if hold.loss is None:
-                raise
-        if hold.loss is not None:
-            hold.on_loss()
-            raise hold.loss
-
 
 class _Block:
-    """Cancels the task once if it is within the block, and absorbs that cancellation but no other."""
+    """Cancels the task once if it is within the block."""
 
     def __init__(self, lost: asyncio.Event) -> None:
         task = asyncio.current_task()
@@ -179,9 +220,10 @@ class _Block:
             self._cancelled = True
             self._task.cancel()
 
-    def __enter__(self) -> None:
+    def enter(self) -> None:
         self._inside, self._cancellations = True, self._task.cancelling()
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> bool:
+    def leave(self) -> bool:
+        """Returns whether the block has cancelled the task, and nothing else has."""
         self._inside = False
-        return self._cancelled and self._task.uncancel() <= self._cancellations and kind is asyncio.CancelledError
+        return self._cancelled and self._task.uncancel() <= self._cancellations

@@ -2,35 +2,102 @@
 
 import contextlib
 import functools
+import inspect
+import sys
 import threading
-from collections.abc import Callable, Coroutine, Iterator
-from concurrent.futures import CancelledError, Future
-from contextlib import AbstractContextManager
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from collections.abc import Callable, Coroutine
+from types import EllipsisType
+from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
 from . import _holds, _operations, _watches
 from ._core import Core
-from ._engine import BaseClient
+from ._engine import BaseClient, Job
 from ._errors import Error
-from ._holds import Hold, LeaseHandle, LockHandle
+from ._handles import BaseAcquirer, Handle, LeaseHandle, LockHandle, bind
 from ._tasks import now
+from ._threads import Signal
 from ._values import Data, Event, Leader
 
 P = ParamSpec("P")
 T = TypeVar("T")
-H = TypeVar("H", "Lock", "Lease")
+F = TypeVar("F", bound=Callable[..., Any])
+H = TypeVar("H", bound="_Handle")
 
 
-class Lock(LockHandle):
-    """A lock or a leadership. `lost` is set when it is lost, and not when it is released."""
-
+class _Handle(Handle):
     lost: threading.Event
 
+    def release(self) -> None:
+        """Ends this use, from any thread. Raises LockLost if it was lost."""
+        with self._reporting_loss():
+            job = self._start_release()
+            job.done.wait()  # the release continues after Ctrl-C
+            job.result()
 
-class Lease(LeaseHandle):
+    def _acquire(self) -> None:
+        self.lost = Signal()
+        self._hold.on_loss = self.lost.set
+        try:
+            _wait(self._start_acquire())
+        except BaseException:
+            with contextlib.suppress(Error):
+                self.release()
+            raise
+
+
+class Lock(LockHandle, _Handle):
+    """One grant of a lock or a leadership. `lost` is set when it is lost, and not when it is released."""
+
+
+class Lease(LeaseHandle, _Handle):
     """A lease that the client renews. `lost` is set when it is lost, and not when it is revoked."""
 
-    lost: threading.Event
+
+class Acquirer(BaseAcquirer[H]):
+    """A reusable lock, campaign or lease: a context manager and a decorator, with acquire() and release().
+
+    Each use has a claim of its own, so threads that share the object exclude each other. It is not reentrant.
+    """
+
+    def acquire(self, *, wait: float | None | EllipsisType = ...) -> H:
+        """Returns the grant, which lasts until release(). `wait` replaces the object's own for this use."""
+        handle = self._new_handle(wait)
+        handle._acquire()
+        return self._add(handle)
+
+    def release(self) -> None:
+        """Ends the caller's latest acquire(), or else the only one. Raises LockLost if it was lost."""
+        self._pop().release()
+
+    @property
+    def lost(self) -> threading.Event:
+        return self._own().lost
+
+    def __enter__(self) -> H:
+        handle = self._new_handle()
+        handle._acquire()
+        return self._add(handle, sys._getframe(1))
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        try:
+            self._pop(sys._getframe(1)).release()
+        except Error:
+            if kind is None:
+                raise
+
+    def __call__(self, function: F) -> F:
+        """Each call runs in a `with` block. That of a generator lasts from its first item to its end."""
+        if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError(f"an async function needs the {self._terms} of an AsyncClient")
+
+        def call(*args: Any, **kwargs: Any) -> Any:
+            with self:
+                return function(*args, **kwargs)
+
+        def generate(*args: Any, **kwargs: Any) -> Any:
+            with self:
+                return (yield from function(*args, **kwargs))
+        return cast(F, functools.wraps(function)(generate if inspect.isgeneratorfunction(function) else call))
 
 
 class Watch(_watches.Feed[T]):
@@ -39,17 +106,17 @@ class Watch(_watches.Feed[T]):
     def next(self, timeout: float | None = None) -> T:
         """Raises TimeoutError after `timeout`; the watch then continues where it was."""
         until = None if timeout is None else now() + timeout
-        while not self._items and not self._closed:
-            self._advance(None if until is None else max(0.0, until - now()))
+        while signal := self._pending():
+            if not signal.wait(None if until is None else until - now()):
+                raise TimeoutError
         if self._closed:
             raise StopIteration
-        return self._items.popleft()[1]
+        return self._take()
 
-    def _advance(self, timeout: float | None) -> None:
-        poll = self._current_poll()
-        with contextlib.suppress(CancelledError):  # by close()
-            poll.exception(timeout)
-        self._collect(poll)
+    def _start(self) -> "Watch[T]":
+        while signal := self._pending(start_only=True):
+            signal.wait()
+        return self
 
     def __next__(self) -> T:
         return self.next()
@@ -64,16 +131,17 @@ class Watch(_watches.Feed[T]):
         self.close()
 
 
-def _wait(future: Future[T]) -> T:
+def _wait(job: Job[T]) -> T:
     try:
-        return future.result()
+        job.done.wait()
     finally:
-        future.cancel()  # after Ctrl-C
+        job.cancel()  # after Ctrl-C
+    return job.result()
 
 
 def _method(operation: Callable[Concatenate[Core, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate["Client", P], T]:
     def method(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return _wait(self._engines.submit(operation, *args, **kwargs))
+        return _wait(self._engines.submit(bind(operation, *args, **kwargs)))
     functools.update_wrapper(method, operation)
     return method
 
@@ -96,72 +164,41 @@ class Client(BaseClient):
     proclaim = _method(_operations.proclaim)
 
     def lock(self, *names: Data, ttl: float = 10, wait: float | None = None, shared: bool = False, permits: int = 1,
-             take: int = 1, delay: float = 0) -> AbstractContextManager[Lock]:
-        """Holds the lock during a `with` block. Leaving the block raises LockLost if the lock was lost.
+             take: int = 1, delay: float = 0) -> Acquirer[Lock]:
+        """A reusable lock, held during a `with` block. Leaving the block raises LockLost if the lock was lost.
 
         Several names are granted in one step. The lock outlives a dead holder by `ttl`, and then stays free for
         `delay`. After `wait` (default: no limit) the call raises LockBusy. A lock with `permits` admits holders until
         that many are taken, and this one takes `take`.
         """
-        hold = _holds.for_lock(names, ttl=ttl, wait=wait, shared=shared, permits=permits, take=take, delay=delay)
-        return self._holding(Lock(hold))
+        terms = _holds.for_lock(names, ttl=ttl, wait=wait, shared=shared, permits=permits, take=take, delay=delay)
+        return Acquirer(self._engines, Lock, terms)
 
     def campaign(self, election: Data, value: Data, *, ttl: float = 10, wait: float | None = None,
-                 delay: float = 0) -> AbstractContextManager[Lock]:
+                 delay: float = 0) -> Acquirer[Lock]:
         """Leads the election during a `with` block, and publishes the value. Otherwise it is like lock()."""
-        return self._holding(Lock(_holds.for_election(election, value, ttl=ttl, wait=wait, delay=delay)))
+        terms = _holds.for_election(election, value, ttl=ttl, wait=wait, delay=delay)
+        return Acquirer(self._engines, Lock, terms)
 
-    def lease(self, ttl: float = 10) -> AbstractContextManager[Lease]:
+    def lease(self, ttl: float = 10) -> Acquirer[Lease]:
         """A lease that is renewed during a `with` block, and revoked at its end. It can be lost like a lock."""
-        return self._holding(Lease(_holds.for_lease(ttl)))
+        return Acquirer(self._engines, Lease, _holds.for_lease(ttl))
 
     def watch(self, key: Data, *, prefix: bool = False, after: int | None = None,
               previous: bool = False) -> Watch[Event]:
         """Every change of the key or prefix after the revision `after` (default: from now on), once and in order."""
-        watch = Watch(self._engines, _watches.changes_of(key, prefix=prefix, previous=previous), after)
-        watch._advance(None)
-        return watch
+        return Watch(self._engines, _watches.changes_of(key, prefix=prefix, previous=previous), after)._start()
 
     def observe(self, election: Data) -> Watch[Leader | None]:
         """The election's current leader, and then every change. None means that nobody leads."""
-        watch = Watch(self._engines, _watches.leaders_of(election), None)
-        watch._advance(None)
-        return watch
+        return Watch(self._engines, _watches.leaders_of(election), None)._start()
 
     def close(self) -> None:
         """Fails the outstanding operations. A lock whose block is still running is lost, and left to expire."""
-        self._engines.close().result()
+        self._engines.close().wait()
 
     def __enter__(self) -> "Client":
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
-
-    def _holding(self, handle: H) -> AbstractContextManager[H]:
-        handle._manager = manager = self._manage(handle)
-        return manager
-
-    @contextlib.contextmanager
-    def _manage(self, handle: H) -> Iterator[H]:
-        hold = handle._hold
-        handle.lost = threading.Event()
-        hold.on_loss = handle.lost.set
-        try:
-            _wait(self._engines.submit(_holds.acquire, hold))
-            yield handle
-        except BaseException:
-            with contextlib.suppress(Error):
-                self._release(hold)
-            raise
-        self._release(hold)
-
-    def _release(self, hold: Hold) -> None:
-        try:
-            self._engines.submit(_holds.release, hold).result()  # continues after Ctrl-C
-        except Error:
-            if hold.loss is None:
-                raise
-        if hold.loss is not None:
-            hold.on_loss()
-            raise hold.loss

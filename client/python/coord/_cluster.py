@@ -1,21 +1,29 @@
-"""Calls to the cluster: attempts at one member after another until a deadline, and the outcome of all of them."""
+"""Calls to the cluster: attempts until a deadline, and the outcome of all of them.
+
+The next attempt starts when one fails, or beside one that is silent (a hedged request). So a hung member costs little
+time, also behind a balancer, and a slow response still counts.
+"""
 
 import asyncio
 import contextlib
+import math
 import random
+from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 
 from ._directory import Directory
-from ._errors import TRANSIENT, VERDICTS, Error, Outcome, make_error
-from ._http import Request, Response
+from ._errors import PATH_FAILURES, TRANSIENT, VERDICTS, Error, Outcome, make_error
+from ._http import Connection, Request, Response
 from ._login import Login
+from ._pool import Pool, Use
 from ._settings import Settings
-from ._tasks import log, now, spawn, within
+from ._tasks import log, now, spawn
 from ._values import to_duration
 
 _PATIENCE = 2.0  # a live member responds or refuses sooner
 _PATIENCE_MAX = 600.0
 _PAUSE_MIN, _PAUSE_MAX = 0.01, 0.2  # between two attempts, doubling
+_HEDGES_MAX = 16  # for each Use, so that they add little to an overload
 _SURVEY_INTERVAL = 30.0
 
 
@@ -25,52 +33,64 @@ class Call:
 
     request: Request
     deadline: float
-    wait: float = 0.0  # for how long the request asks the member to hold its response back
+    use: Use = Use.CALL
+    wait_until: float = 0.0  # of a poll: until when the member may hold its response back
     patience: float = _PATIENCE  # how much longer an attempt waits; doubles after each that times out
+    writes: bool = False  # its errors have an outcome
     number: str | None = None  # of a write: SESSION/NUMBER, which makes it apply once
 
-    address: str | None = None  # of the latest attempt
-    sent_at: float | None = None  # when the latest attempt was sent; None if it was not
-    logins: int | None = None  # Login.count at the latest attempt; None if the login itself failed
-    in_doubt: bool = False  # a failed attempt may have taken effect, or still may
+    sent_at: float | None = None  # when the attempt that ended last was sent; None if it was not
+    in_doubt: bool = False  # an attempt without a result may have taken effect, or still may
+    logged_in_again: bool = False
+    pause: float = _PAUSE_MIN
+
+
+@dataclass
+class _Attempt:
+    patience: float
+    started_at: float
+    logins: int | None = None  # Login.count; None if the login itself failed
+    address: str | None = None
+    connection: Connection | None = None
+    sent_at: float | None = None
+
+    @property
+    def silent_since(self) -> float:
+        return self.connection.used_at if self.connection else self.started_at
 
 
 class Cluster:
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        self._directory = Directory(settings)
-        self._login = Login(settings, self._directory)
+        self.pool = Pool(settings.tls)
+        self.succeeded_at = 0.0  # when any call last did
+        self.failure = _no_response()  # the latest transient one since then
+        self._directory = Directory(settings, self.pool)
+        self._login = Login(settings, self._directory, self.pool)
+        self._hedges: dict[Use, set[asyncio.Task[Response]]] = {use: set() for use in Use}
         self._maintaining = False
 
     def deadline(self) -> float:
         return now() + self.settings.timeout
 
-    async def call(self, call: Call) -> Response:
+    def may_pass(self, error: Error) -> bool:
+        """Whether work without a deadline should continue after the error, if its request has succeeded before."""
+        return (error.code in TRANSIENT or error.code in PATH_FAILURES - {"wrongCluster"}
+                or (error.code == "unauthenticated" and self._login.may_change))
+
+    async def call(self, call: Call, lane: asyncio.Semaphore | None = None) -> Response:
+        """The `lane` limits the calls of one kind that run at once, and so their connections."""
         call.patience = min(call.patience, self.settings.timeout / 2.5)  # leaves time for another member
-        failure = Error("deadlineExceeded", "no member responded in time")
-        pause, logged_in_again = _PAUSE_MIN, False
-        while now() < call.deadline:
-            call.address = call.sent_at = call.logins = None
-            try:
-                return await within(call.deadline, self._attempt(call))
-            except TimeoutError:
-                call.in_doubt |= call.sent_at is not None
-                break
-            except Error as error:
-                failure = error
-            log.debug("%s %s failed: %s", call.request.method, call.request.path, failure)
-            # A member reports an expired session as in doubt because it does not know that no attempt came before.
-            if call.sent_at is not None and failure.outcome != "notApplied" and failure.code != "sessionExpired":
-                call.in_doubt = True
-            if failure.code == "unauthenticated" and self._login.has_password and call.logins is not None:
-                self._login.refused(call.logins)
-                if not logged_in_again:
-                    logged_in_again = True
-                    continue
-            if not self._prepare_retry(call, failure) or now() + failure.retry_after >= call.deadline:
-                break
-            await asyncio.sleep(min(failure.retry_after + pause * random.uniform(0.5, 1), call.deadline - now()))
-            pause = min(2 * pause, _PAUSE_MAX)
+        attempts: dict[asyncio.Task[Response], _Attempt] = {}
+        try:
+            async with slot(lane, call.deadline) if lane else contextlib.nullcontext():
+                return await self._run(call, attempts)
+        except Error as error:
+            failure = error
+        finally:
+            for task, attempt in attempts.items():
+                task.cancel()
+                call.in_doubt |= attempt.sent_at is not None
         raise make_error(failure.code, failure.message, _outcome(call, failure), failure.retry_after)
 
     async def log_out(self, deadline: float) -> None:
@@ -78,38 +98,89 @@ class Cluster:
             with contextlib.suppress(Error):  # then the token expires
                 await self.call(Call(Request("POST", "logout", {}), deadline))
 
-    async def disconnect(self) -> None:
-        await self._directory.close()
+    async def _run(self, call: Call, attempts: dict[asyncio.Task[Response], _Attempt]) -> Response:
+        stagger = {Use.RENEWAL: call.patience / 4, Use.CALL: self.settings.timeout / 5, Use.POLL: math.inf}[call.use]
+        failure, next_at = _no_response(), now()
+        while now() < call.deadline and (attempts or next_at < call.deadline or not failure.retry_after):
+            if now() >= next_at:
+                next_at = max((each.silent_since + stagger for each in attempts.values()), default=0.0)
+                if now() >= next_at:
+                    self._start_attempt(call, attempts)
+                    next_at = now() + stagger
+            pause = min(next_at, call.deadline) - now()
+            if not attempts:
+                await asyncio.sleep(pause)
+                continue
+            for task in (await asyncio.wait(attempts, timeout=pause, return_when=asyncio.FIRST_COMPLETED))[0]:
+                attempt = attempts.pop(task)
+                call.sent_at = attempt.sent_at
+                try:
+                    return task.result()
+                except Error as error:
+                    failure, next_at = error, now() + self._prepare_retry(call, attempt, error)
+        raise failure
 
-    async def _attempt(self, call: Call) -> Response:
+    def _start_attempt(self, call: Call, attempts: dict[asyncio.Task[Response], _Attempt]) -> None:
+        hedges = self._hedges[call.use]
+        if attempts and len(hedges) >= _HEDGES_MAX:
+            return
+        for silent in attempts.values():
+            self._directory.slow(silent.address)
+        attempt = _Attempt(call.patience, now())
+        task = spawn(self._attempt(call, attempt))
+        if attempts:
+            hedges.add(task)
+            task.add_done_callback(hedges.discard)
+        attempts[task] = attempt
+
+    async def _attempt(self, call: Call, attempt: _Attempt) -> Response:
         await self._login.ensure()
-        call.logins = self._login.count
-        call.address = await self._directory.choose()
+        attempt.logins = self._login.count
+        attempt.address = await self._directory.choose()
         if not self._maintaining:
             self._maintaining = True
             spawn(self._survey_periodically())
             spawn(self._renew_token())
-        connection = await self._directory.connect(call.address, call.patience)
-        call.sent_at = now()
+        attempt.connection = await self.pool.take(attempt.address, attempt.patience, call.use)
+        attempt.sent_at = now()
+        wait = max(0.0, call.wait_until - now())
         # The member gives up first, so that its error arrives, with a cause and an outcome.
-        timeout = to_duration(0.75 * max(0.0, min(call.patience, call.deadline - call.sent_at)))
-        request = replace(call.request, query={**call.request.query, "timeout": timeout})
-        response = await self._directory.send(connection, request, call.wait + call.patience,
-                                              {"Idempotency-Key": call.number} if call.number else {})
+        timeout = 0.75 * max(0.0, min(attempt.patience, call.deadline - now()))
+        query = {"wait": to_duration(wait) if call.use is Use.POLL else None, "timeout": to_duration(timeout)}
+        request = replace(call.request, query={**query, **call.request.query})
+        response = await self.pool.send(attempt.connection, request,
+                                        {"Idempotency-Key": call.number} if call.number else {},
+                                        wait + attempt.patience, call.use)
+        self.succeeded_at, self.failure = now(), _no_response()
         if response.draining:  # the member still serves, so no request waits for the survey
-            spawn(self._directory.survey())
+            self._directory.survey.start()
         return response
 
-    def _prepare_retry(self, call: Call, failure: Error) -> bool:
+    def _prepare_retry(self, call: Call, attempt: _Attempt, failure: Error) -> float:
+        """Returns the pause before the next attempt, or raises the failure if it is final."""
+        log.debug("%s %s failed: %s", call.request.method, call.request.path, failure)
+        # A member reports an expired session as in doubt because it does not know that no attempt came before.
+        if attempt.sent_at is not None and failure.outcome != "notApplied" and failure.code != "sessionExpired":
+            call.in_doubt = True
+        if failure.code == "unauthenticated":
+            if attempt.logins is None or not self._login.refused(attempt.logins):
+                raise failure
+            if call.logged_in_again and attempt.logins == self._login.count:
+                raise failure
+            call.logged_in_again = True
+            return 0.0
         # If only the chosen member is unusable, for example for its certificate, a survey finds another.
-        unusable = call.address is not None and call.sent_at is None and failure.code != "unauthenticated"
+        unusable = (attempt.address is not None and failure.code != "overloaded"
+                    and (attempt.sent_at is None or failure.code == "wrongCluster"))
+        if attempt.address is not None and (unusable or failure.code in PATH_FAILURES):
+            self._directory.failed(attempt.address)
         if failure.code not in TRANSIENT and not unusable:
-            return False
-        if call.address is not None and failure.code != "overloaded":
-            self._directory.failed(call.address)
-        if failure.code == "deadlineExceeded":
-            call.patience = min(2 * call.patience, _PATIENCE_MAX)
-        return True
+            raise failure
+        self.failure = failure
+        if failure.code == "deadlineExceeded" or (unusable and now() >= attempt.started_at + attempt.patience):
+            call.patience = min(2 * attempt.patience, _PATIENCE_MAX)
+        pause, call.pause = call.pause * random.uniform(0.5, 1), min(2 * call.pause, _PAUSE_MAX)
+        return pause + (0.0 if call.use is Use.RENEWAL else failure.retry_after)
 
     async def _survey_periodically(self) -> None:
         """Follows the leader and the membership: all configured endpoints may be replaced while the client is idle."""
@@ -124,16 +195,33 @@ class Cluster:
         while self._login.has_password or self._login.token:
             if self._login.token and now() >= self._login.renew_at:
                 try:
-                    renewed = await self.call(Call(Request("POST", "login/renew", {}), self.deadline()))
+                    renewed = await self.call(Call(Request("POST", "login/renew", {}), self.deadline(), Use.RENEWAL))
                     self._login.renewed(renewed.json["ttl_ms"])
                 except Error as error:
-                    if error.code not in TRANSIENT:
+                    if not self.may_pass(error):
                         log.warning("the login cannot be renewed: %s", error)
                         self._login.renewed(0)
             await asyncio.sleep(0.25 if self._login.renew_at < now() + 1 else 1)
 
 
+@contextlib.asynccontextmanager
+async def slot(lane: asyncio.Semaphore, deadline: float) -> AsyncIterator[None]:
+    try:
+        async with asyncio.timeout(deadline - now() if lane.locked() else None):
+            await lane.acquire()
+    except TimeoutError:
+        raise Error("deadlineExceeded", "the operation timed out behind this client's earlier ones") from None
+    try:
+        yield
+    finally:
+        lane.release()
+
+
+def _no_response() -> Error:
+    return Error("deadlineExceeded", "no member responded in time")
+
+
 def _outcome(call: Call, failure: Error) -> Outcome:
-    if call.number is None or not call.in_doubt or failure.code in VERDICTS:
+    if not call.writes or not call.in_doubt or failure.code in VERDICTS:
         return "notApplied"
     return "applied" if failure.outcome == "applied" else "unknown"

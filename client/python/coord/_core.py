@@ -1,52 +1,45 @@
 """The state of a client on its I/O thread, and the two kinds of plain requests: reads and numbered writes."""
 
 import asyncio
-import contextlib
-from collections.abc import AsyncIterator
+import resource
 
-from ._cluster import Call, Cluster
+from ._cluster import Call, Cluster, slot
 from ._errors import Error
 from ._http import Request, Response
+from ._polls import Polls
+from ._session import Claim
 from ._sessions import Sessions
 from ._settings import Settings
 
-# Limits the connections, and the sessions for writes. Renewals, locks and watches do not count, so they never queue.
+# Limits the connections, and the sessions for writes. Renewals, locks and watches have lanes of their own.
 _CONCURRENT_MAX = 32
 _WRITE_SESSION_TTL = 60.0
 
 
 class Core:
     def __init__(self, settings: Settings) -> None:
+        # Waiters and watches may each take a quarter of the process's files.
+        polls_max = max(1, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 4)
         self.cluster = Cluster(settings)
         self.sessions = Sessions(self.cluster)
-        self._slots = asyncio.Semaphore(_CONCURRENT_MAX)
+        self.polls = Polls(self.cluster, polls_max)
+        self.waiting_lane = asyncio.Semaphore(polls_max)
+        self._lane = asyncio.Semaphore(_CONCURRENT_MAX)
 
     async def read(self, request: Request) -> Response:
-        async with self._slot() as deadline:
-            return await self.cluster.call(Call(request, deadline))
+        return await self.cluster.call(Call(request, self.cluster.deadline()), self._lane)
 
     async def write(self, request: Request) -> Response:
         """Applies the request at most once, however often it is sent."""
-        async with self._slot() as deadline:
+        deadline = self.cluster.deadline()
+        async with slot(self._lane, deadline):
             while True:
-                session = await self.sessions.take(_WRITE_SESSION_TTL, deadline)
+                claim = Claim("write", [], _WRITE_SESSION_TTL)
                 try:
-                    return await self.sessions.write(session, Call(request, deadline))
+                    session = await self.sessions.join(claim, deadline)
+                    return await session.write(Call(request, deadline))
                 except Error as error:
                     if error.code != "sessionExpired" or error.outcome != "notApplied":
                         raise
                 finally:
-                    self.sessions.give_back(session)
-
-    @contextlib.asynccontextmanager
-    async def _slot(self) -> AsyncIterator[float]:
-        deadline = self.cluster.deadline()
-        try:
-            async with asyncio.timeout(self.cluster.settings.timeout):
-                await self._slots.acquire()
-        except TimeoutError:
-            raise Error("deadlineExceeded", "the operation timed out behind this client's earlier ones") from None
-        try:
-            yield deadline
-        finally:
-            self._slots.release()
+                    self.sessions.leave(claim)

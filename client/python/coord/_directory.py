@@ -1,148 +1,96 @@
-"""The members of the cluster, the connections to them, and the choice of the one that gets the requests.
+"""The members of the cluster, and the choice of the one that gets the requests.
 
-A survey asks all known addresses for the member list at once, so a dead member costs no timeout. It runs at the start,
-after each failure, and periodically. Every new connection begins with the same question, so no request reaches another
-cluster that has appeared at a known address.
+A survey greets all known addresses at once, so a dead member costs no timeout. It runs at the start, after each
+failure, and periodically. A survey is short, but its greetings outlive it and count for the next: a distant member gets
+the time that it needs, and a balancer with a hung member is soon asked again.
 """
 
 import asyncio
-import math
-from collections import Counter, defaultdict
-from collections.abc import Mapping
+from collections import Counter
 
-from ._errors import TRANSIENT, Error, make_error
-from ._http import Connection, Request, Response, TlsContexts
+from ._errors import PATH_FAILURES, TRANSIENT, Error, make_error
+from ._http import Request, Response
+from ._pool import Pool
 from ._settings import Settings
-from ._tasks import SingleFlight, now, spawn
+from ._tasks import SingleFlight, first_success, now, spawn
 from ._values import Json
 
-_MEMBERS = Request("GET", "members", {"progress": "false"})
-# How long a survey waits for further responses, once it has enough to decide, and while it has only some.
+# How long a survey waits for further responses, once it has enough to decide, and before that.
 _GRACE, _GRACE_UNDECIDED = 0.05, 0.5
-_IDLE_MAX = 60.0  # members close a connection after 120 s
+_GREETINGS_MAX = 4  # outstanding at one address
+_SILENCE_MIN = 5.0  # before a greeting fails
+_NEXT_LOGIN_AFTER = 1.0
 
 
 class Directory:
-    def __init__(self, settings: Settings) -> None:
-        self.headers = {"Accept": "application/json", "User-Agent": "coord-python"}  # of every request
+    def __init__(self, settings: Settings, pool: Pool) -> None:
         self.survey = SingleFlight(self._survey)
-        self._settings = settings
-        self._contexts = TlsContexts(settings.tls)
+        self._settings, self._pool = settings, pool
         self._addresses = list(settings.endpoints)  # configured and discovered; the latest to fail is last
         self._listed: dict[str, str] = {}  # the endpoints that surveys have shown, by member id
-        self._idle: defaultdict[str, list[Connection]] = defaultdict(list)
-        self._cluster: str | None = None  # its id; never changes once set
-        self._current: str | None = None  # None: the next request needs a survey
+        self._greetings: dict[asyncio.Task[Json], str] = {}  # with their addresses; the oldest is first
+        self._current: str | None = None  # the latest survey's choice
+        self._needs_survey = True
         self._suspect: str | None = None  # the failure that the next survey is for
-        self._silence = 1.0  # that a survey tolerates; grows while no member responds in time
 
     async def choose(self) -> str:
         """The address for the next request: the leader's, or that of a member which forwards to it."""
-        return self._current or await self.survey()
+        return self._current if self._current and not self._needs_survey else await self.survey()
+
+    def slow(self, address: str | None) -> None:
+        self._needs_survey |= self._current == address
 
     def failed(self, address: str) -> None:
         self._addresses.sort(key=lambda each: each == address)
         if self._current == address:
-            self._current, self._suspect = None, address
+            self._needs_survey, self._suspect = True, address
 
-    async def connect(self, address: str, silence: float) -> Connection:
-        """A connection to a member of the cluster, for one call of send()."""
-        if connection := self._take_idle(address):
-            return connection
-        connection = Connection(address, self._contexts)
-        try:
-            self._check((await connection.send(_MEMBERS, self.headers, silence)).json, address)
-        except BaseException:
-            await connection.close()
-            raise
-        return connection
-
-    async def send(self, connection: Connection, request: Request, silence: float,
-                   headers: Mapping[str, str]) -> Response:
-        try:
-            return await connection.send(request, {**self.headers, **headers}, silence)
-        except Error:
-            if not connection.kept_alive:  # the others are probably dead too, and each would cost a timeout
-                self._drop_idle(connection.address)
-            raise
-        finally:
-            if connection.kept_alive:
-                self._idle[connection.address].append(connection)
-            else:
-                await connection.close()
-
-    async def send_anonymously(self, request: Request, silence: float) -> Response:
-        """For a login, without which there may be no survey."""
-        connection = Connection(self._current or self._addresses[0], self._contexts)
-        try:
-            return await connection.send(request, {"User-Agent": self.headers["User-Agent"]}, silence)
-        except Error:
-            self.failed(connection.address)
-            raise
-        finally:
-            await connection.close()
-
-    async def close(self) -> None:
-        for connections in self._idle.values():
-            for connection in connections:
-                await connection.close()
-
-    def _take_idle(self, address: str) -> Connection | None:
-        while self._idle[address]:
-            if (connection := self._idle[address].pop()).is_open():
-                return connection
-            spawn(connection.close())
-        return None
-
-    def _drop_idle(self, address: str, used_before: float = math.inf) -> None:
-        idle = self._idle[address]
-        while idle and idle[0].used_at < used_before:
-            spawn(idle.pop(0).close())
-
-    def _check(self, view: Json, address: str) -> None:
-        if "cluster" not in view:
-            raise Error("unsupported", f"{address} is not a member of Coord")
-        if view["cluster"] == "0":
-            raise Error("noQuorum", f"{address} has not joined a cluster yet")
-        if self._cluster not in (None, view["cluster"]):
-            raise Error("wrongCluster", f"{address} belongs to the cluster {view['cluster']}, not to {self._cluster}")
-
-    async def _ask(self, address: str) -> Json:
-        connection = self._take_idle(address) or Connection(address, self._contexts)
-        view = (await self.send(connection, _MEMBERS, self._silence, {})).json
-        try:
-            self._check(view, address)
-        except Error:
-            self._drop_idle(address)
-            raise
-        return view
+    async def send_anonymously(self, request: Request) -> Response:
+        """For a login, without which there may be no survey. The first response counts, even a refusal."""
+        async def send(address: str) -> Response | Error:
+            try:
+                return await self._pool.send_anonymously(address, request, max(2.0, self._settings.timeout / 2))
+            except Error as error:
+                self.failed(address)
+                if error.code in PATH_FAILURES:
+                    raise
+                return error
+        # Twice, because an address may be a balancer.
+        if isinstance(result := await first_success(send, 2 * self._addresses, _NEXT_LOGIN_AFTER), Error):
+            raise result
+        return result
 
     async def _survey(self) -> str:
-        for address in list(self._idle):
-            self._drop_idle(address, now() - _IDLE_MAX)
         views, errors = await self._ask_all()
-        if not views or (self._cluster is None and any(error.code == "unauthenticated" for error in errors)):
+        codes = {error.code: address for address, error in errors.items()}
+        if self._pool.cluster and not views and "overloaded" in codes:  # that member still takes renewals
+            return self._use(codes["overloaded"])
+        if not views or (self._pool.cluster is None and "unauthenticated" in codes):
             for address in views:  # the next login must go to a member that demands one
                 self.failed(address)
-            raise self._summarize(errors)
-        self._cluster = self._cluster or self._elect_cluster(views)
-        for address in [address for address, view in views.items() if view["cluster"] != self._cluster]:
-            self._drop_idle(address)
-            del views[address]
+            raise _summarize(list(errors.values()))
+        self._pool.cluster = self._pool.cluster or self._elect_cluster(views)
+        views = {address: view for address, view in views.items() if view["cluster"] == self._pool.cluster}
 
         def rank(address: str) -> tuple[bool, ...]:
             view = views[address]
             votes = any(member["id"] == view["member"] and member["role"] != "learner" for member in view["members"])
-            return (address != self._suspect, view["leader"] is not None, not view.get("draining"),
-                    view["leader"] == view["member"], votes)
+            return (view["leader"] is not None, address != self._suspect, not view.get("draining"),
+                    view["leader"] == view["member"], votes, address == self._current)
         best = max(views, key=rank)
         self._remember(views[best])
         # A member that has responded at a configured address needs no second one, which the client may not reach.
         reached = {view["member"] for address, view in views.items() if address in self._settings.endpoints}
         listed = [endpoint for member, endpoint in self._listed.items() if endpoint and member not in reached]
+        for address in set(listed) - set(self._addresses):  # DNS may be down when the member is needed
+            spawn(self._pool.network.resolve(address))
         self._addresses = list(dict.fromkeys([best, *self._settings.endpoints, *listed]))
-        self._current, self._suspect, self._silence = best, None, 1.0
-        return best
+        return self._use(best)
+
+    def _use(self, address: str) -> str:
+        self._current, self._needs_survey, self._suspect = address, False, None
+        self._pool.concentrate_on(address)
+        return address
 
     def _remember(self, view: Json) -> None:
         # A member that has just restarted may know no endpoints, and one without a leader may have an old list.
@@ -150,27 +98,39 @@ class Directory:
         listed = {member["id"]: member["endpoint"] or self._listed.get(member["id"], "") for member in view["members"]}
         self._listed = listed if view["leader"] is not None else {**self._listed, **listed}
 
-    async def _ask_all(self) -> tuple[dict[str, Json], list[Error]]:
-        pending = {spawn(self._ask(address)): address for address in self._addresses}
+    async def _ask_all(self) -> tuple[dict[str, Json], dict[str, Error]]:
+        self._greet_all()
         views: dict[str, Json] = {}
-        errors: list[Error] = []
-        until = math.inf
-        while pending and now() < until:
-            done, _ = await asyncio.wait(pending, timeout=None if until == math.inf else until - now(),
-                                         return_when=asyncio.FIRST_COMPLETED)
+        errors: dict[str, Error] = {}
+        silent, until = set(self._addresses), now() + _GRACE_UNDECIDED
+        while silent and now() < until:
+            done, _ = await asyncio.wait(self._greetings, timeout=until - now(), return_when=asyncio.FIRST_COMPLETED)
+            had_views = bool(views)
             for task in done:
-                address = pending.pop(task)
+                silent.discard(address := self._greetings.pop(task))
                 try:
                     views[address] = task.result()
                 except Error as error:
-                    errors.append(error)
-            if views:
-                decided = views.keys() - {self._suspect} if self._cluster else self._majority(views)
-                until = min(until, now() + (_GRACE if decided else _GRACE_UNDECIDED))
-        if self._cluster is None:  # a late response would leave a connection whose cluster was never compared
-            for task in pending:
-                task.cancel()
-        return views, errors
+                    errors[address] = error
+            if views and not had_views:
+                until = now() + _GRACE_UNDECIDED
+            if views and self._can_decide(views):
+                until = min(until, now() + _GRACE)
+        return views, errors | {address: Error("unreachable", f"{address} did not respond") for address in silent}
+
+    def _greet_all(self) -> None:
+        self._greetings = {task: address for task, address in self._greetings.items() if not task.done()}
+        for address in self._addresses:
+            earlier = [task for task, each in self._greetings.items() if each == address]
+            if len(earlier) >= _GREETINGS_MAX:  # the oldest stays, in case the member is only slow
+                earlier[1].cancel()
+                del self._greetings[earlier[1]]
+            self._greetings[spawn(self._pool.greet(address, max(_SILENCE_MIN, self._settings.timeout)))] = address
+
+    def _can_decide(self, views: dict[str, Json]) -> bool:
+        if self._pool.cluster is None and not self._majority(views):
+            return False
+        return any(address != self._suspect and view["leader"] is not None for address, view in views.items())
 
     def _majority(self, views: dict[str, Json]) -> str | None:
         cluster, count = Counter(str(view["cluster"]) for view in views.values()).most_common(1)[0]
@@ -184,9 +144,9 @@ class Directory:
         raise Error("wrongCluster", f"the endpoints belong to different clusters ({found}): check them, and the "
                                     "members' --initial-cluster")
 
-    def _summarize(self, errors: list[Error]) -> Error:
-        """The error of a survey without a usable member. It is final only if no member may yet respond."""
-        self._silence = min(2 * self._silence, max(1.0, self._settings.timeout))
-        first = max(errors, key=lambda error: (error.code == "unauthenticated", error.code in TRANSIENT))
-        code = "unreachable" if first.code in ("connectionLost", "deadlineExceeded") else first.code
-        return make_error(code, "; ".join(sorted({error.message for error in errors})), "notApplied", first.retry_after)
+
+def _summarize(errors: list[Error]) -> Error:
+    """The error of a survey without a usable member. It is final only if no member may yet respond."""
+    first = max(errors, key=lambda error: (error.code == "unauthenticated", error.code in TRANSIENT))
+    code = "unreachable" if first.code in ("connectionLost", "deadlineExceeded") else first.code
+    return make_error(code, "; ".join(sorted({error.message for error in errors})), "notApplied", first.retry_after)

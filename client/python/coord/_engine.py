@@ -5,20 +5,20 @@ cancellation can strike in the middle of a step.
 """
 
 import asyncio
+import contextlib
+import contextvars
 import os
-import selectors
 import sys
-import threading
 import weakref
 from collections.abc import Callable, Coroutine, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
-from . import _settings
+from . import _gil, _settings
 from ._core import Core
 from ._errors import Error
 from ._settings import File, Settings
 from ._tasks import now
+from ._threads import Signal, original, start_thread
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -26,83 +26,82 @@ T = TypeVar("T")
 _CLOSE_TIMEOUT = 2.0  # for closing the sessions and logging out; what is left then expires
 
 
-class _Lookups(ThreadPoolExecutor):
-    """Resolves host names. A real pool refuses work once the main thread has ended, though others may hold locks."""
+class Job(Generic[T]):
+    """An operation on the I/O thread, as other threads see it. A concurrent Future has a lock that gevent patches."""
 
-    def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
-        def run() -> None:
-            try:
-                future.set_result(function(*args, **kwargs))
-            except Exception as error:
-                future.set_exception(error)
-        future: Future[T] = Future()
-        future.set_running_or_notify_cancel()
-        threading.Thread(target=run, name="coord-lookup", daemon=True).start()
-        return future
+    task: asyncio.Task[T]  # set on the I/O thread
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.done = Signal()
+        self._loop = loop
+
+    def result(self) -> T:
+        """It must be done."""
+        try:
+            return self.task.result()
+        except asyncio.CancelledError:
+            raise Error("cancelled", "the client was closed", "unknown") from None
+        except Error as error:
+            raise error.with_traceback(None)  # the caller's frames matter, not the I/O thread's
+
+    def cancel(self) -> None:
+        if not self.done.is_set():
+            with contextlib.suppress(RuntimeError):  # the loop was closed
+                self._loop.call_soon_threadsafe(lambda: self.task.cancel())
 
 
 class Engine:
     """The thread starts with the first operation."""
 
     def __init__(self, settings: Settings) -> None:
+        self.stopped = Signal()
         self._core = Core(settings)
-        self._mutex = threading.RLock()  # orders submissions and closing
+        self._mutex = original("_thread", "RLock")()  # orders submissions and closing
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._thread: threading.Thread | None = None
         self._closed = False
         self._closing = asyncio.Event()
-        self._stopped: Future[None] = Future()
-        self._stopped.set_running_or_notify_cancel()  # a waiter must not cancel it
         self._operations: set[asyncio.Task[Any]] = set()
 
-    def submit(self, operation: Callable[[Core], Coroutine[Any, Any, T]]) -> Future[T]:
+    def submit(self, operation: Callable[[Core], Coroutine[Any, Any, T]]) -> Job[T]:
         with self._mutex:
             if self._closed or sys.is_finalizing():
                 raise Error("cancelled", "the client was closed")
             if self._loop is None:
-                # Not epoll, whose state a forked child shares and can damage by closing its copies of the sockets.
-                loop = asyncio.SelectorEventLoop(selectors.PollSelector())
-                loop.set_default_executor(_Lookups())
-                self._thread = threading.Thread(target=self._serve, args=[loop], name="coord", daemon=True)
-                self._thread.start()
+                loop = asyncio.SelectorEventLoop(_gil.Selector())
+                start_thread("coord", lambda: self._serve(loop))
                 self._loop = loop
-            return self._if_awaitable(asyncio.run_coroutine_threadsafe(self._run(operation), self._loop))
+            job: Job[T] = Job(self._loop)
+            # Background tasks must not keep the caller's context alive.
+            self._loop.call_soon_threadsafe(self._start, job, operation, context=contextvars.Context())
+        self.refuse_own_thread()
+        return job
 
-    def close(self) -> Future[None]:
+    def close(self) -> None:
         with self._mutex:
-            if not self._closed:
-                self._closed = True
-                if self._loop is None or sys.is_finalizing():  # then the thread no longer runs
-                    self._stopped.set_result(None)
-                else:
-                    # In a task, so that it starts after those of all submitted operations.
-                    asyncio.run_coroutine_threadsafe(self._begin_closing(), self._loop)
-        return self._if_awaitable(self._stopped)
+            if self._loop is None or sys.is_finalizing():  # then the thread no longer runs
+                self.stopped.set()
+            elif not self._closed:
+                self._loop.call_soon_threadsafe(self._closing.set)
+            self._closed = True
 
-    def _if_awaitable(self, future: Future[T]) -> Future[T]:
+    def refuse_own_thread(self) -> None:
         """A finalizer or a log handler may run on the I/O thread, where waiting would stop all renewals."""
-        if threading.current_thread() is self._thread:
-            future = Future()
-            future.set_exception(Error("invalidArgument", "the client's own thread cannot wait for it", "unknown"))
-        return future
+        with contextlib.suppress(RuntimeError):
+            if asyncio.get_running_loop() is self._loop:
+                raise Error("invalidArgument", "the client's own thread cannot wait for it", "unknown")
 
-    async def _run(self, operation: Callable[[Core], Coroutine[Any, Any, T]]) -> T:
-        task = asyncio.current_task()
-        assert task is not None
-        self._operations.add(task)
-        try:
-            return await operation(self._core)
-        except Error as error:
-            raise error.with_traceback(None)  # the caller's frames matter, not this thread's
-        except asyncio.CancelledError:
-            if self._closed:
-                raise Error("cancelled", "the client was closed", "unknown") from None
-            raise
-        finally:
+    def _start(self, job: Job[T], operation: Callable[[Core], Coroutine[Any, Any, T]]) -> None:
+        async def run() -> T:
+            return await operation(self._core)  # a TypeError for its arguments must reach the caller too
+
+        def finish(task: asyncio.Task[T]) -> None:
             self._operations.discard(task)
-
-    async def _begin_closing(self) -> None:
-        self._closing.set()
+            if not task.cancelled():
+                task.exception()  # or asyncio logs it if the caller has gone
+            job.done.set()
+        job.task = asyncio.create_task(run())
+        job.task.add_done_callback(finish)
+        self._operations.add(job.task)
 
     def _serve(self, loop: asyncio.AbstractEventLoop) -> None:
         try:
@@ -110,24 +109,24 @@ class Engine:
             loop.run_until_complete(loop.shutdown_asyncgens())
         finally:
             loop.close()
-            self._stopped.set_result(None)
+            self.stopped.set()
 
     async def _run_until_closed(self) -> None:
         await self._closing.wait()
+        await asyncio.sleep(0)  # every submitted operation has started, so a release takes effect
         await _cancel(self._operations)
         deadline = now() + min(self._core.cluster.settings.timeout, _CLOSE_TIMEOUT)
         await self._core.sessions.close(deadline)
         await self._core.cluster.log_out(deadline)
         while others := asyncio.all_tasks() - {asyncio.current_task()}:
             await _cancel(others)
-        await self._core.cluster.disconnect()
+        self._core.cluster.pool.close()
 
 
 async def _cancel(tasks: set[asyncio.Task[Any]]) -> None:
-    while running := [task for task in tasks if not task.done()]:
-        for task in running:
-            task.cancel()
-        await asyncio.wait(running, timeout=0.1)  # anyio can swallow a cancellation
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
 
 
 class Engines:
@@ -140,11 +139,17 @@ class Engines:
         weakref.finalize(self, _close_own, self._by_pid).atexit = False
 
     def submit(self, operation: Callable[Concatenate[Core, P], Coroutine[Any, Any, T]], /, *args: P.args,
-               **kwargs: P.kwargs) -> Future[T]:
+               **kwargs: P.kwargs) -> Job[T]:
         return self._own().submit(lambda core: operation(core, *args, **kwargs))
 
-    def close(self) -> Future[None]:
-        return self._own().close()
+    def close(self) -> Signal:
+        engine = self._own()
+        engine.close()
+        engine.refuse_own_thread()
+        return engine.stopped
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return Engines, (self._settings,)
 
     def _own(self) -> Engine:
         pid = os.getpid()

@@ -7,6 +7,8 @@ Outcome = Literal["notApplied", "applied", "unknown"]
 # Another attempt, perhaps at another member, may succeed.
 TRANSIENT = frozenset({"notLeader", "noQuorum", "deadlineExceeded", "overloaded", "shuttingDown", "unreachable",
                        "connectionLost", "cancelled", "memberRemoved", "requestTimeout"})
+# These may be the fault of one member, or of the way to it.
+PATH_FAILURES = (TRANSIENT - {"overloaded"}) | {"tls", "unsupported", "internal", "wrongCluster"}
 # Only the replicated state returns these, so they are the result of every attempt of a numbered write.
 VERDICTS = frozenset({"leaseNotFound", "lockNotFound", "lockNotHeld", "lockBusy", "staleToken", "lockModeMismatch",
                       "notANumber", "numberOverflow"})

@@ -1,46 +1,65 @@
-"""Locks, leaderships and renewed leases: acquiring them, noticing their loss, and releasing them."""
+"""Locks, leaderships and renewed leases: acquiring and releasing them.
+
+A request for a lock has no number, because a session has one numbered write at a time. Repeating it changes nothing
+while the claim lasts, and Sessions.leave() covers an attempt that arrives later.
+"""
 
 import asyncio
 import math
 import os
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
-from ._cluster import Call, Cluster
+from ._cluster import Call
 from ._core import Core
-from ._errors import TRANSIENT, Error, LockLost, invalid
+from ._errors import TRANSIENT, Error, LockBusy, LockLost, invalid
 from ._http import Request
-from ._sessions import Session, not_renewed
-from ._tasks import log, now
+from ._pool import Use
+from ._session import Claim, Session, not_renewed
+from ._tasks import log, now, spawn
 from ._values import Data, Json, to_bytes, to_duration, to_json
 
-# Timers do not count suspend, so this bounds how late `lost` is set after a resume.
-_CHECK_INTERVAL = 0.1
 _LEAVE_WAIT = 1.0  # for how long an interrupted waiter delays its caller to leave the queue
+_POLL = 1800.0  # a grant that a silent member holds back is found by the session's checks
+_ANSWER_WAIT = 0.75  # for the member's response at the end of a limited wait
+_TRY_MIN = 2.0  # however short the wait, there is time to connect and to ask
 
 
-class Hold:
-    """One claim, from the request to the release. Any thread may call held() and lose()."""
+@dataclass(frozen=True)
+class Terms:
+    """What each use of a lock, a campaign or a lease asks for."""
 
-    def __init__(self, kind: str, names: Sequence[Data], ttl: float, wait: float | None, arguments: Json) -> None:
-        if wait is not None and not wait >= 0:
-            raise invalid(f"wait must be None or a number of seconds that is not negative, not {wait}")
-        self.kind, self.ttl, self.wait, self.arguments = kind, ttl, wait, arguments
-        self.names = [to_bytes(name) for name in names]  # none for a lease
-        self.on_loss: Callable[[], object] = lambda: None
-        self.session: Session | None = None
-        self.token = self.since = 0
-        self.active = False  # granted, and its block has not ended
-        self.loss: LockLost | None = None
-        self.pid = os.getpid()
-        self.acquiring: asyncio.Task[object] | None = None
-        self.timer: asyncio.TimerHandle | None = None
+    kind: str
+    names: Sequence[bytes]  # none for a lease
+    ttl: float
+    wait: float | None
+    arguments: Json
+
+    def __post_init__(self) -> None:
+        if self.wait is not None and not self.wait >= 0:
+            raise invalid(f"wait must be None or a number of seconds that is not negative, not {self.wait}")
 
     def __str__(self) -> str:
         return " ".join([self.kind, *(repr(name.decode(errors="replace")) for name in self.names)])
 
-    @property
-    def path(self) -> str:
-        return f"{self.kind}s/"  # without the slash, a GET lists them all
+
+class Hold(Claim):
+    """One use, from the request to the release. Any thread may call held() and lose()."""
+
+    def __init__(self, terms: Terms) -> None:
+        super().__init__(terms.kind, terms.names, terms.ttl)
+        self.terms = terms
+        self.on_loss: Callable[[], object] = lambda: None
+        self.loss: LockLost | None = None
+        self.pid = os.getpid()
+        self.acquiring: asyncio.Task[object] | None = None
+        self.reached = False  # a request may have reached the cluster
+        self.blockers = ""  # who was in the way when it was last seen in the queue
+        self.ended = False  # its user has asked for the release
+        self.client: object = None  # kept from the garbage collector until then
+
+    def __str__(self) -> str:
+        return str(self.terms)
 
     def held(self) -> bool:
         if os.getpid() != self.pid:
@@ -51,50 +70,13 @@ class Hold:
 
     def lose(self, cause: Error) -> None:
         if self.active and self.loss is None:
-            self.loss = LockLost(cause.code, f"the {self} was lost: {cause.message}")
+            self.loss, self.since = LockLost(cause.code, f"the {self} was lost: {cause.message}"), 0
             self.on_loss()
             log.warning("%s", self.loss)
 
-    async def verify(self, cluster: Cluster, deadline: float, patience: float) -> None:
-        # Several names are held and broken together, so one stands for all.
-        shown = await cluster.call(Call(Request("GET", self.path, {"name": self.names[0]}), deadline, 0, patience))
-        if any(int(holder["token"]) == self.token for holder in shown.json.get("holders", [])):
-            self.since = max(self.since, shown.revision)
-        else:
-            self.lose(Error("lockNotHeld", "it was broken"))
-
-
-class Handle:
-    _manager: object  # collecting it would release the lock under a caller of __enter__() who keeps only the handle
-
-    def __init__(self, hold: Hold) -> None:
-        self._hold = hold
-
-    @property
-    def held(self) -> bool:
-        """Whether it is still held. It reads the clock, so it is right even straight after a pause of the process."""
-        return self._hold.held()
-
-    def __repr__(self) -> str:
-        return f"<{self._hold}, {'held' if self.held else 'not held'}>"
-
-
-class LockHandle(Handle):
-    @property
-    def token(self) -> int:
-        """The fencing token: greater than that of every earlier holder."""
-        return self._hold.token
-
-
-class LeaseHandle(Handle):
-    @property
-    def id(self) -> int:
-        assert self._hold.session is not None
-        return int(self._hold.session.id)
-
 
 def for_lock(names: Sequence[Data], *, ttl: float, wait: float | None, shared: bool, permits: int, take: int,
-             delay: float) -> Hold:
+             delay: float) -> Terms:
     if not names:
         raise invalid("a lock needs a name")
     # Older members refuse the arguments that they do not know, so defaults are left out.
@@ -102,90 +84,141 @@ def for_lock(names: Sequence[Data], *, ttl: float, wait: float | None, shared: b
                  "names": [to_json(name) for name in names] if len(names) > 1 else None,
                  "mode": "shared" if shared else None, "permits": permits if permits != 1 else None,
                  "take": take if take != 1 else None, "delay": to_duration(delay) if delay else None}
-    return Hold("lock", names, ttl, wait, {name: value for name, value in arguments.items() if value is not None})
+    return Terms("lock", [to_bytes(name) for name in names], ttl, wait,
+                 {name: value for name, value in arguments.items() if value is not None})
 
 
-def for_election(name: Data, value: Data, *, ttl: float, wait: float | None, delay: float) -> Hold:
+def for_election(name: Data, value: Data, *, ttl: float, wait: float | None, delay: float) -> Terms:
     arguments = {"name": to_json(name), "value": to_json(value)}
-    return Hold("election", [name], ttl, wait, arguments | ({"delay": to_duration(delay)} if delay else {}))
+    return Terms("election", [to_bytes(name)], ttl, wait, arguments | ({"delay": to_duration(delay)} if delay else {}))
 
 
-def for_lease(ttl: float) -> Hold:
-    return Hold("lease", [], ttl, None, {})
+def for_lease(ttl: float) -> Terms:
+    return Terms("lease", [], ttl, None, {})
 
 
 async def acquire(core: Core, hold: Hold) -> None:
     """However this ends, release() must follow."""
     hold.acquiring = asyncio.current_task()
-    if hold.names:
-        await _queue(core, hold)
-    else:
-        hold.session = await core.sessions.take(hold.ttl, core.cluster.deadline())
-    assert hold.session is not None
-    hold.session.holder, hold.active = hold, True
-    _check_deadline(hold)
+    core.cluster.pool.reserve_for_renewals()
+    try:
+        await (_queue_within_limit(core, hold) if hold.names else core.sessions.join(hold, core.cluster.deadline()))
+    except BaseException:
+        core.sessions.leave(hold)
+        raise
+    hold.active = hold.standing = True
+    core.sessions.watch_deadlines.start()
 
 
 async def release(core: Core, hold: Hold) -> None:
     """Ends the claim in whatever state it is. A loss is left in `hold.loss`."""
-    session, granted, held = hold.session, hold.active, hold.held()
-    if hold.pid != os.getpid():
+    granted, held = hold.active, hold.held()
+    if hold.pid != os.getpid() or hold.acquiring is None:
         return
-    for pending in hold.acquiring, hold.timer:
-        if pending is not None:
-            pending.cancel()
-    if session is None:
-        return
-    hold.active, session.holder = False, None
+    hold.active = False
     if not granted:
-        await asyncio.wait([core.sessions.discard(session)], timeout=_LEAVE_WAIT)
-    elif held:
-        await _release_held(core, hold, session)
-    elif "delay" in hold.arguments:
-        core.sessions.end(session)  # a revocation would skip the delay
-    else:
-        core.sessions.discard(session)  # the work has ended, so the next holder need not wait for the expiry
+        hold.acquiring.cancel()
+        await asyncio.wait([hold.acquiring])
+        if hold.acquiring.cancelled():
+            await core.sessions.await_withdrawal(hold, _LEAVE_WAIT)
+        return
+    assert hold.session is not None
+    if held:
+        await _release_held(core, hold, hold.session)
+    elif hold.session.alive() or "delay" not in hold.terms.arguments:
+        core.sessions.leave(hold)  # the work has ended, so the next holder need not wait for the expiry
+    # Otherwise the claim stays with its session, whose expiry starts the delay.
 
 
-def _check_deadline(hold: Hold) -> None:
-    if hold.held() and hold.session is not None:
-        pause = min(_CHECK_INTERVAL, hold.session.valid_until - now())
-        hold.timer = asyncio.get_running_loop().call_later(pause, _check_deadline, hold)
+async def _queue_within_limit(core: Core, hold: Hold) -> None:
+    wait = hold.terms.wait
+    try:
+        # A wait of 0 is one try, which the client's timeout limits.
+        async with asyncio.timeout(max(wait + _ANSWER_WAIT, _TRY_MIN) if wait else None):
+            await _queue(core, hold, math.inf if wait is None else now() + wait)
+    except TimeoutError:
+        if hold.blockers:
+            raise LockBusy("lockBusy", f"after {wait:g}s, {hold.blockers}") from None
+        raise Error(core.cluster.failure.code, core.cluster.failure.message) from None
 
 
-async def _queue(core: Core, hold: Hold) -> None:
+async def _queue(core: Core, hold: Hold, until: float) -> None:
     """A waiter outlasts outages. If its session ends, it queues again with a new one."""
-    until = math.inf if hold.wait is None else now() + hold.wait
-    queued = False
+    session = None
     while True:
-        if hold.session is not None and not hold.session.alive():
-            core.sessions.discard(hold.session)
-            hold.session = None
+        started_at, deadline = now(), core.cluster.deadline()
         try:
-            session = hold.session = hold.session or await core.sessions.take(hold.ttl, core.cluster.deadline())
-            token = await _ask(core, hold, session, max(0.0, until - now()))
+            if session is None or not session.alive():
+                core.sessions.leave(hold)
+                session = await core.sessions.join(hold, deadline)
+                await core.sessions.await_withdrawal(hold, (deadline - now()) / 2)
+            token = await _ask(core, hold, session, until) or await _await_turn(core, hold, session, until)
+            while token and session.alive() and not session.is_fresh():  # or it could be lost at once
+                await asyncio.sleep(0.05)
+            if token and session.alive():
+                hold.token = hold.since = token
+                return
         except Error as error:
             if error.code == "lockBusy":  # the member has removed the session from the queue
-                core.sessions.give_back(session)
-                hold.session = None
-            if error.code in ("sessionExpired", "leaseNotFound", "lockCancelled"):
-                continue
-            if not queued or error.code not in TRANSIENT or now() >= until:
-                raise
-            await asyncio.sleep(min(0.1 + error.retry_after, until - now()))
-            continue
-        if token and session.alive():
-            hold.token = hold.since = token
-            return
-        queued = True
+                hold.standing = False
+            if session is not None and error.code in ("sessionExpired", "leaseNotFound"):
+                session.end(Error("sessionExpired", error.message))
+            elif error.code != "lockCancelled":
+                if now() >= until or not _outlasts(core, hold, error, started_at):
+                    raise
+                await asyncio.sleep(min(0.25 + error.retry_after, until - now()))
 
 
-async def _ask(core: Core, hold: Hold, session: Session, left: float) -> int:
-    """One long poll, short enough to notice a silent member. Returns the token, or 0 while the session is queued."""
-    wait = min(left, max(1.0, min(session.ttl / 4, 5.0)))
-    query: Json = {"session": session.id, "wait": to_duration(wait), "keep_place": wait < left}
-    call = Call(Request("POST", hold.path, query, hold.arguments), core.cluster.deadline() + wait, wait)
-    return int((await core.sessions.write(session, call)).json["token"] or 0)
+def _outlasts(core: Core, hold: Hold, error: Error, started_at: float) -> bool:
+    # Until it was seen in the queue, these two may be the cluster's response to its terms.
+    if hold.blockers or (hold.reached and error.code not in ("unsupported", "internal")):
+        return core.cluster.may_pass(error)
+    return error.code in TRANSIENT and core.cluster.succeeded_at > started_at  # the cluster is only busy
+
+
+async def _ask(core: Core, hold: Hold, session: Session, until: float) -> int:
+    """Returns the token, or 0 if the session is queued."""
+    request = Request("POST", hold.path, {"session": session.id, "keep_place": now() < until}, hold.terms.arguments)
+    return await _send(core, hold, Call(request, core.cluster.deadline(), writes=True), core.sessions.lanes.claims)
+
+
+async def _await_turn(core: Core, hold: Hold, session: Session, until: float) -> int:
+    """Returns the token, or 0 if it is time to ask again."""
+    async def send(request: Request) -> int:
+        end = min(until, now() + _POLL)
+        return await _send(core, hold, Call(request, end + core.cluster.settings.timeout, Use.POLL, end))
+
+    async def poll() -> int:
+        async with core.waiting_lane:
+            try:
+                return await send(Request("GET", hold.path, {"session": session.id, "name": hold.names[0]}))
+            except Error as error:
+                if error.code != "invalidArgument":
+                    raise
+            # An older member waits only in the request itself, which writes a log entry.
+            query: Json = {"session": session.id, "keep_place": True}
+            return await send(Request("POST", hold.path, query, hold.terms.arguments))
+    if not session.alive():
+        return 0
+    hold.waiting = waiting = spawn(poll())
+    try:
+        await asyncio.wait([waiting])
+    finally:
+        hold.waiting = None
+        hold.in_doubt |= waiting.cancel()
+    return 0 if waiting.cancelled() else waiting.result()
+
+
+async def _send(core: Core, hold: Hold, call: Call, lane: asyncio.Semaphore | None = None) -> int:
+    try:
+        json = (await core.cluster.call(call, lane)).json
+    finally:
+        hold.in_doubt |= call.in_doubt
+        hold.reached |= call.in_doubt
+    hold.standing = hold.reached = True
+    if not json["token"]:
+        hold.blockers = json.get("message") or f"the {hold} is taken"
+    return int(json["token"] or 0)
 
 
 async def _release_held(core: Core, hold: Hold, session: Session) -> None:
@@ -193,15 +226,18 @@ async def _release_held(core: Core, hold: Hold, session: Session) -> None:
         request = Request("DELETE", hold.path, {"name": hold.names[0], "session": session.id, "token": hold.token})
     else:
         request = Request("DELETE", f"sessions/{session.id}", {})
-    call = Call(request, core.cluster.deadline())
+    call = Call(request, core.cluster.deadline(), writes=True)
     try:
-        await core.sessions.write(session, call)
+        # With a number, a retry can tell its own release from a break.
+        await (session.write if len(session.claims) == 1 else core.cluster.call)(call, core.sessions.lanes.claims)
+        hold.standing = False
+        if not hold.names:
+            session.end()
     except Error as error:
-        core.sessions.discard(session)
-        if error.code == "sessionExpired" and call.in_doubt:
-            return  # released by an earlier attempt, or expired after the work had ended
-        if error.code not in ("sessionExpired", "lockNotHeld", "staleToken"):
+        if error.code not in ("sessionExpired", "leaseNotFound", "lockNotHeld", "staleToken"):
             raise
-        hold.loss = LockLost(error.code, f"the {hold} was lost: {error.message}")
-    else:
-        core.sessions.give_back(session) if hold.names else core.sessions.end(session)
+        # Unless an earlier attempt has released it, or it expired after the work had ended.
+        if not call.in_doubt or (call.number and error.code != "sessionExpired"):
+            hold.loss = LockLost(error.code, f"the {hold} was lost: {error.message}")
+    finally:
+        core.sessions.leave(hold)

@@ -1,18 +1,18 @@
 """The operations that return one result. Each becomes a method of Client and of AsyncClient."""
 
 from collections.abc import Sequence
-from typing import Literal
+from typing import Any, Literal
 
 from . import txn
 from ._core import Core
 from ._errors import Error, LockLost, invalid
-from ._holds import LeaseHandle, LockHandle
+from ._handles import AnyLease, BaseAcquirer, LeaseHandle, LockHandle, handle_of
 from ._http import Request, Response
 from ._values import (Data, Item, Json, Leader, Page, Result, read_bytes, read_item, read_result, to_bytes, to_duration,
                       to_json)
 
-Guard = LockHandle | Data | None  # a lock or leadership, or "lock:NAME:TOKEN" from another process
-Lease = LeaseHandle | int | None
+# The clients replace an acquirer by its caller's handle before an operation starts.
+Guard = LockHandle | BaseAcquirer[Any] | Data | None  # or "lock:NAME:TOKEN" from another process
 
 
 async def get(core: Core, key: Data, *, revision: int | None = None, consistency: str | None = None) -> Item | None:
@@ -32,13 +32,13 @@ async def list_keys(core: Core, prefix: Data = "", *, start: Data | None = None,
                     descending: bool = False, min_create_revision: int | None = None,
                     max_create_revision: int | None = None, min_mod_revision: int | None = None,
                     max_mod_revision: int | None = None) -> Page:
-    """The keys with the prefix, from `start` and before `end`, at one revision.
+    """The keys with the prefix, from `start` and before `end` (empty: no bound), at one revision.
 
     With `limit`, at most that many: pass the page's `cursor`, and the same arguments, for the next ones.
     """
     if limit is not None and limit < 1:
         raise invalid("limit must be positive, or None for all keys")
-    query: Json = {"key": to_bytes(prefix), "prefix": True, "from": start, "end": end, "keys_only": keys_only,
+    query: Json = {"key": to_bytes(prefix), "prefix": True, "from": start, "end": end or None, "keys_only": keys_only,
                    "revision": revision, "consistency": consistency, "sort": sort, "descending": descending,
                    "min_create_revision": min_create_revision, "max_create_revision": max_create_revision,
                    "min_mod_revision": min_mod_revision, "max_mod_revision": max_mod_revision}
@@ -58,7 +58,7 @@ async def count(core: Core, prefix: Data = "", *, consistency: str | None = None
     return int((await core.read(Request("GET", "kv", query))).json["count"])
 
 
-async def put(core: Core, key: Data, value: Data, *, lease: Lease = None, guard: Guard = None,
+async def put(core: Core, key: Data, value: Data, *, lease: AnyLease = None, guard: Guard = None,
               previous: bool = False) -> Result:
     """Writes the key. It is deleted when `lease` ends. With `guard`, it is written only while that lock is held."""
     query: Json = {"key": to_bytes(key), "lease": _id_of(lease), "previous": previous}
@@ -80,7 +80,7 @@ async def transact(core: Core, when: Sequence[txn.Condition] = (), then: Sequenc
     return await _write(core, Request("POST", "txn", {}, body), guard)
 
 
-async def cas(core: Core, key: Data, expected: Item | Data | None, value: Data, *, lease: Lease = None,
+async def cas(core: Core, key: Data, expected: Item | Data | None, value: Data, *, lease: AnyLease = None,
               guard: Guard = None) -> Result:
     """Compare-and-swap. The result is true if the key was written.
 
@@ -118,9 +118,9 @@ async def leader(core: Core, election: Data) -> Leader | None:
     return read_leader(await core.read(Request("GET", "elections/", {"name": to_bytes(election)})))
 
 
-async def proclaim(core: Core, leadership: LockHandle, value: Data) -> None:
+async def proclaim(core: Core, leadership: LockHandle | BaseAcquirer[Any], value: Data) -> None:
     """Replaces the value that a leadership from campaign() publishes."""
-    hold = leadership._hold
+    hold = handle_of(leadership)._hold
     if hold.kind != "election" or hold.session is None:
         raise invalid(f"only a leadership publishes a value, not the {hold}")
     if not hold.held():
@@ -138,8 +138,8 @@ def read_leader(response: Response) -> Leader | None:
     return Leader(read_bytes(response.json["value"]), int(holders[0]["token"])) if holders else None
 
 
-def _id_of(lease: Lease) -> int | None:
-    return lease.id if isinstance(lease, LeaseHandle) else lease
+def _id_of(lease: AnyLease) -> int | None:
+    return lease.id if isinstance(lease, (LeaseHandle, BaseAcquirer)) else lease
 
 
 async def _write(core: Core, request: Request, guard: Guard) -> Result:

@@ -31,6 +31,8 @@ class Credentials:
     user: str = ""
     password: str = field(default="", repr=False)
     token: str = field(default="", repr=False)
+    password_file: str = ""  # where the password came from
+    token_updates: str = ""  # the file in which `coordctl lock` replaces the token of its command
 
 
 @dataclass(frozen=True)
@@ -103,8 +105,10 @@ def read_credentials(user: str | None, password: str | None, token: str | None) 
         user = user or _variable("USER")
         password_file = "" if password else _variable("PASSWORD_FILE")
         password = password or _variable("PASSWORD")
-        if user and (password or password_file):
-            return Credentials(user, _read_password(password_file) if password_file else password)
+        if user and password_file:
+            return Credentials(user, read_password(password_file), password_file=os.path.abspath(password_file))
+        if user and password:
+            return Credentials(user, password)
         if not token and user:
             # Without the user, which may be NAME:PASSWORD.
             raise invalid("there is no password: pass password, or set COORDCTL_PASSWORD or COORDCTL_PASSWORD_FILE")
@@ -113,10 +117,19 @@ def read_credentials(user: str | None, password: str | None, token: str | None) 
     token = token.removeprefix("\ufeff").rstrip("\r\n")
     if not re.fullmatch("[!-~]*", token):
         raise invalid("the token has spaces or other characters that no token has: get one from coordctl login")
-    return Credentials(token=token)
+    return Credentials(token=token, token_updates=token and _variable("TOKEN_UPDATES"))
 
 
-def _read_password(file: str) -> str:
+def read_token_update(credentials: Credentials) -> str | None:
+    """The file has one line: the current token and the original one."""
+    try:
+        current, original = Path(credentials.token_updates).read_text().split()
+    except (OSError, ValueError):
+        return None
+    return current if original == credentials.token else None
+
+
+def read_password(file: str) -> str:
     try:
         raw = Path(file).read_bytes()
     except OSError as error:

@@ -3,11 +3,12 @@
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Generic, TypeVar
 
-from ._errors import Error
+from ._errors import TRANSIENT, Error
 
+A = TypeVar("A")
 T = TypeVar("T")
 
 log = logging.getLogger("coord")
@@ -36,19 +37,24 @@ def _forget(task: asyncio.Task[Any]) -> None:
         log.error("a task of the client failed", exc_info=failure)
 
 
-async def within(deadline: float, work: Coroutine[Any, Any, T]) -> T:
-    """Raises TimeoutError at the deadline.
-
-    The work gets a task of its own: httpx runs on anyio, and anyio 3 breaks asyncio.timeout() in the task that uses it.
-    """
-    task = spawn(work)
+async def first_success(function: Callable[[A], Coroutine[Any, Any, T]], choices: Sequence[A], stagger: float) -> T:
+    """Tries the next choice after each failure, and beside the running tries after `stagger` seconds of silence."""
+    untried, errors = list(choices), []
+    running: set[asyncio.Task[T]] = set()
     try:
-        await asyncio.wait([task], timeout=max(0.0, deadline - now()))
-        if not task.done():
-            raise TimeoutError
-        return task.result()
+        while untried or running:
+            if untried:
+                running.add(spawn(function(untried.pop(0))))
+            done, running = await asyncio.wait(running, timeout=stagger, return_when=asyncio.FIRST_COMPLETED)
+            for task in done:
+                try:
+                    return task.result()
+                except Error as error:
+                    errors.append(error)
     finally:
-        task.cancel()
+        for task in running:
+            task.cancel()
+    raise max(errors, key=lambda error: error.code in TRANSIENT)
 
 
 class SingleFlight(Generic[T]):
@@ -58,7 +64,11 @@ class SingleFlight(Generic[T]):
         self._function = function
         self._task: asyncio.Task[T] | None = None
 
-    async def __call__(self) -> T:
+    def start(self) -> asyncio.Task[T]:
         if self._task is None or self._task.done():
             self._task = spawn(self._function())
-        return await asyncio.shield(self._task)
+        return self._task
+
+    async def __call__(self) -> T:
+        await asyncio.wait([task := self.start()])
+        return task.result()

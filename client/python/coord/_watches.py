@@ -1,64 +1,51 @@
 """Watches and observers of elections, as a chain of long polls.
 
 Each poll starts after the revision that the one before has reached, at whatever member is current, so nothing is lost
-or repeated. The next poll starts only when the reader has taken everything, so a slow reader needs no memory.
+or repeated. The chain runs ahead of the reader, and pauses when the buffer is full.
 """
 
 import asyncio
 import os
 from collections import deque
 from collections.abc import Callable, Coroutine
-from concurrent.futures import Future
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Generic, TypeVar
 
-from ._cluster import Call
 from ._core import Core
-from ._engine import Engines
-from ._errors import TRANSIENT, Error
+from ._engine import Engines, Job
+from ._errors import Error
 from ._http import Request
 from ._operations import read_leader
-from ._values import Data, Event, Json, Leader, read_event, to_bytes, to_duration
+from ._polls import Batch, Subject
+from ._tasks import now
+from ._threads import Signal
+from ._values import Data, Event, Leader, to_bytes
 
 T = TypeVar("T")
 
-# A silent member delays an event by at most their sum.
-_POLL, _PATIENCE = 2.0, 1.0
+_BUFFER_BYTES = 256 * 1024  # the batch that exceeds it is kept too
+_ITEM_BYTES = 512  # beside its key and values
 
-
-@dataclass
-class Batch(Generic[T]):
-    items: list[tuple[int, T]]  # each with its revision; no revision is split between batches
-    revision: int  # nothing up to this one is missing
-
-
-# Its arguments are the revision to start after (None: now) and how long to wait for a change.
-Source = Callable[[Core, int | None, float], Coroutine[Any, Any, Batch[T]]]
+# Its arguments are the revision to start after (None: now) and whether to wait for a change.
+Source = Callable[[Core, int | None, bool], Coroutine[Any, Any, Batch[T]]]
 
 
 def changes_of(key: Data, *, prefix: bool, previous: bool) -> Source[Event]:
-    return partial(_poll_keys, {"key": to_bytes(key), "prefix": prefix, "previous": previous})
+    return partial(_poll_keys, Subject(to_bytes(key), bool(prefix), bool(previous)))
 
 
 def leaders_of(election: Data) -> Source[Leader | None]:
     return partial(_poll_election, to_bytes(election))
 
 
-async def _poll_keys(query: Json, core: Core, after: int | None, wait: float) -> Batch[Event]:
-    request = Request("GET", "kv", query | {"after": after, "wait": to_duration(wait)})
-    try:
-        json = (await core.cluster.call(Call(request, core.cluster.deadline() + wait, wait, _PATIENCE))).json
-    except Error as error:
-        await asyncio.sleep(error.retry_after if wait else 0)  # a watch that has started polls again at once
-        raise
-    return Batch([(event.mod_revision, event) for event in map(read_event, json["events"])], int(json["revision"]))
+async def _poll_keys(subject: Subject, core: Core, after: int | None, wait: bool) -> Batch[Event]:
+    return await (core.polls.wait(subject, after) if wait and after is not None else core.polls.read(subject, after))
 
 
-async def _poll_election(name: bytes, core: Core, after: int | None, wait: float) -> Batch[Leader | None]:
+async def _poll_election(name: bytes, core: Core, after: int | None, wait: bool) -> Batch[Leader | None]:
     if after is not None:
         try:
-            batch = await _poll_keys({"key": b"_coord/election/" + name}, core, after, wait)
+            batch = await _poll_keys(Subject(b"_coord/election/" + name), core, after, wait)
             return Batch([(revision, None if event.deleted else Leader(event.value, event.create_revision))
                           for revision, event in batch.items], batch.revision)
         except Error as error:
@@ -68,45 +55,95 @@ async def _poll_election(name: bytes, core: Core, after: int | None, wait: float
     return Batch([(shown.revision, read_leader(shown))], shown.revision)
 
 
+def _size(item: object) -> int:
+    if isinstance(item, Event):
+        return _ITEM_BYTES + len(item.key) + len(item.value) + len(item.previous.value if item.previous else b"")
+    return _ITEM_BYTES + len(item.value if isinstance(item, Leader) else b"")
+
+
+class _Buffer(Generic[T]):
+    """What the I/O thread has received for the reader. It has no reference to the watch, which can be collected."""
+
+    def __init__(self, source: Source[T], after: int | None) -> None:
+        self.items: deque[tuple[int, T]] = deque()
+        self.after = after  # where the next poll starts; set after `items`
+        self.started = self.filling = False
+        self.changed = Signal()
+        self.bytes_taken = 0
+        self._bytes_added = 0
+        self._source = source
+
+    async def fill(self, core: Core) -> None:
+        try:
+            while self._bytes_added - self.bytes_taken < _BUFFER_BYTES:
+                batch = await self._next_batch(core)
+                news = bool(batch.items) or not self.started
+                self._bytes_added += sum(_size(item) for _, item in batch.items)
+                self.items += batch.items
+                self.after, self.started = batch.revision, True
+                if news:
+                    self.changed.set()
+        finally:
+            self.filling = False
+            self.changed.set()
+
+    async def _next_batch(self, core: Core) -> Batch[T]:
+        while True:
+            asked_at = now()
+            try:
+                return await self._source(core, self.after, self.started)
+            except Error as error:
+                crowded_out = error.code == "deadlineExceeded" and core.cluster.succeeded_at > asked_at
+                if not (core.cluster.may_pass(error) if self.started else crowded_out):
+                    raise
+                await asyncio.sleep(0.25 + error.retry_after)
+
+
 class Feed(Generic[T]):
     """The state of a watch on the side of its one reader. Subclasses add the waiting."""
 
     def __init__(self, engines: Engines, source: Source[T], after: int | None) -> None:
-        self._engines, self._source = engines, source
-        self._after = after  # where the next poll starts
-        self._items: deque[tuple[int, T]] = deque()
-        self._started = self._closed = False
-        # It outlives a timeout or a cancellation of the reader, so neither loses events or restarts a failover.
-        self._poll: Future[Batch[T]] | None = None
+        self._engines, self._buffer = engines, _Buffer(source, after)
+        self._closed = False
+        self._job: Job[None] | None = None  # fills the buffer
         self._pid = os.getpid()
 
     @property
     def revision(self) -> int:
         """Every change up to this revision has been returned. A watch with it as `after` continues this one."""
-        return self._items[0][0] - 1 if self._items else self._after or 0
+        after, items = self._buffer.after, self._buffer.items
+        return items[0][0] - 1 if items else after or 0
 
     def close(self) -> None:
         """Ends the iteration. Any thread may call it."""
         self._closed = True
-        if poll := self._poll:
-            poll.cancel()
+        self._buffer.changed.set()
+        if (job := self._job) and self._pid == os.getpid():
+            job.cancel()
 
-    def _current_poll(self) -> Future[Batch[T]]:
-        if self._poll is None or self._pid != os.getpid():
-            self._pid = os.getpid()
-            self._poll = self._engines.submit(self._source, self._after, _POLL if self._started else 0.0)
-        return self._poll
+    def __del__(self) -> None:
+        self.close()
 
-    def _collect(self, poll: Future[Batch[T]]) -> None:
-        """Takes the result of the poll, which must be done."""
-        self._poll = None
-        if self._closed:
-            return
-        try:
-            batch = poll.result()
-        except Error as error:
-            if self._started and error.code in TRANSIENT:
-                return
-            raise
-        self._items.extend(batch.items)
-        self._after, self._started = batch.revision, True
+    def _pending(self, *, start_only: bool = False) -> Signal | None:
+        """None if the watch has an item or is closed. Otherwise the reader waits for the signal, and asks again."""
+        buffer, job = self._buffer, self._job if self._pid == os.getpid() else None
+        buffer.changed.clear()
+        filling = buffer.filling  # read first: an error comes after the items before it
+        if self._closed or buffer.items or (start_only and buffer.started):
+            return None
+        if job is not None:
+            if not job.done.is_set() or filling:
+                return buffer.changed if filling else job.done
+            self._job = None
+            if not job.task.cancelled():
+                job.result()
+        buffer.filling = True
+        self._job, self._pid = self._engines.submit(buffer.fill), os.getpid()
+        if self._closed:  # meanwhile, by another thread
+            self.close()
+        return buffer.changed
+
+    def _take(self) -> T:
+        item = self._buffer.items.popleft()[1]
+        self._buffer.bytes_taken += _size(item)
+        return item

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Generic, NoReturn, TypeVar
 
-from ._holds import LeaseHandle
+from ._handles import AnyLease, BaseAcquirer, LeaseHandle
 from ._values import Data, Json, to_json
 
 __all__ = ["Attribute", "Condition", "Operation", "absent", "count", "create_revision", "delete", "exists", "get",
@@ -96,7 +96,7 @@ def get(key: Data, *, prefix: bool = False, limit: int | None = None, keys_only:
     return _operation("get", key, prefix=prefix, limit=limit, keys_only=keys_only)
 
 
-def put(key: Data, value: Data, *, lease: LeaseHandle | int | None = None, previous: bool = False) -> Operation:
+def put(key: Data, value: Data, *, lease: AnyLease = None, previous: bool = False) -> Operation:
     return _operation("put", key, value=to_json(value), lease=lease, previous=previous)
 
 
@@ -104,12 +104,12 @@ def delete(key: Data, *, prefix: bool = False, previous: bool = False) -> Operat
     return _operation("del", key, prefix=prefix, previous=previous)
 
 
-def increment(key: Data, by: int = 1, *, lease: LeaseHandle | int | None = None) -> Operation:
+def increment(key: Data, by: int = 1, *, lease: AnyLease = None) -> Operation:
     """Adds to a decimal number. A missing key counts as 0."""
     return _operation("increment", key, by=by, lease=lease)
 
 
-def sequential(prefix: Data, value: Data, *, lease: LeaseHandle | int | None = None) -> Operation:
+def sequential(prefix: Data, value: Data, *, lease: AnyLease = None) -> Operation:
     """Creates a key from the prefix and a growing number."""
     return _operation("sequential", prefix, value=to_json(value), lease=lease)
 
@@ -122,6 +122,6 @@ def nested(when: Sequence[Condition] = (), then: Sequence[Operation] = (),
 
 
 def _operation(op: str, key: Data, **arguments: object) -> Operation:
-    given = {name: each.id if isinstance(each, LeaseHandle) else each
+    given = {name: each.id if isinstance(each, (LeaseHandle, BaseAcquirer)) else each
              for name, each in arguments.items() if each is not None and each is not False}
     return Operation({"op": op, "key": to_json(key), **given})

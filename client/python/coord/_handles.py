@@ -1,0 +1,163 @@
+"""The application's side of a hold: a handle for each use, and the reusable object that finds its caller's handle."""
+
+import contextlib
+import weakref
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
+from dataclasses import replace
+from types import EllipsisType, FrameType
+from typing import Any, Generic, TypeVar
+
+from . import _holds
+from ._core import Core
+from ._engine import Engines, Job
+from ._errors import Error
+from ._holds import Hold, Terms
+
+T = TypeVar("T")
+H = TypeVar("H", bound="Handle")
+
+# The uses that the current thread, greenlet or task has begun. A new task inherits those of its creator.
+_begun: ContextVar[tuple["weakref.ref[Handle]", ...]] = ContextVar("coord.begun", default=())
+
+
+class Handle:
+    def __init__(self, engines: Engines, terms: Terms) -> None:
+        self._engines, self._hold = engines, Hold(terms)
+
+    @property
+    def held(self) -> bool:
+        """Whether it is still held. It reads the clock, so it is right even straight after a pause of the process."""
+        return self._hold.held() and not self._hold.ended
+
+    def __repr__(self) -> str:
+        return f"<{self._hold}, {'held' if self.held else 'not held'}>"
+
+    def _start_acquire(self) -> Job[None]:
+        self._hold.client = self._engines
+        return self._engines.submit(_holds.acquire, self._hold)
+
+    def _start_release(self) -> Job[None]:
+        return _release(self._engines, self._hold)
+
+    @contextlib.contextmanager
+    def _reporting_loss(self) -> Iterator[None]:
+        try:
+            yield
+        except Error:
+            if self._hold.loss is None:
+                raise
+        if self._hold.loss is not None:
+            self._hold.on_loss()
+            raise self._hold.loss
+
+
+class LockHandle(Handle):
+    @property
+    def token(self) -> int:
+        """The fencing token: greater than that of every earlier holder."""
+        return self._hold.token
+
+
+class LeaseHandle(Handle):
+    @property
+    def id(self) -> int:
+        assert self._hold.session is not None
+        return int(self._hold.session.id)
+
+
+class BaseAcquirer(Generic[H]):
+    """Threads share it without a mutex: each access to `_uses` is one operation of the dict."""
+
+    def __init__(self, engines: Engines, handle_type: type[H], terms: Terms) -> None:
+        self._engines, self._handle_type, self._terms = engines, handle_type, terms
+        # The granted uses, oldest first. Each has the frame of its `with` statement, or None after acquire().
+        self._uses: dict[H, FrameType | None] = {}
+
+    @property
+    def held(self) -> bool:
+        """Whether the caller holds it. Like `token`, `id` and `lost`, it never describes another thread's use."""
+        return any(handle.held for handle in self._callers_uses()[-1:])
+
+    @property
+    def token(self) -> int:
+        return int(handle_of(self).token)
+
+    @property
+    def id(self) -> int:
+        return int(handle_of(self).id)
+
+    def __repr__(self) -> str:
+        return f"<reusable {self._terms}>"
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), (self._engines, self._handle_type, self._terms)
+
+    def _new_handle(self, wait: float | None | EllipsisType = ...) -> H:
+        handle = self._handle_type(self._engines, self._terms if wait is ... else replace(self._terms, wait=wait))
+        _begun.set((*(each for each in _begun.get() if each()), weakref.ref(handle)))
+        return handle
+
+    def _add(self, handle: H, frame: FrameType | None = None) -> H:
+        self._forget_released()
+        self._uses[handle] = frame
+        if frame is not None:  # a block that was entered by hand, and can no longer be left
+            weakref.finalize(handle, _release_forgotten, weakref.ref(handle._hold)).atexit = False
+        return handle
+
+    def _pop(self, frame: FrameType | None = None) -> H:
+        """The use that ends with a block in the frame, or without a frame with release()."""
+        self._forget_released()
+        uses = {handle: at for handle, at in self._uses.copy().items() if (at is None) == (frame is None)}
+        # The frame comes first, because generators interleave in one thread, and move between threads.
+        own = ([handle for handle, at in uses.items() if frame is not None and at is frame]
+               or [handle for handle in self._callers_uses() if handle in uses])
+        if not uses:
+            raise RuntimeError(f"the {self._terms} was not acquired")
+        if not own and len(uses) > 1:
+            raise RuntimeError(f"others have acquired the {self._terms} {len(uses)} times: call release() on the "
+                               "result of acquire()")
+        handle = (own or list(uses))[-1]
+        self._uses.pop(handle, None)
+        return handle
+
+    def _forget_released(self) -> None:
+        for handle, frame in self._uses.copy().items():
+            if frame is None and handle._hold.ended:
+                self._uses.pop(handle, None)
+
+    def _callers_uses(self) -> list[H]:
+        begun = _begun.get()
+        return [handle for handle in self._uses.copy() if weakref.ref(handle) in begun]
+
+    def _own(self) -> H:
+        if not (own := self._callers_uses()):
+            raise TypeError(f"this thread or task has not acquired the {self._terms}: use what `with ... as` or "
+                            "acquire() gives")
+        return own[-1]
+
+
+AnyLease = LeaseHandle | BaseAcquirer[Any] | int | None
+
+
+def handle_of(argument: Any) -> Any:
+    """For an acquirer, its caller's handle. Any other argument stays as it is."""
+    return argument._own() if isinstance(argument, BaseAcquirer) else argument
+
+
+def bind(operation: Callable[..., T], /, *args: Any, **kwargs: Any) -> Callable[[Core], T]:
+    """Looks the handles up in the caller's thread, for an operation that runs on the I/O thread."""
+    values, named = [handle_of(each) for each in args], {name: handle_of(each) for name, each in kwargs.items()}
+    return lambda core: operation(core, *values, **named)
+
+
+def _release(engines: Engines, hold: Hold) -> Job[None]:
+    hold.ended, hold.client = True, None
+    return engines.submit(_holds.release, hold)
+
+
+def _release_forgotten(weak_hold: "weakref.ref[Hold]") -> None:
+    """The reference is weak because a loss's traceback leads from the hold back to its handle."""
+    if (hold := weak_hold()) and isinstance(hold.client, Engines):
+        with contextlib.suppress(Error):
+            _release(hold.client, hold)

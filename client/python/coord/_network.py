@@ -1,0 +1,203 @@
+"""What a new connection needs: an IP address, a file descriptor and TLS files. Each has a fallback."""
+
+import asyncio
+import contextlib
+import errno
+import functools
+import ipaddress
+import math
+import os
+import socket
+import ssl
+from typing import Any
+
+from ._errors import Error
+from ._settings import Tls
+from ._tasks import first_success, log, now
+from ._threads import original, start_thread
+
+_Target = tuple[int, Any]  # an address family and a socket address
+
+_LOOKUP_INTERVAL = 1.0
+_LOOKUP_WAIT = 0.1  # before the last good addresses are used instead
+_NEXT_ADDRESS_AFTER = 0.25  # RFC 8305, section 5
+_SPARE_FILES = 16
+
+# Descriptors that urgent connections replace at the limit of open files. Like the limit, they are the process's.
+_spares: list[int] = []
+_spare_users: set["Network"] = set()
+
+
+class Network:
+    def __init__(self, tls: Tls | None) -> None:
+        self._tls = _TlsFiles(tls) if tls else None
+        self._host = functools.cache(_Host)
+
+    async def resolve(self, address: str) -> list[_Target]:
+        return await self._host(address).resolve()
+
+    async def connect(self, protocol: asyncio.Protocol, address: str, silence: float, *, urgent: bool) -> None:
+        loop, opened = asyncio.get_running_loop(), []
+
+        async def dial(target: _Target) -> socket.socket:
+            try:
+                opened.append(sock := _open_socket(target[0], urgent))
+                await _connect(sock, target[1])
+                return sock
+            except OSError as error:
+                code = "overloaded" if error.errno in (errno.EMFILE, errno.ENFILE) else "unreachable"
+                raise Error(code, f"cannot connect to {address}: {error.strerror}") from None
+        targets = await self.resolve(address)
+        context = self._tls.current() if self._tls else None
+        async with asyncio.timeout(silence):
+            try:
+                opened.remove(connected := await first_success(dial, targets, _NEXT_ADDRESS_AFTER))
+            finally:
+                for each in opened:
+                    loop.remove_writer(each.fileno())
+                    each.close()
+                refill_spares()
+            name = self._host(address).name.rstrip(".") if context else None  # certificates have no final dot
+            await loop.create_connection(lambda: protocol, sock=connected, ssl=context, server_hostname=name)
+
+    def keep_spares(self) -> None:
+        _spare_users.add(self)
+        refill_spares()
+
+    def close(self) -> None:
+        _spare_users.discard(self)
+        while not _spare_users and _close_spare():
+            pass
+
+
+def refill_spares() -> None:
+    with contextlib.suppress(OSError):
+        while _spare_users and len(_spares) < _SPARE_FILES:
+            _spares.append(os.open(os.devnull, os.O_RDONLY))
+
+
+def _close_spare() -> bool:
+    try:
+        original("os", "close")(_spares.pop())
+    except IndexError:
+        return False
+    return True
+
+
+def _drop_spares() -> None:
+    """A forked child may close all its descriptors, and reuse their numbers."""
+    _spare_users.clear()
+    while _close_spare():
+        pass
+
+
+os.register_at_fork(after_in_child=_drop_spares)
+
+
+def _open_socket(family: int, urgent: bool) -> socket.socket:
+    while True:
+        try:
+            sock: socket.socket = original("socket", "socket")(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+            sock.setblocking(False)
+            return sock
+        except OSError as error:
+            if not (urgent and error.errno in (errno.EMFILE, errno.ENFILE) and _close_spare()):
+                raise
+
+
+async def _connect(sock: socket.socket, target: Any) -> None:
+    """Unlike after loop.sock_connect(), the caller can remove the writer and close the socket at any time."""
+    if (number := sock.connect_ex(target)) == errno.EINPROGRESS:
+        loop, writable = asyncio.get_running_loop(), asyncio.Event()
+        loop.add_writer(sock.fileno(), writable.set)
+        await writable.wait()
+        loop.remove_writer(sock.fileno())
+        number = sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+    if number:
+        raise OSError(number, os.strerror(number))
+
+
+class _Host:
+    """The IP addresses of an endpoint. The last good ones stay in use while lookups fail or are slow."""
+
+    def __init__(self, address: str) -> None:
+        name, _, port = address.rpartition(":")
+        self.name, self._port = name.strip("[]"), int(port)
+        self._targets: list[_Target] = []
+        self._failure = ""
+        self._asked_at = -math.inf
+        self._answered = asyncio.Event()
+        self._answered.set()
+        self._turn = -1
+        with contextlib.suppress(ValueError):
+            family = socket.AF_INET if ipaddress.ip_address(self.name).version == 4 else socket.AF_INET6
+            self._targets, self._asked_at = [(family, (self.name, self._port))], math.inf
+
+    async def resolve(self) -> list[_Target]:
+        """Each call starts with the next address, because the name may stand for several members."""
+        if self._answered.is_set() and now() >= self._asked_at + _LOOKUP_INTERVAL:
+            self._asked_at = now()
+            try:
+                # Not in a pool, which refuses work once the main thread has ended, though others may hold locks.
+                start_thread("coord-lookup", functools.partial(self._look_up, asyncio.get_running_loop()))
+                self._answered.clear()
+            except RuntimeError as error:
+                self._failure = str(error)
+        if not self._answered.is_set():
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(self._asked_at + _LOOKUP_WAIT - now() if self._targets else None):
+                    await self._answered.wait()
+        if not (targets := self._targets):
+            raise Error("unreachable", f"cannot connect to {self.name}:{self._port}: {self._failure}")
+        self._turn = (self._turn + 1) % len(targets)
+        return targets[self._turn:] + targets[:self._turn]
+
+    def _look_up(self, loop: asyncio.AbstractEventLoop) -> None:
+        try:
+            found = original("socket", "getaddrinfo")(self.name, self._port, type=socket.SOCK_STREAM)
+            self._targets = [(family, target) for family, *_, target in found]
+        except (OSError, UnicodeError) as error:
+            self._failure = str(error)
+        finally:
+            with contextlib.suppress(RuntimeError):  # the client was closed
+                loop.call_soon_threadsafe(self._answered.set)
+
+
+class _TlsFiles:
+    """The context for new connections. Changed files are tried for each connection until they load."""
+
+    def __init__(self, tls: Tls) -> None:
+        self._tls = tls
+        self._loaded = self._reported = self._stamp_files()
+        self._context = self._load()
+
+    def current(self) -> ssl.SSLContext:
+        if (stamps := self._stamp_files()) != self._loaded:
+            try:
+                self._context, self._loaded = self._load(), stamps
+            except Error as error:  # perhaps between the replacement of the certificate and that of its key
+                if stamps != self._reported:
+                    self._reported = stamps
+                    log.warning("keeping the earlier TLS files: %s", error)
+        return self._context
+
+    def _stamp_files(self) -> list[tuple[int, ...]]:
+        stamps: list[tuple[int, ...]] = []
+        for file in [each for each in (self._tls.ca, self._tls.cert, self._tls.key) if each]:
+            with contextlib.suppress(OSError):
+                status = os.stat(file)
+                stamps.append((status.st_ino, status.st_size, status.st_ctime_ns))
+        return stamps
+
+    def _load(self) -> ssl.SSLContext:
+        context, tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), self._tls
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the CA may be an intermediate one
+        files = f"the CA certificate {tls.ca}"
+        try:
+            context.load_verify_locations(tls.ca) if tls.ca else context.load_default_certs()
+            if tls.cert:
+                files = f"the certificate {tls.cert} with the unencrypted key {tls.key}"
+                context.load_cert_chain(tls.cert, tls.key, password=lambda: b"")  # never prompt
+        except OSError as error:
+            raise Error("tls", f"cannot use {files}: {error}") from None
+        return context

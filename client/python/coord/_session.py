@@ -1,0 +1,213 @@
+"""One session: opening it, renewing it, and checking its claims against the cluster's state.
+
+A session is valid for five sixths of its TTL after the last acknowledged renewal was *sent*, which allows for clocks
+that are slewed in opposite directions. After that it is lost, whatever a member responds later.
+"""
+
+import asyncio
+import contextlib
+import math
+import os
+import socket
+from collections.abc import Sequence
+
+from ._cluster import Call, Cluster
+from ._errors import Error
+from ._http import Query, Request, Response
+from ._pool import Use
+from ._tasks import SingleFlight, now, spawn
+from ._values import Json, read_bytes, to_duration
+
+Key = tuple[str, bytes]  # "lock" or "election", and a name
+
+_VALID_PART = 5 / 6
+# A renewal also reports a broken lock, which must be noticed within a quarter of the TTL.
+_RENEWAL_PART = 1 / 8
+
+
+class Claim:
+    """A user of a session: a lock or a campaign, or without names a lease or a write."""
+
+    def __init__(self, kind: str, names: Sequence[bytes], ttl: float) -> None:
+        self.kind, self.names, self.ttl = kind, names, ttl
+        self.keys = [(kind, name) for name in names]
+        self.path = f"{kind}s/"  # without the slash, a GET lists them all
+        self.session: Session | None = None
+        self.standing = False  # the cluster has queued or granted it, and is not known to have removed it
+        self.in_doubt = False  # a request for it may have arrived unnoticed, or still may
+        self.waiting: asyncio.Task[int] | None = None  # while it is queued; cancelled to make it ask again
+        self.active = False  # granted, and its work has not ended
+        self.token = 0
+        self.since = 0  # the revision at which it was last known to be held; 0 if it cannot be broken
+
+    def lose(self, cause: Error) -> None:
+        pass
+
+
+class Lanes:
+    """Limits on the concurrent calls of all sessions. A member holds a renewal back for up to 0.1 s."""
+
+    def __init__(self) -> None:
+        self.holders_renewals = asyncio.Semaphore(128)
+        self.other_renewals = asyncio.Semaphore(96)
+        self.claims = asyncio.Semaphore(32)
+        self.checks = asyncio.Semaphore(16)
+
+
+def not_renewed() -> Error:
+    return Error("sessionExpired", "its session was not renewed in time")
+
+
+class Session:
+    def __init__(self, cluster: Cluster, lanes: Lanes, ttl: float, deadline: float) -> None:
+        self.id = ""  # until it is open
+        self.ttl = self.wanted_ttl = ttl
+        self.renewed_at = math.inf
+        self.ended = False  # never reset, so that a renewal cannot revive what another thread has seen as lost
+        self.claims: set[Claim] = set()
+        self.keys: set[Key] = set()  # those of its claims, and the abandoned ones
+        self.abandoned: set[Key] = set()  # never claimed again, because a request for them may still arrive
+        self.used_at = now()
+        self.opening = spawn(self._open(deadline))
+        self._cluster, self._lanes = cluster, lanes
+        self._writes = 0
+        self._tasks: list[asyncio.Task[None]] = []
+        self._verify_all = SingleFlight(self._verify_holders)
+
+    @property
+    def valid_until(self) -> float:
+        return self.renewed_at + self.ttl * _VALID_PART
+
+    def alive(self) -> bool:
+        """Any thread may call this."""
+        if now() >= self.valid_until:
+            self.ended = True
+        return not self.ended
+
+    def is_fresh(self) -> bool:
+        return now() < self.renewed_at + self.ttl / 2
+
+    def has_holder(self) -> bool:
+        return any(claim.active for claim in self.claims)
+
+    def end(self, cause: Error | None = None) -> None:
+        """Stops the renewals and notifies the claims. The session is left to expire."""
+        for claim in self.claims:
+            claim.lose(cause or not_renewed())
+            if claim.waiting:
+                claim.waiting.cancel()
+        self.ended = True
+        for task in self._tasks:
+            task.cancel()
+
+    async def write(self, call: Call, lane: asyncio.Semaphore | None = None) -> Response:
+        """Only one may run at a time."""
+        self._writes += 1
+        call.writes, call.number = True, f"{self.id}/{self._writes}"
+        try:
+            return await self._cluster.call(call, lane)
+        except Error as error:
+            if error.code == "sessionExpired":
+                self.end(error)
+            raise
+
+    async def revoke(self) -> None:
+        """Ends every claim that the session has, or that is still in transit."""
+        await asyncio.wait([self.opening])
+        if self.id:
+            await self._call("DELETE", f"sessions/{self.id}", {})
+
+    async def withdraw(self, key: Key) -> None:
+        """Ends the claim, whether it is queued or granted."""
+        path, query = f"{key[0]}s/", dict[str, str | bytes](name=key[1], session=self.id)
+        if token := (await self._call("DELETE", path, {**query, "cancel": True})).json["token"]:
+            await self._call("DELETE", path, {**query, "token": token})
+
+    async def _call(self, method: str, path: str, query: Query) -> Response:
+        lane = self._lanes.checks if method == "GET" else self._lanes.claims
+        return await self._cluster.call(Call(Request(method, path, query), self._cluster.deadline()), lane)
+
+    async def _open(self, deadline: float) -> None:
+        try:
+            query = {"ttl": to_duration(self.ttl), "name": self._cluster.settings.name, "host": socket.gethostname(),
+                     "pid": str(os.getpid())}
+            while True:
+                # If a response is lost, that session expires unused.
+                call = Call(Request("POST", "sessions", query), deadline)
+                granted = (await self._cluster.call(call, self._lanes.claims)).json
+                assert call.sent_at is not None
+                self.ttl = int(granted["ttl_ms"]) / 1000
+                if now() < call.sent_at + self.ttl * _VALID_PART:
+                    break
+                await asyncio.sleep(0.1)
+                if now() >= deadline:
+                    raise Error("deadlineExceeded", f"the cluster responds too slowly for a TTL of {self.ttl} s")
+        except BaseException:
+            self.ended = True
+            raise
+        self.id, self.renewed_at = granted["id"], call.sent_at
+        self._tasks = [spawn(self._keep_alive()), spawn(self._check_periodically())]
+
+    async def _keep_alive(self) -> None:
+        while self.alive():
+            await asyncio.sleep(self.renewed_at + self.ttl * _RENEWAL_PART - now())
+            if not self.has_holder():
+                await asyncio.sleep(self.renewed_at + 2 * self.ttl * _RENEWAL_PART - now())
+            try:
+                await self._renew(min((each.since for each in self.claims if each.active and each.since), default=None))
+            except Error:
+                await asyncio.sleep(min(0.1, self.valid_until - now()))
+        self.end()
+
+    async def _renew(self, since: int | None) -> None:
+        lane = self._lanes.holders_renewals if self.has_holder() else self._lanes.other_renewals
+        call = Call(Request("POST", f"sessions/{self.id}/renew", {"since": since}), self.valid_until, Use.RENEWAL,
+                    patience=min(2.0, self.ttl / 4))
+        try:
+            renewed = (await self._cluster.call(call, lane)).json
+        except Error as error:
+            if error.code == "invalidArgument" and since:  # an older member does not know "since"
+                self._verify_all.start()
+                return await self._renew(None)
+            # Only the cluster's verdict on this request ends the session before its deadline.
+            if call.sent_at is not None and error.code in ("leaseNotFound", "sessionExpired", "permissionDenied"):
+                code = "sessionExpired" if error.code == "leaseNotFound" else error.code
+                self.end(Error(code, f"its session could not be renewed: {error.message}"))
+            raise
+        if renewed.get("id") != self.id:
+            raise Error("unsupported", "the response to a renewal is not a member's")
+        if renewed.get("lost"):
+            self._verify_all.start()
+        assert call.sent_at is not None
+        if self.alive():
+            self.renewed_at = call.sent_at
+
+    async def _verify_holders(self) -> None:
+        async def verify(claim: Claim) -> None:
+            with contextlib.suppress(Error):  # then the next renewal reports the loss again
+                # Several names are held and broken together, so one stands for all.
+                shown = await self._call("GET", claim.path, {"name": claim.names[0]})
+                if any(int(holder["token"]) == claim.token for holder in shown.json.get("holders", [])):
+                    claim.since = max(claim.since, shown.revision)
+                else:
+                    claim.lose(Error("lockNotHeld", "it was broken"))
+        await asyncio.gather(*(verify(claim) for claim in self.claims if claim.active and claim.since))
+
+    async def _check_periodically(self) -> None:
+        """Finds the grants that a silent poll has missed, and the abandoned claims that have arrived late."""
+        while self.alive():
+            await asyncio.sleep(max(0.5, min(self.ttl / 4, 5.0)))
+            polls = {claim.keys[0]: claim.waiting for claim in self.claims if claim.waiting}
+            if not polls and not self.abandoned:
+                continue
+            with contextlib.suppress(Error):
+                shown = (await self._call("GET", f"sessions/{self.id}", {})).json
+                held, waiting = _read_keys(shown.get("held", [])), _read_keys(shown.get("waiting", []))
+                for key in polls.keys() - waiting:
+                    polls[key].cancel()
+                for key in self.abandoned & (held | waiting):
+                    await self.withdraw(key)
+
+
+def _read_keys(locks: list[Json]) -> set[Key]:
+    return {("election" if lock["election"] else "lock", read_bytes(lock["name"])) for lock in locks}

@@ -167,6 +167,10 @@ std::string Exchange::start_response(const Response& response,
   if (response.status == 401 && login) login->invalidate();
   std::string head = format_head(response);
   head += date_header(shared);
+  if (routes == Routes::kAll) {
+    const fmt::format_int cluster(shared.dependencies.cluster().value());
+    head.append("Coord-Cluster: ").append(cluster.c_str()).append("\r\n");
+  }
   if (routes == Routes::kAll && shared.endpoint.sends_clients_away()) {
     // Only a response can close a connection without a race against the next request. Coord's own
     // clients begin each connection with these two routes, and may have no other member to go to.

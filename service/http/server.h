@@ -69,6 +69,8 @@ struct Dependencies {
   std::function<std::unique_ptr<Extension>(const ClientPeer&)> extension = {};
   // Optional. Like Options::hosts, but a renewal may change them.
   std::function<std::vector<std::string>()> certificate_hosts = {};
+  // Zero until this member has joined one.
+  std::function<ClusterId()> cluster = [] { return ClusterId(); };
 };
 
 enum class Routes { kAll, kMonitoring };

@@ -600,7 +600,8 @@ http::Dependencies Member::http_dependencies() {
               [this, alarms](const ClientPeer& peer) {
                 return etcd::make_gateway(etcd_->shared(), peer, alarms);
               },
-          .certificate_hosts = [this] { return tls_->client_hosts(); }};
+          .certificate_hosts = [this] { return tls_->client_hosts(); },
+          .cluster = [this] { return cluster(); }};
 }
 
 std::string Member::why_no_leader() const {

@@ -332,6 +332,29 @@ class Locks(Case):
         self.assertEqual(call("POST", f"/v1/locks/pool?session={second}", status=409)["code"], "lockModeMismatch")
         self.assertEqual(call("GET", "/v1/locks/pool")["permits"], 3)
 
+    def test_get_continues_a_wait_but_never_queues(self):
+        for path in ("/v1/locks/awaited", "/v1/elections/awaited"):
+            first, second = session(), session()
+            poll = f"{path}?session={second}&wait="
+            token = call("POST", f"{path}?session={first}")["token"]
+            self.assertEqual(call("GET", poll + "20s", status=409)["code"], "lockCancelled")
+            call("POST", f"{path}?session={second}&keep_place", status=202)
+            eventually("a wait ends", lambda: cluster.members[0].request("GET", poll + "100ms").status == 202)
+            call("GET", poll + "0s", status=400)
+            call("DELETE", f"/v1/sessions/{first}")
+            self.assertGreater(call("GET", poll + "20s")["token"], token)
+            call("DELETE", f"/v1/sessions/{second}")
+
+    def test_request_for_another_cluster_takes_no_lock(self):
+        own, target = call("GET", "/v1/members")["cluster"], f"/v1/locks/foreign?session={session()}"
+        refusal = call("POST", target, headers={"Coord-Cluster": str(int(own) ^ 1)}, status=409)
+        self.assertEqual((refusal["code"], refusal["outcome"]), ("wrongCluster", "notApplied"))
+        call("POST", target, headers={"Coord-Cluster": "x"}, status=400)
+        missing = cluster.members[0].request("GET", "/v1/locks/foreign")
+        self.assertEqual((missing.status, missing.headers["Coord-Cluster"]), (404, own))
+        call("POST", target, headers={"Coord-Cluster": own})
+        call("DELETE", target)
+
     def test_set_of_names_is_one_hold(self):
         holder = session()
         names = ["set/b", "set/a", {"base64": "/w=="}]

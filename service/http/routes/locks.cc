@@ -256,6 +256,23 @@ rpc::Task<Response> wait_in_queue(Exchange& exchange, Claim& claim, milliseconds
   co_return claim.busy(fmt::format("after {}, {}", format_duration(wait), claim.why_blocked()));
 }
 
+// Continues a wait, without the log entry that another acquire would write.
+rpc::Task<Response> await_claim(Exchange& exchange) {
+  Arguments& arguments = *exchange.arguments;
+  Claim claim = read_claim(exchange);
+  arguments.require("wait");
+  const auto wait = arguments.duration("wait", kWaitMax);
+  if (wait == milliseconds(0)) arguments.reject("wait", "must not be 0");
+  if (Status status = arguments.finish(); !status.ok()) co_return status.error();
+  claim.ahead = 0;  // presumed, until a read sets the revision
+  Response response =
+      co_await wait_in_queue(exchange, claim, wait.value_or(kWaitMax), /*keep_place=*/true);
+  if (response.status == 202 && claim.revision == 0) {
+    co_return make_error(ErrorCode::kNoQuorum, "this member reached no leader during the wait");
+  }
+  co_return response;
+}
+
 rpc::Task<Response> cancel_claim(Exchange& exchange) {
   Claim claim = read_claim(exchange);
   SingleWrite call(exchange, claim.name.size());
@@ -313,6 +330,10 @@ rpc::Task<Response> list_locks(Exchange& exchange) {
 }
 
 rpc::Task<Response> get_lock(Exchange& exchange) {
+  if (exchange.arguments->has("session")) {
+    Response standing = co_await await_claim(exchange);
+    co_return standing;
+  }
   auto call = exchange.services().getLock().showRequest();
   read_lock_name(exchange).write_name(call.initLock());
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();

@@ -7,6 +7,7 @@
 #include <set>
 #include <utility>
 
+#include "raft/base/ascii.h"
 #include "raft/base/limits.h"
 #include "raft/base/printable.h"
 #include "service/http/credentials.h"
@@ -224,6 +225,22 @@ Status check_sender(const Exchange& exchange, Hosts hosts) {
   return check_origin(exchange.request, exchange.peer.encrypted, exchange.shared.options.hosts);
 }
 
+// Behind a balancer, no earlier response shows the client which cluster a request will reach.
+Status check_cluster(const Exchange& exchange) {
+  const auto header = exchange.request.header(Header::kCoordCluster);
+  if (!header) return Status::success();
+  const auto wanted = parse_number(*header);
+  if (!wanted) return make_error(ErrorCode::kInvalidArgument, "Coord-Cluster must be a decimal id");
+  const ClusterId own = exchange.shared.dependencies.cluster();
+  if (own.is_zero()) {
+    return make_error(ErrorCode::kNoQuorum, "this member has not joined a cluster yet");
+  }
+  if (*wanted == own.value()) return Status::success();
+  return make_error(ErrorCode::kWrongCluster,
+                    "this member belongs to cluster {}, but the request is for cluster {}",
+                    own.value(), *wanted);
+}
+
 bool needs_login(const Route& route, Routes routes) {
   return route.kind == RouteKind::kApi || route.kind == RouteKind::kValue ||
          route.kind == RouteKind::kForm || route.kind == RouteKind::kRescue ||
@@ -269,6 +286,7 @@ rpc::Task<Response> dispatch(Exchange& exchange) {
                       "this member serves only health checks and metrics over HTTP: see "
                       "--http-api, or etcd's --enable-grpc-gateway");
   }
+  if (Status status = check_cluster(exchange); !status.ok()) co_return status.error();
   if (route == nullptr) co_return no_route(exchange);
   if (has_unusable_condition(exchange.request, *route)) {
     co_return bad_request("If-Match and If-None-Match apply only to /v1/kv");

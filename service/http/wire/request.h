@@ -29,6 +29,7 @@ enum class Header {
   kContentEncoding,
   kContentLength,
   kContentRange,
+  kCoordCluster,
   kExpect,
   kGrpcAuthorization,
   kGrpcHasLeader,

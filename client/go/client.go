@@ -10,6 +10,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"net"
 	"net/http"
 	"sync"
 	"time"
@@ -27,7 +28,8 @@ const (
 type Client struct {
 	config    *Config // a pointer, so that printing a Client shows no secret
 	transport *http.Transport
-	directory directory
+	dialer    *dialer
+	directory *directory
 	login     *login
 	pool      sessionPool
 	slots     chan struct{} // one element for each read or write in progress
@@ -45,9 +47,14 @@ type Client struct {
 
 // New returns a client, which connects on first use. It must be closed.
 func New(config Config) (*Client, error) {
+	passwordFile := config.passwordFile()
 	endpoints, err := config.complete()
 	if err != nil {
 		return nil, err
+	}
+	settings, unreadable := config.loadTLS()
+	if unreadable != nil {
+		return nil, unreadable
 	}
 	c := &Client{
 		config: &config,
@@ -55,13 +62,14 @@ func New(config Config) (*Client, error) {
 		calls:  map[*context.CancelFunc]struct{}{},
 	}
 	c.background, c.stopBackground = context.WithCancel(context.Background())
-	c.directory = directory{client: c, configured: endpoints, failedAt: map[string]time.Time{}}
-	c.login = newLogin(c)
-	c.pool = sessionPool{client: c, open: map[*session]struct{}{}}
+	c.dialer = &dialer{client: c, lookUp: net.DefaultResolver.LookupHost, settings: settings, hosts: map[string]*host{}}
+	c.directory = newDirectory(c, endpoints)
+	c.login = newLogin(c, passwordFile)
+	c.pool = sessionPool{client: c, open: map[*session]struct{}{}, withdrawn: map[*session]claim{}}
 	// Without a Proxy: the variables HTTP_PROXY and the like are meant for the web, and coordctl
 	// ignores them too.
 	c.transport = &http.Transport{
-		DialContext:         c.directory.dial,
+		DialContext:         c.connect,
 		DisableCompression:  true,
 		MaxIdleConnsPerHost: math.MaxInt, // the renewals of many locks come in bursts
 		IdleConnTimeout:     time.Minute, // a member closes them after two
@@ -162,28 +170,6 @@ func (c *Client) call(ctx context.Context, r *request, result any) *Error {
 			return err
 		}
 	}
-}
-
-// sleep reports whether the time has passed before the context ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
-}
-
-func clamp(d, least, most time.Duration) time.Duration {
-	if d < least {
-		return least
-	}
-	if d > most {
-		return most
-	}
-	return d
 }
 
 // Format prints the endpoints. Without it, fmt would read fields that other goroutines write.

@@ -29,10 +29,12 @@ type Config struct {
 
 	// Each of these turns TLS on. If TLS is nil: COORDCTL_TLS, _TLS_CA, _TLS_CERT and _TLS_KEY. The
 	// files are read for each new connection, and take precedence over the certificates in TLS.
+	// While they are unreadable or do not match, their last good contents stay in use.
 	TLS                       *tls.Config
 	CAFile, CertFile, KeyFile string
 
-	// COORDCTL_USER with _PASSWORD_FILE or _PASSWORD, or else COORDCTL_TOKEN.
+	// COORDCTL_USER with _PASSWORD_FILE or _PASSWORD, or else COORDCTL_TOKEN. The file is read
+	// again when its password is refused.
 	User, Password, Token string
 
 	// Makes New read no variable.
@@ -146,6 +148,20 @@ func (c *Config) readCredentials() (err error) {
 		c.Password, err = readPasswordFile(file)
 	}
 	return err
+}
+
+// passwordFile returns the file that complete takes a password from, unless it is a pipe or the
+// like, which cannot be read again.
+func (c *Config) passwordFile() string {
+	if c.IgnoreEnvironment || c.Password != "" || c.Token != "" {
+		return ""
+	}
+	path := os.Getenv("COORDCTL_PASSWORD_FILE")
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+		return ""
+	}
+	path, _ = filepath.Abs(path)
+	return path
 }
 
 // trimLine removes what a secret keeps from the file that it was in.

@@ -1,138 +1,127 @@
 package coord
 
-// New connections. Each begins with a request for the member list, which shows that the member is
+// The greeting: a request for the member list on a new connection, which shows that the member is
 // alive, accepts this client, and belongs to the right cluster.
 
 import (
 	"bufio"
 	"context"
-	"crypto/tls"
 	"errors"
-	"io"
 	"net"
 	"net/http"
 	"time"
 )
 
-// The limit for connecting and receiving the member list, and again for a login.
-const greetTimeout = 2 * time.Second
-
-// A view is one member's knowledge of its cluster.
-type view struct {
-	Cluster, Member, Leader string
-	Members                 []struct{ ID, Role, Endpoint string }
-	Draining                bool
-
-	address string // where the member was reached
-}
-
-func viewRequest() *request {
-	return &request{method: http.MethodGet, path: "members", query: arguments{"progress": false}}
-}
+// The limit for connecting and greeting, on top of Config.Timeout. Callers do not wait for its end.
+const connectTimeout = 5 * time.Second
 
 type connection struct {
-	net.Conn
-	address string
-	reader  *bufio.Reader
+	client   *Client
+	address  string
+	known    *view  // of the cluster, if that is decided
+	checks   bool   // see target
+	onChecks func() // optional; called when a response shows that
+
+	socket net.Conn // nil before the first exchange, and after "Connection: close"
 }
 
-// connect opens a connection to a member of the known cluster, and logs in if the client must.
-func (c *Client) connect(ctx context.Context, address string, known *view) (net.Conn, *view, *Error) {
-	settings, err := c.config.loadTLS()
+// A greetedSocket leads to an address that has just named the right cluster.
+type greetedSocket struct{ net.Conn }
+
+// connect opens a connection for the transport.
+func (c *Client) connect(ctx context.Context, _, address string) (net.Conn, error) {
+	// Newer versions of net/http do not end this context with the request.
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout+c.config.Timeout)
+	defer cancel()
+	if !c.directory.greets() {
+		socket, err := c.dialer.dial(ctx, address)
+		return socket, asError(err)
+	}
+	link := &connection{client: c, address: address, known: c.directory.known()}
+	_, err := link.greet(ctx)
+	if err == nil {
+		err = link.open(ctx)
+	}
 	if err != nil {
-		return nil, nil, err
+		link.close()
+		return nil, err
 	}
-	deadline := time.Now().Add(greetTimeout)
-	socket, failure := (&net.Dialer{Deadline: deadline}).DialContext(ctx, "tcp", address)
-	if failure != nil {
-		return nil, nil, networkError(ErrUnreachable, address, failure)
+	return greetedSocket{link.socket}, nil
+}
+
+// greet also logs in if the client must. The password goes only to where a member has responded.
+func (link *connection) greet(ctx context.Context) (seen *view, err *Error) {
+	login := link.client.login
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout+link.client.config.Timeout)
+	defer cancel()
+	seen = &view{address: link.address}
+	token, ready := login.current()
+	if ready || !link.checks {
+		err = link.exchange(ctx, viewRequest(), token, seen)
+	} else {
+		err = link.open(ctx) // first, so that an address that is down delays no other login
 	}
-	greeted, aborted := make(chan struct{}), make(chan bool)
-	go func() {
-		select {
-		case <-ctx.Done():
-			socket.Close()
-			aborted <- true
-		case <-greeted:
-			aborted <- false
+	refused := err != nil && err.Code == ErrUnauthenticated && login.forget(token)
+	if refused || (err == nil && !ready) {
+		if token, err = login.logIn(ctx, link); err == nil {
+			err = link.exchange(ctx, viewRequest(), token, seen)
+		}
+	}
+	switch {
+	case err != nil:
+		err.Outcome = NotApplied // nothing of the caller's was sent
+	case seen.Cluster == "":
+		err = newError(ErrUnsupported, "%s is not a member's client port", link.address)
+		err.stranger = true
+	case seen.Cluster == "0":
+		err = networkError(ErrNoQuorum, link.address, errors.New("it has not joined a cluster yet"))
+	case link.known != nil && seen.Cluster != link.known.Cluster:
+		err = foreignError(seen, link.known)
+	default:
+		link.client.directory.noteVersion(link.checks)
+	}
+	return seen, err
+}
+
+func (link *connection) exchange(ctx context.Context, r *request, token string, result any) *Error {
+	if err := link.open(ctx); err != nil {
+		return err
+	}
+	socket, reusable := link.socket, false
+	stop := onDone(ctx, func() { socket.Close() })
+	defer func() {
+		if stop(); !reusable || ctx.Err() != nil {
+			link.close()
 		}
 	}()
-	link := &connection{Conn: socket, address: address}
-	link.SetDeadline(deadline)
-	seen := &view{address: address}
-	if err = link.secure(settings); err == nil {
-		err = c.greet(ctx, link, seen)
+	encoded := r.encode(ctx, link.address, token, link.known)
+	if err := encoded.Write(socket); err != nil {
+		return socketError(ErrUnreachable, link.address, err)
 	}
-	if err == nil && known != nil && seen.Cluster != known.Cluster {
-		err = foreignError(seen, known)
+	response, err := http.ReadResponse(bufio.NewReader(socket), encoded)
+	if err != nil && ctx.Err() != nil {
+		err = errors.New("it did not respond in time")
 	}
-	close(greeted)
-	if <-aborted {
-		err = networkError(ErrUnreachable, address, ctx.Err())
-	}
-	link.SetDeadline(time.Time{})
 	if err != nil {
-		socket.Close()
-		err.Outcome = NotApplied // nothing of the caller's was sent
-		return nil, nil, err
+		return socketError(ErrUnreachable, link.address, err)
 	}
-	return link.Conn, seen, nil
+	if link.checks = response.Header.Get(clusterHeader) != ""; link.checks && link.onChecks != nil {
+		link.onChecks()
+	}
+	reusable = !response.Close
+	return decode(link.address, response, result)
 }
 
-func (link *connection) secure(settings *tls.Config) *Error {
-	if settings != nil {
-		if settings.ServerName == "" {
-			settings.ServerName, _, _ = net.SplitHostPort(link.address)
-		}
-		secured := tls.Client(link.Conn, settings)
-		var broken *net.OpError
-		if err := secured.Handshake(); errors.As(err, &broken) || errors.Is(err, io.EOF) {
-			return link.failure(err)
-		} else if err != nil {
-			return newError(ErrTLS, "%s: %v", link.address, err)
-		}
-		link.Conn = secured
-	}
-	link.reader = bufio.NewReader(link.Conn)
-	return nil
-}
-
-// The password goes only to a member that has just responded, so a hung one delays no login.
-func (c *Client) greet(ctx context.Context, link *connection, seen *view) *Error {
-	token, ready := c.login.current()
-	err := link.exchange(viewRequest(), token, seen)
-	refused := err != nil && err.Code == ErrUnauthenticated && c.login.forget(token)
-	if refused || (err == nil && !ready) {
-		if token, err = c.login.logIn(ctx, link); err == nil {
-			err = link.exchange(viewRequest(), token, seen)
-		}
-	}
-	if err == nil && seen.Cluster == "" {
-		return newError(ErrUnsupported, "%s is not a member's client port", link.address)
-	}
-	if err == nil && seen.Cluster == "0" {
-		return networkError(ErrNoQuorum, link.address, errors.New("it has not joined a cluster yet"))
+func (link *connection) open(ctx context.Context) (err *Error) {
+	if link.socket == nil {
+		link.socket, err = link.client.dialer.dial(ctx, link.address)
 	}
 	return err
 }
 
-func (link *connection) exchange(r *request, token string, result any) *Error {
-	encoded := r.encode(context.Background(), link.address, token)
-	if err := encoded.Write(link); err != nil {
-		return link.failure(err)
+func (link *connection) close() {
+	if link.socket != nil {
+		link.socket.Close()
+		link.socket = nil
 	}
-	response, err := http.ReadResponse(link.reader, encoded)
-	if err != nil {
-		return link.failure(err)
-	}
-	return decode(link.address, response, result)
-}
-
-func (link *connection) failure(cause error) *Error {
-	// A TLS alert. In TLS 1.3, the one for a refused certificate comes after the handshake.
-	var alert *net.OpError
-	if errors.As(cause, &alert) && alert.Op == "remote error" {
-		return newError(ErrTLS, "%s refuses this client's certificate or TLS settings: %v", link.address, alert.Err)
-	}
-	return networkError(ErrUnreachable, link.address, cause)
 }

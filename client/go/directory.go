@@ -1,280 +1,244 @@
 package coord
 
-// The choice of a member. All requests go to one member until it fails. A survey then connects to
-// all known addresses at once and chooses again, so silent addresses cost no timeout.
+// The choice of an address. All requests go to one address until it fails, and then to the best of
+// those that have ever responded. That may be the same one: an address can be a balancer, where one
+// request says nothing about the next. So a retry does not depend on a survey (survey.go).
 
 import (
 	"context"
+	"errors"
 	"net"
-	"reflect"
 	"strings"
 	"sync"
 	"time"
 )
 
 const (
-	// How long a survey waits for further members after the first has responded; and the same
-	// while fewer than a majority of the endpoints have confirmed the cluster.
-	surveyGrace      = 50 * time.Millisecond
-	firstSurveyGrace = 500 * time.Millisecond
-	// Between two surveys. Without a quorum, every member fails at once.
-	surveyPause = 50 * time.Millisecond
-	// For this long, a member that has failed is chosen only if no other responds.
-	quarantine      = 3 * time.Second
-	refreshInterval = 10 * time.Second
+	// For this long after a failure, a successful probe does not restore an address's rank.
+	quarantine = 3 * time.Second
+	// An address that leaves a probe unanswered for this long comes last.
+	silentAfter = time.Second
+	// After this many refusals in a row, it is not just one member behind a balancer that refuses.
+	refusalsMax = 5
 )
 
+// Its times are by uptime, and 0 means never.
 type directory struct {
 	client     *Client
 	configured []string
 
-	mu       sync.Mutex
-	chosen   *view             // of the last survey that succeeded. Its cluster never changes.
-	usable   bool              // the chosen member has not failed since
-	listed   map[string]string // the endpoints that surveys have shown, by member id
-	failedAt map[string]time.Time
-	running  *survey
-	surveyed time.Time // when the last survey ended
+	mu      sync.Mutex
+	origin  *view             // decided the cluster; nil until then, and never replaced
+	targets []*target         // the configured and the listed addresses
+	chosen  *target           // set with origin
+	roams   bool              // addresses that are not configured may be chosen
+	listed  map[string]string // the members' endpoints, by id
+	changed chan struct{}     // closed and replaced when a probe ends
+
+	firstViewAt time.Duration
+	refusal     *Error // for the calls that were waiting in pick at refusedAt
+	refusedAt   time.Duration
+
+	olderAt time.Duration // see greets
 }
 
-type survey struct {
-	done chan struct{}
-	err  *Error // set before done is closed
+// A target is what is known of one address, under the directory's mutex.
+type target struct {
+	address  string
+	seen     *view         // by the last successful probe
+	checks   bool          // a probe has met a member that checks clusterHeader
+	err      *Error        // of the last attempt or probe
+	refusals int           // errors in a row that are not transient
+	failedAt time.Duration // of an attempt
+
+	probeFailed bool          // and nothing has succeeded since
+	askedAt     time.Duration // the start of the first probe since the last result
+	resultOf    time.Duration // the start of the newest probe that has ended
+	nextProbe   time.Duration
 }
 
-// pick returns the address and the token for an attempt.
-func (d *directory) pick(ctx context.Context) (address, token string, err *Error) {
-	for {
+func newDirectory(c *Client, configured []string) *directory {
+	d := &directory{client: c, configured: configured, changed: make(chan struct{})}
+	for _, address := range configured {
+		d.targets = append(d.targets, &target{address: address})
+	}
+	return d
+}
+
+// pick returns the address and the token for an attempt. It waits for probes while the cluster is
+// unknown, a login is needed, or nothing accepts connections.
+func (d *directory) pick(ctx context.Context) (*target, string, *Error) {
+	for began := uptime(); ctx.Err() == nil; {
+		if err := d.client.login.refused(); err != nil {
+			return nil, "", err
+		}
 		token, ready := d.client.login.current()
 		d.mu.Lock()
-		if d.usable && ready {
+		if d.origin == nil {
+			d.decideCluster()
+		}
+		if d.refusedAt >= began {
 			defer d.mu.Unlock()
-			return d.chosen.address, token, nil
+			return nil, "", d.refusal.clone()
 		}
-		if d.running == nil {
-			d.startSurvey()
+		if d.origin == nil || !ready || d.chosen.isDown() {
+			d.survey(nil)
+		} else if d.chosen.askedAt == 0 || d.chosen.silence() > surveyGrace {
+			defer d.mu.Unlock()
+			return d.chosen, token, nil
 		}
-		running := d.running
+		changed := d.changed
 		d.mu.Unlock()
 		select {
-		case <-running.done:
+		case <-changed:
+		case <-time.After(probePause):
 		case <-ctx.Done():
-			return "", "", contextError(ctx, newError(ErrUnreachable, "no member of %s has responded", d.client.config.Endpoints))
-		}
-		if running.err != nil {
-			own := *running.err
-			return "", "", &own
 		}
 	}
+	return nil, "", contextError(ctx, d.explain())
 }
 
-func (d *directory) fail(address string) {
+// succeed records that a member has served a request.
+func (d *directory) succeed(t *target) {
 	d.mu.Lock()
-	d.failedAt[address] = time.Now()
-	wasChosen := d.usable && d.chosen.address == address
-	d.usable = d.usable && !wasChosen
+	defer d.mu.Unlock()
+	t.note(nil)
+	t.probeFailed = false
+}
+
+// fail records the failure of an attempt, and reports whether another can succeed.
+func (d *directory) fail(t *target, sent time.Duration, err *Error) bool {
+	d.mu.Lock()
+	isNews := sent >= t.failedAt // one fault fails all attempts in progress
+	wasChosen := t == d.chosen
+	if isNews {
+		t.note(err)
+		t.failedAt, d.roams = uptime(), true
+		// Without an alternative, a probe would only take the retry's turn in a round robin.
+		if d.count(func(other *target) bool { return other != t && other.seen != nil }) == 0 {
+			d.survey(t)
+		} else {
+			d.survey(nil)
+		}
+		d.choose()
+	}
+	hopeless := d.allRefuse()
 	d.mu.Unlock()
-	if wasChosen {
+	if isNews && wasChosen {
 		d.client.transport.CloseIdleConnections() // they may be dead too
 	}
+	return err.transient || !hopeless
 }
 
-// moveOn looks for another member than one that is draining. That one still serves, so no request
-// waits for the survey.
+// moveOn looks for a better member than one that still serves.
 func (d *directory) moveOn() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.running == nil {
-		d.startSurvey()
-	}
-}
-
-// dial opens a connection for the transport, to a member that a survey has chosen.
-func (d *directory) dial(ctx context.Context, _, address string) (net.Conn, error) {
-	link, _, err := d.client.connect(ctx, address, d.known())
-	return link, asError(err)
+	d.roams = true
+	d.survey(nil)
 }
 
 func (d *directory) known() *view {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.chosen
+	return d.origin
 }
 
-// refresh follows changes of the leader and of the members. Over time, all configured endpoints
-// may be replaced.
-func (d *directory) refresh() {
-	for c := d.client; sleep(c.background, refreshInterval); {
-		if d.known() == nil {
-			continue
-		}
-		ctx, cancel := context.WithTimeout(c.background, c.config.Timeout)
-		var seen view
-		err := c.send(ctx, viewRequest(), &seen)
-		cancel()
-		d.mu.Lock()
-		if err == nil && d.running == nil && !reflect.DeepEqual(seen.Members, d.chosen.Members) {
-			d.startSurvey()
-		}
-		d.mu.Unlock()
+// greets reports whether there are older members, which ignore clusterHeader. Each new connection
+// must then be asked for its cluster first.
+func (d *directory) greets() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.olderAt != 0
+}
+
+// noteVersion records whether a member's response had clusterHeader.
+func (d *directory) noteVersion(checks bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !checks {
+		d.olderAt = uptime()
+	} else if d.olderAt != 0 && uptime()-d.olderAt > time.Minute {
+		d.olderAt = 0
 	}
 }
 
-// startSurvey needs the mutex.
-func (d *directory) startSurvey() {
-	addresses, known := d.configured[:len(d.configured):len(d.configured)], d.chosen
-	for _, endpoint := range d.listed {
-		if !contains(addresses, endpoint) {
-			addresses = append(addresses, endpoint)
-		}
-	}
-	running := &survey{done: make(chan struct{})}
-	d.running = running
-	pause := surveyPause - time.Since(d.surveyed)
-	d.client.spawn(func() {
-		sleep(d.client.background, pause)
-		views, failures := d.probe(addresses, known)
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		if len(views) == 0 {
-			running.err = summarize(failures, known == nil)
-		} else {
-			running.err = d.choose(views)
-		}
-		d.running, d.surveyed = nil, time.Now()
-		close(running.done)
-	})
-}
-
-// probe returns the views of the members that respond soon. With a known view, only those of its
-// cluster count.
-func (d *directory) probe(addresses []string, known *view) (views []*view, failures []*Error) {
-	ctx, cancel := context.WithCancel(d.client.background)
-	defer cancel()
-	var mu sync.Mutex
-	var probes sync.WaitGroup
-	var grace *time.Timer
-	for _, address := range addresses {
-		probes.Add(1)
-		go func(address string) {
-			defer probes.Done()
-			link, seen, err := d.client.connect(ctx, address, known)
-			if err == nil {
-				link.Close()
+// explain says why pick has found no address.
+func (d *directory) explain() *Error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	code, messages := ErrUnreachable, []string(nil)
+	for _, t := range d.targets {
+		if t.err == nil {
+			messages = append(messages, t.address+" has not responded")
+		} else if !contains(messages, t.err.Message) {
+			messages = append(messages, t.err.Message)
+			if t.err.Code != ErrUnreachable && (t.err.transient || d.origin == nil) {
+				code = t.err.Code
 			}
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				failures = append(failures, err)
-				return
-			}
-			if views = append(views, seen); grace == nil {
-				grace = time.AfterFunc(firstSurveyGrace, cancel)
-			}
-			if known != nil || 2*len(views) > len(addresses) {
-				grace.Reset(surveyGrace)
-			}
-		}(address)
+		}
 	}
-	probes.Wait()
-	return views, failures
+	return newError(code, "%s", strings.Join(messages, "; "))
 }
 
-// choose needs the mutex.
-func (d *directory) choose(views []*view) *Error {
-	// Members that were started without --initial-cluster each form a cluster, and each would grant
-	// the same lock. But a member that has lost its disk is only an isolated fault.
-	votes := map[string]int{}
-	main := views[0]
-	for _, each := range views {
-		votes[each.Cluster]++
-		if lead := votes[each.Cluster] - votes[main.Cluster]; lead > 0 || (lead == 0 && len(each.Members) > len(main.Members)) {
-			main = each
-		}
-	}
-	for address, failed := range d.failedAt {
-		if time.Since(failed) > quarantine {
-			delete(d.failedAt, address)
-		}
-	}
-	best := main
-	for _, each := range views {
-		failed, bestFailed := d.failedAt[each.address], d.failedAt[best.address]
-		switch {
-		case each.Cluster != main.Cluster && !main.lists(each.address):
-			return foreignError(each, main)
-		case each.Cluster != main.Cluster:
-		case failed.Before(bestFailed), failed.Equal(bestFailed) && each.rank() > best.rank():
-			best = each
-		}
-	}
-	d.chosen, d.usable = best, true
-	d.remember(best)
-	return nil
-}
+// The rest of this file needs the mutex.
 
-// remember needs the mutex. A member that has just restarted may know no endpoints, and one without
-// a leader may have an old list. Neither must make the client forget a member.
-func (d *directory) remember(seen *view) {
-	earlier := d.listed
-	if seen.Leader != "" || earlier == nil {
-		d.listed = map[string]string{}
-	}
-	for _, member := range seen.Members {
-		if member.Endpoint != "" {
-			d.listed[member.ID] = member.Endpoint
-		} else if endpoint, found := earlier[member.ID]; found {
-			d.listed[member.ID] = endpoint
+func (d *directory) choose() {
+	for _, t := range d.targets {
+		if t.seen != nil && (d.roams || contains(d.configured, t.address)) && (d.chosen == nil || t.beats(d.chosen)) {
+			d.chosen = t
 		}
 	}
 }
 
-func (v *view) lists(address string) bool {
-	for _, member := range v.Members {
-		if member.Endpoint == address {
-			return true
+func (d *directory) count(matches func(*target) bool) (n int) {
+	for _, t := range d.targets {
+		if matches(t) {
+			n++
 		}
 	}
-	return false
+	return n
 }
 
-// rank prefers the leader, which forwards nothing, to a voter that knows a leader, and that to the
-// rest. A learner may have no data yet. A draining member comes after all that know a leader.
-func (v *view) rank() int {
-	for _, member := range v.Members {
-		if member.ID == v.Member && v.Leader != "" {
-			if v.Draining {
-				return 1
-			}
-			return 2 + map[string]int{"leader": 2, "voter": 1}[member.Role]
-		}
-	}
-	return 0
+// A running client outlasts members that refuse it while others are only down.
+func (d *directory) allRefuse() bool {
+	return d.count(func(t *target) bool { return t.refusals < refusalsMax }) == 0
 }
 
-func foreignError(other, own *view) *Error {
-	return newError(ErrWrongCluster, "%s belongs to another cluster than %s did: was --initial-cluster forgotten?",
-		other.address, own.address)
+func (t *target) beats(other *target) bool {
+	switch {
+	case t.isDown() != other.isDown():
+		return other.isDown()
+	case t.isSuspect() != other.isSuspect():
+		return other.isSuspect()
+	case t.failedAt != other.failedAt:
+		return t.failedAt < other.failedAt
+	case t.seen.rank() != other.seen.rank():
+		return t.seen.rank() > other.seen.rank()
+	}
+	return t.askedAt == 0 && other.askedAt != 0
 }
 
-// summarize explains a survey that found no member. A running client outlasts members that refuse
-// it while others are only down, unless they refuse its credentials.
-func summarize(failures []*Error, first bool) *Error {
-	var refusal, passing *Error
-	var messages []string
-	for _, each := range failures {
-		if !contains(messages, each.Message) {
-			messages = append(messages, each.Message)
-		}
-		if !each.transient && (refusal == nil || each.Code == ErrUnauthenticated) {
-			refusal = each
-		} else if each.transient && (passing == nil || each.Code != ErrUnreachable) {
-			passing = each
-		}
+func (t *target) note(err *Error) {
+	t.err = err.clone()
+	if t.refusals++; err == nil || err.transient {
+		t.refusals = 0
 	}
-	if refusal != nil && (first || passing == nil || refusal.Code == ErrUnauthenticated) {
-		return refusal
+}
+
+func (t *target) isDown() bool {
+	if t.err == nil {
+		return false
 	}
-	passing.Message, passing.Outcome = strings.Join(messages, "; "), NotApplied
-	return passing
+	var failure *net.OpError
+	return errors.As(t.err, &failure) && failure.Op == "dial"
+}
+
+func (t *target) isSuspect() bool { return t.probeFailed || t.silence() > silentAfter }
+
+func (t *target) silence() time.Duration {
+	if t.askedAt == 0 {
+		return 0
+	}
+	return uptime() - t.askedAt
 }

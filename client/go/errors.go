@@ -19,6 +19,9 @@ type Error struct {
 
 	cause      error
 	transient  bool          // a later attempt may succeed
+	unwelcome  bool          // the address refuses this client, whatever it asks
+	stranger   bool          // the response was not a member's
+	lost       bool          // the loss of a hold has ended the call's context
 	retryAfter time.Duration // as the member asks
 }
 
@@ -29,14 +32,16 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("coord: %s (%s, outcome %s)", e.Message, string(e.Code), string(e.Outcome))
 }
 
-// Is reports whether target is the error's Code or Outcome.
-func (e *Error) Is(target error) bool { return target == e.Code || target == e.Outcome }
+// Is reports whether target is the error's Code or Outcome, or ErrLockLost if a loss ended the call.
+func (e *Error) Is(target error) bool {
+	return target == e.Code || target == e.Outcome || (e.lost && target == ErrLockLost)
+}
 
 // Unwrap returns ErrLockLost, the context's error, the network's error or nil.
 func (e *Error) Unwrap() error { return e.cause }
 
 // ErrLockLost matches every error that reports the loss of a lock, a leadership or a Lease.
-// The error's Code gives the cause.
+// The error's Code gives the cause, or is ErrCancelled if the loss ended the context of a call.
 var ErrLockLost = errors.New("coord: the lock was lost")
 
 // An Outcome says whether a failed write has taken effect.
@@ -103,6 +108,23 @@ func newError(code Code, format string, arguments ...any) *Error {
 	return &Error{Code: code, Outcome: NotApplied, Message: fmt.Sprintf(format, arguments...)}
 }
 
+func (e *Error) clone() *Error {
+	if e == nil {
+		return nil
+	}
+	own := *e
+	return &own
+}
+
+// isLocal reports whether the error is a fault of one member or of the way to it, and no verdict on
+// the request.
+func (e *Error) isLocal() bool {
+	return e.transient || e.stranger || e.Code == ErrTLS || e.Code == ErrInternal
+}
+
+// isDenial reports whether the user lacks a right.
+func (e *Error) isDenial() bool { return e.Code == ErrPermissionDenied && !e.unwelcome }
+
 func networkError(code Code, address string, cause error) *Error {
 	err := newError(code, "%s: %v", address, cause)
 	err.transient = true
@@ -122,6 +144,8 @@ func contextError(ctx context.Context, last *Error) *Error {
 		if last != nil {
 			err.Code, err.Message = last.Code, last.Message
 		}
+	} else if loss, _ := ctx.Value(lossKey{}).(*Error); loss != nil {
+		err.Message, err.lost = "the context ended with a loss: "+loss.Message, true
 	}
 	err.cause = ctx.Err()
 	return err

@@ -2,6 +2,7 @@ package coord
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"sync"
@@ -34,12 +35,14 @@ type hold struct {
 func newHold(parent context.Context, s *session, wanted claim, token uint64) (*hold, *Error) {
 	h := &hold{session: s, claim: wanted, token: token, confirmed: token}
 	h.ctx, h.cancel = context.WithCancel(parent)
+	s.check()
 	s.mu.Lock()
-	if s.err == nil {
+	err := s.err
+	if err == nil {
 		s.hold = h
 	}
 	s.mu.Unlock()
-	if err := s.check(); err != nil {
+	if err != nil {
 		h.cancel()
 		return nil, err
 	}
@@ -53,7 +56,8 @@ func newHold(parent context.Context, s *session, wanted claim, token uint64) (*h
 }
 
 // Context returns the context for the work. It ends at a loss, at the release, and with the
-// context that was used to acquire it. After a loss, Err has the cause.
+// context that was used to acquire it. After a loss, Err has the cause, and a call that fails
+// because this context has ended matches ErrLockLost.
 func (h *hold) Context() context.Context { return holdContext{h.ctx, h} }
 
 // Held reports whether Err is nil.
@@ -93,6 +97,18 @@ func (c holdContext) Err() error {
 	return c.Context.Err()
 }
 
+// The key for the *Error of a lost hold that a context derives from.
+type lossKey struct{}
+
+func (c holdContext) Value(key any) any {
+	if key == (lossKey{}) {
+		if err := c.hold.Err(); errors.Is(err, ErrLockLost) {
+			return err
+		}
+	}
+	return c.Context.Value(key)
+}
+
 // end ends the context, then calls giveUp unless it is too late. It does so once.
 func (h *hold) end(giveUp func() *Error) error {
 	s := h.session
@@ -111,7 +127,7 @@ func (h *hold) end(giveUp func() *Error) error {
 	s.mu.Unlock()
 	if first && h.lost != nil {
 		h.releaseErr = h.lost
-		s.discard()
+		s.client.pool.withdraw(s, h.claim)
 	} else if first {
 		h.releaseErr = asError(giveUp())
 	}
@@ -130,10 +146,9 @@ func (h *hold) broken() {
 
 // verify asks whether the lock is still held. Until that is known, a renewal must not count.
 func (h *hold) verify(ctx context.Context, limit time.Duration) *Error {
-	var shown lockResponse
 	r := h.claim.request(http.MethodGet, arguments{})
 	r.limit = limit
-	err := h.session.client.send(ctx, r, &shown)
+	shown, err := sendUrgently[lockResponse](ctx, h.session.client, r)
 	if err != nil && err.Code != ErrLockNotFound && err.Code != ErrNoLeaderElected {
 		return err
 	}

@@ -77,10 +77,11 @@ func (c *Client) Lease(ctx context.Context, ttl time.Duration) (*Lease, error) {
 func (l *Lease) ID() LeaseID { return l.session.id }
 
 // Revoke ends the lease, and deletes its keys. The error matches ErrLockLost if it was lost before.
+// After any other error, the client keeps trying.
 func (l *Lease) Revoke() error {
 	return l.end(func() *Error {
 		l.session.discard()
-		<-l.session.finished
+		<-l.session.tried
 		return l.session.revokeErr
 	})
 }

@@ -9,9 +9,6 @@ import (
 	"time"
 )
 
-// The length of a waiter's long poll: short enough to notice a hung member.
-const lockPoll = 2 * time.Second
-
 // A Lock is held until Release, or until it is lost. The holder learns of a loss before anybody
 // else can have the lock, unless an operator breaks it or the machine's clock stops. Only fencing
 // covers every case: see Guard and Token.
@@ -31,6 +28,8 @@ type claim struct {
 }
 
 // Wait limits the wait, after which the call fails with ErrLockBusy. With 0 it does not wait.
+// If no member responds, the call ends half a second after the limit, but not before 1.5 s; with
+// 0, after Config.Timeout.
 func Wait(limit time.Duration) LockOption { return func(c *claim) { c.wait = &limit } }
 
 // TTL sets how long the lock outlives a dead holder, instead of Config.TTL.
@@ -50,7 +49,7 @@ func Take(k int) LockOption { return func(c *claim) { c.more["take"] = k } }
 func Delay(delay time.Duration) LockOption { return func(c *claim) { c.delay = delay } }
 
 // Lock waits for a lock, in the order of arrival. Two goroutines exclude each other like two
-// processes. Once it is queued, the wait outlasts any outage.
+// processes. Once the request may have reached the cluster, the wait outlasts any outage.
 //
 // The end of ctx ends the wait, and later the lock's Context, but only Release releases the lock.
 // So limit the wait with Wait rather than with a deadline.
@@ -71,8 +70,8 @@ func (c *Client) LockAll(ctx context.Context, names []string, options ...LockOpt
 func (l *Lock) Token() uint64 { return l.token }
 
 // Release ends the lock's Context and releases the lock, so stop the work first. The error matches
-// ErrLockLost if the lock was lost before. After any other error, the client keeps trying, and the lock
-// ends with its TTL at the latest. Further calls return the same result.
+// ErrLockLost if the lock was lost before. After any other error, the client keeps trying until
+// the cluster responds or the client is closed. Further calls return the same result.
 func (l *Lock) Release() error {
 	return l.end(func() *Error {
 		s := l.session
@@ -83,7 +82,7 @@ func (l *Lock) Release() error {
 			s.client.pool.put(s)
 			return nil
 		}
-		s.discard()
+		s.client.pool.withdraw(s, l.claim)
 		if err.Outcome == NotApplied && (err.Code.isVerdict() || err.Code == ErrSessionExpired) {
 			err.cause = ErrLockLost
 		}
@@ -91,123 +90,19 @@ func (l *Lock) Release() error {
 	})
 }
 
-func (c *Client) acquire(parent context.Context, wanted claim, options []LockOption) (*Lock, error) {
-	wanted.ttl = c.config.TTL
-	for _, apply := range options {
-		apply(&wanted)
-	}
-	ctx, unbind := c.bind(parent)
-	defer unbind()
-	w := waiter{claim: wanted, began: time.Now()}
-	for {
-		s, err := c.pool.borrow(ctx, wanted.ttl)
-		if err == nil {
-			var token uint64
-			var held *hold
-			if token, err = w.await(ctx, s); err == nil {
-				if held, err = newHold(parent, s, wanted, token); err == nil {
-					return &Lock{held}, nil
-				}
-			}
-			if err.Code == ErrLockBusy {
-				c.pool.put(s)
-			} else {
-				s.discard() // it may be queued, or even hold the lock
-			}
-		}
-		if !w.outlasts(ctx, err) {
-			failure := *err
-			if failure.cause == ErrLockLost { // the caller has held nothing
-				failure.cause = nil
-			}
-			return nil, &failure
-		}
-	}
-}
-
-type waiter struct {
-	claim
-	began    time.Time
-	queued   bool // at some time
-	replaced bool // a session has ended under it
-}
-
-// left returns how much of the wait remains, or more than a poll if it has no limit.
-func (w *waiter) left() time.Duration {
-	if w.wait == nil {
-		return 2 * lockPoll
-	}
-	return *w.wait - time.Since(w.began)
-}
-
-// outlasts reports whether to go on with another session. An idle one may have ended unnoticed.
-func (w *waiter) outlasts(ctx context.Context, err *Error) bool {
-	ended := err.Code == ErrSessionExpired || err.Code == ErrLeaseNotFound
-	if ended && !w.replaced {
-		w.replaced = true
-		return true
-	}
-	return (ended || err.transient) && w.queued && w.left() > 0 && ctx.Err() == nil
-}
-
-// await returns the token. After ErrLockBusy, the session is not queued.
-func (w *waiter) await(ctx context.Context, s *session) (uint64, *Error) {
-	for {
-		r := w.poll(s)
-		var state struct{ Token uint64 }
-		attempts, cancel := context.WithTimeout(ctx, r.wait+s.client.config.Timeout)
-		err := s.write(attempts, r, &state)
-		cancel()
-		switch {
-		case err == nil && state.Token != 0:
-			return state.Token, nil
-		case err == nil || err.Code == errLockCancelled:
-			w.queued = true
-		case !err.transient || !w.queued || w.left() <= 0 || ctx.Err() != nil:
-			return 0, err
-		}
-		if err := s.check(); err != nil {
-			return 0, err
-		}
-	}
-}
-
-// poll returns the next request. The last one leaves the queue when its wait ends.
-func (w *waiter) poll(s *session) *request {
-	fields := arguments{"session": s.id}
-	for name, value := range w.more {
-		fields[name] = value
-	}
-	if w.delay != 0 {
-		fields["delay"] = formatDuration(w.delay)
-	}
-	r := &request{method: http.MethodPost, path: w.kind + "s/"}
-	if left := w.left(); left > lockPoll {
-		// The first request returns at once, so that the waiter knows that it is queued.
-		if fields["keep_place"] = true; w.queued {
-			r.wait = lockPoll
-		}
-	} else if w.queued || *w.wait > 0 {
-		r.wait = clamp(left, time.Millisecond, lockPoll)
-	}
-	fields["wait"] = formatDuration(r.wait)
-	if len(w.names) == 1 {
-		fields["name"] = blob(w.names[0])
-	} else {
-		names := make([]blob, len(w.names))
-		for i, name := range w.names {
-			names[i] = blob(name)
-		}
-		fields["names"] = names
-	}
-	r.body = jsonBody(fields)
-	return r
-}
-
 // request addresses the claim. Any of several names stands for all.
 func (c claim) request(method string, query arguments) *request {
 	query["name"] = c.names[0]
 	return &request{method: method, path: c.kind + "s/", query: query}
+}
+
+func (c claim) overlaps(other claim) bool {
+	for _, name := range c.names {
+		if c.kind == other.kind && contains(other.names, name) {
+			return true
+		}
+	}
+	return false
 }
 
 func (c claim) String() string {

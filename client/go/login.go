@@ -6,23 +6,30 @@ package coord
 import (
 	"context"
 	"net/http"
+	"os"
+	"strings"
 	"sync"
 	"time"
 )
 
 type login struct {
 	client *Client
-	turn   chan struct{} // has an element while a password is being verified
+	file   string // has the password; may be empty
+	// A file with "CURRENT ORIGINAL", in which coordctl replaces the token of its command; may be empty.
+	tokenUpdates string
 
-	mu      sync.Mutex
-	token   string
-	ready   bool          // no login is needed. Without access control, one may give no token.
-	renewAt time.Duration // by uptime
+	mu       sync.Mutex
+	password string
+	token    string
+	ready    bool          // no login is needed. Without access control, one may give no token.
+	renewAt  time.Duration // by uptime
 	// A wrong password is tried again only after a growing pause, to stay below the members' limit
 	// on failed logins.
-	refusal *Error
-	retryAt time.Time
-	pause   time.Duration
+	refusal               *Error
+	refusedSince, retryAt time.Time
+
+	running   int       // logins in progress
+	startedAt time.Time // of the last one
 }
 
 type loginResponse struct {
@@ -30,9 +37,13 @@ type loginResponse struct {
 	TTLMs int64 `json:"ttl_ms"`
 }
 
-func newLogin(c *Client) *login {
-	return &login{client: c, turn: make(chan struct{}, 1), token: c.config.Token,
+func newLogin(c *Client, file string) *login {
+	l := &login{client: c, file: file, password: c.config.Password, token: c.config.Token,
 		ready: c.config.Token != "" || c.config.Password == ""}
+	if !c.config.IgnoreEnvironment {
+		l.tokenUpdates = os.Getenv("COORDCTL_TOKEN_UPDATES")
+	}
+	return l
 }
 
 func (l *login) current() (token string, ready bool) {
@@ -43,55 +54,96 @@ func (l *login) current() (token string, ready bool) {
 
 // forget drops a token that a member has refused, and reports whether another can be had.
 func (l *login) forget(token string) bool {
-	if l.client.config.Password == "" {
-		return false
-	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.client.config.Password == "" {
+		content, _ := os.ReadFile(l.tokenUpdates)
+		if tokens := strings.Fields(string(content)); len(tokens) == 2 && tokens[1] == l.client.config.Token {
+			l.token = tokens[0]
+		}
+		return l.token != token
+	}
 	if l.token == token {
 		l.token, l.ready = "", false
 	}
 	return true
 }
 
-// logIn returns a token, from this connection unless another one gets it first.
-func (l *login) logIn(ctx context.Context, link *connection) (string, *Error) {
-	config := l.client.config
-	patience, cancel := context.WithTimeout(ctx, greetTimeout)
-	defer cancel()
-	select {
-	case l.turn <- struct{}{}:
-		defer func() { <-l.turn }()
-	case <-patience.Done(): // the other connection's member may have no quorum
+// mayRecover reports whether a file can replace refused credentials.
+func (l *login) mayRecover() bool {
+	if l.client.config.Password == "" {
+		return l.tokenUpdates != ""
 	}
-	link.SetDeadline(time.Now().Add(greetTimeout + config.Timeout))
-	l.mu.Lock()
-	if l.ready {
-		defer l.mu.Unlock()
-		return l.token, nil
-	}
-	if time.Now().Before(l.retryAt) {
-		defer l.mu.Unlock()
-		refusal := *l.refusal
-		return "", &refusal
-	}
-	l.mu.Unlock()
+	return l.file != ""
+}
 
-	var granted loginResponse
-	body := jsonBody(arguments{"user": config.User, "password": blob(config.Password)})
-	r := &request{method: http.MethodPost, path: "login", body: body, sent: uptime()}
-	err := link.exchange(r, "", &granted)
+// refused returns the last refusal during its pause, unless the file has another password by now.
+func (l *login) refused() *Error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err == nil {
-		l.token, l.ready, l.pause = granted.Token, true, 0
-		l.renewAt = r.sent + granted.renewAfter()
-	} else if err.Code == ErrUnauthenticated {
-		refusal := *err
-		l.pause = clamp(2*l.pause, time.Second, time.Minute)
-		l.refusal, l.retryAt = &refusal, time.Now().Add(l.pause)
+	if l.refusal != nil && l.file != "" {
+		if password, err := readPasswordFile(l.file); err == nil && password != l.password {
+			l.password, l.refusal = password, nil
+		}
 	}
-	return granted.Token, err
+	if l.refusal == nil || time.Now().After(l.retryAt) {
+		return nil
+	}
+	return l.refusal.clone()
+}
+
+// logIn returns a token, from this connection unless another one gets it first.
+func (l *login) logIn(ctx context.Context, link *connection) (string, *Error) {
+	for {
+		if token, ready := l.current(); ready {
+			return token, nil
+		}
+		if err := l.refused(); err != nil {
+			return "", err
+		}
+		if password, ok := l.takeTurn(); ok {
+			if err := l.try(ctx, link, password); err != nil && err.Code != ErrUnauthenticated {
+				return "", err
+			}
+		} else if !sleep(ctx, backoffMin) {
+			return "", networkError(ErrUnreachable, link.address, ctx.Err())
+		}
+	}
+}
+
+// Each login costs a member a hash, so one joins others only if their members may be hung.
+func (l *login) takeTurn() (password string, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.ready || time.Since(l.startedAt) < time.Duration(l.running)*overlapAfter {
+		return "", false
+	}
+	l.running, l.startedAt = l.running+1, time.Now()
+	return l.password, true
+}
+
+// try ends the turn.
+func (l *login) try(ctx context.Context, link *connection, password string) *Error {
+	var granted loginResponse
+	body := jsonBody(arguments{"user": l.client.config.User, "password": blob(password)})
+	r := &request{method: http.MethodPost, path: "login", body: body, sent: uptime()}
+	err := link.exchange(ctx, r, "", &granted)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.running--
+	switch {
+	case l.ready:
+	case err == nil:
+		l.token, l.ready, l.refusal = granted.Token, true, nil
+		l.renewAt = r.sent + granted.renewAfter()
+	case err.Code == ErrUnauthenticated && password == l.password:
+		if l.refusal == nil {
+			l.refusedSince = time.Now()
+		}
+		l.refusal = err.clone()
+		l.retryAt = time.Now().Add(clamp(time.Since(l.refusedSince)/4, time.Second, time.Minute))
+	}
+	return err
 }
 
 func (r loginResponse) renewAfter() time.Duration {
@@ -120,7 +172,9 @@ func (l *login) keepAlive() {
 		r := &request{method: http.MethodPost, path: "login/renew"}
 		// After a refusal, renewed is empty, which delays the next attempt.
 		err := c.send(c.background, r, &renewed)
-		if err != nil {
+		if err != nil && err.isLocal() {
+			continue
+		} else if err != nil {
 			r.sent = uptime()
 		}
 		l.mu.Lock()
@@ -133,7 +187,7 @@ func (l *login) keepAlive() {
 
 // logOut ends a token that only this client knows. One that is left expires.
 func (l *login) logOut(ctx context.Context) {
-	if token, _ := l.current(); token != "" && token != l.client.config.Token {
+	if token, _ := l.current(); token != "" && token != l.client.config.Token && l.client.config.Password != "" {
 		l.client.send(ctx, &request{method: http.MethodPost, path: "logout"}, nil)
 	}
 }

@@ -4,17 +4,21 @@ package coord
 
 import (
 	"context"
+	"errors"
 	"io"
 	"math/rand"
+	"net"
 	"net/http"
 	"net/http/httptrace"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 )
 
 const (
-	// How long a member may be silent in a first attempt. It doubles with each that times out.
+	// How long a first attempt may take to connect, and then how long the member may be silent. It
+	// doubles with each attempt that times out.
 	attemptTimeout = time.Second
 	// A member that has not responded in this time when the caller's deadline passes counts as
 	// failed. Otherwise callers with short deadlines would never fail over.
@@ -22,8 +26,13 @@ const (
 	// An attempt gets another second for each of these in its body.
 	uploadBytesPerSecond = 256 << 10
 
+	// How many attempts of an urgent request may be in progress.
+	urgentAttemptsMax = 3
+
 	backoffMin = 5 * time.Millisecond
 	backoffMax = 200 * time.Millisecond
+	// Before a holder or a waiter repeats a call that has failed.
+	retryPause = 250 * time.Millisecond
 )
 
 type request struct {
@@ -34,10 +43,11 @@ type request struct {
 	number string        // "SESSION/NUMBER" of a numbered write
 	stream bool          // a watch, whose result is an *io.ReadCloser
 	wait   time.Duration // how long the member may delay the response on purpose
-	limit  time.Duration // instead of attemptTimeout, and without doubling
+	limit  time.Duration // instead of attemptTimeout
+	spare  bool          // one attempt for each limit, which does not double
 
 	// Of the last attempt.
-	address  string
+	target   *target
 	sent     time.Duration // by uptime
 	revision uint64        // the header Coord-Revision
 }
@@ -48,21 +58,38 @@ func (c *Client) send(ctx context.Context, r *request, result any) *Error {
 	return c.sendUntil(ctx, ctx, r, result)
 }
 
+// sendUrgently is send for a request that a hold depends on, and that has a limit. Its attempts
+// overlap: few would fit into a TTL in sequence, and a balancer may give them all to a hung member.
+func sendUrgently[T any](ctx context.Context, c *Client, r *request) (result T, err *Error) {
+	var first sync.Once
+	original := *r
+	race(ctx, urgentAttemptsMax, r.limit/urgentAttemptsMax, func(ctx context.Context, i int) bool {
+		var response T
+		own := original
+		own.spare = i > 0
+		failure := c.send(ctx, &own, &response)
+		first.Do(func() { *r, result, err = own, response, failure })
+		return true
+	})
+	return result, err
+}
+
 // sendUntil is send with a longer context for the attempts, which a stream needs.
 func (c *Client) sendUntil(ctx, attempts context.Context, r *request, result any) *Error {
 	var last *Error
 	inDoubt := false // an attempt may have been applied
 	limit, backoff := attemptTimeout, backoffMin
+	if r.limit != 0 {
+		limit = r.limit
+	}
+	limitMax := limit + c.config.Timeout
 	for ctx.Err() == nil {
-		if r.limit != 0 {
-			limit = r.limit
-		}
-		address, token, err := c.directory.pick(ctx)
+		chosen, token, err := c.directory.pick(ctx)
 		if deadline, ok := ctx.Deadline(); ok && r.stream {
 			limit = clamp(time.Until(deadline), 0, limit)
 		}
 		if err == nil {
-			err = c.attempt(attempts, address, token, r, limit, result)
+			err = c.attempt(attempts, chosen, token, r, limit, result)
 		}
 		if err == nil {
 			return nil
@@ -79,11 +106,13 @@ func (c *Client) sendUntil(ctx, attempts context.Context, r *request, result any
 			return err
 		}
 		inDoubt = inDoubt || err.Outcome != NotApplied
-		if last == nil || ctx.Err() == nil {
+		if last == nil || ctx.Err() == nil || (chosen == nil && last.Code == ErrUnreachable) {
 			last = err
 		}
-		if err.Code == ErrDeadlineExceeded {
-			limit = clamp(2*limit, 0, attemptTimeout+c.config.Timeout)
+		if r.spare {
+			sleep(ctx, r.sent+limit-uptime())
+		} else if err.Code == ErrDeadlineExceeded {
+			limit = clamp(2*limit, 0, limitMax)
 		}
 		sleep(ctx, err.retryAfter+time.Duration(rand.Int63n(int64(backoff))))
 		backoff = clamp(2*backoff, backoffMin, backoffMax)
@@ -95,47 +124,66 @@ func (c *Client) sendUntil(ctx, attempts context.Context, r *request, result any
 	return err
 }
 
+// mayPass reports whether waiting can mend the failure of a call.
+func (c *Client) mayPass(err *Error) bool {
+	return err.isLocal() || (err.Code == ErrUnauthenticated && c.login.mayRecover())
+}
+
 // attempt sends the request once, and reports a failure of the member to the directory.
-func (c *Client) attempt(ctx context.Context, address, token string, r *request, limit time.Duration, result any) *Error {
-	r.address, r.sent = address, uptime()
+func (c *Client) attempt(ctx context.Context, chosen *target, token string, r *request, limit time.Duration, result any) *Error {
+	r.target, r.sent = chosen, uptime()
 	err := c.roundTrip(ctx, token, r, limit, result)
 	switch {
 	case err == nil || err.Code == ErrOverloaded:
+		c.directory.succeed(chosen)
 	case ctx.Err() != nil:
 		if ctx.Err() == context.DeadlineExceeded && uptime()-r.sent > r.wait+suspectAfter {
-			c.directory.fail(address)
+			c.directory.fail(chosen, r.sent, err)
 		}
 	case err.Code == ErrUnauthenticated:
 		err.transient = c.login.forget(token)
-	case err.transient:
-		c.directory.fail(address)
+	case err.unwelcome || err.Code == ErrTLS || err.Code == ErrWrongCluster:
+		err.transient = c.directory.fail(chosen, r.sent, err)
+	case err.isLocal():
+		c.directory.fail(chosen, r.sent, err)
 	}
 	return err
 }
 
 func (c *Client) roundTrip(ctx context.Context, token string, r *request, limit time.Duration, result any) *Error {
-	var connected atomic.Bool
-	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
-	attempt, cancel := context.WithCancel(httptrace.WithClientTrace(ctx, trace))
-	upload := time.Duration(len(r.body)) * time.Second / uploadBytesPerSecond
-	timer := time.AfterFunc(limit+r.wait+upload, cancel)
+	address := r.target.address
+	attempt, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(limit, cancel)
+	patience := limit + r.wait + time.Duration(len(r.body))*time.Second/uploadBytesPerSecond
+	var socket atomic.Pointer[net.Conn]
+	attempt = httptrace.WithClientTrace(attempt, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
+		socket.Store(&got.Conn)
+		timer.Reset(patience)
+	}})
 	// Not through an http.Client, which would follow redirects.
-	response, failure := c.transport.RoundTrip(r.encode(attempt, r.address, token))
-	timedOut := !timer.Stop()
+	response, failure := c.transport.RoundTrip(r.encode(attempt, address, token, c.directory.known()))
+	timer.Stop()
 	if failure != nil {
-		cancel()
-		err, refused := failure.(*Error) // by the dialer
+		defer cancel()
+		err, refused := failure.(*Error) // by connect
 		switch {
-		case timedOut || ctx.Err() != nil:
-			err = newError(ErrDeadlineExceeded, "%s did not respond in time", r.address)
-		case !refused:
-			err = networkError(ErrConnectionLost, r.address, failure)
+		case attempt.Err() != nil:
+			err = newError(ErrDeadlineExceeded, "%s did not respond in time", address)
+			err.transient = true
+		case refused:
+			err.unwelcome = true
+		default:
+			err = socketError(ErrConnectionLost, address, failure)
 		}
-		err.transient = true // the directory decides whether all members refuse this client
-		if connected.Load() {
+		if socket.Load() != nil {
 			err.Outcome = Unknown
 		}
 		return err
+	}
+	if err := c.checkSource(response, *socket.Load()); err != nil {
+		response.Body.Close()
+		cancel()
+		return networkError(ErrConnectionLost, address, err).inDoubt()
 	}
 	if response.Header.Get("Coord-Draining") != "" {
 		c.directory.moveOn()
@@ -146,7 +194,21 @@ func (c *Client) roundTrip(ctx context.Context, token string, r *request, limit 
 		return nil
 	}
 	response.Body = &watchedBody{response.Body, limit, timer, cancel}
-	return decode(r.address, response, result)
+	return decode(address, response, result)
+}
+
+// checkSource refuses a result or a "not found" that may be from an older member of another cluster.
+func (c *Client) checkSource(response *http.Response, socket net.Conn) error {
+	if response.StatusCode >= 300 && response.StatusCode != http.StatusNotFound {
+		return nil
+	}
+	checks := response.Header.Get(clusterHeader) != ""
+	c.directory.noteVersion(checks)
+	if _, greeted := socket.(greetedSocket); checks || greeted {
+		return nil
+	}
+	socket.Close()
+	return errors.New("the response does not name its cluster")
 }
 
 // A watchedBody is a response's body whose Read fails if the member stays silent.

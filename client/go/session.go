@@ -1,28 +1,14 @@
 package coord
 
-// Sessions: their pool, renewal and loss.
-//
-// Over HTTP a session has one numbered write at a time. So a session serves one user at a time: a
-// write, a lock from the request to the release, or a Lease. That also makes the cleanup simple:
-// closing the session removes whatever a failed call may have left.
+// A session: its renewal, loss and closing.
 
 import (
 	"context"
 	"fmt"
 	"net/http"
-	"os"
 	"sync"
 	"time"
 )
-
-type sessionPool struct {
-	client *Client
-
-	mu     sync.Mutex
-	open   map[*session]struct{} // those whose goroutine runs
-	idle   []*session            // the most recently used last
-	closed bool
-}
 
 type session struct {
 	client    *Client
@@ -39,107 +25,14 @@ type session struct {
 	discardOnce sync.Once
 	mustExpire  bool          // set before discarded is closed
 	finished    chan struct{} // closed when its goroutine has ended
-	revokeErr   *Error        // set before finished is closed
+	tried       chan struct{} // closed after the first call to close it in the cluster, or with finished
+	revokeErr   *Error        // of that call
 
 	mu         sync.Mutex
 	validUntil time.Duration // by uptime
 	err        *Error        // why it has ended; never reset
+	renewErr   *Error        // of the last renewal
 	hold       *hold         // what ends with it; cleared by a release in time
-}
-
-// borrow is take for a lock. A burst of locks must not open a connection each at once.
-func (p *sessionPool) borrow(ctx context.Context, ttl time.Duration) (*session, *Error) {
-	ctx, done, err := p.client.admit(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	return p.take(ctx, ttl)
-}
-
-// take returns an idle or a new session, which must be given to put or discarded.
-func (p *sessionPool) take(ctx context.Context, ttl time.Duration) (*session, *Error) {
-	p.mu.Lock()
-	for i := len(p.idle) - 1; i >= 0; i-- {
-		if s := p.idle[i]; s.requested == ttl && s.check() == nil {
-			p.idle = append(p.idle[:i], p.idle[i+1:]...)
-			p.mu.Unlock()
-			return s, nil
-		}
-	}
-	p.mu.Unlock()
-	return p.create(ctx, ttl)
-}
-
-func (p *sessionPool) create(ctx context.Context, ttl time.Duration) (*session, *Error) {
-	c := p.client
-	query := arguments{"ttl": formatDuration(ttl), "name": c.config.Name, "pid": os.Getpid()}
-	if host, err := os.Hostname(); err == nil {
-		query["host"] = host
-	}
-	// If a response is lost, its session expires unused.
-	r := &request{method: http.MethodPost, path: "sessions", query: query}
-	var granted leaseResponse
-	if err := c.send(ctx, r, &granted); err != nil {
-		err.Outcome = NotApplied
-		return nil, err
-	}
-	s := &session{client: c, id: granted.ID, requested: ttl, ttl: granted.ttl(),
-		discarded: make(chan struct{}), finished: make(chan struct{})}
-	s.validUntil = r.sent + s.validFor()
-	s.renewing, s.stop = context.WithCancel(c.background)
-
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.closed {
-		s.stop()
-		return nil, newError(ErrCancelled, "the client was closed")
-	}
-	p.open[s] = struct{}{}
-	c.spawn(func() { s.run(r.sent) })
-	return s, nil
-}
-
-// put takes back a session that holds nothing and waits for nothing.
-func (p *sessionPool) put(s *session) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if s.check() != nil {
-		s.discard()
-		return
-	}
-	s.idleSince = uptime()
-	p.idle = append(p.idle, s)
-}
-
-// retire discards the session if it has been idle for that long.
-func (p *sessionPool) retire(s *session, after time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for i, each := range p.idle {
-		if each == s && uptime()-s.idleSince >= after {
-			p.idle = append(p.idle[:i], p.idle[i+1:]...)
-			s.discard()
-			return
-		}
-	}
-}
-
-func (p *sessionPool) close(ctx context.Context) {
-	p.mu.Lock()
-	p.closed = true
-	var all []*session
-	for s := range p.open {
-		all = append(all, s)
-		s.discard()
-	}
-	p.mu.Unlock()
-	for _, s := range all {
-		select {
-		case <-s.finished:
-		case <-ctx.Done():
-		}
-	}
 }
 
 // write sends a numbered write. Its number cancels any earlier write that is still under way.
@@ -169,9 +62,29 @@ func (s *session) remaining() (time.Duration, *Error) {
 	defer s.mu.Unlock()
 	left := s.validUntil - uptime()
 	if left <= 0 && s.err == nil {
-		s.endLocked(newError(ErrSessionExpired, "session %d was not renewed in time", s.id))
+		cause := newError(ErrSessionExpired, "session %d was not renewed in time", s.id)
+		if s.renewErr != nil {
+			cause.Message += ": " + s.renewErr.Message
+			if s.renewErr.Code == ErrUnauthenticated {
+				cause.Code = ErrUnauthenticated
+			}
+		}
+		s.endLocked(cause)
 	}
 	return left, s.err
+}
+
+// awaitRenewal waits while one is long overdue, as after an outage. Work must not start with a lock
+// that is about to be lost.
+func (s *session) awaitRenewal(ctx context.Context) *Error {
+	for {
+		if left, err := s.remaining(); err != nil || left > s.ttl/3 {
+			return err
+		}
+		if !sleep(ctx, backoffMin) {
+			return contextError(ctx, nil)
+		}
+	}
 }
 
 // end stops the renewals, and reports the loss to the session's user. The first cause stays.
@@ -210,38 +123,63 @@ func (s *session) run(opened time.Duration) {
 		c.pool.mu.Lock()
 		defer c.pool.mu.Unlock()
 		delete(c.pool.open, s)
+		delete(c.pool.withdrawn, s)
 		close(s.finished)
 	}()
-	// A member delays a renewal by up to a tenth of the TTL, and a broken lock must be reported
-	// within a quarter.
-	for sent := opened; sleep(s.renewing, sent+s.ttl/8-uptime()); {
+	for due := opened + s.renewalInterval(); sleep(s.renewing, due-uptime()); {
 		c.pool.retire(s, s.ttl)
-		sent = s.renew()
+		due = s.renew()
 	}
 	c.pool.retire(s, 0)
 
-	// Closing the session passes its lock on, so that waits until the holder has stopped.
-	expiry := time.NewTimer(s.ttl)
-	defer expiry.Stop()
-	select {
-	case <-s.discarded:
-	case <-expiry.C:
-		return
-	case <-c.background.Done():
-		return
+	if s.awaitDiscard() && !s.mustExpire {
+		s.revokeErr = s.revoke()
 	}
-	if s.mustExpire {
-		return
-	}
-	ctx, cancel := context.WithTimeout(c.background, c.config.Timeout)
-	defer cancel()
-	err := c.send(ctx, &request{method: http.MethodDelete, path: fmt.Sprintf("sessions/%d", s.id)}, nil)
-	if err != nil && err.Code != ErrLeaseNotFound {
-		s.revokeErr = err
+	close(s.tried)
+	// An outage does not count against the TTL, so the session's claim would outlast it.
+	for err := s.revokeErr; err != nil && !err.isDenial() && sleep(c.background, retryPause); {
+		err = s.revoke()
 	}
 }
 
-// renew returns when its last attempt was sent.
+// A member delays a renewal by up to a tenth of the TTL, and a broken lock must be reported within
+// a quarter.
+func (s *session) renewalInterval() time.Duration { return s.ttl / 8 }
+
+// Closing the session passes its lock on, so that waits until the holder has stopped. Some never
+// release a lost lock: awaitDiscard returns false once the session has expired.
+func (s *session) awaitDiscard() bool {
+	ticker := time.NewTicker(s.ttl)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-s.discarded:
+			return true
+		case <-s.client.background.Done():
+			return false
+		case <-ticker.C:
+			if err := s.call(http.MethodGet); err != nil && !s.client.mayPass(err) {
+				return false
+			}
+		}
+	}
+}
+
+func (s *session) revoke() *Error {
+	if err := s.call(http.MethodDelete); err != nil && err.Code != ErrLeaseNotFound {
+		return err
+	}
+	return nil
+}
+
+func (s *session) call(method string) *Error {
+	ctx, cancel := context.WithTimeout(s.client.background, s.client.config.Timeout)
+	defer cancel()
+	return s.client.send(ctx, &request{method: method, path: fmt.Sprintf("sessions/%d", s.id)}, nil)
+}
+
+// renew returns when the next renewal is due. Only the cluster's verdict on the session ends it
+// before its deadline.
 func (s *session) renew() time.Duration {
 	left, _ := s.remaining()
 	ctx, cancel := context.WithTimeout(s.renewing, left)
@@ -255,11 +193,10 @@ func (s *session) renew() time.Duration {
 	if isLock {
 		r.query = arguments{"since": held.confirmed}
 	}
-	var renewed struct{ Lost bool }
-	err := s.client.send(ctx, r, &renewed)
+	renewed, err := sendUrgently[struct{ Lost bool }](ctx, s.client, r)
 	if isLock && err != nil && err.Code == ErrInvalidArgument { // a member of version 0.2
 		r.query, renewed.Lost = nil, true
-		err = s.client.send(ctx, r, nil)
+		_, err = sendUrgently[struct{}](ctx, s.client, r)
 	}
 	if isLock && err == nil && renewed.Lost {
 		err = held.verify(ctx, r.limit)
@@ -268,14 +205,17 @@ func (s *session) renew() time.Duration {
 	case s.check() != nil: // a late response must not revive the session
 	case err == nil:
 		s.mu.Lock()
-		s.validUntil = r.sent + s.validFor()
+		s.validUntil, s.renewErr = r.sent+s.validFor(), nil
 		s.mu.Unlock()
 	case err.Code == ErrLeaseNotFound || err.Code == ErrSessionExpired:
 		s.end(newError(ErrSessionExpired, "session %d has expired or was closed", s.id))
-	case err.Code == ErrPermissionDenied || err.Code == ErrUnauthenticated:
+	case err.isDenial():
 		s.end(newError(err.Code, "session %d could not be renewed: %s", s.id, err.Message))
 	default:
-		return uptime()
+		s.mu.Lock()
+		s.renewErr = err
+		s.mu.Unlock()
+		return uptime() + clamp(s.renewalInterval(), 0, retryPause)
 	}
-	return r.sent
+	return r.sent + s.renewalInterval()
 }

@@ -122,7 +122,7 @@ func (w *Watcher) next() (Update, error) {
 			return Update{}, err
 		}
 		if w.ctx.Err() == nil && err.Code != ErrUnauthenticated {
-			w.client.directory.fail(w.request.address)
+			w.client.directory.fail(w.request.target, uptime(), err)
 		}
 		sleep(w.ctx, err.retryAfter+backoffMin)
 	}
@@ -134,7 +134,7 @@ func (w *Watcher) read() (Update, *Error) {
 	for {
 		line, err := w.lines.ReadBytes('\n')
 		if err != nil {
-			return Update{}, networkError(ErrConnectionLost, w.request.address, err)
+			return Update{}, networkError(ErrConnectionLost, w.request.target.address, err)
 		}
 		if !bytes.HasPrefix(line, []byte("data:")) {
 			continue
@@ -150,7 +150,7 @@ func (w *Watcher) read() (Update, *Error) {
 			}
 		}
 		if err := json.Unmarshal(line[len("data:"):], &message); err != nil {
-			return Update{}, newError(ErrInternal, "%s sent a malformed event: %v", w.request.address, err)
+			return Update{}, newError(ErrInternal, "%s sent a malformed event: %v", w.request.target.address, err)
 		}
 		var events []Event
 		for _, each := range message.Events {

@@ -14,6 +14,9 @@ import (
 	"unicode/utf8"
 )
 
+// A member names its cluster in this header, and refuses a request that names another.
+const clusterHeader = "Coord-Cluster"
+
 // Arguments by name. Keys and names never go into a path, where a proxy would resolve "..".
 type arguments map[string]any
 
@@ -56,7 +59,7 @@ func jsonBody(fields arguments) string {
 	return string(body)
 }
 
-func (r *request) encode(ctx context.Context, address, token string) *http.Request {
+func (r *request) encode(ctx context.Context, address, token string, known *view) *http.Request {
 	query := url.Values{}
 	for name, value := range r.query {
 		query.Set(name, fmt.Sprint(value))
@@ -69,6 +72,9 @@ func (r *request) encode(ctx context.Context, address, token string) *http.Reque
 	}
 	if r.stream {
 		encoded.Header.Set("Accept", "text/event-stream")
+	}
+	if known != nil {
+		encoded.Header.Set(clusterHeader, known.Cluster)
 	}
 	if token != "" {
 		encoded.Header.Set("Authorization", "Bearer "+token)
@@ -99,6 +105,7 @@ func (p *problem) toError() *Error {
 		Code: p.Code, Outcome: p.Outcome, Message: p.Message, Revision: p.Revision,
 		retryAfter: time.Duration(p.RetryAfterMs) * time.Millisecond,
 		transient:  isTransient(p.Status),
+		unwelcome:  p.Code == ErrPermissionDenied && strings.HasPrefix(p.Message, "the Host "),
 	}
 }
 
@@ -121,18 +128,20 @@ func decode(address string, response *http.Response, result any) *Error {
 	var refusal problem
 	switch {
 	case response.StatusCode < 300:
-		if result == nil || json.Unmarshal(body, result) == nil {
+		if (result == nil && json.Valid(body)) || json.Unmarshal(body, result) == nil {
 			return nil
 		}
 	case json.Unmarshal(body, &refusal) == nil && refusal.Code != "" && refusal.Outcome != "":
 		return refusal.toError()
 	case strings.Contains(string(body), "accepts only TLS"):
 		return newError(ErrTLS, "%s accepts only TLS: set Config.CAFile or COORDCTL_TLS_CA", address)
-	case isTransient(response.StatusCode):
+	case isTransient(response.StatusCode) || response.StatusCode >= 500:
 		return networkError(ErrUnreachable, address, fmt.Errorf("a proxy answers %s", response.Status)).inDoubt()
 	}
-	return newError(ErrUnsupported, "%s answers %s with %.100q: is it a member's client port?",
-		address, response.Status, body).inDoubt()
+	strange := newError(ErrUnsupported, "%s answers %s with %.100q: is it a member's client port?",
+		address, response.Status, body)
+	strange.stranger = true
+	return strange.inDoubt()
 }
 
 func (e *Error) inDoubt() *Error {

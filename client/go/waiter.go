@@ -1,0 +1,182 @@
+package coord
+
+// The wait for a lock or a leadership, through outages and the loss of sessions.
+
+import (
+	"context"
+	"math"
+	"net/http"
+	"time"
+)
+
+const (
+	// The length of a long poll: short enough to notice a hung member.
+	lockPoll = 2 * time.Second
+	// How long after the limit of a wait its last response may arrive.
+	waitGrace = 500 * time.Millisecond
+)
+
+type waiter struct {
+	claim
+	client   *Client
+	began    time.Time
+	reached  bool // a request may have reached the cluster
+	queued   bool // at some time
+	replaced bool // a session has ended under it
+}
+
+func (c *Client) acquire(parent context.Context, wanted claim, options []LockOption) (*Lock, error) {
+	wanted.ttl = c.config.TTL
+	for _, apply := range options {
+		apply(&wanted)
+	}
+	if wanted.delay != 0 && wanted.delay < time.Millisecond {
+		return nil, newError(ErrInvalidArgument, "Delay must be positive and needs a unit, as in 30 * time.Second")
+	}
+	ctx, unbind := c.bind(parent)
+	defer unbind()
+	w := waiter{claim: wanted, client: c, began: time.Now()}
+	if w.wait != nil && *w.wait > 0 {
+		// Even the shortest wait leaves time to connect and to take a free lock.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, clamp(*w.wait, attemptTimeout, math.MaxInt64/2)+waitGrace)
+		defer cancel()
+	}
+	for {
+		held, err := w.try(ctx, parent)
+		switch {
+		case err == nil:
+			return &Lock{held}, nil
+		case hasEnded(err) && !w.replaced: // an idle session may have ended unnoticed
+			w.replaced = true
+		case !w.outlasts(ctx, err):
+			return nil, w.failure(parent, err)
+		}
+	}
+}
+
+// try waits with one session.
+func (w *waiter) try(ctx, parent context.Context) (held *hold, err *Error) {
+	pool := &w.client.pool
+	pool.awaitWithdrawals(ctx, w.claim)
+	s, err := pool.borrow(ctx, w.ttl)
+	if err != nil {
+		w.reached = w.reached || (err.Code == ErrDeadlineExceeded && w.client.directory.known() != nil)
+		return nil, err
+	}
+	token, err := w.await(ctx, s)
+	if err == nil {
+		err = s.awaitRenewal(ctx)
+	}
+	if err == nil {
+		held, err = newHold(parent, s, w.claim, token)
+	}
+	if err != nil && err.Code == ErrLockBusy {
+		pool.put(s)
+	} else if err != nil {
+		pool.withdraw(s, w.claim)
+	}
+	return held, err
+}
+
+// await returns the token. After ErrLockBusy, the session is not queued.
+func (w *waiter) await(ctx context.Context, s *session) (uint64, *Error) {
+	polling, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer onDone(s.renewing, cancel)()
+	for hasPlace := false; ; {
+		// A read costs the cluster no log entry. Older members refuse it.
+		reads := hasPlace && w.left() > lockPoll && !w.client.directory.greets()
+		token, err := w.poll(polling, s, reads)
+		w.reached = w.reached || err == nil || err.Outcome != NotApplied
+		switch {
+		case token != 0:
+			return token, nil
+		case s.check() != nil && ctx.Err() == nil:
+			return 0, s.check()
+		case err == nil:
+			hasPlace, w.queued = true, true
+		case err.Code == ErrUnauthenticated && w.reached && w.left() > 0 && sleep(ctx, retryPause):
+			// Like a holder, it keeps trying while its session lasts.
+		case err.Code == errLockCancelled || (reads && ctx.Err() == nil && !w.client.mayPass(err)):
+			hasPlace = false
+		case hasEnded(err) || !w.outlasts(ctx, err):
+			return 0, err
+		}
+	}
+}
+
+func (w *waiter) poll(ctx context.Context, s *session, reads bool) (uint64, *Error) {
+	r, send := w.acquireRequest(s), s.write
+	if reads {
+		r, send = w.request(http.MethodGet, arguments{"session": s.id, "wait": formatDuration(lockPoll)}), w.client.send
+		r.wait = lockPoll
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.wait+w.client.config.Timeout)
+	defer cancel()
+	var state struct{ Token uint64 }
+	if err := send(ctx, r, &state); err != nil {
+		return 0, err
+	}
+	return state.Token, nil
+}
+
+// left returns how much of the wait remains, or more than a poll if it has no limit.
+func (w *waiter) left() time.Duration {
+	if w.wait == nil {
+		return 2 * lockPoll
+	}
+	return *w.wait - time.Since(w.began)
+}
+
+// outlasts reports whether to go on after a failure, and pauses if so.
+func (w *waiter) outlasts(ctx context.Context, err *Error) bool {
+	if !(hasEnded(err) || w.client.mayPass(err)) || !w.reached || w.left() <= 0 || ctx.Err() != nil {
+		return false
+	}
+	sleep(ctx, retryPause) // if the context ends, the next call reports that
+	return true
+}
+
+// failure returns the error for the caller.
+func (w *waiter) failure(parent context.Context, err *Error) *Error {
+	if err.Code == ErrDeadlineExceeded && w.queued && parent.Err() == nil {
+		return newError(ErrLockBusy, "%s was not granted within the wait: %s", w.claim, err.Message)
+	}
+	if err = err.clone(); err.cause == ErrLockLost { // the caller has held nothing
+		err.cause = nil
+	}
+	return err
+}
+
+func hasEnded(err *Error) bool { return err.Code == ErrSessionExpired || err.Code == ErrLeaseNotFound }
+
+// The first request returns at once, so that the waiter knows that it is queued. The last one leaves
+// the queue when its wait ends.
+func (w *waiter) acquireRequest(s *session) *request {
+	fields := arguments{"session": s.id}
+	for name, value := range w.more {
+		fields[name] = value
+	}
+	if w.delay != 0 {
+		fields["delay"] = formatDuration(w.delay)
+	}
+	r := &request{method: http.MethodPost, path: w.kind + "s/"}
+	if left := w.left(); w.queued {
+		r.wait, fields["keep_place"] = clamp(left, time.Millisecond, lockPoll), left > lockPoll
+	} else {
+		fields["keep_place"] = w.wait == nil || *w.wait > 0
+	}
+	fields["wait"] = formatDuration(r.wait)
+	if len(w.names) == 1 {
+		fields["name"] = blob(w.names[0])
+	} else {
+		names := make([]blob, len(w.names))
+		for i, name := range w.names {
+			names[i] = blob(name)
+		}
+		fields["names"] = names
+	}
+	r.body = jsonBody(fields)
+	return r
+}

@@ -85,18 +85,19 @@ func TestDiscoveredMembers_OutlastAMemberThatKnowsNone(t *testing.T) {
 	discovered := startProxy(t, shared)
 	discovered.inject("", refuse(http.StatusServiceUnavailable, "noQuorum"))
 	endpoint, members := regexp.MustCompile(`"endpoint":"[^"]*"`), ask("GET", "members")
-	var requests atomic.Int32
+	var probes atomic.Int32
 	seed := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch requests.Add(1) {
-		case 1:
+		w.Header().Set("Coord-Cluster", "1")
+		w.Header().Set("Coord-Draining", "true") // so that the client probes again
+		if r.URL.Path != "/v1/members" {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		} else if count := probes.Add(1); count == 1 {
 			fmt.Fprint(w, endpoint.ReplaceAllString(members, `"endpoint":"`+discovered.address+`"`))
-		case 2:
-			panic(http.ErrAbortHandler)
-		case 3: // restarted, and has not applied its log yet
+		} else { // restarted, and has not applied its log yet
 			fmt.Fprint(w, endpoint.ReplaceAllString(members, `"endpoint":""`))
-		default:
-			discovered.inject("", nil)
-			panic(http.ErrAbortHandler)
+			if count > 2 {
+				discovered.inject("", nil)
+			}
 		}
 	}))
 	defer seed.Close()

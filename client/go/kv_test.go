@@ -177,9 +177,11 @@ func TestWatch_ResumesWithoutAGap(t *testing.T) {
 	must(writer.Put(ctx, "watch/old", nil))
 	// The first stream ends within its list, and the second goes silent.
 	partOfAList := func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		w.Header().Set("Coord-Cluster", "1")
 		fmt.Fprint(w, `data: {"type":"list","events":[{"key":"watch/gone"}]}`+"\n\ndata: {\"ty")
 	}
 	proxy.inject("progress=1000ms", inTurn(partOfAList, func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		w.Header().Set("Coord-Cluster", "1")
 		w.(http.Flusher).Flush()
 		silence(w, r, forward)
 	}))

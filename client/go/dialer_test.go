@@ -1,0 +1,49 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func TestDialer_KeepsTheLastAddresses_UntilALookupSucceeds(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	_, port, _ := net.SplitHostPort(listener.Addr().String())
+	client, _ := New(Config{IgnoreEnvironment: true, Endpoints: listener.Addr().String()})
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	slow, respond := context.WithCancel(ctx)
+	defer respond()
+	var lookups atomic.Int32
+	client.dialer.lookUp = func(context.Context, string) ([]string, error) {
+		switch lookups.Add(1) {
+		case 1:
+			return []string{"127.0.0.2", "127.0.0.1"}, nil // the first refuses
+		case 2:
+			return nil, errors.New("DNS is down")
+		}
+		<-slow.Done()
+		return []string{"127.0.0.3"}, nil
+	}
+	for lookups.Load() < 3 {
+		socket, err := client.dialer.dial(ctx, "member.test:"+port)
+		if err != nil {
+			t.Fatal(err)
+		}
+		socket.Close()
+	}
+	for respond(); ctx.Err() == nil; {
+		if addresses, _ := client.dialer.resolve(ctx, "member.test"); len(addresses) == 1 {
+			return
+		}
+	}
+	t.Fatal("the new address is not used")
+}

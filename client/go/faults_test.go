@@ -1,0 +1,175 @@
+package coord_test
+
+// The rules of the contract that a proxy in front of one member can show.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"coord"
+)
+
+func forwardIt(w http.ResponseWriter, r *http.Request, forward http.Handler) { forward.ServeHTTP(w, r) }
+
+func errorPage(status int) fault {
+	return func(w http.ResponseWriter, _ *http.Request, _ http.Handler) { http.Error(w, "<html>", status) }
+}
+
+func counted(count *atomic.Int32, inner fault) fault {
+	return func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		count.Add(1)
+		inner(w, r, forward)
+	}
+}
+
+// A member that does not know Coord-Cluster, behind a proxy without keep-alive.
+func olderMember(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+	r.Header.Del("Coord-Cluster")
+	response := httptest.NewRecorder()
+	forward.ServeHTTP(response, r)
+	w.Header().Set("Connection", "close")
+	w.WriteHeader(response.Code)
+	w.Write(response.Body.Bytes())
+}
+
+func TestRetry_NeedsNoTwoSuccessesInARow(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, shared)
+	var requests atomic.Int32
+	proxy.inject("", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		w.Header().Set("Connection", "close")
+		[]fault{forwardIt, errorPage(500)}[requests.Add(1)%2](w, r, forward)
+	})
+	lock, err := connect(t, coord.Config{Endpoints: proxy.address}).Lock(ctx, "balanced")
+	matches(t, err, nil)
+	matches(t, lock.Release(), nil)
+}
+
+func TestDistantMember_ReplacesANearOneWithoutAQuorum(t *testing.T) {
+	t.Parallel()
+	near, far := startProxy(t, shared), startProxy(t, shared)
+	near.inject("/v1/kv", refuse(503, "noQuorum"))
+	far.inject("", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		time.Sleep(600 * time.Millisecond)
+		forward.ServeHTTP(w, r)
+	})
+	matches(t, failure(connect(t, coord.Config{Endpoints: near.address + "," + far.address}).Get(ctx, "far")), coord.ErrNotFound)
+}
+
+func TestAnotherCluster_BehindTheSameProxy_IsNotBelieved(t *testing.T) {
+	t.Parallel()
+	other := startMember(t)
+	must(connect(t, coord.Config{Endpoints: other}).Put(ctx, "foreign", nil))
+	for _, members := range [][2]fault{{nil, nil}, {nil, olderMember}, {olderMember, olderMember}} {
+		proxy := startProxy(t, shared)
+		proxy.inject("", members[0])
+		client := connect(t, coord.Config{Endpoints: proxy.address})
+		matches(t, failure(client.Get(ctx, "foreign")), coord.ErrNotFound)
+		proxy.inject("", members[1])
+		proxy.target.Store(other)
+		matches(t, failure(client.Get(ctx, "foreign")), coord.ErrWrongCluster)
+	}
+}
+
+func TestHolder_KeepsRenewing_ThroughAnyFailure(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, shared)
+	lock := must(connect(t, coord.Config{Endpoints: proxy.address}).Lock(ctx, "stubborn", coord.TTL(16*time.Second)))
+	var renewed atomic.Int32
+	proxy.inject("renew", inTurn(errorPage(403), refuse(401, "unauthenticated"), refuse(500, "internal"), counted(&renewed, forwardIt)))
+	eventually(t, "a renewal passes", func() bool { return renewed.Load() > 0 || !lock.Held() })
+	matches(t, lock.Release(), nil)
+}
+
+func TestWaiter_OutlastsAnOutageInItsFirstRequest_AndThenOnlyReads(t *testing.T) {
+	t.Parallel()
+	first := must(connect(t, coord.Config{TTL: time.Hour}).Lock(ctx, "patient"))
+	proxy := startProxy(t, shared)
+	proxy.inject("/v1/locks", loseResponse)
+	client := connect(t, coord.Config{Endpoints: proxy.address, TTL: time.Hour, Timeout: time.Second})
+	eventually(t, "it has a session", func() bool { return failure(client.Put(ctx, "patient", nil)) == nil })
+	result := make(chan error, 1)
+	go func() { result <- failure(client.Lock(ctx, "patient")) }()
+	awaitWaiter(t, "patient", true)
+	time.Sleep(1200 * time.Millisecond) // longer than the client's timeout
+	var reads, writes atomic.Int32
+	proxy.inject("GET /v1/locks", counted(&reads, forwardIt))
+	eventually(t, "it polls", func() bool { return reads.Load() > 0 || len(result) > 0 })
+	proxy.inject("POST /v1/locks", counted(&writes, forwardIt))
+	time.Sleep(2200 * time.Millisecond) // longer than a poll
+	matches(t, first.Release(), nil)
+	matches(t, <-result, nil)
+	equal(t, writes.Load(), 0)
+}
+
+func TestWait_AtAHungMember_KeepsItsLimit(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, shared)
+	proxy.inject("/v1/locks", silence)
+	began := time.Now()
+	_, err := connect(t, coord.Config{Endpoints: proxy.address}).Lock(ctx, "hung", coord.Wait(time.Second))
+	matches(t, err, context.DeadlineExceeded)
+	equal(t, time.Since(began) < 15*time.Second, true) // the client's timeout is 20 s
+}
+
+func TestRelease_InAnOutage_ArrivesAfterIt_AndStartsNoDelay(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, shared)
+	client := connect(t, coord.Config{Endpoints: proxy.address, TTL: time.Hour, Timeout: time.Second})
+	eventually(t, "it has a session", func() bool { return failure(client.Put(ctx, "abandoned", nil)) == nil })
+	lock := must(client.Lock(ctx, "abandoned", coord.Delay(time.Hour)))
+	proxy.inject("", errorPage(502))
+	equal(t, lock.Release() != nil, true)
+	time.Sleep(1200 * time.Millisecond) // longer than the client's timeout
+	proxy.inject("", nil)
+	matches(t, failure(client.Lock(ctx, "abandoned", coord.Wait(20*time.Second))), nil)
+}
+
+func TestCall_WhoseContextEnds_TellsALossFromARelease(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{TTL: time.Hour})
+	outer, released := must(client.Lock(ctx, "outer")), must(client.Lock(ctx, "orderly"))
+	inner := must(client.Lock(outer.Context(), "inner"))
+	ask("DELETE", fmt.Sprint("locks/outer?break&token=", outer.Token()))
+	client.Put(ctx, "outer", nil, coord.Guard(outer))
+	matches(t, failure(client.Get(inner.Context(), "a")), coord.ErrLockLost, context.Canceled)
+	matches(t, released.Release(), nil)
+	equal(t, errors.Is(failure(client.Get(released.Context(), "a")), coord.ErrLockLost), false)
+}
+
+func TestDelay_WithoutAUnit_IsRefused(t *testing.T) {
+	matches(t, failure(connect(t, coord.Config{}).Lock(ctx, "unitless", coord.Delay(30))), coord.ErrInvalidArgument)
+}
+
+// Not parallel, because it sets variables.
+func TestRotatedFiles_CostNoCall(t *testing.T) {
+	pki := filepath.Join(t.TempDir(), "pki")
+	file := func(name string) string { return filepath.Join(pki, name) }
+	coordctl(t, "", "cert", "init", pki)
+	coordctl(t, "", "cert", "issue", pki, "--member", "n1=127.0.0.1")
+	t.Setenv("COORDCTL_ENDPOINTS", startMember(t, "--tls-ca", file("ca.crt"), "--tls-cert", file("n1.crt"), "--tls-key", file("n1.key"),
+		"--first-admin", "root", "--first-admin-password-file", write(pki, "password", "first")))
+	t.Setenv("COORDCTL_TLS_CA", file("ca.crt"))
+	t.Setenv("COORDCTL_USER", "root")
+	t.Setenv("COORDCTL_PASSWORD_FILE", file("password"))
+	t.Setenv("COORDCTL_TOKEN_UPDATES", file("updates"))
+	original := strings.TrimSpace(coordctl(t, "", "login"))
+	byPassword, byToken := connect(t, coord.Config{}), connect(t, coord.Config{Token: original})
+	must(byPassword.Put(ctx, "a", nil))
+
+	coordctl(t, "", "user", "passwd", "root", "--new-password-file", write(pki, "next", "second"))
+	matches(t, failure(byPassword.Get(ctx, "a")), coord.ErrUnauthenticated)
+	write(pki, "password", "second")
+	write(pki, "updates", strings.TrimSpace(coordctl(t, "", "login"))+" "+original+"\n")
+	write(pki, "ca.crt", "-----BEGIN")
+	matches(t, failure(byPassword.Get(ctx, "a")), nil)
+	matches(t, failure(byToken.Get(ctx, "a")), nil)
+}

@@ -33,7 +33,6 @@ class Stage:
                       for number, (_, play, terms) in enumerate(table.parts_of(row, client.name))]
         self.barrier = threading.Barrier(len(self.parts) + 1, action=self.extend)
         self.faulty, self.healed = threading.Event(), threading.Event()
-        self.longest_stall = 0
         self.extend()
 
     def extend(self):
@@ -48,14 +47,7 @@ class Stage:
         while (left := until - time.monotonic()) > 0 and not (condition and condition()):
             time.sleep(0.05 if condition else left)
 
-    def measure_stalls(self):
-        while True:
-            due = time.monotonic() + 0.1
-            time.sleep(0.1)
-            self.longest_stall = max(self.longest_stall, time.monotonic() - due)
-
     def play(self):
-        background(self.measure_stalls)
         threads = [background(*part) for part in self.parts]
         self.barrier.wait()  # the holders hold
         self.barrier.wait()  # the waiters are queued
@@ -71,7 +63,7 @@ class Stage:
     def report(self, verbose):
         history, findings = self.history, judge(self.history)
         print(f"no quorum in reach for {max(0, history.unreachable_until - history.began):.1f} s, "
-              f"longest stall of the machine {self.longest_stall:.1f} s")
+              f"load average {os.getloadavg()[0]:.0f}")
         for _, scene in self.parts:
             if (texts := [text for name, text in findings if name == scene.name]) or verbose:
                 print(f"  {scene.name}: {'; '.join(texts) or 'ok'}")
@@ -95,6 +87,8 @@ def abort(error):
 
 
 def main(row, commands, ttl, verbose):
+    with contextlib.suppress(PermissionError):
+        os.setpriority(os.PRIO_PROCESS, 0, -10)  # a row needs little processor time, but without delay
     try:
         sandbox.enter()
         with dropping(["127.0.5.1"]):

@@ -103,8 +103,7 @@ def certificate_rotated(stage):
 
 def password_rotated(stage):
     """The clients' file changes a little later than the password."""
-    stage.site.coordctl("user", "passwd", "app", "--password-stdin", stdin="second",
-                        environment={"COORDCTL_TOKEN": stage.site.token})
+    stage.site.set_password("app", "second")
     yield
     stage.sleep_until(0.15)
     stage.site.replace("password", "second")

@@ -114,6 +114,8 @@ class Scene:
             time.sleep(0.2)  # the polling interval
             if self.stage.site.call("GET", path_of(claim)).get("waiters"):
                 claim.record("queued")
+        if "ended" in claim and "queued" not in claim and not wait and self.stage.has_time():
+            return self.queue()
         return claim
 
     def end(self, claim):

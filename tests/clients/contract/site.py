@@ -42,7 +42,7 @@ class Site(Group):
         sh("ip", "link", "set", "lo", "up")
         self.dns = NameServer(self.directory)
         self.plain = [Member(f"n{number}", self.directory, f"127.0.2.{number}") for number in NUMBERS]
-        self.headers, self.variables, self.lasting = {}, {}, contextlib.ExitStack()
+        self.token, self.headers, self.variables, self.lasting = "", {}, {}, contextlib.ExitStack()
         self.advertised = [f"127.0.{5 if surroundings.balancer else 1}.{number}" for number in NUMBERS]
         if surroundings.distant:
             for number, round_trip in ROUND_TRIPS.items():
@@ -103,11 +103,16 @@ class Site(Group):
 
     def set_up_users(self):
         for user in "root", "app":
-            self.coordctl("user", "add", user, "--role", "admin", "--password-stdin", stdin="first")
+            self.set_password(user, "first")
         self.coordctl("auth", "enable")
         self.token = self.call("POST", "/v1/login", {"user": "root", "password": "first"})["token"]
         self.headers = {"Authorization": f"Bearer {self.token}"}
         self.variables |= {"COORDCTL_USER": "app", "COORDCTL_PASSWORD_FILE": self.replace("password", "first")}
+
+    def set_password(self, user, password):
+        command = "user", "add", user, "--ensure", "--role", "admin", "--password-stdin"
+        eventually("the password is set", lambda: self.coordctl(
+            *command, stdin=password, check=False, environment={"COORDCTL_TOKEN": self.token}).returncode == 0)
 
     def environment(self, client):
         addresses = [FRONTS[client]] if self.surroundings.balancer else self.advertised

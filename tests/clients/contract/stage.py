@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import signal
 import sys
 import threading
 import time
@@ -87,8 +88,11 @@ def abort(error):
 
 
 def main(row, commands, ttl, verbose):
+    # A row needs little processor time, but without delay. Linux may divide it by session first (autogroup).
+    os.setsid()
     with contextlib.suppress(PermissionError):
-        os.setpriority(os.PRIO_PROCESS, 0, -10)  # a row needs little processor time, but without delay
+        os.setpriority(os.PRIO_PROCESS, 0, -10)
+    sandbox.libc.prctl(sandbox.PR_SET_PDEATHSIG, signal.SIGTERM)
     try:
         sandbox.enter()
         with dropping(["127.0.5.1"]):

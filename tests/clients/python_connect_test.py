@@ -4,13 +4,15 @@ import contextlib
 import os
 import shutil
 import signal
+import socket
+import ssl
 import subprocess
 import sys
 import time
 import unittest
 from unittest import mock
 
-from harness import BIN, ENVIRONMENT, ROOT, Cluster, eventually, free_port
+from harness import BIN, ENVIRONMENT, ROOT, Cluster, eventually, free_port, skip
 from proxy import Proxy
 
 sys.path.insert(0, str(ROOT / "client/python"))
@@ -140,6 +142,59 @@ class Security(Test):
         self.assertRaisesRegex(coord.Error, "certificate verify failed", client.get, "k")
         shutil.copy(ca, other / "ca.crt")
         self.assertTrue(client.put("k", "v"))
+
+    def test_intermediate_ca_final_dot_and_a_first_endpoint_that_fails_tls(self):
+        if not shutil.which("openssl"):
+            skip("needs openssl")
+        cluster = Cluster(1)
+        self.addCleanup(cluster.close)
+        folder, member = cluster.directory, cluster.members[0]
+        leaf = ["-addext", "basicConstraints=CA:false", "-addext", "subjectAltName=DNS:db.test,IP:127.0.0.1",
+                "-addext", "extendedKeyUsage=serverAuth,clientAuth"]
+        for name, issuer, more in ("top", None, []), ("middle", "top", []), ("n1", "middle", leaf):
+            signer = ["-CA", f"{issuer}.crt", "-CAkey", f"{issuer}.key"] if issuer else []
+            subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", f"/CN={name}",
+                            "-keyout", f"{name}.key", "-out", f"{name}.crt", *signer, *more],
+                           cwd=folder, check=True, capture_output=True)
+        cluster.ctl_flags = ["--tls-ca", f"{folder}/middle.crt"]
+        member.flags += [*cluster.ctl_flags, "--tls-cert", f"{folder}/n1.crt", "--tls-key", f"{folder}/n1.key"]
+        cluster.start()
+        self.secure(cluster)
+        loopback = socket.getaddrinfo("127.0.0.1", member.port, type=socket.SOCK_STREAM)
+        self.enterContext(mock.patch("socket.getaddrinfo", return_value=loopback))
+        login = {"user": "app", "password": "sécret", "timeout": 20}
+        client = self.connect(f"other.test:{member.port},db.test.:{member.port}", tls_ca=folder / "middle.crt", **login)
+        self.assertTrue(client.put("k", "v"))
+
+        # A renewed file that cannot be read at first is tried again.
+        client = self.connect(member.address, tls_ca=shutil.copy(folder / "top.crt", folder / "ca.crt"), **login)
+        shutil.copy(folder / "middle.crt", folder / "ca.crt")
+        with mock.patch.object(ssl.SSLContext, "load_verify_locations", side_effect=PermissionError):
+            self.assertRaisesRegex(coord.Error, "certificate verify failed", client.get, "k")
+        self.assertTrue(client.get("k"))
+
+    def test_refused_token_is_replaced_only_by_its_own_update(self):
+        cluster = self.enterContext(Cluster(1))
+        self.secure(cluster)
+        file, token = cluster.directory / "updates", self.as_user(cluster, "app", "login").strip()
+        client = self.connect(cluster.endpoints, timeout=20, variables={"TOKEN": "ended", "TOKEN_UPDATES": file})
+        file.write_text(f"{token} another\n")
+        self.assertRaisesRegex(coord.Error, "unauthenticated", client.get, "k")
+        file.write_text(f"{token} ended\n")
+        self.assertTrue(client.put("k", "v"))
+
+    def test_watches_work_without_the_right_to_their_common_prefix(self):
+        cluster = self.enterContext(Cluster(1))
+        cluster.coordctl("role", "add", "narrow")
+        for key in "ab":
+            cluster.coordctl("role", "allow", "narrow", "read,write", key, "--key")
+        cluster.coordctl("user", "add", "narrow", "--role", "narrow", "--password-stdin", stdin="sécret")
+        self.secure(cluster)
+        client = self.connect(cluster.endpoints, timeout=20, user="narrow", password="sécret")
+        watches = [client.watch(key) for key in 20 * "ab"]
+        for key in "ab":
+            client.put(key, key)
+        self.assertEqual("".join(watch.next(30).text for watch in watches), 20 * "ab")
 
     def test_logins(self):
         cluster = self.enterContext(Cluster(1, ["--token-ttl-ms", "3000"]))

@@ -59,12 +59,41 @@ class _Attempt:
         return self.connection.used_at if self.connection else self.started_at
 
 
+class Lane(asyncio.Semaphore):
+    """Limits the calls of one kind that run at once, and so their connections."""
+
+    def __init__(self, size: int, *, patient: bool = False) -> None:
+        super().__init__(size)
+        self._patient = patient  # the time in the queue does not count while the calls ahead succeed
+        self._succeeded_at = 0.0
+
+    @contextlib.asynccontextmanager
+    async def slot(self, deadline: float) -> AsyncIterator[float]:
+        """Gives the deadline for the call."""
+        queued_at = now()
+
+        def extended() -> float:
+            return deadline + (max(0.0, self._succeeded_at - queued_at) if self._patient else 0.0)
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(extended() - now() if self.locked() else None):
+                    await self.acquire()
+                    break
+            if now() >= extended():
+                raise Error("deadlineExceeded", "the operation timed out behind this client's earlier ones")
+        try:
+            yield extended()
+            self._succeeded_at = now()
+        finally:
+            self.release()
+
+
 class Cluster:
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
         self.pool = Pool(settings.tls)
-        self.succeeded_at = 0.0  # when any call last did
-        self.failure = _no_response()  # the latest transient one since then
+        self.failure = _no_response()  # the latest transient one, unless a call has succeeded since
+        self.poll_refused_at = -math.inf  # for a quota, or the limit of open files
         self._directory = Directory(settings, self.pool)
         self._login = Login(settings, self._directory, self.pool)
         self._hedges: dict[Use, set[asyncio.Task[Response]]] = {use: set() for use in Use}
@@ -78,12 +107,11 @@ class Cluster:
         return (error.code in TRANSIENT or error.code in PATH_FAILURES - {"wrongCluster"}
                 or (error.code == "unauthenticated" and self._login.may_change))
 
-    async def call(self, call: Call, lane: asyncio.Semaphore | None = None) -> Response:
-        """The `lane` limits the calls of one kind that run at once, and so their connections."""
+    async def call(self, call: Call, lane: Lane | None = None) -> Response:
         call.patience = min(call.patience, self.settings.timeout / 2.5)  # leaves time for another member
         attempts: dict[asyncio.Task[Response], _Attempt] = {}
         try:
-            async with slot(lane, call.deadline) if lane else contextlib.nullcontext():
+            async with lane.slot(call.deadline) if lane else contextlib.nullcontext(call.deadline) as call.deadline:
                 return await self._run(call, attempts)
         except Error as error:
             failure = error
@@ -151,7 +179,7 @@ class Cluster:
         response = await self.pool.send(attempt.connection, request,
                                         {"Idempotency-Key": call.number} if call.number else {},
                                         wait + attempt.patience, call.use)
-        self.succeeded_at, self.failure = now(), _no_response()
+        self.failure = _no_response()
         if response.draining:  # the member still serves, so no request waits for the survey
             self._directory.survey.start()
         return response
@@ -177,6 +205,8 @@ class Cluster:
         if failure.code not in TRANSIENT and not unusable:
             raise failure
         self.failure = failure
+        if failure.code == "overloaded" and call.use is Use.POLL:
+            self.poll_refused_at = now()
         if failure.code == "deadlineExceeded" or (unusable and now() >= attempt.started_at + attempt.patience):
             call.patience = min(2 * attempt.patience, _PATIENCE_MAX)
         pause, call.pause = call.pause * random.uniform(0.5, 1), min(2 * call.pause, _PAUSE_MAX)
@@ -202,19 +232,6 @@ class Cluster:
                         log.warning("the login cannot be renewed: %s", error)
                         self._login.renewed(0)
             await asyncio.sleep(0.25 if self._login.renew_at < now() + 1 else 1)
-
-
-@contextlib.asynccontextmanager
-async def slot(lane: asyncio.Semaphore, deadline: float) -> AsyncIterator[None]:
-    try:
-        async with asyncio.timeout(deadline - now() if lane.locked() else None):
-            await lane.acquire()
-    except TimeoutError:
-        raise Error("deadlineExceeded", "the operation timed out behind this client's earlier ones") from None
-    try:
-        yield
-    finally:
-        lane.release()
 
 
 def _no_response() -> Error:

@@ -3,7 +3,7 @@
 import asyncio
 import resource
 
-from ._cluster import Call, Cluster, slot
+from ._cluster import Call, Cluster, Lane
 from ._errors import Error
 from ._http import Request, Response
 from ._polls import Polls
@@ -24,19 +24,18 @@ class Core:
         self.sessions = Sessions(self.cluster)
         self.polls = Polls(self.cluster, polls_max)
         self.waiting_lane = asyncio.Semaphore(polls_max)
-        self._lane = asyncio.Semaphore(_CONCURRENT_MAX)
+        self._lane = Lane(_CONCURRENT_MAX)
 
     async def read(self, request: Request) -> Response:
         return await self.cluster.call(Call(request, self.cluster.deadline()), self._lane)
 
     async def write(self, request: Request) -> Response:
         """Applies the request at most once, however often it is sent."""
-        deadline = self.cluster.deadline()
-        async with slot(self._lane, deadline):
+        async with self._lane.slot(self.cluster.deadline()) as deadline:
             while True:
                 claim = Claim("write", [], _WRITE_SESSION_TTL)
                 try:
-                    session = await self.sessions.join(claim, deadline)
+                    session = await self.sessions.join(claim, deadline, None)
                     return await session.write(Call(request, deadline))
                 except Error as error:
                     if error.code != "sessionExpired" or error.outcome != "notApplied":

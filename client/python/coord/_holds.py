@@ -10,16 +10,16 @@ import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from ._cluster import Call
+from ._cluster import Call, Lane
 from ._core import Core
-from ._errors import TRANSIENT, Error, LockBusy, LockLost, invalid
+from ._errors import Error, LockBusy, LockLost, invalid
 from ._http import Request
 from ._pool import Use
 from ._session import Claim, Session, not_renewed
 from ._tasks import log, now, spawn
 from ._values import Data, Json, to_bytes, to_duration, to_json
 
-_LEAVE_WAIT = 1.0  # for how long an interrupted waiter delays its caller to leave the queue
+_LEAVE_WAIT = 1.0  # for how long the removal of an abandoned claim delays its caller, or the next claim
 _POLL = 1800.0  # a grant that a silent member holds back is found by the session's checks
 _ANSWER_WAIT = 0.75  # for the member's response at the end of a limited wait
 _TRY_MIN = 2.0  # however short the wait, there is time to connect and to ask
@@ -102,7 +102,7 @@ async def acquire(core: Core, hold: Hold) -> None:
     hold.acquiring = asyncio.current_task()
     core.cluster.pool.reserve_for_renewals()
     try:
-        await (_queue_within_limit(core, hold) if hold.names else core.sessions.join(hold, core.cluster.deadline()))
+        await (_queue_within_limit(core, hold) if hold.names else _join(core, hold))
     except BaseException:
         core.sessions.leave(hold)
         raise
@@ -130,6 +130,10 @@ async def release(core: Core, hold: Hold) -> None:
     # Otherwise the claim stays with its session, whose expiry starts the delay.
 
 
+async def _join(core: Core, hold: Hold) -> Session:
+    return await core.sessions.join(hold, core.cluster.deadline(), core.sessions.lanes.claims)
+
+
 async def _queue_within_limit(core: Core, hold: Hold) -> None:
     wait = hold.terms.wait
     try:
@@ -146,12 +150,11 @@ async def _queue(core: Core, hold: Hold, until: float) -> None:
     """A waiter outlasts outages. If its session ends, it queues again with a new one."""
     session = None
     while True:
-        started_at, deadline = now(), core.cluster.deadline()
         try:
             if session is None or not session.alive():
                 core.sessions.leave(hold)
-                session = await core.sessions.join(hold, deadline)
-                await core.sessions.await_withdrawal(hold, (deadline - now()) / 2)
+                session = await _join(core, hold)
+                await core.sessions.await_withdrawal(hold, _LEAVE_WAIT)
             token = await _ask(core, hold, session, until) or await _await_turn(core, hold, session, until)
             while token and session.alive() and not session.is_fresh():  # or it could be lost at once
                 await asyncio.sleep(0.05)
@@ -164,16 +167,16 @@ async def _queue(core: Core, hold: Hold, until: float) -> None:
             if session is not None and error.code in ("sessionExpired", "leaseNotFound"):
                 session.end(Error("sessionExpired", error.message))
             elif error.code != "lockCancelled":
-                if now() >= until or not _outlasts(core, hold, error, started_at):
+                if now() >= until or not _outlasts(core, hold, error):
                     raise
                 await asyncio.sleep(min(0.25 + error.retry_after, until - now()))
 
 
-def _outlasts(core: Core, hold: Hold, error: Error, started_at: float) -> bool:
+def _outlasts(core: Core, hold: Hold, error: Error) -> bool:
     # Until it was seen in the queue, these two may be the cluster's response to its terms.
     if hold.blockers or (hold.reached and error.code not in ("unsupported", "internal")):
         return core.cluster.may_pass(error)
-    return error.code in TRANSIENT and core.cluster.succeeded_at > started_at  # the cluster is only busy
+    return error.code == "overloaded" and bool(hold.session and hold.session.id)
 
 
 async def _ask(core: Core, hold: Hold, session: Session, until: float) -> int:
@@ -209,7 +212,7 @@ async def _await_turn(core: Core, hold: Hold, session: Session, until: float) ->
     return 0 if waiting.cancelled() else waiting.result()
 
 
-async def _send(core: Core, hold: Hold, call: Call, lane: asyncio.Semaphore | None = None) -> int:
+async def _send(core: Core, hold: Hold, call: Call, lane: Lane | None = None) -> int:
     try:
         json = (await core.cluster.call(call, lane)).json
     finally:

@@ -10,7 +10,7 @@ from collections import defaultdict
 from dataclasses import dataclass, replace
 from typing import Generic, TypeVar
 
-from ._cluster import Call, Cluster
+from ._cluster import Call, Cluster, Lane
 from ._errors import TRANSIENT, Error
 from ._http import Request
 from ._pool import Use
@@ -45,7 +45,7 @@ class Polls:
         self._cluster = cluster
         self._unshared = asyncio.Semaphore(min(_UNSHARED, polls_max))
         self._turns = asyncio.Semaphore(polls_max)
-        self._reads = asyncio.Semaphore(32)
+        self._reads = Lane(32, patient=True)
         self._groups: dict[tuple[bytes, bool], _Group] = {}
 
     async def read(self, subject: Subject, after: int | None) -> Batch[Event]:
@@ -55,7 +55,7 @@ class Polls:
 
     async def wait(self, subject: Subject, after: int) -> Batch[Event]:
         """The next changes, or after a while none."""
-        if not self._unshared.locked():
+        if not self._unshared.locked() and now() > self._cluster.poll_refused_at + _REFUSAL_LASTS:
             async with self._unshared:
                 return await _poll(self._cluster, subject, after)
         group = self._group_for(subject, after)

@@ -4,6 +4,7 @@ No request may reach another cluster that has appeared at a known address. So ea
 members ignore that, a new connection begins with a greeting, which asks for the member list.
 """
 
+import asyncio
 import contextlib
 import enum
 import math
@@ -21,9 +22,12 @@ _MEMBERS = Request("GET", "members", {"progress": "false"})
 _IDLE_MAX = 60.0  # members close a connection after 120 s
 # For all new connections to the address, if its member checks the cluster or a proxy closes each connection.
 _GREETING_LASTS = 2.0
+_SCARCITY_LASTS = 2.0  # after a new connection was refused, for a quota or the limit of open files
 
 
-class Use(enum.Enum):
+class Use(enum.IntEnum):
+    """In the order in which they get a scarce connection."""
+
     RENEWAL = enum.auto()  # may take the reserved connection and the spare files
     CALL = enum.auto()  # may take the reserved connection if it can open no other
     POLL = enum.auto()  # the member holds the response back
@@ -37,6 +41,8 @@ class Pool:
         self._idle: defaultdict[str, list[Connection]] = defaultdict(list)  # the most recently used is last
         self._reserved = 0  # how many idle connections to each address are left for renewals
         self._polling: set[Connection] = set()
+        self._scarce_until: defaultdict[str, float] = defaultdict(float)
+        self._waiting: dict[asyncio.Event, Use] = {}  # for a scarce connection; the oldest is first
         self._greeted: dict[str, tuple[str, float]] = {}  # by address: the cluster and the time of such a greeting
 
     def reserve_for_renewals(self) -> None:
@@ -52,12 +58,14 @@ class Pool:
 
     async def take(self, address: str, silence: float, use: Use) -> Connection:
         """A connection to a member of the cluster, for one call of send()."""
+        scarce = now() < self._scarce_until[address]
+        leave = 0 if use is Use.RENEWAL or (scarce and use is Use.CALL) else self._reserved
+        if scarce and len(self._idle[address]) <= leave:
+            await self._await_return(use, silence / 8 if use is Use.RENEWAL else silence)
         try:
-            return (self._take_idle(address, leave=0 if use is Use.RENEWAL else self._reserved)
-                    or await self._open(address, silence, urgent=use is Use.RENEWAL))
+            return self._take_idle(address, leave) or await self._open(address, silence, urgent=use is Use.RENEWAL)
         except Error as error:
-            if error.code == "overloaded" and use is not Use.POLL and (connection := self._take_idle(address)):
-                return connection
+            self._note_refusal(address, error)
             raise
 
     async def send(self, connection: Connection, request: Request, headers: Mapping[str, str], silence: float,
@@ -66,6 +74,10 @@ class Pool:
             self._polling.add(connection)
         try:
             return await self._send(connection, request, headers, silence)
+        except Error as error:
+            if not connection.is_open():
+                self._note_refusal(connection.address, error)
+            raise
         finally:
             self._polling.discard(connection)
             self._put_back(connection)
@@ -89,6 +101,20 @@ class Pool:
         for address in self._idle:
             self._drop_idle(address)
         self.network.close()
+
+    def _note_refusal(self, address: str, error: Error) -> None:
+        if error.code == "overloaded":
+            self._scarce_until[address] = now() + _SCARCITY_LASTS
+
+    async def _await_return(self, use: Use, seconds: float) -> None:
+        returned = asyncio.Event()
+        self._waiting[returned] = use
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(seconds):
+                    await returned.wait()
+        finally:
+            self._waiting.pop(returned, None)
 
     async def _open(self, address: str, silence: float, *, urgent: bool) -> Connection:
         connection = await Connection(address).open(self.network, silence, urgent=urgent)
@@ -145,6 +171,10 @@ class Pool:
     def _put_back(self, connection: Connection) -> None:
         if connection.is_open() and connection.cluster:
             self._idle[connection.address].append(connection)
+            first = min(self._waiting, key=self._waiting.__getitem__, default=None)
+            if first and (self._waiting[first] is not Use.POLL or len(self._idle[connection.address]) > self._reserved):
+                del self._waiting[first]
+                first.set()
         else:
             connection.close()
 

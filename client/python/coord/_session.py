@@ -11,7 +11,7 @@ import os
 import socket
 from collections.abc import Sequence
 
-from ._cluster import Call, Cluster
+from ._cluster import Call, Cluster, Lane
 from ._errors import Error
 from ._http import Query, Request, Response
 from ._pool import Use
@@ -48,10 +48,10 @@ class Lanes:
     """Limits on the concurrent calls of all sessions. A member holds a renewal back for up to 0.1 s."""
 
     def __init__(self) -> None:
-        self.holders_renewals = asyncio.Semaphore(128)
-        self.other_renewals = asyncio.Semaphore(96)
-        self.claims = asyncio.Semaphore(32)
-        self.checks = asyncio.Semaphore(16)
+        self.holders_renewals = Lane(128)
+        self.other_renewals = Lane(96)
+        self.claims = Lane(32, patient=True)
+        self.checks = Lane(16)
 
 
 def not_renewed() -> Error:
@@ -59,7 +59,8 @@ def not_renewed() -> Error:
 
 
 class Session:
-    def __init__(self, cluster: Cluster, lanes: Lanes, ttl: float, deadline: float) -> None:
+    def __init__(self, cluster: Cluster, lanes: Lanes, ttl: float, deadline: float, lane: Lane | None) -> None:
+        """Starts to open it, in the `lane`."""
         self.id = ""  # until it is open
         self.ttl = self.wanted_ttl = ttl
         self.renewed_at = math.inf
@@ -68,7 +69,7 @@ class Session:
         self.keys: set[Key] = set()  # those of its claims, and the abandoned ones
         self.abandoned: set[Key] = set()  # never claimed again, because a request for them may still arrive
         self.used_at = now()
-        self.opening = spawn(self._open(deadline))
+        self.opening = spawn(self._open(deadline, lane))
         self._cluster, self._lanes = cluster, lanes
         self._writes = 0
         self._tasks: list[asyncio.Task[None]] = []
@@ -100,7 +101,7 @@ class Session:
         for task in self._tasks:
             task.cancel()
 
-    async def write(self, call: Call, lane: asyncio.Semaphore | None = None) -> Response:
+    async def write(self, call: Call, lane: Lane | None = None) -> Response:
         """Only one may run at a time."""
         self._writes += 1
         call.writes, call.number = True, f"{self.id}/{self._writes}"
@@ -127,14 +128,14 @@ class Session:
         lane = self._lanes.checks if method == "GET" else self._lanes.claims
         return await self._cluster.call(Call(Request(method, path, query), self._cluster.deadline()), lane)
 
-    async def _open(self, deadline: float) -> None:
+    async def _open(self, deadline: float, lane: Lane | None) -> None:
         try:
             query = {"ttl": to_duration(self.ttl), "name": self._cluster.settings.name, "host": socket.gethostname(),
                      "pid": str(os.getpid())}
             while True:
                 # If a response is lost, that session expires unused.
                 call = Call(Request("POST", "sessions", query), deadline)
-                granted = (await self._cluster.call(call, self._lanes.claims)).json
+                granted = (await self._cluster.call(call, lane)).json
                 assert call.sent_at is not None
                 self.ttl = int(granted["ttl_ms"]) / 1000
                 if now() < call.sent_at + self.ttl * _VALID_PART:

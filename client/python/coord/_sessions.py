@@ -9,7 +9,7 @@ import functools
 from collections.abc import Awaitable, Callable, Iterable
 
 from . import _gil
-from ._cluster import Cluster
+from ._cluster import Cluster, Lane
 from ._errors import Error
 from ._session import Claim, Key, Lanes, Session
 from ._tasks import SingleFlight, now, spawn
@@ -31,10 +31,10 @@ class Sessions:
         self._removals: dict[asyncio.Task[None], frozenset[Key]] = {}
         self._sweep = SingleFlight(self._sweep_periodically)
 
-    async def join(self, claim: Claim, deadline: float) -> Session:
+    async def join(self, claim: Claim, deadline: float, lane: Lane | None) -> Session:
         """Finds or opens a session for the claim. However this ends, leave() must follow."""
         if (session := self._find(claim)) is None:
-            self._open.append(session := Session(self._cluster, self.lanes, claim.ttl, deadline))
+            self._open.append(session := Session(self._cluster, self.lanes, claim.ttl, deadline, lane))
             self._sweep.start()
         claim.session, claim.standing, claim.in_doubt = session, False, False
         session.claims.add(claim)

@@ -17,7 +17,6 @@ from ._errors import Error
 from ._http import Request
 from ._operations import read_leader
 from ._polls import Batch, Subject
-from ._tasks import now
 from ._threads import Signal
 from ._values import Data, Event, Leader, to_bytes
 
@@ -89,12 +88,10 @@ class _Buffer(Generic[T]):
 
     async def _next_batch(self, core: Core) -> Batch[T]:
         while True:
-            asked_at = now()
             try:
                 return await self._source(core, self.after, self.started)
             except Error as error:
-                crowded_out = error.code == "deadlineExceeded" and core.cluster.succeeded_at > asked_at
-                if not (core.cluster.may_pass(error) if self.started else crowded_out):
+                if not self.started or not core.cluster.may_pass(error):
                     raise
                 await asyncio.sleep(0.25 + error.retry_after)
 

@@ -1,0 +1,223 @@
+"""The Python package's reusable locks, and holds among many others, beside busy threads and under gevent."""
+
+import asyncio
+import contextlib
+import importlib.util
+import pickle
+import sys
+import threading
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+
+import python_test
+from harness import eventually, skip
+from python_test import Test, break_lock, coord, setUpModule, show, txn, waiters  # noqa: F401
+
+
+def tokens(name):
+    return [holder["token"] for holder in show(f"locks/{name}").get("holders", [])]
+
+
+class Reuse(Test):
+    def test_each_call_of_a_decorated_function_has_its_own_claim(self):
+        lock, go_on = self.client.lock("job"), threading.Event()
+
+        @lock
+        def job():
+            go_on.wait(60)
+            return self.client.increment("n", guard=lock), lock.token
+        with ThreadPoolExecutor(3) as pool:
+            calls = [pool.submit(job) for _ in range(3)]
+            eventually("two wait", lambda: len(waiters("job") or []) == 2)
+            self.assertFalse(lock.held)
+            go_on.set()
+        first, second, third = (token for _, token in sorted(call.result() for call in calls))
+        self.assertTrue(first < second < third)
+
+    def test_acquire_and_release_from_any_thread(self):
+        pool = self.enterContext(ThreadPoolExecutor(1))
+        lock = self.client.lock("two", permits=2)
+        self.assertRaises(RuntimeError, lock.release)
+        first, second = lock.acquire(), lock.acquire()
+        self.assertRaises(coord.LockBusy, lock.acquire, wait=0)
+        self.assertIsInstance(pool.submit(lock.release).exception(), RuntimeError)
+        lock.release()
+        second.release()
+        self.assertEqual((tokens("two"), lock.token, second.held), ([first.token], first.token, False))
+        pool.submit(lock.release).result()
+        self.assertEqual(tokens("two"), [])
+        with lock:
+            self.assertRaises(RuntimeError, lock.release)
+
+    def test_acquired_lock_outlives_its_objects(self):
+        program = self.program("import gc; token = coord.Client().lock('kept', ttl=60).acquire().token; gc.collect()\n"
+                               "print(coord.Client().increment('n', guard=f'lock:kept:{token}'))")
+        self.assertEqual(program.communicate(timeout=60), ("1\n", ""))
+
+    def test_interleaved_generators_release_their_own_claims(self):
+        lock = self.client.lock("generated", shared=True)
+
+        @lock
+        def items():
+            yield lock.token
+        first, second = items(), items()
+        held = [next(first), next(second)]
+        first.close()
+        self.assertEqual(tokens("generated"), held[1:])
+        self.assertEqual((list(second), tokens("generated")), ([], []))
+        self.assertRaises(TypeError, lock, asyncio.sleep)
+
+    def test_campaign_and_lease_are_reusable(self):
+        campaign, lease = self.client.campaign("e", "first"), self.client.lease()
+        for value in "ab":
+            with campaign, lease:
+                self.client.proclaim(campaign, value)
+                self.client.txn(then=[txn.put("k", value, lease=lease)])
+                self.assertEqual((self.client.leader("e").text, self.client.get("k").lease), (value, lease.id))
+            self.assertEqual((self.client.leader("e"), self.client.get("k")), (None, None))
+
+    def test_pickled_lock_has_a_new_client_and_no_claim(self):
+        with (lock := self.client.lock("pickled", wait=0)):
+            self.assertRaises(coord.LockBusy, pickle.loads(pickle.dumps(lock)).acquire)
+
+    def test_tasks(self):
+        async def main():
+            async with coord.AsyncClient(python_test.member.address, timeout=20) as client:
+                lock = client.lock("tasks")
+
+                @lock
+                async def job(broken=False):
+                    await asyncio.create_task(client.increment("n", guard=lock))
+                    if broken:
+                        break_lock("tasks")
+                        await asyncio.Future()
+                    return lock.token
+                self.assertEqual(len(set(await asyncio.gather(job(), job(), job()))), 3)
+                with self.assertRaises(coord.LockLost):
+                    await job(broken=True)
+                await asyncio.wait_for(lock.acquire(), 60)
+                break_lock("tasks")
+                await lock.lost.wait()
+                with self.assertRaises(coord.LockLost):
+                    await lock.release()
+        asyncio.run(main())
+
+
+class Many(Test):
+    def test_locks_of_one_session_end_separately(self):
+        proxy, client = self.behind_proxy(timeout=20)
+        *kept, broken, released = [client.lock(f"m/{number}").acquire() for number in range(7)]
+        session = show("locks/m/5")["holders"][0]["session"]
+        self.assertEqual(len(show(f"sessions/{session}")["held"]), 4)
+        break_lock("m/5")
+        self.assertTrue(broken.lost.wait(30))
+
+        # The first attempt of a request arrives after its lock was released.
+        proxy.lose_response_to = b"POST /v1/locks"
+        client.lock("late").acquire().release()
+        proxy.lose_response_to = b"DELETE /v1/locks/?name=m%2F6"
+        released.release()
+        for _ in range(2):
+            self.assertEqual(python_test.member.request("POST", f"/v1/locks/late?session={session}").status, 200)
+            eventually("the late claim is removed", lambda: not tokens("late"))
+        for lock in kept:
+            lock.release()
+
+    def test_watches_that_share_polls_get_their_own_events(self):
+        start = self.client.put("w/7", "early").revision - 1
+        exact = [self.client.watch(f"w/{number}", after=start) for number in range(50)]
+        several, other = self.client.watch("w/4", prefix=True), self.client.watch("other", previous=True)
+        self.assertEqual(exact[7].next(30).text, "early")
+        for value in "ab":
+            self.client.txn(then=[txn.put("other", value), *(txn.put(f"w/{number}", value) for number in range(50))])
+        for number, watch in enumerate(exact):
+            self.assertEqual([(event.key, event.text) for event in (watch.next(30), watch.next(30))],
+                             [(f"w/{number}", value) for value in "ab"])
+        self.assertEqual("".join(several.next(30).text for _ in range(22)), 11 * "a" + 11 * "b")
+        self.assertEqual((other.next(30).previous, other.next(30).previous.text), (None, "a"))
+        for watch in *exact, several, other:
+            self.assertRaises(TimeoutError, watch.next, 0)
+
+    def test_watch_runs_ahead_of_its_reader_until_its_buffer_is_full(self):
+        watch = self.client.watch("k")
+        revision = self.client.put("unrelated", "").revision
+        for letter in "abc":
+            self.client.put("k", letter * 300_000)
+        eventually("the first change is buffered", lambda: watch.revision == revision)
+        self.assertEqual([watch.next(timeout).text[0] for timeout in (0, 30, 30)], list("abc"))
+        self.assertEqual(len(self.client.list("k", start="", end="")), 1)
+
+    def test_more_locks_and_watches_than_files_and_then_no_free_file(self):
+        proxy, _ = self.behind_proxy()
+        program = self.program(f"""
+import contextlib, resource
+resource.setrlimit(resource.RLIMIT_NOFILE, (128, 128))
+client = coord.Client('{proxy.address}', timeout=30)
+locks = [client.lock(f'files/{{number}}').acquire() for number in range(150)]
+watches = [client.watch(f'files/{{number}}') for number in range(150)]
+print(flush=True)
+until = time.monotonic() + 9
+while time.monotonic() < until:
+    with contextlib.suppress(OSError):
+        while True:
+            os.dup(1)
+    time.sleep(0.01)
+print(all(lock.held for lock in locks), flush=True)
+os._exit(0)""")
+        program.stdout.readline()
+        proxy.drop_connections()
+        self.assertEqual((program.stdout.read(), program.stderr.read()), ("True\n", ""))
+
+    def test_idle_waiter_sends_no_writes(self):
+        proxy, client = self.behind_proxy(timeout=20)
+
+        def await_check():
+            proxy.lose_response_to = b"GET /v1/sessions/"
+            eventually("the waiter checks its place", lambda: proxy.lose_response_to is None)
+        with ThreadPoolExecutor(1) as pool:
+            with self.client.lock("idle"):
+                waiting = pool.submit(client.lock("idle").acquire)
+                await_check()
+                proxy.lose_response_to = b"POST /v1/locks"
+                self.assertRaises(TimeoutError, waiting.result, 3)
+                self.assertIsNotNone(proxy.lose_response_to)
+            waiting.result().release()
+
+
+class Runtimes(Test):
+    def test_overdue_renewal_shortens_the_switch_interval_until_it_ends(self):
+        proxy, client = self.behind_proxy()
+        interval = sys.getswitchinterval
+        with contextlib.suppress(coord.LockLost), client.lock("overdue"):
+            proxy.silent = True
+            eventually("it is short", lambda: interval() < 0.005)
+            proxy.silent = False
+            eventually("it is restored", lambda: interval() == 0.005)
+
+    def test_gevent(self):
+        if not importlib.util.find_spec("gevent"):
+            skip("needs gevent")
+        program = self.program(f"""
+import warnings; warnings.simplefilter('ignore')  # ssl is imported before the patch, and fork() comes after a thread
+from gevent import monkey; monkey.patch_all()
+import asyncio, gevent
+with coord.Client('localhost:{python_test.member.port}', timeout=30) as client, coord.Client(timeout=30) as second:
+    lock, watch = client.lock('green'), second.watch('n')
+    reader = gevent.spawn(next, watch)
+    count = lock(lambda: client.increment('n', guard=lock))
+    print(sorted(each.get() for each in [gevent.spawn(count) for _ in range(3)]), reader.get().text, flush=True)
+    asyncio.run(asyncio.sleep(0))
+    with lock:
+        if (child := os.fork()) == 0:
+            print(lock.held, client.increment('n'), flush=True)
+            os._exit(0)
+        os.waitpid(child, 0)
+        print(lock.held, lock.lost.wait(0.01))
+    held = lock.acquire()
+    gevent.spawn(client.close)
+    print(held.lost.wait())""")
+        self.assertEqual(program.communicate(timeout=90), ("[1, 2, 3] 1\nFalse 4\nTrue False\nTrue\n", ""))
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -8,5 +8,6 @@ coord_python_test(Clients.TellAHolderBeforeTheNextOneStarts contract/run --ttl 2
 coord_python_test(Clients.KeepTheContractInASampleOfSituations contract/run --ttl 20 --sample 3)
 coord_python_test(Clients.LoseNothingInTenKillsOfTheLeader failover_test.py)
 coord_python_test(PythonClient.ServesKeysWatchesAndLocks python_test.py)
+coord_python_test(PythonClient.SharesLocksBetweenThreadsTasksAndGreenlets python_holds_test.py)
 coord_python_test(PythonClient.ConnectsSecurelyToOneCluster python_connect_test.py)
 coord_python_test(PythonClient.InstallsFromAWheelAndFromGit python_install_test.py)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -46,4 +48,22 @@ func TestDialer_KeepsTheLastAddresses_UntilALookupSucceeds(t *testing.T) {
 		}
 	}
 	t.Fatal("the new address is not used")
+}
+
+func TestDialer_VerifiesTheName_WithoutItsFinalDot(t *testing.T) {
+	server := httptest.NewTLSServer(nil) // its certificate is for example.com
+	defer server.Close()
+	address := server.Listener.Addr().String()
+	ip, port, _ := net.SplitHostPort(address)
+	settings := server.Client().Transport.(*http.Transport).TLSClientConfig
+	client, _ := New(Config{IgnoreEnvironment: true, Endpoints: address, TLS: settings})
+	defer client.Close()
+	client.dialer.lookUp = func(context.Context, string) ([]string, error) { return []string{ip}, nil }
+	for name, valid := range map[string]bool{"example.com.": true, "other.test": false} {
+		if socket, err := client.dialer.dial(context.Background(), name+":"+port); (err == nil) != valid {
+			t.Error(name, err)
+		} else if err == nil {
+			socket.Close()
+		}
+	}
 }

@@ -144,6 +144,13 @@ func (d *directory) known() *view {
 	return d.origin
 }
 
+// mayBeBalanced reports whether the chosen address may lead to more than one member.
+func (d *directory) mayBeBalanced() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.chosen != nil && len(d.chosen.seen.Members) > 1 && d.chosen.seen.membersAt(d.chosen.address) != 1
+}
+
 // greets reports whether there are older members, which ignore clusterHeader. Each new connection
 // must then be asked for its cluster first.
 func (d *directory) greets() bool {

@@ -147,8 +147,9 @@ func (h *hold) broken() {
 // verify asks whether the lock is still held. Until that is known, a renewal must not count.
 func (h *hold) verify(ctx context.Context, limit time.Duration) *Error {
 	r := h.claim.request(http.MethodGet, arguments{})
-	r.limit = limit
-	shown, err := sendUrgently[lockResponse](ctx, h.session.client, r)
+	r.limit, r.urgent = limit, true
+	var shown lockResponse
+	err := h.session.client.send(ctx, r, &shown)
 	if err != nil && err.Code != ErrLockNotFound && err.Code != ErrNoLeaderElected {
 		return err
 	}

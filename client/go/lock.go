@@ -77,7 +77,9 @@ func (l *Lock) Release() error {
 		s := l.session
 		ctx, cancel := context.WithTimeout(s.client.background, s.client.config.Timeout)
 		defer cancel()
-		err := s.write(ctx, l.claim.request(http.MethodDelete, arguments{"session": s.id, "token": l.token}), nil)
+		r := l.claim.request(http.MethodDelete, arguments{"session": s.id, "token": l.token})
+		r.urgent = true
+		err := s.write(ctx, r, nil)
 		if err == nil {
 			s.client.pool.put(s)
 			return nil

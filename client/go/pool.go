@@ -55,7 +55,7 @@ func (p *sessionPool) create(ctx context.Context, ttl time.Duration) (*session, 
 		query["host"] = host
 	}
 	// If a response is lost, its session expires unused.
-	r := &request{method: http.MethodPost, path: "sessions", query: query}
+	r := &request{method: http.MethodPost, path: "sessions", query: query, urgent: true}
 	var granted leaseResponse
 	if err := c.send(ctx, r, &granted); err != nil {
 		err.Outcome = NotApplied

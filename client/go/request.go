@@ -4,6 +4,7 @@ package coord
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"math/rand"
@@ -26,9 +27,6 @@ const (
 	// An attempt gets another second for each of these in its body.
 	uploadBytesPerSecond = 256 << 10
 
-	// How many attempts of an urgent request may be in progress.
-	urgentAttemptsMax = 3
-
 	backoffMin = 5 * time.Millisecond
 	backoffMax = 200 * time.Millisecond
 	// Before a holder or a waiter repeats a call that has failed.
@@ -44,6 +42,7 @@ type request struct {
 	stream bool          // a watch, whose result is an *io.ReadCloser
 	wait   time.Duration // how long the member may delay the response on purpose
 	limit  time.Duration // instead of attemptTimeout
+	urgent bool          // a claim depends on it: see sendUrgently
 	spare  bool          // one attempt for each limit, which does not double
 
 	// Of the last attempt.
@@ -55,33 +54,58 @@ type request struct {
 // send repeats the request until it succeeds, fails for good, or the context ends. The request
 // must be numbered or safe to repeat.
 func (c *Client) send(ctx context.Context, r *request, result any) *Error {
+	if r.urgent {
+		return c.sendUrgently(ctx, r, result)
+	}
 	return c.sendUntil(ctx, ctx, r, result)
 }
 
-// sendUrgently is send for a request that a hold depends on, and that has a limit. Its attempts
-// overlap: few would fit into a TTL in sequence, and a balancer may give them all to a hung member.
-func sendUrgently[T any](ctx context.Context, c *Client, r *request) (result T, err *Error) {
+// sendUrgently overlaps the attempts. Few fit into a TTL in sequence, and a balancer may give them
+// all to a hung member. At a member's own address, an early second attempt would only add load.
+func (c *Client) sendUrgently(ctx context.Context, r *request, result any) (err *Error) {
+	if _, _, err := c.directory.pick(ctx); err != nil {
+		return err
+	}
+	count, gap := 2, 2*r.firstLimit()
+	if c.directory.mayBeBalanced() {
+		count, gap = 3, r.firstLimit()/2
+	}
 	var first sync.Once
+	var inDoubt atomic.Bool
+	var body json.RawMessage
 	original := *r
-	race(ctx, urgentAttemptsMax, r.limit/urgentAttemptsMax, func(ctx context.Context, i int) bool {
-		var response T
+	race(ctx, count, gap, func(ctx context.Context, i int) bool {
+		var response json.RawMessage
 		own := original
 		own.spare = i > 0
-		failure := c.send(ctx, &own, &response)
-		first.Do(func() { *r, result, err = own, response, failure })
+		failure := c.sendUntil(ctx, ctx, &own, &response)
+		if failure != nil && failure.Outcome != NotApplied {
+			inDoubt.Store(true)
+		}
+		first.Do(func() { *r, body, err = own, response, failure })
 		return true
 	})
-	return result, err
+	switch {
+	case err == nil && result != nil && json.Unmarshal(body, result) != nil:
+		return newError(ErrInternal, "%s sent a malformed response", r.target.address).inDoubt()
+	case err != nil && inDoubt.Load() && err.Outcome == NotApplied && !err.Code.isVerdict():
+		err.Outcome = Unknown
+	}
+	return err
+}
+
+func (r *request) firstLimit() time.Duration {
+	if r.limit != 0 {
+		return r.limit
+	}
+	return attemptTimeout
 }
 
 // sendUntil is send with a longer context for the attempts, which a stream needs.
 func (c *Client) sendUntil(ctx, attempts context.Context, r *request, result any) *Error {
 	var last *Error
 	inDoubt := false // an attempt may have been applied
-	limit, backoff := attemptTimeout, backoffMin
-	if r.limit != 0 {
-		limit = r.limit
-	}
+	limit, backoff := r.firstLimit(), backoffMin
 	limitMax := limit + c.config.Timeout
 	for ctx.Err() == nil {
 		chosen, token, err := c.directory.pick(ctx)

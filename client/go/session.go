@@ -175,7 +175,7 @@ func (s *session) revoke() *Error {
 func (s *session) call(method string) *Error {
 	ctx, cancel := context.WithTimeout(s.client.background, s.client.config.Timeout)
 	defer cancel()
-	return s.client.send(ctx, &request{method: method, path: fmt.Sprintf("sessions/%d", s.id)}, nil)
+	return s.client.send(ctx, &request{method: method, path: fmt.Sprintf("sessions/%d", s.id), urgent: true}, nil)
 }
 
 // renew returns when the next renewal is due. Only the cluster's verdict on the session ends it
@@ -188,15 +188,16 @@ func (s *session) renew() time.Duration {
 	held := s.hold
 	s.mu.Unlock()
 	r := &request{method: http.MethodPost, path: fmt.Sprintf("sessions/%d/renew", s.id), sent: uptime(),
-		limit: clamp(s.ttl/6, 250*time.Millisecond, 5*time.Second)}
+		limit: clamp(s.ttl/6, 250*time.Millisecond, 5*time.Second), urgent: true}
 	isLock := held != nil && held.token != 0
 	if isLock {
 		r.query = arguments{"since": held.confirmed}
 	}
-	renewed, err := sendUrgently[struct{ Lost bool }](ctx, s.client, r)
+	var renewed struct{ Lost bool }
+	err := s.client.send(ctx, r, &renewed)
 	if isLock && err != nil && err.Code == ErrInvalidArgument { // a member of version 0.2
 		r.query, renewed.Lost = nil, true
-		_, err = sendUrgently[struct{}](ctx, s.client, r)
+		err = s.client.send(ctx, r, nil)
 	}
 	if isLock && err == nil && renewed.Lost {
 		err = held.verify(ctx, r.limit)

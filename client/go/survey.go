@@ -199,20 +199,20 @@ func mainView(views []*view) (*view, *Error) {
 		}
 	}
 	for _, each := range views {
-		if each.Cluster != main.Cluster && !main.lists(each.address) {
+		if each.Cluster != main.Cluster && main.membersAt(each.address) == 0 {
 			return nil, foreignError(each, main)
 		}
 	}
 	return main, nil
 }
 
-func (v *view) lists(address string) bool {
+func (v *view) membersAt(address string) (count int) {
 	for _, member := range v.Members {
 		if member.Endpoint == address {
-			return true
+			count++
 		}
 	}
-	return false
+	return count
 }
 
 // rank prefers the leader, which forwards nothing, to a voter that knows a leader, and that to the

@@ -84,10 +84,15 @@ func (w *waiter) await(ctx context.Context, s *session) (uint64, *Error) {
 	polling, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer onDone(s.renewing, cancel)()
-	for hasPlace := false; ; {
+	for hasPlace, mayRead := false, true; ; {
 		// A read costs the cluster no log entry. Older members refuse it.
-		reads := hasPlace && w.left() > lockPoll && !w.client.directory.greets()
-		token, err := w.poll(polling, s, reads)
+		reads := hasPlace && mayRead && w.left() > lockPoll && !w.client.directory.greets()
+		r := w.readRequest(s)
+		if !reads {
+			r = w.acquireRequest(s, hasPlace)
+		}
+		token, err := w.poll(polling, s, r)
+		hasPlace = err == nil
 		w.reached = w.reached || err == nil || err.Outcome != NotApplied
 		switch {
 		case token != 0:
@@ -95,24 +100,29 @@ func (w *waiter) await(ctx context.Context, s *session) (uint64, *Error) {
 		case s.check() != nil && ctx.Err() == nil:
 			return 0, s.check()
 		case err == nil:
-			hasPlace, w.queued = true, true
+			w.queued = true
 		case err.Code == ErrUnauthenticated && w.reached && w.left() > 0 && sleep(ctx, retryPause):
 			// Like a holder, it keeps trying while its session lasts.
-		case err.Code == errLockCancelled || (reads && ctx.Err() == nil && !w.client.mayPass(err)):
-			hasPlace = false
+		case err.Code == errLockCancelled:
+		case reads && ctx.Err() == nil && !w.client.mayPass(err):
+			mayRead = false // a write gets the cluster's verdict
 		case hasEnded(err) || !w.outlasts(ctx, err):
 			return 0, err
 		}
 	}
 }
 
-func (w *waiter) poll(ctx context.Context, s *session, reads bool) (uint64, *Error) {
-	r, send := w.acquireRequest(s), s.write
-	if reads {
-		r, send = w.request(http.MethodGet, arguments{"session": s.id, "wait": formatDuration(lockPoll)}), w.client.send
-		r.wait = lockPoll
+// A long poll that times out is not repeated: the next request returns at once, with any grant that
+// a hung member has kept back.
+func (w *waiter) poll(ctx context.Context, s *session, r *request) (uint64, *Error) {
+	send, limit := s.write, r.wait+attemptTimeout
+	if r.method == http.MethodGet {
+		send = w.client.send
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.wait+w.client.config.Timeout)
+	if r.wait == 0 {
+		r.urgent, limit = true, w.client.config.Timeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var state struct{ Token uint64 }
 	if err := send(ctx, r, &state); err != nil {
@@ -151,9 +161,15 @@ func (w *waiter) failure(parent context.Context, err *Error) *Error {
 
 func hasEnded(err *Error) bool { return err.Code == ErrSessionExpired || err.Code == ErrLeaseNotFound }
 
-// The first request returns at once, so that the waiter knows that it is queued. The last one leaves
-// the queue when its wait ends.
-func (w *waiter) acquireRequest(s *session) *request {
+func (w *waiter) readRequest(s *session) *request {
+	r := w.request(http.MethodGet, arguments{"session": s.id, "wait": formatDuration(lockPoll)})
+	r.wait = lockPoll
+	return r
+}
+
+// Until the waiter knows that it has a place, the request returns at once. The last one leaves the
+// queue when its wait ends.
+func (w *waiter) acquireRequest(s *session, hasPlace bool) *request {
 	fields := arguments{"session": s.id}
 	for name, value := range w.more {
 		fields[name] = value
@@ -162,7 +178,7 @@ func (w *waiter) acquireRequest(s *session) *request {
 		fields["delay"] = formatDuration(w.delay)
 	}
 	r := &request{method: http.MethodPost, path: w.kind + "s/"}
-	if left := w.left(); w.queued {
+	if left := w.left(); hasPlace {
 		r.wait, fields["keep_place"] = clamp(left, time.Millisecond, lockPoll), left > lockPoll
 	} else {
 		fields["keep_place"] = w.wait == nil || *w.wait > 0

@@ -185,14 +185,14 @@ os._exit(0)""")
 
 
 class Runtimes(Test):
-    def test_overdue_renewal_shortens_the_switch_interval_until_it_ends(self):
-        proxy, client = self.behind_proxy()
+    def test_overdue_renewal_shortens_the_switch_interval_for_a_while(self):
+        proxy, client = self.behind_proxy(timeout=20)
         interval = sys.getswitchinterval
         with contextlib.suppress(coord.LockLost), client.lock("overdue"):
             proxy.silent = True
             eventually("it is short", lambda: interval() < 0.005)
             proxy.silent = False
-            eventually("it is restored", lambda: interval() == 0.005)
+        eventually("it is restored", lambda: interval() == 0.005)
 
     def test_gevent(self):
         if not importlib.util.find_spec("gevent"):

@@ -11,6 +11,7 @@ import random
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 
+from . import _gil
 from ._directory import Directory
 from ._errors import PATH_FAILURES, TRANSIENT, VERDICTS, Error, Outcome, make_error
 from ._http import Connection, Request, Response
@@ -25,6 +26,7 @@ _PATIENCE_MAX = 600.0
 _PAUSE_MIN, _PAUSE_MAX = 0.01, 0.2  # between two attempts, doubling
 _HEDGES_MAX = 16  # for each Use, so that they add little to an overload
 _SURVEY_INTERVAL = 30.0
+_LAGS_PER_ATTEMPT = 6  # about its system calls, each of which waits for the GIL
 
 
 @dataclass
@@ -41,6 +43,7 @@ class Call:
 
     sent_at: float | None = None  # when the attempt that ended last was sent; None if it was not
     in_doubt: bool = False  # an attempt without a result may have taken effect, or still may
+    tries: int = 0
     logged_in_again: bool = False
     pause: float = _PAUSE_MIN
 
@@ -56,7 +59,9 @@ class _Attempt:
 
     @property
     def silent_since(self) -> float:
-        return self.connection.used_at if self.connection else self.started_at
+        if self.connection is None:
+            return self.started_at
+        return math.inf if self.connection.sends_much else self.connection.used_at  # a copy would only add load
 
 
 class Lane(asyncio.Semaphore):
@@ -94,6 +99,7 @@ class Cluster:
         self.pool = Pool(settings.tls)
         self.failure = _no_response()  # the latest transient one, unless a call has succeeded since
         self.poll_refused_at = -math.inf  # for a quota, or the limit of open files
+        self.lag = _gil.Lag()
         self._directory = Directory(settings, self.pool)
         self._login = Login(settings, self._directory, self.pool)
         self._hedges: dict[Use, set[asyncio.Task[Response]]] = {use: set() for use in Use}
@@ -131,7 +137,8 @@ class Cluster:
         failure, next_at = _no_response(), now()
         while now() < call.deadline and (attempts or next_at < call.deadline or not failure.retry_after):
             if now() >= next_at:
-                next_at = max((each.silent_since + stagger for each in attempts.values()), default=0.0)
+                next_at = max((each.silent_since + stagger for each in attempts.values()), default=-math.inf)
+                next_at += _LAGS_PER_ATTEMPT * self.lag.seconds
                 if now() >= next_at:
                     self._start_attempt(call, attempts)
                     next_at = now() + stagger
@@ -154,7 +161,8 @@ class Cluster:
             return
         for silent in attempts.values():
             self._directory.slow(silent.address)
-        attempt = _Attempt(call.patience, now())
+        attempt = _Attempt(call.patience + _LAGS_PER_ATTEMPT * self.lag.seconds, now())
+        call.tries += 1
         task = spawn(self._attempt(call, attempt))
         if attempts:
             hedges.add(task)
@@ -169,7 +177,7 @@ class Cluster:
             self._maintaining = True
             spawn(self._survey_periodically())
             spawn(self._renew_token())
-        attempt.connection = await self.pool.take(attempt.address, attempt.patience, call.use)
+        attempt.connection = await self.pool.take(attempt.address, attempt.patience, call.use, retry=call.tries > 1)
         attempt.sent_at = now()
         wait = max(0.0, call.wait_until - now())
         # The member gives up first, so that its error arrives, with a cause and an outcome.
@@ -218,8 +226,8 @@ class Cluster:
         while True:
             await asyncio.sleep(pause)
             pause = min(2 * pause, _SURVEY_INTERVAL)
-            with contextlib.suppress(Error):
-                await self._directory.survey()
+            if pause == _SURVEY_INTERVAL or not self.lag.seconds:
+                self._directory.survey.start()
 
     async def _renew_token(self) -> None:
         while self._login.has_password or self._login.token:

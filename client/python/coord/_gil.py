@@ -3,14 +3,17 @@
 Each system call gives up the GIL, and getting it back takes a switch interval (5 ms) for each busy thread.
 """
 
+import asyncio
 import os
 import selectors
 import sys
+import time
 from typing import Any
 
 from ._threads import original
 
 _SKIPS_MAX = 16
+_LAG_MIN, _LAG_MAX = 0.02, 0.4
 _SHORT_INTERVAL = 0.00025
 
 _hurried: set[object] = set()
@@ -31,6 +34,18 @@ class Selector(selectors.PollSelector):
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         self._skips = (self._skips + 1) % _SKIPS_MAX if timeout == 0 else 0
         return [] if self._skips else super().select(timeout)
+
+
+class Lag:
+    """How late the I/O thread has recently woken up. It must not blame a member for that time."""
+
+    seconds = 0.0
+
+    async def measure(self, pause: float) -> None:
+        due = time.monotonic() + pause
+        await asyncio.sleep(pause)
+        seconds = max(0.95 * self.seconds, min(time.monotonic() - due, _LAG_MAX))
+        self.seconds = seconds if seconds >= _LAG_MIN else 0.0
 
 
 def hurry(who: object) -> None:

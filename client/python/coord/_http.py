@@ -47,6 +47,7 @@ class Connection(asyncio.Protocol):
         self.address = address
         self.cluster: str | None = None  # the id that the other end has shown
         self.used_at = now()  # when the latest request began, or bytes last moved
+        self.sends_much = False  # the latest request is large
         self._transport: asyncio.Transport | None = None
         self._parser = h11.Connection(h11.CLIENT)
         self._progress = asyncio.Event()
@@ -110,7 +111,7 @@ class Connection(asyncio.Protocol):
         self._progress.set()
 
     async def _exchange(self, unsent: memoryview, silence: float) -> tuple[h11.Response, bytes]:
-        parts = []
+        parts, self.sends_much = [], len(unsent) > _PART_BYTES
         while not isinstance(event := self._parser.next_event(), h11.EndOfMessage):
             if isinstance(event, h11.Response):
                 head = event

@@ -29,7 +29,7 @@ class Use(enum.IntEnum):
     """In the order in which they get a scarce connection."""
 
     RENEWAL = enum.auto()  # may take the reserved connection and the spare files
-    CALL = enum.auto()  # may take the reserved connection if it can open no other
+    CALL = enum.auto()  # may take the reserved connection for a retry, or if it can open no other
     POLL = enum.auto()  # the member holds the response back
 
 
@@ -56,10 +56,10 @@ class Pool:
         self._put_back(connection)
         return view
 
-    async def take(self, address: str, silence: float, use: Use) -> Connection:
+    async def take(self, address: str, silence: float, use: Use, *, retry: bool) -> Connection:
         """A connection to a member of the cluster, for one call of send()."""
         scarce = now() < self._scarce_until[address]
-        leave = 0 if use is Use.RENEWAL or (scarce and use is Use.CALL) else self._reserved
+        leave = 0 if use is Use.RENEWAL or (use is Use.CALL and (scarce or retry)) else self._reserved
         if scarce and len(self._idle[address]) <= leave:
             await self._await_return(use, silence / 8 if use is Use.RENEWAL else silence)
         try:

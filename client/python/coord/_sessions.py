@@ -19,7 +19,8 @@ _KEYS_MAX = 256  # of one session; after a break, each of its locks is read
 _IDLE_MAX = 30.0
 # Timers do not count suspend, so this bounds how late `lost` is set after a resume.
 _CHECK_INTERVAL = 0.1
-_OVERDUE_PART = 1 / 4  # of the TTL, since the last acknowledged renewal
+# The I/O thread hurries if its lag, or the age of the last acknowledged renewal, exceeds this part of a TTL.
+_LAG_PART, _OVERDUE_PART = 1 / 200, 1 / 4
 
 
 class Sessions:
@@ -114,16 +115,19 @@ class Sessions:
                     self._revoke(session)
 
     async def _watch_deadlines(self) -> None:
+        lag = self._cluster.lag
         try:
             while holding := [session for session in self._open if session.has_holder()]:
-                overdue = False
+                at_risk = False
                 for session in holding:
                     if session.alive():
-                        overdue |= now() > session.renewed_at + session.ttl * _OVERDUE_PART
+                        at_risk |= lag.seconds > session.ttl * _LAG_PART
+                        at_risk |= now() > session.renewed_at + session.ttl * _OVERDUE_PART
                     else:
                         session.end()
                         self._open.remove(session)
-                _gil.hurry(self) if overdue else _gil.relax(self)
-                await asyncio.sleep(_CHECK_INTERVAL)
+                _gil.hurry(self) if at_risk else _gil.relax(self)
+                await lag.measure(_CHECK_INTERVAL)
         finally:
+            lag.seconds = 0.0
             _gil.relax(self)

@@ -6,6 +6,8 @@ coord_python_test(Contract.CoversEveryPairAndNoticesWrongHistories contract_test
 coord_python_test(Clients.TellAHolderBeforeTheNextOneStarts contract/run --ttl 20
                   direct/silence direct/pause direct/break)
 coord_python_test(Clients.KeepTheContractInASampleOfSituations contract/run --ttl 20 --sample 3)
+set_tests_properties(Clients.TellAHolderBeforeTheNextOneStarts Clients.KeepTheContractInASampleOfSituations
+                     PROPERTIES PROCESSORS 2)
 coord_python_test(Clients.LoseNothingInTenKillsOfTheLeader failover_test.py)
 coord_python_test(PythonClient.ServesKeysWatchesAndLocks python_test.py)
 coord_python_test(PythonClient.SharesLocksBetweenThreadsTasksAndGreenlets python_holds_test.py)

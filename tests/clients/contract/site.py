@@ -35,8 +35,8 @@ class Surroundings:
 class Site(Group):
     """It needs no cleanup: its processes and files end with the sandbox."""
 
-    def __init__(self, surroundings):
-        self.surroundings, self.directory = surroundings, Path("/run/site")
+    def __init__(self, surroundings, ttl):
+        self.surroundings, self.ttl, self.directory = surroundings, ttl, Path("/run/site")
         self.directory.mkdir()
         super().__init__([Member(f"n{number}", self.directory, f"127.0.1.{number}") for number in NUMBERS])
         sh("ip", "link", "set", "lo", "up")
@@ -80,7 +80,8 @@ class Site(Group):
         member.wrapper = ["unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', hosts]
         member.peer_address = f"0.0.0.0:{4710 + number}"
         member.flags = ["--initial-cluster", ",".join(f"n{each}=peer{each}:{4710 + each}" for each in NUMBERS),
-                        "--listen-plain", self.plain[number - 1].address, "--heartbeat-ms", "100",
+                        "--listen-plain", self.plain[number - 1].address,
+                        "--heartbeat-ms", "100", "--election-ms", str(max(500, round(self.ttl * 50))),
                         "--advertise-client", f"{self.host(self.advertised[number - 1])}:{PORT}",
                         "--http-hosts", ",".join(map(name_of, FRONTS.values()))]
 

@@ -25,7 +25,7 @@ PATIENCE = 3  # in TTLs, before the fault and after it; longer than any limit of
 
 class Stage:
     def __init__(self, row, commands, ttl):
-        self.row, self.history, self.site = row, History(ttl), Site(table.surroundings_of(row))
+        self.row, self.history, self.site = row, History(ttl), Site(table.surroundings_of(row), ttl)
         self.rival = Rival(self.site)
         self.clients = [(Coordctl if name == "coordctl" else Library)(name, command, self.site.environment(name), ttl)
                         for name, command in commands.items()]

@@ -28,10 +28,10 @@ type connection struct {
 // A greetedSocket leads to an address that has just named the right cluster.
 type greetedSocket struct{ net.Conn }
 
-// connect opens a connection for the transport.
-func (c *Client) connect(ctx context.Context, _, address string) (net.Conn, error) {
-	// Newer versions of net/http do not end this context with the request.
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout+c.config.Timeout)
+// connect opens a connection for the transport. It outlasts the attempt that asked, and then serves
+// the next one: a slow member would never catch up with handshakes that keep starting again.
+func (c *Client) connect(_ context.Context, _, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(c.background, connectTimeout+c.config.Timeout)
 	defer cancel()
 	if !c.directory.greets() {
 		socket, err := c.dialer.dial(ctx, address)

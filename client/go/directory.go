@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/http"
 	"strings"
 	"sync"
 	"time"
@@ -50,6 +51,7 @@ type target struct {
 	err      *Error        // of the last attempt or probe
 	refusals int           // errors in a row that are not transient
 	failedAt time.Duration // of an attempt
+	wroteAt  time.Duration // the last success that took a quorum
 
 	probeFailed bool          // and nothing has succeeded since
 	askedAt     time.Duration // the start of the first probe since the last result
@@ -99,17 +101,22 @@ func (d *directory) pick(ctx context.Context) (*target, string, *Error) {
 }
 
 // succeed records that a member has served a request.
-func (d *directory) succeed(t *target) {
+func (d *directory) succeed(t *target, r *request) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t.note(nil)
 	t.probeFailed = false
+	if r.method != http.MethodGet {
+		t.wroteAt = uptime()
+	}
 }
 
 // fail records the failure of an attempt, and reports whether another can succeed.
 func (d *directory) fail(t *target, sent time.Duration, err *Error) bool {
 	d.mu.Lock()
-	isNews := sent >= t.failedAt // one fault fails all attempts in progress
+	// A member that still commits is only slow. Moving all connections would add to the load.
+	isSlow := err.Code == ErrDeadlineExceeded && t.wroteAt > (sent+uptime())/2
+	isNews := !isSlow && sent >= t.failedAt // one fault fails all attempts in progress
 	wasChosen := t == d.chosen
 	if isNews {
 		t.note(err)

@@ -158,8 +158,9 @@ func (c *Client) attempt(ctx context.Context, chosen *target, token string, r *r
 	r.target, r.sent = chosen, uptime()
 	err := c.roundTrip(ctx, token, r, limit, result)
 	switch {
-	case err == nil || err.Code == ErrOverloaded:
-		c.directory.succeed(chosen)
+	case err == nil:
+		c.directory.succeed(chosen, r)
+	case err.Code == ErrOverloaded:
 	case ctx.Err() != nil:
 		if ctx.Err() == context.DeadlineExceeded && uptime()-r.sent > r.wait+suspectAfter {
 			c.directory.fail(chosen, r.sent, err)
@@ -191,7 +192,7 @@ func (c *Client) roundTrip(ctx context.Context, token string, r *request, limit 
 		defer cancel()
 		err, refused := failure.(*Error) // by connect
 		switch {
-		case attempt.Err() != nil:
+		case attempt.Err() != nil || ctx.Err() != nil:
 			err = newError(ErrDeadlineExceeded, "%s did not respond in time", address)
 			err.transient = true
 		case refused:

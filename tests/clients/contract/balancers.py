@@ -33,7 +33,7 @@ class Balancer:
             self.process.kill()
             self.process.wait()
         (self.directory / "balancer.conf").write_text("\n".join(self.configuration(failing)) + "\n")
-        self.process = subprocess.Popen(self.command(), cwd=self.directory)
+        self.process = subprocess.Popen(self.command(), cwd=self.directory, start_new_session=True)
         for host in FRONTS.values():
             eventually("the balancer listens", lambda: socket.create_connection((host, PORT))).close()
 

@@ -77,7 +77,8 @@ class Site(Group):
 
     def configure(self, number, member):
         hosts = self.replace(f"{member.name}.hosts", "".join(f"127.1.{number}.{to} peer{to}\n" for to in NUMBERS))
-        member.wrapper = ["unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', hosts]
+        # With a session, and so a share of the processors, that busy clients cannot take.
+        member.wrapper = ["setsid", "unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', hosts]
         member.peer_address = f"0.0.0.0:{4710 + number}"
         member.flags = ["--initial-cluster", ",".join(f"n{each}=peer{each}:{4710 + each}" for each in NUMBERS),
                         "--listen-plain", self.plain[number - 1].address,

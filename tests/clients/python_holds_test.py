@@ -138,13 +138,15 @@ class Many(Test):
         for watch in *exact, several, other:
             self.assertRaises(TimeoutError, watch.next, 0)
 
-    def test_watch_runs_ahead_of_its_reader_until_its_buffer_is_full(self):
+    def test_watch_reads_ahead_and_resumes_after_a_full_buffer(self):
         watch = self.client.watch("k")
-        revision = self.client.put("unrelated", "").revision
-        for letter in "abc":
-            self.client.put("k", letter * 300_000)
-        eventually("the first change is buffered", lambda: watch.revision == revision)
+        self.client.put("unrelated", "")
+        revisions = [self.client.put("k", letter * 300_000).revision for letter in "abc"]
+        eventually("the first change is buffered", lambda: watch.revision == revisions[0] - 1)
         self.assertEqual([watch.next(timeout).text[0] for timeout in (0, 30, 30)], list("abc"))
+
+    def test_empty_bounds_of_a_list_are_none(self):
+        self.client.put("k", "v")
         self.assertEqual(len(self.client.list("k", start="", end="")), 1)
 
     def test_more_locks_and_watches_than_files_and_then_no_free_file(self):

@@ -19,6 +19,7 @@ from ._values import Json
 _GRACE, _GRACE_UNDECIDED = 0.05, 0.5
 _GREETINGS_MAX = 4  # outstanding at one address
 _SILENCE_MIN = 5.0  # before a greeting fails
+_SLOWNESS_MAX = 3.0
 _NEXT_LOGIN_AFTER = 1.0
 
 
@@ -29,6 +30,8 @@ class Directory:
         self._addresses = list(settings.endpoints)  # configured and discovered; the latest to fail is last
         self._listed: dict[str, str] = {}  # the endpoints that surveys have shown, by member id
         self._greetings: dict[asyncio.Task[Json], str] = {}  # with their addresses; the oldest is first
+        self._credentials = pool.credentials  # of those greetings
+        self._slowness = 1.0  # a factor on the time limits; grows while the members are silent
         self._current: str | None = None  # the latest survey's choice
         self._needs_survey = True
         self._suspect: str | None = None  # the failure that the next survey is for
@@ -51,18 +54,26 @@ class Directory:
             try:
                 return await self._pool.send_anonymously(address, request, max(2.0, self._settings.timeout / 2))
             except Error as error:
-                self.failed(address)
+                if error.code in PATH_FAILURES or self._pool.cluster is None:  # it may be another cluster's refusal
+                    self.failed(address)
                 if error.code in PATH_FAILURES:
                     raise
                 return error
-        # Twice, because an address may be a balancer.
-        if isinstance(result := await first_success(send, 2 * self._addresses, _NEXT_LOGIN_AFTER), Error):
+        # A configured address may be a balancer, and the only way to the members, so it gets an early second try.
+        configured = [address for address in self._addresses if address in self._settings.endpoints]
+        others = [address for address in self._addresses if address not in configured]
+        chosen = [self._current] if self._current and not self._needs_survey else []
+        addresses = [*dict.fromkeys(chosen + configured), *configured[:1], *others]
+        if isinstance(result := await first_success(send, addresses, _NEXT_LOGIN_AFTER), Error):
             raise result
         return result
 
     async def _survey(self) -> str:
         views, errors = await self._ask_all()
         codes = {error.code: address for address, error in errors.items()}
+        if "unauthenticated" in codes and self._credentials is not self._pool.credentials:  # the refusal is outdated
+            return await self._survey()
+        self._slowness = 1.0 if views or not self._greetings else min(1.2 * self._slowness, _SLOWNESS_MAX)
         if self._pool.cluster and not views and "overloaded" in codes:  # that member still takes renewals
             return self._use(codes["overloaded"])
         if not views or (self._pool.cluster is None and "unauthenticated" in codes):
@@ -102,7 +113,7 @@ class Directory:
         self._greet_all()
         views: dict[str, Json] = {}
         errors: dict[str, Error] = {}
-        silent, until = set(self._addresses), now() + _GRACE_UNDECIDED
+        silent, until = set(self._addresses), now() + _GRACE_UNDECIDED * self._slowness
         while silent and now() < until:
             done, _ = await asyncio.wait(self._greetings, timeout=until - now(), return_when=asyncio.FIRST_COMPLETED)
             had_views = bool(views)
@@ -119,13 +130,16 @@ class Directory:
         return views, errors | {address: Error("unreachable", f"{address} did not respond") for address in silent}
 
     def _greet_all(self) -> None:
+        if self._credentials is not self._pool.credentials:
+            self._credentials, self._greetings = self._pool.credentials, {}
+        silence = max(_SILENCE_MIN * self._slowness, self._settings.timeout)
         self._greetings = {task: address for task, address in self._greetings.items() if not task.done()}
         for address in self._addresses:
             earlier = [task for task, each in self._greetings.items() if each == address]
             if len(earlier) >= _GREETINGS_MAX:  # the oldest stays, in case the member is only slow
                 earlier[1].cancel()
                 del self._greetings[earlier[1]]
-            self._greetings[spawn(self._pool.greet(address, max(_SILENCE_MIN, self._settings.timeout)))] = address
+            self._greetings[spawn(self._pool.greet(address, silence))] = address
 
     def _can_decide(self, views: dict[str, Json]) -> bool:
         if self._pool.cluster is None and not self._majority(views):

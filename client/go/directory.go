@@ -70,7 +70,7 @@ func newDirectory(c *Client, configured []string) *directory {
 // pick returns the address and the token for an attempt. It waits for probes while the cluster is
 // unknown, a login is needed, or nothing accepts connections.
 func (d *directory) pick(ctx context.Context) (*target, string, *Error) {
-	for began := uptime(); ctx.Err() == nil; {
+	for began := uptime(); ; {
 		if err := d.client.login.refused(); err != nil {
 			return nil, "", err
 		}
@@ -83,7 +83,8 @@ func (d *directory) pick(ctx context.Context) (*target, string, *Error) {
 			defer d.mu.Unlock()
 			return nil, "", d.refusal.clone()
 		}
-		if d.origin == nil || !ready || d.chosen.isDown() {
+		blocked := d.origin == nil || !ready || d.chosen.isDown()
+		if blocked {
 			d.survey(nil)
 		} else if d.chosen.askedAt == 0 || d.chosen.silence() > surveyGrace {
 			defer d.mu.Unlock()
@@ -95,9 +96,12 @@ func (d *directory) pick(ctx context.Context) (*target, string, *Error) {
 		case <-changed:
 		case <-time.After(probePause):
 		case <-ctx.Done():
+			if !blocked {
+				return nil, "", contextError(ctx, nil)
+			}
+			return nil, "", contextError(ctx, d.explain())
 		}
 	}
-	return nil, "", contextError(ctx, d.explain())
 }
 
 // succeed records that a member has served a request.
@@ -131,8 +135,9 @@ func (d *directory) fail(t *target, sent time.Duration, err *Error) bool {
 	}
 	hopeless := d.allRefuse()
 	d.mu.Unlock()
-	if isNews && wasChosen {
-		d.client.transport.CloseIdleConnections() // they may be dead too
+	// They may be dead too, or a balancer may have tied them to the same member.
+	if isNews && wasChosen && (err.Code != ErrNoQuorum || d.mayBeBalanced()) {
+		d.client.transport.CloseIdleConnections()
 	}
 	return err.transient || !hopeless
 }

@@ -130,7 +130,7 @@ func (c *Client) sendUntil(ctx, attempts context.Context, r *request, result any
 			return err
 		}
 		inDoubt = inDoubt || err.Outcome != NotApplied
-		if last == nil || ctx.Err() == nil || (chosen == nil && last.Code == ErrUnreachable) {
+		if last == nil || ctx.Err() == nil || (err.Code == ErrUnreachable && last.Code == ErrUnreachable) {
 			last = err
 		}
 		if r.spare {

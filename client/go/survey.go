@@ -102,7 +102,7 @@ func (d *directory) record(t *target, seen *view, err *Error) {
 	t.probeFailed = err != nil && err.Code != ErrOverloaded
 	switch {
 	case err == nil:
-		if t.seen = seen; now-t.failedAt > quarantine {
+		if t.seen = seen; seen.Leader != "" && now-t.failedAt > quarantine {
 			t.failedAt = 0
 		}
 		if d.firstViewAt == 0 {

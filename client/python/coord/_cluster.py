@@ -26,7 +26,6 @@ _PATIENCE_MAX = 600.0
 _PAUSE_MIN, _PAUSE_MAX = 0.01, 0.2  # between two attempts, doubling
 _HEDGES_MAX = 16  # for each Use, so that they add little to an overload
 _SURVEY_INTERVAL = 30.0
-_LAGS_PER_ATTEMPT = 6  # about its system calls, each of which waits for the GIL
 
 
 @dataclass
@@ -38,6 +37,7 @@ class Call:
     use: Use = Use.CALL
     wait_until: float = 0.0  # of a poll: until when the member may hold its response back
     patience: float = _PATIENCE  # how much longer an attempt waits; doubles after each that times out
+    eager: bool = False  # it is cheap and a lock waits for it, so it is hedged as early as a renewal
     writes: bool = False  # its errors have an outcome
     number: str | None = None  # of a write: SESSION/NUMBER, which makes it apply once
 
@@ -96,10 +96,10 @@ class Lane(asyncio.Semaphore):
 class Cluster:
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
-        self.pool = Pool(settings.tls)
+        self.lag = _gil.Lag()
+        self.pool = Pool(settings.tls, self.lag)
         self.failure = _no_response()  # the latest transient one, unless a call has succeeded since
         self.poll_refused_at = -math.inf  # for a quota, or the limit of open files
-        self.lag = _gil.Lag()
         self._directory = Directory(settings, self.pool)
         self._login = Login(settings, self._directory, self.pool)
         self._hedges: dict[Use, set[asyncio.Task[Response]]] = {use: set() for use in Use}
@@ -133,12 +133,14 @@ class Cluster:
                 await self.call(Call(Request("POST", "logout", {}), deadline))
 
     async def _run(self, call: Call, attempts: dict[asyncio.Task[Response], _Attempt]) -> Response:
-        stagger = {Use.RENEWAL: call.patience / 4, Use.CALL: self.settings.timeout / 5, Use.POLL: math.inf}[call.use]
+        stagger = math.inf if call.use is Use.POLL else self.settings.timeout / 5
+        if call.eager or call.use is Use.RENEWAL:
+            stagger = call.patience / 4
         failure, next_at = _no_response(), now()
         while now() < call.deadline and (attempts or next_at < call.deadline or not failure.retry_after):
             if now() >= next_at:
                 next_at = max((each.silent_since + stagger for each in attempts.values()), default=-math.inf)
-                next_at += _LAGS_PER_ATTEMPT * self.lag.seconds
+                next_at += self.lag.of_request
                 if now() >= next_at:
                     self._start_attempt(call, attempts)
                     next_at = now() + stagger
@@ -161,7 +163,7 @@ class Cluster:
             return
         for silent in attempts.values():
             self._directory.slow(silent.address)
-        attempt = _Attempt(call.patience + _LAGS_PER_ATTEMPT * self.lag.seconds, now())
+        attempt = _Attempt(call.patience + self.lag.of_request, now())
         call.tries += 1
         task = spawn(self._attempt(call, attempt))
         if attempts:
@@ -226,7 +228,7 @@ class Cluster:
         while True:
             await asyncio.sleep(pause)
             pause = min(2 * pause, _SURVEY_INTERVAL)
-            if pause == _SURVEY_INTERVAL or not self.lag.seconds:
+            if pause == _SURVEY_INTERVAL or not self.lag.is_severe:
                 self._directory.survey.start()
 
     async def _renew_token(self) -> None:

@@ -38,7 +38,11 @@ class Directory:
 
     async def choose(self) -> str:
         """The address for the next request: the leader's, or that of a member which forwards to it."""
-        return self._current if self._current and not self._needs_survey else await self.survey()
+        if self._current is None or (self._needs_survey and not self._pool.is_balancer(self._current)):
+            return await self.survey()
+        if self._needs_survey:  # a balancer's next member may work, and a retry must not need two successes in a row
+            self.survey.start()
+        return self._current
 
     def slow(self, address: str | None) -> None:
         self._needs_survey |= self._current == address

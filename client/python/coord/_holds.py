@@ -229,7 +229,7 @@ async def _release_held(core: Core, hold: Hold, session: Session) -> None:
         request = Request("DELETE", hold.path, {"name": hold.names[0], "session": session.id, "token": hold.token})
     else:
         request = Request("DELETE", f"sessions/{session.id}", {})
-    call = Call(request, core.cluster.deadline(), writes=True)
+    call = Call(request, core.cluster.deadline(), eager=True, writes=True)
     try:
         # With a number, a retry can tell its own release from a break.
         await (session.write if len(session.claims) == 1 else core.cluster.call)(call, core.sessions.lanes.claims)

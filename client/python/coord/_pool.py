@@ -2,6 +2,9 @@
 
 No request may reach another cluster that has appeared at a known address. So each names its cluster, and because older
 members ignore that, a new connection begins with a greeting, which asks for the member list.
+
+A request without a connection takes the first that becomes free or is opened. Only a few are opened at once, and they
+outlive their requests: otherwise the TLS handshakes of retries would keep a slow member slow.
 """
 
 import asyncio
@@ -12,16 +15,20 @@ from collections import defaultdict
 from collections.abc import Mapping
 
 from ._errors import PATH_FAILURES, Error
+from ._gil import Lag
 from ._http import Connection, Request, Response
 from ._network import Network
 from ._settings import Tls
-from ._tasks import now
+from ._tasks import now, spawn
 from ._values import Json
 
 _MEMBERS = Request("GET", "members", {"progress": "false"})
 _IDLE_MAX = 60.0  # members close a connection after 120 s
 # For all new connections to the address, if its member checks the cluster or a proxy closes each connection.
 _GREETING_LASTS = 2.0
+_DIALS_MAX = 4  # at once, for each address and Use
+_DIAL_COUNTS = 0.5  # for this long, because it may have reached a hung member behind a balancer
+_DIAL_SILENCE_MIN = 5.0
 _SCARCITY_LASTS = 2.0  # after a new connection was refused, for a quota or the limit of open files
 
 
@@ -34,7 +41,7 @@ class Use(enum.IntEnum):
 
 
 class Pool:
-    def __init__(self, tls: Tls | None) -> None:
+    def __init__(self, tls: Tls | None, lag: Lag) -> None:
         self.credentials: dict[str, str] = {}  # headers
         self.cluster: str | None = None  # its id; never changes once set
         self.network = Network(tls)
@@ -42,12 +49,20 @@ class Pool:
         self._reserved = 0  # how many idle connections to each address are left for renewals
         self._polling: set[Connection] = set()
         self._scarce_until: defaultdict[str, float] = defaultdict(float)
-        self._waiting: dict[asyncio.Event, Use] = {}  # for a scarce connection; the oldest is first
+        self._waiting: dict[asyncio.Event, tuple[Use, str]] = {}  # for a connection to an address; the oldest is first
+        self._dials: defaultdict[tuple[Use, str], dict[asyncio.Task[None], float]] = defaultdict(dict)  # since when
+        self._closes: dict[str, bool] = {}  # whether the address closed the connection after its latest greeting
+        self._members: defaultdict[str, set[str]] = defaultdict(set)  # the ids that have responded at each address
+        self._chosen = ""
+        self._lag = lag
         self._greeted: dict[str, tuple[str, float]] = {}  # by address: the cluster and the time of such a greeting
 
     def reserve_for_renewals(self) -> None:
         self._reserved = 1
         self.network.keep_spares()
+
+    def is_balancer(self, address: str) -> bool:
+        return len(self._members[address]) > 1
 
     async def greet(self, address: str, silence: float) -> Json:
         """The member list, as the member at the address sees it."""
@@ -58,15 +73,28 @@ class Pool:
 
     async def take(self, address: str, silence: float, use: Use, *, retry: bool) -> Connection:
         """A connection to a member of the cluster, for one call of send()."""
-        scarce = now() < self._scarce_until[address]
-        leave = 0 if use is Use.RENEWAL or (use is Use.CALL and (scarce or retry)) else self._reserved
-        if scarce and len(self._idle[address]) <= leave:
-            await self._await_return(use, silence / 8 if use is Use.RENEWAL else silence)
+        woken, dial, until = asyncio.Event(), None, math.inf
+        self._waiting[woken] = use, address
         try:
-            return self._take_idle(address, leave) or await self._open(address, silence, urgent=use is Use.RENEWAL)
-        except Error as error:
-            self._note_refusal(address, error)
-            raise
+            while True:
+                scarce = now() < self._scarce_until[address]
+                takes_any = use is Use.RENEWAL or (use is Use.CALL and (scarce or retry)) or self._closes.get(address)
+                if connection := self._take_idle(address, 0 if takes_any else self._reserved):
+                    return connection
+                if dial and dial.done():
+                    dial.result()
+                    dial, until = None, math.inf  # another request has taken its connection
+                if now() >= until or address != self._chosen:
+                    raise Error("unreachable", f"{address} did not accept a connection in time")
+                if not dial and (use is Use.RENEWAL or not scarce) and (dial := self._dial(address, silence, use)):
+                    dial.add_done_callback(lambda _: woken.set())
+                    until = now() + silence
+                woken.clear()
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(min(_DIAL_COUNTS, until - now())):
+                        await woken.wait()
+        finally:
+            del self._waiting[woken]
 
     async def send(self, connection: Connection, request: Request, headers: Mapping[str, str], silence: float,
                    use: Use) -> Response:
@@ -89,6 +117,7 @@ class Pool:
 
     def concentrate_on(self, address: str) -> None:
         """Ends the polls at other addresses, which their callers then repeat, and closes what is no longer needed."""
+        self._chosen = address
         for connection in self._polling:
             if connection.address != address:
                 connection.close()
@@ -106,15 +135,28 @@ class Pool:
         if error.code == "overloaded":
             self._scarce_until[address] = now() + _SCARCITY_LASTS
 
-    async def _await_return(self, use: Use, seconds: float) -> None:
-        returned = asyncio.Event()
-        self._waiting[returned] = use
-        try:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(seconds):
-                    await returned.wait()
-        finally:
-            self._waiting.pop(returned, None)
+    def _dial(self, address: str, silence: float, use: Use) -> asyncio.Task[None] | None:
+        """Starts to add an idle connection, unless enough are being opened."""
+        async def add() -> None:
+            try:
+                self._put_back(await self._open(address, max(silence, _DIAL_SILENCE_MIN), urgent=use is Use.RENEWAL))
+            except Error as error:
+                self._note_refusal(address, error)
+                raise
+            finally:
+                del dials[task]
+                self._wake(address)  # the next may dial
+        dials = self._dials[use, address]
+        recent = sum(now() < since + _DIAL_COUNTS + self._lag.of_request for since in dials.values())
+        if recent >= (1 if self._lag.is_severe else _DIALS_MAX) and not self._closes.get(address):
+            return None
+        task = spawn(add())
+        dials[task] = now()
+        return task
+
+    def _wake(self, address: str) -> None:
+        if waiting := [woken for woken, (_, at) in self._waiting.items() if at == address and not woken.is_set()]:
+            min(waiting, key=self._waiting.__getitem__).set()
 
     async def _open(self, address: str, silence: float, *, urgent: bool) -> Connection:
         connection = await Connection(address).open(self.network, silence, urgent=urgent)
@@ -140,7 +182,9 @@ class Pool:
             self._drop_idle(address)
             self._greeted.pop(address, None)
             raise
-        if response.checks_cluster or not (connection.is_open() or response.draining):
+        self._members[address].add(response.json["member"])
+        self._closes[address] = not connection.is_open() and not response.draining
+        if response.checks_cluster or self._closes[address]:
             self._greeted[address] = connection.cluster, now()
         return response.json
 
@@ -171,10 +215,7 @@ class Pool:
     def _put_back(self, connection: Connection) -> None:
         if connection.is_open() and connection.cluster:
             self._idle[connection.address].append(connection)
-            first = min(self._waiting, key=self._waiting.__getitem__, default=None)
-            if first and (self._waiting[first] is not Use.POLL or len(self._idle[connection.address]) > self._reserved):
-                del self._waiting[first]
-                first.set()
+            self._wake(connection.address)
         else:
             connection.close()
 

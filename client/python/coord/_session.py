@@ -126,7 +126,7 @@ class Session:
 
     async def _call(self, method: str, path: str, query: Query) -> Response:
         lane = self._lanes.checks if method == "GET" else self._lanes.claims
-        return await self._cluster.call(Call(Request(method, path, query), self._cluster.deadline()), lane)
+        return await self._cluster.call(Call(Request(method, path, query), self._cluster.deadline(), eager=True), lane)
 
     async def _open(self, deadline: float, lane: Lane | None) -> None:
         try:

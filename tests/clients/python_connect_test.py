@@ -171,7 +171,11 @@ class Security(Test):
         shutil.copy(folder / "middle.crt", folder / "ca.crt")
         with mock.patch.object(ssl.SSLContext, "load_verify_locations", side_effect=PermissionError):
             self.assertRaisesRegex(coord.Error, "certificate verify failed", client.get, "k")
-        self.assertTrue(client.get("k"))
+
+        def connects():
+            with contextlib.suppress(coord.Error):
+                return client.get("k")
+        eventually("the file is loaded", connects)
 
     def test_refused_token_is_replaced_only_by_its_own_update(self):
         cluster = self.enterContext(Cluster(1))

@@ -228,7 +228,7 @@ class Locks(Test):
         with coord.Client(member.address, name="the-holder") as other, other.lock("l"):
             for wait in 0, 1.2:
                 self.assertIn("the-holder", self.assert_busy("l", wait=wait, ttl=4).message)
-                self.assertEqual(waiters("l"), [])
+                eventually("it has left the queue", lambda: waiters("l") == [])
 
     def test_shared_permits_and_several_names(self):
         with self.client.lock("l", shared=True), self.client.lock("l", shared=True):

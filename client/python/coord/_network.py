@@ -21,6 +21,7 @@ _Target = tuple[int, Any]  # an address family and a socket address
 _LOOKUP_INTERVAL = 1.0
 _LOOKUP_WAIT = 0.1  # before the last good addresses are used instead
 _NEXT_ADDRESS_AFTER = 0.25  # RFC 8305, section 5
+_RELOAD_INTERVAL = 1.0  # for TLS files that have failed to load, and not changed since
 _SPARE_FILES = 16
 
 # Descriptors that urgent connections replace at the limit of open files. Like the limit, they are the process's.
@@ -164,18 +165,20 @@ class _Host:
 
 
 class _TlsFiles:
-    """The context for new connections. Changed files are tried for each connection until they load."""
+    """The context for new connections. Changed files are tried until they load."""
 
     def __init__(self, tls: Tls) -> None:
         self._tls = tls
         self._loaded = self._reported = self._stamp_files()
         self._context = self._load()
+        self._retry_at = 0.0
 
     def current(self) -> ssl.SSLContext:
-        if (stamps := self._stamp_files()) != self._loaded:
+        if (stamps := self._stamp_files()) != self._loaded and (stamps != self._reported or now() >= self._retry_at):
             try:
                 self._context, self._loaded = self._load(), stamps
             except Error as error:  # perhaps between the replacement of the certificate and that of its key
+                self._retry_at = now() + _RELOAD_INTERVAL
                 if stamps != self._reported:
                     self._reported = stamps
                     log.warning("keeping the earlier TLS files: %s", error)

@@ -1,6 +1,8 @@
 #include "client/coordctl/context.h"
 
 #include <fmt/format.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <cstdlib>
@@ -18,6 +20,12 @@ namespace {
 bool is_loopback(const std::string& endpoint) {
   return endpoint.starts_with("127.") || endpoint.starts_with("localhost:") ||
          endpoint.starts_with("[::1]");
+}
+
+// If this fails, the command only keeps its first token.
+void write_token_update(int file, std::size_t offset, std::string_view text) {
+  [[maybe_unused]] const auto size =
+      ::pwrite(file, text.data(), text.size(), static_cast<off_t>(offset));
 }
 
 }  // namespace
@@ -80,6 +88,15 @@ Client& Context::client(milliseconds session_ttl) {
     options.password = globals_.password;
     options.token = globals_.token;
     options.limited_token = !globals_.program.empty();  // child_environment() lends it
+    // `watch` replaces standard input.
+    if (globals_.password_file != "/dev/stdin") options.password_file = globals_.password_file;
+    if (const char* file = std::getenv("COORDCTL_TOKEN_UPDATES")) options.token_updates_file = file;
+    if (options.limited_token && has_password()) {
+      token_updates_ = ::memfd_create("coord-token", MFD_CLOEXEC);
+      options.on_token = [file = token_updates_](const Secret& token) {
+        write_token_update(file, 0, token.reveal());
+      };
+    }
     client_.emplace(std::move(options));
   }
   return *client_;
@@ -110,6 +127,13 @@ Context::Variables Context::child_environment(Variables variables) {
     Result<LoginResult> login = client().login();
     if (login) lent_token_ = std::move(login->token);
     if (!login) out_.note("cannot get a token for the command: " + login.error().message);
+  }
+  if (const std::string_view lent = lent_token_.reveal(); !lent.empty()) {
+    // The client writes the first word. All tokens have the same length.
+    write_token_update(token_updates_, lent.size(), " ");
+    write_token_update(token_updates_, lent.size() + 1, lent);
+    variables.emplace_back("COORDCTL_TOKEN_UPDATES",
+                           fmt::format("/proc/{}/fd/{}", ::getpid(), token_updates_));
   }
   const Secret& token = has_password() ? lent_token_ : globals_.token;
   if (!token.empty()) variables.emplace_back("COORDCTL_TOKEN", token.reveal());

@@ -57,6 +57,8 @@ class Context final {
 
   Globals globals_;
   Printer out_;
+  // An anonymous file for the command's ClientOptions::token_updates_file; open until the exit.
+  int token_updates_ = -1;
   std::optional<Client> client_;
   Secret lent_token_;
 };

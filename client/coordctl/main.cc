@@ -194,7 +194,7 @@ int print_help(const CLI::App& command) {
 // Otherwise a misspelled variable would be ignored silently, and the wrong cluster contacted.
 void warn_about_unknown_variables(const CLI::App& app, const Printer& out) {
   constexpr std::string_view kPrefix = "COORDCTL_";
-  std::vector<std::string> known = {"PASSWORD", "TOKEN"};
+  std::vector<std::string> known = {"PASSWORD", "TOKEN", "TOKEN_UPDATES"};
   for (const CLI::Option* option : app.get_options()) {
     if (!option->get_envname().empty())
       known.push_back(option->get_envname().substr(kPrefix.size()));

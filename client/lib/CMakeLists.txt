@@ -9,6 +9,7 @@ coord_library(coord SOURCES
   directory_cluster_check.cc
   directory_discovery.cc
   directory_logins.cc
+  directory_redial.cc
   engine.cc
   handles.cc
   live_watch.cc

@@ -31,6 +31,11 @@ constexpr std::size_t kPagesMax = 100'000;
 // The same request may succeed later or at another member.
 bool is_transient(ErrorCode code);
 
+// No quorum could be reached, which may change without the application's help.
+inline bool is_outage(ErrorCode code) {
+  return is_transient(code) || code == ErrorCode::kTls;
+}
+
 // Only the replicated state machine returns this error. Within a session it is the result of every
 // attempt, so none has taken effect and none will.
 bool is_definitive(ErrorCode code);
@@ -62,7 +67,7 @@ class InDoubtAttempts final {
 struct Call {
   Route route = Route::kLeader;
   Instant deadline;
-  // An attempt that takes longer is abandoned and retried.
+  // An attempt that takes longer is abandoned and retried, with half as much time again.
   Duration attempt_timeout = kAttemptTimeout;
   // The call can change state, so a failure must report the outcome of all attempts together.
   bool changes = false;
@@ -70,6 +75,8 @@ struct Call {
   // retried. If set, they are final: the leader itself waits for other members or for the
   // operation.
   bool leader_waits = false;
+  // The call keeps a session or a login alive, so it must not wait behind large batches.
+  bool urgent = false;
 };
 
 class Calls final {
@@ -96,6 +103,7 @@ class Calls final {
     const Duration whole = call.deadline - environment_.clock();
     Error last = make_error(ErrorCode::kUnreachable, "no member was reached");
     Backoff backoff(milliseconds(5), milliseconds(40));
+    std::shared_ptr<Connection> suspected;  // where an attempt last timed out
     for (unsigned tries = 0;; ++tries) {
       const Duration delay = backoff.next();
       std::shared_ptr<Connection> connection;
@@ -107,6 +115,8 @@ class Calls final {
       } catch (const kj::Exception& exception) {
         co_return with_outcome(in_doubt, no_connection_error(exception, std::move(last)));
       }
+      const std::shared_ptr<Connection> routed = connection;
+      if (call.urgent && routed->congested()) connection = co_await directory_.bypass(routed);
       if (connection->closed()) continue;
       // With so little time left, a retry would only turn a known outcome into an unknown one.
       const bool late = call.deadline - environment_.clock() < whole / kLastAttemptDivisor;
@@ -116,6 +126,10 @@ class Calls final {
         const auto limit = std::min(left(call.deadline), to_kj(call.attempt_timeout));
         const bool again = in_doubt.exists();
         if (call.changes) in_doubt.begin();
+        // Leave a suspected member as soon as there is a better one, not at the next timeout.
+        std::optional<rpc::Task<void>> suspecting;
+        if (connection == suspected)
+          suspecting.emplace(directory_.keep_suspecting(connection, call.route));
         auto result =
             co_await environment_.timer.timeoutAfter(limit, begin<T>(attempt, *connection, again));
         if (result.ok()) co_return result;
@@ -138,6 +152,8 @@ class Calls final {
         }
         if (exception.getType() == kj::Exception::Type::OVERLOADED) {
           last = no_answer(call, *connection);
+          suspected = connection;
+          call.attempt_timeout += call.attempt_timeout / 2;
           if (environment_.clock() < call.deadline) directory_.suspect(connection, call.route);
         } else {
           broken = true;
@@ -145,6 +161,7 @@ class Calls final {
                             connection->address(), exception.getDescription().cStr());
         }
       }
+      if (routed->bypass == connection) routed->bypass = nullptr;
       if (broken) directory_.lost(connection);
       if (environment_.clock() >= call.deadline) co_return with_outcome(in_doubt, std::move(last));
       if (const Duration rest = rest_after(last, call, tries); rest > delay) {
@@ -167,6 +184,7 @@ class Calls final {
   std::string connect_error() const { return directory_.connect_error(); }
   ErrorCode connect_error_code() const { return directory_.connect_error_code(); }
   bool connected() const { return directory_.has_connection(); }
+  bool ever_connected() const { return directory_.ever_connected(); }
 
  private:
   template <class T, class Attempt>

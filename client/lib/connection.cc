@@ -13,6 +13,11 @@ namespace coord::internal {
 
 namespace {
 
+// How long a lookup may take before the previous result is used.
+constexpr Duration kLookupWait = milliseconds(100);
+// Far more than a Directory has endpoints. Reached only if the members' names keep changing.
+constexpr std::size_t kResolvedMax = 4096;
+
 // Response size depends on the member's limits, which the client does not know. The largest
 // response is an event with both its current and its previous value.
 rpc::ConnectionOptions connection_options() {
@@ -55,6 +60,7 @@ void Connection::close() {
   membership_.reset();
   auth_.reset();
   rpc_.reset();
+  if (bypass != nullptr) std::exchange(bypass, nullptr)->close();
 }
 
 void Connection::require_open() const {
@@ -143,12 +149,30 @@ rpc::Task<Result<std::shared_ptr<Connection>>> Dialer::dial(std::string address,
     if (!context.ok()) co_return context.error();
     tls_network_ = rpc::tls_network(environment_.network, std::move(context).value());
   }
-  kj::Network& network = tls_.enabled() ? *tls_network_ : environment_.network;
   pending_step = fmt::format("{} cannot be reached: its name is still being looked up", address);
-  auto resolved = co_await network.parseAddress(address.c_str());
+  auto lookup = look_up(address);
+  if (const auto found = resolved_.find(address); found != resolved_.end()) {
+    const Resolved last = found->second;
+    lookup = environment_.timer.timeoutAfter(to_kj(kLookupWait), kj::mv(lookup))
+                 .catch_([last](kj::Exception&&) { return last; });
+  }
+  const Resolved resolved = co_await kj::mv(lookup);
   pending_step = fmt::format("{} does not answer", address);
-  auto stream = co_await resolved->connect();
+  auto stream = co_await (*resolved)->connect();
   co_return std::make_shared<Connection>(address, kj::mv(stream), environment_.timer);
+}
+
+kj::Promise<Dialer::Resolved> Dialer::look_up(const std::string& address) {
+  kj::Network& network = tls_.enabled() ? *tls_network_ : environment_.network;
+  auto remember = [this, address](kj::Own<kj::NetworkAddress> found) {
+    if (resolved_.size() >= kResolvedMax) resolved_.clear();
+    return resolved_[address] = std::make_shared<kj::Own<kj::NetworkAddress>>(kj::mv(found));
+  };
+  auto lookup = kj::evalNow([&] { return network.parseAddress(address.c_str()); })
+                    .then(kj::mv(remember))
+                    .fork();
+  lookups_.add(lookup.addBranch().ignoreResult());
+  return lookup.addBranch();
 }
 
 Error connect_failure(const std::string& address, const kj::Exception& exception) {

@@ -7,7 +7,9 @@
 
 #include <kj/async-io.h>
 
+#include <cstddef>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -76,6 +78,15 @@ class Connection final {
   // Rate limits: the earliest times for the next liveness probe and the next membership query.
   Instant next_probe{};
   Instant next_query{};
+  // The leader that the member named at the last probe; zero after it has failed to reach one.
+  MemberId probed_leader;
+  // Size of the batches in flight. Behind many bytes a call may wait for long: the link may be
+  // slow, and a member that is short of memory postpones reading large messages.
+  std::size_t batch_bytes = 0;
+  bool congested() const { return batch_bytes > 64 * 1024; }
+  // See Directory::bypass().
+  std::shared_ptr<Connection> bypass;
+  std::optional<Instant> opening_bypass_since;
   // The member's last response asked its clients to use other members.
   bool draining = false;
   // Identifies the token of the last successful login, for Logins. Zero: none that it keeps.
@@ -113,8 +124,9 @@ class Connection final {
   std::uint64_t logins_ = 0;
 };
 
-// Opens connections, over TLS if the options say so.
-class Dialer final {
+// Opens connections, over TLS if the options say so. While a name lookup fails or is slow, uses
+// the result of the last one.
+class Dialer final : private kj::TaskSet::ErrorHandler {
  public:
   Dialer(Environment& environment, TlsOptions tls)
       : environment_(environment), tls_(std::move(tls)) {}
@@ -123,11 +135,21 @@ class Dialer final {
   // `pending_step` always describes the pending step, as the message for a caller that times out.
   rpc::Task<Result<std::shared_ptr<Connection>>> dial(std::string address,
                                                       std::string& pending_step);
+  // Resolves the address now, in case DNS is down when it is needed. Only after a dial() succeeded.
+  void prefetch(const std::string& address) { (void)look_up(address); }
 
  private:
+  using Resolved = std::shared_ptr<kj::Own<kj::NetworkAddress>>;
+
+  // The lookup continues if the promise is dropped.
+  kj::Promise<Resolved> look_up(const std::string& address);
+  void taskFailed(kj::Exception&&) override {}
+
   Environment& environment_;
   const TlsOptions tls_;
-  kj::Own<kj::Network> tls_network_;  // null until the files have been loaded
+  kj::Own<kj::Network> tls_network_;          // null until the files have been loaded
+  std::map<std::string, Resolved> resolved_;  // the last successful lookups
+  kj::TaskSet lookups_{*this};
 };
 
 // Converts an exception of dial() or a login: kTls, kUnsupported (not a client port) or

@@ -127,6 +127,7 @@ void Directory::connect_next() {
     if (!urgent_) break;
   }
   urgent_ = false;
+  redial_slow_endpoints();
   if (racing_) return;
   racing_ = true;
   // Re-arm even if no endpoint was eligible now: a backoff may have expired by then.
@@ -163,12 +164,14 @@ void Directory::start_connecting(Endpoint& endpoint) {
 
 rpc::Task<void> Directory::connect_to(Endpoint& endpoint) {
   // `endpoint` stays valid: discovered endpoints are removed only while idle.
+  const unsigned successes = endpoint.successes;
   std::optional<Error> error;
   try {
     const bool slow = logins_.needs_password() || endpoint.logging_in != nullptr;
     const Duration timeout = slow ? kPasswordConnectTimeout : kConnectTimeout;
     auto attempt = open(endpoint.address, endpoint.pending_step, endpoint.logging_in).promise();
     auto result = co_await environment_.timer.timeoutAfter(to_kj(timeout), kj::mv(attempt));
+    if (endpoint.successes != successes) co_return;
     Status status = result.ok() ? admit(endpoint, **result) : Status(result.error());
     if (status.ok()) {
       connected(endpoint, std::move(result).value());
@@ -178,11 +181,13 @@ rpc::Task<void> Directory::connect_to(Endpoint& endpoint) {
   } catch (const kj::Exception&) {
     error = make_error(ErrorCode::kUnreachable, "{}", endpoint.pending_step);
   }
-  failed(endpoint, std::move(*error));
+  if (endpoint.successes == successes) failed(endpoint, std::move(*error));
 }
 
 void Directory::connected(Endpoint& endpoint, std::shared_ptr<Connection> connection) {
   endpoint.connecting = false;
+  ++endpoint.successes;
+  endpoint.redial_backoff.reset();
   endpoint.failures = 0;
   endpoint.failure = ErrorCode::kUnreachable;
   endpoint.logging_in = nullptr;

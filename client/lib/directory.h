@@ -9,7 +9,8 @@
 // A learner may have no data yet, so Route::kAny uses one only if no voter is reachable. The same
 // goes for a member that is draining.
 //
-// All members must belong to one cluster: see directory_cluster_check.cc.
+// All members must belong to one cluster: see directory_cluster_check.cc. An address may be a
+// balancer: see directory_redial.cc.
 //
 // Every response carries a membership version, and a newer one triggers a refresh. An idle client
 // also refreshes periodically, because all of its original endpoints may eventually be replaced.
@@ -56,6 +57,9 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   rpc::Task<Result<std::shared_ptr<Connection>>> open(
       std::string address, std::string& pending_step,
       std::shared_ptr<Connection> connection = nullptr);
+  // Returns a second connection to the same address, for calls that must not wait behind batches,
+  // or the given one if that takes too long. After a failed call, reset Connection::bypass.
+  rpc::Task<std::shared_ptr<Connection>> bypass(std::shared_ptr<Connection> connection);
   // Handles a kUnauthenticated response. Returns true if the request should be retried: the
   // connection is then logged in again before it is picked.
   bool log_in_again(const std::shared_ptr<Connection>& connection);
@@ -72,6 +76,8 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   // also asks the other members whether there is a new leader. Calls on a dropped connection fail
   // as if it had been lost.
   void suspect(const std::shared_ptr<Connection>& connection, Route route);
+  // Repeats suspect() until it is dropped.
+  rpc::Task<void> keep_suspecting(std::shared_ptr<Connection> connection, Route route);
   // Connects to more endpoints, because the connected members cannot serve a request right now.
   void connect_to_others();
 
@@ -81,6 +87,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   // The code for that message: kUnreachable, unless members respond but refuse the client.
   ErrorCode connect_error_code() const;
   bool has_connection() const;
+  bool ever_connected() const { return !cluster_.is_zero(); }
   // All configured and discovered addresses, reachable or not.
   std::vector<std::string> addresses() const;
   // The logged-in connection to that address, or null.
@@ -113,6 +120,10 @@ class Directory final : private kj::TaskSet::ErrorHandler {
     bool foreign = false;
     // The address is malformed or is not a client port.
     bool unusable = false;
+    // Counts the successful attempts, so that one that a redial has overtaken can be ignored.
+    unsigned successes = 0;
+    Instant next_redial{};
+    Backoff redial_backoff{milliseconds(100), seconds(2)};
   };
 
   std::shared_ptr<Connection> pick_voter();
@@ -128,6 +139,15 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   void failed(Endpoint& endpoint, Error error);
   void drop(Endpoint& endpoint);
   rpc::Task<void> watch_connection(std::shared_ptr<Connection> connection);
+
+  // Further connections to one address (directory_redial.cc).
+  bool may_be_balancer(const Endpoint& endpoint) const;
+  void redial_if_stuck(Endpoint& endpoint);
+  void redial_slow_endpoints();
+  rpc::Task<void> redial(Endpoint& endpoint);
+  rpc::Task<void> open_bypass(std::shared_ptr<Connection> connection);
+  // Returns null on failure, which only the ordinary attempts report.
+  rpc::Task<std::shared_ptr<Connection>> open_another(std::string address);
 
   // Refused logins (directory_logins.cc).
   Instant retry_time(const Error& error) const;

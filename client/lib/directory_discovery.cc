@@ -16,6 +16,7 @@ constexpr Duration kAskTimeout = milliseconds(500);
 // A leader that sends no data for this long is dropped in favour of members that forward. That can
 // leave non-retryable writes in doubt, so it is twice the limit for Route::kAny.
 constexpr Duration kSilenceMax = 2 * kAskTimeout;
+constexpr Duration kSuspectInterval = milliseconds(100);
 // Limit on configured plus discovered endpoints. Further addresses are ignored.
 constexpr std::size_t kEndpointsMax = 64;
 
@@ -68,6 +69,7 @@ void Directory::update_members(const ClusterView& view) {
     if (known) continue;
     endpoints_.push_back(std::make_unique<Endpoint>());
     endpoints_.back()->address = address;
+    dialer_.prefetch(address);
   }
 }
 
@@ -179,6 +181,8 @@ bool Directory::not_leader(const std::shared_ptr<Connection>& connection, const 
     set_leader(find(hint));
   }
   if (leader_ == nullptr) look_for_leader();
+  connection->probed_leader = MemberId();
+  if (endpoint != nullptr) redial_if_stuck(*endpoint);
   return leader_ != nullptr && (leader_->connection != nullptr || leader_->failures == 0);
 }
 
@@ -206,6 +210,7 @@ void Directory::suspect(const std::shared_ptr<Connection>& connection, Route rou
     tasks_.add(probe(connection, route == Route::kLeader ? kSilenceMax : kAskTimeout));
   }
   if (route == Route::kAny) return;
+  if (!connection->congested()) redial_if_stuck(*endpoint_of(*connection));
   for (auto& endpoint : endpoints_) {
     if (endpoint->connection == connection) continue;
     if (endpoint->connection != nullptr) {
@@ -216,14 +221,24 @@ void Directory::suspect(const std::shared_ptr<Connection>& connection, Route rou
   }
 }
 
+rpc::Task<void> Directory::keep_suspecting(std::shared_ptr<Connection> connection, Route route) {
+  while (true) {
+    co_await environment_.timer.afterDelay(to_kj(kSuspectInterval));
+    suspect(connection, route);
+  }
+}
+
 // A live member responds to this call immediately, even while other calls are blocked.
 rpc::Task<void> Directory::probe(std::shared_ptr<Connection> connection, Duration attempt_timeout) {
   const kj::TimePoint asked = environment_.timer.now();
   const Instant sent = environment_.clock();
   bool answered = false;
   try {
-    co_await environment_.timer.timeoutAfter(
-        to_kj(attempt_timeout), connection->cluster().membersRequest().send().ignoreResult());
+    auto asking = connection->cluster().membersRequest().send().then(
+        [](auto&& answer) { return MemberId(answer.getLeader()); });
+    const MemberId leader =
+        co_await environment_.timer.timeoutAfter(to_kj(attempt_timeout), kj::mv(asking));
+    connection->probed_leader = leader;
     answered = true;
   } catch (const kj::Exception&) {
     // The response may be queued behind a large one that is still arriving.

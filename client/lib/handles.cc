@@ -100,6 +100,10 @@ Status Session::status() const {
 Status Session::close() {
   return internal::call(internal::engine_of(state_), op::CloseSession{state_});
 }
+Status Session::abandon() {
+  return internal::call(internal::engine_of(state_),
+                        op::CloseSession{.session = state_, .abandon = true});
+}
 
 // ------------------------------------------------------------------------------------------------
 

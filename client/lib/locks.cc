@@ -18,8 +18,16 @@ constexpr Duration kMonitorDelay = milliseconds(100);
 // A holder's long poll lasts a quarter of the TTL, within these bounds.
 constexpr milliseconds kMonitorPollMin{250};
 constexpr milliseconds kMonitorPollMax{30'000};
-// Delay between attempts to release a lock or leave its queue, which may fail immediately.
-constexpr Duration kReleaseRetryDelay = milliseconds(100);
+// Delay between attempts to enter a queue, leave it or release a lock, which may fail immediately.
+constexpr Duration kLockRetryDelay = milliseconds(100);
+// How long a call whose wait is over waits for a member to confirm that it has left the queue.
+constexpr Duration kLeaveWait = milliseconds(500);
+// Even the shortest wait allows this much for the first response.
+constexpr Duration kFirstResponseWait = seconds(2);
+// A longer wait has no limit, and could overflow the clock.
+constexpr milliseconds kLockWaitMax = std::chrono::years(10);
+// With less than 1/kOverdueDivisor of its TTL left, a session has missed a renewal.
+constexpr int kOverdueDivisor = 3;
 
 struct PollResult {
   LockStatus status;
@@ -52,6 +60,11 @@ Error expired(const LiveSession& session) {
   return make_error(ErrorCode::kSessionExpired, "the session has expired or was closed");
 }
 
+// The request found no member that could decide it. A session is renewed through these errors too.
+bool is_undecided(ErrorCode code) {
+  return is_outage(code) || code == ErrorCode::kUnauthenticated || code == ErrorCode::kWrongCluster;
+}
+
 LockNames names_of(const LockName& lock, const LockTerms& terms) {
   LockNames names;
   names.emplace(lock.election, lock.name);
@@ -69,12 +82,22 @@ LiveLock::LiveLock(std::shared_ptr<LiveSession> in_session, LockName first, cons
       has_delay(terms.delay.count() > 0),
       token(granted) {}
 
-void Locks::Waiting::update(const Acquire& wanted, const Queued& place) noexcept {
-  queued = true;
+void Locks::Claim::update(const Queued& place) noexcept {
   if (!place.blockers.empty()) blockers = place.blockers;
   // An older member names nobody.
   if (blockers.empty()) blockers = printable(wanted.lock.name) + " is held by somebody else";
-  if (wanted.on_wait) wanted.on_wait(blockers);
+  if (wanted.on_wait && !wanted.stop->requested()) wanted.on_wait(blockers);
+}
+
+Error Locks::Claim::failure() const {
+  if (wanted.stop->requested()) {
+    return make_error(ErrorCode::kCancelled, "the wait for {} was cancelled", wanted.lock.name);
+  }
+  if (!blockers.empty()) return make_error(ErrorCode::kLockBusy, "{}", blockers);
+  Error error = make_error(ErrorCode::kDeadlineExceeded,
+                           "no leader responded within the wait for {}", wanted.lock.name);
+  if (sent) error.outcome = Outcome::kUnknown;
+  return error;
 }
 
 Locks::Locks(Environment& environment, Calls& calls, Sessions& sessions, Writes& writes)
@@ -90,7 +113,72 @@ rpc::Task<Result<std::shared_ptr<LiveLock>>> Locks::acquire(Acquire wanted) {
     co_return make_error(ErrorCode::kInvalidArgument,
                          "permits and take must be at least 1, and the delay must not be negative");
   }
-  const LockNames names = names_of(wanted.lock, wanted.terms);
+  const auto claim = std::make_shared<Claim>();
+  claim->names = names_of(wanted.lock, wanted.terms);
+  if (wanted.wait.has_value() && *wanted.wait < kLockWaitMax)
+    claim->until = environment_.clock() + *wanted.wait;
+  claim->wanted = std::move(wanted);
+  auto paf = kj::newPromiseAndFulfiller<Acquired>();
+  claim->caller = kj::mv(paf.fulfiller);
+  const auto limit = give_up_when_overdue(*claim);
+  tasks_.add(pursue(claim));
+  co_return co_await kj::mv(paf.promise);
+}
+
+// Ends the call if pursue() has not done so soon after the wait is over.
+rpc::Task<void> Locks::give_up_when_overdue(Claim& claim) {
+  // A new client gets its whole timeout to connect, and to report why it cannot.
+  const Instant first_response =
+      environment_.clock() +
+      (calls_.ever_connected() ? kFirstResponseWait : Duration(claim.wanted.timeout) + kLeaveWait);
+  co_await sleep_unless_stopped(claim, claim.waits() ? claim.until : Instant::max());
+  co_await environment_.timer.afterDelay(to_kj(kLeaveWait));
+  if (claim.blockers.empty()) co_await sleep_unless_stopped(claim, first_response);
+  claim.caller->fulfill(claim.failure());
+  claim.wanted.stop->request();
+}
+
+rpc::Task<void> Locks::sleep_unless_stopped(Claim& claim, Instant until) {
+  auto over = claim.wanted.stop->when_requested();
+  if (until != Instant::max()) {
+    const Duration left = std::max(Duration(0), until - environment_.clock());
+    over = over.exclusiveJoin(environment_.timer.afterDelay(to_kj(left)));
+  }
+  co_await kj::mv(over);
+}
+
+// Queues in one session after another, and passes the result to the caller.
+rpc::Task<void> Locks::pursue(std::shared_ptr<Claim> claim) {
+  Acquired result = co_await acquire_in_one_session(*claim);
+  for (bool first = true; !result.ok() && claim->wanted.session == nullptr; first = false) {
+    const bool ended = result.error().code == ErrorCode::kSessionExpired;
+    if (claim->placed && claim->waits() && (ended || is_outage(result.error().code))) {
+      if (claim->is_over(environment_.clock())) {
+        result = claim->failure();
+        break;
+      }
+      co_await environment_.timer.afterDelay(to_kj(kLockRetryDelay));
+    } else if (!ended || !first) {
+      // One more try: a holder detects a revoked session before the renewal does, and may
+      // re-acquire immediately.
+      break;
+    }
+    if (sessions_.closed()) {
+      result = client_closed();
+      break;
+    }
+    result = co_await acquire_in_one_session(*claim);
+  }
+  if (claim->caller->isWaiting()) {
+    claim->caller->fulfill(std::move(result));
+  } else if (result.ok()) {
+    (void)co_await release(*result, milliseconds(0));
+  }
+}
+
+rpc::Task<Locks::Acquired> Locks::acquire_in_one_session(Claim& claim) {
+  const Acquire& wanted = claim.wanted;
+  const LockNames& names = claim.names;
   std::shared_ptr<LiveSession> session = wanted.session;
   if (session == nullptr) {
     session = sessions_.try_reserve(names);
@@ -106,81 +194,81 @@ rpc::Task<Result<std::shared_ptr<LiveLock>>> Locks::acquire(Acquire wanted) {
                          wanted.lock.name, names.size() > 1 ? ", or for another of the names" : "");
   }
 
-  Waiting waiting;
-  auto status = co_await enter(wanted, session, waiting);
-  if (status.ok()) {
-    if (const auto* granted = std::get_if<Granted>(&*status)) {
-      auto hold = std::make_shared<LiveLock>(session, wanted.lock, wanted.terms, granted->token);
-      if (!session->alive(environment_.clock())) co_return expired(*session);
-      session->locks.emplace(hold->token, hold);
-      new_locks_.push_back(hold);
-      if (new_locks_.size() == 1) tasks_.add(monitor_new_locks());
-      co_return hold;
-    }
+  auto status = co_await enter(claim, session);
+  if (status.ok() && !std::holds_alternative<Granted>(*status)) {
     session->unreserve(names);
-    if (wanted.stop->requested()) {
-      co_return make_error(ErrorCode::kCancelled, "the wait for {} was cancelled",
-                           wanted.lock.name);
-    }
-    co_return make_error(ErrorCode::kLockBusy, "{}", waiting.blockers);
+    co_return claim.failure();
   }
-  Error error = status.error();
+  // At the end of an outage, the grant can arrive before the renewal. Work that started now might
+  // have to stop at once.
+  while (status.ok() && session->alive(environment_.clock()) &&
+         session->valid_until() - environment_.clock() < session->ttl / kOverdueDivisor) {
+    co_await environment_.timer.afterDelay(to_kj(kLockRetryDelay));
+  }
+  if (status.ok() && session->alive(environment_.clock())) {
+    auto hold = std::make_shared<LiveLock>(session, wanted.lock, wanted.terms,
+                                           std::get<Granted>(*status).token);
+    session->locks.emplace(hold->token, hold);
+    new_locks_.push_back(hold);
+    if (new_locks_.size() == 1) tasks_.add(monitor_new_locks());
+    co_return hold;
+  }
+  Error error = status.ok() ? expired(*session) : status.error();
   if (error.code == ErrorCode::kUnsupported && wanted.terms != LockTerms()) {
     error.message += "; upgrade all members to use permits, several names or a delay";
   }
-  const bool never_queued =
-      !waiting.queued && is_refusal(error.code) && error.outcome == Outcome::kNotApplied;
-  if (is_definitive(error.code) || never_queued) {
+  if (is_definitive(error.code) || !claim.placed) {
     session->unreserve(names);
-  } else if (session->alive(environment_.clock())) {
+  } else {
     tasks_.add(release_until_confirmed(wanted.lock, names, session));
   }
-  // A holder detects a revoked session before the renewal does, and may re-acquire immediately.
-  const bool revoked =
-      error.code == ErrorCode::kSessionExpired && wanted.session == nullptr && !waiting.queued;
-  if (!revoked || std::exchange(wanted.retried, true)) co_return error;
-  auto again = acquire(std::move(wanted));
-  co_return co_await std::move(again);
+  co_return error;
 }
 
 // Returns Granted, NotQueued, or an error after which the session may or may not be queued.
-rpc::Task<Result<LockStatus>> Locks::enter(const Acquire& wanted,
-                                           std::shared_ptr<LiveSession> session, Waiting& waiting) {
-  const bool waits = !wanted.wait.has_value() || wanted.wait->count() > 0;
-  const Instant until =
-      wanted.wait.has_value() ? environment_.clock() + *wanted.wait : Instant::max();
-  while (true) {
+rpc::Task<Result<LockStatus>> Locks::enter(Claim& claim, std::shared_ptr<LiveSession> session) {
+  const Acquire& wanted = claim.wanted;
+  while (claim.caller->isWaiting()) {
     AcquireWrite write{.lock = wanted.lock,
                        .lease = session->id,
                        .mode = wanted.mode,
-                       .wait = waits,
+                       .wait = claim.waits(),
                        .value = wanted.value,
                        .terms = wanted.terms};
+    claim.sent = true;
     auto status = co_await writes_.write(std::move(write), session, wanted.timeout);
-    if (!status.ok() || !std::holds_alternative<Queued>(*status)) co_return status;
-    waiting.update(wanted, std::get<Queued>(*status));
-    status = co_await await(wanted, session, until, waiting);
-    if (!status.ok() && !is_definitive(status.error().code)) {
-      // The poll failed, but the session is still in the queue.
-      Error error = status.error();
-      error.outcome = Outcome::kUnknown;
-      co_return error;
+    claim.placed |= status.ok() || status.error().outcome != Outcome::kNotApplied;
+    if (status.ok() && std::holds_alternative<Queued>(*status)) {
+      claim.update(std::get<Queued>(*status));
+      status = co_await await(claim, session);
+      if (!status.ok() || std::holds_alternative<Granted>(*status)) co_return status;
+      if (std::holds_alternative<Queued>(*status)) co_return co_await leave(wanted.lock, session);
+      // This member does not see us in the queue: it lags, or the lock was broken. Acquiring again
+      // is correct in both cases, and harmless if we are still queued.
+    } else if (status.ok() || !claim.placed || !is_undecided(status.error().code) ||
+               claim.is_over(environment_.clock())) {
+      co_return status;
+    } else {
+      co_await environment_.timer.afterDelay(to_kj(kLockRetryDelay));
     }
-    if (!status.ok() || std::holds_alternative<Granted>(*status)) co_return status;
-    if (std::holds_alternative<Queued>(*status)) co_return co_await leave(wanted.lock, session);
-    // This member does not see us in the queue: it lags, or the lock was broken. Acquiring again is
-    // correct in both cases, and harmless if we are still queued.
     if (!session->alive(environment_.clock())) co_return expired(*session);
   }
+  co_return claim.failure();
 }
 
-rpc::Task<Result<LockStatus>> Locks::await(const Acquire& wanted,
-                                           std::shared_ptr<LiveSession> session, Instant until,
-                                           Waiting& waiting) {
+// Returns Queued if the wait is over.
+rpc::Task<Result<LockStatus>> Locks::await(Claim& claim, std::shared_ptr<LiveSession> session) {
+  const Acquire& wanted = claim.wanted;
+  const Instant until = claim.until;
+  // The session may still be in the queue.
+  const auto in_doubt = [](Error error) {
+    if (!is_definitive(error.code)) error.outcome = Outcome::kUnknown;
+    return error;
+  };
   while (true) {
     const Instant now = environment_.clock();
-    if (!session->alive(now)) co_return expired(*session);
-    if (now >= until || wanted.stop->requested()) co_return LockStatus(Queued());
+    if (!session->alive(now)) co_return in_doubt(expired(*session));
+    if (claim.is_over(now)) co_return LockStatus(Queued());
     const milliseconds poll =
         until - now < kPoll ? std::chrono::ceil<milliseconds>(until - now) : kPoll;
     const auto attempt = [lock = wanted.lock, lease = session->id, poll](Connection& connection) {
@@ -192,11 +280,12 @@ rpc::Task<Result<LockStatus>> Locks::await(const Acquire& wanted,
         [] { return Result<PollResult>(PollResult{.status = Queued(), .revision = {}}); });
     auto answer = co_await std::move(poll_once).promise().exclusiveJoin(kj::mv(cancelled_wait));
     if (!answer.ok()) {
-      if (is_transient(answer.error().code)) continue;
-      co_return answer.error();
+      if (!is_undecided(answer.error().code)) co_return in_doubt(answer.error());
+      co_await environment_.timer.afterDelay(to_kj(kLockRetryDelay));
+      continue;
     }
     if (!std::holds_alternative<Queued>(answer->status)) co_return answer->status;
-    if (!wanted.stop->requested()) waiting.update(wanted, std::get<Queued>(answer->status));
+    claim.update(std::get<Queued>(answer->status));
   }
 }
 
@@ -208,13 +297,19 @@ rpc::Task<Result<LockStatus>> Locks::leave(LockName lock, std::shared_ptr<LiveSe
 
 rpc::Task<void> Locks::release_until_confirmed(LockName lock, LockNames names,
                                                std::shared_ptr<LiveSession> session) {
-  for (bool again = false; session->alive(environment_.clock()); again = true) {
-    if (again) co_await environment_.timer.afterDelay(to_kj(kReleaseRetryDelay));
+  // A lost session stays in the cluster for as long as an outage lasts, and its other locks may
+  // keep it from being revoked.
+  const auto is_retried = [&](const Error& error) {
+    return session->alive(environment_.clock()) ? !is_definitive(error.code)
+                                                : is_outage(error.code);
+  };
+  for (bool again = false; !sessions_.closed(); again = true) {
+    if (again) co_await environment_.timer.afterDelay(to_kj(kLockRetryDelay));
     ReleaseWrite write{.lock = lock, .lease = session->id, .token = {}};
     auto released = co_await writes_.write(std::move(write), session, milliseconds(0));
-    if (!released.ok() && !is_definitive(released.error().code)) continue;
+    if (!released.ok() && is_retried(released.error())) continue;
     auto left = co_await leave(lock, session);
-    if (!left.ok() && !is_definitive(left.error().code)) continue;
+    if (!left.ok() && is_retried(left.error())) continue;
     // Granted between the release and the cancel: release again.
     if (left.ok() && std::holds_alternative<Granted>(*left)) continue;
     break;
@@ -224,17 +319,20 @@ rpc::Task<void> Locks::release_until_confirmed(LockName lock, LockNames names,
 
 rpc::Task<Status> Locks::release(std::shared_ptr<LiveLock> hold, milliseconds timeout) {
   hold->in_use.store(false);
+  if (!hold->gone.load() && !hold->session->alive(environment_.clock())) {
+    sessions_.lose(*hold->session, Sessions::Loss::kByClock);
+    co_return expired(*hold->session);
+  }
   if (hold->gone.exchange(true)) {
     if (hold->session->refusal.has_value()) co_return *hold->session->refusal;
     co_return make_error(ErrorCode::kLockNotHeld, "{} is no longer held", hold->lock.name);
   }
   auto session = hold->session;
-  if (!session->alive(environment_.clock())) co_return expired(*session);
   ReleaseWrite write{.lock = hold->lock, .lease = session->id, .token = hold->token};
   Status status = co_await writes_.write(std::move(write), session, timeout);
   if (status.ok() || is_definitive(status.error().code)) {
     forget(*hold);
-  } else if (session->alive(environment_.clock())) {
+  } else {
     tasks_.add(release_until_confirmed(hold->lock, hold->names, session));
   }
   co_return status;

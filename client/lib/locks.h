@@ -4,7 +4,8 @@
 // A lease can hold or wait for a given lock only once, so each concurrent request for the same lock
 // uses its own session (Sessions::reserve), and the servers alone order the waiters. The lock name
 // stays reserved in the session until a server confirms the release: after an unknown outcome, the
-// release is retried for as long as the session lives. I/O thread, unless noted.
+// release is retried until a member responds, even if the session is lost meanwhile. I/O thread,
+// unless noted.
 #pragma once
 
 #include <kj/async.h>
@@ -51,21 +52,20 @@ class StopSignal final {
  public:
   void request() {
     requested_ = true;
-    if (waiter_.get() != nullptr) waiter_->fulfill();
+    for (auto& waiter : waiters_) waiter->fulfill();
   }
   bool requested() const { return requested_; }
-  // Supports one waiter: a new call invalidates the previous promise. The promise is created lazily
-  // because most locks are acquired without waiting.
   kj::Promise<void> when_requested() {
     auto paf = kj::newPromiseAndFulfiller<void>();
     if (requested_) paf.fulfiller->fulfill();
-    waiter_ = kj::mv(paf.fulfiller);
+    std::erase_if(waiters_, [](auto& waiter) { return !waiter->isWaiting(); });
+    waiters_.push_back(kj::mv(paf.fulfiller));
     return kj::mv(paf.promise);
   }
 
  private:
   bool requested_ = false;
-  kj::Own<kj::PromiseFulfiller<void>> waiter_;
+  std::vector<kj::Own<kj::PromiseFulfiller<void>>> waiters_;
 };
 
 class Locks final : private kj::TaskSet::ErrorHandler {
@@ -82,25 +82,38 @@ class Locks final : private kj::TaskSet::ErrorHandler {
     std::shared_ptr<LiveSession> session;  // null: the client chooses one
     milliseconds timeout{0};               // not zero
     std::shared_ptr<StopSignal> stop;      // not null
-    bool retried = false;                  // already retried in a new session
   };
   rpc::Task<Result<std::shared_ptr<LiveLock>>> acquire(Acquire wanted);
   rpc::Task<Status> release(std::shared_ptr<LiveLock> hold, milliseconds timeout);
   rpc::Task<Status> proclaim(std::shared_ptr<LiveLock> hold, std::string value);
 
  private:
-  // The progress of one acquire.
-  struct Waiting {
-    bool queued = false;        // it has started to wait
-    std::string blockers = {};  // who was last seen in the way
+  using Acquired = Result<std::shared_ptr<LiveLock>>;
 
-    void update(const Acquire& wanted, const Queued& place) noexcept;
+  // One acquire. It outlives a call that gives up at an unresponsive member: the claim can be
+  // withdrawn only after the request in flight has ended.
+  struct Claim {
+    Acquire wanted;
+    LockNames names;
+    Instant until = Instant::max();  // end of the wait
+    bool sent = false;               // a request was made
+    bool placed = false;             // a request may have been applied
+    std::string blockers;            // who was last seen in the way; empty until it is queued
+    kj::Own<kj::PromiseFulfiller<Acquired>> caller;
+
+    bool waits() const { return !wanted.wait.has_value() || wanted.wait->count() > 0; }
+    bool is_over(Instant now) const { return now >= until || wanted.stop->requested(); }
+    void update(const Queued& place) noexcept;
+    // The result of a wait that is over.
+    Error failure() const;
   };
 
-  rpc::Task<Result<LockStatus>> enter(const Acquire& wanted, std::shared_ptr<LiveSession> session,
-                                      Waiting& waiting);
-  rpc::Task<Result<LockStatus>> await(const Acquire& wanted, std::shared_ptr<LiveSession> session,
-                                      Instant until, Waiting& waiting);
+  rpc::Task<void> give_up_when_overdue(Claim& claim);
+  rpc::Task<void> sleep_unless_stopped(Claim& claim, Instant until);
+  rpc::Task<void> pursue(std::shared_ptr<Claim> claim);
+  rpc::Task<Acquired> acquire_in_one_session(Claim& claim);
+  rpc::Task<Result<LockStatus>> enter(Claim& claim, std::shared_ptr<LiveSession> session);
+  rpc::Task<Result<LockStatus>> await(Claim& claim, std::shared_ptr<LiveSession> session);
   rpc::Task<Result<LockStatus>> leave(LockName lock, std::shared_ptr<LiveSession> session);
   rpc::Task<void> release_until_confirmed(LockName lock, LockNames names,
                                           std::shared_ptr<LiveSession> session);

@@ -1,10 +1,17 @@
 #include "client/lib/logins.h"
 
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
 #include <algorithm>
+#include <cerrno>
+#include <system_error>
 #include <utility>
 
 #include "client/lib/calls.h"
 #include "client/lib/convert.h"
+#include "schema/rpc/line_reader.h"
 
 namespace coord::internal {
 namespace {
@@ -17,6 +24,8 @@ constexpr Duration kTokenRenewTimeout = seconds(5);
 constexpr Duration kTokenRenewPauseMin = milliseconds(100);
 // Timers do not count time in system suspend, so this bounds how late a renewal is after a resume.
 constexpr Duration kTokenRenewPauseMax = seconds(10);
+// While the password is refused, how often requests make the client look for a new one in its file.
+constexpr Duration kPasswordFileInterval = milliseconds(250);
 
 bool is_unauthenticated(const Status& status) {
   return !status.ok() && status.error().code == ErrorCode::kUnauthenticated;
@@ -30,6 +39,21 @@ std::string_view trimmed_line(std::string_view text) {
   return line.empty() ? text : line;
 }
 
+// Refuses a pipe or a terminal, which would block the I/O thread.
+Result<Secret> read_secret_file(const std::string& path) {
+  struct stat status {};
+  if (::stat(path.c_str(), &status) == 0 && !S_ISREG(status.st_mode)) {
+    return make_error(ErrorCode::kInvalidArgument, "{} is not a regular file", path);
+  }
+  const int file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
+  if (file < 0) {
+    return make_error(ErrorCode::kInvalidArgument, "cannot open {}: {}", path,
+                      std::generic_category().message(errno));
+  }
+  KJ_DEFER(::close(file));
+  return rpc::read_password_line<Secret>(file, path);
+}
+
 }  // namespace
 
 Logins::Logins(Environment& environment, ClientOptions& options)
@@ -37,6 +61,9 @@ Logins::Logins(Environment& environment, ClientOptions& options)
       client_name_(options.name),
       has_certificate_(!options.tls.cert_file.empty()),
       limited_token_(options.limited_token),
+      password_file_(options.password_file),
+      token_updates_file_(options.token_updates_file),
+      on_token_(options.on_token),
       user_(trimmed_line(options.user)),
       password_(trimmed_line(options.password.reveal())),
       token_(trimmed_line(options.token.reveal())),
@@ -45,7 +72,11 @@ Logins::Logins(Environment& environment, ClientOptions& options)
   if (password_.reveal() != options.password.reveal()) next_password_ = options.password;
   options.password = {};
   options.token = {};
-  if (user_.empty() && !password_.empty()) {
+  if (!user_.empty() && password_.empty() && !password_file_.empty()) {
+    Result<Secret> read = read_secret_file(password_file_);
+    if (read.ok()) password_ = *read;
+    if (!read.ok() && token_.empty() && !has_certificate_) options_error_ = read.error();
+  } else if (user_.empty() && !password_.empty()) {
     options_error_ = make_error(ErrorCode::kInvalidArgument, "a password is given, but no user");
   } else if (!user_.empty() && password_.empty() && token_.empty() && !has_certificate_) {
     options_error_ = make_error(ErrorCode::kInvalidArgument,
@@ -98,6 +129,7 @@ rpc::Task<std::optional<Status>> Logins::try_token(Connection& connection) {
                                 "to: was --initial-cluster forgotten?",
                                 connection.address()));
   }
+  if (take_updated_token()) co_return std::nullopt;
   if (password_.empty()) co_return status;
   forget_token();
   co_return std::nullopt;
@@ -113,6 +145,7 @@ rpc::Task<std::optional<Status>> Logins::try_password(Connection& connection) {
     if (got_no_token_) break;
   }
   if (!needs_password()) co_return std::nullopt;
+  reread_password();
   if (password_refused() && environment_.clock() < retry_at_) co_return Status(*password_refusal_);
   co_return co_await send_password(connection);
 }
@@ -148,6 +181,7 @@ rpc::Task<Status> Logins::send_password(Connection& connection) {
     token_cluster_ = reply.cluster;
     connection.token_number = token_number_;
     renew_at_ = environment_.clock() + reply.ttl / kRenewDivisor;
+    if (on_token_) on_token_(token_);
   }
   co_return Status();
 }
@@ -159,6 +193,39 @@ rpc::Task<Status> Logins::try_without_secret(Connection& connection) {
     co_return other_user(reply.user);
   }
   co_return reply.status;
+}
+
+// The file may change before or after the password does, so the old password stays until the new
+// one is accepted.
+void Logins::reread_password() {
+  if (password_file_.empty()) return;
+  const Result<Secret> read = read_secret_file(password_file_);
+  if (!read.ok() || read->reveal() == password_in_file_.reveal()) return;
+  password_in_file_ = *read;
+  if (read->reveal() == password_.reveal()) return;
+  next_password_ = *read;
+  retry_at_ = {};
+  refusal_backoff_.reset();
+}
+
+bool Logins::take_updated_token() {
+  if (token_updates_file_.empty()) return false;
+  const Result<Secret> read = read_secret_file(token_updates_file_);
+  if (!read.ok()) return false;
+  const std::string_view line = read->reveal();
+  const std::size_t space = line.find(' ');
+  // A program that was given another token must not become the lender's user.
+  if (space == line.npos || line.substr(space + 1) != configured_token_.reveal()) return false;
+  if (!token_is_shared_ || line.substr(0, space) == token_.reveal()) return false;
+  token_ = line.substr(0, space);
+  ++token_number_;
+  return true;
+}
+
+Instant Logins::retry_at() const {
+  if (password_file_.empty() || !password_refused()) return retry_at_;
+  // Such an attempt sends no password unless the file has changed.
+  return std::min(retry_at_, environment_.clock() + kPasswordFileInterval);
 }
 
 Error Logins::other_user(const std::string& actual) const {
@@ -213,7 +280,8 @@ rpc::Task<void> Logins::keep_alive(Calls& calls) {
       co_await changed_within(std::min(renew_at_, now + kTokenRenewPauseMax) - now);
       continue;
     }
-    const Call call{.deadline = now + kTokenRenewTimeout, .attempt_timeout = kPasswordWait};
+    const Call call{
+        .deadline = now + kTokenRenewTimeout, .attempt_timeout = kPasswordWait, .urgent = true};
     const auto attempt = [this, deadline = call.deadline](Connection& connection) {
       return renew_at(connection, deadline).promise();
     };
@@ -312,6 +380,7 @@ rpc::Task<void> Logins::close(Calls& calls, Instant deadline) {
   closed_ = true;
   password_ = {};
   next_password_ = {};
+  password_in_file_ = {};
   notify();
   if (!token_is_shared_ && calls.connected()) (void)co_await log_out(calls, deadline);
   forget_token();

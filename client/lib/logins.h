@@ -10,6 +10,7 @@
 #include <kj/async.h>
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <vector>
@@ -40,7 +41,9 @@ class Logins final {
   bool password_refused() const { return password_refusal_.has_value(); }
   // After a refusal, the earliest time for another attempt. The delay grows, so that a client with
   // a wrong password stays below the members' limit on failed logins.
-  Instant retry_at() const { return retry_at_; }
+  Instant retry_at() const;
+  // A member that responds is checking the password.
+  bool password_in_flight() const { return password_logins_ > 0; }
 
   // Call these around a change of any user's password. A change of the client's own invalidates the
   // token before the response arrives, and a login in between may need either password.
@@ -61,6 +64,9 @@ class Logins final {
   rpc::Task<std::optional<Status>> try_password(Connection& connection);
   rpc::Task<Status> send_password(Connection& connection);
   rpc::Task<Status> try_without_secret(Connection& connection);
+  void reread_password();
+  // Returns false if the token's lender has no newer one.
+  bool take_updated_token();
   Error other_user(const std::string& actual) const;
   void note_refusal();
   void forget_token();
@@ -79,13 +85,19 @@ class Logins final {
   const std::string client_name_;
   const bool has_certificate_;
   const bool limited_token_;
+  const std::string password_file_;
+  const std::string token_updates_file_;
+  const std::function<void(const Secret&)> on_token_;
   std::string user_;  // as configured, or else the token's
   Secret password_;
-  // Tried if password_ is refused: the new one while a change is in doubt, or the untrimmed one.
+  // Tried if password_ is refused: the new one while a change is in doubt, the untrimmed one, or
+  // the new contents of the file.
   Secret next_password_;
+  Secret password_in_file_;  // when it was last read
   std::optional<Error> options_error_;
 
   Secret token_;
+  const Secret configured_token_ = token_;
   std::uint64_t token_number_ = 1;  // changes when token_ is forgotten
   ClusterId token_cluster_;         // zero until a member has accepted token_
   bool token_is_shared_ = false;    // the application has it too

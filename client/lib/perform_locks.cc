@@ -112,6 +112,10 @@ rpc::Task<Result<Session>> perform(Core& core, op::DefaultSession op) {
 
 rpc::Task<Status> perform(Core& core, op::CloseSession op) {
   if (op.session == nullptr) co_return no_session();
+  if (op.abandon) {
+    core.sessions().lose(*op.session->live, Sessions::Loss::kByClock);
+    co_return Status();
+  }
   co_return co_await core.sessions().close(op.session->live, core.deadline(milliseconds(0)));
 }
 

@@ -111,6 +111,7 @@ void Pipeline::flush() {
       batches_.pop_back();
       return;
     }
+    connection->batch_bytes += batch.bytes;
     batch.connection = std::move(connection);
     batch.sent = parts_.environment.clock();
     send(batch);
@@ -126,6 +127,7 @@ void Pipeline::take(Batch& batch) {
   request->batch = &batch;
   request->place = batch.requests.size();
   batch.requests.push_back(request);
+  batch.bytes += request->bytes();
 }
 
 std::uint32_t Pipeline::deadline_ms(const Batch& batch) const {
@@ -158,6 +160,7 @@ void Pipeline::run(Batch& batch, kj::Promise<void> call) {
 void Pipeline::end(Batch& batch) {
   const auto place = std::find_if(batches_.begin(), batches_.end(),
                                   [&](const Batch& other) { return &other == &batch; });
+  batch.connection->batch_bytes -= batch.bytes;
   batches_.erase(place);
   parts_.schedule();
 }

@@ -49,6 +49,7 @@ class Deadlines final : private kj::TaskSet::ErrorHandler {
 struct Batch {
   std::shared_ptr<Connection> connection;
   std::vector<Request*> requests;
+  std::size_t bytes = 0;
   Instant sent;
   Instant next_probe = {};  // earliest time to probe its member again
 };

@@ -13,6 +13,10 @@ namespace {
 constexpr Duration kSessionAttemptTimeout = seconds(2);
 constexpr Duration kRenewTimeoutMin = milliseconds(250);
 constexpr Duration kRevokeTimeout = seconds(1);
+// Length of one round of attempts to revoke a session in the background.
+constexpr Duration kRevokeRound = seconds(5);
+// Delay after a renewal or revocation that failed, which it may do immediately.
+constexpr Duration kSessionRetryDelay = milliseconds(100);
 // Length of one round of attempts to open the default session. Waiters have their own deadlines.
 constexpr Duration kOpenDefaultTimeout = seconds(10);
 // Limit on extra sessions, and so on concurrent requests for one lock from this client.
@@ -215,7 +219,7 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::open(SessionOptions op
     return calls_.send(connection, kj::mv(request), [this, sent](auto&& answer) {
       auto result = opened(answer, sent);
       if (result.ok() && sent + valid_for(result->ttl) <= environment_.clock()) {
-        revoke_in_background(result->id, result->ttl);
+        tasks_.add(revoke_until_answered(result->id));
         result = make_error(ErrorCode::kDeadlineExceeded,
                             "the session was granted too late to be used: its TTL of {} ms counts "
                             "from when it was requested",
@@ -226,7 +230,7 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::open(SessionOptions op
     });
   };
   auto result = co_await calls_.retry<Opened>(
-      {.deadline = deadline, .attempt_timeout = kSessionAttemptTimeout}, attempt);
+      {.deadline = deadline, .attempt_timeout = kSessionAttemptTimeout, .urgent = true}, attempt);
   if (!result.ok()) co_return result.error();
   auto session = std::make_shared<LiveSession>(result->id, result->ttl, options.name.get());
   begin(session, result->sent);
@@ -243,6 +247,7 @@ void Sessions::begin(std::shared_ptr<LiveSession> session, Instant sent) {
 }
 
 rpc::Task<Status> Sessions::close(std::shared_ptr<LiveSession> session, Instant deadline) {
+  lose_if_expired(*session);
   if (session->ended.load()) {
     co_return make_error(ErrorCode::kSessionExpired,
                          "the session has already expired or been closed");
@@ -250,10 +255,14 @@ rpc::Task<Status> Sessions::close(std::shared_ptr<LiveSession> session, Instant 
   // Invalidate it locally before any server can act on the revocation.
   end(*session);
   std::vector<LeaseId> leases = {session->id};
-  co_return co_await revoke(std::move(leases), deadline);
+  Status status = co_await revoke(std::move(leases), deadline);
+  if (!status.ok()) tasks_.add(revoke_until_answered(session->id));
+  co_return status;
 }
 
 rpc::Task<void> Sessions::close_all(Instant deadline) {
+  closed_ = true;
+  for (auto& session : std::vector(open_)) lose_if_expired(*session);
   std::vector<LeaseId> leases(lost_.begin(), lost_.end());
   lost_.clear();
   for (auto& session : std::vector(open_)) {
@@ -321,9 +330,11 @@ rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
       });
     };
     auto sent = co_await calls_.retry<Instant>(
-        {.deadline = session->valid_until(), .attempt_timeout = attempt_timeout}, attempt);
+        {.deadline = session->valid_until(), .attempt_timeout = attempt_timeout, .urgent = true},
+        attempt);
     if (session->ended.load()) co_return;
     if (sent.ok()) {
+      session->refusal.reset();
       extend(*session, *sent);
       // Validity counts from the send, so a slow response must not delay the next renewal.
       pause = std::max(Duration(0), *sent + interval - environment_.clock());
@@ -334,11 +345,15 @@ rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
     } else if (sent.error().code == ErrorCode::kLeaseNotFound ||
                sent.error().code == ErrorCode::kSessionExpired) {
       lose(*session, Loss::kByServer);
-    } else if (sent.error().code == ErrorCode::kPermissionDenied ||
-               sent.error().code == ErrorCode::kUnauthenticated) {
-      session->refusal = make_error(sent.error().code, "the session could not be renewed: {}",
-                                    sent.error().message);
-      lose(*session, Loss::kByRefusal);
+    } else {
+      const ErrorCode code = sent.error().code;
+      if (code == ErrorCode::kPermissionDenied || code == ErrorCode::kUnauthenticated) {
+        session->refusal =
+            make_error(code, "the session could not be renewed: {}", sent.error().message);
+      }
+      // A refused login says nothing about the session: the password may be in mid-rotation.
+      if (code == ErrorCode::kPermissionDenied) lose(*session, Loss::kByRefusal);
+      pause = std::min(interval, kSessionRetryDelay);
     }
   }
 }
@@ -369,6 +384,10 @@ rpc::Task<void> Sessions::expire() {
   expiring_ = false;
 }
 
+void Sessions::lose_if_expired(LiveSession& session) {
+  if (!session.alive(environment_.clock())) lose(session, Loss::kByClock);
+}
+
 void Sessions::lose(LiveSession& session, Loss loss) {
   if (session.ended.load()) return;
   const auto is_it = [&](const auto& other) { return other.get() == &session; };
@@ -376,7 +395,8 @@ void Sessions::lose(LiveSession& session, Loss loss) {
   const auto lost = place == open_.end() ? nullptr : *place;
   std::vector<std::shared_ptr<LiveLock>> locks;
   for (const auto& [token, weak] : session.locks) {
-    if (auto hold = weak.lock()) locks.push_back(std::move(hold));
+    if (auto hold = weak.lock(); hold != nullptr && !hold->gone.load())
+      locks.push_back(std::move(hold));
   }
   end(session);
   if (loss == Loss::kByServer || lost == nullptr) return;
@@ -397,10 +417,10 @@ rpc::Task<void> Sessions::revoke_when_unused(std::shared_ptr<LiveSession> sessio
   };
   const Instant until = environment_.clock() + Duration(session->ttl);
   lost_.insert(session->id);
-  while ((in_use() || session->has_outstanding()) && environment_.clock() < until) {
+  while (in_use() || (session->has_outstanding() && environment_.clock() < until)) {
     co_await environment_.timer.afterDelay(to_kj(kExpireInterval));
   }
-  if (lost_.erase(session->id) != 0 && !in_use()) revoke_in_background(session->id, session->ttl);
+  co_await revoke_until_answered(session->id);
 }
 
 rpc::Task<void> Sessions::acknowledge(std::shared_ptr<LiveSession> session) {
@@ -426,10 +446,18 @@ rpc::Task<void> Sessions::acknowledge(std::shared_ptr<LiveSession> session) {
 }
 
 // Revokes a lost session, so that waiters for its locks need not wait until it expires.
-void Sessions::revoke_in_background(LeaseId id, milliseconds ttl) {
-  std::vector<LeaseId> leases = {id};
-  tasks_.add(
-      revoke(std::move(leases), environment_.clock() + Duration(ttl)).promise().ignoreResult());
+// An outage does not count against the TTL, so no time limit would be long enough.
+rpc::Task<void> Sessions::revoke_until_answered(LeaseId id) {
+  lost_.insert(id);
+  const std::vector<LeaseId> leases = {id};
+  while (!closed_) {
+    const Status status = co_await revoke(leases, environment_.clock() + kRevokeRound);
+    if (status.ok() || !is_outage(status.error().code)) {
+      lost_.erase(id);
+      break;
+    }
+    co_await environment_.timer.afterDelay(to_kj(kSessionRetryDelay));
+  }
 }
 
 void Sessions::end(LiveSession& session) {

@@ -55,7 +55,7 @@ class LiveSession final {
   std::stop_source stop;
   // Any thread. Ok while alive(); afterwards the cause.
   Status status(Instant now) const;
-  // The error with which a member refused the renewal. Written only before `ended` is set.
+  // The error with which a member refused the last renewal. Written only before `ended` is set.
   std::optional<Error> refusal;
 
   Instant valid_until() const {
@@ -116,6 +116,7 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   const std::optional<Error>& open_error() const { return open_error_; }
   // Revokes all open and lost sessions. Called when the client closes.
   rpc::Task<void> close_all(Instant deadline);
+  bool closed() const { return closed_; }
 
  private:
   SessionOptions default_options() const { return {.ttl = options_.ttl, .name = options_.name}; }
@@ -124,11 +125,12 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   rpc::Task<void> expire();
   rpc::Task<Status> revoke(std::vector<LeaseId> leases, Instant deadline);
   void begin(std::shared_ptr<LiveSession> session, Instant sent);
-  void revoke_in_background(LeaseId id, milliseconds ttl);
+  rpc::Task<void> revoke_until_answered(LeaseId id);
   rpc::Task<void> revoke_when_unused(std::shared_ptr<LiveSession> session,
                                      std::vector<std::shared_ptr<LiveLock>> locks);
   rpc::Task<void> acknowledge(std::shared_ptr<LiveSession> session);
   void extend(LiveSession& session, Instant sent);
+  void lose_if_expired(LiveSession& session);
   void end(LiveSession& session);
   void taskFailed(kj::Exception&& exception) override;
 
@@ -138,6 +140,7 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   std::function<void()> changed_;
   std::shared_ptr<LiveSession> default_;
   bool opening_ = false;
+  bool closed_ = false;
   bool expiring_ = false;
   unsigned failures_ = 0;
   Error failure_;
@@ -146,7 +149,7 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   std::vector<std::shared_ptr<LiveSession>> open_;
   // Extra sessions for concurrent requests for one lock, which a session cannot hold twice.
   std::vector<std::shared_ptr<LiveSession>> extra_;
-  std::set<LeaseId> lost_;  // sessions whose revocation is delayed
+  std::set<LeaseId> lost_;  // sessions whose revocation is delayed or unconfirmed
   kj::TaskSet tasks_;
 };
 

@@ -63,6 +63,8 @@ Result<ClientOptions> ClientOptions::from_environment() {
   options.user = variable("COORDCTL_USER");
   options.password = variable("COORDCTL_PASSWORD");
   options.token = variable("COORDCTL_TOKEN");
+  options.password_file = variable("COORDCTL_PASSWORD_FILE");
+  options.token_updates_file = variable("COORDCTL_TOKEN_UPDATES");
   return options;
 }
 

@@ -4,7 +4,7 @@ coord_library(schema_rpc
           tls/certificate.cc tls/tls_chain.cc tls/tls_context.cc tls/tls_network.cc
           tls/tls_session.cc
           connection.cc framing.cc loop.cc mailbox.cc message_stream.cc server.cc sync.cc
-          vat_network.cc
+          vat_network.cc line_reader.cc
   DEPS raft_base CapnProto::kj-async CapnProto::capnp-rpc OpenSSL::SSL OpenSSL::Crypto
        Threads::Threads)
 target_compile_definitions(schema_rpc PUBLIC ${COORD_ASIO_DEFINITIONS} ASIO_NO_DEPRECATED)

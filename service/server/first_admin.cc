@@ -5,8 +5,8 @@
 
 #include <filesystem>
 
+#include "schema/rpc/line_reader.h"
 #include "service/store/files.h"
-#include "service/store/line_reader.h"
 
 namespace coord::service {
 
@@ -17,7 +17,7 @@ Result<Secret> read_admin_password(const std::filesystem::path& path) {
   // A pipe must not block the event loop.
   const FileDescriptor file(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
   if (!file.valid()) return file_error("open the first-admin-password-file", path);
-  Result<Secret> password = read_password_line<Secret>(file.get(), path.string());
+  Result<Secret> password = rpc::read_password_line<Secret>(file.get(), path.string());
   if (!password || password->view().size() <= Passwords::kPasswordBytesMax) return password;
   return make_error(ErrorCode::kInvalidArgument, "{}: a password may have at most {} bytes",
                     path.string(), Passwords::kPasswordBytesMax);

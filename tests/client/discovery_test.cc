@@ -107,5 +107,77 @@ TEST_F(DiscoveryTest, LeaderLookup_BacksOff_WhenTheLeaderIsUnreachable) {
   EXPECT_LT(member(1).on(kMembers).calls + member(2).on(kMembers).calls, 60u);
 }
 
+TEST_F(DiscoveryTest, Failover_NeedsNoDns_EvenToAMemberThatWasNeverDialled) {
+  options.endpoints = {"member1:1"};
+  ASSERT_TRUE(put("a", "1").ok());
+  network().look_up = [] { return KJ_EXCEPTION(DISCONNECTED, "no DNS"); };
+  member(0).up = false;
+  member(0).cut();
+  cluster.elect(1);
+  EXPECT_TRUE(put("a", "2").ok());
+}
+
+TEST_F(DiscoveryTest, SlowDns_DelaysOnlyTheFirstConnection) {
+  network().look_up = [this] { return timer().afterDelay(5 * kj::SECONDS); };
+  ASSERT_TRUE(put("a", "1", {.timeout = seconds(8)}).ok());
+  cluster.cut_all();
+  EXPECT_TRUE(put("a", "2", {.timeout = seconds(1)}).ok());
+}
+
+TEST_F(DiscoveryTest, Client_Connects_WhenEveryLoginIsSlow) {
+  cluster.on(kLogin).always = Fault{.response_delay = seconds(3)};
+  EXPECT_TRUE(put("a", "1", {.timeout = seconds(10)}).ok());
+}
+
+// A TCP balancer is the only way to the members.
+class BalancerTest : public SimulatedClientTest {
+ protected:
+  BalancerTest() {
+    options.endpoints = {"balancer:1"};
+    network().route = [this, next = std::size_t{0}](const std::string& address) mutable {
+      // Other clients take turns too, so the first member comes up three times in a row.
+      return address != "balancer:1" ? "" : member(next++ < 3 ? 0 : 1 + next % 2).address;
+    };
+  }
+  // With the margin at which coordctl terminates its command.
+  bool stays_held(const Lock& held) {
+    return !pass_until([&] { return held.session().remaining() < seconds(2); }, seconds(15));
+  }
+};
+
+TEST_F(BalancerTest, Lock_Survives_WhenItsMemberIsCutOff) {
+  const auto held = lock("l");
+  cluster.isolate(0);
+  EXPECT_TRUE(stays_held(*held));
+}
+
+TEST_F(BalancerTest, Lock_Survives_WhenItsMemberHangs) {
+  cluster.elect(1);
+  const auto held = lock("l");
+  member(0).stopped = true;
+  EXPECT_TRUE(stays_held(*held));
+}
+
+TEST_F(BalancerTest, FirstCall_GetsPastAHungMember) {
+  cluster.elect(1);
+  member(0).mute = true;
+  EXPECT_TRUE(put("a", "1", {.timeout = seconds(2)}).ok());
+}
+
+TEST_F(BalancerTest, Follower_IsKept_WhenTheLeaderIsOnlySlow) {
+  cluster.elect(1);
+  ASSERT_TRUE(put("a", "1").ok());
+  cluster.on(kWrite).always = Fault{.response_delay = seconds(3)};
+  EXPECT_TRUE(put("a", "2", {.retry = Retry::kNever}).ok());
+}
+
+TEST_F(BalancerTest, AnotherClusterBehindIt_GetsNoWrite) {
+  ASSERT_TRUE(put("a", "1").ok());
+  cluster.restart_alone(1);
+  cluster.isolate(0);
+  EXPECT_TRUE(put("a", "2").ok());
+  EXPECT_EQ(member(1).on(kWrite).calls, 0u);
+}
+
 }  // namespace
 }  // namespace coord::scripted

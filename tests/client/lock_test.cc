@@ -348,7 +348,7 @@ TEST_F(LockTest, AcquireInDoubt_IsRolledBack) {
   // The lock is granted, but the response is lost and there is no leader until the call times out.
   member(0).on(kWrite).next = {kApplyThenStall};
   std::optional<Result<Lock>> answer;
-  client().async_lock("l", {.timeout = milliseconds(500)}, into(answer));
+  client().async_lock("l", {.wait = milliseconds(0), .timeout = milliseconds(500)}, into(answer));
   settle();
   cluster.lose_quorum();
   member(0).cut();
@@ -506,6 +506,132 @@ TEST_F(LockTest, Observer_CancelsAPendingNext_WhenDestroyed) {
   settle();
   ASSERT_TRUE(next.has_value());
   EXPECT_EQ(next->error().code, ErrorCode::kCancelled);
+}
+
+// ---- Outages
+
+class OutageTest : public LockTest {
+ protected:
+  OutageTest() { options.session_ttl = seconds(10); }
+
+  // Another client takes the lock "l", until end_session(kOther).
+  static constexpr LeaseId kOther{7};
+  void let_another_hold() {
+    cluster.write(commands::grant(kOther.value(), {.ttl_ms = 600'000}));
+    cluster.write(commands::acquire(kL, kOther.value()));
+  }
+  void start_waiting(LockOptions lock_options = {}) {
+    client().async_lock("l", std::move(lock_options), into(waiter));
+    pass(milliseconds(100));
+  }
+  void end_outage_after(Duration time) {
+    pass(time);
+    cluster.elect(1);
+  }
+  void hang_members(bool hang) {
+    for (std::size_t i = 0; i < 3; ++i) member(i).stopped = hang;
+  }
+  void TearDown() override {
+    destroy_client();
+    settle();
+  }
+
+  std::optional<Result<Lock>> waiter;
+};
+
+TEST_F(OutageTest, Waiter_QueuesAgain_AndNotBehindItsDeadClaim) {
+  // This lock keeps the lost session from being revoked.
+  const auto other = lock("other", {.delay = seconds(60)});
+  let_another_hold();
+  start_waiting({.delay = seconds(60)});
+  cluster.lose_quorum();
+  end_outage_after(seconds(40));
+  end_session(kOther);
+  ASSERT_TRUE(pass_until([&] { return waiter.has_value(); }, seconds(2)));
+  EXPECT_TRUE(waiter->ok()) << waiter->error().message;
+}
+
+TEST_F(OutageTest, Waiter_OutlastsAnOutage_ThatSwallowsItsFirstResponse) {
+  ASSERT_TRUE(put("a", "1").ok());
+  cluster.on(kWrite).next = {kApplyThenStall};
+  start_waiting();
+  cluster.lose_quorum();
+  end_outage_after(seconds(12));
+  EXPECT_TRUE(wait(waiter).ok());
+}
+
+TEST_F(OutageTest, Waiter_QueuesAgain_WhenItsSessionIsRevoked_AndWritesNothingWhileIdle) {
+  let_another_hold();
+  start_waiting();
+  end_session(perform(op::DefaultSession{})->id());
+  pass(seconds(1));
+  const std::size_t writes = cluster.on(kWrite).calls;
+  pass(seconds(10));
+  EXPECT_EQ(cluster.on(kWrite).calls, writes);
+  end_session(kOther);
+  EXPECT_TRUE(wait(waiter).ok());
+}
+
+TEST_F(OutageTest, Grant_IsNotReturned_WhileTheRenewalIsOverdue) {
+  let_another_hold();
+  start_waiting();
+  renewals.always = refuse(ErrorCode::kNoQuorum);
+  pass(seconds(7));
+  end_session(kOther);
+  renewals.always.reset();
+  const auto held = wait(waiter);
+  ASSERT_TRUE(held.ok());
+  EXPECT_GT(held->session().remaining(), seconds(5));
+}
+
+TEST_F(OutageTest, LimitOfAWait_IsKept_WhenMembersHang) {
+  let_another_hold();
+  start_waiting({.wait = seconds(1)});
+  hang_members(true);
+  ASSERT_TRUE(pass_until([&] { return waiter.has_value(); }, milliseconds(1500)));
+  EXPECT_EQ(waiter->error().code, ErrorCode::kLockBusy);
+  hang_members(false);
+  EXPECT_TRUE(pass_until([&] { return claims() == 1; }, seconds(8)));
+}
+
+TEST_F(OutageTest, Grant_IsReleased_WhenItArrivesAfterACancellation) {
+  ASSERT_TRUE(put("a", "1").ok());
+  cluster.on(kWrite).next = {Fault{.response_delay = seconds(3)}};
+  std::stop_source stop;
+  start_waiting({.stop = stop.get_token()});
+  stop.request_stop();
+  ASSERT_TRUE(pass_until([&] { return waiter.has_value(); }, seconds(1)));
+  EXPECT_EQ(waiter->error().code, ErrorCode::kCancelled);
+  EXPECT_EQ(claims(), 1u);
+  EXPECT_TRUE(pass_until([&] { return claims() == 0; }, seconds(3)));
+}
+
+TEST_F(OutageTest, ReleaseAndClose_ArriveAfterALongOutage_AndStartNoDelay) {
+  const auto lost = lock("lost", {.delay = seconds(60)});
+  auto released = lock("l", {.delay = seconds(60)});
+  auto session = perform(op::OpenSession{});
+  cluster.lose_quorum();
+  released->async_release([](Status) {});
+  session->async_close([](Status) {});
+  end_outage_after(seconds(40));
+  EXPECT_TRUE(lock("l", {.wait = seconds(2)}).ok());
+  EXPECT_TRUE(pass_until([&] { return !cluster.state().lease(session->id()); }, seconds(2)));
+  EXPECT_FALSE(lock("lost", {.wait = seconds(15)}).ok());
+}
+
+TEST_F(OutageTest, Lock_Survives_WhenEveryRenewalIsSlow) {
+  const auto held = lock("l");
+  renewals.always = Fault{.response_delay = seconds(2)};
+  pass(seconds(12));
+  EXPECT_TRUE(held->held());
+}
+
+TEST_F(OutageTest, Renewals_UseASecondConnection_WhileALargeWriteIsInFlight) {
+  const auto held = lock("l");
+  cluster.on(kWrite).next = {Fault{.request_delay = seconds(10)}};
+  EXPECT_TRUE(put("k", std::string(100'000, 'v'), {.timeout = seconds(20)}).ok());
+  EXPECT_TRUE(held->held());
+  EXPECT_EQ(member(0).connections, 2u);
 }
 
 }  // namespace

@@ -2,11 +2,13 @@
 #include <gmock/gmock.h>
 
 #include <cstdlib>
+#include <fstream>
 #include <string>
 #include <vector>
 
 #include "service/state/access_control.h"
 #include "tests/client/simulated_client.h"
+#include "tests/temporary_directory.h"
 
 namespace coord::scripted {
 namespace {
@@ -329,12 +331,38 @@ TEST_F(LoginTest, SessionLockAndWatch_End_WhenTheRightIsRevoked) {
   EXPECT_EQ(watch_error->code, ErrorCode::kPermissionDenied);
 }
 
-TEST_F(LoginTest, Session_Ends_WhenSomebodyChangesThePassword) {
+TEST_F(LoginTest, Session_EndsAtItsDeadline_WhenSomebodyChangesThePassword) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
   set_password("new");
-  ASSERT_TRUE(pass_until([&] { return !held->held(); }, seconds(4)));
+  pass(seconds(8));
+  EXPECT_TRUE(held->held());
+  pass(seconds(1));
   expect_error(held->session().status(), ErrorCode::kUnauthenticated);
+}
+
+TEST_F(LoginTest, HolderAndWaiter_Survive_WhenThePasswordFileChangesLateOrEarly) {
+  const test::TemporaryDirectory directory;
+  options.password = {};
+  options.password_file = directory.path() / "password";
+  std::ofstream(options.password_file) << "secret of ada\n";
+  auto held = lock("l");
+  ASSERT_TRUE(held.ok());
+  std::optional<Result<Lock>> waiter;
+  client().async_lock("l", {}, into(waiter));
+  settle();
+  set_password("second");
+  pass(seconds(7));
+  std::ofstream(options.password_file) << "second\r\n";
+  pass(seconds(5));
+  std::ofstream(options.password_file) << "third";
+  for (const char* password : {"second", "third"}) {
+    set_password(password);
+    pass(seconds(9));
+    EXPECT_TRUE(held->held()) << password;
+  }
+  *held = Lock();
+  EXPECT_TRUE(wait(waiter).ok());
 }
 
 TEST_F(LoginTest, DeniedLock_LeavesNothingToCleanUp) {

@@ -33,6 +33,12 @@ class PipeNetwork final : public kj::Network {
     KJ_UNIMPLEMENTED("not on pipes");
   }
 
+  // Where a new connection to an address arrives.
+  using Router = std::function<std::string(const std::string&)>;
+  Router route = [](const std::string& address) { return address; };
+  // Delays or fails each name lookup.
+  std::function<kj::Promise<void>()> look_up = [] { return kj::READY_NOW; };
+
  private:
   Cluster& cluster_;
 };
@@ -99,6 +105,8 @@ class SimulatedClientTest : public ::testing::Test {
   Result<PutResult> put(std::string key, std::string value, PutOptions put_options = {});
   Result<Lock> lock(std::string name, LockOptions lock_options = {});
 
+  PipeNetwork& network() { return network_; }
+  kj::Timer& timer() { return timer_; }
   Port& member(std::size_t index) { return cluster.port(index); }
   // The puts in the cluster's history as "KEY=VALUE", in order.
   std::vector<std::string> applied();

@@ -104,8 +104,7 @@ const std::vector<Row>& table() {
       {"client/coordctl",
        {"client", "raft/base", "coord", "schema/limits.h", "schema/rpc/net/socket_address.h",
         "service/backup", "service/directory/member_list.h", "service/etcd/snapshot/reader.h",
-        "service/store/files.h", "service/store/line_reader.h",
-        "service/zookeeper/import/import.h"},
+        "service/store/files.h", "schema/rpc/line_reader.h", "service/zookeeper/import/import.h"},
        {"capnp", "kj", "asio", "cli11", "fmt", "json", "openssl", "posix"}},
   };
   return rows;

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <cstddef>
 #include <string_view>
 #include <utility>
@@ -109,8 +110,7 @@ void ArgumentSorter::take_text(const std::string& word) {
   if (!names_of_commands(*command_).empty()) return take_command(word);
   // `lock` and `elect` also accept a program without the --. `watch` does not, because an extra
   // word after its KEY is more likely a second key.
-  const bool runs_bare = runs_program() && command_->get_name() != "watch";
-  if (runs_bare && texts_.size() >= positionals().size()) {
+  if (holds() && texts_.size() >= positionals().size()) {
     // All remaining words belong to the program, even those that match a flag of coordctl.
     --next_;
     program_ = rest();
@@ -132,6 +132,7 @@ void ArgumentSorter::take_command(const std::string& name) {
 }
 
 void ArgumentSorter::take_dashes() {
+  if (holds() && std::ranges::count(flags_, "--list") == 0) check_words_around_dashes();
   if (runs_program() && !texts_.empty()) {
     program_ = rest();
   } else if (texts_only_) {
@@ -139,6 +140,17 @@ void ArgumentSorter::take_dashes() {
   } else {
     texts_only_ = true;
   }
+}
+
+// An unset variable in `lock $NAME -- $COMMAND` must not take another lock, or hold one for ever.
+void ArgumentSorter::check_words_around_dashes() const {
+  if (next_ == words_.size()) refuse("no command follows --: is a variable unset?");
+  if (!texts_.empty() || words_[next_].starts_with('-')) return;
+  // In `lock -- NAME -- COMMAND`, the first -- only ends the flags.
+  for (std::size_t i = next_ + 1; i <= next_ + positionals().size() && i < words_.size(); ++i) {
+    if (words_[i] == "--") return;
+  }
+  refuse("NAME is required before --: is a variable unset?");
 }
 
 // Warns about the command's own flags after a program without the --: up to 0.1.0, coordctl
@@ -186,6 +198,10 @@ std::vector<const CLI::Option*> ArgumentSorter::positionals() const {
 
 bool ArgumentSorter::runs_program() const {
   return !std::as_const(*command_).get_options(takes_many).empty();
+}
+
+bool ArgumentSorter::holds() const {
+  return runs_program() && command_->get_name() != "watch";
 }
 
 void ArgumentSorter::refuse_command(const std::string& name) const {

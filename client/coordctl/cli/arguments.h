@@ -42,6 +42,7 @@ class ArgumentSorter final {
   void take_text(const std::string& word);
   void take_command(const std::string& name);
   void take_dashes();
+  void check_words_around_dashes() const;
   void note_flags_of_program();
   Words rest();
   void check_texts() const;
@@ -50,6 +51,8 @@ class ArgumentSorter final {
   // The command's positional arguments, excluding the program.
   std::vector<const CLI::Option*> positionals() const;
   bool runs_program() const;
+  // True for `lock` and `elect`.
+  bool holds() const;
   [[noreturn]] void refuse_command(const std::string& name) const;
   [[noreturn]] void refuse_flag(const std::string& word) const;
   [[noreturn]] void refuse_extra_arguments() const;

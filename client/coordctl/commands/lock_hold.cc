@@ -9,6 +9,7 @@
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <stop_token>
 #include <string>
 #include <utility>
 
@@ -25,8 +26,11 @@ namespace {
 using Clock = std::chrono::steady_clock;
 
 // Waits while there is no command to forward signals to. Returns false if coordctl should exit.
-bool wait_for_event(SignalWaiter& signals, std::optional<milliseconds> timeout = {}) {
+bool wait_for_event(const Context& context, SignalWaiter& signals,
+                    std::optional<milliseconds> timeout = {}) {
   const int signal = signals.wait(timeout);
+  // A reload is meant for the command, which has yet to start.
+  if (signals.is_reload(signal) && !context.globals().program.empty()) return true;
   if (is_stop_signal(signal)) signals.stop_process();
   return !is_termination_signal(signal) && !signals.reader_is_gone();
 }
@@ -36,16 +40,18 @@ bool wait_for_event(SignalWaiter& signals, std::optional<milliseconds> timeout =
 template <class T>
 class PendingResult {
  public:
-  PendingResult(const Printer& out, SignalWaiter& signals) : out_(out), signals_(signals) {}
+  PendingResult(const Context& context, SignalWaiter& signals)
+      : context_(context), signals_(signals) {}
 
   WaitCallback on_wait() {
-    if (::isatty(STDERR_FILENO) != 1 || out_.json()) return {};
+    if (::isatty(STDERR_FILENO) != 1 || context_.out().json()) return {};
     return [this](const std::string& blockers) {
       const std::lock_guard lock(mutex_);
       blockers_ = blockers;
       signals_.wake();
     };
   }
+  std::stop_token stop_token() const { return stop_.get_token(); }
   void set(Result<T> result) {
     {
       const std::lock_guard lock(mutex_);
@@ -53,7 +59,7 @@ class PendingResult {
     }
     signals_.wake();
   }
-  // Returns nullopt if coordctl should exit before the result arrives.
+  // Cancels the request and returns nullopt if coordctl should exit before the result arrives.
   std::optional<Result<T>> wait() {
     constexpr seconds kReportInterval{5};
     // Delay the first report: most locks are free, or soon will be.
@@ -67,18 +73,21 @@ class PendingResult {
       }
       const auto until_due = std::chrono::ceil<milliseconds>(due - Clock::now());
       if (blockers != printed && until_due.count() <= 0) {
-        out_.note("waiting for its turn; " + blockers);
+        context_.out().note("waiting for its turn; " + blockers);
         printed = blockers;
         due = Clock::now() + kReportInterval;
       }
       const auto timeout = blockers != printed ? std::optional(until_due) : std::nullopt;
-      if (!wait_for_event(signals_, timeout)) return std::nullopt;
+      if (!wait_for_event(context_, signals_, timeout)) break;
     }
+    stop_.request_stop();
+    return std::nullopt;
   }
 
  private:
-  const Printer& out_;
+  const Context& context_;
   SignalWaiter& signals_;
+  std::stop_source stop_;
   std::mutex mutex_;
   std::string blockers_;
   std::optional<Result<T>> result_;
@@ -94,12 +103,17 @@ struct Holding {
   Session session;
 };
 
-ExitCode lost(Context& context, const Holding& holding, std::string_view then) {
+// Why the last renewal of an ended session was refused, in parentheses; empty if it was not.
+std::string refusal_of(const Holding& holding) {
   const Status session = holding.session.status();
   const bool refused = !session && exit_code_of(session.error()) == ExitCode::kRefused;
-  return context.out().fail(ExitCode::kNotHeld, holding.lost_name,
-                            fmt::format("{} was lost{}{}", holding.what,
-                                        refused ? " (" + session.error().message + ")" : "", then));
+  return refused ? " (" + session.error().message + ")" : "";
+}
+
+ExitCode lost(Context& context, const Holding& holding, std::string_view then) {
+  return context.out().fail(
+      ExitCode::kNotHeld, holding.lost_name,
+      fmt::format("{} was lost{}{}", holding.what, refusal_of(holding), then));
 }
 
 // Without a command, standard output is the only link to the caller, so release the lock when the
@@ -121,7 +135,7 @@ ExitCode hold_until_signal(Context& context, SignalWaiter& signals, const Holdin
   }
   const std::stop_callback on_loss(token, [&signals] { signals.wake(); });
   while (!token.stop_requested()) {
-    if (wait_for_event(signals)) continue;
+    if (wait_for_event(context, signals)) continue;
     if (!signals.reader_is_gone()) return ExitCode::kOk;
     return context.out().fail(
         ExitCode::kNotHeld, "noReader",
@@ -154,11 +168,13 @@ ExitCode hold_while_running(Context& context, SignalWaiter& signals, const Holdi
   } else if (child->lost) {
     // If this process was stopped, the deadline may have passed before the token is triggered.
     const bool is_over = token.stop_requested() || holding.session.remaining() == milliseconds(0);
+    // The session may still be valid, and a release would then skip the lock's delay.
+    (void)Session(holding.session).abandon();
     if (is_over) return lost(context, holding, "; its command was terminated");
     return context.out().fail(
         ExitCode::kNotHeld, holding.lost_name,
-        fmt::format("{} could not be renewed; its command was terminated before the TTL expired",
-                    holding.what));
+        fmt::format("{} could not be renewed{}; its command was terminated before the TTL expired",
+                    holding.what, refusal_of(holding)));
   }
   // The command's exit code, even if it collides with one of coordctl's own.
   return static_cast<ExitCode>(child->exit_code);
@@ -171,7 +187,9 @@ ExitCode hold(Context& context, SignalWaiter& signals, const Holding& holding,
 }
 
 ExitCode interrupted(Context& context, std::string_view what) {
-  // Cancels the wait, and ensures that no callback runs after the PendingResult is destroyed.
+  // Closing the client alone would not outlast a failover, and leave the claim in the queue.
+  if (auto session = context.client().session(milliseconds(1))) (void)session->close();
+  // Ensures that no callback runs after the PendingResult is destroyed.
   context.close_client();
   return context.out().fail(ExitCode::kNotHeld, "interrupted",
                             fmt::format("interrupted while waiting for {}", what));
@@ -230,13 +248,14 @@ Holding holding_of(const ElectArguments& arguments, const std::string& value,
 ExitCode lock(Context& context, const LockArguments& arguments) {
   SignalWaiter signals(SignalWaiter::Signals::kAll);
   if (arguments.command.empty()) exit_when_reader_is_gone(signals);
-  PendingResult<Lock> pending(context.out(), signals);
+  PendingResult<Lock> pending(context, signals);
   Client& client = context.client(arguments.ttl);
   std::vector<std::string> names = arguments.others;
   names.insert(names.begin(), arguments.name);
   client.async_lock_all(std::move(names),
                         {.mode = arguments.shared ? LockMode::kShared : LockMode::kExclusive,
                          .wait = arguments.wait,
+                         .stop = pending.stop_token(),
                          .permits = arguments.permits,
                          .take = arguments.take,
                          .delay = arguments.delay,
@@ -256,12 +275,14 @@ ExitCode elect(Context& context, const ElectArguments& arguments) {
   if (!value) return context.out().fail(value.error());
   SignalWaiter signals(SignalWaiter::Signals::kAll);
   if (arguments.command.empty()) exit_when_reader_is_gone(signals);
-  PendingResult<Leadership> pending(context.out(), signals);
+  PendingResult<Leadership> pending(context, signals);
   Client& client = context.client(arguments.ttl);
-  client.async_campaign(
-      arguments.name, *value,
-      {.wait = arguments.wait, .delay = arguments.delay, .on_wait = pending.on_wait()},
-      [&pending](Result<Leadership> result) { pending.set(std::move(result)); });
+  client.async_campaign(arguments.name, *value,
+                        {.wait = arguments.wait,
+                         .stop = pending.stop_token(),
+                         .delay = arguments.delay,
+                         .on_wait = pending.on_wait()},
+                        [&pending](Result<Leadership> result) { pending.set(std::move(result)); });
   std::optional<Result<Leadership>> elected = pending.wait();
   if (!elected) return interrupted(context, "the leadership of " + brief(arguments.name));
   if (!*elected) return context.out().fail(elected->error());

@@ -22,8 +22,8 @@
 #include "client/coordctl/io/record.h"
 #include "client/coordctl/io/text.h"
 #include "schema/limits.h"
+#include "schema/rpc/line_reader.h"
 #include "service/store/files.h"
-#include "service/store/line_reader.h"
 
 namespace coord::ctl {
 
@@ -131,7 +131,7 @@ Error at_origin(const std::string& origin, Error error) {
 constexpr std::size_t kJsonBytesMax = 1024 * limits::kMiB;
 
 // Adds the remaining lines of a pretty-printed value to its first one.
-Status complete_value(service::LineReader& reader, std::string& text) {
+Status complete_value(rpc::LineReader& reader, std::string& text) {
   const std::size_t indent = text.find_first_not_of(" \t");
   const char last = text[text.find_last_not_of(" \t")];
   if (last != '{' && last != '[') return {};
@@ -173,7 +173,7 @@ class Importer final {
       return make_error(ErrorCode::kInvalidArgument, "{}", file->wrong_kind("an export").message);
     }
     if (!named && is_interactive()) context_.out().note("type JSON lines and finish with Ctrl-D");
-    service::LineReader reader(file->descriptor(), kJsonBytesMax, file->first_bytes());
+    rpc::LineReader reader(file->descriptor(), kJsonBytesMax, file->first_bytes());
     while (true) {
       const auto line = reader.next();
       std::string origin = named ? fmt::format("{}:{}", arguments_.file, reader.line_number())

@@ -15,7 +15,7 @@
 #include <cstring>
 
 #include "client/coordctl/io/text.h"
-#include "service/store/line_reader.h"
+#include "schema/rpc/line_reader.h"
 
 namespace coord::ctl {
 
@@ -74,7 +74,7 @@ class EchoOff final {
 Result<Secret> read_without_echo(int terminal, std::string_view prompt) {
   const EchoOff quiet(terminal);
   [[maybe_unused]] const auto written = ::write(terminal, prompt.data(), prompt.size());
-  std::array<char, service::kPasswordLineBytesMax> buffer{};
+  std::array<char, rpc::kPasswordLineBytesMax> buffer{};
   const ssize_t size = ::read(terminal, buffer.data(), buffer.size());
   std::string_view line(buffer.data(), size < 0 ? 0 : static_cast<std::size_t>(size));
   if (line.ends_with('\n')) line.remove_suffix(1);
@@ -97,7 +97,7 @@ Secret take_secret_variable(const char* name) {
 }
 
 Result<Secret> read_password(const Printer& out, int file, std::string_view name) {
-  Result<Secret> password = service::read_password_line<Secret>(file, name);
+  Result<Secret> password = rpc::read_password_line<Secret>(file, name);
   if (!password) return password;
   const std::string_view text = password->reveal();
   if (text.front() == ' ' || text.front() == '\t' || text.back() == ' ' || text.back() == '\t') {

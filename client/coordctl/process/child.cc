@@ -239,9 +239,10 @@ class RunningChild {
   // A command that exits by itself may leave a daemon behind on purpose. After any other end, its
   // descendants must be gone before anyone else can acquire the lock.
   void on_exit() {
-    const bool group_was_signalled = terminal_.stop_listening() || termination_signal_ != 0;
+    const bool group_was_signalled = terminal_.stop_listening() || group_was_signalled_;
     if (watchdog_status_) return;
-    if (!group_was_signalled && !is_lost() && WIFEXITED(*report_.wait_status)) {
+    if (!group_was_signalled && termination_signal_ == 0 && !is_lost() &&
+        WIFEXITED(*report_.wait_status)) {
       daemons_may_stay_ = true;
       ::kill(watchdog_.pid(), SIGKILL);
       return;
@@ -290,6 +291,7 @@ class RunningChild {
 
   void forward_signal(int signal) {
     if (is_termination_signal(signal)) termination_signal_ = signal;
+    if (signals_.is_reload(signal)) return signal_command(signal);
     switch (signal) {
       case 0:
         return;
@@ -297,6 +299,7 @@ class RunningChild {
       case SIGINT:
       case SIGQUIT:
       case SIGTERM:
+        group_was_signalled_ = true;
         ::kill(-pid_, signal);
         ::kill(-pid_, SIGCONT);  // a stopped process cannot handle SIGTERM
         return;
@@ -307,9 +310,13 @@ class RunningChild {
         ::kill(-pid_, signal);
         return;
       default:
-        // Not to the group: its other processes may have no handler and would die.
-        if (!report_.wait_status) ::kill(pid_, signal);
+        signal_command(signal);
     }
+  }
+
+  // Not the group: its other processes may have no handler and would die.
+  void signal_command(int signal) const {
+    if (!report_.wait_status) ::kill(pid_, signal);
   }
 
   void warn_if_unkillable() {
@@ -332,6 +339,7 @@ class RunningChild {
   std::optional<int> watchdog_status_;  // from waitpid(), once the watchdog has ended
   bool daemons_may_stay_ = false;       // the command exited by itself, so we killed the watchdog
   int termination_signal_ = 0;
+  bool group_was_signalled_ = false;  // to terminate
   bool warned_ = false;
 };
 

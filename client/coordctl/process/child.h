@@ -45,7 +45,8 @@ struct ChildResult {
 // terminate (also Ctrl-C), they are killed before this function returns.
 //
 // Signals: SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGCONT and the three job-control stop signals are
-// forwarded to the group, as a terminal would send them; all others only to the command.
+// forwarded to the group, as a terminal would send them; all others only to the command, as is
+// a SIGHUP while the terminal has not hung up.
 // `signals` must catch all signals (Signals::kAll). Signals that were ignored at startup are
 // ignored by the command too.
 //

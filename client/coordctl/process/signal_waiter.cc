@@ -1,5 +1,6 @@
 #include "client/coordctl/process/signal_waiter.h"
 
+#include <fcntl.h>
 #include <poll.h>
 #include <sys/eventfd.h>
 #include <sys/signalfd.h>
@@ -44,9 +45,15 @@ bool is_self_generated(const signalfd_siginfo& signal) {
   return signal.ssi_signo == SIGPIPE && signal.ssi_pid == static_cast<std::uint32_t>(::getpid());
 }
 
+bool has_controlling_terminal() {
+  const int terminal = ::open("/dev/tty", O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+  if (terminal >= 0) ::close(terminal);
+  return terminal >= 0;
+}
+
 }  // namespace
 
-SignalWaiter::SignalWaiter(Signals signals) {
+SignalWaiter::SignalWaiter(Signals signals) : had_terminal_(has_controlling_terminal()) {
   // A process that ignores SIGCHLD cannot wait for its children.
   children_ignored_ = is_ignored(SIGCHLD);
   const sigset_t mask = signals_to_catch(signals);
@@ -81,7 +88,13 @@ int SignalWaiter::wait(std::optional<milliseconds> timeout, int input) {
   }
   signalfd_siginfo signal{};
   if (::read(signal_fd_, &signal, sizeof(signal)) != sizeof(signal)) return 0;
+  from_kernel_ = signal.ssi_code == SI_KERNEL;
   return is_self_generated(signal) ? 0 : static_cast<int>(signal.ssi_signo);
+}
+
+bool SignalWaiter::is_reload(int signal) const {
+  // After a hangup, a shell sends the signal to its jobs itself.
+  return signal == SIGHUP && !from_kernel_ && had_terminal_ == has_controlling_terminal();
 }
 
 void SignalWaiter::wake() {

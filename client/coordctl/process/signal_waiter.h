@@ -30,6 +30,8 @@ class SignalWaiter final {
   // Waits for a signal, a child's exit, wake(), the loss of the reader, input on the file `input`,
   // or the timeout. Returns the signal number, or 0 in all other cases.
   int wait(std::optional<milliseconds> timeout = {}, int input = -1);
+  // For the result of the last wait(): true for a SIGHUP that is not due to the terminal's hangup.
+  bool is_reload(int signal) const;
   // Wakes the current or the next wait(). Thread-safe.
   void wake();
 
@@ -52,6 +54,8 @@ class SignalWaiter final {
   int reader_ = -1;
   sigset_t mask_before_{};
   bool children_ignored_ = false;
+  const bool had_terminal_;   // at the start
+  bool from_kernel_ = false;  // the last signal
 };
 
 // True if the signal terminates a process by default and is meant to. SIGUSR1, SIGUSR2 and the

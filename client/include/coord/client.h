@@ -27,6 +27,7 @@
 #pragma once
 
 #include <concepts>
+#include <functional>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -71,10 +72,20 @@ struct ClientOptions {
   // For tools that use no keys, leases or locks: members admit the client even beyond their quotas
   // on connections.
   bool administrative = false;
+  // A regular file whose only line is the password of `user`. It is read at the start unless there
+  // is a `password`, and again after a refusal.
+  std::string password_file = {};
+  // For a client that lends its token: gets each token that a password login creates. Runs on the
+  // I/O thread, and must not block or throw.
+  std::function<void(const Secret&)> on_token = {};
+  // For a client with a lent token: a file in which the lender keeps the line "CURRENT ORIGINAL".
+  // If `token` is ORIGINAL, the client continues with CURRENT after a refusal.
+  std::string token_updates_file = {};
 
   // Returns the defaults, overridden by coordctl's variables where they are set and not empty:
-  // COORDCTL_ENDPOINTS, _TLS (true or false), _TLS_CA, _TLS_CERT, _TLS_KEY, _USER, _PASSWORD and
-  // _TOKEN. The library reads them nowhere else. kInvalidArgument names a malformed variable.
+  // COORDCTL_ENDPOINTS, _TLS (true or false), _TLS_CA, _TLS_CERT, _TLS_KEY, _USER, _PASSWORD,
+  // _PASSWORD_FILE, _TOKEN and _TOKEN_UPDATES. The library reads them nowhere else.
+  // kInvalidArgument names a malformed variable.
   static Result<ClientOptions> from_environment();
 };
 

@@ -34,7 +34,7 @@ using WaitCallback = std::function<void(const std::string&)>;
 struct LockOptions {
   LockMode mode = LockMode::kExclusive;
   // Maximum time to wait for the lock, after which the call fails with kLockBusy. Unset: no limit.
-  // Zero: do not wait.
+  // Zero: do not wait. A wait outlasts outages: see "Lock" in client/MANUAL.md.
   std::optional<milliseconds> wait = {};
   // The session that holds the lock. Unset: the client's default session. An explicit session can
   // hold or wait for a given lock only once; a second request fails with kLockBusy.
@@ -86,7 +86,7 @@ class [[nodiscard]] Lock {
   std::stop_token stop_token() const;
 
   // Releases the lock. Fails with kLockNotHeld or the error of Session::status() if it was no
-  // longer held.
+  // longer held. After a timeout, the client keeps trying in the background.
   Status release();
   template <class Token>
   auto async_release(Token&& token);

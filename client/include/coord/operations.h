@@ -106,6 +106,7 @@ struct DefaultSession {
 struct CloseSession {
   using Response = Status;
   std::shared_ptr<internal::SessionState> session;
+  bool abandon = false;
 };
 
 struct AcquireLock {

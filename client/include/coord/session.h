@@ -54,6 +54,9 @@ class Session {
   Status close();
   template <class Token>
   auto async_close(Token&& token);
+  // Ends the session as if its renewals had failed: its locks are lost, and their delays apply.
+  // For a holder that aborts its work because remaining() is low.
+  Status abandon();
 
  private:
   friend struct internal::Access;

@@ -169,13 +169,15 @@ TEST_F(Child, EveryCatchableSignal_IsForwarded_WithoutKillingTheParent) {
   }
 }
 
-TEST_F(Child, UserSignal_GoesOnlyToTheCommand) {
-  // Had SIGUSR1 gone to the group, `sleep` would die of it and not of the later SIGTERM.
-  const ChildResult result = run_and_when_ready(
-      "sleep 100 & trap 'kill $!; wait $!; test $? = 143 && exit 7; exit 8' USR1; say_ready; "
-      "while :; do wait; done",
-      milliseconds(5000), [] { ::kill(::getpid(), SIGUSR1); });
-  EXPECT_EQ(result.exit_code, 7);
+TEST_F(Child, UserSignalAndReload_GoOnlyToTheCommand) {
+  // Had the signal gone to the group, `sleep` would die of it and not of the later SIGTERM.
+  for (const int signal : {SIGUSR1, SIGHUP}) {
+    const ChildResult result = run_and_when_ready(
+        "sleep 100 & trap 'kill $!; wait $!; test $? = 143 && exit 7; exit 8' USR1 HUP; say_ready; "
+        "while :; do wait; done",
+        milliseconds(5000), [signal] { ::kill(::getpid(), signal); });
+    EXPECT_EQ(result.exit_code, 7);
+  }
 }
 
 TEST_F(Child, SignalsIgnoredAtTheStart_StayIgnored) {

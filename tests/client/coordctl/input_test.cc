@@ -14,12 +14,12 @@
 #include "client/coordctl/io/json.h"
 #include "client/coordctl/io/password.h"
 #include "client/coordctl/io/record.h"
-#include "service/store/line_reader.h"
+#include "schema/rpc/line_reader.h"
 
 namespace coord::ctl {
 namespace {
 
-using service::LineReader;
+using rpc::LineReader;
 
 using namespace std::string_literals;
 using ::testing::ElementsAre;

@@ -77,7 +77,9 @@ TEST_F(CoordctlLocks, Command_GetsItsArgumentsAsTyped) {
            {"elect", "e", "me"},
            {"elect", "e", "me", "--"},
            {"elect", "e", "--ttl", "5s", "me", "--try"},
-           {"lock", "--", "l"},
+           {"lock", "--", "-l"},
+           {"lock", "--", "l", "--"},
+           {"elect", "--", "e", "me", "--"},
        }) {
     std::vector<std::string> line = begin;
     line.insert(line.end(), {"printf", "<%s>"});
@@ -261,7 +263,7 @@ TEST_F(CoordctlLocks, Waiter_IgnoresNonTerminatingSignals) {
   ASSERT_TRUE(eventually([&] {
     return out({"lock", "--show", "l"}).find("waits") != std::string::npos;
   }));
-  for (const int signal : {SIGUSR1, SIGUSR2, SIGWINCH, SIGRTMIN}) waiter.signal(signal);
+  for (const int signal : {SIGHUP, SIGUSR1, SIGUSR2, SIGWINCH, SIGRTMIN}) waiter.signal(signal);
   holder.signal(SIGTERM);
   EXPECT_EQ(waiter.wait(Milliseconds(20'000)), 0);
   EXPECT_THAT(printed("waiter"), HasSubstr("got it"));
@@ -289,6 +291,36 @@ TEST_F(CoordctlLocks, Elect_WaitsNoLongerThanAsked) {
   EXPECT_EQ(ctl({"elect", "e", "--try", "--", "true"}).exit_code, 5);
   EXPECT_EQ(ctl({"elect", "e", "you", "--wait", "100ms", "--", "true"}).exit_code, 5);
   EXPECT_EQ(out({"elect", "--leader", "e"}), "me\n");
+}
+
+TEST_F(CoordctlLocks, MissingNameOrCommand_IsAUsageError) {
+  for (const char* verb : {"lock", "elect"}) {
+    EXPECT_EQ(ctl({verb, "--", "env", "nice", "true"}).exit_code, 2);
+    EXPECT_EQ(ctl({verb, "l", "--"}).exit_code, 2);
+    out({verb, "--list", "--", "prefix"});
+  }
+}
+
+TEST_F(CoordctlLocks, TerminatedCommand_StartsTheDelay_EvenIfTheMemberReturnsAtOnce) {
+  const std::string member = std::to_string(cluster_.process(0).pid());
+  const RunResult aborted =
+      ctl({"lock", "l", "--ttl", "4s", "--delay", "10m", "--", "sh", "-c",
+           "trap 'kill -CONT $0; exit' TERM; kill -STOP $0; sleep 60 & wait", member});
+  cluster_.process(0).signal(SIGCONT);
+  EXPECT_EQ(aborted.exit_code, 5) << aborted.err;
+  EXPECT_EQ(ctl({"lock", "l", "--try", "--", "true"}).exit_code, 5);
+}
+
+TEST_F(CoordctlLocks, Standby_Ends_WhenItsTerminalHangsUp) {
+  Process holder = start({"lock", "l"}, "holder");
+  ASSERT_TRUE(eventually_printed("holder", "token"));
+  {
+    Terminal terminal(coordctl_ + " lock l -- true; true");
+    ASSERT_TRUE(terminal.shows("waiting for")) << terminal.screen();
+  }
+  EXPECT_TRUE(eventually([&] {
+    return out({"lock", "--show", "l"}).find("waits") == std::string::npos;
+  }));
 }
 
 }  // namespace

@@ -177,6 +177,13 @@ TEST_F(Secured, Command_GetsATokenThatEndsWithIt_AndNoPassword) {
   EXPECT_EQ(out(root_ + "elect e -- sh -c 'cd /; coordctl whoami'"), "root\n");
 }
 
+TEST_F(Secured, Command_FollowsTheNewLogin_AfterARotation_UnlessItHasAnotherToken) {
+  out(ada_ + "lock app/l -- timeout 30 sh -ec 'echo second > password; COORDCTL_TOKEN= " + root_ +
+      R"(user passwd ada --new-password-file password
+      until coordctl put app/a 1 --guard lock; do sleep 0.5; done
+      ! COORDCTL_TOKEN=other coordctl get app/a')");
+}
+
 TEST_F(Secured, User_ListsLocksAndElections_UnderItsPrefix) {
   environment_["COORDCTL_USER"] = "ada";
   environment_["COORDCTL_PASSWORD"] = "hunter2";

@@ -14,7 +14,7 @@
 
 #include "raft/base/result.h"
 
-namespace coord::service {
+namespace coord::rpc {
 
 class LineReader final {
  public:
@@ -74,4 +74,4 @@ Result<Secret> read_password_line(int file, std::string_view name) {
   return *std::move(password);
 }
 
-}  // namespace coord::service
+}  // namespace coord::rpc

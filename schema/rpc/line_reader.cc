@@ -1,4 +1,4 @@
-#include "service/store/line_reader.h"
+#include "schema/rpc/line_reader.h"
 
 #include <string.h>
 #include <unistd.h>
@@ -9,7 +9,7 @@
 
 #include "raft/base/encoding.h"
 
-namespace coord::service {
+namespace coord::rpc {
 
 namespace {
 
@@ -121,4 +121,4 @@ void LineReader::decode_utf16() {
   raw_.erase(0, at);
 }
 
-}  // namespace coord::service
+}  // namespace coord::rpc

@@ -142,7 +142,7 @@ void ArgumentSorter::take_dashes() {
   }
 }
 
-// An unset variable in `lock $NAME -- $COMMAND` must not take another lock, or hold one for ever.
+// An unset variable in `lock $NAME -- $COMMAND` must not take another lock, or hold one forever.
 void ArgumentSorter::check_words_around_dashes() const {
   if (next_ == words_.size()) refuse("no command follows --: is a variable unset?");
   if (!texts_.empty() || words_[next_].starts_with('-')) return;

@@ -228,7 +228,7 @@ class Locks(Test):
         with coord.Client(member.address, name="the-holder") as other, other.lock("l"):
             for wait in 0, 1.2:
                 self.assertIn("the-holder", self.assert_busy("l", wait=wait, ttl=4).message)
-                self.assertEqual(waiters("l"), [])
+                eventually("it has left the queue", lambda: waiters("l") == [])
 
     def test_shared_permits_and_several_names(self):
         with self.client.lock("l", shared=True), self.client.lock("l", shared=True):
@@ -339,6 +339,7 @@ class Processes(Test):
 
     def test_forked_child_has_its_own_sessions_and_none_of_the_locks(self):
         parent = self.program("""
+import warnings; warnings.filterwarnings('ignore', '.*multi-threaded')  # Python 3.12 and newer
 with coord.Client() as client, client.lock('l', ttl=4) as lock:
     client.increment('n')
     if os.fork() == 0:

@@ -1,0 +1,69 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func TestDialer_KeepsTheLastAddresses_UntilALookupSucceeds(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	_, port, _ := net.SplitHostPort(listener.Addr().String())
+	client, _ := New(Config{IgnoreEnvironment: true, Endpoints: listener.Addr().String()})
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	slow, respond := context.WithCancel(ctx)
+	defer respond()
+	var lookups atomic.Int32
+	client.dialer.lookUp = func(context.Context, string) ([]string, error) {
+		switch lookups.Add(1) {
+		case 1:
+			return []string{"127.0.0.2", "127.0.0.1"}, nil // the first refuses
+		case 2:
+			return nil, errors.New("DNS is down")
+		}
+		<-slow.Done()
+		return []string{"127.0.0.3"}, nil
+	}
+	for lookups.Load() < 3 {
+		socket, err := client.dialer.dial(ctx, "member.test:"+port)
+		if err != nil {
+			t.Fatal(err)
+		}
+		socket.Close()
+	}
+	for respond(); ctx.Err() == nil; {
+		if addresses, _ := client.dialer.resolve(ctx, "member.test"); len(addresses) == 1 {
+			return
+		}
+	}
+	t.Fatal("the new address is not used")
+}
+
+func TestDialer_VerifiesTheName_WithoutItsFinalDot(t *testing.T) {
+	server := httptest.NewTLSServer(nil) // its certificate is for example.com
+	defer server.Close()
+	address := server.Listener.Addr().String()
+	ip, port, _ := net.SplitHostPort(address)
+	settings := server.Client().Transport.(*http.Transport).TLSClientConfig
+	client, _ := New(Config{IgnoreEnvironment: true, Endpoints: address, TLS: settings})
+	defer client.Close()
+	client.dialer.lookUp = func(context.Context, string) ([]string, error) { return []string{ip}, nil }
+	for name, valid := range map[string]bool{"example.com.": true, "other.test": false} {
+		if socket, err := client.dialer.dial(context.Background(), name+":"+port); (err == nil) != valid {
+			t.Error(name, err)
+		} else if err == nil {
+			socket.Close()
+		}
+	}
+}

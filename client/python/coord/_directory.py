@@ -74,12 +74,12 @@ class Directory:
 
     async def _survey(self) -> str:
         views, errors = await self._ask_all()
-        codes = {error.code: address for address, error in errors.items()}
+        codes = {error.code for error in errors.values()}
         if "unauthenticated" in codes and self._credentials is not self._pool.credentials:  # the refusal is outdated
             return await self._survey()
         self._slowness = 1.0 if views or not self._greetings else min(1.2 * self._slowness, _SLOWNESS_MAX)
-        if self._pool.cluster and not views and "overloaded" in codes:  # that member still takes renewals
-            return self._use(codes["overloaded"])
+        if self._current and not views and self._current in errors and errors[self._current].code == "overloaded":
+            return self._use(self._current)  # its open connections still carry renewals
         if not views or (self._pool.cluster is None and "unauthenticated" in codes):
             for address in views:  # the next login must go to a member that demands one
                 self.failed(address)

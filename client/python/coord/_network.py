@@ -77,6 +77,10 @@ def refill_spares() -> None:
             _spares.append(os.open(os.devnull, os.O_RDONLY))
 
 
+def spares_in_use() -> int:
+    return max(0, _SPARE_FILES - len(_spares)) if _spare_users else 0
+
+
 def _close_spare() -> bool:
     try:
         original("os", "close")(_spares.pop())

@@ -17,7 +17,7 @@ from collections.abc import Mapping
 from ._errors import PATH_FAILURES, Error
 from ._gil import Lag
 from ._http import Connection, Request, Response
-from ._network import Network
+from ._network import Network, spares_in_use
 from ._settings import Tls
 from ._tasks import now, spawn
 from ._values import Json
@@ -79,7 +79,7 @@ class Pool:
             while True:
                 scarce = now() < self._scarce_until[address]
                 takes_any = use is Use.RENEWAL or (use is Use.CALL and (scarce or retry)) or self._closes.get(address)
-                if connection := self._take_idle(address, 0 if takes_any else self._reserved):
+                if connection := self._take_idle(address, 0 if takes_any else self._reserved + spares_in_use()):
                     return connection
                 if dial and dial.done():
                     dial.result()

@@ -157,13 +157,11 @@ resource.setrlimit(resource.RLIMIT_NOFILE, (128, 128))
 client = coord.Client('{proxy.address}', timeout=30)
 locks = [client.lock(f'files/{{number}}').acquire() for number in range(150)]
 watches = [client.watch(f'files/{{number}}') for number in range(150)]
+with contextlib.suppress(OSError):
+    while True:
+        os.dup(1)
 print(flush=True)
-until = time.monotonic() + 9
-while time.monotonic() < until:
-    with contextlib.suppress(OSError):
-        while True:
-            os.dup(1)
-    time.sleep(0.01)
+locks[0].lost.wait(9)
 print(all(lock.held for lock in locks), flush=True)
 os._exit(0)""")
         program.stdout.readline()

@@ -24,8 +24,8 @@ _NEXT_ADDRESS_AFTER = 0.25  # RFC 8305, section 5
 _RELOAD_INTERVAL = 1.0  # for TLS files that have failed to load, and not changed since
 _SPARE_FILES = 16
 
-# Descriptors that urgent connections replace at the limit of open files. Like the limit, they are the process's.
-_spares: list[int] = []
+# Unconnected IPv4 sockets for urgent connections at the limit of open files. Like the limit, they are the process's.
+_spares: list[socket.socket] = []
 _spare_users: set["Network"] = set()
 
 
@@ -74,7 +74,7 @@ class Network:
 def refill_spares() -> None:
     with contextlib.suppress(OSError):
         while _spare_users and len(_spares) < _SPARE_FILES:
-            _spares.append(os.open(os.devnull, os.O_RDONLY))
+            _spares.append(_open_socket(socket.AF_INET, urgent=False))
 
 
 def spares_in_use() -> int:
@@ -83,7 +83,7 @@ def spares_in_use() -> int:
 
 def _close_spare() -> bool:
     try:
-        original("os", "close")(_spares.pop())
+        _spares.pop().close()
     except IndexError:
         return False
     return True
@@ -106,8 +106,12 @@ def _open_socket(family: int, urgent: bool) -> socket.socket:
             sock.setblocking(False)
             return sock
         except OSError as error:
-            if not (urgent and error.errno in (errno.EMFILE, errno.ENFILE) and _close_spare()):
+            if not (urgent and error.errno in (errno.EMFILE, errno.ENFILE) and _spares):
                 raise
+        with contextlib.suppress(IndexError):
+            if (spare := _spares.pop()).family == family:
+                return spare
+            spare.close()  # another thread may get the descriptor first
 
 
 async def _connect(sock: socket.socket, target: Any) -> None:

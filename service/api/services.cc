@@ -535,10 +535,10 @@ class LoginService final : public Service<schema::Coord> {
     if (!beyond_quota) {
       services.setKv(kv_);
       services.setWatch(watch_);
-      services.setLease(lease_);
       services.setLock(lock_);
       if (connection_->peer.tree != nullptr) services.setTree(kj::heap<TreeService>(connection_));
     }
+    services.setLease(lease_);  // a client's own watches and waits must not cost it its locks
     services.setCluster(cluster_);
     services.setMaintenance(maintenance_);
     services.setMembership(membership_);

@@ -114,6 +114,7 @@ class Limits(unittest.TestCase):
             self.assertEqual(response.status, 429, response.body)
             self.assertIn(setting, response.json()["message"])
             self.assertGreaterEqual(int(response.headers["Retry-After"]), 1)
+        session = self.member.request("POST", "/v1/sessions?ttl=10m").json()["id"]
         watch = b"GET /v1/kv/k HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n"
         held = [self.open(watch) for _ in range(2)]
         self.assertTrue(all(b" 200 " in connection.recv(4096) for connection in held))
@@ -122,6 +123,8 @@ class Limits(unittest.TestCase):
             held.append(self.open(b"GET /v1/status HTTP/1.1\r\nHost: localhost\r\n\r\n"))
             select.select(held[-1:], [], [], 10)
         refused(self.member.request("GET", "/v1/kv/k"), "max-client-connections")
+        renewed = self.member.request("POST", f"/v1/sessions/{session}/renew")
+        self.assertEqual((renewed.status, renewed.headers["Connection"]), (200, "close"))
         self.assertEqual(self.member.request("GET", "/readyz").status, 200)
         for connection in held:
             connection.close()

@@ -55,12 +55,12 @@ constexpr auto kRoutes = std::to_array<Route>({
     {Method::POST, "/v1/leases", create_lease},
     {Method::GET, "/v1/leases/{id}", with_timeout<get_lease>},
     {Method::DELETE, "/v1/leases/{id}", revoke_lease},
-    {Method::POST, "/v1/leases/{id}/renew", with_timeout<renew_lease>},
+    {Method::POST, "/v1/leases/{id}/renew", with_timeout<renew_lease>, RouteKind::kRescue},
     {Method::GET, "/v1/sessions", with_timeout<list_sessions>},
     {Method::POST, "/v1/sessions", create_session},
     {Method::GET, "/v1/sessions/{id}", with_timeout<get_lease>},
     {Method::DELETE, "/v1/sessions/{id}", revoke_lease},
-    {Method::POST, "/v1/sessions/{id}/renew", with_timeout<renew_lease>},
+    {Method::POST, "/v1/sessions/{id}/renew", with_timeout<renew_lease>, RouteKind::kRescue},
 
     {Method::GET, "/v1/locks", with_timeout<list_locks>},
     {Method::GET, "/v1/locks/{name}", with_timeout<get_lock>},
@@ -102,7 +102,7 @@ constexpr auto kRoutes = std::to_array<Route>({
     {Method::DELETE, "/v1/config/{setting}", change_setting, RouteKind::kRescue},
 
     {Method::POST, "/v1/login", create_login, RouteKind::kLogin},
-    {Method::POST, "/v1/login/renew", renew_login},
+    {Method::POST, "/v1/login/renew", renew_login, RouteKind::kRescue},
     {Method::POST, "/v1/logout", end_login},
     {Method::GET, "/v1/auth", get_auth},
     {Method::PUT, "/v1/auth", set_auth},

@@ -1058,7 +1058,7 @@ struct ClientInfo {
   host @2 :Text;
   pid @3 :UInt32;
   administrative @4 :Bool;    # beyond a quota on connections, the login succeeds without the
-                              # services kv, watch, lease and lock. A member may ignore it
+                              # services kv, watch and lock. A member may ignore it
 }
 
 interface Coord {

@@ -290,8 +290,13 @@ rpc::Task<Status> Sessions::revoke(std::vector<LeaseId> leases, Instant deadline
       return Done();
     });
   };
-  auto result = co_await calls_.retry<Done>(
-      {.deadline = deadline, .attempt_timeout = kRevokeTimeout}, attempt);
+  const Call call{.deadline = deadline, .attempt_timeout = kRevokeTimeout};
+  auto result = co_await calls_.retry<Done>(call, attempt);
+  // A password or a certificate may be in mid-rotation.
+  while (!result.ok() && calls_.refused() && environment_.clock() + kSessionRetryDelay < deadline) {
+    co_await environment_.timer.afterDelay(to_kj(kSessionRetryDelay));
+    result = co_await calls_.retry<Done>(call, attempt);
+  }
   if (result.ok()) co_return Status();
   Error error = result.error();
   error.outcome = Outcome::kUnknown;

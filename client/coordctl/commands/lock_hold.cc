@@ -198,8 +198,13 @@ ExitCode interrupted(Context& context, std::string_view what) {
 // If the release finds the lock already lost, it was lost while the command ran: report that.
 ExitCode after_release(Context& context, const Holding& holding, const Status& released,
                        ExitCode code) {
-  if (released || code != ExitCode::kOk) return code;
+  if (released) return code;
   const ErrorCode why = released.error().code;
+  // These fail a release at once, and the exit would end its retries.
+  if (why == ErrorCode::kUnauthenticated || why == ErrorCode::kTls) {
+    (void)Session(holding.session).close();
+  }
+  if (code != ExitCode::kOk) return code;
   const bool was_lost = why == ErrorCode::kLockNotHeld || why == ErrorCode::kSessionExpired ||
                         why == ErrorCode::kLeaseNotFound;
   return was_lost ? lost(context, holding, " before it was released") : code;

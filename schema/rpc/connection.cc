@@ -41,6 +41,7 @@ Connection::Connection(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, Side
       messages_(*stream_, timer, options.messages),
       network_(messages_, side, reader_options(options)),
       rpc_(make_rpc(network_, kj::mv(bootstrap))) {
+  messages_.set_ping([this] { this->bootstrap(); });
   rpc_.setFlowLimit(options.calls_bytes_max / sizeof(capnp::word));
 }
 

@@ -20,6 +20,10 @@ namespace {
 constexpr std::size_t kFinishWordsMax = 8;
 // In addition to what the kernel buffers.
 constexpr std::size_t kBacklogBytes = 512 * limits::kKiB;
+// A client leaves a member that sends nothing for 500 ms.
+constexpr kj::Duration kPingInterval = 200 * kj::MILLISECONDS;
+// An unanswered ping takes memory, so a sender that trickles less than this gets none.
+constexpr std::size_t kPingedReadBytes = 1 * limits::kKiB;
 
 }  // namespace
 
@@ -53,6 +57,7 @@ MessageStream::Received MessageStream::take_buffered(const capnp::ReaderOptions&
   const auto buffered = ours_->buffered();
   const auto size = framed_size(buffered, options_.message_bytes_max);
   if (!size.has_value() || *size > buffered.size()) return nullptr;
+  if (meter() != nullptr && meter()->account().needs_turn(*size)) return nullptr;
   auto reader = read_framed(buffered.first(*size), options);
   ours_->consume(*size);
   return kj::mv(reader);
@@ -67,26 +72,56 @@ Task<MessageStream::Received> MessageStream::receive_from_ours(capnp::ReaderOpti
       KJ_IF_MAYBE (reader, take_buffered(options)) co_return kj::mv(*reader);
     }
     ours_->consume(assembler.take(ours_->buffered()));
-    if (meter() != nullptr) meter()->set_partial(assembler.complete() ? 0 : assembler.received());
+    const std::size_t size = assembler.size().value_or(0);
+    const bool is_allowed = assembler.complete() || size <= options_.unadmitted_bytes_max;
+    if (meter() != nullptr) {
+      if (is_allowed && !meter()->account().admit(size, assembler.received())) {
+        co_await await_turn(assembler);
+      }
+      meter()->set_partial(assembler.complete() ? 0 : assembler.received());
+    }
     if (assembler.complete()) {
       incomplete_since_.reset();
-      co_return assembler.read(options);
+      next_ping_.reset();
+      auto reader = assembler.read(options);
+      if (meter() != nullptr) reader = reader.attach(meter()->account().finish());
+      co_return kj::mv(reader);
     }
     if (!assembler.empty() && !incomplete_since_) incomplete_since_ = timer_.now();
-    if (assembler.size().value_or(0) > options_.unadmitted_bytes_max) {
+    if (!is_allowed) {
       auto paf = kj::newPromiseAndFulfiller<void>();
       admitted_ = kj::mv(paf.fulfiller);
       co_await kj::mv(paf.promise);
+      continue;
     }
     if (!ours_->buffered().empty()) continue;
     if (!co_await ours_->fill()) break;
     last_received_ = timer_.now();
+    if (next_ping_ && ours_->buffered().size() >= kPingedReadBytes) ping_if_due();
   }
   if (!assembler.empty()) {
     kj::throwFatalException(
         KJ_EXCEPTION(DISCONNECTED, "the stream ended in the middle of a message"));
   }
   co_return Received();
+}
+
+Task<void> MessageStream::await_turn(const MessageAssembler& message) {
+  Meter::Account& account = meter()->account();
+  meter()->set_partial(0);
+  next_ping_ = timer_.now() + kPingInterval;
+  while (!account.admit(*message.size(), message.received())) {
+    auto waiting = account.when_admitted().exclusiveJoin(timer_.atTime(*next_ping_));
+    co_await kj::mv(waiting);
+    throw_if_broken();
+    ping_if_due();
+  }
+}
+
+void MessageStream::ping_if_due() {
+  if (timer_.now() < *next_ping_) return;
+  next_ping_ = timer_.now() + kPingInterval;
+  ping_();
 }
 
 Task<MessageStream::Received> MessageStream::receive_from_other(capnp::ReaderOptions options) {

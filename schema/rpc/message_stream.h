@@ -5,6 +5,8 @@
 // - With `hold_reads`, reading pauses while the peer is not reading our output. A client that sends
 //   requests and ignores the responses stalls instead of filling our memory. For the accepting side
 //   only: if both sides did this, they could deadlock.
+// - On a measured stream, a message may wait for its turn (net/meter.h). The peer's probes lie
+//   behind that message, so it is pinged meanwhile.
 // - If pending output makes no progress for `stall_timeout`, the connection breaks. A slow reader
 //   is fine.
 // - A buffered message is returned without waiting, and a written one goes straight to the stream.
@@ -18,12 +20,16 @@
 #include <kj/async-io.h>
 #include <kj/timer.h>
 
+#include <functional>
 #include <optional>
+#include <utility>
 
 #include "schema/rpc/net/stream.h"
 #include "schema/rpc/task.h"
 
 namespace coord::rpc {
+
+class MessageAssembler;
 
 struct MessageStreamOptions {
   std::size_t message_bytes_max = 4 * limits::kMiB;
@@ -45,6 +51,8 @@ class MessageStream : private kj::TaskSet::ErrorHandler {
 
   // The handshake is complete: lifts `unadmitted_bytes_max`.
   void admit();
+  // `ping` must send a message without effect.
+  void set_ping(std::function<void()> ping) { ping_ = std::move(ping); }
 
   // Receives the next message. One call at a time.
   kj::Promise<Received> receive(const capnp::ReaderOptions& options);
@@ -67,6 +75,8 @@ class MessageStream : private kj::TaskSet::ErrorHandler {
   Received take_buffered(const capnp::ReaderOptions& options);
   Task<Received> receive_from_ours(capnp::ReaderOptions options);
   Task<Received> receive_from_other(capnp::ReaderOptions options);
+  Task<void> await_turn(const MessageAssembler& message);
+  void ping_if_due();
   Task<void> until_written();
   bool blocked() const;
 
@@ -85,6 +95,8 @@ class MessageStream : private kj::TaskSet::ErrorHandler {
   kj::Maybe<kj::Own<kj::PromiseFulfiller<void>>> admitted_;  // a read waits for it
   kj::TimePoint last_received_;
   std::optional<kj::TimePoint> incomplete_since_;
+  std::function<void()> ping_ = [] {};
+  std::optional<kj::TimePoint> next_ping_;  // set if the current message has waited
   bool watching_for_stall_ = false;
   // For other stream types, which allow one write at a time.
   kj::Canceler other_reads_;

@@ -31,6 +31,7 @@ Connection::Connection(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, Memo
     : stream_(kj::mv(stream)),
       socket_(dynamic_cast<rpc::Stream*>(stream_.get())),
       timer_(timer),
+      requests_(budget.requests()),
       request_memory_(budget, [this] { aborted_.notify(); }),
       response_memory_(budget, [this] { aborted_.notify(); }),
       receiving_(receive()) {}

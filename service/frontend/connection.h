@@ -77,6 +77,10 @@ class Connection final {
 
   // What the current request holds.
   MemoryBudget::Share& request_memory() { return request_memory_; }
+  // For the turns of this connection's requests.
+  RequestQueue::Sender make_sender(std::string_view protocol, rpc::Signal& granted) {
+    return {requests_, protocol, granted, [this] { aborted_.notify(); }};
+  }
   // Records what is held for later writes. write() accounts for its own body.
   void set_pending(std::size_t bytes);
 
@@ -94,6 +98,7 @@ class Connection final {
   kj::Own<kj::AsyncIoStream> stream_;
   rpc::Stream* const socket_;  // the same stream, if it is one that queues its output
   kj::Timer& timer_;
+  RequestQueue& requests_;
   std::string input_;
   std::size_t consumed_ = 0;
   std::size_t writing_bytes_ = 0;

@@ -14,7 +14,40 @@ constexpr std::size_t kStepBytesMin = 16 * limits::kKiB;
 constexpr std::size_t kStepsMax = 64;
 constexpr kj::Duration kStallCheckInterval = 250 * kj::MILLISECONDS;
 
+class SocketAccount final : public rpc::Meter::Account {
+ public:
+  SocketAccount(MemoryBudget& budget, rpc::Stream& socket)
+      : budget_(budget),
+        share_(budget, [&socket] { socket.evict(); }),
+        sender_(budget.requests(), "native", granted_, [&socket] { socket.evict(); }) {}
+
+  void report(const rpc::Meter::Usage& usage) override {
+    using enum MemoryBudget::WaitsFor;
+    share_.hold(usage.bytes, usage.waits_for_peer ? kClient : kMember);
+    share_.advance(usage.transferred);
+  }
+  bool may_read_ahead() const override {
+    return budget_.requests().waiting() == 0 && budget_.bytes() <= budget_.bytes_max() / 8;
+  }
+  bool needs_turn(std::size_t bytes) const override { return budget_.requests().needs_turn(bytes); }
+  bool admit(std::size_t bytes, std::size_t received) override {
+    return sender_.admit({.bytes = bytes, .received = received});
+  }
+  kj::Promise<void> when_admitted() override { return granted_.wait(); }
+  std::shared_ptr<void> finish() override { return sender_.finish(); }
+
+ private:
+  MemoryBudget& budget_;
+  MemoryBudget::Share share_;
+  rpc::Signal granted_;
+  RequestQueue::Sender sender_;
+};
+
 }  // namespace
+
+std::size_t MemoryBudget::step_bytes(std::size_t held) {
+  return std::max(kStepBytesMin, held / kStepsMax);
+}
 
 MemoryBudget::Share::Share(MemoryBudget& budget, std::function<void()> evict)
     : budget_(budget), evict_(std::move(evict)) {}
@@ -44,16 +77,11 @@ void MemoryBudget::Share::update(std::size_t bytes, WaitsFor waits_for) {
   if (budget_.bytes_ > budget_.bytes_max_) budget_.exceeded_.notify();
 }
 
-bool MemoryBudget::Share::admit(std::size_t bytes) {
-  hold(bytes);
-  return bytes <= kSmallBytes || budget_.has_room();
-}
-
 void MemoryBudget::Share::advance(std::size_t bytes) {
   if (bytes_ == 0 || bytes == 0) return;
   last_advance_ = budget_.timer_.now();
   step_bytes_ += bytes;
-  if (step_bytes_ < std::max(kStepBytesMin, bytes_ / kStepsMax)) return;
+  if (step_bytes_ < step_bytes(bytes_)) return;
   step_began_ = last_advance_;
   step_bytes_ = 0;
 }
@@ -70,11 +98,7 @@ MemoryBudget::MemoryBudget(kj::Timer& timer, std::size_t bytes_max)
 void MemoryBudget::charge(kj::AsyncIoStream& stream) {
   auto* const socket = dynamic_cast<rpc::Stream*>(&stream);
   if (socket == nullptr) return;  // a pipe or a simulated network, which has no buffers of ours
-  const auto share = std::make_shared<Share>(*this, [socket] { socket->evict(); });
-  socket->measure([share](const rpc::Meter::Usage& usage) {
-    share->hold(usage.bytes, usage.waits_for_peer ? WaitsFor::kClient : WaitsFor::kMember);
-    share->advance(usage.transferred);
-  });
+  socket->measure(std::make_unique<SocketAccount>(*this, *socket));
 }
 
 kj::Maybe<kj::Promise<void>> MemoryBudget::room() {

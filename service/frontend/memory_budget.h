@@ -2,8 +2,10 @@
 // and events, requests, and large responses that are being built. Loop thread.
 //
 //   in use     what happens
+//   above 1/8  sockets are read in small pieces
 //   above 3/8  stalled holders are evicted, the largest first
-//   above 1/2  has_room() is false: large reads wait, and large requests wait or are refused
+//   above 1/2  has_room() is false: large reads wait
+//   above 5/8  requests over 1 KiB take turns, as large ones always do (request_queue.h)
 //   above all  holders are evicted at once, those that have waited longest for their client first
 //
 // Responses to writes and watch events cannot be refused, so the upper half is left to them and to
@@ -22,19 +24,23 @@
 #include "raft/base/limits.h"
 #include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
+#include "service/frontend/request_queue.h"
 
 namespace coord::frontend {
 
 class MemoryBudget final {
  public:
-  // A request or response up to this size neither waits nor is refused.
+  // A request or response up to this size needs no room.
   static constexpr std::size_t kSmallBytes = 64 * limits::kKiB;
   // The limits on connections and calls bound the shares up to this size.
   static constexpr std::size_t kUncountedBytes = 1 * limits::kKiB;
-  // A holder is stalled if its transfer has not advanced by 1/64, and 16 KiB, in this time.
+  // A holder is stalled if its transfer has not advanced by step_bytes() in this time.
   static constexpr kj::Duration kStallTime = 2 * kj::SECONDS;
   // The same for a large holder that waits for the member, as a campaign may do for days.
   static constexpr kj::Duration kMemberStallTime = 30 * kj::SECONDS;
+
+  // 1/64 of what is held, and at least 16 KiB.
+  static std::size_t step_bytes(std::size_t held);
 
   // The side that a holder waits for: the client, to send or read, or the member, to respond.
   enum class WaitsFor : std::uint8_t { kClient, kMember };
@@ -53,8 +59,6 @@ class MemoryBudget final {
     void hold(std::size_t bytes, WaitsFor waits_for = WaitsFor::kClient) {
       if (bytes > kUncountedBytes || bytes_ > 0) update(bytes, waits_for);
     }
-    // The same for a request. False if it is large and there is no room: it must be refused.
-    bool admit(std::size_t bytes);
     // Records that the client has sent or read this many bytes.
     void advance(std::size_t bytes);
     std::size_t bytes() const { return bytes_; }
@@ -81,6 +85,7 @@ class MemoryBudget final {
 
   // Charges a client's socket for its buffers, and for the Cap'n Proto calls that arrive on it.
   void charge(kj::AsyncIoStream& stream);
+  RequestQueue& requests() { return requests_; }
 
   // Whether there is room, not counting the caller's `own_bytes`.
   bool has_room(std::size_t own_bytes = 0) const { return bytes_ - own_bytes <= bytes_max_ / 2; }
@@ -89,7 +94,7 @@ class MemoryBudget final {
 
   std::size_t bytes() const { return bytes_; }
   std::size_t bytes_max() const { return bytes_max_; }
-  std::uint64_t evictions() const { return evictions_; }
+  std::uint64_t evictions() const { return evictions_ + requests_.evictions(); }
 
  private:
   // Below the limit of has_room(): a refused request frees its memory, and must not thereby save
@@ -110,6 +115,7 @@ class MemoryBudget final {
   rpc::Signal filling_;   // above stalled_bytes_max()
   rpc::Signal exceeded_;  // above bytes_max_
   rpc::Broadcast room_;
+  RequestQueue requests_{timer_, *this};
   rpc::Task<void> reclaiming_;  // last, because it uses the others
 };
 

@@ -35,11 +35,6 @@ Response body_too_large(std::size_t bytes_max) {
   return bad_request(fmt::format("this request's body may have at most {} bytes", bytes_max), 413);
 }
 
-Response no_room() {
-  return make_error(ErrorCode::kOverloaded,
-                    "this member's memory for clients is in use (client-memory)");
-}
-
 const std::string& date_header(Shared& shared) {
   const std::uint64_t now_s = shared.endpoint.clock.wall_ms() / 1000;
   if (now_s != shared.date_s) {
@@ -79,13 +74,20 @@ rpc::Task<std::optional<Response>> Exchange::read_head() {
 rpc::Task<std::optional<Response>> Exchange::read_body(std::size_t bytes_max) {
   if (request.content_length() > bytes_max) co_return body_too_large(bytes_max);
   co_await begin_body();
-  const kj::TimePoint start = timer().now();
+  kj::TimePoint start = timer().now();
   while (true) {
     if (!decode_body()) co_return bad_request(kMalformedChunks);
     if (body.size() > bytes_max || decoder_->remaining() > bytes_max - body.size()) {
       co_return body_too_large(bytes_max);
     }
-    if (!connection.request_memory().admit(head_bytes_ + body.size())) co_return no_room();
+    std::size_t bytes = body.size() + decoder_->remaining();
+    // The size of a chunked body is unknown until its end.
+    if (request.is_chunked()) bytes = bytes > frontend::MemoryBudget::kSmallBytes ? bytes_max : 0;
+    if (!admit({.bytes = bytes, .received = body.size()})) {
+      co_await await_turn();
+      start = timer().now();
+      continue;
+    }
     if (decoder_->done()) break;
     if (connection.input_ended()) co_return bad_request(kBodyCutOff);
 
@@ -95,6 +97,7 @@ rpc::Task<std::optional<Response>> Exchange::read_body(std::size_t bytes_max) {
     co_await connection.await_input(deadline);
     if (timer().now() >= deadline) co_return too_slow("body");
   }
+  turn_ = sender_.finish();
   connection.request_memory().hold(head_bytes_ + body.size(), kMember);
   body_read_ = true;
   co_return std::nullopt;
@@ -112,6 +115,12 @@ rpc::Task<std::optional<Response>> Exchange::read_body_part() {
   }
 }
 
+bool Exchange::admit(frontend::RequestQueue::Progress progress) {
+  const bool admitted = sender_.admit(progress);
+  connection.request_memory().hold(admitted ? head_bytes_ + progress.received : 0);
+  return admitted;
+}
+
 void Exchange::drop_body() {
   std::string().swap(body);
   arguments.reset();
@@ -120,6 +129,7 @@ void Exchange::drop_body() {
 
 rpc::Task<void> Exchange::respond(Response response) {
   if (begun_) co_return;
+  turn_.reset();
   drop_body();
   const std::string head = start_response(response, response.body.size());
   if (request.method() == Method::HEAD) response.body.clear();

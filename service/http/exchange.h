@@ -53,6 +53,11 @@ class Exchange final {
   // has arrived to `body`, after waiting if that is nothing. The caller must empty `body`.
   rpc::Task<std::optional<Response>> read_body_part();
   bool is_body_read() const { return body_read_; }
+  // Charges a part of the body, or of one of its messages. If false, await_turn() and repeat it.
+  bool admit(frontend::RequestQueue::Progress progress);
+  kj::Promise<void> await_turn() { return granted_.wait(); }
+  // Call it after each message of a stream.
+  void end_turn() { sender_.finish(); }
 
   // Frees the body and the arguments, before a long wait.
   void drop_body();
@@ -96,6 +101,9 @@ class Exchange final {
   bool decode_body();
   std::string start_response(const Response& response, std::optional<std::uint64_t> length);
 
+  rpc::Signal granted_;
+  frontend::RequestQueue::Sender sender_ = connection.make_sender("http", granted_);
+  frontend::RequestQueue::Turn turn_;
   std::size_t head_bytes_ = 0;
   std::optional<BodyDecoder> decoder_;  // set by begin_body()
   bool keep_alive_ = false;

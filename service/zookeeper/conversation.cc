@@ -18,13 +18,14 @@ constexpr std::size_t kBatchWeightMax = limits::kMiB;
 // Input is read ahead for the batch in flight and the next one.
 constexpr std::size_t kQueuedMax = 2 * limits::kCallOperationsMax;
 constexpr std::size_t kQueuedBytesMax = 2 * kBatchWeightMax;
+// The same while the budget has no room.
+constexpr std::size_t kQueuedBytesShort = 16 * limits::kKiB;
 // An idle connection keeps room for this many requests.
 constexpr std::size_t kQueueKept = 16;
 // With less input than this, frontend::Connection has read all that has arrived.
 constexpr std::size_t kSmallInputBytes = 512;
 // No call begins, and no event is encoded ahead of a reply, while more is unsent.
 constexpr std::size_t kOutputBytesMax = frontend::MemoryBudget::kSmallBytes;
-constexpr kj::Duration kMemoryPoll = 250 * kj::MILLISECONDS;
 
 }  // namespace
 
@@ -94,26 +95,18 @@ ConnectionInfo Conversation::info() const {
 // --- Input ---------------------------------------------------------------------------------------
 
 rpc::Task<void> Conversation::receive() {
-  Instant progressed = shared_.now();
   while (receiving_) {
     queue_requests();
+    if (receiving_ && wants_input()) request_turn();
     release_input();
     if (!receiving_ || (connection_.input_ended() && wants_input())) break;
-    if (!wants_input()) {
-      co_await input_room_.wait();
-    } else if (needs_reservation() && !reserve_packet()) {
-      // Its pings lie behind the packet, so a client has given up by then, which goes unnoticed.
-      if (queue_.empty() && shared_.now() - progressed > 2 * session_.patience()) {
-        shared_.warn_of_closing(info_.address, "client-memory has no room for its request");
-        break;
-      }
-      auto waiting = input_room_.wait().exclusiveJoin(shared_.timer().afterDelay(kMemoryPoll));
-      co_await kj::mv(waiting);
-      if (queue_.empty()) continue;
-    } else {
+    if (sender_.is_waiting()) {
+      co_await await_turn();
+    } else if (wants_input()) {
       co_await connection_.await_input();
+    } else {
+      co_await input_room_.wait();
     }
-    progressed = shared_.now();
   }
   stop_receiving();
 }
@@ -141,11 +134,12 @@ void Conversation::queue_requests() {
     }
     parsed_ += kLengthBytes + length;
     ++packets;
+    frontend::RequestQueue::Turn turn = sender_.finish();
     if (request->kind == Request::Kind::kPing) {
       ++pings_;
       has_ping = true;
     } else {
-      queue_.push_back({*request, parsed_ - request->body.size()});
+      queue_.push_back({*request, parsed_ - request->body.size(), std::move(turn)});
     }
   }
   // Part of a large packet shows too that the client is alive.
@@ -157,41 +151,42 @@ void Conversation::queue_requests() {
 }
 
 bool Conversation::wants_input() const {
+  const std::size_t bytes_max = shared_.memory.has_room() ? kQueuedBytesMax : kQueuedBytesShort;
   return queue_.size() + pings_ < kQueuedMax &&
-         (queue_.empty() || connection_.input().size() < kQueuedBytesMax);
+         (queue_.empty() || connection_.input().size() < bytes_max || sender_.has_turn());
 }
 
-bool Conversation::needs_reservation() const {
-  const std::size_t bytes = connection_.input().size();
-  return bytes > frontend::MemoryBudget::kSmallBytes && consumed_ + bytes >= reserved_;
+// For the incomplete packet, if it needs one.
+void Conversation::request_turn() {
+  const std::string_view start = connection_.input().substr(parsed_ - consumed_);
+  if (start.size() < kLengthBytes) return;
+  const auto length = static_cast<std::uint32_t>(JuteReader(start).int32());
+  sender_.admit({.bytes = kLengthBytes + length, .received = start.size()});
 }
 
-// Charges the unfinished packet whole, or half-read ones would fill the budget and none could end.
-bool Conversation::reserve_packet() {
-  JuteReader in(connection_.input().substr(parsed_ - consumed_));
-  const std::size_t length = std::min<std::size_t>(static_cast<std::uint32_t>(in.int32()),
-                                                   shared_.request_limits.tree.packet_bytes_max);
-  if (shared_.memory.has_room(connection_.request_memory().bytes())) {
-    turn_.reset();
-  } else {
-    if (!queue_.empty()) return false;
-    if (!turn_) turn_.emplace(shared_.turns, length, input_room_);
-    if (!turn_->granted()) return false;
+// The client's pings lie behind its packet, so receive() must run now and then to stand in for
+// them.
+rpc::Task<void> Conversation::await_turn() {
+  // In a lane of stalled senders, this one has probably stalled too, and must not keep its session.
+  if (sender_.blocked_for() > to_kj(info_.timeout) + frontend::MemoryBudget::kStallTime) {
+    shared_.warn_of_closing(info_.address, "client-memory has no room for its request");
+    co_return stop_receiving();
   }
-  reserved_ = parsed_ + kLengthBytes + length;
-  release_input();
-  return true;
+  auto pause = shared_.timer().afterDelay(to_kj(session_.patience() / 4));
+  pause = pause.exclusiveJoin(input_room_.wait());
+  co_await kj::mv(pause);
+  if (shared_.now() - last_sent_ < session_.patience()) co_return;
+  pings_ = std::max<std::size_t>(pings_, 1);
+  answer_pings();
 }
 
 void Conversation::release_input() {
   const std::uint64_t needed = queue_.empty() ? parsed_ : queue_.front().position;
-  if (needed > consumed_ && needed >= reserved_) turn_.reset();
   connection_.consume(needed - std::exchange(consumed_, needed));
   using WaitsFor = frontend::MemoryBudget::WaitsFor;
-  const bool waits_for_client = queue_.empty() && !(wants_input() && needs_reservation());
-  const std::uint64_t end = std::max(reserved_, consumed_ + connection_.input().size());
-  connection_.request_memory().hold(end - consumed_ + queue_.size() * sizeof(Queued),
-                                    waits_for_client ? WaitsFor::kClient : WaitsFor::kMember);
+  const std::size_t bytes = sender_.is_waiting() ? parsed_ - consumed_ : connection_.input().size();
+  connection_.request_memory().hold(bytes + queue_.size() * sizeof(Queued),
+                                    queue_.empty() ? WaitsFor::kClient : WaitsFor::kMember);
 }
 
 // The result is valid until the next co_await or finish().
@@ -442,11 +437,10 @@ void Conversation::finish(std::size_t count) {
   info_.last_xid = queue_[count - 1].request.xid;
   info_.last_reply_ms = shared_.endpoint.clock.wall_ms();
   count_sent(count);
-  const bool was_full = !wants_input() || needs_reservation();
   queue_.erase(queue_.begin(), queue_.begin() + static_cast<std::ptrdiff_t>(count));
   if (queue_.empty() && queue_.capacity() > kQueueKept) queue_.shrink_to_fit();
   release_input();
-  if (was_full) input_room_.notify();
+  input_room_.notify();
 }
 
 // Pings overtake the other requests, so that a slow one does not end the connection.
@@ -475,6 +469,7 @@ rpc::Task<void> Conversation::send() {
 }
 
 void Conversation::count_sent(std::uint64_t packets) {
+  last_sent_ = shared_.now();
   info_.traffic.packets_sent += packets;
   shared_.traffic.packets_sent += packets;
   charge_output();

@@ -44,6 +44,7 @@ class Conversation final {
   struct Queued {
     Request request;         // its body may dangle: see queued()
     std::uint64_t position;  // of the body, in the stream
+    frontend::RequestQueue::Turn turn;
   };
   struct Batch {
     std::size_t count = 0;  // the first requests of the queue
@@ -55,8 +56,8 @@ class Conversation final {
   rpc::Task<void> receive();
   void queue_requests();
   bool wants_input() const;
-  bool needs_reservation() const;
-  bool reserve_packet();
+  void request_turn();
+  rpc::Task<void> await_turn();
   void release_input();
   Request queued(std::size_t index) const;
 
@@ -91,7 +92,6 @@ class Conversation final {
   // Positions in the stream, after the handshake.
   std::uint64_t consumed_ = 0;  // where the connection's input begins
   std::uint64_t parsed_ = 0;    // where the next packet begins
-  std::uint64_t reserved_ = 0;  // input up to here is charged before it arrives
   bool receiving_ = true;
   std::vector<Queued> queue_;  // received but not answered, without pings
   std::size_t pings_ = 0;      // likewise
@@ -100,13 +100,13 @@ class Conversation final {
 
   std::string output_;  // not yet handed to the connection
   std::size_t sending_bytes_ = 0;
+  Instant last_sent_{};
 
   rpc::Signal input_room_;  // wakes receive()
   rpc::Signal changed_;     // wakes serve()
   rpc::Signal has_output_;  // wakes send()
 
-  // Once it is used, held until the reserved packet is answered.
-  std::optional<rpc::ByteSemaphore::Permit> turn_;
+  frontend::RequestQueue::Sender sender_ = connection_.make_sender("zookeeper", input_room_);
 };
 
 }  // namespace coord::service::zookeeper

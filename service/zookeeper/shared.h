@@ -6,7 +6,6 @@
 #include <string_view>
 #include <utility>
 
-#include "schema/rpc/sync.h"
 #include "service/frontend/context.h"
 #include "service/frontend/memory_budget.h"
 #include "service/zookeeper/server.h"
@@ -18,8 +17,7 @@ class Shared final : public frontend::Context {
   Shared(RequestLimits allowed, Dependencies given, frontend::MemoryBudget& budget)
       : Context(given.endpoint, std::move(allowed)),
         dependencies(std::move(given)),
-        memory(budget),
-        turns(budget.bytes_max() / 4) {}
+        memory(budget) {}
   ~Shared() noexcept override {}
 
   // The protocol cannot tell a client why its connection closes, so the log must.
@@ -33,8 +31,6 @@ class Shared final : public frontend::Context {
   const Dependencies dependencies;
   frontend::MemoryBudget& memory;
   Traffic traffic;  // without `outstanding`
-  // For large packets that find no room. Some must go on: those that wait may hold all of it.
-  rpc::ByteSemaphore turns;
 
  private:
   Instant quiet_until_ = Instant::min();

@@ -22,11 +22,13 @@ COORD, KV, WATCH = 0xc39c8949ec736cab, 0xdadcc1b17306816c, 0xe6ac546f2cb20f60  #
 
 
 def capnp(root):
-    """A struct is (data, *pointers); a pointer is a struct, a list of them, bytes or a capability's index."""
+    """A struct is (data, *pointers); a pointer is a struct, a list of them, bytes, None or a capability's index."""
     out = bytearray(8)
 
     def point(at, value):
         offset = (len(out) - at - 8) // 2
+        if value is None:
+            return
         if isinstance(value, int):
             struct.pack_into("<II", out, at, 3, value)
         elif isinstance(value, bytes):

@@ -326,6 +326,8 @@ class Client:
         """The next packet. Fails if it has bytes left over, or overtakes a reply; only the special xids may."""
         reader = Reader(self.read_packet())
         xid, zxid, error = reader.unpack("iqi")
+        if xid == PING.xid and (xid, PING.opcode) not in self.pending:
+            return self.receive()  # sent while a large request waits for its turn
         packet: Reply | Event
         if xid == EVENT_XID:
             kind, state = reader.unpack("ii")

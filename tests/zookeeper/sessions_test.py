@@ -128,54 +128,30 @@ class Sessions(unittest.TestCase):
             client = self.enterContext(client.resume())
             client.ok(zk.PING)
 
-    def test_LargeRequests_BeyondTheBudget_TakeTurns(self):
-        self.start(1, "--client-memory", "64MiB")
-        clients, large = [self.connect() for _ in range(150)], zk.exists("/" + "x" * 1_000_000)
-        with ThreadPoolExecutor(len(clients)) as pool:
-            self.member.signal(signal.SIGSTOP)
-            errors = pool.map(lambda client: client.call(large).error, clients)
-            self.member.signal(signal.SIGCONT)
-            self.assertEqual(set(errors), {zk.NO_NODE})
-
-    def test_Turn_IsGivenBack_WithTheReply(self):
+    def test_Session_OutlastsItsTimeout_WhileItsRequestWaitsForItsTurn(self):
         self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
-        senders, clients = [self.connect() for _ in range(5)], [self.connect() for _ in range(30)]
+        large = zk.exists("/" + "x" * 7_000_000)
+        packet = zk.buffer(zk.int32(1, large.opcode) + large.body)
+        senders = [self.connect() for _ in range(4)]
         for sender in senders:
-            sender.socket.sendall(zk.int32(7_000_000))
-        for client in clients:
-            for sender in senders:  # they hold the room, and stall only if the client must wait
-                sender.socket.sendall(bytes(200_000))
-            self.assertEqual(client.call(zk.exists("/" + "x" * 1_000_000)).error, zk.NO_NODE)
-        self.assertEqual(metric(self.member, "coord_client_evictions_total"), 0)
+            sender.socket.sendall(packet[:70_000])
+        client = self.connect(timeout_ms=6000)
+        client.socket.sendall(packet[:70_000])
+        for pair in senders[:2], senders[2:]:  # two have a turn at a time, for 3.5 s
+            for at in range(70_000, len(packet), 200_000):
+                time.sleep(0.1)
+                for sender in pair:
+                    sender.socket.sendall(packet[at:at + 200_000])
+        self.assertEqual(client.read_packet()[:4], zk.int32(zk.PING.xid))
+        client.socket.sendall(packet[70_000:])
+        client.pending.append((1, large.opcode))
+        self.assertEqual(client.reply().error, zk.NO_NODE)
 
-    def stall_in_large_requests(self, count, length=7_000_000, **options):
-        for _ in range(count):
-            self.connect(**options).socket.sendall(zk.int32(length) + bytes(70_000))
-
-    def test_LargeRequests_GoOn_WhenTheirSocketsFillTheBudget(self):
-        pacer = self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
-        clients = [self.connect() for _ in range(420)]
-        self.stall_in_large_requests(7)  # five take the room, and two most of the turns
-        for client in clients:
-            client.send(zk.exists("/" + "x" * 180_000))
-            pacer.ok(zk.exists("/"))
-        errors = []
-        for client in clients:
-            client.socket.settimeout(20)
-            with contextlib.suppress(ConnectionError):  # together they exceed the budget, so some may be evicted
-                errors.append(client.reply().error)
-        self.assertGreater(errors.count(zk.NO_NODE), len(clients) // 2)
-
-    def test_StalledRequests_WaitForRoom_NoLongerThanTheirTimeout(self):
+    def test_StalledRequests_AreClosed_BeforeEachHasHadItsTurn(self):
         self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
-        self.stall_in_large_requests(200, timeout_ms=4000)
+        for _ in range(200):
+            self.connect(timeout_ms=4000).socket.sendall(zk.int32(7_000_000) + bytes(70_000))
         eventually("most are closed", lambda: zk.word(self.member.address, "cons").count("sid=") < 10)
-
-    def test_WaitingRequests_CountForTheBudget(self):
-        self.start(1, "--client-memory", "64MiB")
-        self.stall_in_large_requests(700, 1_000_000, timeout_ms=40_000)
-        eventually("more is held than the room and the turns",
-                   lambda: metric(self.member, "coord_client_memory_bytes") > 50 << 20)
 
     def test_LargeRequest_IsFreed_WhileTheNextIsIncomplete(self):
         self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")

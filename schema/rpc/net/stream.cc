@@ -62,6 +62,7 @@ constexpr std::size_t kLingeringBytesMax = 4 * limits::kKiB;
 // Larger writes go straight to the kernel: buffering would cost a copy, which is not worth saving
 // one system call.
 constexpr std::size_t kGatheredBytesMax = 64 * limits::kKiB;
+constexpr std::size_t kShortReadBytes = 32 * limits::kKiB;
 }  // namespace
 
 ReadNode::~ReadNode() noexcept {
@@ -159,7 +160,7 @@ void Stream::consume(std::size_t bytes) {
   if (!returned_.empty()) {
     returned_begin_ += bytes;
     if (returned_begin_ == returned_.size()) {
-      returned_ = {};
+      returned_ = std::vector<std::byte>();
       returned_begin_ = 0;
     }
     return;
@@ -215,7 +216,7 @@ void Stream::receive_into(ReadNode& reader) {
   int count = 0;
   const std::size_t direct = reader.into_buffer() ? reader.free_bytes() : 0;
   if (direct > 0) pieces[count++] = {reader.free_space(), direct};
-  pieces[count++] = {block.get(), loop_.read_blocks.block_bytes()};
+  pieces[count++] = {block.get(), read_ahead_bytes()};
 
   ssize_t got;
   do {
@@ -239,9 +240,19 @@ void Stream::receive_into(ReadNode& reader) {
   reader.fail(system_error("read", error));
 }
 
+std::size_t Stream::read_ahead_bytes() {
+  const bool is_short = meter() != nullptr && !meter_->account().may_read_ahead();
+  return is_short ? kShortReadBytes : kStreamReadBuffer;
+}
+
 // The buffer is always empty here, because readers consume buffered data first.
 void Stream::keep(BlockPool::Block block, std::size_t bytes) {
   if (bytes == 0) return loop_.read_blocks.give_back(std::move(block));
+  if (read_ahead_bytes() == kShortReadBytes) {
+    // The input may wait for long, and must not hold a whole block meanwhile.
+    returned_.insert(returned_.end(), block.get(), block.get() + bytes);
+    return loop_.read_blocks.give_back(std::move(block));
+  }
   in_ = std::move(block);
   in_begin_ = 0;
   in_end_ = bytes;

@@ -63,8 +63,10 @@ class Stream final : public kj::AsyncIoStream {
   // The same, and drops unread input too.
   void evict();
 
-  // Reports this stream's memory to `listener`, until it is destroyed. Call it at most once.
-  void measure(Meter::Listener listener) { meter_ = kj::refcounted<Meter>(std::move(listener)); }
+  // Reports this stream's memory to `account`, until it is destroyed. Call it at most once.
+  void measure(std::unique_ptr<Meter::Account> account) {
+    meter_ = kj::refcounted<Meter>(std::move(account));
+  }
   // Null unless the stream is measured.
   Meter* meter() { return meter_.get(); }
 
@@ -121,6 +123,7 @@ class Stream final : public kj::AsyncIoStream {
   void open_write_side();
   void receive();
   void receive_into(ReadNode& reader);
+  std::size_t read_ahead_bytes();
   void keep(BlockPool::Block block, std::size_t bytes);
   void drop_buffer();
 
@@ -142,7 +145,8 @@ class Stream final : public kj::AsyncIoStream {
   BlockPool::Block in_;
   std::size_t in_begin_ = 0;
   std::size_t in_end_ = 0;
-  // Bytes returned by a cancelled read that did not fit before in_begin_; they are read first.
+  // Bytes returned by a cancelled read that did not fit before in_begin_, or read while memory
+  // is short. They are read first.
   std::vector<std::byte> returned_;
   std::size_t returned_begin_ = 0;
   ReadNode* reader_ = nullptr;     // the pending read, until its result is taken

@@ -3,6 +3,7 @@
 #include <kj/debug.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <utility>
 
@@ -42,7 +43,7 @@ void Stream::receive_encrypted(ReadNode& reader) {
   BlockPool::Block cipher = loop_.read_blocks.take();
   ssize_t got;
   do {
-    got = ::read(fd(), cipher.get(), kCipherBytesMax);
+    got = ::read(fd(), cipher.get(), std::min(kCipherBytesMax, read_ahead_bytes()));
   } while (got < 0 && errno == EINTR);
   if (got > 0) {
     decrypt({cipher.get(), static_cast<std::size_t>(got)});

@@ -74,7 +74,6 @@ rpc::Task<http::Response> GatewayCall::run() {
       body_is_stream ? exchange_.read_body_part() : exchange_.read_body(body_bytes_max());
   std::optional<http::Response> refusal = co_await std::move(reading);
   if (refusal && refusal->status == 413) co_return error_response(json_too_large(body_bytes_max()));
-  if (refusal && refusal->status == 429) co_return error_response(kTooManyRequests);
   if (refusal) co_return *std::move(refusal);
   if (const CallStatus status = read_metadata(); !status.ok()) co_return error_response(status);
 
@@ -210,7 +209,10 @@ rpc::Task<CallStatus> GatewayCall::read_message(JsonReader& reader) {
       exchange_.body.clear();
       parsed_ = 0;
       // An incomplete message counts, so that a slow sender is evicted.
-      if (!exchange_.connection.request_memory().admit(bytes)) co_return kTooManyRequests;
+      const std::size_t most = bytes > frontend::MemoryBudget::kSmallBytes ? body_bytes_max() : 0;
+      while (bytes > 0 && !exchange_.admit({.bytes = most, .received = bytes})) {
+        co_await exchange_.await_turn();
+      }
       const std::optional<http::Response> refusal = co_await exchange_.read_body_part();
       if (refusal) co_return CallStatus{Code::kInvalidArgument, "the body's chunks are malformed"};
     }
@@ -221,6 +223,7 @@ rpc::Task<CallStatus> GatewayCall::read_message(JsonReader& reader) {
     if (bytes > body_bytes_max()) co_return json_too_large(body_bytes_max());
     if (slice_is_used_up(used)) co_await exchange_.yield();
   }
+  exchange_.end_turn();
   reader.finish();
   co_return CallStatus();
 }

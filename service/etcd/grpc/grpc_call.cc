@@ -13,8 +13,6 @@ namespace {
 constexpr std::size_t kDrainedBytes = 32 * limits::kKiB;
 // A request up to this size is never refused for its memory: the number of calls bounds that.
 constexpr std::size_t kSmallRequestBytes = frontend::MemoryBudget::kUncountedBytes;
-// While others are queued, a large request must advance by this much within the stall time.
-constexpr std::size_t kRequestStepBytes = 64 * limits::kKiB;
 // Clients limit the size of trailers, most of them to 8 KiB, and encoding may triple the text.
 constexpr std::size_t kStatusTextBytesMax = 2 * limits::kKiB;
 
@@ -36,7 +34,9 @@ GrpcCall::GrpcCall(Context context, Http2Session::StreamId stream)
       session_(context.session),
       load_(context.load),
       stream_(stream),
-      memory_(shared.memory, [this] { evict(); }) {
+      memory_(shared.memory, [this] { evict(); }),
+      sender_(shared.memory.requests(), "grpc", input_changed_,
+              [this] { cancel(kTooManyRequests); }) {
   ++load_.calls;
   ++load_.server.calls;
 }
@@ -91,9 +91,10 @@ void GrpcCall::account() {
                         .response_bytes = output_.held_bytes(),
                         .unary = is_unary()});
   using WaitsFor = frontend::MemoryBudget::WaitsFor;
-  const bool queued = connection_permit_ && !reserved_;
+  const bool queued = connection_permit_ && !sender_.has_turn();
   const bool receiving = input_.size() > 0 && served_bytes_ == 0 && !queued;
-  memory_.hold(share_.request_bytes + share_.response_bytes + handler_bytes_,
+  const std::size_t request_bytes = queued && load_.holds_one_window() ? 0 : share_.request_bytes;
+  memory_.hold(request_bytes + share_.response_bytes + handler_bytes_,
                receiving || output_.size() > 0 ? WaitsFor::kClient : WaitsFor::kMember);
 }
 
@@ -113,14 +114,10 @@ void GrpcCall::on_data(std::string_view bytes) {
   load_.server.traffic.received_bytes += bytes.size();
   if (status_ || head_.method == nullptr || !head_.is_grpc()) return;
   if (has_received_ && head_.method->shape != Method::Shape::kBothStreams) return;
-  input_progress_.bytes += bytes.size();
-  if (input_.size() == 0 || input_progress_.bytes >= kRequestStepBytes) {
-    input_progress_.restart(now());
-  }
   input_.feed(bytes);
   account();
   memory_.advance(bytes.size());
-  if (input_.size() > kSmallRequestBytes && !reserved_ && !load_.has_room_for_request()) {
+  if (input_.size() > kSmallRequestBytes && !sender_.has_turn() && !load_.has_room_for_request()) {
     cancel(kTooManyRequests);
   }
 }
@@ -141,6 +138,7 @@ rpc::Task<bool> GrpcCall::receive(Message& request) {
     co_await input_changed_.wait();
     status = ask_for_message();
   }
+  finish_receiving();
   if (status.ok() && input_.front_is_compressed()) {
     // A few bytes can take milliseconds to inflate, so a connection's messages take turns.
     const rpc::FifoMutex::Guard turn = co_await load_.inflating.lock();
@@ -172,9 +170,8 @@ CallStatus GrpcCall::ask_for_message() {
     return input_.size() == 0 ? CallStatus() : CallStatus{Code::kInternal, "unexpected EOF"};
   }
   if (wanted > Http2Session::kInitialWindowBytes) {
-    const bool must_give_way = !load_.logged_in && load_.server.large_requests.contended();
-    if (must_give_way) return kTooManyRequests;
     const bool has_turn = reserve(wanted);
+    if (!has_turn && !load_.logged_in) return kTooManyRequests;
     account();
     if (!has_turn) return {};
   }
@@ -185,14 +182,12 @@ CallStatus GrpcCall::ask_for_message() {
 }
 
 bool GrpcCall::reserve(std::size_t bytes) {
-  if (reserved_) return true;
   if (!connection_permit_) connection_permit_.emplace(load_.large_requests, bytes, input_changed_);
   if (!connection_permit_->granted()) return false;
-  if (!server_permit_) server_permit_.emplace(load_.server.large_requests, bytes, input_changed_);
-  if (!server_permit_->granted()) return false;
-  reserved_ = true;
+  // The first window counts as received: waiting for it would delay the second.
+  const std::size_t received = std::max(input_.size(), Http2Session::kInitialWindowBytes);
+  if (!sender_.admit({.bytes = bytes, .received = received})) return false;
   input_.reserve_front();
-  input_progress_.restart(now());
   return true;
 }
 
@@ -210,7 +205,6 @@ CallStatus GrpcCall::take_message(Message& request) {
   has_received_ = true;
   input_.pop();
   if (head_.method->shape != Method::Shape::kBothStreams) input_.clear();
-  input_progress_.restart(now());
   const std::size_t before = share_.request_bytes;
   account();
   // Parsing can multiply the size.
@@ -221,21 +215,14 @@ CallStatus GrpcCall::take_message(Message& request) {
 
 void GrpcCall::release_message() {
   served_bytes_ = 0;
-  release_permits();
+  finish_receiving();
+  turn_.reset();
   account();
 }
 
-void GrpcCall::release_permits() {
-  reserved_ = false;
-  server_permit_.reset();
+void GrpcCall::finish_receiving() {
+  turn_ = sender_.finish();
   connection_permit_.reset();
-}
-
-void GrpcCall::drop_if_request_stalled() {
-  if (!reserved_ || now() - input_progress_.since < frontend::MemoryBudget::kStallTime) return;
-  // A campaign, for one, may keep its message for days.
-  if (served_bytes_ > 0) return release_permits();
-  cancel(kTooManyRequests);
 }
 
 // ---------------------------------------------------------------------------------------------

@@ -45,17 +45,8 @@ class GrpcCall final : public Call, public Http2Session::Request {
   // Ends a stream that would not end by itself.
   void end_if_endless();
   void on_no_leader();
-  // Ends the call if it has the turn for a large request, but does not send it.
-  void drop_if_request_stalled();
 
  private:
-  // When the request last began, or moved by a step.
-  struct Progress {
-    void restart(kj::TimePoint now) { *this = {now, 0}; }
-    kj::TimePoint since = kj::origin<kj::TimePoint>();
-    std::size_t bytes = 0;
-  };
-
   rpc::Task<bool> receive(Message& request) override;
   void send(const Message& response) override;
   void send_joined(std::vector<std::string> parts, const Message& last) override;
@@ -74,7 +65,7 @@ class GrpcCall final : public Call, public Http2Session::Request {
   bool reserve(std::size_t bytes);
   CallStatus take_message(Message& request);
   void release_message();
-  void release_permits();
+  void finish_receiving();
   void end(CallStatus status);
   void count_start();
   void count_end();
@@ -98,12 +89,11 @@ class GrpcCall final : public Call, public Http2Session::Request {
   bool input_ended_ = false;
   bool has_received_ = false;     // the handler has taken a message
   std::size_t served_bytes_ = 0;  // of the message that the handler has
-  Progress input_progress_;
   rpc::Signal input_changed_;
-  // For a large message, from its prefix until it has been served.
+  // For a large message, from its prefix until it has arrived.
   std::optional<rpc::ByteSemaphore::Permit> connection_permit_;
-  std::optional<rpc::ByteSemaphore::Permit> server_permit_;
-  bool reserved_ = false;  // both are granted, and the window is open
+  frontend::RequestQueue::Sender sender_;
+  frontend::RequestQueue::Turn turn_;  // of the message that the handler has
 
   MessageWriter output_;
   bool responding_ = false;  // the headers are queued, and a body follows

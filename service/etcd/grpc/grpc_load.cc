@@ -13,19 +13,15 @@ constexpr std::size_t kBacklogBytesMax = 4 * limits::kMiB;
 // A response counts for no more than this, so that a huge one does not hold up small reads.
 constexpr std::size_t kBacklogBytesPerCallMax = 1 * limits::kMiB;
 
-// Large requests in progress. Far below what the leader's log accepts uncommitted, so that a burst
-// of large writes waits here instead of failing there.
+// One connection must not take all turns.
 std::size_t large_request_bytes_max(const frontend::MemoryBudget& memory) {
-  return std::min(32 * limits::kMiB, memory.bytes_max() / 4);
+  return std::min(8 * limits::kMiB, memory.bytes_max() / 16);
 }
 
 }  // namespace
 
 ServerLoad::ServerLoad(const frontend::MemoryBudget& budget, std::size_t calls_limit)
-    : memory(budget),
-      calls_max(calls_limit),
-      large_requests(large_request_bytes_max(budget)),
-      ended(all_methods().size() + 1) {
+    : memory(budget), calls_max(calls_limit), ended(all_methods().size() + 1) {
   traffic.methods.resize(all_methods().size());
 }
 
@@ -40,7 +36,7 @@ void ServerLoad::count_end(const Method* method, Code code) {
 }
 
 ConnectionLoad::ConnectionLoad(ServerLoad& all)
-    : server(all), large_requests(large_request_bytes_max(all.memory) / 4) {}
+    : server(all), large_requests(large_request_bytes_max(all.memory)) {}
 
 bool ConnectionLoad::has_room_for_call(const Method& method) const {
   // At the limit of streams, a client queues its calls without an error. So long-lived calls stop
@@ -57,8 +53,8 @@ bool ConnectionLoad::has_room_for_request() const {
   return server.memory.has_room() || request_bytes_ <= server.memory.bytes_max() / 32;
 }
 
-bool ConnectionLoad::has_queued_requests() const {
-  return large_requests.contended() || server.large_requests.contended();
+bool ConnectionLoad::holds_one_window() const {
+  return request_bytes_ <= Http2Session::kInitialWindowBytes * 3 / 2;
 }
 
 void ConnectionLoad::update(Share& share, Holding now) {

@@ -33,7 +33,6 @@ struct ServerLoad {
   std::size_t calls = 0;
   std::size_t request_bytes = 0;  // this and the next are only reported
   std::size_t response_bytes = 0;
-  rpc::ByteSemaphore large_requests;
   // A row for each of all_methods(), and a last one for unknown methods.
   std::vector<std::array<std::uint64_t, static_cast<std::size_t>(Code::kUnauthenticated) + 1>>
       ended;
@@ -50,8 +49,8 @@ class ConnectionLoad final {
   bool has_room_for_call(const Method& method) const;
   // Without room in the budget, only light connections may add requests.
   bool has_room_for_request() const;
-  // Whether large requests are queued, so that stalled ones must give up their turn.
-  bool has_queued_requests() const;
+  // Whether its requests take so little that they are part of a connection's fixed cost.
+  bool holds_one_window() const;
 
   // What one call holds.
   struct Share {
@@ -71,7 +70,7 @@ class ConnectionLoad final {
   kj::Maybe<kj::Promise<void>> backlog();
 
   ServerLoad& server;
-  rpc::ByteSemaphore large_requests;  // taken before the server's
+  rpc::ByteSemaphore large_requests;  // those that are arriving or in the RequestQueue
   rpc::FifoMutex inflating;
   bool logged_in = false;
   std::size_t calls = 0;

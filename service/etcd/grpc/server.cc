@@ -59,8 +59,6 @@ class GrpcConnection final : private Http2Session::Owner {
   void check_deadlines() {
     check_login();
     session_.check_deadlines();
-    if (!load_->has_queued_requests()) return;
-    for (auto& [stream, call] : calls_) call.drop_if_request_stalled();
   }
 
  private:

@@ -88,11 +88,8 @@ TEST_F(Budget, Eviction_MayDestroyOtherShares) {
   EXPECT_EQ(budget_.bytes(), 0U);
 }
 
-TEST_F(Budget, LargeRequests_NeedRoom_ButSmallOnesDoNot) {
+TEST_F(Budget, Room_Returns_WhenAShareEnds) {
   Held large = hold('l', 33);
-  MemoryBudget::Share request(budget_);
-  EXPECT_FALSE(request.admit(MemoryBudget::kSmallBytes + 1));
-  EXPECT_TRUE(request.admit(MemoryBudget::kSmallBytes));
   kj::Promise<void> room = budget_.room().orDefault(kj::Promise<void>(kj::READY_NOW));
   EXPECT_FALSE(room.poll(scope_));
   large.reset();

@@ -551,14 +551,20 @@ rpc::Task<Status> write_locally(Context& api, Flow& flow, Request& request, Inst
   co_return Status::success();
 }
 
+// The other members can commit without this one. Unless its clients' large writes wait for it, it
+// falls further and further behind, and ends its watches for want of a read barrier.
+constexpr std::size_t kPacedWriteBytes = 64 * limits::kKiB;
+constexpr Duration kPacingMax = seconds(1);
+
 using ForwardedWrite = capnp::Request<schema::Kv::WriteParams, schema::Kv::WriteResults>;
 
 Result<ForwardedWrite> make_forwarded_write(Request& request, schema::Forward::Client& leader,
-                                            bool& may_queue) {
+                                            bool& may_queue, bool& is_paced) {
   try {
     const auto params = request.params();
-    ForwardedWrite forwarded =
-        leader.writeRequest(params.totalSize() + request.origin().totalSize());
+    const capnp::MessageSize size = params.totalSize();
+    is_paced = size.wordCount * sizeof(capnp::word) > kPacedWriteBytes;
+    ForwardedWrite forwarded = leader.writeRequest(size + request.origin().totalSize());
     forwarded.setOrigin(request.origin());
     forwarded.setWrites(params.getWrites());
     for (const auto write : params.getWrites()) may_queue = may_queue || may_be_bulk(write);
@@ -603,7 +609,8 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, Request& request,
   auto in_order = co_await std::move(ordering);
   if (!in_order) co_return in_order.error();
   bool may_queue = false;
-  Result<ForwardedWrite> forwarded = make_forwarded_write(request, leader, may_queue);
+  bool is_paced = false;
+  Result<ForwardedWrite> forwarded = make_forwarded_write(request, leader, may_queue, is_paced);
   if (!forwarded) co_return forwarded.error();
   if (api.deps.state.level() < kFeatureLevel) {
     auto checking = check_leader_level(api, *forwarded, leader, deadline);
@@ -620,6 +627,13 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, Request& request,
     auto out = request.call().getResults(response.totalSize());
     out.setHeader(response.getHeader());
     out.setResults(response.getResults());
+    if (is_paced) {
+      in_order->reset();
+      const Instant now = api.deps.clock.now();
+      auto applying = api.deps.applier.reached(Revision(response.getHeader().getRevision()),
+                                               now + std::min(kPacingMax, (deadline - now) / 2));
+      co_await applying.ignoreResult();
+    }
     co_return Status::success();
   } catch (const kj::Exception& exception) {
     co_return rpc_failure(exception);

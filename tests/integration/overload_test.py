@@ -11,6 +11,7 @@ import ssl
 import struct
 import subprocess
 import sys
+import threading
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -28,6 +29,7 @@ import raw_client as zk  # noqa: E402
 SCALE = int(os.environ.get("COORD_LARGE_SCALE", 1))
 CLIENTS = 100 * SCALE
 TTL = 4 if SCALE > 1 else 30  # seconds; the short one needs a machine that is not busy otherwise
+HANDSHAKES = threading.Semaphore(CLIENTS if SCALE > 1 else 4)  # likewise: a member allows 5 s for each
 VALUE = bytes(MIB - 100)
 WINDOW_UPDATE = 8
 
@@ -115,7 +117,8 @@ class Overload(unittest.TestCase):
         self.member = self.cluster.follower() if SCALE > 1 else self.cluster.members[0]
 
     def begin(self, protocol, encrypted=False):
-        client = protocol(self.member, self.tls if encrypted else None)
+        with HANDSHAKES if encrypted else contextlib.nullcontext():
+            client = protocol(self.member, self.tls if encrypted else None)
         self.addCleanup(client.socket.close)
         client.socket.settimeout(120)
         client.socket.sendall(client.request[:START])

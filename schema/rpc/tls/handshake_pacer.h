@@ -78,7 +78,9 @@ class HandshakePacer final : private kj::TaskSet::ErrorHandler {
   void rest() {
     resting_ = true;
     const Duration delay = std::min(3 * std::exchange(spent_, {}), kRestMax);
-    rests_.add(timer_.afterDelay(to_kj(delay)).then([this] {
+    rests_.add(timer_.afterDelay(to_kj(delay)).then([this, due = clock_() + delay] {
+      // With one slice in each long turn of a busy loop, a crowd's handshakes would time out.
+      spent_ = -std::clamp<Duration>(clock_() - due, {}, kRestMax) / 3;
       resting_ = false;
       run();
     }));
@@ -90,7 +92,7 @@ class HandshakePacer final : private kj::TaskSet::ErrorHandler {
   const std::function<Instant()> clock_;
   Queue begun_;
   Queue new_;
-  Duration spent_{0};  // since the last rest
+  Duration spent_{0};  // since the last rest, less a credit if that ended late
   bool resting_ = false;
   kj::TaskSet rests_;
 };

@@ -360,6 +360,12 @@ TEST(HandshakePacer, RestsBetweenSteps_AndPrefersBegunThenNewHandshakes) {
   EXPECT_EQ(advance(3), "aRc");
   EXPECT_EQ(advance(3), "aRcb");
   EXPECT_EQ(advance(3), "aRcb");
+
+  // A turn of the loop that ends 9 ms late earns 3 ms more.
+  for (int i = 0; i < 9; ++i) steps.push_back(pacer.begin(step('l')));
+  order.clear();
+  clock += milliseconds(12);
+  EXPECT_EQ(advance(12), "llll");
 }
 
 }  // namespace

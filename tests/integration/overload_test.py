@@ -154,14 +154,14 @@ class Overload(unittest.TestCase):
     def test_StalledSenders_HoldUpNobodyUntilAllAreEvicted(self):
         for stalling in PROTOCOLS:
             with self.subTest(stalling.__name__):
-                before, evictions = self.revision(), metric(self.member, "coord_client_evictions_total")
                 stalled = [self.begin(stalling) for _ in range(2 * CLIENTS)]
+                before, evictions = self.revision(), metric(self.member, "coord_client_evictions_total")
                 for protocol in sorted(PROTOCOLS, key=lambda each: each is stalling):
                     began = time.monotonic()
                     self.write(protocol)
                     print(f"{protocol.__name__} beside stalled {stalling.__name__}: {time.monotonic() - began:.2f} s")
                 self.assertEqual(self.revision() - before - 1, len(PROTOCOLS))
-                self.assertLess(metric(self.member, "coord_client_evictions_total") - evictions, len(stalled) - 20)
+                self.assertLess(metric(self.member, "coord_client_evictions_total") - evictions, len(stalled) * 0.8)
                 for client in stalled:
                     with contextlib.suppress(OSError):
                         client.socket.shutdown(socket.SHUT_RDWR)

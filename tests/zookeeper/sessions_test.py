@@ -132,9 +132,10 @@ class Sessions(unittest.TestCase):
         self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
         large = zk.exists("/" + "x" * 7_000_000)
         packet = zk.buffer(zk.int32(1, large.opcode) + large.body)
-        senders = [self.connect() for _ in range(4)]
-        for sender in senders:
-            sender.socket.sendall(packet[:70_000])
+        senders = []
+        for _ in range(4):
+            senders.append(self.connect())
+            senders[-1].socket.sendall(packet[:70_000])
         client = self.connect(timeout_ms=6000)
         client.socket.sendall(packet[:70_000])
         for pair in senders[:2], senders[2:]:  # two have a turn at a time, for 3.5 s

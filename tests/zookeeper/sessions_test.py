@@ -6,7 +6,6 @@ import signal
 import socket
 import time
 import unittest
-from concurrent.futures import ThreadPoolExecutor
 
 import raw_client as zk
 from harness import eventually

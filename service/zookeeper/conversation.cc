@@ -175,7 +175,8 @@ rpc::Task<void> Conversation::await_turn() {
   auto pause = shared_.timer().afterDelay(to_kj(session_.patience() / 4));
   pause = pause.exclusiveJoin(input_room_.wait());
   co_await kj::mv(pause);
-  if (shared_.now() - last_sent_ < session_.patience()) co_return;
+  // Early enough that the client still has time to send the packet.
+  if (shared_.now() - last_sent_ < session_.patience() / 2) co_return;
   pings_ = std::max<std::size_t>(pings_, 1);
   answer_pings();
 }

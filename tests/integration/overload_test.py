@@ -29,7 +29,7 @@ import raw_client as zk  # noqa: E402
 SCALE = int(os.environ.get("COORD_LARGE_SCALE", 1))
 CLIENTS = 100 * SCALE
 TTL = 4 if SCALE > 1 else 30  # seconds; the short one needs a machine that is not busy otherwise
-HANDSHAKES = threading.Semaphore(CLIENTS if SCALE > 1 else 4)  # likewise: a member allows 5 s for each
+HANDSHAKES = threading.Semaphore(CLIENTS if SCALE > 1 else 1)  # likewise: a member allows 5 s for each
 VALUE = bytes(MIB - 100)
 WINDOW_UPDATE = 8
 
@@ -92,8 +92,8 @@ class ZooKeeper(zk.Client):
         self.pending.append((1, self.write.opcode))
 
     def finish(self, rest):
-        self.socket.sendall(rest)
-        self.socket.settimeout(TTL * 2 / 3)  # as ZooKeeper's clients
+        self.socket.sendall(rest + zk.buffer(zk.int32(zk.PING.xid, zk.PING.opcode)))
+        self.socket.settimeout(TTL * 2 / 3)  # both as ZooKeeper's clients
         assert self.reply().error == 0
 
 

@@ -30,6 +30,7 @@ coord_library(
     target_configuration.cc
     tree/hub.cc
     tree/reads.cc
+    tree/sweeper.cc
     tree/watch_table.cc
     validate.cc
     watch_permits.cc

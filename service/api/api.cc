@@ -135,6 +135,7 @@ void Api::shut_down() {
   context_->leader.shut_down();
   context_->levels.shut_down();
   context_->finisher.shut_down();
+  context_->tree->sweeper().shut_down();
   context_->barrier.shut_down();
   context_->locks.shut_down();
   context_->deps.applier.shut_down();

@@ -120,6 +120,7 @@ void Context::on_fact(const raft::Fact& fact) {
   leader.on_fact(fact);
   levels.on_fact(fact);
   finisher.on_fact(fact);
+  tree->sweeper().on_fact(fact);
   succession.on_fact(fact);
   drain.on_fact(fact);
 }

@@ -65,6 +65,7 @@ struct Validated {
   std::vector<PrefixQuotas::Reservation> reservations;
   // A write to the tree must be sent again. The later ones wait too, or the state would refuse it.
   Status postponed;
+  bool may_free_nodes = false;  // one of the valid writes may make room in a quota on the tree
 };
 
 // Whether a write uses more space than it frees. Sessions are exempt: a client needs one even to
@@ -124,6 +125,13 @@ bool deletes_many(schema::Txn::Reader txn) {
 bool only_deletes(schema::Write::Reader write) {
   return write.isDelete() || (write.isTree() && !adds_data(write));
 }
+bool may_free_nodes(schema::Write::Reader write) {
+  if (!write.isTree()) return false;
+  for (const auto operation : write.getTree()) {
+    if (operation.getKind() != schema::TreeOperation::Kind::CREATE) return true;
+  }
+  return false;
+}
 bool may_delete_many(schema::Write::Reader write) {
   if (write.isTree()) return only_deletes(write);
   if (write.isDelete()) return !write.getDelete().getRange().isSingle();
@@ -165,6 +173,11 @@ Status check_room(Context& api, const SpaceStatus& space_status, schema::Write::
   if (status.ok()) {
     auto reserved = api.prefix_quotas.reserve(write);
     if (!reserved) status = reserved.error();
+    if (!reserved && validated.may_free_nodes) {
+      Error error = make_error(ErrorCode::kOverloaded, "an earlier write may make room in a quota");
+      error.retry_after = milliseconds(1);
+      status = error;
+    }
     if (reserved && *reserved) validated.reservations.push_back(std::move(*reserved));
   }
   if (!status.ok() &&
@@ -219,6 +232,7 @@ Result<Validated> validate_writes(Context& api, Request& request) {
         validated.refused.push_back({i, status.error()});
       } else {
         validated.valid.push_back(writes[i]);
+        validated.may_free_nodes = validated.may_free_nodes || may_free_nodes(writes[i]);
       }
     }
     return validated;

@@ -1,5 +1,7 @@
 #include "service/frontend/connection.h"
 
+#include <poll.h>
+
 #include <array>
 #include <utility>
 
@@ -63,6 +65,12 @@ bool Connection::is_input_paused() const {
 kj::Promise<void> Connection::when_input_ends() {
   if (input_ended_) return kj::READY_NOW;
   return ended_.wait();
+}
+
+bool Connection::has_client_closed() const {
+  if (input_ended_ || socket_ == nullptr) return input_ended_;
+  pollfd state{.fd = socket_->getFd().orDefault(-1), .events = POLLRDHUP, .revents = 0};
+  return ::poll(&state, 1, 0) > 0;
 }
 
 rpc::Task<void> Connection::write(std::string_view head, std::string_view body) {

@@ -68,6 +68,8 @@ class Connection final {
   bool is_input_paused() const;
   // Resolves when the client has closed its side. It may still be reading.
   kj::Promise<void> when_input_ends();
+  // Whether it has done so, even behind input that the socket still holds.
+  bool has_client_closed() const;
 
   // Resolves when little output is left unsent. Throws if the client is gone. One write at a time.
   rpc::Task<void> write(std::string_view head, std::string_view body = {});

@@ -51,19 +51,16 @@ std::optional<std::uint64_t> count_descriptors(std::uint64_t slots) {
       std::ranges::count_if(all, [](const pollfd& one) { return (one.revents & POLLNVAL) == 0; }));
 }
 
-void add_descriptors(Exposition& out, const std::string& status) {
-  rlimit limit = {};
-  if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
-  out.gauge("process_max_fds", "Limit on open file descriptors.", limit.rlim_cur);
-  const auto slots = status_field(status, "\nFDSize:");
-  if (!slots) return;
-  // poll() rejects more entries than the limit.
-  if (const auto open = count_descriptors(std::min<std::uint64_t>(*slots, limit.rlim_cur))) {
-    out.gauge("process_open_fds", "Open file descriptors.", *open);
-  }
-}
-
 }  // namespace
+
+Descriptors descriptors() {
+  rlimit limit = {};
+  if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return {};
+  const auto slots = status_field(read_status(), "\nFDSize:");
+  if (!slots) return {.max = limit.rlim_cur};
+  // poll() rejects more entries than the limit.
+  return {count_descriptors(std::min<std::uint64_t>(*slots, limit.rlim_cur)), limit.rlim_cur};
+}
 
 std::optional<std::uint64_t> resident_bytes() {
   const auto kib = status_field(read_status(), "\nVmRSS:");
@@ -88,7 +85,9 @@ void add_process_metrics(Exposition& out) {
   if (const auto threads = status_field(status, "\nThreads:")) {
     out.gauge("process_threads", "Threads of the process.", *threads);
   }
-  add_descriptors(out, status);
+  const auto [open, max] = descriptors();
+  if (max) out.gauge("process_max_fds", "Limit on open file descriptors.", *max);
+  if (open) out.gauge("process_open_fds", "Open file descriptors.", *open);
 }
 
 }  // namespace coord::service::metrics

@@ -14,4 +14,10 @@ void add_process_metrics(Exposition& out);
 
 std::optional<std::uint64_t> resident_bytes();
 
+struct Descriptors {
+  std::optional<std::uint64_t> open = {};
+  std::optional<std::uint64_t> max = {};
+};
+Descriptors descriptors();
+
 }  // namespace coord::service::metrics

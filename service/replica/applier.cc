@@ -119,6 +119,7 @@ kj::Promise<Result<CommandResults>> Applier::commit(Bytes command, Instant deadl
     return Answer(
         make_error(ErrorCode::kNotLeader, "the leader changed while the write was queued"));
   }
+  if (observer_) observer_(command);
   Result<raft::LogId> id = node_->propose(std::move(command));
   if (!id) return Answer(std::move(id).error());
   return settled(*id, deadline);

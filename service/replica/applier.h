@@ -40,6 +40,8 @@ class Applier final : public raft::StateMachine, public Committer {
   void attach(raft::Node& node) { node_ = &node; }
   // Called after every batch of entries, when the state may be read again.
   void after_apply(std::function<void()> hook) { hooks_.push_back(std::move(hook)); }
+  // Called with each command before it is proposed. Null ends that.
+  void observe_proposals(std::function<void(const Bytes&)> hook) { observer_ = std::move(hook); }
 
   // Pauses applying while `busy` returns true.
   void wait_while(std::function<bool()> busy) { busy_ = std::move(busy); }
@@ -97,6 +99,7 @@ class Applier final : public raft::StateMachine, public Committer {
   std::pair<Term, bool> clock_epoch_;
   raft::Node* node_ = nullptr;
   std::vector<std::function<void()>> hooks_;
+  std::function<void(const Bytes&)> observer_;
   std::function<bool()> busy_;
   std::uint32_t delete_bytes_max_ = 0;
   std::map<ProposalKey, Pending> pending_;

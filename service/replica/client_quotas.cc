@@ -113,10 +113,11 @@ Result<ClientQuotas::UniqueSlot> ClientQuotas::add_watch(const std::string& clie
 }
 
 Result<ClientQuotas::OwnSlot> ClientQuotas::add_own(const std::shared_ptr<Slots>& slots,
-                                                    const std::string& client) {
+                                                    const std::string& client,
+                                                    std::uint64_t factor) {
   const auto own = slots->by_client.find(client);
   if (slots->each.limit != 0 && own != slots->by_client.end() &&
-      own->second.used >= slots->each.limit) {
+      own->second.used / factor >= slots->each.limit) {
     ++slots->each.refused;
     return quota_refusal(
         make_error(ErrorCode::kOverloaded, "{} has reached its limit of {} {} to this member ({})",

@@ -51,7 +51,10 @@ class ClientQuotas final {
 
   Result<Slot> add_connection(const std::string& client);
   Result<UniqueSlot> add_watch(const std::string& client);
-  Result<OwnSlot> add_own_watch(const std::string& client) { return add_own(watches_, client); }
+  // Admits `factor` times the limit.
+  Result<OwnSlot> add_own_watch(const std::string& client, std::uint64_t factor) {
+    return add_own(watches_, client, factor);
+  }
   // A client may burst one second's worth of operations. A call is admitted whole if at least one
   // operation is left, and the client then waits until the debt is paid, so that no batch is too
   // large. `address` is the client's HOST:PORT.
@@ -63,7 +66,8 @@ class ClientQuotas final {
  private:
   struct Slots;
   static Result<UniqueSlot> add(const std::shared_ptr<Slots>& slots, const std::string& client);
-  static Result<OwnSlot> add_own(const std::shared_ptr<Slots>& slots, const std::string& client);
+  static Result<OwnSlot> add_own(const std::shared_ptr<Slots>& slots, const std::string& client,
+                                 std::uint64_t factor = 1);
   // The quota of one user, host, connection, or program at a host.
   struct OwnRate {
     QuotaUsage shown;  // without `used`

@@ -5,14 +5,12 @@
 #include <variant>
 
 #include "service/replica/commands.h"
-#include "service/state/tree/nodes.h"
 
 namespace coord::service {
 
 void DeleteFinisher::on_fact(const raft::Fact& fact) {
   if (std::holds_alternative<raft::LeadershipConfirmed>(fact)) {
     running_ = run();
-    sweeping_ = sweep_nodes();
   } else if (std::holds_alternative<raft::SteppedDown>(fact) ||
              std::holds_alternative<raft::BecameFollower>(fact)) {
     shut_down();
@@ -21,7 +19,6 @@ void DeleteFinisher::on_fact(const raft::Fact& fact) {
 
 void DeleteFinisher::shut_down() {
   running_.reset();
-  sweeping_.reset();
 }
 
 bool DeleteFinisher::has_room() {
@@ -93,18 +90,6 @@ rpc::Task<void> DeleteFinisher::run() {
       }
     }
     seen = std::move(now);
-  }
-}
-
-rpc::Task<void> DeleteFinisher::sweep_nodes() {
-  while (true) {
-    co_await clock_.timer.afterDelay(to_kj(kSweepInterval));
-    while (state_.nodes().due_ms().value_or(UINT64_MAX) <= clock_.wall_ms()) {
-      auto committing =
-          commit(encode_sweep_nodes(committer_.stamp()), clock_.now() + kSweepInterval);
-      const auto result = co_await kj::mv(committing);
-      if (!result.ok() || result->failure) break;
-    }
   }
 }
 

@@ -1,7 +1,7 @@
 // Proposes the batches of large deletes (service/state/removals.h), and finishes those that no
 // request is driving: the keys of ended leases, and deletes that clients started under an earlier
 // leader. A batch adds to the history before compaction frees anything, so on a short disk the two
-// take turns. Also proposes the deletion of the tree's containers and nodes with a TTL.
+// take turns.
 //
 // Loop thread.
 #pragma once
@@ -23,9 +23,6 @@ class DeleteFinisher {
  public:
   // A delete is taken over after this long without progress.
   static constexpr milliseconds kInterval{500};
-
-  // An emptied container lives until the next sweep, and its client may be about to use it again.
-  static constexpr seconds kSweepInterval{2};
 
   // An entry with fewer deletes counts as small.
   static constexpr std::size_t kManyKeys = 16;
@@ -56,7 +53,6 @@ class DeleteFinisher {
   enum class Size : std::uint8_t { kSmall, kLarge };
   rpc::Task<Status> wait(Size size, Instant deadline);
   rpc::Task<void> run();
-  rpc::Task<void> sweep_nodes();
   rpc::Task<void> finish(Unfinished removal);
 
   const State& state_;
@@ -69,8 +65,7 @@ class DeleteFinisher {
   // The size of the history at a recent time, since when the free space may not have been polled.
   Instant sampled_at_{};
   std::uint64_t history_bytes_ = 0;
-  std::optional<rpc::Task<void>> running_;  // both while this member leads
-  std::optional<rpc::Task<void>> sweeping_;
+  std::optional<rpc::Task<void>> running_;  // while this member leads
 };
 
 }  // namespace coord::service

@@ -41,6 +41,7 @@ struct TreeLimits {
   // If they conflict, the maximum wins.
   std::uint32_t session_timeout_min_ms = 4'000;
   std::uint32_t session_timeout_max_ms = 40'000;
+  std::uint32_t container_keep_ms = 60'000;  // after its last child was deleted
 };
 
 // Limits on one request. Checked where a request enters and where a write is proposed, but never

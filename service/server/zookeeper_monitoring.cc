@@ -1,5 +1,7 @@
 #include "service/server/zookeeper_monitoring.h"
 
+#include <algorithm>
+#include <cmath>
 #include <utility>
 
 #include "schema/rpc/net/socket_address.h"
@@ -7,6 +9,7 @@
 #include "service/api/activity/client_activity.h"
 #include "service/api/target_configuration.h"
 #include "service/api/tree/hub.h"
+#include "service/metrics/process.h"
 
 namespace coord::service {
 
@@ -42,6 +45,7 @@ void add_zookeeper_metrics(metrics::Exposition& out, const Monitoring::Dependenc
 MemberWords::MemberWords(Monitoring::Dependencies member, const ServerConfig& config)
     : member_(std::move(member)),
       port_(zookeeper_port(config)),
+      data_directory_(config.data_dir.string()),
       words_(member_.api.endpoint(), member_.zookeeper, *this) {}
 
 rpc::Task<Result<bool>> MemberWords::admit(const ClientPeer& peer, std::string_view word,
@@ -75,7 +79,19 @@ MemberWords::Facts MemberWords::facts() const {
               .uptime = std::chrono::duration_cast<milliseconds>(member_.clock.now() - started_),
               .state_bytes = member_.store.stats().disk.file_bytes,
               .host_connections_max = limits.clients.client_connections,
-              .limits = limits.tree};
+              .limits = limits.tree,
+              .data_directory = data_directory_,
+              .log_bytes = member_.log.stats().disk_bytes,
+              .members_version = core.configuration_index.value()};
+  for (const MemberId id : core.configuration.members()) {
+    const MemberRecord record = member_.api.context().member(id);
+    const auto& addresses = core.configuration.addresses;
+    facts.members.push_back(
+        {.id = id.value(),
+         .peer_address = addresses.contains(id) ? addresses.at(id) : record.peer_address,
+         .client_address = record.client_address,
+         .votes = core.configuration.is_voter(id)});
+  }
   if (core.role != raft::RoleName::kLeader) return facts;
   facts.mode = core.configuration.members().size() == 1 ? "standalone" : "leader";
   for (const auto& [peer, progress] : core.peers) {
@@ -85,6 +101,32 @@ MemberWords::Facts MemberWords::facts() const {
     ++(is_learner(core.configuration, peer) ? facts.synced_learners : facts.synced_voters);
   }
   return facts;
+}
+
+MemberWords::Figures MemberWords::figures() const {
+  Figures figures;
+  const auto add = [&figures](const std::string& name, auto value) {
+    figures.emplace_back(name, static_cast<double>(value));
+  };
+  const auto add_times = [&add](const std::string& name, const DurationHistogram& times) {
+    const double sum_ms = 1000 * times.sum.count();
+    const double mean_ms = sum_ms / std::max(1.0, static_cast<double>(times.count));
+    add("avg_" + name, std::round(1000 * mean_ms) / 1000);
+    add("cnt_" + name, times.count);
+    add("sum_" + name, std::round(sum_ms));
+  };
+  const auto [open, max] = metrics::descriptors();
+  if (open) add("open_file_descriptor_count", *open);
+  if (max) add("max_file_descriptor_count", *max);
+  add_times("fsynctime", member_.log.sync_durations());
+  add_times("snapshottime", member_.store.checkpoint_durations());
+  const Context& api = member_.api.context();
+  add("auth_failed_count", api.gate.stats().failed_logins);
+  add("connection_rejected", member_.clients.stats().totals.refused);
+  add("looking_count", member_.node.counts().leader_changes);
+  add("snap_count", member_.node.counts().snapshots_needed);
+  if (member_.node.leader() == api.options.self) add("pending_syncs", api.barrier.waiting());
+  return figures;
 }
 
 std::vector<MemberWords::Lease> MemberWords::leases(std::uint64_t after, std::size_t max) const {
@@ -107,8 +149,8 @@ std::vector<std::string> MemberWords::ephemerals(std::uint64_t session, std::str
 }
 
 void MemberWords::visit_watches(const WatchVisitor& visit) const {
-  member_.api.context().tree->visit_watches([&visit](std::string_view path, const Caller& caller) {
-    return visit(path, caller.address);
+  member_.api.context().tree->visit_watches(0, [&visit](const TreeHub::WatchView& watch) {
+    return visit(watch.path, watch.caller.address);
   });
 }
 

@@ -27,6 +27,7 @@ class MemberWords final : private zookeeper::WordSource {
   rpc::Task<Result<bool>> admit(const ClientPeer& peer, std::string_view word,
                                 Access access) override;
   Facts facts() const override;
+  Figures figures() const override;
   std::vector<Lease> leases(std::uint64_t after, std::size_t max) const override;
   std::vector<std::string> ephemerals(std::uint64_t session, std::string_view after,
                                       std::size_t max) const override;
@@ -34,6 +35,7 @@ class MemberWords final : private zookeeper::WordSource {
 
   const Monitoring::Dependencies member_;
   const std::uint16_t port_;
+  const std::string data_directory_;
   const Instant started_ = member_.clock.now();
   zookeeper::Words words_;
 };

@@ -12,7 +12,6 @@ namespace coord::service::zookeeper {
 namespace {
 
 constexpr std::size_t kLengthBytes = 4;
-constexpr Op kSaslOp{102};
 // The services accept a call of this weight whatever the packet limit is.
 constexpr std::size_t kBatchWeightMax = limits::kMiB;
 // Input is read ahead for the batch in flight and the next one.
@@ -52,9 +51,10 @@ rpc::Task<void> Conversation::run(Handshake asked) {
   const bool is_new = asked.session == 0;
   auto abandoned = connection_.when_input_ends().then([this, is_new]() -> kj::Promise<Status> {
     if (is_new && !connection_.input().empty()) return kj::NEVER_DONE;
-    return Status(make_error(ErrorCode::kConnectionLost, "it left during its handshake"));
+    return Status(left_handshake());
   });
-  auto opening = abandoned.exclusiveJoin(session_.open(asked).promise());
+  const auto has_left = [this] { return connection_.has_client_closed(); };
+  auto opening = abandoned.exclusiveJoin(session_.open(asked, has_left).promise());
   const Status opened = co_await kj::mv(opening);
   if (!opened.ok() && opened.error().code != ErrorCode::kSessionExpired) {
     co_return shared_.warn_of_closing(info_.address, opened.error().message);
@@ -81,6 +81,7 @@ rpc::Task<void> Conversation::run(Handshake asked) {
 }
 
 void Conversation::stop_receiving() {
+  session_.begin_silence();
   receiving_ = false;
   changed_.notify();
 }
@@ -111,7 +112,9 @@ rpc::Task<void> Conversation::receive() {
       co_await kj::mv(waiting);
       if (queue_.empty()) continue;
     } else {
+      session_.begin_silence();
       co_await connection_.await_input();
+      session_.end_silence();
     }
     progressed = shared_.now();
   }
@@ -142,7 +145,7 @@ void Conversation::queue_requests() {
     parsed_ += kLengthBytes + length;
     ++packets;
     if (request->kind == Request::Kind::kPing) {
-      ++pings_;
+      if (pings_++ == 0) first_ping_ = parsed_;
       has_ping = true;
     } else {
       queue_.push_back({*request, parsed_ - request->body.size()});
@@ -207,7 +210,11 @@ Request Conversation::queued(std::size_t index) const {
 rpc::Task<void> Conversation::serve() {
   while (feed_->status().ok() && (receiving_ || !queue_.empty())) {
     // No call is in flight, so every reply that set a watch has been encoded.
-    if (session_.may_send()) queue_events(feed_->revision(), kOutputBytesMax);
+    if (session_.may_send()) {
+      queue_events(feed_->revision(), kOutputBytesMax);
+    } else if (feed_->bytes() > 0) {
+      session_.touch(/*urgent=*/true);
+    }
     if (queue_.empty() || unsent_bytes() > kOutputBytesMax) {
       co_await changed_.wait();
       continue;
@@ -258,10 +265,11 @@ Conversation::Served Conversation::serve_next() {
       break;
   }
   const Op op = queue_.front().request.op;
-  shared_.warn_of_closing(
-      info_.address, op == kSaslOp ? "it uses SASL, which Coord does not serve"
-                                   : fmt::format("operation {} is unknown", static_cast<int>(op)));
-  return answer_first(Code::kUnimplemented);
+  shared_.warn_of_closing(info_.address,
+                          op == Op::kSasl
+                              ? "it uses SASL, which Coord does not serve"
+                              : fmt::format("operation {} is unknown", static_cast<int>(op)));
+  return answer_first(op == Op::kSasl ? Code::kAuthFailed : Code::kUnimplemented);
 }
 
 Conversation::Batch Conversation::next_batch() const {
@@ -275,6 +283,7 @@ Conversation::Batch Conversation::next_batch() const {
     const std::size_t weight = batch.weight + next.request.weight;
     const bool fits = operations <= operations_max && weight <= kBatchWeightMax;
     if (next.request.kind != kind || (batch.count > 0 && !fits)) break;
+    if (follows_ping(next) != follows_ping(queue_.front())) break;
     batch = {.count = batch.count + 1, .weight = weight};
   }
   return batch;
@@ -407,6 +416,8 @@ Conversation::Served Conversation::prepare_replies(Revision newest) {
     session_.touch(/*urgent=*/true);
     co_await changed_.wait();
   }
+  // Old C clients disconnect if a reply overtakes a ping.
+  if (feed_->status().ok() && follows_ping(queue_.front())) queue_pongs();
   co_return feed_->status().ok();
 }
 
@@ -415,7 +426,7 @@ void Conversation::queue_events(Revision up_to, std::size_t bytes_max) {
   for (; unsent_bytes() <= bytes_max; ++count) {
     const std::optional<TreeEvent> event = feed_->take(up_to);
     if (!event) break;
-    encode_event(output_, *event);
+    encode_event(output_, *event, feed_->zxid_base());
   }
   if (count > 0) count_sent(count);
 }
@@ -453,6 +464,10 @@ void Conversation::finish(std::size_t count) {
 void Conversation::answer_pings() {
   if (pings_ == 0 || unsent_bytes() > kOutputBytesMax) return;
   if (!session_.may_send()) return session_.touch(/*urgent=*/true);
+  queue_pongs();
+}
+
+void Conversation::queue_pongs() {
   for (std::size_t i = 0; i < pings_; ++i) encode_pong(output_, info_.last_zxid);
   count_sent(std::exchange(pings_, 0));
   input_room_.notify();

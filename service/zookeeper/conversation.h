@@ -76,6 +76,10 @@ class Conversation final {
   std::int64_t advance_to(Revision revision);
   void finish(std::size_t count);
   void answer_pings();
+  void queue_pongs();
+  bool follows_ping(const Queued& request) const {
+    return pings_ > 0 && first_ping_ < request.position;
+  }
 
   rpc::Task<void> send();
   void count_sent(std::uint64_t packets);
@@ -97,6 +101,7 @@ class Conversation final {
   std::size_t pings_ = 0;      // likewise
   std::size_t reads_max_;      // for a batch; lowered while the service answers only a part
   Instant batch_began_{};
+  std::uint64_t first_ping_ = 0;  // where the oldest of `pings_` ends in the stream
 
   std::string output_;  // not yet handed to the connection
   std::size_t sending_bytes_ = 0;

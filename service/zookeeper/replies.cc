@@ -9,7 +9,7 @@ namespace {
 
 constexpr std::int32_t kEventXid = -1;
 constexpr std::int32_t kPingXid = -2;
-constexpr std::int64_t kEventZxid = -1;
+constexpr std::int64_t kNoZxid = -1;
 constexpr std::int32_t kStateConnected = 3;
 
 Code node_code(NodeError error) {
@@ -122,10 +122,11 @@ void encode_handshake(std::string& out, const Handshake& granted) {
   packet.end_buffer(start);
 }
 
-void encode_event(std::string& out, const TreeEvent& event) {
+void encode_event(std::string& out, const TreeEvent& event, std::uint64_t zxid_base) {
   JuteWriter packet(out);
   const std::size_t start = packet.begin_buffer();
-  packet.int32(kEventXid).int64(kEventZxid).int32(0);
+  const auto zxid = static_cast<std::int64_t>(zxid_base + event.revision.value());
+  packet.int32(kEventXid).int64(event.was_missed ? kNoZxid : zxid).int32(0);
   packet.int32(static_cast<std::int32_t>(event.type)).int32(kStateConnected).string(*event.path);
   packet.end_buffer(start);
 }
@@ -136,7 +137,11 @@ void encode_pong(std::string& out, std::int64_t zxid) {
 }
 
 void Reply::code(Code code) {
-  failed(code, 0);
+  if (request_.op != Op::kSasl) return failed(code, 0);
+  // Java's client ignores the code, and gives up when it finds a null token.
+  const std::size_t start = begin(code);
+  out_.buffer(std::nullopt);
+  out_.end_buffer(start);
 }
 
 void Reply::written(schema::TreeResult::Reader result) {

@@ -47,7 +47,7 @@ struct Identity {
 
 // A timeout of 0 means that the session has expired.
 void encode_handshake(std::string& out, const Handshake& granted);
-void encode_event(std::string& out, const TreeEvent& event);
+void encode_event(std::string& out, const TreeEvent& event, std::uint64_t zxid_base);
 void encode_pong(std::string& out, std::int64_t zxid);
 
 // The reply to one request.

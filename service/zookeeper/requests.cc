@@ -59,6 +59,7 @@ RequestKind kind_of(Op op) {
       return RequestKind::kClose;
     case Op::kReconfig:
       return RequestKind::kReconfig;
+    case Op::kSasl:
     case Op::kError:
       break;
   }

@@ -41,6 +41,7 @@ enum class Op : std::int32_t {
   kMultiRead = 22,
   kAuth = 100,
   kSetWatches = 101,
+  kSasl = 102,
   kGetEphemerals = 103,
   kGetAllChildrenNumber = 104,
   kSetWatches2 = 105,

@@ -110,6 +110,7 @@ rpc::Task<void> Session::call(Needs needs, Attempt& attempt, Called<Results>& ou
     doubted = doubted || error.outcome != Outcome::kNotApplied;
     if (doubted) error.outcome = Outcome::kUnknown;
     out.status = error;
+    if (needs == Needs::kThisMember && !feed_->status().ok()) co_return;
     // These clients have no code for "retry", so they wait for their rate without a limit.
     const bool waited = co_await frontend::await_quota(shared_, error, Instant::max());
     if (waited) {
@@ -196,7 +197,7 @@ std::size_t Session::operations_max() const {
 
 // --- The handshake -------------------------------------------------------------------------------
 
-rpc::Task<Status> Session::open(const Handshake& asked) {
+rpc::Task<Status> Session::open(const Handshake& asked, std::function<bool()> has_left) {
   const Status usable = co_await check_member(asked.last_zxid);
   if (!usable.ok()) co_return usable;
   auto logging_in = logins_.log_in({});
@@ -216,6 +217,7 @@ rpc::Task<Status> Session::open(const Handshake& asked) {
   } else {
     const Status known = co_await check_password();
     if (!known.ok()) co_return known;
+    if (has_left()) co_return left_handshake();
   }
   if (login_ == nullptr || login_->needs_user()) co_return Status::success();
   co_return co_await establish();
@@ -336,8 +338,14 @@ bool Session::add_id(std::string_view scheme, std::string_view id, std::string_v
 }
 
 rpc::Task<void> Session::log_out() {
+  // The client would reconnect forever, and renew its ephemeral nodes each time.
+  if (const Status& fed = feed_->status();
+      !fed.ok() && fed.error().code == ErrorCode::kQuotaExceeded) {
+    // After a failure, its next connection gets here again.
+    [[maybe_unused]] const Result<Revision> closed = co_await close();
+  }
   keeping_token_.reset();
-  return logins_.release();
+  co_await logins_.release();
 }
 
 // --- Renewal -------------------------------------------------------------------------------------
@@ -357,6 +365,16 @@ rpc::Task<void> Session::keep_alive(std::function<void()> renewed) {
     const Duration early = renewed_at_ + timeout() / 6 - boot_time();
     if (!urgent_ && early > Duration::zero()) {
       auto waiting = renewal_wanted_.wait().exclusiveJoin(timer.afterDelay(to_kj(early)));
+      co_await kj::mv(waiting);
+    }
+    // Some clients ping only after T/3 without a reply. Others do not while they await one, and
+    // need the rest of the lease to reconnect.
+    while (is_silent()) {
+      const Duration left = renewed_at_ + timeout() * 3 / 4 - boot_time();
+      if (left <= Duration::zero()) {
+        co_return shared_.warn_of_closing(host_, "it sent nothing for its session's timeout");
+      }
+      auto waiting = renewal_wanted_.wait().exclusiveJoin(timer.afterDelay(to_kj(left)));
       co_await kj::mv(waiting);
     }
     const Status status = co_await renew();
@@ -392,6 +410,11 @@ void Session::touch(bool urgent) {
   if (!touched_ || (urgent && !urgent_)) renewal_wanted_.notify();
   touched_ = true;
   urgent_ = urgent_ || urgent;
+}
+
+void Session::end_silence() {
+  if (is_silent()) renewal_wanted_.notify();
+  silent_since_ = Instant::max();
 }
 
 bool Session::may_send() const {

@@ -2,11 +2,13 @@
 // calls with their retries. Knows nothing of packets. Loop thread.
 //
 // A client gives up after two thirds of its timeout T without a packet, and the lease lasts T from
-// the start of a renewal (P6). So nothing may be sent more than T/3 after that start.
+// the start of a renewal (P6). So nothing may be sent more than T/3 after that start. What
+// is due later needs a renewal first, which a client gets only within T of its last packet.
 #pragma once
 
 #include <capnp/capability.h>
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -26,6 +28,10 @@ namespace coord::service::zookeeper {
 
 inline constexpr std::size_t kSessionPasswordBytes = 16;
 
+inline Error left_handshake() {
+  return make_error(ErrorCode::kConnectionLost, "it left during its handshake");
+}
+
 // The result of a call, after its retries.
 template <class Results>
 struct Called {
@@ -40,8 +46,9 @@ class Session final {
   ~Session() noexcept {}
 
   // Decides on a handshake. Fails with kSessionExpired if the client must learn that. If access
-  // control needs a password first, it commits nothing, and authenticate() does.
-  rpc::Task<Status> open(const Handshake& asked);
+  // control needs a password first, it commits nothing, and authenticate() does. It resumes no
+  // session for a client that `has_left`.
+  rpc::Task<Status> open(const Handshake& asked, std::function<bool()> has_left);
   // The answer to that handshake.
   const Handshake& granted() const { return granted_; }
   // Whether the session is granted or attached. The calls below authenticate() require that.
@@ -75,11 +82,14 @@ class Session final {
   // Renews the lease while the client is active. Returns when the connection must close. `renewed`
   // is called after each renewal.
   rpc::Task<void> keep_alive(std::function<void()> renewed);
-  // Records that the client is alive. A renewal follows within T/6, or with `urgent` at once.
+  // Requests a renewal, which follows within T/6, or with `urgent` at once.
   void touch(bool urgent = false);
+  // Call around each wait for input. At other times, pings may lie unread behind requests.
+  void begin_silence() { silent_since_ = std::min(silent_since_, shared_.now()); }
+  void end_silence();
   bool may_send() const;
 
-  // Revokes the token of a login by password. Call it last.
+  // Revokes the token of a login by password, and a session that cannot be served. Call it last.
   rpc::Task<void> log_out();
 
  private:
@@ -94,6 +104,7 @@ class Session final {
   rpc::Task<Status> renew();
   bool add_id(std::string_view scheme, std::string_view id, std::string_view name);
   Duration timeout() const { return milliseconds(granted_.timeout_ms); }
+  bool is_silent() const { return silent_since_ <= shared_.now() - timeout(); }
   // Counts a suspension of the machine, during which the lease runs out.
   Instant boot_time() const { return shared_.endpoint.clock.boot_clock(); }
 
@@ -120,6 +131,7 @@ class Session final {
   Instant renewed_at_{};  // by boot_time(): when the last committed renewal began
   bool touched_ = false;  // these two: since the last renewal began
   bool urgent_ = false;
+  Instant silent_since_ = Instant::max();
   rpc::Signal renewal_wanted_;
 };
 

@@ -15,15 +15,23 @@ class Closing(unittest.TestCase):
             # A member logs one reason in 10 s, and may have refused a session while it started.
             def is_logged():
                 with zk.Client(member.address) as client, self.assertRaises(ConnectionError):
-                    client.pipeline([request, zk.sync()])
+                    client.send(request, zk.sync())
+                    client.read_packet()
+                    client.read_packet()
                 return reason in member.log()
             eventually(f"the log has '{reason}'", is_logged)
 
     def test_Sasl_IsLogged(self):
         self.check_logged(zk.Request(102, zk.buffer(b"")), "it uses SASL")
 
+    def test_Sasl_FailsForGood(self):
+        with zk.Coord(1) as cluster, zk.Client(cluster.endpoints) as client:
+            client.send(zk.Request(102, zk.buffer(b"")))
+            self.assertEqual(client.read_packet()[12:], zk.int32(zk.AUTH_FAILED) + zk.buffer(None))
+
     def test_WatchesThatCannotBeRestored_AreLogged(self):
-        self.check_logged(zk.set_watches(0, exist=["/a", "/b"]), "a quota refuses", "--zookeeper-max-watches=1")
+        self.check_logged(zk.set_watches(0, exist=["/a", "/b", "/c", "/d"]), "a quota refuses",
+                          "--zookeeper-max-watches=1")
 
     def test_Reconfig_IsRefused_AndKeepsTheConnection(self):
         with zk.Coord(1) as cluster, zk.Client(cluster.endpoints) as client:

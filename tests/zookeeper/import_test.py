@@ -196,6 +196,7 @@ def check_moved(coord, expected, sessions):
     with zk.Client(address) as client:
         assert client.call(zk.get_data("/private")).error == zk.NO_AUTH
         assert client.call(zk.exists("/mine")).error == zk.NO_NODE
+        coord.coordctl("config", "set", "zookeeper-container-keep-ms", "0")
         eventually("the empty container is deleted", lambda: client.call(zk.exists("/box")).error == zk.NO_NODE)
 
 

@@ -77,7 +77,7 @@ class Sessions(unittest.TestCase):
         leader, ping = self.cluster.leader(), zk.buffer(zk.int32(zk.PING.xid, zk.PING.opcode))
         self.member.signal(signal.SIGSTOP)
         with zk.connect(self.member.address) as abandoned:
-            abandoned.sendall(zk.handshake(first.timeout_ms, first.session, first.password) + ping)
+            abandoned.sendall(zk.handshake(first.timeout_ms, first.session, first.password) + ping * 2000)
             abandoned.shutdown(socket.SHUT_WR)
             second = self.resume(first, leader)
             self.member.signal(signal.SIGCONT)
@@ -105,6 +105,8 @@ class Sessions(unittest.TestCase):
         client = self.start(1, "--max-prefix-keys", "_coord/zk/q/=1")
         replies = client.pipeline([zk.create("/q"), zk.create("/q/a"), zk.create("/q/b"), zk.create("/r")])
         self.assertEqual([reply.error for reply in replies], [0, 0, zk.QUOTA_EXCEEDED, 0])
+        replies = client.pipeline([zk.delete("/q/a"), zk.create("/q/b"), zk.delete("/q/a"), zk.create("/q/c")])
+        self.assertEqual([reply.error for reply in replies], [0, 0, zk.NO_NODE, zk.QUOTA_EXCEEDED])
         self.assertEqual(client.call(zk.multi(*[zk.check("/")] * 10_001)).value[0].value, zk.BAD_ARGUMENTS)
         large = bytes((7 << 20) - 100)
         self.assertRaises(ConnectionError, client.call, zk.set_data("/r", large))
@@ -117,6 +119,35 @@ class Sessions(unittest.TestCase):
         replies = client.pipeline([zk.set_data("/", "", version) for version in range(400)])
         self.assertEqual({reply.error for reply in replies}, {0})
         self.assertGreater(time.monotonic() - began, 1.5)
+
+    def test_ClientsBeyondTheirRate_KeepTheirSessions_OnlyIfTheyPing(self):
+        self.start(1, "--max-client-rate", "10")
+        frozen, alive = self.connect(timeout_ms=5000), self.connect(timeout_ms=6000)
+        for client in frozen, alive:
+            client.ok(zk.create(f"/{client.session}", flags=zk.EPHEMERAL))
+        for client in frozen, alive:
+            client.send(*[zk.exists("/")] * 900)
+
+        def one_expires():
+            alive.send(zk.PING)
+            while alive.reply().xid != zk.PING.xid:
+                pass
+            return metric(self.member, "coord_zookeeper_ephemeral_nodes") == 1
+        eventually("the frozen one expires", one_expires)
+        self.assertEqual([self.resume(each, self.member).timeout_ms for each in (frozen, alive)], [0, 6000])
+
+    def test_RestoredWatches_ExceedTheirQuota_OrEndTheSession(self):
+        client = self.start(1, "--max-client-watches", "2")
+        client.ok(zk.create("/lock", flags=zk.EPHEMERAL))
+        client.ok(zk.set_watches(0, exist=[f"/{number}" for number in range(6)]))
+        self.assertRaises(ConnectionError, client.call, zk.set_watches(0, exist=["/more"]))
+        other = self.connect()
+        eventually("the lock is free", lambda: other.call(zk.exists("/lock")).error == zk.NO_NODE, 20)
+
+    def test_Event_HasTheZxidOfItsChange_UnlessItWasMissed(self):
+        client = self.start(1)
+        replies = client.pipeline([zk.exists("/a", watch=True), zk.create("/a"), zk.set_watches(0, data=["/a"])])
+        self.assertEqual([event.zxid for event in client.take_events()], [replies[1].zxid, -1])
 
     def test_Session_Resumes_WhileItsHostIsBeyondItsRate(self):
         client = self.start(1)

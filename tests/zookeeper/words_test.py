@@ -3,7 +3,7 @@
 import unittest
 
 from harness import eventually, free_port
-from raw_client import EPHEMERAL, PING, Client, Coord, connect, create, exists, word
+from raw_client import EPHEMERAL, PING, Client, Coord, add_watch, connect, create, exists, word
 
 
 class Words(unittest.TestCase):
@@ -24,6 +24,8 @@ class Words(unittest.TestCase):
                     "crst": "not supported"}.items():
                 with self.subTest(letters):
                     self.assertIn(text, word(address, letters))
+            for name in "open_file_descriptor_count", "max_file_descriptor_count", "cnt_fsynctime":
+                self.assertRegex(word(address, "mntr"), rf"\nzk_{name}\t[1-9]\d*\n")
             self.assertIn(b"coord_zookeeper_ephemeral_nodes 1\n", member.request("GET", "/metrics").body)
             with connect(address) as other:
                 other.sendall(b"GET ")
@@ -34,11 +36,28 @@ class Words(unittest.TestCase):
             cluster.coordctl("connections", "--close", connection["id"])
             self.assertRaises(ConnectionError, client.call, PING)
 
+    def test_Watches_AreListed_AsThoseOfKeys(self):
+        with Coord(1) as cluster, Client(cluster.endpoints) as first, Client(cluster.endpoints) as second:
+            first.pipeline([exists(f"/many/{number}", watch=True) for number in range(1500)])
+            second.ok(add_watch("/tree", recursive=True))
+            member = cluster.members[0]
+            self.assertEqual(member.request("GET", "/v1/watches").json()["total"], 1501)
+            [watch] = member.request("GET", "/v1/watches?prefix=_coord/zk/tree/below").json()["watches"]
+            self.assertEqual((watch["key"], watch["protocol"]), ("_coord/zk/tree/", "zookeeper"))
+            self.assertIn(f"its connection is {watch['connection']}",
+                          member.request("DELETE", f"/v1/watches/{watch['id']}").body.decode())
+
     def test_Roles_AreReported_WhileThereIsAQuorum(self):
         with Coord(3) as cluster:
             eventually("both are in sync", lambda: "zk_synced_followers\t2" in word(cluster.leader().address, "mntr"))
             eventually("one follows", lambda: "Mode: follower" in word(cluster.follower().address, "srvr"))
             last, *others = cluster.members
+            for member in cluster.members:
+                line = f"={member.peer_address}:{member.peer_address.partition(':')[2]}:participant;{member.address}\n"
+                eventually("conf lists the member", lambda: line in word(last.address, "conf"))
+            for letters, text in (("conf", f"dataDir={last.data}\n"), ("conf", "tickTime=2000\n"),
+                                  ("mntr", "zk_quorum_size\t3\n")):
+                eventually(f"{letters} has {text}", lambda: text in word(last.address, letters))
             for member in others:
                 member.kill()
             eventually("it stops serving", lambda: word(last.address, "isro") == "null")

@@ -13,6 +13,7 @@
 
 #include "raft/base/text.h"
 #include "service/api/activity/client_activity.h"
+#include "service/api/tree/hub.h"
 
 namespace coord::service {
 
@@ -21,6 +22,8 @@ namespace {
 using ActivityQuery = schema::ActivityQuery;
 
 constexpr std::size_t kScannedPerSlice = 1024;
+// The watches of the tree are numbered after all others.
+constexpr std::uint64_t kNodeWatchesBase = std::uint64_t{1} << 63;
 // A program or a connection stands out of its client's load with at least this share.
 constexpr double kOutstandingShare = 0.25;
 
@@ -54,6 +57,13 @@ void encode_watched(const KeyIntervals& keys, schema::Activity::Builder out) {
   if (!is_prefix) out.setEnd(to_data(first.end.substr(0, kShownKeyBytesMax)));
 }
 
+KeyIntervals watched_keys(const TreeHub::WatchView& watch) {
+  const std::string key =
+      watch.is_recursive ? node_key(descendants_prefix(watch.path)) : node_key(watch.path);
+  const KeyInterval interval{key, watch.is_recursive ? prefix_end(key).value() : key + '\0'};
+  return KeyIntervals(std::vector{interval});
+}
+
 class ActivityReport final {
  public:
   ActivityReport(Context& api, ActivityCall call)
@@ -72,6 +82,7 @@ class ActivityReport final {
     const MeteredPermit* permit = nullptr;  // these three only of a watch
     const KeyIntervals* keys = nullptr;
     std::uint64_t lag = 0;
+    std::uint32_t place = 0;  // of a watch of the tree, which has no permit
 
     Instant opened() const { return permit != nullptr ? permit->opened : link.opened; }
   };
@@ -81,17 +92,33 @@ class ActivityReport final {
   // Visits in the order of their numbers, until `visitor` returns false.
   void visit(std::uint64_t after, const std::function<bool(const Item&)>& visitor) const {
     if (query_.getSubject() == ActivityQuery::Subject::WATCHES) {
-      return api_.deps.watches.visit(after, [&](const WatchHub::View& watch) {
-        const auto* permit = static_cast<const MeteredPermit*>(watch.permit);
-        if (permit == nullptr) return true;
-        const Caller& caller = *permit->caller;
-        return visitor({watch.id, *caller.link, &caller, permit, &watch.keys, watch.lag});
-      });
+      return visit_watches(after, visitor);
     }
     const auto& links = activity_.links();
     for (auto at = links.upper_bound(after); at != links.end(); ++at) {
       if (!visitor({at->first, *at->second, at->second->caller.get()})) return;
     }
+  }
+
+  void visit_watches(std::uint64_t after, const std::function<bool(const Item&)>& visitor) const {
+    bool goes_on = true;
+    api_.deps.watches.visit(after, [&](const WatchHub::View& watch) {
+      const auto* permit = static_cast<const MeteredPermit*>(watch.permit);
+      if (permit == nullptr) return true;
+      const Caller& caller = *permit->caller;
+      goes_on = visitor({watch.id, *caller.link, &caller, permit, &watch.keys, watch.lag});
+      return goes_on;
+    });
+    if (!goes_on) return;
+    after = std::max(after, kNodeWatchesBase) - kNodeWatchesBase;
+    api_.tree->visit_watches(after, [&](const TreeHub::WatchView& watch) {
+      const KeyIntervals keys = watched_keys(watch);
+      return visitor({.number = kNodeWatchesBase + watch.number,
+                      .link = *watch.caller.link,
+                      .caller = &watch.caller,
+                      .keys = &keys,
+                      .place = watch.place});
+    });
   }
 
   // Keeps only numbers between slices, because anything may end meanwhile.
@@ -150,6 +177,7 @@ class ActivityReport final {
     const Instant now = activity_.now();
     if (item.permit != nullptr) return item.permit->rates(now);
     Load rates;
+    if (item.keys != nullptr) return rates;
     for (const Load& load : item.link.load.both(now)) {
       rates.add(load, per_second(now, item.link.opened));
     }
@@ -170,6 +198,11 @@ class ActivityReport final {
   std::string id_of(std::string_view mark, std::uint64_t number) const {
     return fmt::format("{}{}{}", member_, mark, activity_.id_offset() + number);
   }
+  std::string id_of(const Item& item) const {
+    if (item.keys == nullptr) return id_of(kConnectionIdMark, item.number);
+    if (item.permit != nullptr) return id_of(kWatchIdMark, item.number);
+    return fmt::format("{}/{}", id_of(kConnectionIdMark, item.link.number), item.place);
+  }
 
   void encode_connection(const MeteredLink& link, const Caller* caller,
                          schema::Activity::Builder out) const {
@@ -181,8 +214,7 @@ class ActivityReport final {
 
   void encode(const Item& item, schema::Activity::Builder out) const {
     const Load rates = rates_of(item);
-    out.setId(
-        to_text(id_of(item.permit != nullptr ? kWatchIdMark : kConnectionIdMark, item.number)));
+    out.setId(to_text(id_of(item)));
     out.setRank(rank_of(item, rates));
     encode_rates(rates, out.initRates());
     encode_connection(item.link, item.caller, out);

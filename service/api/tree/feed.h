@@ -25,6 +25,7 @@ struct TreeEvent {
   Revision revision;
   Type type = Type::kCreated;
   std::shared_ptr<const std::string> path;  // shared by the connections that get the event
+  bool was_missed = false;  // while disconnected; `revision` is then later than the change
 };
 
 // Destroying a feed removes its watches. The services of its connection keep it alive.
@@ -47,7 +48,8 @@ class TreeFeed {
   virtual std::size_t bytes() const = 0;
   // An error once the feed has ended: events may be missing, and the connection must close.
   //   kNoQuorum, kShuttingDown, kCompacted (a snapshot replaced the state), kOverloaded (too many
-  //   events), kUnauthenticated (the login has ended), and those of follow_session().
+  //   events), kUnauthenticated (the login has ended), kQuotaExceeded (its watches cannot be
+  //   restored), and those of follow_session().
   virtual const Status& status() const = 0;
 
   // The newest revision that this member has applied. Its events are queued.

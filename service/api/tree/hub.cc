@@ -251,12 +251,20 @@ void TreeHub::check_logins() {
   for (auto next = open_.begin(); next != open_.end();) (next++)->second->check_login();
 }
 
-void TreeHub::visit_watches(
-    const std::function<bool(std::string_view, const Caller&)>& visitor) const {
-  watches_.visit([&visitor](std::string_view path, TreeConnection& connection) {
-    const CallerPtr who = connection.caller();
-    return who == nullptr || visitor(path, *who);
-  });
+void TreeHub::visit_watches(std::uint64_t after,
+                            const std::function<bool(const WatchView&)>& visitor) const {
+  constexpr int kPlaceBits = 26;
+  for (auto at = open_.lower_bound(after >> kPlaceBits); at != open_.end(); ++at) {
+    const CallerPtr who = at->second->caller();
+    if (who == nullptr) continue;
+    const auto& watches = at->second->watcher().watches;
+    const std::uint64_t first = at->first << kPlaceBits;
+    for (std::uint64_t i = std::max(after + 1, first) - first; i < watches.size(); ++i) {
+      const auto& [key, watch] = *watches[i];
+      const bool is_recursive = watch.kind == WatchTable::kRecursive;
+      if (!visitor({first + i, watch.place, key.first, is_recursive, *who})) return;
+    }
+  }
 }
 
 }  // namespace coord::service

@@ -21,6 +21,7 @@
 
 #include "service/api/connection.h"
 #include "service/api/tree/feed.h"
+#include "service/api/tree/sweeper.h"
 #include "service/api/tree/watch_table.h"
 #include "service/watch/quorum_monitor.h"
 #include "service/watch/source.h"
@@ -102,9 +103,19 @@ class TreeHub final {
   void end_all(const Error& reason);
 
   WatchTable& watches() { return watches_; }
-  // Stops when `visitor` returns false.
-  void visit_watches(
-      const std::function<bool(std::string_view path, const Caller&)>& visitor) const;
+  NodeSweeper& sweeper() { return sweeper_; }
+
+  struct WatchView {
+    // Orders the watches. Within a connection, it may pass to another watch when one ends.
+    std::uint64_t number;
+    std::uint32_t place;  // among those of its connection
+    std::string_view path;
+    bool is_recursive;
+    const Caller& caller;
+  };
+  // Visits the watches with numbers above `after`, until `visitor` returns false.
+  void visit_watches(std::uint64_t after,
+                     const std::function<bool(const WatchView&)>& visitor) const;
 
  private:
   friend class TreeConnection;
@@ -114,6 +125,7 @@ class TreeHub final {
 
   Context& api_;
   WatchTable watches_;
+  NodeSweeper sweeper_{api_};
   // The feeds that have not ended, by Watcher::number, and those of them that follow a session.
   std::map<std::uint64_t, TreeConnection*> open_;
   std::map<std::pair<LeaseId, std::uint64_t>, TreeConnection*> by_session_;

@@ -26,6 +26,8 @@ constexpr std::size_t kBytesPerName = 16;  // in a response, beyond its text
 constexpr int kListingRestartsMax = 2;
 // Checking this much of an ACL costs as much as reading a record.
 constexpr std::size_t kAclBytesPerRecord = 64;
+// The quotas on watches are for each member, and a failover brings those of other members here.
+constexpr std::uint64_t kRestoredQuotaFactor = 3;
 
 static_assert(NodeWatchKind::kData == 1 << WatchTable::kData &&
               NodeWatchKind::kChildren == 1 << WatchTable::kChildren &&
@@ -314,7 +316,9 @@ class NodeReads {
 
   NodeError watch(WatchTable::Kind kind, std::string_view path) {
     if (path.size() > limits::kNodePathBytesMax) return NodeError::BAD_ARGUMENTS;
-    const bool added = api_.tree->watches().add(feed_.watcher(), kind, path, caller_->account);
+    const std::uint64_t factor = reads_[answered_].isSetWatches() ? kRestoredQuotaFactor : 1;
+    const bool added =
+        api_.tree->watches().add(feed_.watcher(), kind, path, caller_->account, factor);
     return added ? NodeError::NONE : NodeError::LIMIT_REACHED;
   }
 
@@ -343,7 +347,8 @@ class NodeReads {
         ++records_;
         if (restore(static_cast<Restored>(list), path, set.getZxid()) == NodeError::LIMIT_REACHED) {
           // Clients ignore an error here, and would wait for the event forever.
-          feed_.end(make_error(ErrorCode::kOverloaded, "a quota refuses the client's watches"));
+          feed_.end(make_error(ErrorCode::kQuotaExceeded,
+                               "a quota refuses the client's watches, so its session ends"));
         }
         if (!feed_.status().ok() || !has_budget()) return std::nullopt;
       }
@@ -369,7 +374,7 @@ class NodeReads {
       const std::string_view acl = node ? node->acl : std::string_view();
       records_ += acl.size() / kAclBytesPerRecord;
       const TreeEvent event{api_.deps.state.revision(), *missed,
-                            std::make_shared<std::string>(path)};
+                            std::make_shared<std::string>(path), /*was_missed=*/true};
       if (feed_.offer(event, acl) || !feed_.status().ok()) return NodeError::NONE;
     }
     return watch(list == kOnChildren ? WatchTable::kChildren : WatchTable::kData, path);

@@ -1,5 +1,6 @@
 #include "service/api/tree/watch_table.h"
 
+#include <algorithm>
 #include <iterator>
 
 namespace coord::service {
@@ -17,18 +18,18 @@ WatchTable::WatchTable(const std::uint64_t& limit, ClientQuotas& quotas, kj::Tim
       quotas_(quotas),
       erasing_(timer, [this] { return erase_closed(kErasedPerSlice); }) {}
 
-bool WatchTable::add(Watcher& watcher, Kind kind, std::string_view path,
-                     const std::string& account) {
+bool WatchTable::add(Watcher& watcher, Kind kind, std::string_view path, const std::string& account,
+                     std::uint64_t factor) {
   erase_closed(kErasedPerAdd);
   Map& map = maps_[kind];
   const KeyView key(path, watcher.number);
   const auto next = map.lower_bound(key);
   if (next != map.end() && KeyView(next->first) == key) return true;
-  if (limit_ != 0 && (size_ >= limit_ || path_bytes_ / kPathBytesEach >= limit_)) {
+  if (limit_ != 0 && std::max(size_, path_bytes_ / kPathBytesEach) / factor >= limit_) {
     ++refused_;
     return false;
   }
-  auto slot = quotas_.add_own_watch(account);
+  auto slot = quotas_.add_own_watch(account, factor);
   if (!slot) return false;
   const auto place = static_cast<std::uint32_t>(watcher.watches.size());
   const auto added = map.emplace_hint(next, Key(path, watcher.number),
@@ -84,16 +85,6 @@ void WatchTable::fire(Kind kind, std::string_view path, const Deliver& deliver) 
       watcher.last_event = events_ + (deliver(*watcher.connection) ? 1 : 0);
     }
     if (kind < kPersistent && watcher.last_event > events_) erase(watch);
-  }
-}
-
-void WatchTable::visit(
-    const std::function<bool(std::string_view, TreeConnection&)>& visitor) const {
-  for (const Map& map : maps_) {
-    for (const auto& [key, watch] : map) {
-      TreeConnection* connection = watch.watcher->connection;
-      if (connection != nullptr && !visitor(key.first, *connection)) return;
-    }
   }
 }
 

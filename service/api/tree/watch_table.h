@@ -63,8 +63,10 @@ class WatchTable final {
   // `limit` may change. Zero: none.
   WatchTable(const std::uint64_t& limit, ClientQuotas& quotas, kj::Timer& timer);
 
-  // False if a quota refuses. An existing watch is kept. `account` is as in Caller.
-  bool add(Watcher& watcher, Kind kind, std::string_view path, const std::string& account);
+  // False if a quota refuses. An existing watch is kept. `account` is as in Caller. The quotas
+  // count `factor` times.
+  bool add(Watcher& watcher, Kind kind, std::string_view path, const std::string& account,
+           std::uint64_t factor);
   bool contains(const Watcher& watcher, Kind kind, std::string_view path) const;
   void remove(const Watcher& watcher, Kind kind, std::string_view path);
   // Its watches match nothing from now on. May be called from `deliver`.
@@ -74,8 +76,6 @@ class WatchTable final {
   // connection's watches stay: their end would show the event to a client that may not see it.
   using Deliver = std::function<bool(TreeConnection&)>;
   void fire(TreeEvent::Type type, std::string_view path, const Deliver& deliver);
-  // Stops when `visitor` returns false.
-  void visit(const std::function<bool(std::string_view path, TreeConnection&)>& visitor) const;
 
   std::uint64_t size() const { return size_; }
   // Once for each kind of watch. Includes those of closed connections for a moment.

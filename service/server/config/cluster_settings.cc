@@ -58,6 +58,8 @@ void assign_setting(const Setting& setting, const std::string& value, ServerConf
     limits.tree.session_timeout_min_ms = static_cast<std::uint32_t>(number);
   } else if (name == "zookeeper-max-session-timeout-ms") {
     limits.tree.session_timeout_max_ms = static_cast<std::uint32_t>(number);
+  } else if (name == "zookeeper-container-keep-ms") {
+    limits.tree.container_keep_ms = static_cast<std::uint32_t>(number);
   } else if (setting.has_limits_by_name()) {
     *lists.at(name) = *parse_prefix_limits(setting.kind, value);
   } else {

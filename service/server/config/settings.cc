@@ -393,6 +393,13 @@ std::vector<Setting> table() {
        .default_value = std::to_string(TreeLimits().session_timeout_max_ms),
        .min = kSessionTimeoutMsMin,
        .max = kSessionTimeoutMsMax},
+      {.name = "zookeeper-container-keep-ms",
+       .kind = Kind::kMilliseconds,
+       .group = kZooKeeper,
+       .help = "How long a container node stays after its last child was deleted",
+       .default_value = std::to_string(TreeLimits().container_keep_ms),
+       .min = 0,
+       .max = kSessionTimeoutMsMax},
 
       {.name = "tls-cert",
        .kind = Kind::kFile,

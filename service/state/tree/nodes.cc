@@ -116,11 +116,18 @@ bool Nodes::count_descendants(std::string_view path, std::size_t records_max,
   return true;
 }
 
-std::optional<std::uint64_t> Nodes::due_ms() const {
-  if (totals_.nodes == 0) return std::nullopt;
-  const auto at = keys_.tables().seek(Table::kNodes, kDueNodePrefix);
-  if (!at->valid()) return std::nullopt;
-  return due_node(at->key()).due_ms;
+bool Nodes::visit_due(std::uint64_t time_ms, std::string& position,
+                      const std::function<bool(std::string_view path)>& visit) const {
+  if (totals_.nodes == 0) return true;
+  if (position.empty()) position = kDueNodePrefix;
+  for (const auto at = keys_.tables().seek(Table::kNodes, position); at->valid(); at->next()) {
+    const DueNode due = due_node(at->key());
+    if (due.due_ms > time_ms) break;
+    if (visit(due.path)) continue;
+    position = std::string(at->key()) + '\0';
+    return false;
+  }
+  return true;
 }
 
 }  // namespace coord::service

@@ -45,8 +45,10 @@ class Nodes final {
   };
   bool count_descendants(std::string_view path, std::size_t records_max, Descendants& so_far) const;
 
-  // The wall time, in ms since 1970, from which Command.sweepNodes has work to do, if there is any.
-  std::optional<std::uint64_t> due_ms() const;
+  // Visits the nodes whose NodeRecord::due_ms() is at most `time_ms`, as visit_children() does.
+  // `position` is empty at first, and lets the next call continue.
+  bool visit_due(std::uint64_t time_ms, std::string& position,
+                 const std::function<bool(std::string_view path)>& visit) const;
 
   // For State::save(). The totals are kept in memory, because every create changes them.
   void save(Tables& tables) const;

@@ -60,6 +60,8 @@ Status import_files(const ImportOptions& options, const ByteSink& sink, ImportRe
 Result<DataFiles> find_data_files(const ImportOptions& options);
 // Reads the newest usable snapshot, and replays the logs after it.
 Result<SourceTree> load_tree(const DataFiles& files, ImportReport& report);
+// The same, but a read error in a mapping gives kIo instead of SIGBUS.
+Result<SourceTree> load_mapped_tree(const DataFiles& files, ImportReport& report);
 // `report` is that of load_tree(). Writes nothing unless Coord can hold the whole tree.
 Status write_as_backup(SourceTree tree, const ByteSink& sink, ImportReport& report);
 

@@ -4,9 +4,11 @@
 
 #include <algorithm>
 #include <memory>
+#include <optional>
 #include <utility>
 
 #include "schema/tree.h"
+#include "service/store/fault_guard.h"
 #include "service/zookeeper/import/formats.h"
 #include "service/zookeeper/import/import.h"
 
@@ -39,6 +41,8 @@ class TreeLoader final {
     return std::move(tree_);
   }
 
+  std::string_view current_file() const { return current_file_; }
+
  private:
   void start_empty() {
     for (const std::string_view path : kBuiltInPaths) {
@@ -57,6 +61,7 @@ class TreeLoader final {
       const auto& [zxid, file] = *at;
       // Even the name of a damaged snapshot shows how far the log must reach.
       need(zxid);
+      current_file_ = file.name;
       const Result<FileContents> contents = file.read();
       if (!contents) return contents.error();
       Result<SnapshotFile> snapshot = read_snapshot_file(contents->bytes);
@@ -82,6 +87,7 @@ class TreeLoader final {
     if (file.is_being_written) {
       report_.doubts.push_back(file.name + " is open for writing, so ZooKeeper still runs");
     }
+    current_file_ = file.name;
     const Result<FileContents> contents = file.read();
     if (!contents) return contents.error();
     const auto end =
@@ -138,6 +144,7 @@ class TreeLoader final {
 
   const DataFiles& files_;
   ImportReport& report_;
+  std::string_view current_file_;
   SourceTree tree_;
   std::int64_t applied_ = 0;            // the tree has every transaction up to this zxid
   std::int64_t needed_ = 0;             // the last transaction of which a snapshot has a trace
@@ -150,7 +157,7 @@ class TreeLoader final {
 Status import_files(const ImportOptions& options, const ByteSink& sink, ImportReport& report) {
   const Result<DataFiles> files = find_data_files(options);
   if (!files) return files.error();
-  Result<SourceTree> tree = load_tree(*files, report);
+  Result<SourceTree> tree = load_mapped_tree(*files, report);
   if (!tree) return tree.error();
   if (!report.doubts.empty() && !options.force) {
     return make_error(ErrorCode::kCorrupt,
@@ -159,6 +166,15 @@ Status import_files(const ImportOptions& options, const ByteSink& sink, ImportRe
                       fmt::join(report.doubts, "; "));
   }
   return write_as_backup(std::move(*tree), sink, report);
+}
+
+Result<SourceTree> load_mapped_tree(const DataFiles& files, ImportReport& report) {
+  TreeLoader loader(files, report);
+  std::optional<Result<SourceTree>> tree;
+  if (guard_faults([&] { tree = loader.load(); }).ok()) return std::move(*tree);
+  return make_error(ErrorCode::kIo,
+                    "cannot read {}: the disk has failed, or the file was truncated meanwhile",
+                    loader.current_file());
 }
 
 Result<SourceTree> load_tree(const DataFiles& files, ImportReport& report) {

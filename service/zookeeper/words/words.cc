@@ -11,6 +11,7 @@
 
 #include "raft/base/limits.h"
 #include "schema/codec.h"
+#include "schema/rpc/net/socket_address.h"
 
 namespace coord::service::zookeeper {
 
@@ -194,6 +195,12 @@ std::string Words::monitor() const {
   add("watch_count", tree.watches);
   add("ephemerals_count", tree.ephemerals);
   add("approximate_data_size", facts.state_bytes);
+  for (const auto& [name, value] : source_.figures()) add(name, value);
+  if (facts.mode == "standalone") return text;
+  add("quorum_size", std::ranges::count(facts.members, true, &WordSource::Member::votes));
+  add("peer_state", facts.mode == "leader"     ? "leading - broadcast"
+                    : facts.mode == "follower" ? "following - broadcast"
+                                               : "observing - broadcast");
   if (facts.mode != "leader") return text;
   add("followers", facts.peers);  // the name of the next before ZooKeeper 3.6
   add("learners", facts.peers);
@@ -205,10 +212,34 @@ std::string Words::monitor() const {
 std::string Words::configuration() const {
   const WordSource::Facts facts = source_.facts();
   const std::uint32_t longest = facts.limits.session_timeout_max_ms;
-  return fmt::format(
-      "clientPort={}\nmaxClientCnxns={}\nminSessionTimeout={}\nmaxSessionTimeout={}\nserverId={}\n",
-      facts.port, facts.host_connections_max,
-      std::min(facts.limits.session_timeout_min_ms, longest), longest, facts.member);
+  const std::uint32_t shortest = std::min(facts.limits.session_timeout_min_ms, longest);
+  std::string text;
+  const auto add = [&text](std::string_view key, const auto& value) {
+    fmt::format_to(std::back_inserter(text), "{}={}\n", key, value);
+  };
+  add("clientPort", facts.port);
+  add("dataDir", shown_path(facts.data_directory));
+  add("dataDirSize", facts.state_bytes);
+  add("dataLogDir", shown_path(facts.data_directory));
+  add("dataLogSize", facts.log_bytes);
+  add("tickTime", shortest / 2);  // the one that gives this minimum in ZooKeeper
+  add("maxClientCnxns", facts.host_connections_max);
+  add("minSessionTimeout", shortest);
+  add("maxSessionTimeout", longest);
+  add("serverId", facts.member);
+  if (facts.mode == "standalone") return text;
+  std::string servers;
+  for (const WordSource::Member& member : facts.members) {
+    const auto port = rpc::split_port(member.peer_address).port.value_or(0);
+    servers += fmt::format("server.{}={}:{}:{}{}{}\n", member.id, member.peer_address, port,
+                           member.votes ? "participant" : "observer",
+                           member.client_address.empty() ? "" : ";", member.client_address);
+    if (member.id != facts.member) continue;
+    add("electionPort", port);
+    add("quorumPort", port);
+    add("peerType", member.votes ? 0 : 1);
+  }
+  return fmt::format("{}membership: \n{}version={:x}\n", text, servers, facts.members_version);
 }
 
 std::string Words::connections(bool in_full) const {

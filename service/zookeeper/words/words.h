@@ -11,6 +11,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "schema/rpc/sync.h"
@@ -35,6 +36,12 @@ class WordSource {
   virtual rpc::Task<Result<bool>> admit(const ClientPeer& peer, std::string_view word,
                                         Access access) = 0;
 
+  struct Member {
+    std::uint64_t id = 0;
+    std::string peer_address = {};
+    std::string client_address = {};  // empty until it is published
+    bool votes = false;
+  };
   struct Facts {
     std::string version = {};
     std::uint64_t member = 0;
@@ -49,8 +56,15 @@ class WordSource {
     std::uint64_t synced_learners = 0;
     std::uint64_t host_connections_max = 0;
     TreeLimits limits = {};
+    std::string data_directory = {};
+    std::uint64_t log_bytes = 0;
+    std::vector<Member> members = {};
+    std::uint64_t members_version = 0;
   };
   virtual Facts facts() const = 0;
+  // Further lines of `mntr`, by their names without "zk_".
+  using Figures = std::vector<std::pair<std::string, double>>;
+  virtual Figures figures() const = 0;
 
   struct Lease {
     std::uint64_t id = 0;

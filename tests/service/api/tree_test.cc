@@ -303,8 +303,10 @@ TEST_F(TreeApi, Watches_BeyondAQuota_AreRefused_UntilAConnectionCloses) {
     EXPECT_THAT(first.read({lasting_watch("/a"), lasting_watch("/b"), lasting_watch("/a"),
                             watching(stat_of("/c"))}),
                 ElementsAre("ok", "ok", "ok", "limitReached"));
+    EXPECT_THAT(first.read({restoring(0, {}, {"/c", "/d", "/e", "/f"}, {})}), ElementsAre("ok"));
     // A client would not notice that its watch is missing.
-    EXPECT_THAT(first.read({restoring(0, {}, {"/c"}, {})}), ElementsAre("overloaded"));
+    EXPECT_THAT(first.read({restoring(0, {}, {"/g"}, {})}), ElementsAre("quotaExceeded"));
+    cluster_.run(milliseconds(15));
     EXPECT_THAT(second.read({lasting_watch("/a"), lasting_watch("/b")}), ElementsAre("ok", "ok"));
   }
 }
@@ -420,16 +422,69 @@ TEST_F(TreeApi, WriteThatMustBeResent_PostponesTheLaterOnes) {
               testing::UnorderedElementsAre("ok", "overloaded", "overloaded"));
 }
 
-TEST_F(TreeApi, Leader_Sweeps_EmptiedContainersAndExpiredNodes) {
-  ASSERT_EQ(writer_.write({make_node("/box", {.flags = 4}), make_node("/box/x"),
-                           drop_node("/box/x"), make_node("/unused", {.flags = 4}),
+// --- Containers and nodes with a TTL -------------------------------------------------------------
+
+constexpr std::int32_t kContainerFlags = 4;
+
+std::vector<NodeOp> emptied_container(const std::string& path) {
+  return {make_node(path, {.flags = kContainerFlags}), make_node(path + "/x"),
+          drop_node(path + "/x")};
+}
+
+TEST_F(TreeApi, Container_StaysEmptyForItsTime_WhateverElseIsSwept) {
+  set_limits({.tree = {.container_keep_ms = 10'000}});
+  ASSERT_EQ(writer_.write({make_node("/top", {.flags = kContainerFlags}),
+                           make_node("/unused", {.flags = kContainerFlags}),
                            make_node("/timed", {.flags = 5, .ttl_ms = 3000})}),
             "ok");
-  const std::vector<NodeGet> all = {stat_of("/box"), stat_of("/unused"), stat_of("/timed")};
-  cluster_.run(milliseconds(2100));
-  EXPECT_THAT(reader_.read(all), ElementsAre("noNode", "ok", "ok"));
-  cluster_.run(milliseconds(3000));
-  EXPECT_THAT(reader_.read(all), ElementsAre("noNode", "ok", "noNode"));
+  ASSERT_EQ(writer_.write(emptied_container("/top/box")), "ok");
+  ASSERT_EQ(writer_.write(emptied_container("/reused")), "ok");
+  const std::vector<NodeGet> all = {children_of("/"), stat_of("/top/box")};
+  cluster_.run(milliseconds(2900));
+  EXPECT_THAT(reader_.read(all), ElementsAre("ok reused timed top unused zookeeper", "ok"));
+  cluster_.run(milliseconds(7000));
+  EXPECT_THAT(reader_.read(all), ElementsAre("ok reused top unused zookeeper", "ok"));
+  ASSERT_EQ(writer_.write({make_node("/reused/x"), drop_node("/reused/x")}), "ok");
+  cluster_.run(milliseconds(9000));
+  EXPECT_THAT(reader_.read(all), ElementsAre("ok reused top unused zookeeper", "noNode"));
+  cluster_.run(milliseconds(10'000));
+  EXPECT_THAT(reader_.read(all), ElementsAre("ok unused zookeeper", "noNode"));
+  EXPECT_EQ(leader_.state().lease_count(), 2u);
+}
+
+TEST_F(TreeApi, Sweep_TakesManyNodes_UnderAnyAcl) {
+  set_limits({.tree = {.container_keep_ms = 10'000}});
+  const std::vector<AclEntry> acl = {{NodePermission::kAll, "digest", "a:1"},
+                                     {NodePermission::kAll, "ip", "10.0.0.0/8"},
+                                     {NodePermission::kRead, "world", "anyone"}};
+  for (const AclEntry& entry : acl) {
+    const std::string parent = "/" + std::string(entry.scheme);
+    ASSERT_EQ(writer_.write({make_node(
+                  parent, {.acl = {{NodePermission::kCreate, "world", "anyone"}, entry}})}),
+              "ok");
+    ASSERT_EQ(writer_.write(many_nodes(parent + "/", 300, {.flags = 5, .ttl_ms = 1000})), "ok");
+  }
+  const std::uint64_t before = counts().nodes;
+  cluster_.run(milliseconds(4000));
+  EXPECT_EQ(counts().nodes, before - 600);
+  cluster_.run(milliseconds(12'000));
+  EXPECT_EQ(counts().nodes, before - 900);
+}
+
+// The write follows the sweep's first command in the log, and precedes its deletes.
+TEST_F(TreeApi, Sweep_SparesANode_ThatAWriteInFlightReplaces) {
+  const NodeSpec expired{.flags = 5, .ttl_ms = 1};
+  ASSERT_EQ(writer_.write({make_node("/witness", expired)}), "ok");
+  // Until the pending command was the sweep's.
+  for (int i = 0; writer_.read({stat_of("/witness")}) == Texts{"ok"}; ++i) {
+    ASSERT_LT(i, 10);
+    const std::string path = "/" + std::to_string(i);
+    ASSERT_EQ(writer_.write({make_node(path, expired)}), "ok");
+    while (leader_.applier().pending() == 0) cluster_.step();
+    cluster_.step();
+    ASSERT_EQ(writer_.write({drop_node(path), make_node(path)}), "ok");
+    EXPECT_THAT(writer_.read({stat_of(path)}), ElementsAre("ok"));
+  }
 }
 
 // --- ACLs and rights -----------------------------------------------------------------------------
@@ -478,6 +533,12 @@ class TreeRights : public testing::Test {
   std::optional<NodeClient> root_;
   std::optional<NodeClient> worker_;
 };
+
+TEST_F(TreeRights, Sweep_NeedsNoRight) {
+  ASSERT_EQ(root_->write({make_node("/hidden/timed", {.flags = 5, .ttl_ms = 1})}), "ok");
+  secured_.cluster.run(milliseconds(2500));
+  EXPECT_THAT(root_->read({stat_of("/hidden/timed")}), ElementsAre("noNode"));
+}
 
 TEST_F(TreeRights, Reads_NeedTheRight_WhetherOrNotTheNodeExists) {
   for (const std::string path : {"/hidden", "/missing", "/lone/child", "/"}) {

@@ -2,6 +2,9 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <rapidcheck/gtest.h>
+#include <sys/mman.h>
+
+#include <cstdlib>
 
 #include "raft/base/prng.h"
 #include "schema/tree.h"
@@ -189,6 +192,23 @@ TEST(TreeImport, ReportsWhatIsTooLarge) {
   EXPECT_THAT(outcome_of_log({created(1, "/" + text(8000))}), HasSubstr("refused: the path"));
   EXPECT_THAT(outcome_of_log({logged(1, 7, jute_of("/", 1, 1, "x509", text(32 << 10), 1))}),
               HasSubstr("refused: the ACL"));
+}
+
+// A fault skips destructors, so a leak check must not see this process.
+[[noreturn]] void load_unreadable_log() {
+  const int empty_file = ::memfd_create("log", 0);
+  const void* page = ::mmap(nullptr, 100, PROT_READ, MAP_PRIVATE, empty_file, 0);
+  DataFiles files = files_of(snapshot_of_root(), "");
+  files.logs.begin()->second.read = [page] {
+    return FileContents{{static_cast<const char*>(page), 100}};
+  };
+  ImportReport report;
+  fmt::print(stderr, "{}", load_mapped_tree(files, report).error().message);
+  std::_Exit(0);
+}
+
+TEST(ZooKeeperImportDeathTest, ReadError_NamesTheFile) {
+  EXPECT_EXIT(load_unreadable_log(), testing::ExitedWithCode(0), "cannot read log: ");
 }
 
 }  // namespace

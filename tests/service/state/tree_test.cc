@@ -40,6 +40,10 @@ class TreeState : public ::testing::Test {
       out.getSessionAttach().setPasswordHash(to_data(hash));
     });
   }
+  bool has_due_nodes() {
+    std::string position;
+    return !nodes().visit_due(UINT64_MAX, position, [](std::string_view) { return false; });
+  }
   void sweep_at(std::uint64_t ms) {
     m.set_now(ms);
     m.apply([](schema::Command::Builder out) { out.setSweepNodes(); });
@@ -149,9 +153,9 @@ TEST_F(TreeState, Containers_AreSweptInBatches_IfTheyHadAChild) {
   }
   change(operations);
   sweep_at(1);
-  EXPECT_TRUE(nodes().due_ms());
+  EXPECT_TRUE(has_due_nodes());
   sweep_at(1);
-  EXPECT_FALSE(nodes().due_ms());
+  EXPECT_FALSE(has_due_nodes());
   EXPECT_EQ(m.read(with_prefix("")), "_coord/zk/unused=");
 }
 
@@ -232,7 +236,7 @@ TEST_F(TreeState, LongAcls_EndABatchOfDeletesEarly) {
   change(std::vector(2 * limits::kSweptBytesMax / long_id.size(),
                      make_node("/", {.flags = 6, .ttl_ms = 1, .acl = long_acl})));
   sweep_at(10);
-  EXPECT_TRUE(nodes().due_ms());
+  EXPECT_TRUE(has_due_nodes());
   for (std::size_t i = 0; i < limits::kWriteBytesMax / long_id.size() + 2; ++i) {
     change({make_node("/", {.flags = 3, .acl = long_acl})});
   }

@@ -1,7 +1,5 @@
 #include "service/frontend/connection.h"
 
-#include <poll.h>
-
 #include <array>
 #include <utility>
 
@@ -68,9 +66,7 @@ kj::Promise<void> Connection::when_input_ends() {
 }
 
 bool Connection::has_client_closed() const {
-  if (input_ended_ || socket_ == nullptr) return input_ended_;
-  pollfd state{.fd = socket_->getFd().orDefault(-1), .events = POLLRDHUP, .revents = 0};
-  return ::poll(&state, 1, 0) > 0;
+  return input_ended_ || (socket_ != nullptr && socket_->has_peer_closed());
 }
 
 rpc::Task<void> Connection::write(std::string_view head, std::string_view body) {

@@ -212,7 +212,8 @@ rpc::Task<void> Conversation::serve() {
     // No call is in flight, so every reply that set a watch has been encoded.
     if (session_.may_send()) {
       queue_events(feed_->revision(), kOutputBytesMax);
-    } else if (feed_->bytes() > 0) {
+    } else if (feed_->bytes() > 0 && shared_.now() - last_sent_ < 2 * session_.patience()) {
+      // Later, a live client would have pinged. A frozen waiter must not outlast a frozen holder.
       session_.touch(/*urgent=*/true);
     }
     if (queue_.empty() || unsent_bytes() > kOutputBytesMax) {
@@ -490,6 +491,7 @@ rpc::Task<void> Conversation::send() {
 }
 
 void Conversation::count_sent(std::uint64_t packets) {
+  last_sent_ = shared_.now();
   info_.traffic.packets_sent += packets;
   shared_.traffic.packets_sent += packets;
   charge_output();

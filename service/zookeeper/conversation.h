@@ -105,6 +105,7 @@ class Conversation final {
 
   std::string output_;  // not yet handed to the connection
   std::size_t sending_bytes_ = 0;
+  Instant last_sent_{};
 
   rpc::Signal input_room_;  // wakes receive()
   rpc::Signal changed_;     // wakes serve()

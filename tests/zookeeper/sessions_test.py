@@ -50,6 +50,15 @@ class Sessions(unittest.TestCase):
         self.assertRaises(ConnectionError, client.receive)
         self.assertEqual(self.resume(client, self.member).timeout_ms, 0)
 
+    def test_SilentWaiter_IsNotRenewed_ByTheExpiryOfTheHolder(self):
+        self.start(1)
+        holder, waiter = self.connect(timeout_ms=6000), self.connect(timeout_ms=7000)
+        waiter.ok(zk.add_watch("/lock"))
+        holder.ok(zk.create("/lock", flags=zk.EPHEMERAL))
+        waiter.take_events()
+        holder.ok(zk.PING)
+        self.assertRaises(ConnectionError, waiter.receive)
+
     def test_PipelinedWrites_ApplyOnceAndInOrder_WhenTheLeaderDies(self):
         client = self.start(3)
         leader = self.cluster.leader()

@@ -458,6 +458,11 @@ void Stream::shutdownWrite() {
 }
 
 // Asio's wait_error also fires for urgent data.
+bool Stream::has_peer_closed() const {
+  pollfd poll{fd(), POLLRDHUP, 0};
+  return ::poll(&poll, 1, 0) > 0;
+}
+
 bool Stream::hung_up() const {
   pollfd poll{fd(), 0, 0};
   return ::poll(&poll, 1, 0) > 0 && (poll.revents & (POLLERR | POLLHUP)) != 0;

@@ -49,6 +49,8 @@ class Stream final : public kj::AsyncIoStream {
   void getsockname(sockaddr* address, kj::uint* length) override;
   void getpeername(sockaddr* address, kj::uint* length) override;
   kj::Maybe<int> getFd() const override { return fd(); }
+  // Whether the end of the input has arrived, even behind unread data.
+  bool has_peer_closed() const;
 
   // Sends or queues the pieces regardless of the backlog, or returns why the stream is not
   // writable. Non-urgent data is sent with the next urgent data, or after a few milliseconds.

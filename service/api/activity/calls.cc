@@ -118,10 +118,11 @@ rpc::Task<Status> close_activity(Context& api, CloseCall call, CallerPtr caller)
   const std::size_t split = id.rfind(mark);
   const auto number =
       split == id.npos ? std::nullopt : parse_number(id.substr(split + mark.size()));
-  if (const std::size_t slash = id.rfind('/'); !number && slash != id.npos) {
+  if (const std::size_t dot = id.find('.', id.rfind(kConnectionIdMark));
+      !number && dot != id.npos) {
     co_return make_error(ErrorCode::kInvalidArgument,
                          "a watch of a node cannot be closed by itself; its connection is {}",
-                         printable(id.substr(0, slash)));
+                         printable(id.substr(0, dot)));
   }
   if (!number) {
     co_return make_error(ErrorCode::kInvalidArgument, "{} is not the id of a {}, such as n1{}123",

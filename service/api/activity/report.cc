@@ -201,7 +201,7 @@ class ActivityReport final {
   std::string id_of(const Item& item) const {
     if (item.keys == nullptr) return id_of(kConnectionIdMark, item.number);
     if (item.permit != nullptr) return id_of(kWatchIdMark, item.number);
-    return fmt::format("{}/{}", id_of(kConnectionIdMark, item.link.number), item.place);
+    return fmt::format("{}.{}", id_of(kConnectionIdMark, item.link.number), item.place);
   }
 
   void encode_connection(const MeteredLink& link, const Caller* caller,

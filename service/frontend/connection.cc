@@ -66,6 +66,10 @@ kj::Promise<void> Connection::when_input_ends() {
   return ended_.wait();
 }
 
+bool Connection::has_client_closed() const {
+  return input_ended_ || (socket_ != nullptr && socket_->has_peer_closed());
+}
+
 rpc::Task<void> Connection::write(std::string_view head, std::string_view body) {
   writing_bytes_ = body.size();
   set_pending(pending_bytes_);

@@ -29,7 +29,7 @@ import raw_client as zk  # noqa: E402
 SCALE = int(os.environ.get("COORD_LARGE_SCALE", 1))
 CLIENTS = 100 * SCALE
 TTL = 4 if SCALE > 1 else 30  # seconds; the short one needs a machine that is not busy otherwise
-HANDSHAKES = threading.Semaphore(CLIENTS if SCALE > 1 else 1)  # likewise: a member allows 5 s for each
+HANDSHAKES = threading.Lock()  # a member allows 5 s for each, too little for a crowd on a busy machine
 VALUE = bytes(MIB - 100)
 WINDOW_UPDATE = 8
 

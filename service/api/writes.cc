@@ -65,6 +65,7 @@ struct Validated {
   std::vector<PrefixQuotas::Reservation> reservations;
   // A write to the tree must be sent again. The later ones wait too, or the state would refuse it.
   Status postponed;
+  bool may_free_nodes = false;  // one of the valid writes may make room in a quota on the tree
 };
 
 // Whether a write uses more space than it frees. Sessions are exempt: a client needs one even to
@@ -124,6 +125,13 @@ bool deletes_many(schema::Txn::Reader txn) {
 bool only_deletes(schema::Write::Reader write) {
   return write.isDelete() || (write.isTree() && !adds_data(write));
 }
+bool may_free_nodes(schema::Write::Reader write) {
+  if (!write.isTree()) return false;
+  for (const auto operation : write.getTree()) {
+    if (operation.getKind() != schema::TreeOperation::Kind::CREATE) return true;
+  }
+  return false;
+}
 bool may_delete_many(schema::Write::Reader write) {
   if (write.isTree()) return only_deletes(write);
   if (write.isDelete()) return !write.getDelete().getRange().isSingle();
@@ -165,6 +173,11 @@ Status check_room(Context& api, const SpaceStatus& space_status, schema::Write::
   if (status.ok()) {
     auto reserved = api.prefix_quotas.reserve(write);
     if (!reserved) status = reserved.error();
+    if (!reserved && validated.may_free_nodes) {
+      Error error = make_error(ErrorCode::kOverloaded, "an earlier write may make room in a quota");
+      error.retry_after = milliseconds(1);
+      status = error;
+    }
     if (reserved && *reserved) validated.reservations.push_back(std::move(*reserved));
   }
   if (!status.ok() &&
@@ -219,6 +232,7 @@ Result<Validated> validate_writes(Context& api, Request& request) {
         validated.refused.push_back({i, status.error()});
       } else {
         validated.valid.push_back(writes[i]);
+        validated.may_free_nodes = validated.may_free_nodes || may_free_nodes(writes[i]);
       }
     }
     return validated;
@@ -551,14 +565,20 @@ rpc::Task<Status> write_locally(Context& api, Flow& flow, Request& request, Inst
   co_return Status::success();
 }
 
+// The other members can commit without this one. Unless its clients' large writes wait for it, it
+// falls further and further behind, and ends its watches for want of a read barrier.
+constexpr std::size_t kPacedWriteBytes = 64 * limits::kKiB;
+constexpr Duration kPacingMax = seconds(1);
+
 using ForwardedWrite = capnp::Request<schema::Kv::WriteParams, schema::Kv::WriteResults>;
 
 Result<ForwardedWrite> make_forwarded_write(Request& request, schema::Forward::Client& leader,
-                                            bool& may_queue) {
+                                            bool& may_queue, bool& is_paced) {
   try {
     const auto params = request.params();
-    ForwardedWrite forwarded =
-        leader.writeRequest(params.totalSize() + request.origin().totalSize());
+    const capnp::MessageSize size = params.totalSize();
+    is_paced = size.wordCount * sizeof(capnp::word) > kPacedWriteBytes;
+    ForwardedWrite forwarded = leader.writeRequest(size + request.origin().totalSize());
     forwarded.setOrigin(request.origin());
     forwarded.setWrites(params.getWrites());
     for (const auto write : params.getWrites()) may_queue = may_queue || may_be_bulk(write);
@@ -603,7 +623,8 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, Request& request,
   auto in_order = co_await std::move(ordering);
   if (!in_order) co_return in_order.error();
   bool may_queue = false;
-  Result<ForwardedWrite> forwarded = make_forwarded_write(request, leader, may_queue);
+  bool is_paced = false;
+  Result<ForwardedWrite> forwarded = make_forwarded_write(request, leader, may_queue, is_paced);
   if (!forwarded) co_return forwarded.error();
   if (api.deps.state.level() < kFeatureLevel) {
     auto checking = check_leader_level(api, *forwarded, leader, deadline);
@@ -620,6 +641,13 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, Request& request,
     auto out = request.call().getResults(response.totalSize());
     out.setHeader(response.getHeader());
     out.setResults(response.getResults());
+    if (is_paced) {
+      in_order->reset();
+      const Instant now = api.deps.clock.now();
+      auto applying = api.deps.applier.reached(Revision(response.getHeader().getRevision()),
+                                               now + std::min(kPacingMax, (deadline - now) / 2));
+      co_await applying.ignoreResult();
+    }
     co_return Status::success();
   } catch (const kj::Exception& exception) {
     co_return rpc_failure(exception);

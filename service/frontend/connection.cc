@@ -31,6 +31,7 @@ Connection::Connection(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, Memo
     : stream_(kj::mv(stream)),
       socket_(dynamic_cast<rpc::Stream*>(stream_.get())),
       timer_(timer),
+      requests_(budget.requests()),
       request_memory_(budget, [this] { aborted_.notify(); }),
       response_memory_(budget, [this] { aborted_.notify(); }),
       receiving_(receive()) {}
@@ -63,6 +64,10 @@ bool Connection::is_input_paused() const {
 kj::Promise<void> Connection::when_input_ends() {
   if (input_ended_) return kj::READY_NOW;
   return ended_.wait();
+}
+
+bool Connection::has_client_closed() const {
+  return input_ended_ || (socket_ != nullptr && socket_->has_peer_closed());
 }
 
 rpc::Task<void> Connection::write(std::string_view head, std::string_view body) {

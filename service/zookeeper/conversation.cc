@@ -12,19 +12,19 @@ namespace coord::service::zookeeper {
 namespace {
 
 constexpr std::size_t kLengthBytes = 4;
-constexpr Op kSaslOp{102};
 // The services accept a call of this weight whatever the packet limit is.
 constexpr std::size_t kBatchWeightMax = limits::kMiB;
 // Input is read ahead for the batch in flight and the next one.
 constexpr std::size_t kQueuedMax = 2 * limits::kCallOperationsMax;
 constexpr std::size_t kQueuedBytesMax = 2 * kBatchWeightMax;
+// The same while the budget has no room.
+constexpr std::size_t kQueuedBytesShort = 16 * limits::kKiB;
 // An idle connection keeps room for this many requests.
 constexpr std::size_t kQueueKept = 16;
 // With less input than this, frontend::Connection has read all that has arrived.
 constexpr std::size_t kSmallInputBytes = 512;
 // No call begins, and no event is encoded ahead of a reply, while more is unsent.
 constexpr std::size_t kOutputBytesMax = frontend::MemoryBudget::kSmallBytes;
-constexpr kj::Duration kMemoryPoll = 250 * kj::MILLISECONDS;
 
 }  // namespace
 
@@ -52,9 +52,10 @@ rpc::Task<void> Conversation::run(Handshake asked) {
   const bool is_new = asked.session == 0;
   auto abandoned = connection_.when_input_ends().then([this, is_new]() -> kj::Promise<Status> {
     if (is_new && !connection_.input().empty()) return kj::NEVER_DONE;
-    return Status(make_error(ErrorCode::kConnectionLost, "it left during its handshake"));
+    return Status(left_handshake());
   });
-  auto opening = abandoned.exclusiveJoin(session_.open(asked).promise());
+  const auto has_left = [this] { return connection_.has_client_closed(); };
+  auto opening = abandoned.exclusiveJoin(session_.open(asked, has_left).promise());
   const Status opened = co_await kj::mv(opening);
   if (!opened.ok() && opened.error().code != ErrorCode::kSessionExpired) {
     co_return shared_.warn_of_closing(info_.address, opened.error().message);
@@ -81,6 +82,7 @@ rpc::Task<void> Conversation::run(Handshake asked) {
 }
 
 void Conversation::stop_receiving() {
+  session_.begin_silence();
   receiving_ = false;
   changed_.notify();
 }
@@ -94,26 +96,20 @@ ConnectionInfo Conversation::info() const {
 // --- Input ---------------------------------------------------------------------------------------
 
 rpc::Task<void> Conversation::receive() {
-  Instant progressed = shared_.now();
   while (receiving_) {
     queue_requests();
+    if (receiving_ && wants_input()) request_turn();
     release_input();
     if (!receiving_ || (connection_.input_ended() && wants_input())) break;
-    if (!wants_input()) {
-      co_await input_room_.wait();
-    } else if (needs_reservation() && !reserve_packet()) {
-      // Its pings lie behind the packet, so a client has given up by then, which goes unnoticed.
-      if (queue_.empty() && shared_.now() - progressed > 2 * session_.patience()) {
-        shared_.warn_of_closing(info_.address, "client-memory has no room for its request");
-        break;
-      }
-      auto waiting = input_room_.wait().exclusiveJoin(shared_.timer().afterDelay(kMemoryPoll));
-      co_await kj::mv(waiting);
-      if (queue_.empty()) continue;
-    } else {
+    if (sender_.is_waiting()) {
+      co_await await_turn();
+    } else if (wants_input()) {
+      session_.begin_silence();
       co_await connection_.await_input();
+      session_.end_silence();
+    } else {
+      co_await input_room_.wait();
     }
-    progressed = shared_.now();
   }
   stop_receiving();
 }
@@ -141,11 +137,12 @@ void Conversation::queue_requests() {
     }
     parsed_ += kLengthBytes + length;
     ++packets;
+    frontend::RequestQueue::Turn turn = sender_.finish();
     if (request->kind == Request::Kind::kPing) {
-      ++pings_;
+      if (pings_++ == 0) first_ping_ = parsed_;
       has_ping = true;
     } else {
-      queue_.push_back({*request, parsed_ - request->body.size()});
+      queue_.push_back({*request, parsed_ - request->body.size(), std::move(turn)});
     }
   }
   // Part of a large packet shows too that the client is alive.
@@ -157,41 +154,43 @@ void Conversation::queue_requests() {
 }
 
 bool Conversation::wants_input() const {
+  const std::size_t bytes_max = shared_.memory.has_room() ? kQueuedBytesMax : kQueuedBytesShort;
   return queue_.size() + pings_ < kQueuedMax &&
-         (queue_.empty() || connection_.input().size() < kQueuedBytesMax);
+         (queue_.empty() || connection_.input().size() < bytes_max || sender_.has_turn());
 }
 
-bool Conversation::needs_reservation() const {
-  const std::size_t bytes = connection_.input().size();
-  return bytes > frontend::MemoryBudget::kSmallBytes && consumed_ + bytes >= reserved_;
+// For the incomplete packet, if it needs one.
+void Conversation::request_turn() {
+  const std::string_view start = connection_.input().substr(parsed_ - consumed_);
+  if (start.size() < kLengthBytes) return;
+  const auto length = static_cast<std::uint32_t>(JuteReader(start).int32());
+  sender_.admit({.bytes = kLengthBytes + length, .received = start.size()});
 }
 
-// Charges the unfinished packet whole, or half-read ones would fill the budget and none could end.
-bool Conversation::reserve_packet() {
-  JuteReader in(connection_.input().substr(parsed_ - consumed_));
-  const std::size_t length = std::min<std::size_t>(static_cast<std::uint32_t>(in.int32()),
-                                                   shared_.request_limits.tree.packet_bytes_max);
-  if (shared_.memory.has_room(connection_.request_memory().bytes())) {
-    turn_.reset();
-  } else {
-    if (!queue_.empty()) return false;
-    if (!turn_) turn_.emplace(shared_.turns, length, input_room_);
-    if (!turn_->granted()) return false;
+// The client's pings lie behind its packet, so receive() must run now and then to stand in for
+// them.
+rpc::Task<void> Conversation::await_turn() {
+  // In a lane of stalled senders, this one has probably stalled too, and must not keep its session.
+  if (sender_.blocked_for() > to_kj(info_.timeout) + frontend::MemoryBudget::kStallTime) {
+    shared_.warn_of_closing(info_.address, "client-memory has no room for its request");
+    co_return stop_receiving();
   }
-  reserved_ = parsed_ + kLengthBytes + length;
-  release_input();
-  return true;
+  auto pause = shared_.timer().afterDelay(to_kj(session_.patience() / 4));
+  pause = pause.exclusiveJoin(input_room_.wait());
+  co_await kj::mv(pause);
+  // Early enough that the client still has time to send the packet.
+  if (shared_.now() - last_sent_ < session_.patience() / 2) co_return;
+  pings_ = std::max<std::size_t>(pings_, 1);
+  answer_pings();
 }
 
 void Conversation::release_input() {
   const std::uint64_t needed = queue_.empty() ? parsed_ : queue_.front().position;
-  if (needed > consumed_ && needed >= reserved_) turn_.reset();
   connection_.consume(needed - std::exchange(consumed_, needed));
   using WaitsFor = frontend::MemoryBudget::WaitsFor;
-  const bool waits_for_client = queue_.empty() && !(wants_input() && needs_reservation());
-  const std::uint64_t end = std::max(reserved_, consumed_ + connection_.input().size());
-  connection_.request_memory().hold(end - consumed_ + queue_.size() * sizeof(Queued),
-                                    waits_for_client ? WaitsFor::kClient : WaitsFor::kMember);
+  const std::size_t bytes = sender_.is_waiting() ? parsed_ - consumed_ : connection_.input().size();
+  connection_.request_memory().hold(bytes + queue_.size() * sizeof(Queued),
+                                    queue_.empty() ? WaitsFor::kClient : WaitsFor::kMember);
 }
 
 // The result is valid until the next co_await or finish().
@@ -207,7 +206,12 @@ Request Conversation::queued(std::size_t index) const {
 rpc::Task<void> Conversation::serve() {
   while (feed_->status().ok() && (receiving_ || !queue_.empty())) {
     // No call is in flight, so every reply that set a watch has been encoded.
-    if (session_.may_send()) queue_events(feed_->revision(), kOutputBytesMax);
+    if (session_.may_send()) {
+      queue_events(feed_->revision(), kOutputBytesMax);
+    } else if (feed_->bytes() > 0 && shared_.now() - last_sent_ < 2 * session_.patience()) {
+      // Later, a live client would have pinged. A frozen waiter must not outlast a frozen holder.
+      session_.touch(/*urgent=*/true);
+    }
     if (queue_.empty() || unsent_bytes() > kOutputBytesMax) {
       co_await changed_.wait();
       continue;
@@ -258,10 +262,11 @@ Conversation::Served Conversation::serve_next() {
       break;
   }
   const Op op = queue_.front().request.op;
-  shared_.warn_of_closing(
-      info_.address, op == kSaslOp ? "it uses SASL, which Coord does not serve"
-                                   : fmt::format("operation {} is unknown", static_cast<int>(op)));
-  return answer_first(Code::kUnimplemented);
+  shared_.warn_of_closing(info_.address,
+                          op == Op::kSasl
+                              ? "it uses SASL, which Coord does not serve"
+                              : fmt::format("operation {} is unknown", static_cast<int>(op)));
+  return answer_first(op == Op::kSasl ? Code::kAuthFailed : Code::kUnimplemented);
 }
 
 Conversation::Batch Conversation::next_batch() const {
@@ -275,6 +280,7 @@ Conversation::Batch Conversation::next_batch() const {
     const std::size_t weight = batch.weight + next.request.weight;
     const bool fits = operations <= operations_max && weight <= kBatchWeightMax;
     if (next.request.kind != kind || (batch.count > 0 && !fits)) break;
+    if (follows_ping(next) != follows_ping(queue_.front())) break;
     batch = {.count = batch.count + 1, .weight = weight};
   }
   return batch;
@@ -407,6 +413,8 @@ Conversation::Served Conversation::prepare_replies(Revision newest) {
     session_.touch(/*urgent=*/true);
     co_await changed_.wait();
   }
+  // Old C clients disconnect if a reply overtakes a ping.
+  if (feed_->status().ok() && follows_ping(queue_.front())) queue_pongs();
   co_return feed_->status().ok();
 }
 
@@ -415,7 +423,7 @@ void Conversation::queue_events(Revision up_to, std::size_t bytes_max) {
   for (; unsent_bytes() <= bytes_max; ++count) {
     const std::optional<TreeEvent> event = feed_->take(up_to);
     if (!event) break;
-    encode_event(output_, *event);
+    encode_event(output_, *event, feed_->zxid_base());
   }
   if (count > 0) count_sent(count);
 }
@@ -442,17 +450,20 @@ void Conversation::finish(std::size_t count) {
   info_.last_xid = queue_[count - 1].request.xid;
   info_.last_reply_ms = shared_.endpoint.clock.wall_ms();
   count_sent(count);
-  const bool was_full = !wants_input() || needs_reservation();
   queue_.erase(queue_.begin(), queue_.begin() + static_cast<std::ptrdiff_t>(count));
   if (queue_.empty() && queue_.capacity() > kQueueKept) queue_.shrink_to_fit();
   release_input();
-  if (was_full) input_room_.notify();
+  input_room_.notify();
 }
 
 // Pings overtake the other requests, so that a slow one does not end the connection.
 void Conversation::answer_pings() {
   if (pings_ == 0 || unsent_bytes() > kOutputBytesMax) return;
   if (!session_.may_send()) return session_.touch(/*urgent=*/true);
+  queue_pongs();
+}
+
+void Conversation::queue_pongs() {
   for (std::size_t i = 0; i < pings_; ++i) encode_pong(output_, info_.last_zxid);
   count_sent(std::exchange(pings_, 0));
   input_room_.notify();
@@ -475,6 +486,7 @@ rpc::Task<void> Conversation::send() {
 }
 
 void Conversation::count_sent(std::uint64_t packets) {
+  last_sent_ = shared_.now();
   info_.traffic.packets_sent += packets;
   shared_.traffic.packets_sent += packets;
   charge_output();

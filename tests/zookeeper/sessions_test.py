@@ -6,7 +6,6 @@ import signal
 import socket
 import time
 import unittest
-from concurrent.futures import ThreadPoolExecutor
 
 import raw_client as zk
 from harness import eventually
@@ -50,6 +49,15 @@ class Sessions(unittest.TestCase):
         self.assertRaises(ConnectionError, client.receive)
         self.assertEqual(self.resume(client, self.member).timeout_ms, 0)
 
+    def test_SilentWaiter_IsNotRenewed_ByTheExpiryOfTheHolder(self):
+        self.start(1)
+        holder, waiter = self.connect(timeout_ms=6000), self.connect(timeout_ms=7000)
+        waiter.ok(zk.add_watch("/lock"))
+        holder.ok(zk.create("/lock", flags=zk.EPHEMERAL))
+        waiter.take_events()
+        holder.ok(zk.PING)
+        self.assertRaises(ConnectionError, waiter.receive)
+
     def test_PipelinedWrites_ApplyOnceAndInOrder_WhenTheLeaderDies(self):
         client = self.start(3)
         leader = self.cluster.leader()
@@ -77,7 +85,7 @@ class Sessions(unittest.TestCase):
         leader, ping = self.cluster.leader(), zk.buffer(zk.int32(zk.PING.xid, zk.PING.opcode))
         self.member.signal(signal.SIGSTOP)
         with zk.connect(self.member.address) as abandoned:
-            abandoned.sendall(zk.handshake(first.timeout_ms, first.session, first.password) + ping)
+            abandoned.sendall(zk.handshake(first.timeout_ms, first.session, first.password) + ping * 2000)
             abandoned.shutdown(socket.SHUT_WR)
             second = self.resume(first, leader)
             self.member.signal(signal.SIGCONT)
@@ -105,6 +113,8 @@ class Sessions(unittest.TestCase):
         client = self.start(1, "--max-prefix-keys", "_coord/zk/q/=1")
         replies = client.pipeline([zk.create("/q"), zk.create("/q/a"), zk.create("/q/b"), zk.create("/r")])
         self.assertEqual([reply.error for reply in replies], [0, 0, zk.QUOTA_EXCEEDED, 0])
+        replies = client.pipeline([zk.delete("/q/a"), zk.create("/q/b"), zk.delete("/q/a"), zk.create("/q/c")])
+        self.assertEqual([reply.error for reply in replies], [0, 0, zk.NO_NODE, zk.QUOTA_EXCEEDED])
         self.assertEqual(client.call(zk.multi(*[zk.check("/")] * 10_001)).value[0].value, zk.BAD_ARGUMENTS)
         large = bytes((7 << 20) - 100)
         self.assertRaises(ConnectionError, client.call, zk.set_data("/r", large))
@@ -118,6 +128,35 @@ class Sessions(unittest.TestCase):
         self.assertEqual({reply.error for reply in replies}, {0})
         self.assertGreater(time.monotonic() - began, 1.5)
 
+    def test_ClientsBeyondTheirRate_KeepTheirSessions_OnlyIfTheyPing(self):
+        self.start(1, "--max-client-rate", "10")
+        frozen, alive = self.connect(timeout_ms=5000), self.connect(timeout_ms=6000)
+        for client in frozen, alive:
+            client.ok(zk.create(f"/{client.session}", flags=zk.EPHEMERAL))
+        for client in frozen, alive:
+            client.send(*[zk.exists("/")] * 900)
+
+        def one_expires():
+            alive.send(zk.PING)
+            while alive.reply().xid != zk.PING.xid:
+                pass
+            return metric(self.member, "coord_zookeeper_ephemeral_nodes") == 1
+        eventually("the frozen one expires", one_expires)
+        self.assertEqual([self.resume(each, self.member).timeout_ms for each in (frozen, alive)], [0, 6000])
+
+    def test_RestoredWatches_ExceedTheirQuota_OrEndTheSession(self):
+        client = self.start(1, "--max-client-watches", "2")
+        client.ok(zk.create("/lock", flags=zk.EPHEMERAL))
+        client.ok(zk.set_watches(0, exist=[f"/{number}" for number in range(6)]))
+        self.assertRaises(ConnectionError, client.call, zk.set_watches(0, exist=["/more"]))
+        other = self.connect()
+        eventually("the lock is free", lambda: other.call(zk.exists("/lock")).error == zk.NO_NODE, 20)
+
+    def test_Event_HasTheZxidOfItsChange_UnlessItWasMissed(self):
+        client = self.start(1)
+        replies = client.pipeline([zk.exists("/a", watch=True), zk.create("/a"), zk.set_watches(0, data=["/a"])])
+        self.assertEqual([event.zxid for event in client.take_events()], [replies[1].zxid, -1])
+
     def test_Session_Resumes_WhileItsHostIsBeyondItsRate(self):
         client = self.start(1)
         others = [self.connect() for _ in range(100)]
@@ -128,54 +167,31 @@ class Sessions(unittest.TestCase):
             client = self.enterContext(client.resume())
             client.ok(zk.PING)
 
-    def test_LargeRequests_BeyondTheBudget_TakeTurns(self):
-        self.start(1, "--client-memory", "64MiB")
-        clients, large = [self.connect() for _ in range(150)], zk.exists("/" + "x" * 1_000_000)
-        with ThreadPoolExecutor(len(clients)) as pool:
-            self.member.signal(signal.SIGSTOP)
-            errors = pool.map(lambda client: client.call(large).error, clients)
-            self.member.signal(signal.SIGCONT)
-            self.assertEqual(set(errors), {zk.NO_NODE})
-
-    def test_Turn_IsGivenBack_WithTheReply(self):
+    def test_Session_OutlastsItsTimeout_WhileItsRequestWaitsForItsTurn(self):
         self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
-        senders, clients = [self.connect() for _ in range(5)], [self.connect() for _ in range(30)]
-        for sender in senders:
-            sender.socket.sendall(zk.int32(7_000_000))
-        for client in clients:
-            for sender in senders:  # they hold the room, and stall only if the client must wait
-                sender.socket.sendall(bytes(200_000))
-            self.assertEqual(client.call(zk.exists("/" + "x" * 1_000_000)).error, zk.NO_NODE)
-        self.assertEqual(metric(self.member, "coord_client_evictions_total"), 0)
+        large = zk.exists("/" + "x" * 7_000_000)
+        packet = zk.buffer(zk.int32(1, large.opcode) + large.body)
+        senders = []
+        for _ in range(4):
+            senders.append(self.connect())
+            senders[-1].socket.sendall(packet[:70_000])
+        client = self.connect(timeout_ms=6000)
+        client.socket.sendall(packet[:70_000])
+        for pair in senders[:2], senders[2:]:  # two have a turn at a time, for 3.5 s
+            for at in range(70_000, len(packet), 200_000):
+                time.sleep(0.1)
+                for sender in pair:
+                    sender.socket.sendall(packet[at:at + 200_000])
+        self.assertEqual(client.read_packet()[:4], zk.int32(zk.PING.xid))
+        client.socket.sendall(packet[70_000:])
+        client.pending.append((1, large.opcode))
+        self.assertEqual(client.reply().error, zk.NO_NODE)
 
-    def stall_in_large_requests(self, count, length=7_000_000, **options):
-        for _ in range(count):
-            self.connect(**options).socket.sendall(zk.int32(length) + bytes(70_000))
-
-    def test_LargeRequests_GoOn_WhenTheirSocketsFillTheBudget(self):
-        pacer = self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
-        clients = [self.connect() for _ in range(420)]
-        self.stall_in_large_requests(7)  # five take the room, and two most of the turns
-        for client in clients:
-            client.send(zk.exists("/" + "x" * 180_000))
-            pacer.ok(zk.exists("/"))
-        errors = []
-        for client in clients:
-            client.socket.settimeout(20)
-            with contextlib.suppress(ConnectionError):  # together they exceed the budget, so some may be evicted
-                errors.append(client.reply().error)
-        self.assertGreater(errors.count(zk.NO_NODE), len(clients) // 2)
-
-    def test_StalledRequests_WaitForRoom_NoLongerThanTheirTimeout(self):
+    def test_StalledRequests_AreClosed_BeforeEachHasHadItsTurn(self):
         self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
-        self.stall_in_large_requests(200, timeout_ms=4000)
+        for _ in range(200):
+            self.connect(timeout_ms=4000).socket.sendall(zk.int32(7_000_000) + bytes(70_000))
         eventually("most are closed", lambda: zk.word(self.member.address, "cons").count("sid=") < 10)
-
-    def test_WaitingRequests_CountForTheBudget(self):
-        self.start(1, "--client-memory", "64MiB")
-        self.stall_in_large_requests(700, 1_000_000, timeout_ms=40_000)
-        eventually("more is held than the room and the turns",
-                   lambda: metric(self.member, "coord_client_memory_bytes") > 50 << 20)
 
     def test_LargeRequest_IsFreed_WhileTheNextIsIncomplete(self):
         self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")

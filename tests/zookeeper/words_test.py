@@ -44,8 +44,8 @@ class Words(unittest.TestCase):
             self.assertEqual(member.request("GET", "/v1/watches").json()["total"], 1501)
             [watch] = member.request("GET", "/v1/watches?prefix=_coord/zk/tree/below").json()["watches"]
             self.assertEqual((watch["key"], watch["protocol"]), ("_coord/zk/tree/", "zookeeper"))
-            self.assertIn(f"its connection is {watch['connection']}",
-                          member.request("DELETE", f"/v1/watches/{watch['id']}").body.decode())
+            self.assertIn(f'its connection is "{watch["connection"]}"',
+                          member.request("DELETE", f"/v1/watches/{watch['id']}").json()["message"])
 
     def test_Roles_AreReported_WhileThereIsAQuorum(self):
         with Coord(3) as cluster:

@@ -26,10 +26,13 @@ endif()
 # comparisons of a tree lookup and makes each of them read the record.
 set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-O2 -g1 -DNDEBUG")
 set(CMAKE_CXX_FLAGS_DEBUG "-O0 -g1")
+set(CMAKE_CXX_FLAGS_DEV "-Og")
 
 find_program(CCACHE ccache)
 if(CCACHE)
-  set(CMAKE_CXX_COMPILER_LAUNCHER ${CCACHE})
+  # Without this, ccache stores nothing that uses a precompiled header.
+  set(COORD_CCACHE_SETTING CCACHE_SLOPPINESS=pch_defines,time_macros)
+  set(CMAKE_CXX_COMPILER_LAUNCHER env ${COORD_CCACHE_SETTING} ${CCACHE})
 endif()
 # A relative __FILE__ keeps the build's path out of messages, and lets ccache reuse objects from
 # another checkout.
@@ -110,6 +113,8 @@ if(COORD_TESTS)
     foreach(target raft_base raft_core raft_storage raft_node service_state service_store sim_core
                    fault_file_system raft_core_test_cluster raft_core_exhaustive)
       target_compile_options(${target} PRIVATE -O1)
+      set_target_properties(${target} PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
     endforeach()
   endif()
 endif()
+include(precompiled)

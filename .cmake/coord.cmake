@@ -25,8 +25,10 @@ function(coord_uses_tasks target scope)
     Task run(Throws) { co_return; }
     int main() { run(Throws()); }]] COORD_COROUTINES_TAKE_THROWING_DESTRUCTORS)
   if(NOT COORD_COROUTINES_TAKE_THROWING_DESTRUCTORS)
+    # A precompiled header must be included first, so it contains this one.
+    set(plain $<NOT:$<BOOL:$<TARGET_PROPERTY:PRECOMPILE_HEADERS_REUSE_FROM>>>)
     target_compile_options(${target} ${scope}
-                           "SHELL:-include \"${PROJECT_SOURCE_DIR}/schema/rpc/kj_noexcept.h\"")
+                           "$<${plain}:SHELL:-include \"${PROJECT_SOURCE_DIR}/schema/rpc/kj_noexcept.h\">")
   endif()
 endfunction()
 
@@ -58,10 +60,17 @@ function(coord_fast_malloc target)
   endif()
 endfunction()
 
+# coord_optimize_little(TARGET...): for code that mostly waits. It compiles in about half the time.
+function(coord_optimize_little)
+  foreach(target IN LISTS ARGN)
+    target_compile_options(${target} PRIVATE "$<$<CONFIG:RelWithDebInfo>:-Og;-g0>")
+  endforeach()
+endfunction()
+
 # coord_compile_quickly(TARGET): for test code, which takes far longer to optimize than to run. The libraries
 # that it tests stay optimized, and keep the sanitizer's checks of each pointer, a third of the compile time.
 function(coord_compile_quickly target)
-  target_compile_options(${target} PRIVATE -O0)
+  target_compile_options(${target} PRIVATE -O0 $<$<NOT:$<CONFIG:Debug>>:-g0>)
   if(COORD_SANITIZE MATCHES "undefined")
     target_compile_options(${target} PRIVATE -fno-sanitize=null,alignment,pointer-overflow)
   endif()

@@ -1,5 +1,6 @@
 add_executable(jepsen-client client/main.cc client/history.cc client/worker.cc client/workloads.cc)
 target_link_libraries(jepsen-client PRIVATE coord)
+coord_optimize_little(jepsen-client)
 coord_tests_run(coordd coordctl)
 
 add_test(NAME Judges_AcceptValidHistories_AndRejectViolations

@@ -3,7 +3,6 @@
 
 #include <fmt/format.h>
 
-#include <iterator>
 #include <string>
 #include <string_view>
 
@@ -17,7 +16,8 @@ inline std::string printable(std::string_view bytes) {
     if (c >= ' ' && c <= '~' && c != '"' && c != '\\') {
       text += c;
     } else {
-      fmt::format_to(std::back_inserter(text), "\\x{:02x}", static_cast<unsigned char>(c));
+      // Not format_to(), which would compile all of fmt into each user of this header.
+      text += fmt::format("\\x{:02x}", static_cast<unsigned char>(c));
     }
   }
   text += bytes.size() > kShownMax ? "\"..." : "\"";

@@ -52,6 +52,6 @@ template <>
 struct fmt::formatter<coord::raft::LogId> : fmt::formatter<std::string_view> {
   template <class Context>
   auto format(const coord::raft::LogId& id, Context& context) const {
-    return fmt::format_to(context.out(), "{}@{}", id.index, id.term);
+    return formatter<std::string_view>::format(fmt::format("{}@{}", id.index, id.term), context);
   }
 };

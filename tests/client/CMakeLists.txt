@@ -27,6 +27,7 @@ set_source_files_properties(threads_test.cc PROPERTIES COMPILE_OPTIONS -Wno-mism
 if(NOT COORD_SANITIZE)
   add_executable(sanitized_program sanitized_program.cc)
   target_compile_options(sanitized_program PRIVATE -fsanitize=address)
+  set_target_properties(sanitized_program PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
   target_link_options(sanitized_program PRIVATE -fsanitize=address)
   target_link_libraries(sanitized_program PRIVATE coord)
   add_test(NAME SanitizedProgram COMMAND sanitized_program)

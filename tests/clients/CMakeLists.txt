@@ -1,5 +1,6 @@
 add_executable(contract-driver contract/drivers/driver.cc)
 target_link_libraries(contract-driver PRIVATE coord)
+coord_optimize_little(contract-driver)
 coord_tests_run(jepsen-client contract-driver)
 coord_python_test(Contract.CoversEveryPairAndNoticesWrongHistories contract_test.py)
 # Twice the usual TTL doubles every limit, for a machine that runs other tests too.

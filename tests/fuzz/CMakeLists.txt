@@ -12,6 +12,7 @@ coord_test(fuzz_mutation_test SOURCES mutation_test.cc DEPS fuzz_targets fuzz_fi
 
 if(NOT COORD_FUZZ)
   coord_compile_quickly(fuzz_targets)
+  coord_compile_quickly(fuzz_file_targets)
   return()
 endif()
 foreach(name IN LISTS names ITEMS snapshot import)

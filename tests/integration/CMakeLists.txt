@@ -4,6 +4,7 @@ coord_test_library(integration_load SOURCES stall_monitor.cc peer_network.cc wri
 
 add_executable(cas_counter cas_counter.cc)
 target_link_libraries(cas_counter PRIVATE coord)
+coord_optimize_little(cas_counter)
 
 add_library(slow_disk MODULE slow_disk.cc)
 set_target_properties(slow_disk PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY

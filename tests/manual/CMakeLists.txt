@@ -13,6 +13,7 @@ add_executable(manual-examples ${CMAKE_CURRENT_BINARY_DIR}/examples.cc)
 set_target_properties(manual-examples PROPERTIES UNITY_BUILD OFF)
 target_link_libraries(manual-examples PRIVATE coord)
 target_compile_options(manual-examples PRIVATE -O0)
+set_target_properties(manual-examples PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)  # as a user compiles them
 coord_tests_run(coordd coordctl)
 
 function(manual_test name)

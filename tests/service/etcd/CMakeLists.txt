@@ -1,4 +1,4 @@
-coord_library(test_grpc_client SOURCES grpc_client.cc DEPS service_etcd)
+coord_test_library(test_grpc_client SOURCES grpc_client.cc DEPS service_etcd)
 
 coord_test(
   service_etcd_test

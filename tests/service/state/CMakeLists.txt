@@ -2,6 +2,7 @@
 coord_library(test_state
   SOURCES auth_commands.cc commands.cc machine.cc map_tables.cc model.cc random_commands.cc
   DEPS service_state)
+coord_optimize_little(test_state)
 
 coord_test(state_test
   SOURCES access_control_test.cc accounts_test.cc etcd_fields_test.cc golden_log_test.cc

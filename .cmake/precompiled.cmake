@@ -1,0 +1,69 @@
+# Precompiled headers, which all targets share. Include this after the last target is defined.
+# A target opts out with the property DISABLE_PRECOMPILE_HEADERS.
+#
+# Only g++ gets them: ccache cannot share clang's between checkouts, and so clang still finds missing includes.
+if(NOT CMAKE_CXX_COMPILER_ID STREQUAL GNU OR CMAKE_DISABLE_PRECOMPILE_HEADERS)
+  return()
+endif()
+
+# Only headers that rarely change, because a change to one rebuilds everything.
+set(common_headers
+  <algorithm> <array> <atomic> <charconv> <chrono> <condition_variable> <coroutine> <deque> <filesystem>
+  <fstream> <functional> <future> <list> <map> <memory> <mutex> <optional> <random> <set> <span> <sstream>
+  <string> <thread> <unordered_map> <variant> <vector> <fmt/format.h> <fmt/ranges.h>
+  <kj/async-io.h> <kj/debug.h> <kj/timer.h> <capnp/message.h> <capnp/rpc-twoparty.h> <capnp/serialize.h>
+  <schema/coord.capnp.h> <schema/log.capnp.h> <schema/peer.capnp.h> <schema/tree.capnp.h>)
+if(NOT COORD_COROUTINES_TAKE_THROWING_DESTRUCTORS)
+  list(PREPEND common_headers <schema/rpc/kj_noexcept.h>)
+endif()
+
+# g++ accepts a precompiled header only with the macros and the kind of code that it was made with.
+function(coord_match_precompiled target)
+  target_compile_definitions(${target} PRIVATE GTEST_HAS_PTHREAD=1
+                             $<TARGET_PROPERTY:fmt::fmt,INTERFACE_COMPILE_DEFINITIONS>)
+  target_include_directories(${target} SYSTEM PRIVATE ${PROJECT_BINARY_DIR})
+  # -fpch-preprocess is for ccache. The warning is false, and comes from KJ's headers.
+  target_compile_options(${target} PRIVATE -fPIC -fpch-preprocess -Wno-array-bounds)
+endfunction()
+
+function(coord_precompile name)
+  file(CONFIGURE OUTPUT ${name}.cc CONTENT "")
+  add_library(${name} OBJECT EXCLUDE_FROM_ALL ${PROJECT_BINARY_DIR}/${name}.cc)
+  target_link_libraries(${name} PRIVATE schema)
+  target_precompile_headers(${name} PRIVATE ${common_headers} ${ARGN})
+  coord_match_precompiled(${name})
+  if(CCACHE)  # it would not store a result made from headers that were generated a moment ago
+    set_target_properties(${name} PROPERTIES CXX_COMPILER_LAUNCHER
+      "env;${COORD_CCACHE_SETTING},include_file_mtime,include_file_ctime;${CCACHE}")
+  endif()
+endfunction()
+
+function(coord_use_precompiled_below parent)
+  get_directory_property(folders DIRECTORY ${parent} SUBDIRECTORIES)
+  foreach(folder IN LISTS folders)
+    coord_use_precompiled_below(${folder})
+    get_directory_property(targets DIRECTORY ${folder} BUILDSYSTEM_TARGETS)
+    foreach(target IN LISTS targets)
+      get_target_property(type ${target} TYPE)
+      get_target_property(opted_out ${target} DISABLE_PRECOMPILE_HEADERS)
+      get_target_property(options ${target} COMPILE_OPTIONS)
+      if(opted_out OR NOT type MATCHES "STATIC_LIBRARY|OBJECT_LIBRARY|EXECUTABLE")
+        continue()
+      elseif("-O0" IN_LIST options)  # see coord_compile_quickly
+        target_precompile_headers(${target} REUSE_FROM test_headers)
+      else()
+        target_precompile_headers(${target} REUSE_FROM product_headers)
+      endif()
+      coord_match_precompiled(${target})
+    endforeach()
+  endforeach()
+endfunction()
+
+coord_precompile(product_headers)
+if(COORD_TESTS)
+  coord_precompile(test_headers <gtest/gtest.h> <gmock/gmock.h> <rapidcheck.h>)
+  coord_compile_quickly(test_headers)
+endif()
+# The headers depend on the first two, and the third has no sources.
+set_target_properties(raft_base schema coord_installed PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
+coord_use_precompiled_below(${PROJECT_SOURCE_DIR})

@@ -339,6 +339,7 @@ class Processes(Test):
 
     def test_forked_child_has_its_own_sessions_and_none_of_the_locks(self):
         parent = self.program("""
+import warnings; warnings.filterwarnings('ignore', '.*multi-threaded, use of fork')  # from Python 3.12 on
 with coord.Client() as client, client.lock('l', ttl=4) as lock:
     client.increment('n')
     if os.fork() == 0:

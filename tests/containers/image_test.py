@@ -3,6 +3,7 @@
 import hashlib
 import json
 import re
+import platform
 import subprocess
 import tarfile
 import tempfile
@@ -26,7 +27,8 @@ class Image(unittest.TestCase):
         cls.config = json.loads((folder / "config.json").read_text())
 
     def test_layer_is_small_and_has_its_digest(self):
-        self.assertLess(self.layer.stat().st_size, 40_000_000)
+        on_debian_12 = platform.freedesktop_os_release().get("VERSION_CODENAME") == "bookworm"
+        self.assertLess(self.layer.stat().st_size, 40_000_000 if on_debian_12 else 50_000_000)
         self.assertEqual(self.config["rootfs"]["diff_ids"],
                          ["sha256:" + hashlib.sha256(self.layer.read_bytes()).hexdigest()])
 

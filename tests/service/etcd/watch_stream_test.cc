@@ -168,7 +168,7 @@ TEST_F(EtcdWatchEvents, Watch_TakesAFewHundredBytes_AndEndsWithItsStream) {
     }
     for (int j = 0; j < 100; ++j) ASSERT_TRUE(stream_.read().value().created());
   }
-  EXPECT_LT(mallinfo2().uordblks, before + kWatches * 600);
+  EXPECT_LT(mallinfo2().uordblks, before + kWatches * 700);  // about 600 on Debian 13
   stream_.cancel(7);
   EXPECT_EQ(stream_.next(), "7@1 canceled");
   cluster_.run(milliseconds(10));

@@ -109,6 +109,7 @@ void RequestQueue::set_stage(Request& request, Stage stage) {
     bytes_ -= request.bytes;
     if (request.stage != Stage::kArrivingSlowly) window_bytes_ -= request.bytes;
   }
+  if (stage == Stage::kNone && lane.in_order == &request) lane.in_order = nullptr;
   request.stage = stage;
   request.in_stage = 0 * kj::SECONDS;
   if (stage == Stage::kWaiting) {
@@ -129,11 +130,13 @@ void RequestQueue::grant() {
       if (!lane.waiting.empty() && (least == nullptr || lane.bytes < least->bytes)) least = &lane;
     }
     if (least == nullptr) return;
-    const bool newest_first = timer_.now() < least->newest_first_until;
+    const bool oldest_is_due = least->bytes > 0 && least->in_order == nullptr;
+    const bool newest_first = !oldest_is_due && timer_.now() < least->newest_first_until;
     Request& next = newest_first ? *least->waiting.back() : *least->waiting.front();
     const bool fits =
         window_bytes_ < kWindowBytesMax && bytes_ + next.bytes <= budget_.bytes_max() / 4;
     if (!fits && least->bytes > 0) return;
+    if (!newest_first) least->in_order = &next;
     set_stage(next, Stage::kArriving);
     next.sender.granted_.notify();
     has_turns_.notify();

@@ -85,6 +85,9 @@ class RequestQueue final {
     kj::TimePoint last_arrival = kj::origin<kj::TimePoint>();
     // Senders tend to stall together, so after a stall new requests overtake the others.
     kj::TimePoint newest_first_until = kj::origin<kj::TimePoint>();
+    // The last turn that went to the oldest, until it ends. Of several turns one always does, or
+    // repeated stalls would starve the oldest.
+    const Request* in_order = nullptr;
   };
 
   std::shared_ptr<Request> enqueue(Sender& sender, std::size_t bytes);

@@ -66,14 +66,18 @@ TEST_F(Turns, SlowSenders_KeepTheirMemory_ButBlockNoOtherLane) {
   EXPECT_EQ(evicted_, 0);
 }
 
-TEST_F(Turns, StalledSenders_AreEvictedOnlyForOthers_AndTheNewestGoFirst) {
+TEST_F(Turns, StalledSenders_AreEvictedOnlyForOthers_AndTheNewestGetAllTurnsButOne) {
   ask(10);
   run(10'000);
   EXPECT_EQ(evicted_, 0);
   ask(12);
   run(100);
   EXPECT_EQ(evicted_, 10);
-  EXPECT_EQ(waiting().substr(10), "....xxxxxxxx");
+  EXPECT_EQ(waiting().substr(10), "x....xxxxxxx");
+  senders_.back().finish();
+  EXPECT_EQ(waiting().substr(10), "x...xxxxxxxx");
+  senders_[10].finish();
+  EXPECT_EQ(waiting().substr(10), "xx..xxxxxxxx");
 }
 
 TEST_F(Turns, PauseOfTheMember_EvictsNobody) {

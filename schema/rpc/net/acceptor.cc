@@ -174,18 +174,26 @@ Task<void> Acceptor::run(Id id, kj::Own<kj::AsyncIoStream> stream, Remote preset
   arrival.remote.address = address_of(*stream);
   arrival.stream = kj::mv(stream);
   arrival.admit = [unadmitted = unadmitted_, id] { unadmitted->erase(id); };
-  kj::Promise<bool> preparing = prepare(id, arrival);
-  if (options_.timeout > Duration::zero()) {
-    auto late = timer_.afterDelay(to_kj(options_.timeout));
-    preparing = preparing.exclusiveJoin(late.then([] { return false; }));
-  }
+  bool is_queued = false;
+  kj::Promise<bool> preparing = prepare(id, arrival, is_queued);
+  if (options_.timeout > Duration::zero()) preparing = preparing.exclusiveJoin(time_out(is_queued));
   const bool prepared = co_await kj::mv(preparing);
   if (!prepared) co_return;
   auto serving = serve_(std::move(arrival));
   co_await kj::mv(serving);
 }
 
-Task<bool> Acceptor::prepare(Id id, Arrival& arrival) {
+// Counts in checks, so that neither our backlog nor our own pause is taken for the client's delay.
+Task<bool> Acceptor::time_out(const bool& is_queued) {
+  constexpr int kChecks = 4;
+  for (int checks = 0; checks < kChecks;) {
+    co_await timer_.afterDelay(to_kj(options_.timeout) / kChecks);
+    if (!is_queued) ++checks;
+  }
+  co_return false;
+}
+
+Task<bool> Acceptor::prepare(Id id, Arrival& arrival, bool& is_queued) {
   const bool has_data = co_await peek(arrival, options_);
   if (!has_data || !starts_tls(arrival.start)) co_return has_data;
   auto* stream = dynamic_cast<Stream*>(arrival.stream.get());
@@ -196,26 +204,30 @@ Task<bool> Acceptor::prepare(Id id, Arrival& arrival) {
     co_await std::move(refusing);
     co_return false;
   }
-  const bool secured = co_await secure(id, *stream, arrival.remote.address);
+  const bool secured = co_await secure(id, *stream, arrival.remote.address, is_queued);
   if (!secured) co_return false;
   arrival.remote.encrypted = true;
   arrival.remote.certificate = stream->tls()->peer_certificate();
   co_return co_await peek(arrival, options_);
 }
 
-Task<bool> Acceptor::secure(Id id, Stream& stream, const std::string& address) {
+Task<bool> Acceptor::secure(Id id, Stream& stream, const std::string& address, bool& is_queued) {
   if (stream.buffered().size() > kClientHelloBytesMax) co_return false;
   std::optional<std::string> failure;
+  const HandshakePacer::Step advance = [this, id, &stream, &is_queued] {
+    is_queued = false;
+    if (stream.tls() == nullptr) begin_handshake(id, stream);
+    return stream.continue_handshake();
+  };
   try {
-    auto step = pacer_->begin([this, id, &stream] {
-      begin_handshake(id, stream);
-      return stream.continue_handshake();
-    });
+    is_queued = true;
+    auto step = pacer_->begin(advance);
     bool done = co_await kj::mv(step);
     while (!done) {
       const bool has_data = co_await stream.fill();
       if (!has_data) co_return false;
-      step = pacer_->resume([&stream] { return stream.continue_handshake(); });
+      is_queued = true;
+      step = pacer_->resume(advance);
       done = co_await kj::mv(step);
     }
   } catch (const kj::Exception& exception) {

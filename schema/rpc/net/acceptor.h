@@ -64,7 +64,7 @@ struct AcceptorTls {
 
 struct AcceptorOptions {
   std::size_t connections_max = 10'000;
-  // Time allowed from accept until the arrival; zero: unlimited.
+  // Time allowed from accept until the arrival, without waits for the pacer; zero: unlimited.
   Duration timeout = seconds(5);
   AcceptorTls tls = {};
   // Whether these first bytes are too few to identify the protocol.
@@ -106,9 +106,10 @@ class Acceptor final : private kj::TaskSet::ErrorHandler {
 
   Task<void> accept_from(kj::Own<kj::ConnectionReceiver> receiver, Remote preset);
   Task<void> run(Id id, kj::Own<kj::AsyncIoStream> stream, Remote preset);
-  // These return false if the connection is over.
-  Task<bool> prepare(Id id, Arrival& arrival);
-  Task<bool> secure(Id id, Stream& stream, const std::string& address);
+  // These return false if the connection is over. `is_queued`: it waits for the pacer.
+  Task<bool> time_out(const bool& is_queued);
+  Task<bool> prepare(Id id, Arrival& arrival, bool& is_queued);
+  Task<bool> secure(Id id, Stream& stream, const std::string& address, bool& is_queued);
   void begin_handshake(Id id, Stream& stream);
   void report_failure(const std::string& address, const std::string& reason);
   void evict(Id id);

@@ -38,7 +38,7 @@ class TlsTest : public testing::Test {
     if (files) options.tls.context = *TlsContext::load(*files);
     options.tls.failed = [this](const auto&, const auto& reason) { logged_ = reason; };
     listening_ = nullptr;
-    acceptor_.emplace(loop_.timer(), options, [this](Arrival arrival) -> kj::Promise<void> {
+    acceptor_.emplace(*timer_, options, [this](Arrival arrival) -> kj::Promise<void> {
       Arrival& kept = arrivals_.emplace_back(std::move(arrival));
       return kj::Promise<void>(kj::NEVER_DONE).attach(kj::defer([&kept] {
         kept.stream = nullptr;
@@ -115,6 +115,8 @@ class TlsTest : public testing::Test {
 
   test::TestAuthority authority_;
   Loop loop_;
+  kj::TimerImpl manual_timer_{kj::origin<kj::TimePoint>()};
+  kj::Timer* timer_ = &loop_.timer();  // the acceptor's
   std::string logged_;
   std::deque<Arrival> arrivals_;
   std::optional<Acceptor> acceptor_;
@@ -320,6 +322,29 @@ TEST_F(TlsTest, StalledHandshake_IsClosed_AfterTheTimeout) {
   client_ = dial_plain();
   write(*client_, "\x16\x03\x01");
   run_until([&] { return acceptor_->stats().accepted == 1 && acceptor_->connections() == 0; });
+}
+
+TEST_F(TlsTest, Handshakes_OutlastTheTimeout_WhileTheyWaitForThePacer) {
+  constexpr std::size_t kClients = 60;
+  timer_ = &manual_timer_;
+  start(authority_.issue());
+  auto network =
+      tls_network(loop_.network(), *TlsContext::load({.ca = authority_.ca()}), WithoutTls::kFail);
+  auto address = network->parseAddress("127.0.0.1", port_).wait(scope());
+  const auto greet = [](Own stream) {
+    auto written = stream->write("!", 1);
+    return written.then([stream = kj::mv(stream)]() mutable { return kj::mv(stream); });
+  };
+  std::deque<kj::Promise<Own>> clients;
+  while (clients.size() < kClients) {
+    clients.push_back(address->connect().then(greet).eagerlyEvaluate(nullptr));
+  }
+  // The pacer rests after each slice, until the timer advances.
+  for (int slice = 0; slice < 500 && arrivals_.size() < kClients; ++slice) {
+    for (int turn = 0; turn < 8; ++turn) one_turn();
+    manual_timer_.advanceTo(manual_timer_.now() + 2 * kj::SECONDS);
+  }
+  EXPECT_EQ(arrivals_.size(), kClients);
 }
 
 TEST_F(TlsTest, OtherStreamTypes_GetTheirFirstByteBack) {

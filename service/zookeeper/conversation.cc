@@ -148,6 +148,7 @@ void Conversation::queue_requests() {
   // Part of a large packet shows too that the client is alive.
   if (!input.empty()) session_.touch(has_ping);
   if (!session_.is_established()) answer_pings();
+  if (packets > 0) last_received_ = shared_.now();
   info_.traffic.packets_received += packets;
   shared_.traffic.packets_received += packets;
   if (!queue_.empty()) changed_.notify();
@@ -208,8 +209,8 @@ rpc::Task<void> Conversation::serve() {
     // No call is in flight, so every reply that set a watch has been encoded.
     if (session_.may_send()) {
       queue_events(feed_->revision(), kOutputBytesMax);
-    } else if (feed_->bytes() > 0 && shared_.now() - last_sent_ < 2 * session_.patience()) {
-      // Later, a live client would have pinged. A frozen waiter must not outlast a frozen holder.
+    } else if (feed_->bytes() > 0 && shared_.now() - last_received_ < 2 * session_.patience()) {
+      // Events postpone the pings of some clients. Renewing later would keep a frozen one's locks.
       session_.touch(/*urgent=*/true);
     }
     if (queue_.empty() || unsent_bytes() > kOutputBytesMax) {

@@ -100,6 +100,7 @@ class Conversation final {
   std::vector<Queued> queue_;  // received but not answered, without pings
   std::size_t pings_ = 0;      // likewise
   std::size_t reads_max_;      // for a batch; lowered while the service answers only a part
+  Instant last_received_{};    // of a whole packet
   Instant batch_began_{};
   std::uint64_t first_ping_ = 0;  // where the oldest of `pings_` ends in the stream
 

@@ -49,14 +49,15 @@ class Sessions(unittest.TestCase):
         self.assertRaises(ConnectionError, client.receive)
         self.assertEqual(self.resume(client, self.member).timeout_ms, 0)
 
-    def test_SilentWaiter_IsNotRenewed_ByTheExpiryOfTheHolder(self):
-        self.start(1)
-        holder, waiter = self.connect(timeout_ms=6000), self.connect(timeout_ms=7000)
-        waiter.ok(zk.add_watch("/lock"))
-        holder.ok(zk.create("/lock", flags=zk.EPHEMERAL))
-        waiter.take_events()
-        holder.ok(zk.PING)
-        self.assertRaises(ConnectionError, waiter.receive)
+    def test_SilentWatcher_IsNotRenewed_ForALateEvent(self):
+        writer = self.start(1)
+        watcher = self.connect(timeout_ms=6000)
+        watcher.pipeline([zk.add_watch("/", recursive=True), zk.PING])
+        for pause, path in (1.5, "/early"), (3, "/late"):
+            time.sleep(pause)
+            writer.ok(zk.create(path))
+        self.assertRaises(ConnectionError, watcher.reply)
+        self.assertNotIn(zk.Event(zk.CREATED, "/late"), watcher.events)
 
     def test_PipelinedWrites_ApplyOnceAndInOrder_WhenTheLeaderDies(self):
         client = self.start(3)
@@ -168,15 +169,13 @@ class Sessions(unittest.TestCase):
             client.ok(zk.PING)
 
     def test_Session_OutlastsItsTimeout_WhileItsRequestWaitsForItsTurn(self):
-        self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
+        pacer = self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
         large = zk.exists("/" + "x" * 7_000_000)
         packet = zk.buffer(zk.int32(1, large.opcode) + large.body)
-        senders = []
-        for _ in range(4):
-            senders.append(self.connect())
-            senders[-1].socket.sendall(packet[:70_000])
-        client = self.connect(timeout_ms=6000)
-        client.socket.sendall(packet[:70_000])
+        senders, client = [self.connect() for _ in range(4)], self.connect(timeout_ms=6000)
+        for each in *senders, client:
+            each.socket.sendall(packet[:70_000])
+            pacer.ok(zk.exists("/"))  # they queue in this order
         for pair in senders[:2], senders[2:]:  # two have a turn at a time, for 3.5 s
             for at in range(70_000, len(packet), 200_000):
                 time.sleep(0.1)

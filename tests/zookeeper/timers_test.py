@@ -64,12 +64,11 @@ def events_keep_no_session(observer):
 
 def events_wait_for_no_ping(observer):
     observer.ok(zk.create("/watched"))
-    with zk.Client(observer.address, 20_000) as client:
+    with zk.Client(observer.address, 30_000) as client:
         client.pipeline([zk.add_watch("/watched"), zk.PING])
-        for _ in range(2):
-            time.sleep(7)
-            observer.ok(zk.set_data("/watched", ""))
-            assert client.receive() == zk.Event(zk.CHANGED, "/watched")
+        time.sleep(11)
+        observer.ok(zk.set_data("/watched", ""))
+        assert client.receive() == zk.Event(zk.CHANGED, "/watched")
 
 
 def replies_overtake_no_ping(observer):

@@ -79,8 +79,6 @@ class ByteSemaphore final {
     std::list<Permit*>::iterator place_;  // until it is granted
   };
 
-  bool contended() const { return !waiting_.empty(); }
-
  private:
   void grant();
 

@@ -468,12 +468,12 @@ void Stream::shutdownWrite() {
   if (out_.empty()) finish_shutdown();
 }
 
-// Asio's wait_error also fires for urgent data.
 bool Stream::has_peer_closed() const {
   pollfd poll{fd(), POLLRDHUP, 0};
   return ::poll(&poll, 1, 0) > 0;
 }
 
+// Asio's wait_error also fires for urgent data.
 bool Stream::hung_up() const {
   pollfd poll{fd(), 0, 0};
   return ::poll(&poll, 1, 0) > 0 && (poll.revents & (POLLERR | POLLHUP)) != 0;

@@ -194,12 +194,14 @@ async def _await_turn(core: Core, hold: Hold, session: Session, until: float) ->
     async def poll() -> int:
         async with core.waiting_lane:
             try:
-                return await send(Request("GET", hold.path, {"session": session.id, "name": hold.names[0]}))
+                # On this route a timeout would also end the wait, as a failure of the member.
+                query: Json = {"session": session.id, "name": hold.names[0], "timeout": None}
+                return await send(Request("GET", hold.path, query))
             except Error as error:
                 if error.code != "invalidArgument":
                     raise
             # An older member waits only in the request itself, which writes a log entry.
-            query: Json = {"session": session.id, "keep_place": True}
+            query = {"session": session.id, "keep_place": True}
             return await send(Request("POST", hold.path, query, hold.terms.arguments))
     if not session.alive():
         return 0

@@ -15,7 +15,7 @@ from ._cluster import Call, Cluster, Lane
 from ._errors import Error
 from ._http import Query, Request, Response
 from ._pool import Use
-from ._tasks import SingleFlight, now, spawn
+from ._tasks import now, spawn
 from ._values import Json, read_bytes, to_duration
 
 Key = tuple[str, bytes]  # "lock" or "election", and a name
@@ -51,7 +51,7 @@ class Lanes:
         self.holders_renewals = Lane(128)
         self.other_renewals = Lane(96)
         self.claims = Lane(32, patient=True)
-        self.checks = Lane(16)
+        self.checks = Lane(32, patient=True)
 
 
 def not_renewed() -> Error:
@@ -73,7 +73,6 @@ class Session:
         self._cluster, self._lanes = cluster, lanes
         self._writes = 0
         self._tasks: list[asyncio.Task[None]] = []
-        self._verify_all = SingleFlight(self._verify_holders)
 
     @property
     def valid_until(self) -> float:
@@ -168,7 +167,7 @@ class Session:
             renewed = (await self._cluster.call(call, lane)).json
         except Error as error:
             if error.code == "invalidArgument" and since:  # an older member does not know "since"
-                self._verify_all.start()
+                await self._verify_holders()
                 return await self._renew(None)
             # Only the cluster's verdict on this request ends the session before its deadline.
             if call.sent_at is not None and error.code in ("leaseNotFound", "sessionExpired", "permissionDenied"):
@@ -178,21 +177,24 @@ class Session:
         if renewed.get("id") != self.id:
             raise Error("unsupported", "the response to a renewal is not a member's")
         if renewed.get("lost"):
-            self._verify_all.start()
+            await self._verify_holders()
         assert call.sent_at is not None
         if self.alive():
             self.renewed_at = call.sent_at
 
     async def _verify_holders(self) -> None:
+        """Until this succeeds, a renewal must not count: a member may serve renewals and nothing else."""
         async def verify(claim: Claim) -> None:
-            with contextlib.suppress(Error):  # then the next renewal reports the loss again
-                # Several names are held and broken together, so one stands for all.
-                shown = await self._call("GET", claim.path, {"name": claim.names[0]})
-                if any(int(holder["token"]) == claim.token for holder in shown.json.get("holders", [])):
-                    claim.since = max(claim.since, shown.revision)
-                else:
-                    claim.lose(Error("lockNotHeld", "it was broken"))
-        await asyncio.gather(*(verify(claim) for claim in self.claims if claim.active and claim.since))
+            # Several names are held and broken together, so one stands for all.
+            shown = await self._call("GET", claim.path, {"name": claim.names[0]})
+            if any(int(holder["token"]) == claim.token for holder in shown.json.get("holders", [])):
+                claim.since = max(claim.since, shown.revision)
+            else:
+                claim.lose(Error("lockNotHeld", "it was broken"))
+        holders = [claim for claim in self.claims if claim.active and claim.since]
+        for failure in await asyncio.gather(*map(verify, holders), return_exceptions=True):
+            if failure:
+                raise failure
 
     async def _check_periodically(self) -> None:
         """Finds the grants that a silent poll has missed, and the abandoned claims that have arrived late."""

@@ -66,7 +66,7 @@ class Acquirer(BaseAcquirer[H]):
         return self._add(handle)
 
     def release(self) -> None:
-        """Ends the caller's latest acquire(), or else the only one. Raises LockLost if it was lost."""
+        """Ends the caller's latest acquire(), never another thread's. Raises LockLost if it was lost."""
         self._pop().release()
 
     @property

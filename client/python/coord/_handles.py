@@ -112,11 +112,10 @@ class BaseAcquirer(Generic[H]):
         # The frame comes first, because generators interleave in one thread, and move between threads.
         own = ([handle for handle, at in uses.items() if frame is not None and at is frame]
                or [handle for handle in self._callers_uses() if handle in uses])
-        if not uses:
-            raise RuntimeError(f"the {self._terms} was not acquired")
-        if not own and len(uses) > 1:
-            raise RuntimeError(f"others have acquired the {self._terms} {len(uses)} times: call release() on the "
-                               "result of acquire()")
+        # A block may be left from elsewhere. But release() after a failed acquire() must not end the holder's use.
+        if not own and (frame is None or len(uses) != 1):
+            raise RuntimeError(f"this thread or task has not acquired the {self._terms}: call release() on the result "
+                               "of acquire()")
         handle = (own or list(uses))[-1]
         self._uses.pop(handle, None)
         return handle

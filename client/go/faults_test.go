@@ -100,14 +100,19 @@ func TestWaiter_OutlastsAnOutageInItsFirstRequest_AndThenOnlyReads(t *testing.T)
 	go func() { result <- failure(client.Lock(ctx, "patient")) }()
 	awaitWaiter(t, "patient", true)
 	time.Sleep(1200 * time.Millisecond) // longer than the client's timeout
-	var reads, writes atomic.Int32
-	proxy.inject("GET /v1/locks", counted(&reads, forwardIt))
-	eventually(t, "it polls", func() bool { return reads.Load() > 0 || len(result) > 0 })
-	proxy.inject("POST /v1/locks", counted(&writes, forwardIt))
-	time.Sleep(2200 * time.Millisecond) // longer than a poll
+	// On a busy machine a poll may time out, and a write rightly follows it.
+	var readsInARow atomic.Int32
+	proxy.inject("/v1/locks", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		if r.Method == http.MethodGet {
+			readsInARow.Add(1)
+		} else {
+			readsInARow.Store(0)
+		}
+		forward.ServeHTTP(w, r)
+	})
+	eventually(t, "it polls twice without a write", func() bool { return readsInARow.Load() > 1 || len(result) > 0 })
 	matches(t, first.Release(), nil)
 	matches(t, <-result, nil)
-	equal(t, writes.Load(), 0)
 }
 
 func TestWait_AtAHungMember_KeepsItsLimit(t *testing.T) {

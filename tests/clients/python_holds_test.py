@@ -6,6 +6,7 @@ import importlib.util
 import pickle
 import sys
 import threading
+import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
@@ -40,11 +41,11 @@ class Reuse(Test):
         self.assertRaises(RuntimeError, lock.release)
         first, second = lock.acquire(), lock.acquire()
         self.assertRaises(coord.LockBusy, lock.acquire, wait=0)
-        self.assertIsInstance(pool.submit(lock.release).exception(), RuntimeError)
         lock.release()
         second.release()
         self.assertEqual((tokens("two"), lock.token, second.held), ([first.token], first.token, False))
-        pool.submit(lock.release).result()
+        self.assertIsInstance(pool.submit(lock.release).exception(), RuntimeError)  # as in `finally`, after LockBusy
+        pool.submit(first.release).result()
         self.assertEqual(tokens("two"), [])
         with lock:
             self.assertRaises(RuntimeError, lock.release)
@@ -106,7 +107,7 @@ class Reuse(Test):
 class Many(Test):
     def test_locks_of_one_session_end_separately(self):
         proxy, client = self.behind_proxy(timeout=20)
-        *kept, broken, released = [client.lock(f"m/{number}").acquire() for number in range(7)]
+        *kept, broken, released = [client.lock(f"m/{number}", ttl=20).acquire() for number in range(7)]
         session = show("locks/m/5")["holders"][0]["session"]
         self.assertEqual(len(show(f"sessions/{session}")["held"]), 4)
         break_lock("m/5")
@@ -114,7 +115,7 @@ class Many(Test):
 
         # The first attempt of a request arrives after its lock was released.
         proxy.lose_response_to = b"POST /v1/locks"
-        client.lock("late").acquire().release()
+        client.lock("late", ttl=20).acquire().release()
         proxy.lose_response_to = b"DELETE /v1/locks/?name=m%2F6"
         released.release()
         for _ in range(2):
@@ -122,6 +123,13 @@ class Many(Test):
             eventually("the late claim is removed", lambda: not tokens("late"))
         for lock in kept:
             lock.release()
+
+    def test_broken_lock_is_lost_even_if_only_renewals_pass(self):
+        proxy, client = self.behind_proxy(timeout=20)
+        lock = client.lock("unread", ttl=4).acquire()
+        proxy.cut_responses_at = b"lockNotFound"
+        python_test.member.request("DELETE", f"/v1/locks/unread?break&token={lock.token}")
+        self.assertTrue(lock.lost.wait(30))
 
     def test_watches_that_share_polls_get_their_own_events(self):
         start = self.client.put("w/7", "early").revision - 1
@@ -155,31 +163,29 @@ class Many(Test):
 import contextlib, resource
 resource.setrlimit(resource.RLIMIT_NOFILE, (128, 128))
 client = coord.Client('{proxy.address}', timeout=30)
-locks = [client.lock(f'files/{{number}}').acquire() for number in range(150)]
+locks = [client.lock(f'files/{{number}}', ttl=30).acquire() for number in range(150)]
 watches = [client.watch(f'files/{{number}}') for number in range(150)]
-with contextlib.suppress(OSError):
-    while True:
-        os.dup(1)
 print(flush=True)
-locks[0].lost.wait(9)
-print(all(lock.held for lock in locks), flush=True)
-os._exit(0)""")
-        program.stdout.readline()
+while all(lock.held for lock in locks):
+    with contextlib.suppress(OSError):
+        while True:
+            os.dup(1)
+    time.sleep(0.002)""")
+        self.assertEqual(program.stdout.readline(), "\n")
         proxy.drop_connections()
-        self.assertEqual((program.stdout.read(), program.stderr.read()), ("True\n", ""))
+        later = time.monotonic() + 1
+        eventually("it renews over a new connection", lambda: proxy.last_renewal > later)
+        self.assertIsNone(program.poll())
 
-    def test_idle_waiter_sends_no_writes(self):
+    def test_idle_waiter_sends_one_read_and_no_writes(self):
         proxy, client = self.behind_proxy(timeout=20)
-
-        def await_check():
-            proxy.lose_response_to = b"GET /v1/sessions/"
-            eventually("the waiter checks its place", lambda: proxy.lose_response_to is None)
+        proxy.lose_response_to = b"GET /v1/locks"
         with ThreadPoolExecutor(1) as pool:
-            with self.client.lock("idle"):
-                waiting = pool.submit(client.lock("idle").acquire)
-                await_check()
-                proxy.lose_response_to = b"POST /v1/locks"
-                self.assertRaises(TimeoutError, waiting.result, 3)
+            with self.client.lock("idle", ttl=60):
+                waiting = pool.submit(client.lock("idle", ttl=60).acquire)
+                eventually("it polls", lambda: proxy.lose_response_to is None)
+                proxy.lose_response_to = b" /v1/locks"
+                self.assertRaises(TimeoutError, waiting.result, 6)  # beyond a check of its place
                 self.assertIsNotNone(proxy.lose_response_to)
             waiting.result().release()
 

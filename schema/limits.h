@@ -18,14 +18,14 @@ inline constexpr std::size_t kTransactionDepthMax = 8;  // also enforced on appl
 inline constexpr std::size_t kResponseBytesMax = 2 * kMiB;  // also when applying a transaction
 inline constexpr std::size_t kNameBytesMax = 1 * kKiB;      // of a lock, election or session
 
-// The defaults for an extended protocol (service/api/profile.h), whose clients store objects of up
+// The defaults for etcd's protocol (service/api/profile.h), whose clients store objects of up
 // to 1.5 MiB.
-inline constexpr std::size_t kExtendedKeyBytesMax = 8 * kKiB;
-inline constexpr std::size_t kExtendedValueBytesMax = 3 * kMiB / 2;
-inline constexpr std::size_t kExtendedRequestBytesMax = 2 * kMiB;
+inline constexpr std::size_t kEtcdKeyBytesMax = 8 * kKiB;
+inline constexpr std::size_t kEtcdValueBytesMax = 3 * kMiB / 2;
+inline constexpr std::size_t kEtcdRequestBytesMax = 2 * kMiB;
 // For a transaction with `comparesFirst`, also on apply. Each level takes two of the 64 levels of
 // pointers that Cap'n Proto reads.
-inline constexpr std::size_t kExtendedTransactionDepthMax = 24;
+inline constexpr std::size_t kEtcdTransactionDepthMax = 24;
 
 // The range of limits that coordd's configuration accepts. The minimum request size is what the
 // client library batches into one call when many small writes are queued.
@@ -61,9 +61,9 @@ inline constexpr std::uint64_t kEpochMax = (1ull << kEpochBits) - 1;
 
 static_assert(kRevisionBits + kEpochBits == 63);
 static_assert(kKeyBytesMax + kValueBytesMax < kRequestBytesMax);
-static_assert(kExtendedKeyBytesMax + kExtendedValueBytesMax < kExtendedRequestBytesMax);
-static_assert(kExtendedKeyBytesMax <= kConfigurableKeyBytesMax);
-static_assert(kExtendedRequestBytesMax <= kConfigurableRequestBytesMax);
+static_assert(kEtcdKeyBytesMax + kEtcdValueBytesMax < kEtcdRequestBytesMax);
+static_assert(kEtcdKeyBytesMax <= kConfigurableKeyBytesMax);
+static_assert(kEtcdRequestBytesMax <= kConfigurableRequestBytesMax);
 static_assert(kConfigurableRequestBytesMin <= kRequestBytesMax);
 static_assert(kRequestBytesMax <= kConfigurableRequestBytesMax);
 static_assert(kTransactionOperationsMax <= kCallOperationsMax);

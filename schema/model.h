@@ -18,7 +18,7 @@ namespace coord::service {
 // force are not proposed.
 //   1  the first release
 //   2  changes have a time, a clock and an author; time stamps never go back
-//   3  access control: users, roles, tokens, and owners of leases; the extended fields: more kinds
+//   3  access control: users, roles, tokens, and owners of leases; etcd's fields: more kinds
 //      of comparisons, gets and puts, the members' URLs, and alarms
 //   4  leases record the cluster clock of their last renewal; large values and tombstones have
 //      tables of their own, and the limits of an entry count bytes; locks have permits, several
@@ -26,7 +26,7 @@ namespace coord::service {
 //      right, the time of the last backup, and the cluster's settings; the tree of nodes
 inline constexpr std::uint16_t kFeatureLevel = 4;
 inline constexpr std::uint16_t kAccessControlLevel = 3;
-inline constexpr std::uint16_t kExtendedLevel = 3;
+inline constexpr std::uint16_t kEtcdLevel = 3;
 inline constexpr std::uint16_t kLeaseTimeLevel = 4;
 inline constexpr std::uint16_t kLargeStateLevel = 4;
 inline constexpr std::uint16_t kLockTermsLevel = 4;

@@ -1,5 +1,5 @@
 // What the RPC layer knows of other protocols' wire formats: enough to share a port with them, and
-// to explain a connection that reached the wrong server. No other file here names them.
+// to explain a connection that reached the wrong server.
 #pragma once
 
 #include <fmt/format.h>

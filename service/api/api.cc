@@ -60,7 +60,7 @@ kj::Promise<Result<Index>> Api::read_index(Duration timeout) {
 void Api::set_limits(const RequestLimits& limits) {
   const bool prefixes_changed = limits.prefixes != context_->options.limits.prefixes;
   context_->options.limits = limits;
-  context_->limits_if_extended = extended_limits(limits);
+  context_->limits_of_etcd = etcd_limits(limits);
   context_->client_quotas.set_limits(limits.clients);
   if (prefixes_changed) context_->prefix_quotas.set_limits(limits.prefixes);
 }
@@ -105,7 +105,7 @@ Status Api::may_receive_snapshot(MemberId member) const {
 
 kj::Promise<Status> Api::publish_self(MemberRecord record) {
   // The state would drop it. Once the level rises, the record differs and is published again.
-  if (context_->deps.state.level() < kExtendedLevel) record.client_url.clear();
+  if (context_->deps.state.level() < kEtcdLevel) record.client_url.clear();
   for (const MemberRecord& published : context_->deps.state.members()) {
     if (published == record) return Status::success();
   }

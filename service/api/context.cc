@@ -15,8 +15,8 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
     : options(std::move(options_in)),
       deps(std::move(deps_in)),
       validator(options.limits),
-      limits_if_extended(extended_limits(options.limits)),
-      extended_validator(limits_if_extended),
+      limits_of_etcd(etcd_limits(options.limits)),
+      etcd_validator(limits_of_etcd),
       events({deps.node, deps.clock, deps.peer_service}),
       leader_changes({deps.node, events, deps.clock, [this](MemberId id) { return name_of(id); }},
                      options.self, options.election_timeout),
@@ -85,7 +85,7 @@ std::vector<QuotaUsage> Context::quotas() const {
   std::vector<QuotaUsage> all = client_quotas.usage();
   const WatchTable& watches = tree->watches();
   if (options.limits.clients.tree_watches != 0 && watches.size() + watches.refused() > 0) {
-    all.push_back({.name = kTreeWatchesSetting,
+    all.push_back({.name = "zookeeper-max-watches",
                    .limit = options.limits.clients.tree_watches,
                    .used = watches.size(),
                    .refused = watches.refused()});

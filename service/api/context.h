@@ -190,8 +190,8 @@ struct Context {
   ApiOptions options;
   ApiDependencies deps;
   RequestValidator validator;
-  RequestLimits limits_if_extended;
-  RequestValidator extended_validator;  // see ProtocolProfile::extended
+  RequestLimits limits_of_etcd;
+  RequestValidator etcd_validator;  // see ProtocolProfile::etcd
   // The tree's front end limits its packets; a call of them must only fit in a log entry.
   const RequestLimits limits_of_tree{.request_bytes_max = limits::kConfigurableRequestBytesMax};
   RequestValidator tree_validator{limits_of_tree};

@@ -78,7 +78,7 @@ CallerPtr make_caller(const ApiConnection& connection, const LoginIdentity& iden
   auto origin = message.initRoot<schema::Origin>();
   origin.setAuthor(to_text(caller->author));
   origin.setAddress(to_text(caller->address));
-  origin.setEtcd(connection.peer.profile.extended);
+  origin.setEtcd(connection.peer.profile.etcd);
   if (const auto* feed = TreeConnection::of(connection.peer)) feed->encode_ids(origin);
   if (!anonymous) origin.setUser(to_text(caller->user));
   if (!caller->token_hash.empty()) origin.setTokenHash(to_data(caller->token_hash));

@@ -70,7 +70,7 @@ void announce_alarms(Context& api, const std::vector<Alarm>& alarms,
 }
 
 rpc::Task<Status> alarms_locally(Context& api, AlarmsCall call, Instant deadline) {
-  auto awaiting = await_level(api, kExtendedLevel, "an alarm", deadline);
+  auto awaiting = await_level(api, kEtcdLevel, "an alarm", deadline);
   Status status = co_await std::move(awaiting);
   if (!status.ok()) co_return status;
   // A new leader may not have applied the alarms yet.
@@ -211,8 +211,10 @@ rpc::Task<void> serve_alarms(Context& api, AlarmsCall call, Forwarding forwardin
 
 std::string describe_alarms(const Context& api) {
   const Alarm& alarm = api.deps.state.alarms().front();
-  return fmt::format("new data is refused while the alarm {} is raised for {}; clear it with `{}`",
-                     alarm_name(alarm), api.name_of(alarm.member), kClearAlarmCommand);
+  return fmt::format(
+      "new data is refused while the alarm {} is raised for {}; clear it with `etcdctl alarm "
+      "disarm`",
+      alarm_name(alarm), api.name_of(alarm.member));
 }
 
 void serve_log_level(Context& api, LogLevelCall call) {
@@ -258,11 +260,11 @@ rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller
     error.retry_after = kRetryAfter;
     co_return refuse(api, call, error);
   }
-  if (format == SnapshotFormat::kExtended && api.gate.enabled()) {
+  if (format == SnapshotFormat::kEtcd && api.gate.enabled()) {
     api.deps.warn(fmt::format(
-        "{} is saving a snapshot by {}. Only Coord restores its users and roles: any other server "
-        "starts from it with ACCESS CONTROL OFF",
-        caller->user, kExtendedProtocol));
+        "{} is saving a snapshot by etcd's protocol. Only Coord restores its users and roles: "
+        "any other server starts from it with ACCESS CONTROL OFF",
+        caller->user));
   }
   auto out = call.getResults();
   api.fill(out.initHeader());

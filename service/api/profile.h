@@ -1,5 +1,5 @@
 // How the service treats the clients of one protocol. Each front end defines its profile; the
-// default is that of the native protocol. Nothing else below the front ends names a protocol.
+// default is that of the native protocol.
 #pragma once
 
 #include <cstdint>
@@ -7,16 +7,16 @@
 
 namespace coord::service {
 
-// The file format of a backup: Coord's own, or that of kExtendedProtocol.
-enum class SnapshotFormat : std::uint8_t { kNative, kExtended };
+// The file format of a backup.
+enum class SnapshotFormat : std::uint8_t { kNative, kEtcd };
 
 struct ProtocolProfile {
   // For Endpoint::check_level: the protocol's name in the error, and the level that it needs.
   std::string_view name = {};
   std::uint16_t feature_level = 1;
-  // Writes are checked against extended_limits(), and may have the fields of kExtendedLevel. The
+  // Writes are checked against etcd_limits(), and may have the fields of kEtcdLevel. The
   // leader reads this from their Origin.
-  bool extended = false;
+  bool etcd = false;
 
   // A certificate's name is kept while access control is off, even if no such user exists. The gate
   // looks it up at each call, so connections and watches go on when access control is enabled. For
@@ -36,13 +36,5 @@ struct ProtocolProfile {
 
   SnapshotFormat snapshot_format = SnapshotFormat::kNative;
 };
-
-// For the errors of a leader, which does not know the profile of a forwarded request: the protocol
-// that uses the fields of kExtendedLevel, and the command that clears an alarm.
-inline constexpr std::string_view kExtendedProtocol = "etcd's protocol";
-inline constexpr std::string_view kClearAlarmCommand = "etcdctl alarm disarm";
-// The same for the tree, and the setting behind ClientLimits::tree_watches.
-inline constexpr std::string_view kTreeProtocol = "ZooKeeper's protocol";
-inline constexpr std::string_view kTreeWatchesSetting = "zookeeper-max-watches";
 
 }  // namespace coord::service

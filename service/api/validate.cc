@@ -33,7 +33,7 @@ bool keeps_value_or_lease(schema::Put::Reader put) {
   return put.getKeepValue() || put.getKeepLease();
 }
 
-bool txn_has_extended_fields(schema::Txn::Reader txn) {
+bool txn_has_etcd_fields(schema::Txn::Reader txn) {
   if (txn.getComparesFirst()) return true;
   for (const auto compare : txn.getCompares()) {
     if (compare.hasEach() || compare.getValueNeedsKey()) return true;
@@ -41,7 +41,7 @@ bool txn_has_extended_fields(schema::Txn::Reader txn) {
   for (const auto branch : {txn.getThen(), txn.getElse()}) {
     for (const auto operation : branch) {
       if (operation.isPut() && keeps_value_or_lease(operation.getPut())) return true;
-      if (operation.isTxn() && txn_has_extended_fields(operation.getTxn())) return true;
+      if (operation.isTxn() && txn_has_etcd_fields(operation.getTxn())) return true;
       if (!operation.isGet()) continue;
       const auto get = operation.getGet();
       if (get.getRevision() != 0 || get.getSkipReserved() || get.hasSelection()) return true;
@@ -58,13 +58,13 @@ bool is_for_tree(schema::Write::Reader write) {
 }
 
 NeededLevel needed_level(schema::Write::Reader write) {
-  if (is_for_tree(write)) return {kTreeLevel, kTreeProtocol};
+  if (is_for_tree(write)) return {kTreeLevel, "ZooKeeper's protocol"};
   if (write.isLockAcquireWith()) {
     return {kLockTermsLevel, "a lock with permits, several names or a delay"};
   }
-  const bool extended = write.isPut() ? keeps_value_or_lease(write.getPut())
-                                      : write.isTxn() && txn_has_extended_fields(write.getTxn());
-  return extended ? NeededLevel{kExtendedLevel, kExtendedProtocol} : NeededLevel();
+  const bool etcd = write.isPut() ? keeps_value_or_lease(write.getPut())
+                                  : write.isTxn() && txn_has_etcd_fields(write.getTxn());
+  return etcd ? NeededLevel{kEtcdLevel, "etcd's protocol"} : NeededLevel();
 }
 
 RequestValidator::RequestValidator(const RequestLimits& limits) : limits_(limits) {}

@@ -67,7 +67,7 @@ class RequestValidator {
   Status check_name(std::string_view name, std::string_view what) const;
   Status check_numbers(schema::Write::Reader write) const;
   // For keys that are only read, compared or deleted: any client may have written them.
-  std::size_t stored_key_bytes_max() const { return extended_key_bytes_max(limits_); }
+  std::size_t stored_key_bytes_max() const { return etcd_key_bytes_max(limits_); }
 
   const RequestLimits& limits_;
 };

@@ -77,9 +77,9 @@ schema::Watch::Client make_watch_service(std::shared_ptr<ApiConnection> connecti
              deps.state.revision() - from >= deps.compactor.options().revisions_kept;
     };
   }
-  options.key_bytes_max = [&api = connection->api, extended = profile.extended] {
-    // An extended range may end at the longest key followed by a zero byte.
-    return extended ? api.limits_if_extended.key_bytes_max + 1 : api.options.limits.key_bytes_max;
+  options.key_bytes_max = [&api = connection->api, etcd = profile.etcd] {
+    // A range of etcd may end at the longest key followed by a zero byte.
+    return etcd ? api.limits_of_etcd.key_bytes_max + 1 : api.options.limits.key_bytes_max;
   };
   return hub.service(
       [connection = std::move(connection)](

@@ -199,13 +199,13 @@ Status check_rights(const Context& api, const Request& request, schema::Write::R
 
 Status check_origin(schema::Origin::Reader origin, schema::Write::Reader write) {
   if (origin.getTree() || !is_for_tree(write)) return Status::success();
-  return make_error(ErrorCode::kPermissionDenied, "this write is only for {}", kTreeProtocol);
+  return make_error(ErrorCode::kPermissionDenied, "this write is only for ZooKeeper's protocol");
 }
 
 Result<Validated> validate_writes(Context& api, Request& request) {
   const SpaceStatus& space_status = api.levels.space_status();
   const RequestValidator& validator = request.origin().getTree()   ? api.tree_validator
-                                      : request.origin().getEtcd() ? api.extended_validator
+                                      : request.origin().getEtcd() ? api.etcd_validator
                                                                    : api.validator;
   try {
     const auto params = request.params();
@@ -535,7 +535,7 @@ bool has_lock_terms(WriteCall& call) {
 
 rpc::Task<Status> write_locally(Context& api, Flow& flow, Request& request, Instant deadline) {
   const std::uint16_t level = api.deps.state.level();
-  if ((level < kExtendedLevel && request.origin().getEtcd()) ||
+  if ((level < kEtcdLevel && request.origin().getEtcd()) ||
       (level < kTreeLevel && request.origin().getTree()) ||
       (level < kLockTermsLevel && has_lock_terms(request.call()))) {
     // The cluster may be at that level, which a new leader has not applied yet.
@@ -694,7 +694,7 @@ std::size_t add_operations(Context& api, WriteCall& call, const CallerPtr& calle
     if (writes.size() > limits::kCallOperationsMax) return;
     for (const auto write : writes) {
       if (const auto operation = operation_of(write.which())) timer.add(*operation);
-      api.activity->count_write(caller, write, api.extended_validator);
+      api.activity->count_write(caller, write, api.etcd_validator);
     }
     count = writes.size();
   });

@@ -21,19 +21,19 @@ namespace coord::service::etcd {
 // kube-apiserver needs 3.5.13 to serve consistent reads from its cache, and kubeadm 3.5.24.
 inline constexpr std::string_view kEtcdVersion = "3.5.30";
 
-inline constexpr ProtocolProfile kProfile{.name = kExtendedProtocol,
-                                          .feature_level = kExtendedLevel,
-                                          .extended = true,
+inline constexpr ProtocolProfile kProfile{.name = "etcd's protocol",
+                                          .feature_level = kEtcdLevel,
+                                          .etcd = true,
                                           .keeps_certificate_name = true,
                                           .password_only_gets_token = true,
                                           .ignores_invalid_token = true,
                                           .watch_waits_for_leader = true,
                                           .serial_watches = true,
                                           .resumes_quiet_watches = true,
-                                          .snapshot_format = SnapshotFormat::kExtended};
+                                          .snapshot_format = SnapshotFormat::kEtcd};
 
 struct Options {
-  RequestLimits limits;  // as extended_limits() returns them
+  RequestLimits limits;  // as etcd_limits() returns them
   std::string peer_scheme = "http";
   // This member's, for clients that may not list the members, and for a list that lacks its URL.
   std::string name = {};

@@ -118,7 +118,7 @@ Bytes encode_auth(schema::AuthCommand::Reader command, const Stamp& stamp) {
 Bytes encode_alarms(capnp::List<schema::Alarm>::Reader raise,
                     capnp::List<schema::Alarm>::Reader clear, const Stamp& stamp) {
   capnp::MallocMessageBuilder message;
-  auto change = begin_command(message, stamp, kExtendedLevel).initAlarms();
+  auto change = begin_command(message, stamp, kEtcdLevel).initAlarms();
   // Field by field, so that nothing else that a client put in the message reaches the log.
   const auto copy = [](auto from, auto to) {
     for (unsigned i = 0; i < from.size(); ++i) {

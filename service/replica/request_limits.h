@@ -69,21 +69,21 @@ struct RequestLimits {
   bool count_longest_list = false;
 };
 
-inline std::size_t extended_key_bytes_max(const RequestLimits& given) {
-  return given.key_bytes_max == limits::kKeyBytesMax ? limits::kExtendedKeyBytesMax
+inline std::size_t etcd_key_bytes_max(const RequestLimits& given) {
+  return given.key_bytes_max == limits::kKeyBytesMax ? limits::kEtcdKeyBytesMax
                                                      : given.key_bytes_max;
 }
 
-// For ProtocolProfile::extended: raises the limits that are at their defaults.
-inline RequestLimits extended_limits(RequestLimits given) {
+// For ProtocolProfile::etcd: raises the limits that are at their defaults.
+inline RequestLimits etcd_limits(RequestLimits given) {
   const auto raise = [](std::size_t& limit, std::size_t by_default, std::size_t to) {
     if (limit == by_default) limit = to;
   };
-  given.key_bytes_max = extended_key_bytes_max(given);
-  raise(given.value_bytes_max, limits::kValueBytesMax, limits::kExtendedValueBytesMax);
-  raise(given.request_bytes_max, limits::kRequestBytesMax, limits::kExtendedRequestBytesMax);
+  given.key_bytes_max = etcd_key_bytes_max(given);
+  raise(given.value_bytes_max, limits::kValueBytesMax, limits::kEtcdValueBytesMax);
+  raise(given.request_bytes_max, limits::kRequestBytesMax, limits::kEtcdRequestBytesMax);
   raise(given.transaction_depth_max, limits::kTransactionDepthMax,
-        limits::kExtendedTransactionDepthMax);
+        limits::kEtcdTransactionDepthMax);
   given.count_longest_list = true;
   return given;
 }

@@ -293,7 +293,7 @@ void Member::follow_settings() {
   clients_->make_room_for(connections);
   api_->set_limits(config.limits);
   http_->set_limits(config.limits);
-  etcd_->shared().set_limits(extended_limits(config.limits));
+  etcd_->shared().set_limits(etcd_limits(config.limits));
   zookeeper_->set_limits(config.limits);
   compactor_->set_options(compactor_options(config));
   disk_policy_->set_log_bytes_kept(std::min(config.log_bytes_kept, budget_.log_bytes_kept));
@@ -546,7 +546,7 @@ ApiDependencies Member::api_dependencies() {
 }
 
 etcd::Options Member::etcd_options() const {
-  etcd::Options options{.limits = extended_limits(config_.limits),
+  etcd::Options options{.limits = etcd_limits(config_.limits),
                         .name = config_.name,
                         .client_url = contact_->own_record().client_url};
   if (config_.peer_tls.mode >= TlsMode::kOptional) options.peer_scheme = "https";

@@ -139,7 +139,7 @@ Result<Comparison> evaluate_key(const Draft& draft, CompareWith with,
 Result<Comparison> evaluate(const Draft& draft, CompareWith with, schema::Compare::Reader compare) {
   const Revision as_of = with == CompareWith::kStored ? draft.stored().revision() : Revision();
   if (compare.isCount()) return evaluate_count(draft, as_of, compare);
-  if (draft.stored().level() < kExtendedLevel) return evaluate_key(draft, with, compare);
+  if (draft.stored().level() < kEtcdLevel) return evaluate_key(draft, with, compare);
   auto result =
       compare.hasEach() ? evaluate_each(draft, as_of, compare) : evaluate_key(draft, with, compare);
   if (result.ok() && !result->met && compare.isValue() && compare.getValueNeedsKey())

@@ -40,7 +40,7 @@ inline constexpr std::size_t kAlarmsMax = 128;
 inline constexpr std::uint64_t kChangeBytesMin = kKiB / 2;
 // Keys and values in the reply of a transaction with `comparesFirst`. With the framing of all keys
 // that it may scan, the reply fits in a message between members.
-inline constexpr std::size_t kExtendedReplyBytesMax = 8 * kMiB;
+inline constexpr std::size_t kEtcdReplyBytesMax = 8 * kMiB;
 
 // Access control. All but the last affect the result of applying a command, as above.
 inline constexpr std::size_t kAccountNameBytesMax = 128;  // of a user or role
@@ -73,7 +73,7 @@ static_assert(kTreeOperationsMax <= kWriteKeysMax);
 // A session keeps the results of the largest write to the tree, each of under 128 bytes.
 static_assert(128 * kTreeOperationsMax + 512 * kCallOperationsMax < kSessionReplyBytesMax);
 static_assert(kUserTokensMax < kTokensMax);
-static_assert(kExtendedReplyBytesMax + 80 * kWriteKeysScannedMax < 2 * kEntryBytesMax);
+static_assert(kEtcdReplyBytesMax + 80 * kWriteKeysScannedMax < 2 * kEntryBytesMax);
 static_assert(kConfigurableRequestBytesMax <= kKeptValueBytesMax);
 static_assert(kCallOperationsMax <= kSessionRepliesMax);
 static_assert(kResponseBytesMax <= kSessionReplyBytesMax);

@@ -19,7 +19,7 @@ constexpr std::string_view kRemovalPrefix = "removal ";
 // A removal's number is the entry's index, followed by this many bits for a counter.
 constexpr int kNumberBits = 16;
 // A batch of a removal that is not atomic anyway ends at this many bytes: their change_cost() or,
-// at kExtendedLevel and only for a range, the keys and values. Part of what a log entry means.
+// at kEtcdLevel and only for a range, the keys and values. Part of what a log entry means.
 constexpr std::size_t kRemovalBatchBytes = 1 * limits::kMiB;
 
 std::string removal_key(std::uint64_t number) {
@@ -199,7 +199,7 @@ bool Removals::has(LeaseId lease) const {
 
 // Returns true if this was the last batch.
 bool Removals::erase_range_batch(Removal& removal) {
-  const std::size_t bytes_max = keys_.level() >= kExtendedLevel ? kRemovalBatchBytes : SIZE_MAX;
+  const std::size_t bytes_max = keys_.level() >= kEtcdLevel ? kRemovalBatchBytes : SIZE_MAX;
   // The first batch looks further: a range that it can finish is deleted atomically.
   const bool is_first = removal.last_batch.is_zero();
   std::vector<std::string> keys;

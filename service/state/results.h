@@ -225,7 +225,7 @@ struct MemberRecord {
   std::string name = {};
   std::string peer_address = {};
   std::string client_address = {};  // empty until the member has published it
-  std::string client_url = {};      // the same, and empty below kExtendedLevel
+  std::string client_url = {};      // the same, and empty below kEtcdLevel
 
   friend bool operator==(const MemberRecord&, const MemberRecord&) = default;
 };

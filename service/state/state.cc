@@ -238,7 +238,7 @@ Status State::Impl::apply_auth(schema::AuthCommand::Reader command) {
 void State::Impl::change_alarms(schema::AlarmChange::Reader change, CommandResults* results) {
   if (results != nullptr) results->alarms_before = alarms_.raised();
   const Status status =
-      origin_.level >= kExtendedLevel ? alarms_.change(change) : Status(unsupported("command"));
+      origin_.level >= kEtcdLevel ? alarms_.change(change) : Status(unsupported("command"));
   if (results == nullptr) return;
   results->alarms_after = alarms_.raised();
   if (!status.ok()) results->failure = status.error();

@@ -55,9 +55,9 @@ Txn::Txn(const Keyspace& keys, const LeaseTable& leases, std::uint64_t last_sequ
     : keys_(keys),
       leases_(leases),
       request_(request),
-      compares_first_(request.getComparesFirst() && keys.level() >= kExtendedLevel),
+      compares_first_(request.getComparesFirst() && keys.level() >= kEtcdLevel),
       draft_(keys, {.count_own_keys = compares_first_}),
-      budget_(compares_first_ ? limits::kExtendedReplyBytesMax : limits::kResponseBytesMax),
+      budget_(compares_first_ ? limits::kEtcdReplyBytesMax : limits::kResponseBytesMax),
       last_sequential_(last_sequential) {}
 
 Result<TxnResult> Txn::run() {
@@ -68,7 +68,7 @@ Result<TxnResult> Txn::run() {
 
 Result<TxnResult> Txn::run_nested(schema::Txn::Reader txn, std::size_t depth) {
   const std::size_t depth_max =
-      compares_first_ ? limits::kExtendedTransactionDepthMax : limits::kTransactionDepthMax;
+      compares_first_ ? limits::kEtcdTransactionDepthMax : limits::kTransactionDepthMax;
   if (depth > depth_max) {
     return make_error(ErrorCode::kTooManyOperations, "transactions are nested more than {} deep",
                       depth_max);
@@ -127,7 +127,7 @@ Result<RangeResult> Txn::get(schema::Get::Reader get) {
   const auto range = to_range(get.getRange());
   if (!range.ok()) return range.error();
   ScanView view;
-  if (keys_.level() >= kExtendedLevel) {
+  if (keys_.level() >= kEtcdLevel) {
     view = {.revision = Revision(get.getRevision()), .skip_reserved = get.getSkipReserved()};
     const Status readable =
         view.revision.is_zero() ? Status() : check_revision(keys_, view.revision);

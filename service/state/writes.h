@@ -75,7 +75,7 @@ Status check_put(const LeaseTable& leases, std::string_view key, LeaseId lease);
 
 // True if the put has `keepValue` or `keepLease`, and the feature level gives them their meaning.
 inline bool keeps_stored_fields(const Keyspace& keys, schema::Put::Reader put) {
-  return (put.getKeepValue() || put.getKeepLease()) && keys.level() >= kExtendedLevel;
+  return (put.getKeepValue() || put.getKeepLease()) && keys.level() >= kEtcdLevel;
 }
 
 // The value and lease that a put stores.

@@ -18,7 +18,7 @@ constexpr std::size_t kRecordsMax = 48;
 }  // namespace
 
 etcd::Options etcd_options() {
-  return {.limits = service::extended_limits({})};
+  return {.limits = service::etcd_limits({})};
 }
 
 EtcdMember::EtcdMember() : server_(etcd_options(), cluster_.leader().api().endpoint(), memory_) {

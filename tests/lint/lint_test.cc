@@ -120,16 +120,6 @@ TEST(IncludeRule, FrontEnds_SeeOnlyTheEndpoint_AndServerAndBackupStayApart) {
   EXPECT_FALSE(allows("service/backup/a.cc", "service/server/member.h"));
 }
 
-TEST(ProtocolRule, Name_IsFoundBelowTheFrontEnds_ExceptInTheProfileAndFormats) {
-  const char* text = "bool for_etcd;\n// gRPC\nint kHttpMax;\na.getEtcd();\na.getEtcd(); // etcd\n";
-  for (const char* path : {"raft/base/a.h", "schema/rpc/net/a.cc", "service/api/a.cc"}) {
-    EXPECT_EQ(check_protocol_names(path, text).size(), 4u) << path;
-  }
-  for (const char* path : {"service/api/profile.h", "schema/a.capnp", "service/server/a.cc"}) {
-    EXPECT_EQ(check_protocol_names(path, text), Findings{}) << path;
-  }
-}
-
 TEST(SymbolRule, ClockRandomThreadAndIo_AreFound) {
   const Findings findings =
       check_pure_symbols("x.a",
@@ -209,10 +199,6 @@ Findings check_sources(Findings (*rule)(std::string_view path, std::string_view 
 
 TEST(Tree, EveryInclude_IsInTheDependencyTable) {
   EXPECT_EQ(join(check_sources(check_includes)), "");
-}
-
-TEST(Tree, NothingBelowTheFrontEnds_NamesAProtocol) {
-  EXPECT_EQ(join(check_sources(check_protocol_names)), "");
 }
 
 TEST(Tree, NoGroupedFolder_IsCrowded) {

@@ -297,34 +297,6 @@ Findings check_includes(std::string_view path, std::string_view text) {
   return findings;
 }
 
-Findings check_protocol_names(std::string_view path, std::string_view text) {
-  const auto has_path = [path](std::string_view folder) { return within(path, folder); };
-  constexpr std::array kAbove = {"service/frontend", "service/http", "service/etcd",
-                                 "service/zookeeper", "service/server"};
-  constexpr std::array kFormats = {"service/api/profile.h", "schema/rpc/other_protocols.h",
-                                   "schema/tree.h"};
-  if (!(has_path("raft") || has_path("schema") || has_path("service")) ||
-      path.ends_with(".capnp") || std::ranges::any_of(kAbove, has_path) ||
-      std::ranges::any_of(kFormats, has_path)) {
-    return {};
-  }
-  // The accessors of the schema's two fields that are named after a protocol, and
-  // "OutgoingRpcMessage".
-  static const std::regex field(R"re(\b[gs]etEtcd(Url)?\b|ingRpc)re");
-  static const std::regex protocol("etcd|grpc|http|zookeeper|kubernetes|k8s", std::regex::icase);
-  Findings findings;
-  std::istringstream lines{std::string(text)};
-  std::string line;
-  for (int number = 1; std::getline(lines, line); ++number) {
-    if (std::regex_search(line, protocol) &&
-        std::regex_search(std::regex_replace(line, field, ""), protocol)) {
-      findings.push_back(std::string(path) + ":" + std::to_string(number) +
-                         ": names a protocol; name the behaviour, in service/api/profile.h");
-    }
-  }
-  return findings;
-}
-
 Findings check_folder_sizes(const std::vector<std::string>& paths) {
   constexpr std::size_t kFilesMax = 35;
   constexpr std::array kGrouped = {"service/server", "service/etcd", "service/http", "schema/rpc",

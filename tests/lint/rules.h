@@ -15,10 +15,6 @@ using Findings = std::vector<std::string>;
 // Checks every #include of a file at `path` (relative to the root) against the dependency table.
 Findings check_includes(std::string_view path, std::string_view text);
 
-// Checks that a source file below the front ends names no protocol, unless it is the profile or
-// defines a stored or wire format.
-Findings check_protocol_names(std::string_view path, std::string_view text);
-
 // Checks that no folder of `paths` (all files, relative to the root) that is grouped by subject has
 // too many files side by side.
 Findings check_folder_sizes(const std::vector<std::string>& paths);

@@ -346,14 +346,13 @@ class Translator {
                   "requests of 1 MiB would be accepted. Raise it to 1048576, and limit values with "
                   "--coord-max-value-bytes");
     }
-    if (wanted < limits::kExtendedValueBytesMax) {
-      set("max-value-bytes", fmt::to_string(wanted - limits::kExtendedKeyBytesMax - 1));
+    if (wanted < limits::kEtcdValueBytesMax) {
+      set("max-value-bytes", fmt::to_string(wanted - limits::kEtcdKeyBytesMax - 1));
       return set("max-request-bytes", fmt::to_string(wanted));
     }
     // Coord limits keys, values and requests separately, and its requests have more overhead.
-    constexpr std::size_t kSlack =
-        limits::kExtendedRequestBytesMax - limits::kExtendedValueBytesMax;
-    const std::uint64_t bytes = bounded("max-request-bytes", limits::kExtendedValueBytesMax,
+    constexpr std::size_t kSlack = limits::kEtcdRequestBytesMax - limits::kEtcdValueBytesMax;
+    const std::uint64_t bytes = bounded("max-request-bytes", limits::kEtcdValueBytesMax,
                                         limits::kConfigurableRequestBytesMax - kSlack);
     set("max-value-bytes", fmt::to_string(bytes));
     set("max-request-bytes", fmt::to_string(bytes + kSlack));

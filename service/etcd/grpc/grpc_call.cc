@@ -155,7 +155,7 @@ rpc::Task<bool> GrpcCall::receive(Message& request) {
 
 // As in etcd, a message that is a little too large gets the error of its handler.
 std::size_t GrpcCall::message_bytes_max() const {
-  return std::max(shared.options.limits.request_bytes_max, limits::kExtendedRequestBytesMax);
+  return std::max(shared.options.limits.request_bytes_max, limits::kEtcdRequestBytesMax);
 }
 
 // Opens the stream's window as far as the next message needs and memory allows.

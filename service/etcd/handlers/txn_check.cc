@@ -27,7 +27,7 @@ class OperationChecker {
     total_ +=
         static_cast<std::size_t>(txn.compare_size() + txn.success_size() + txn.failure_size());
     if (longest > list_max || total_ > limits::kConfigurableTransactionOperationsMax ||
-        depth > limits::kExtendedTransactionDepthMax) {
+        depth > limits::kEtcdTransactionDepthMax) {
       return kTooManyOperations;
     }
     for (const pb::Compare& compare : txn.compare()) {

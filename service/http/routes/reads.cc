@@ -328,7 +328,7 @@ rpc::Task<Response> read_keys(Exchange& exchange) {
   }
   if (separator) {
     const auto page = std::make_unique<LevelPage>(std::move(query), key, *separator,
-                                                  extended_key_bytes_max(exchange.limits()));
+                                                  etcd_key_bytes_max(exchange.limits()));
     Response response = co_await list_level(exchange, *page);
     co_return response;
   }

@@ -142,7 +142,7 @@ class StateSnapshots final : public raft::SnapshotStore {
   std::atomic<bool> stopping_ = false;
   const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
   // Last, because their jobs use the fields above. Opening a stream takes seconds, and so may a
-  // read in kExtended. Neither must delay the chunks of transfers to members.
+  // read in kEtcd. Neither must delay the chunks of transfers to members.
   const std::shared_ptr<Worker> opener_;
   const std::shared_ptr<Worker> worker_;
 };

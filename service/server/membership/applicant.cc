@@ -371,7 +371,7 @@ class Applicant::Impl {
   const ConnectionLimits limits_ =
       connection_limits(descriptor_limit(), config_.limits.clients.connections);
   frontend::MemoryBudget memory_{environment_.timer, config_.client_memory};
-  etcd::Server etcd_{{.limits = extended_limits(config_.limits)}, endpoint(), memory_};
+  etcd::Server etcd_{{.limits = etcd_limits(config_.limits)}, endpoint(), memory_};
   http::Server http_{http_options(config_), http_dependencies(), memory_};
   ClientPort clients_{environment_.timer, limits_, *tls_, http_, etcd_, memory_, endpoint()};
   raft::Transport transport_{tls_->peer_network(), environment_.timer, transport_options(),

@@ -16,7 +16,7 @@ namespace c = commands;
 using testing::HasSubstr;
 
 TestClient logged_in(TestCluster& cluster, TestMember& member, bool etcd = true) {
-  TestClient client(cluster, member, {.address = "client:1", .profile = {.extended = etcd}});
+  TestClient client(cluster, member, {.address = "client:1", .profile = {.etcd = etcd}});
   EXPECT_EQ(client.log_in(), "ok");
   return client;
 }
@@ -35,8 +35,8 @@ TEST(EtcdOrigin, LargerWrites_PassTheLeader_AndNativeClientsCanReadAndDeleteThem
   TestCluster cluster(3);
   TestClient etcd = logged_in(cluster, cluster.follower());
   TestClient native = logged_in(cluster, cluster.follower(), false);
-  const std::string key(limits::kExtendedKeyBytesMax, 'k');
-  const std::string value(limits::kExtendedValueBytesMax, 'v');
+  const std::string key(limits::kEtcdKeyBytesMax, 'k');
+  const std::string value(limits::kEtcdValueBytesMax, 'v');
   EXPECT_EQ(etcd.write(c::put(key, value)), "ok");
   EXPECT_EQ(etcd.write(c::put(key + "k", "")), "keyTooLarge");
   EXPECT_EQ(etcd.write(c::put("k", value + "v")), "valueTooLarge");
@@ -50,7 +50,7 @@ TEST(EtcdOrigin, Client_CannotClaimIt) {
   for (TestMember* member : {&cluster.leader(), &cluster.follower()}) {
     auto request = member->kv().writeRequest();
     request.initOrigin().setEtcd(true);
-    fill_put(request.initWrites(1)[0], std::string(limits::kExtendedKeyBytesMax, 'k'), "");
+    fill_put(request.initWrites(1)[0], std::string(limits::kEtcdKeyBytesMax, 'k'), "");
     EXPECT_EQ(verdict_of(cluster.wait(request.send()).getResults()[0].getFailure()), "keyTooLarge");
   }
 }

@@ -103,7 +103,7 @@ Fill in_session(std::uint64_t sequence, std::uint64_t first_outstanding) {
 }
 
 const std::string kLongestKey(limits::kKeyBytesMax, 'k');
-const std::string kLongestEtcdKey(limits::kExtendedKeyBytesMax, 'k');
+const std::string kLongestEtcdKey(limits::kEtcdKeyBytesMax, 'k');
 const std::string kLongestValue(limits::kValueBytesMax, 'v');
 const std::string kLongestName(limits::kNameBytesMax, 'n');
 

@@ -129,7 +129,7 @@ TEST_F(Backups, MayBeFollowedByOtherBytes_OnlyIfPadded) {
 }
 
 TEST_F(Backups, Restore_DropsTheAlarms) {
-  m_.apply(raise_level(kExtendedLevel));
+  m_.apply(raise_level(kEtcdLevel));
   ASSERT_FALSE(m_.apply(change_alarms({{MemberId(1)}})).failure);
   write_file();
   Machine machine;

@@ -45,7 +45,7 @@ TEST_F(EtcdBatcher, SmallWrites_Succeed_WhenNeighboursAreLarge) {
   good.push_back(kv.start_put("a", "1"));
   const auto too_large = kv.start_put("b", std::string(2 * limits::kMiB, 'x'));
   for (const char* key : {"c", "d"}) {
-    good.push_back(kv.start_put(key, std::string(limits::kExtendedValueBytesMax, 'x')));
+    good.push_back(kv.start_put(key, std::string(limits::kEtcdValueBytesMax, 'x')));
   }
   good.push_back(kv.start_put("e", "1"));
 
@@ -54,7 +54,7 @@ TEST_F(EtcdBatcher, SmallWrites_Succeed_WhenNeighboursAreLarge) {
 }
 
 TEST_F(EtcdBatcher, Writes_AllGetTheirResults_WhenPreviousValuesAreLarge) {
-  kv.put_many(12, std::string(limits::kExtendedValueBytesMax, 'x'));
+  kv.put_many(12, std::string(limits::kEtcdValueBytesMax, 'x'));
   Calls calls;
   for (int i = 0; i < 12; ++i) {
     calls.push_back(
@@ -62,7 +62,7 @@ TEST_F(EtcdBatcher, Writes_AllGetTheirResults_WhenPreviousValuesAreLarge) {
   }
   for (const auto& call : calls) {
     EXPECT_EQ(kv.response_of<pb::PutResponse>(call).prev_kv().value().size(),
-              limits::kExtendedValueBytesMax);
+              limits::kEtcdValueBytesMax);
   }
 }
 

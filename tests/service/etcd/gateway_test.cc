@@ -65,7 +65,7 @@ class EtcdGateway : public ::testing::Test {
   Status ready_;
   std::vector<schema::Alarm::Kind> alarms_;
   frontend::MemoryBudget memory_{cluster_.clock().timer, 16 * limits::kMiB};
-  Shared shared_{{.limits = extended_limits({})},
+  Shared shared_{{.limits = etcd_limits({})},
                  [this] {
                    Endpoint endpoint = member_.api().endpoint();
                    endpoint.has_leader = [this] { return has_leader_; };

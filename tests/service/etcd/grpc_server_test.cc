@@ -87,7 +87,7 @@ class GrpcServer : public ::testing::Test {
 
   explicit GrpcServer(std::size_t memory_bytes = kMemoryBytes, std::size_t calls_max = kCallsMax)
       : memory_(cluster_.clock().timer, memory_bytes),
-        server_({.limits = extended_limits({})}, endpoint(), memory_, calls_max) {}
+        server_({.limits = etcd_limits({})}, endpoint(), memory_, calls_max) {}
   ~GrpcServer() noexcept override {}
 
   std::unique_ptr<Link> connect(PacedStream::Pace pace = {SIZE_MAX, true}) {

@@ -73,8 +73,7 @@ TEST(Logins, Token_LivesWhileItIsUsed_AlsoWithAConnectionForEachCall) {
   TestClient first(secured.cluster, secured.leader);
   authenticate_as(first, "worker");
   frontend::MemoryBudget memory(secured.cluster.clock().timer, kTestMemoryBytes);
-  Shared shared({.limits = extended_limits({})}, secured.cluster.follower().api().endpoint(),
-                memory);
+  Shared shared({.limits = etcd_limits({})}, secured.cluster.follower().api().endpoint(), memory);
   for (int i = 0; i < 6; ++i) {
     secured.cluster.run(milliseconds(800));
     Logins logins(shared, {.address = "test:2"});

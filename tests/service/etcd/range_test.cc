@@ -57,7 +57,7 @@ TEST_F(EtcdRange, Header_HasTheNewestRevision_WhenThePastIsRead) {
 }
 
 TEST_F(EtcdRange, Paging_ContinuesAfterTheLongestKey) {
-  const std::string longest(limits::kExtendedKeyBytesMax, 'k');
+  const std::string longest(limits::kEtcdKeyBytesMax, 'k');
   kv.put(longest);
   kv.put("kz");
   EXPECT_EQ(keys_of(kv.range("key: '" + longest + "\\0' range_end: 'l'")), "kz");

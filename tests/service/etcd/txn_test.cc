@@ -64,7 +64,7 @@ TEST_F(EtcdTxn, Put_IsADuplicate_WhenAnyOfOverlappingDeletesCoversIt) {
 
 TEST_F(EtcdTxn, Nesting_IsRefused_BeyondItsLimit) {
   std::string text = put("a");
-  for (std::size_t depth = 1; depth < limits::kExtendedTransactionDepthMax; ++depth)
+  for (std::size_t depth = 1; depth < limits::kEtcdTransactionDepthMax; ++depth)
     text = nested(text);
   EXPECT_EQ(error_of(text), "");
   EXPECT_EQ(error_of(nested(text)), kTooManyOperations.text);

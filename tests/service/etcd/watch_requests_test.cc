@@ -34,8 +34,8 @@ TEST_F(EtcdWatchRequests, Create_IsRefused_WhenItCanNeverMatch) {
   stream_.create("key: 'b' range_end: 'b'");
   stream_.create("key: 'b' range_end: 'a'");
   stream_.create("key: 'a' start_revision: -1");
-  stream_.create("key: '" + std::string(limits::kExtendedKeyBytesMax + 2, 'k') + "'");
-  stream_.create("key: '" + std::string(limits::kExtendedKeyBytesMax, 'k') + "\\0'");
+  stream_.create("key: '" + std::string(limits::kEtcdKeyBytesMax + 2, 'k') + "'");
+  stream_.create("key: '" + std::string(limits::kEtcdKeyBytesMax, 'k') + "\\0'");
   EXPECT_EQ(stream_.next(), "-1@2 created canceled: mvcc: watcher range is empty");
   EXPECT_EQ(stream_.next(), "-1@2 created canceled: mvcc: watcher range is empty");
   EXPECT_EQ(stream_.next(),

@@ -17,7 +17,7 @@ using namespace commands;  // NOLINT: the command builders of these tests
 
 class EtcdFields : public testing::Test {
  protected:
-  EtcdFields() { m_.apply(raise_level(kExtendedLevel)); }
+  EtcdFields() { m_.apply(raise_level(kEtcdLevel)); }
 
   RangeResult get_in_txn(RangeFill range, GetOptions options) {
     const auto result = m_.write(txn({.then = {op_get(std::move(range), options)}}));
@@ -141,8 +141,8 @@ TEST_F(EtcdFields, ComparesFirst_AllowsDeeperNesting) {
     parts.compares_first = true;
     return txn(parts);
   };
-  EXPECT_FALSE(m_.write(nested(limits::kExtendedTransactionDepthMax)).failed());
-  EXPECT_EQ(error_of(m_.write(nested(limits::kExtendedTransactionDepthMax + 1))),
+  EXPECT_FALSE(m_.write(nested(limits::kEtcdTransactionDepthMax)).failed());
+  EXPECT_EQ(error_of(m_.write(nested(limits::kEtcdTransactionDepthMax + 1))),
             ErrorCode::kTooManyOperations);
 }
 

@@ -85,7 +85,7 @@ TEST_F(LargeState, CompactionRevision_KeepsReplacedValues_UnlessItIsLarge) {
 }
 
 TEST_F(LargeState, DeleteOfOlderInlineValues_IsBoundedInBytes) {
-  m.apply(raise_level(kExtendedLevel));
+  m.apply(raise_level(kEtcdLevel));
   m.write(grant(1));
   fill(160, limits::kMiB / 2, 1);
   raise();

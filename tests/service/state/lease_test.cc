@@ -41,7 +41,7 @@ TEST_F(LeaseTest, Grant_UsesTheGivenIdOrChoosesOne) {
 
 TEST_F(LeaseTest, ClockOfTheRenewal_IsStored_FromLevelFourOn) {
   const auto renewed_clock = [&] { return m.state().lease(LeaseId(1))->renewed_clock_ms; };
-  m.apply(raise_level(kExtendedLevel));
+  m.apply(raise_level(kEtcdLevel));
   m.set_clock(100);
   m.write(grant(1));
   EXPECT_EQ(renewed_clock(), 0u) << "the record is as an older member stores it";

@@ -79,7 +79,7 @@ TEST_F(Bounded, Delete_TakesSmallerBatches_WhenItIsNotAtomicAnywayAndValuesAreLa
     return entries;
   };
   EXPECT_EQ(entries_to_delete(kMax + 1), 2u);
-  m.apply(raise_level(kExtendedLevel));
+  m.apply(raise_level(kEtcdLevel));
   EXPECT_EQ(entries_to_delete(kMax), 1u);
   EXPECT_EQ(entries_to_delete(kMax + 1), 21u);
 }

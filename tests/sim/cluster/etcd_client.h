@@ -72,7 +72,7 @@ using EtcdClientPtr = std::shared_ptr<EtcdClient>;
 
 // A cluster reaches the feature level that etcd's protocol needs once all members have been up.
 inline bool serves_etcd(const Truth& truth) {
-  return truth.level >= service::kExtendedLevel;
+  return truth.level >= service::kEtcdLevel;
 }
 
 // The end of the range of the keys with that prefix.

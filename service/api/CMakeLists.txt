@@ -4,7 +4,6 @@ coord_library(
     activity/calls.cc
     activity/client_activity.cc
     activity/report.cc
-    api.cc
     auth_calls.cc
     auth_commit.cc
     codec.cc

@@ -22,7 +22,7 @@ constexpr milliseconds kConfirmTimeout{1000};
 
 // Resolves with whether the member has applied that entry in time.
 kj::Promise<bool> confirm_applied(Context& api, MemberId member, Index index) {
-  auto service = api.deps.peer_service(member);
+  auto service = api.deps.peers.service_of(member);
   KJ_IF_MAYBE (capability, service) {
     auto request = capability->castAs<schema::Forward>().awaitAppliedRequest();
     request.setIndex(index.value());
@@ -39,7 +39,7 @@ kj::Promise<bool> confirm_applied(Context& api, MemberId member, Index index) {
 // A member that restarts cut off does not replay its log. From a checkpoint without access control
 // it would serve stale reads to anyone, so it confirms a change only once it has a later one.
 rpc::Task<Status> await_durable_access_control(Context& api, Instant deadline) {
-  while (!api.deps.access_control_is_durable()) {
+  while (!api.deps.disk.access_control_is_durable()) {
     if (api.deps.clock.now() >= deadline) {
       co_return make_error(ErrorCode::kDeadlineExceeded, "the checkpoint has not finished");
     }

@@ -25,9 +25,6 @@ namespace coord::service {
 rpc::Task<Status> await_level(Context& api, std::uint16_t level, std::string_view what,
                               Instant deadline);
 
-// As Api::read_index(). In context.cc.
-rpc::Task<Result<Index>> read_index(Context& api, Duration timeout);
-
 // --- writes.cc, reads.cc -------------------------------------------------------------------------
 
 using WriteCall = capnp::CallContext<schema::Kv::WriteParams, schema::Kv::WriteResults>;
@@ -87,7 +84,7 @@ void encode_status(const Context& api, schema::MemberStatus::Builder status);
 // Sets `down` in a MemberInfo or MemberProgress, if this member cannot reach that one.
 template <class Builder>
 void encode_outage(const Context& api, MemberId member, Builder out) {
-  const std::optional<Outage> outage = api.deps.outage_of(member);
+  const std::optional<Outage> outage = api.deps.peers.outage_of(member);
   if (!outage) return;
   out.initDown().setSinceMs(outage->since_ms);
   out.getDown().setReason(outage->reason.c_str());
@@ -215,7 +212,9 @@ rpc::Task<std::vector<std::string>> find_unconfirmed(Context& api);
 rpc::Task<AuthCommitted> commit_auth(Context& api, schema::AuthCommand::Reader command,
                                      schema::Origin::Reader origin, Instant deadline,
                                      Forwarding forwarding = Forwarding::kAllowed);
-// See Api::create_first_admin().
+// Refuses clients from now until access control has been on, and turns it on with this
+// administrator unless another member does (AuthCommand.firstAdmin). `password` is called only if
+// that is needed. Returns whether this member did it; must be dropped before the context.
 rpc::Task<bool> create_first_admin(Context& api, std::string user,
                                    std::function<Result<Secret>()> password);
 rpc::Task<void> serve_commit_auth(Context& api, CommitAuthCall call);
@@ -236,9 +235,6 @@ void serve_digests(const Context& api, DigestsCall call);
 // Proposes a member's record. Fails with kNotLeader unless this member is the leader.
 rpc::Task<Status> publish_locally(Context& api, schema::MemberInfo::Reader member,
                                   Instant deadline);
-
-// Stores this member's own record in the state, through the leader.
-rpc::Task<Status> publish_self(Context& api, MemberRecord record, Instant deadline);
 
 // --- Helpers for handlers ------------------------------------------------------------------------
 

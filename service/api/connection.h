@@ -12,7 +12,6 @@
 
 #include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
-#include "service/api/api.h"
 #include "service/api/context.h"
 
 namespace coord::service {

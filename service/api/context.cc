@@ -11,16 +11,39 @@
 
 namespace coord::service {
 
+namespace {
+
+// The components below service/api take callbacks.
+auto peer_services(const ApiDependencies& deps) {
+  return [&peers = deps.peers](MemberId peer) { return peers.service_of(peer); };
+}
+auto warning_log(const ApiDependencies& deps) {
+  return [&process = deps.process](const std::string& line) { process.warn(line); };
+}
+
+}  // namespace
+
 Context::Context(ApiOptions options_in, ApiDependencies deps_in)
     : options(std::move(options_in)),
       deps(std::move(deps_in)),
+      leases(lease_source, deps.applier, deps.clock.timer,
+             {.has_room = [this] { return finisher.has_room(); }}),
+      watches(
+          watch_source, deps.clock.timer, [this](schema::Header::Builder header) { fill(header); },
+          [this](Duration timeout) { return read_index(timeout).promise(); },
+          {.quorum_timeout = options.leader_timeout}),
+      compactor(
+          deps.state, deps.applier, deps.clock, [this] { return deps.disk.store_has_room(); },
+          options.history),
       validator(options.limits),
       limits_of_etcd(etcd_limits(options.limits)),
       etcd_validator(limits_of_etcd),
-      events({deps.node, deps.clock, deps.peer_service}),
+      events({deps.node, deps.clock, peer_services(deps)}),
       leader_changes({deps.node, events, deps.clock, [this](MemberId id) { return name_of(id); }},
                      options.self, options.election_timeout),
-      leader({deps.node, deps.clock, deps.peer_service, deps.why_no_leader, deps.describe},
+      leader({deps.node, deps.clock, peer_services(deps),
+              [this] { return deps.peers.why_no_leader(); },
+              [this](MemberId peer) { return deps.peers.describe(peer); }},
              options.self, options.leader_timeout, options.limits.waiting_calls_max),
       forwarder(leader, deps.clock, [this] { return not_leader(); }),
       // A restored cluster has its revision only after its first command (state/restored.h). It has
@@ -29,28 +52,73 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
               [this] { return deps.state.epoch() == 0 || !deps.state.members().empty(); }),
       scheduler(deps.applier, deps.clock, options.limits.scan_keys_per_slice),
       locks(deps.state, deps.clock, options.limits.waiting_calls_max),
-      succession({deps.node, deps.clock, deps.peer_service,
+      succession({deps.node, deps.clock, peer_services(deps),
                   [this](MemberId member) {
                     leader_changes.hands_over(LeaderCause::kPriority);
-                    deps.inform(fmt::format(
+                    deps.process.inform(fmt::format(
                         "handing over to {}, which has a higher leader-priority", name_of(member)));
                   },
                   options.election_timeout},
                  options.leader_priority, options.leader_timeout),
-      levels({deps.node, deps.state, deps.applier, deps.clock, deps.peer_service,
-              [this](MemberId member) { return name_of(member); }, deps.space_status, &succession}),
+      levels({deps.node, deps.state, deps.applier, deps.clock, peer_services(deps),
+              [this](MemberId member) { return name_of(member); },
+              [this]() -> const SpaceStatus& { return deps.disk.space(); }, &succession}),
       finisher(deps.state, deps.applier, scheduler, levels, deps.clock),
       client_quotas(options.limits.clients, deps.clock.now),
-      prefix_quotas(options.limits.prefixes, deps.state, deps.clock, deps.warn),
-      requests({.slow = options.slow_request, .log = deps.warn}, deps.clock.now),
+      prefix_quotas(options.limits.prefixes, deps.state, deps.clock, warning_log(deps)),
+      requests({.slow = options.slow_request, .log = warning_log(deps)}, deps.clock.now),
       activity(std::make_shared<ClientActivity>(deps.clock.timer, options.seed)),
-      audit(options.audit_log,
-            {deps.clock, [this] { return name_of(options.self); }, deps.warn, deps.post, deps.run}),
+      audit(options.audit_log, {deps.clock, [this] { return name_of(options.self); },
+                                warning_log(deps), deps.post, deps.run}),
       gate({deps.state, deps.node, barrier, client_quotas, audit, deps.clock}),
       throttle(deps.clock.now, deps.random),
       passwords(options.password_cost, {deps.post, deps.run, deps.random}),
       random(options.seed),
-      tree(std::make_shared<TreeHub>(*this)) {}
+      tree(std::make_shared<TreeHub>(*this)) {
+  deps.applier.after_apply([this] {
+    locks.after_apply();
+    prefix_quotas.after_apply();
+  });
+}
+
+Endpoint Context::endpoint() {
+  return {.clock = deps.clock,
+          .connect = [this](ClientPeer peer) { return client_capability(std::move(peer)); },
+          .has_leader = [this] { return !deps.node.leader().is_zero(); },
+          .leader_changed = [this] { return leader.changed(); },
+          .check_level =
+              [this](const ProtocolProfile& profile) {
+                return levels.require(profile.feature_level, profile.name);
+              },
+          .sends_clients_away = [this] { return drain.sends_clients_away(); },
+          .streams_must_end = [this] { return drain.streams_must_end(); },
+          .list_connection = [this](ClientPeer& peer) { return activity->list(peer); },
+          .open_tree = [this] { return tree->open(); },
+          .tree_counts = [this] { return tree->counts(); }};
+}
+
+void Context::set_limits(const RequestLimits& limits) {
+  const bool prefixes_changed = limits.prefixes != options.limits.prefixes;
+  options.limits = limits;
+  limits_of_etcd = etcd_limits(limits);
+  client_quotas.set_limits(limits.clients);
+  if (prefixes_changed) prefix_quotas.set_limits(limits.prefixes);
+}
+
+void Context::shut_down() {
+  watches.shut_down();
+  leases.shut_down();
+  compactor.shut_down();
+  drain.shut_down();
+  tree->end_all(shutting_down());
+  leader.shut_down();
+  levels.shut_down();
+  finisher.shut_down();
+  tree->sweeper().shut_down();
+  barrier.shut_down();
+  locks.shut_down();
+  deps.applier.shut_down();
+}
 
 Instant Context::deadline(std::uint32_t ms) const {
   const Duration wanted = ms == 0 ? options.default_deadline : Duration(milliseconds(ms));
@@ -83,12 +151,12 @@ void Context::fail(Error error, schema::Failure::Builder failure) const {
 
 std::vector<QuotaUsage> Context::quotas() const {
   std::vector<QuotaUsage> all = client_quotas.usage();
-  const WatchTable& watches = tree->watches();
-  if (options.limits.clients.tree_watches != 0 && watches.size() + watches.refused() > 0) {
+  const WatchTable& table = tree->watches();
+  if (options.limits.clients.tree_watches != 0 && table.size() + table.refused() > 0) {
     all.push_back({.name = "zookeeper-max-watches",
                    .limit = options.limits.clients.tree_watches,
-                   .used = watches.size(),
-                   .refused = watches.refused()});
+                   .used = table.size(),
+                   .refused = table.refused()});
   }
   for (QuotaUsage& quota : prefix_quotas.usage()) all.push_back(std::move(quota));
   return all;
@@ -116,6 +184,8 @@ std::string Context::name_of(MemberId id) const {
 }
 
 void Context::on_fact(const raft::Fact& fact) {
+  leases.on_fact(fact);
+  compactor.on_fact(fact);
   leader_changes.on_fact(fact);
   leader.on_fact(fact);
   levels.on_fact(fact);
@@ -125,10 +195,19 @@ void Context::on_fact(const raft::Fact& fact) {
   drain.on_fact(fact);
 }
 
-rpc::Task<Result<Index>> read_index(Context& api, Duration timeout) {
+void Context::on_reloaded() {
+  tree->end_all(make_error(ErrorCode::kCompacted, "a snapshot has replaced this member's state"));
+  deps.applier.on_reloaded();
+  locks.on_reloaded();
+  prefix_quotas.on_reloaded();
+  leases.on_reloaded();
+  watches.on_reloaded();
+}
+
+rpc::Task<Result<Index>> Context::read_index(Duration timeout) {
   Index index;
-  auto barrier = api.barrier.wait(api.deps.clock.now() + timeout, &index);
-  const Status status = co_await std::move(barrier);
+  auto waiting = barrier.wait(deps.clock.now() + timeout, &index);
+  const Status status = co_await std::move(waiting);
   if (!status.ok()) co_return status.error();
   co_return index;
 }

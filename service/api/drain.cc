@@ -24,7 +24,7 @@ constexpr kj::Duration kDrainedPoll = 1 * kj::SECONDS;
 kj::Promise<void> Drain::begin(Until until) {
   if (stopping_) return kj::READY_NOW;
   stopping_ = until == Until::kStop;
-  if (!std::exchange(draining_, true) && !stopping_) api_.deps.inform("draining");
+  if (!std::exchange(draining_, true) && !stopping_) api_.deps.process.inform("draining");
   kj::Promise<void> drained = drained_.wait();
   running_.reset();
   running_ = run();
@@ -33,7 +33,7 @@ kj::Promise<void> Drain::begin(Until until) {
 
 void Drain::undo() {
   if (stopping_ || !draining_) return;
-  api_.deps.inform("no longer draining");
+  api_.deps.process.inform("no longer draining");
   running_.reset();
   draining_ = sends_clients_away_ = false;
   drained_.notify();
@@ -102,10 +102,10 @@ rpc::Task<void> Drain::send_clients_away(Instant deadline) {
                                  stopping_ ? "shutting down" : "draining");
   // Repeats, because a stream may begin on a connection that has not been notified yet.
   for (bool first = true; clock.now() < deadline; first = false) {
-    api_.deps.watches.interrupt(moved);
+    api_.watches.interrupt(moved);
     api_.locks.interrupt(moved);
     streams_must_end_.notify();
-    const bool connections_are_busy = api_.deps.send_connections_away(began);
+    const bool connections_are_busy = api_.deps.process.send_connections_away(began);
     std::erase_if(earlier_calls_, [](const auto& calls) { return calls.expired(); });
     // Without a quorum, as when all members stop, no call could finish. The first step only gives
     // the connections in the accept queue time to arrive.
@@ -119,7 +119,7 @@ rpc::Task<void> Drain::send_clients_away(Instant deadline) {
 
 bool Drain::reaches_quorum() const {
   return raft::reached_by_quorum(api_.deps.node.status().configuration, false, [this](MemberId id) {
-    return id == api_.options.self || api_.deps.peer_service(id) != nullptr;
+    return id == api_.options.self || api_.deps.peers.service_of(id) != nullptr;
   });
 }
 
@@ -152,7 +152,7 @@ rpc::Task<void> serve_drain(Context& api, DrainCall call) {
   const MemberId member(call.getParams().getMember());
   if (member != api.options.self) {
     const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-    const bool is_sent = api.deps.peer_service(member) != nullptr;
+    const bool is_sent = api.deps.peers.service_of(member) != nullptr;
     auto asking =
         ask_member<schema::Maintenance::DrainResults>(api, member, deadline, [&](auto& peer) {
           auto request = peer.drainRequest();

@@ -62,7 +62,7 @@ rpc::Task<bool> create_first_admin(Context& api, std::string user, ReadPassword 
     co_await api.deps.clock.timer.afterDelay(to_kj(kFirstAdminRetryDelay));
     if (state.access().was_ever_enabled() || api.drain.is_stopping()) continue;
     if (api.deps.node.leader().is_zero()) {
-      api.gate.close_until_secured(closed + ": " + api.deps.why_no_leader());
+      api.gate.close_until_secured(closed + ": " + api.deps.peers.why_no_leader());
       continue;
     }
     auto proposing = propose_first_admin(api, user, password);
@@ -73,7 +73,7 @@ rpc::Task<bool> create_first_admin(Context& api, std::string user, ReadPassword 
     } else if (status.error().code != ErrorCode::kUserExists) {
       const std::string why = closed + ": " + status.error().message;
       api.gate.close_until_secured(why);
-      if (std::exchange(problem, why) != why) api.deps.warn(why);
+      if (std::exchange(problem, why) != why) api.deps.process.warn(why);
     }
   }
   co_return created;

@@ -2,7 +2,6 @@
 
 #include <set>
 
-#include "service/api/api.h"
 #include "service/api/ask_members.h"
 
 namespace coord::service {
@@ -44,8 +43,8 @@ std::vector<MemberId> members_to_ask(const Context& api, MemberId only) {
 }
 
 schema::Forward::Client service_of(Context& api, MemberId member) {
-  if (member == api.options.self) return make_peer_capability(api);
-  auto service = api.deps.peer_service(member);
+  if (member == api.options.self) return api.peer_capability();
+  auto service = api.deps.peers.service_of(member);
   KJ_IF_MAYBE (capability, service) return capability->castAs<schema::Forward>();
   return KJ_EXCEPTION(DISCONNECTED, "no connection");
 }

@@ -9,7 +9,6 @@
 #include <utility>
 #include <vector>
 
-#include "service/api/api.h"
 #include "service/api/calls.h"
 #include "service/api/codec.h"
 #include "service/api/forward.h"
@@ -32,7 +31,7 @@ Error no_lease(LeaseId id) {
 rpc::Task<Status> renew_locally(Context& api, RenewCall call, std::vector<LeaseId> leases) {
   using Pace = LeaseKeeper::Pace;
   const Pace pace = call.getParams().getUrgent() ? Pace::kUrgent : Pace::kBatched;
-  auto renewing = api.deps.leases.renew(leases, pace);
+  auto renewing = api.leases.renew(leases, pace);
   const auto renewed = co_await kj::mv(renewing);
   if (!renewed) co_return renewed.error();
   auto out = call.getResults();
@@ -58,7 +57,7 @@ std::size_t claims_of(const LeaseRecord& lease) {
 
 // The lease's remaining time. Fails if this member is no longer the leader.
 Result<milliseconds> remaining(const Context& api, const LeaseRecord& lease) {
-  const auto left = api.deps.leases.remaining(lease.id);
+  const auto left = api.leases.remaining(lease.id);
   if (!left) return api.not_leader();
   return *left;
 }
@@ -320,7 +319,7 @@ rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call, C
   const Instant deadline = api.deadline(0);
   const bool own_only = api.gate.restricts(*caller);
   auto local = [&] {
-    if (own_only) return list_own(api, call, *caller, make_peer_capability(api), deadline);
+    if (own_only) return list_own(api, call, *caller, api.peer_capability(), deadline);
     return list_locally(api, flow, call, deadline);
   };
   auto remote = [&](schema::Forward::Client leader) {

@@ -21,7 +21,7 @@ namespace {
 
 rpc::Task<Status> compact_locally(Context& api, CompactCall call, Instant deadline) {
   const Revision compact_to(call.getParams().getRevision());
-  auto compacting = api.deps.compactor.compact(compact_to, deadline);
+  auto compacting = api.compactor.compact(compact_to, deadline);
   const Status status = co_await kj::mv(compacting);
   if (!status.ok()) co_return status;
   auto out = call.getResults();
@@ -114,7 +114,7 @@ class SnapshotDownload final : public schema::SnapshotReader::Server {
   SnapshotDownload(Context& api, CallerPtr caller, SnapshotFormat format)
       : api_(api),
         caller_(std::move(caller)),
-        taking_(api.deps.take_snapshot(format)
+        taking_(api.deps.disk.take_snapshot(format)
                     .then([this](Opened snapshot) {
                       if (!released_) snapshot_ = std::move(snapshot);
                     })
@@ -219,9 +219,7 @@ std::string describe_alarms(const Context& api) {
 
 void serve_log_level(Context& api, LogLevelCall call) {
   const auto wanted = call.getParams().getLevel();
-  const Result<std::string> level = api.deps.log_level
-                                        ? api.deps.log_level({wanted.cStr(), wanted.size()})
-                                        : make_error(ErrorCode::kUnsupported, "there is no log");
+  const Result<std::string> level = api.deps.process.log_level({wanted.cStr(), wanted.size()});
   if (!level) return refuse(api, call, level.error());
   auto out = call.getResults();
   api.fill(out.initHeader());
@@ -261,7 +259,7 @@ rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller
     co_return refuse(api, call, error);
   }
   if (format == SnapshotFormat::kEtcd && api.gate.enabled()) {
-    api.deps.warn(fmt::format(
+    api.deps.process.warn(fmt::format(
         "{} is saving a snapshot by etcd's protocol. Only Coord restores its users and roles: "
         "any other server starts from it with ACCESS CONTROL OFF",
         caller->user));

@@ -78,7 +78,8 @@ rpc::Task<void> add_condition(Context& api, const raft::CoreStatus& core,
   const MemberId id(out.getId());
   const auto add = [&](schema::MemberCondition::Reader condition) {
     std::string problem = condition.getClusterFileProblem();
-    if (!problem.empty() && !api.deps.listed_members) problem += "; the leader has no cluster-file";
+    if (!problem.empty() && !api.deps.peers.listed_members())
+      problem += "; the leader has no cluster-file";
     out.setClusterFileProblem(to_text(problem));
     out.setDraining(condition.getDraining());
     if (!out.getCaughtUp()) return out.setObstacle(condition.getNoSnapshot());
@@ -91,7 +92,7 @@ rpc::Task<void> add_condition(Context& api, const raft::CoreStatus& core,
     add(message.getRoot<schema::MemberCondition>());
     co_return;
   }
-  auto service = api.deps.peer_service(id);
+  auto service = api.deps.peers.service_of(id);
   KJ_IF_MAYBE (capability, service) {
     try {
       auto sent = until<capnp::Response<schema::Forward::ConditionResults>>(
@@ -153,24 +154,20 @@ rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant dead
 void encode_condition(const Context& api, schema::MemberCondition::Builder condition) {
   using Wire = schema::MemberCondition::Room;
   condition.setLevel(kFeatureLevel);
-  const ServerStats stats = api.deps.stats();
-  condition.setRestartRisk(to_text(stats.restart_risk));
-  condition.setMemberList(to_text(stats.member_list));
-  condition.setClusterFileProblem(to_text(stats.cluster_file_problem));
-  condition.setUptimeMs(static_cast<std::uint64_t>(stats.uptime.count()));
+  api.deps.process.report(condition);
   condition.setPriority(api.options.leader_priority);
   condition.setDraining(api.drain.is_draining());
   condition.setStopping(api.drain.is_stopping());
   condition.setLeader(api.deps.node.leader().value());
-  condition.setNoSnapshot(to_text(api.deps.why_no_snapshot()));
+  condition.setNoSnapshot(to_text(api.deps.disk.why_no_snapshot()));
   const raft::Configuration configuration = api.deps.node.status().configuration;
   std::vector<std::uint64_t> unreached;
   for (const MemberId id : configuration.members()) {
     if (id == api.options.self || !configuration.is_voter(id)) continue;
-    if (api.deps.peer_service(id) == nullptr) unreached.push_back(id.value());
+    if (api.deps.peers.service_of(id) == nullptr) unreached.push_back(id.value());
   }
   condition.setUnreached(kj::arrayPtr(std::as_const(unreached).data(), unreached.size()));
-  const SpaceStatus& space_status = api.deps.space_status();
+  const SpaceStatus& space_status = api.deps.disk.space();
   condition.setRoom(space_status.amount == SpaceStatus::Amount::kEnough  ? Wire::ENOUGH
                     : space_status.amount == SpaceStatus::Amount::kShort ? Wire::SHORT
                                                                          : Wire::NONE);

@@ -41,6 +41,18 @@ Status check(const Context& api, schema::MemberInfo::Reader member) {
   return Status::success();
 }
 
+rpc::Task<Status> publish_record(Context& api, MemberRecord record, Instant deadline) {
+  capnp::MallocMessageBuilder message;
+  auto member = message.initRoot<schema::MemberInfo>();
+  encode(record, member);
+  auto local = [&] { return publish_locally(api, member.asReader(), deadline); };
+  auto remote = [&](schema::Forward::Client leader) {
+    return forward_publish(api, member.asReader(), kj::mv(leader), deadline);
+  };
+  auto done = api.forwarder.run_on_leader(deadline, Forwarding::kAllowed, local, remote);
+  co_return co_await std::move(done);
+}
+
 }  // namespace
 
 rpc::Task<Status> publish_locally(Context& api, schema::MemberInfo::Reader member,
@@ -77,16 +89,13 @@ void serve_digests(const Context& api, DigestsCall call) {
   }
 }
 
-rpc::Task<Status> publish_self(Context& api, MemberRecord record, Instant deadline) {
-  capnp::MallocMessageBuilder message;
-  auto member = message.initRoot<schema::MemberInfo>();
-  encode(record, member);
-  auto local = [&] { return publish_locally(api, member.asReader(), deadline); };
-  auto remote = [&](schema::Forward::Client leader) {
-    return forward_publish(api, member.asReader(), kj::mv(leader), deadline);
-  };
-  auto done = api.forwarder.run_on_leader(deadline, Forwarding::kAllowed, local, remote);
-  co_return co_await std::move(done);
+kj::Promise<Status> Context::publish_self(MemberRecord record) {
+  // The state would drop it. Once the level rises, the record differs and is published again.
+  if (deps.state.level() < kEtcdLevel) record.client_url.clear();
+  for (const MemberRecord& published : deps.state.members()) {
+    if (published == record) return Status::success();
+  }
+  return publish_record(*this, std::move(record), deadline(0));
 }
 
 }  // namespace coord::service

@@ -68,7 +68,7 @@ Status check(const Context& api, const raft::Configuration& configuration,
                       "the member at {} runs version {}, which supports feature level {}, and this "
                       "cluster is at level {}: start it with version {}",
                       address, found.version, found.feature_level, api.levels.needed(),
-                      api.deps.stats().version);
+                      api.options.version);
   }
   if (configuration.contains(found.member)) return {};
   if (api.deps.state.was_removed(found.member)) {
@@ -113,8 +113,9 @@ Result<MemberPlan> plan_new_member(const Context& api, const raft::Configuration
 // --- Making a change -----------------------------------------------------------------------------
 
 Status check_against_file(const Context& api, schema::MemberChange::Reader change) {
-  if (!api.deps.listed_members) return {};
-  const auto listed = api.deps.listed_members();
+  const auto file = api.deps.peers.listed_members();
+  if (!file) return {};
+  const auto& listed = *file;
   const auto lists = [&listed](const std::string& name, const std::string& address) {
     return listed.contains(name) && listed.at(name) == address;
   };
@@ -403,7 +404,7 @@ rpc::Task<Result<raft::Identification>> probe(Context& api, std::string address)
   if (api.probes >= kProbesMax) co_return too_many_probes();
   ++api.probes;
   KJ_DEFER(--api.probes);
-  auto asking = api.deps.identify(std::move(address), kProbeTimeout);
+  auto asking = api.deps.peers.probe(std::move(address), kProbeTimeout);
   co_return co_await kj::mv(asking);
 }
 

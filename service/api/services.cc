@@ -11,7 +11,6 @@
 
 #include "schema/rpc/kj_compat.h"
 #include "service/api/activity/client_activity.h"
-#include "service/api/api.h"
 #include "service/api/calls.h"
 #include "service/api/connection.h"
 #include "service/api/tree/hub.h"
@@ -496,7 +495,7 @@ class ForwardService final : public Service<schema::Forward> {
     return kj::READY_NOW;
   }
   kj::Promise<void> waitsFor(WaitsForContext call) override {
-    const auto reason = api().deps.why_not_serving();
+    const auto reason = api().deps.peers.why_not_serving();
     if (reason) call.getResults().setReason(to_text(*reason));
     return kj::READY_NOW;
   }
@@ -559,20 +558,20 @@ class LoginService final : public Service<schema::Coord> {
 
 }  // namespace
 
-schema::Coord::Client make_client_capability(Context& api, ClientPeer peer) {
-  auto connection = std::make_shared<ApiConnection>(api);
+schema::Coord::Client Context::client_capability(ClientPeer peer) {
+  auto connection = std::make_shared<ApiConnection>(*this);
   connection->flow.backlog = std::move(peer.backlog);
   connection->flow.room = std::move(peer.room);
   connection->peer = std::move(peer);
   if (connection->peer.link == nullptr)
-    connection->peer.link = api.activity->make_link(connection->peer);
+    connection->peer.link = activity->make_link(connection->peer);
   connection->caller = anonymous_caller(*connection);
   if (auto* feed = TreeConnection::of(connection->peer)) feed->bind(connection);
   return kj::heap<LoginService>(std::move(connection));
 }
 
-schema::Forward::Client make_peer_capability(Context& api) {
-  auto connection = std::make_shared<ApiConnection>(api);
+schema::Forward::Client Context::peer_capability() {
+  auto connection = std::make_shared<ApiConnection>(*this);
   connection->caller =
       std::make_shared<Caller>(Caller{.kind = Caller::Kind::kMember, .author = "another member"});
   return kj::heap<ForwardService>(std::move(connection));

@@ -27,7 +27,7 @@ rpc::Task<Status> change_setting_locally(Context& api, ChangeSettingCall call, I
   if (!status.ok()) co_return status;
   SettingChange written{std::string(view(call.getParams().getName())), std::nullopt};
   if (!call.getParams().getUnset()) written.value = view(call.getParams().getValue());
-  const Result<SettingChange> change = api.deps.check_setting(written);
+  const Result<SettingChange> change = api.deps.process.check_setting(written);
   if (!change) co_return change.error();
   Bytes command = encode_setting(change->name, change->value, api.deps.applier.stamp());
   auto committing = api.deps.applier.commit(std::move(command), deadline);
@@ -45,15 +45,9 @@ rpc::Task<Status> change_setting_locally(Context& api, ChangeSettingCall call, I
 }
 
 void answer_own_settings(const Context& api, SettingsCall& call) {
-  const std::vector<SettingInForce> all = api.deps.settings();
-  auto list = call.getResults().initSettings(list_size(all.size()));
-  for (unsigned i = 0; i < list.size(); ++i) {
-    list[i].setName(to_text(all[i].name));
-    auto here = list[i].initMembers(1)[0];
-    here.setMember(to_text(api.name_of(api.options.self)));
-    here.setValue(to_text(all[i].value));
-    here.setSource(to_text(all[i].source));
-    here.setOwn(to_text(all[i].own));
+  api.deps.process.list_settings(call.getResults());
+  for (auto setting : call.getResults().getSettings()) {
+    setting.getMembers()[0].setMember(to_text(api.name_of(api.options.self)));
   }
 }
 
@@ -125,17 +119,16 @@ rpc::Task<void> serve_settings(Context& api, SettingsCall call, CallerPtr caller
       api, {.timeout = timeout},
       [](schema::Forward::Client& member) { return member.settingsRequest(); });
   const SettingsAnswers answers = co_await kj::mv(asking);
-  const std::vector<SettingInForce> all = api.deps.settings();
   auto out = call.getResults();
   api.fill(out.initHeader());
   encode_missing(answers, out);
-  auto list = out.initSettings(list_size(all.size()));
-  for (unsigned i = 0; i < list.size(); ++i) {
-    list[i].setName(to_text(all[i].name));
-    list[i].setHidden(all[i].has_names && api.gate.restricts(*caller));
-    list[i].setIsSet(all[i].source == "cluster");
-    if (list[i].getIsSet() && !list[i].getHidden()) list[i].setValue(to_text(all[i].value));
-    merge_setting(answers, list[i]);
+  api.deps.process.list_settings(out);
+  for (auto setting : out.getSettings()) {
+    const auto here = setting.asReader().getMembers()[0];
+    setting.setHidden(setting.getHidden() && api.gate.restricts(*caller));
+    setting.setIsSet(view(here.getSource()) == "cluster");
+    if (setting.getIsSet() && !setting.getHidden()) setting.setValue(here.getValue());
+    merge_setting(answers, setting);  // Cap'n Proto zeroes `here`, which this replaces
   }
 }
 

@@ -48,30 +48,15 @@ void encode_consensus(const raft::CoreStatus& core, schema::MemberStatus::Builde
   out.setLastIndex(core.last.index.value());
 }
 
-void encode_server(const ServerStats& server, schema::MemberStatus::Builder out) {
-  out.setVersion(to_text(server.version));
-  out.setUptimeMs(static_cast<std::uint64_t>(server.uptime.count()));
-  out.setLogBytes(server.log_bytes);
-  out.setStateBytes(server.state_bytes);
-  out.setDiskFreeBytes(server.disk_free_bytes);
-  out.setDiskReserveBytes(server.disk_reserve_bytes);
-  out.setWatches(server.watches);
-  out.setConnections(server.connections);
-  out.setLoopStallMaxUs(static_cast<std::uint64_t>(server.loop_stall_max.count()));
-  service::encode(server.warnings, out.initWarnings(list_size(server.warnings.size())));
-}
-
-void encode_load(const RequestStats& requests, const ServerStats& server,
-                 schema::MemberLoad::Builder out) {
+void encode_load(const RequestStats& requests, schema::MemberLoad::Builder out) {
   const auto& bounds_us = DurationHistogram::kBoundsUs;
   auto bounds = out.initBoundsUs(list_size(bounds_us.size()));
   for (unsigned i = 0; i < bounds.size(); ++i) {
     bounds.set(i, static_cast<std::uint64_t>(bounds_us[i]));
   }
   auto served = out.initRequests(bounds.size() + 1);
-  auto syncs = out.initLogSyncs(bounds.size() + 1);
+  out.initLogSyncs(bounds.size() + 1);
   for (unsigned i = 0; i < served.size(); ++i) {
-    syncs.set(i, server.log_syncs.buckets[i]);
     for (std::size_t operation = 0; operation < kOperations; ++operation) {
       served.set(i, served[i] + requests.latency(static_cast<Operation>(operation)).buckets[i]);
     }
@@ -79,7 +64,6 @@ void encode_load(const RequestStats& requests, const ServerStats& server,
   for (const auto& [code, count] : requests.errors()) {
     out.setFailedRequests(out.getFailedRequests() + count);
   }
-  out.setResidentBytes(server.resident_bytes);
 }
 
 void encode_quotas(const std::vector<QuotaUsage>& quotas, schema::MemberStatus::Builder out) {
@@ -120,7 +104,7 @@ void serve_members(Context& api, MembersCall call) {
   api.fill(out.initHeader());
   if (ids.empty()) {
     // Clients call this first. They must not mistake a server that has not joined for a member.
-    const auto idle = api.deps.why_not_serving();
+    const auto idle = api.deps.peers.why_not_serving();
     return api.fail(
         make_error(ErrorCode::kNoQuorum, "{}", idle.value_or("this server is not a member")),
         out.initFailure());
@@ -144,10 +128,12 @@ void encode_status(const Context& api, schema::MemberStatus::Builder status) {
   status.setLevelKnown(kFeatureLevel);
   status.setDraining(api.drain.is_draining());
   status.setLevelWaitsFor(to_text(api.levels.behind()));
-  ServerStats server = api.deps.stats();
-  if (!state.alarms().empty()) server.warnings.push_back(describe_alarms(api));
-  encode_server(server, status);
-  encode_load(api.requests, server, status.initLoad());
+  status.setVersion(to_text(api.options.version));
+  std::vector<std::string> warnings = api.deps.process.warnings();
+  if (!state.alarms().empty()) warnings.push_back(describe_alarms(api));
+  encode(warnings, status.initWarnings(list_size(warnings.size())));
+  encode_load(api.requests, status.initLoad());
+  api.deps.process.report(status);
   encode_quotas(api.quotas(), status);
 }
 
@@ -174,7 +160,7 @@ rpc::Task<void> serve_status_of(Context& api, StatusOfCall call, CallerPtr calle
 rpc::Task<void> serve_health(Context& api, HealthCall call) {
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   Status status;
-  const auto idle = api.deps.why_not_serving();
+  const auto idle = api.deps.peers.why_not_serving();
   if (idle) {
     status = make_error(ErrorCode::kNoQuorum, "{}", *idle);
   } else if (const Status open = api.gate.check_open(); !open.ok()) {
@@ -183,9 +169,7 @@ rpc::Task<void> serve_health(Context& api, HealthCall call) {
     auto barrier = api.barrier.wait(deadline);
     status = co_await std::move(barrier);
   } else if (api.deps.node.leader().is_zero()) {
-    status = make_error(
-        ErrorCode::kNoQuorum, "{}",
-        api.deps.why_no_leader ? api.deps.why_no_leader() : "this member knows of no leader");
+    status = make_error(ErrorCode::kNoQuorum, "{}", api.deps.peers.why_no_leader());
   }
   auto out = call.getResults();
   api.fill(out.initHeader());

@@ -66,15 +66,15 @@ rpc::Task<WatchHub::Admission> admit_watch(Context& api, CallerPtr caller, bool 
 }  // namespace
 
 schema::Watch::Client make_watch_service(std::shared_ptr<ApiConnection> connection) {
-  WatchHub& hub = connection->api.deps.watches;
+  WatchHub& hub = connection->api.watches;
   const ProtocolProfile& profile = connection->peer.profile;
   WatchServiceOptions options{.waits_for_leader = profile.watch_waits_for_leader,
                               .serial = profile.serial_watches};
   if (profile.resumes_quiet_watches) {
     // Retention leaves the newest revisions alone. A client that compacts them expects the error.
-    options.resumes_quiet = [&deps = connection->api.deps](Revision from) {
-      return from >= deps.state.compacted() ||
-             deps.state.revision() - from >= deps.compactor.options().revisions_kept;
+    options.resumes_quiet = [&api = connection->api](Revision from) {
+      return from >= api.deps.state.compacted() ||
+             api.deps.state.revision() - from >= api.compactor.options().revisions_kept;
     };
   }
   options.key_bytes_max = [&api = connection->api, etcd = profile.etcd] {

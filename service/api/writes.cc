@@ -550,7 +550,7 @@ rpc::Task<Status> write_locally(Context& api, Flow& flow, Request& request, Inst
     auto refusing = refuse_all(api, request, *validated);
     co_return co_await std::move(refusing);
   }
-  if (auto refusal = api.deps.refuse_writes()) co_return std::move(*refusal);
+  if (auto refusal = api.deps.disk.write_refusal()) co_return std::move(*refusal);
   if (api.levels.undecided()) {
     auto deciding = api.levels.decided();
     co_await std::move(deciding);

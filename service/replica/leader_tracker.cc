@@ -63,13 +63,8 @@ std::optional<Error> LeaderTracker::refusal(Instant deadline) {
 }
 
 std::string LeaderTracker::failure_reason() const {
-  if (leaderless_since_) {
-    return deps_.why_no_leader ? deps_.why_no_leader()
-                               : "no leader is known: a majority of the members is unreachable";
-  }
-  const MemberId leader = deps_.node.leader();
-  return fmt::format("the leader cannot be reached: {}",
-                     deps_.describe ? deps_.describe(leader) : fmt::format("member {}", leader));
+  if (leaderless_since_) return deps_.why_no_leader();
+  return "the leader cannot be reached: " + deps_.describe(deps_.node.leader());
 }
 
 kj::Promise<Status> LeaderTracker::wait(bool reachable, Instant deadline) {

@@ -34,9 +34,9 @@ class LeaderTracker {
     Clock clock;
     // The service capability of a connected peer (Transport::service_of).
     std::function<kj::Maybe<capnp::Capability::Client>(MemberId)> peer_service;
-    // See ApiDependencies; both may be null.
-    std::function<std::string()> why_no_leader = {};
-    std::function<std::string(MemberId)> describe = {};
+    // As in HostPeers.
+    std::function<std::string()> why_no_leader;
+    std::function<std::string(MemberId)> describe;
   };
 
   LeaderTracker(Dependencies dependencies, MemberId self, Duration timeout,

@@ -10,73 +10,37 @@
 #include <vector>
 #include "raft/node/node.h"
 #include "raft/transport/transport.h"
-#include "service/api/api.h"
-#include "service/replica/compactor.h"
-#include "service/replica/lease_keeper.h"
+#include "service/api/observer.h"
 #include "service/server/key_counter.h"
 #include "service/server/membership/local_membership.h"
 #include "service/state/state.h"
-#include "service/watch/watch_hub.h"
 
 namespace coord::service {
 
-// Forwards events from the state and the node to the components that need them.
-class Observers final : public StateObserver, public raft::NodeObserver {
+// Also notifies the server's own components.
+class Observers final : public ServiceObserver {
  public:
-  // Must be called once, before any entry is applied.
-  void attach(LocalMembership& place, Api& api, Compactor& compactor, LeaseKeeper& leases,
-              WatchHub& watches, KeyCounter& keys) {
+  void attach(Context& api, LocalMembership& place, KeyCounter& keys) {
+    ServiceObserver::attach(api);
     membership_ = &place;
-    api_ = &api;
-    compactor_ = &compactor;
-    leases_ = &leases;
-    watches_ = &watches;
     keys_ = &keys;
   }
 
   void on_changes(Revision revision, std::span<const Change> changes) override {
-    watches_->on_changes(revision, changes);
+    ServiceObserver::on_changes(revision, changes);
     keys_->on_changes(changes);
   }
-  void on_lease_granted(LeaseId lease, milliseconds ttl) override {
-    leases_->on_lease_granted(lease, ttl);
-  }
-  void on_lease_renewed(LeaseId lease) override { leases_->on_lease_renewed(lease); }
-  void on_lease_ended(LeaseId lease) override {
-    leases_->on_lease_ended(lease);
-    api_->on_lease_ended(lease);
-  }
-  void on_node_events(Revision revision, std::span<const NodeEvent> events) override {
-    api_->on_node_events(revision, events);
-  }
-  void on_session_attached(LeaseId session, Sequence first) override {
-    api_->on_session_attached(session, first);
-  }
-  void on_lock_changed(const LockName& name, LeaseId lease) override {
-    api_->on_lock_changed(name, lease);
-  }
-  void on_member_published(const MemberRecord&) override {}
-  void on_compacted(Revision oldest_kept) override { compactor_->on_compacted(oldest_kept); }
   void on_reloaded() override {
-    api_->on_reloaded();
-    leases_->on_reloaded();
-    watches_->on_reloaded();
+    ServiceObserver::on_reloaded();
     keys_->on_reloaded();
   }
-
   void on_fact(const raft::Fact& fact) override {
     membership_->on_fact(fact);
-    leases_->on_fact(fact);
-    compactor_->on_fact(fact);
-    api_->on_fact(fact);
+    ServiceObserver::on_fact(fact);
   }
 
  private:
   LocalMembership* membership_ = nullptr;
-  Api* api_ = nullptr;
-  Compactor* compactor_ = nullptr;
-  LeaseKeeper* leases_ = nullptr;
-  WatchHub* watches_ = nullptr;
   KeyCounter* keys_ = nullptr;
 };
 

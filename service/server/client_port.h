@@ -64,7 +64,7 @@ class ClientPort final {
   // Makes the kernel refuse new connections to the receivers for clients. Those that it has already
   // acknowledged are still accepted.
   void refuse_connections();
-  // As ApiDependencies::send_connections_away.
+  // As HostProcess::send_connections_away.
   bool send_away(Instant since);
 
   // The port's limit never falls, so that it has room beyond the connections that it has admitted.

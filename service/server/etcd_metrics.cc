@@ -18,7 +18,7 @@ using metrics::Exposition;
 
 void add_etcd_server(Exposition& out, const raft::CoreStatus& core,
                      const Monitoring::Dependencies& member) {
-  const Context& api = member.api.context();
+  const Context& api = member.api;
   out.gauge("etcd_server_has_leader", "1 if this member knows a leader.", !core.leader.is_zero());
   out.counter("etcd_server_leader_changes_seen_total",
               "Terms whose leader became known to this member.",

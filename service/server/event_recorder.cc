@@ -47,7 +47,7 @@ EventRecorder::EventRecorder(Dependencies dependencies, std::filesystem::path fi
     : deps_(std::move(dependencies)),
       file_(std::move(file)),
       started_(deps_.clock.now()),
-      log_(deps_.api.events()) {
+      log_(deps_.api.events) {
   if (const Status loaded = load(); !loaded.ok()) {
     spdlog::warn("discarding the earlier events in {}: {}", file_.string(), loaded.error().message);
   }
@@ -196,13 +196,12 @@ void EventRecorder::poll_membership() {
   if (!before.contains(core.self)) return;  // a new member replays changes from before its time
   const auto record = [&](MemberId id, const Seat& seat, const std::string& change,
                           const std::string& event_id) {
-    const auto& listed = deps_.api.context().deps.listed_members;
-    log_.add(
-        {.kind = event_kind::kMembership,
-         .member = seat.name,
-         .text = fmt::format("{} {}{}", seat.name, change,
-                             listed && !listed().empty() ? ", following the cluster file" : ""),
-         .id = fmt::format("{} {}", id, event_id)});
+    const auto listed = deps_.api.deps.peers.listed_members();
+    log_.add({.kind = event_kind::kMembership,
+              .member = seat.name,
+              .text = fmt::format("{} {}{}", seat.name, change,
+                                  listed && !listed->empty() ? ", following the cluster file" : ""),
+              .id = fmt::format("{} {}", id, event_id)});
   };
   for (const auto& [id, seat] : before) {
     if (seats_.contains(id)) continue;

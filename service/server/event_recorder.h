@@ -14,7 +14,7 @@
 #include <string>
 #include <vector>
 
-#include "service/api/api.h"
+#include "service/api/context.h"
 #include "service/directory/data_directory.h"
 #include "service/server/disk/disk_space.h"
 #include "service/server/member_tls.h"
@@ -27,7 +27,7 @@ class EventRecorder final {
   struct Dependencies {
     const Identity& identity;
     const raft::Node& node;
-    Api& api;
+    Context& api;
     const DiskSpace& space;
     const MemberTls& tls;
     Worker& disk;
@@ -38,7 +38,7 @@ class EventRecorder final {
 
   void reached(MemberId peer);
   void failed_to_reach(MemberId peer, const std::string& error);
-  // As ApiDependencies::outage_of.
+  // As HostPeers::outage_of.
   std::optional<Outage> outage_of(MemberId peer) const;
   // Records the shutdown, while the peers can still be notified.
   void stopping();

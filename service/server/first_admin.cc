@@ -6,6 +6,7 @@
 #include <filesystem>
 
 #include "schema/rpc/line_reader.h"
+#include "service/api/calls.h"
 #include "service/store/files.h"
 
 namespace coord::service {
@@ -25,12 +26,12 @@ Result<Secret> read_admin_password(const std::filesystem::path& path) {
 
 }  // namespace
 
-kj::Promise<void> start_first_admin(Api& api, const ServerConfig& config) {
+kj::Promise<void> start_first_admin(Context& api, const ServerConfig& config) {
   if (config.first_admin.empty()) return kj::READY_NOW;
-  return api
-      .create_first_admin(
-          config.first_admin,
-          [path = config.first_admin_password_file] { return read_admin_password(path); })
+  return create_first_admin(
+             api, config.first_admin,
+             [path = config.first_admin_password_file] { return read_admin_password(path); })
+      .promise()
       .then([user = config.first_admin](bool created) {
         if (created) spdlog::info("created the administrator {}; access control is on", user);
       })

@@ -3,12 +3,12 @@
 
 #include <kj/async.h>
 
-#include "service/api/api.h"
+#include "service/api/context.h"
 #include "service/server/config/config.h"
 
 namespace coord::service {
 
-// As Api::create_first_admin(). Call it before the first client is accepted.
-kj::Promise<void> start_first_admin(Api& api, const ServerConfig& config);
+// As create_first_admin(). Call it before the first client is accepted.
+kj::Promise<void> start_first_admin(Context& api, const ServerConfig& config);
 
 }  // namespace coord::service

@@ -8,6 +8,7 @@
 
 #include "raft/transport/transport.h"
 #include "service/api/codec.h"
+#include "service/api/reconfigure.h"
 #include "service/api/target_configuration.h"
 #include "service/directory/backup_label.h"
 #include "service/directory/random.h"
@@ -15,10 +16,8 @@
 #include "service/etcd/grpc/server.h"
 #include "service/etcd/handlers/locks_queue.h"
 #include "service/server/config/addresses.h"
-#include "service/server/config/cluster_settings.h"
 #include "service/server/config/initial_cluster.h"
 #include "service/server/first_admin.h"
-#include "service/server/logging.h"
 #include "service/server/resource_limits.h"
 #include "service/server/zookeeper_monitoring.h"
 
@@ -125,7 +124,8 @@ void Member::build_consensus(MemberParts& parts) {
       StateSnapshots::Options{
           .directory = std::move(parts.snapshot_directory),
           .initial = std::move(parts.configuration),
-          .may_be_sent_to = [this](MemberId peer) { return api_->may_receive_snapshot(peer); },
+          .may_be_sent_to =
+              [this](MemberId peer) { return api_->levels.may_receive_snapshot(peer); },
           .disk =
               [this] {
                 return StateSnapshots::Disk{.available = space_.usage().available,
@@ -152,7 +152,7 @@ void Member::build_consensus(MemberParts& parts) {
           .snapshots = *snapshots_,
           .clock = environment_.clock,
           .why_leader_changed =
-              [this](MemberId leader) { return api_->leader_changes().reason(leader); }},
+              [this](MemberId leader) { return api_->leader_changes.reason(leader); }},
       environment_.now());
   log_->attach(*node_);
   applier_->attach(*node_);
@@ -163,24 +163,20 @@ void Member::build_consensus(MemberParts& parts) {
 }
 
 void Member::build_service() {
-  lease_source_ = std::make_unique<StateLeaseSource>(*state_);
-  leases_ = std::make_unique<LeaseKeeper>(
-      *lease_source_, *applier_, environment_.timer,
-      LeaseKeeperOptions{.has_room = [this] { return api_->has_room_for_deletes(); }});
-  watch_source_ = std::make_unique<StateWatchSource>(*state_);
-  watches_ = std::make_unique<WatchHub>(
-      *watch_source_, environment_.timer,
-      [this](schema::Header::Builder header) { api_->fill(header); },
-      [this](Duration timeout) { return api_->read_index(timeout); },
-      WatchOptions{.quorum_timeout = leader_timeout()});
-  compactor_ = std::make_unique<Compactor>(
-      *state_, *applier_, clock(), [this] { return store_->has_room(); },
-      compactor_options(config_));
-  api_ = std::make_unique<Api>(api_options(), api_dependencies());
+  api_ = std::make_unique<Context>(api_options(), ApiDependencies{.node = *node_,
+                                                                  .state = *state_,
+                                                                  .applier = *applier_,
+                                                                  .peers = *this,
+                                                                  .disk = *this,
+                                                                  .process = *this,
+                                                                  .clock = clock(),
+                                                                  .post = environment_.post,
+                                                                  .run = environment_.run,
+                                                                  .random = environment_.random});
   keys_ = std::make_unique<KeyCounter>(*state_, environment_.timer);
-  observers_->attach(membership_, *api_, *compactor_, *leases_, *watches_, *keys_);
+  observers_->attach(*api_, membership_, *keys_);
   disk_policy_ = std::make_unique<DiskPolicy>(DiskPolicy::Dependencies{
-      space_, *state_, *store_, *log_, *node_, *applier_, *checkpoints_, *compactor_, *api_,
+      space_, *state_, *store_, *log_, *node_, *applier_, *checkpoints_, api_->compactor, *api_,
       clock(), ballast_, disk_, *snapshots_, files_.get()});
   disk_policy_->set_log_bytes_kept(std::min(config_.log_bytes_kept, budget_.log_bytes_kept));
   if (files_ != nullptr) files_->start_waiting();
@@ -189,10 +185,10 @@ void Member::build_service() {
 void Member::connect_peers(kj::Own<kj::ConnectionReceiver> receiver) {
   transport_ = std::make_unique<raft::Transport>(tls_->peer_network(), environment_.timer,
                                                  transport_options(), transport_handlers());
-  links_.attach(*transport_, api_->drain());
+  links_.attach(*transport_, api_->drain);
   scrubber_ = std::make_unique<Scrubber>(
       Scrubber::Dependencies{
-          *store_, *log_, *node_, api_->drain(),
+          *store_, *log_, *node_, api_->drain,
           [this](MemberId peer) { return transport_ != nullptr && transport_->connected(peer); }},
       config_.scrub_interval);
   if (!config_.cluster_file.empty()) {
@@ -251,7 +247,6 @@ void Member::build_front_ends() {
       roster_.get(),
       *tls_,
       contact_->tls_trial(),
-      *watches_,
       *keys_,
       *api_,
       *clients_,
@@ -295,7 +290,7 @@ void Member::follow_settings() {
   http_->set_limits(config.limits);
   etcd_->shared().set_limits(etcd_limits(config.limits));
   zookeeper_->set_limits(config.limits);
-  compactor_->set_options(compactor_options(config));
+  api_->compactor.set_options(compactor_options(config));
   disk_policy_->set_log_bytes_kept(std::min(config.log_bytes_kept, budget_.log_bytes_kept));
 }
 
@@ -331,7 +326,7 @@ void Member::disconnect() {
 
 kj::Promise<void> Member::drain() {
   clients_->refuse_connections();
-  return api_->drain().begin(Drain::Until::kStop).then([this] {
+  return api_->drain.begin(Drain::Until::kStop).then([this] {
     return etcd::finish_withdrawals(etcd_->shared()).promise();
   });
 }
@@ -340,9 +335,6 @@ void Member::shut_down() {
   recorder_->stopping();
   client_listeners_.clear();
   etcd_->shut_down();
-  watches_->shut_down();
-  leases_->shut_down();
-  compactor_->shut_down();
   api_->shut_down();
 }
 
@@ -388,7 +380,7 @@ raft::Transport::Handlers Member::transport_handlers() {
       .receive = [this](raft::Message message) { receive(std::move(message)); },
       .closed =
           [this](MemberId peer) {
-            api_->leader_changes().on_peer_closed(peer);
+            api_->leader_changes.on_peer_closed(peer);
             if (membership_.participates()) node_->peer_closed(peer);
           },
       .unreachable = [this](MemberId peer) { node_->peer_unreachable(peer); },
@@ -420,8 +412,10 @@ raft::Transport::Handlers Member::transport_handlers() {
             if (!claim || !remote.certificate) return tls_->admit_peer(remote, std::nullopt);
             return tls_->admit_peer(remote, contact_->claimed_member(*claim));
           },
-      .claim = [this](std::string address,
-                      Incarnation by) { return api_->claim_place(std::move(address), by); }};
+      .claim =
+          [this](std::string address, Incarnation by) {
+            return api_->calls.wrap(claim_place(*api_, std::move(address), by).promise());
+          }};
 }
 
 LocalMembership::Handlers Member::membership_handlers(std::function<void(const Error&)> ended) {
@@ -431,7 +425,7 @@ LocalMembership::Handlers Member::membership_handlers(std::function<void(const E
                        std::string address) { return contact_->survey(peer, std::move(address)); },
       .settled =
           [this] {
-            api_->set_cluster(cluster());
+            api_->options.cluster = cluster();
             transport_->set_cluster(cluster());
             dial(node_->status().configuration.addresses);
           },
@@ -462,18 +456,16 @@ raft::Identification Member::identify() const {
           .enrolment = std::move(enrolment)};
 }
 
-// A successful election takes at most a few timeouts. With no leader by then, there is no quorum.
-Duration Member::leader_timeout() const {
-  return 4 * config_.election + seconds(1);
-}
-
 ApiOptions Member::api_options() const {
   ApiOptions options;
   options.cluster = cluster();
   options.self = membership_.identity().member;
   options.limits = config_.limits;
   options.limits.clients.connections = connection_limits_.logins;
-  options.leader_timeout = leader_timeout();
+  // A successful election takes at most a few timeouts. With no leader by then, there is no quorum.
+  options.leader_timeout = 4 * config_.election + seconds(1);
+  options.history = compactor_options(config_);
+  options.version = version_text();
   options.seed = environment_.random();
   options.slow_request = config_.slow_request;
   options.token_ttl = config_.token_ttl;
@@ -487,62 +479,18 @@ ApiOptions Member::api_options() const {
   return options;
 }
 
-ApiDependencies Member::api_dependencies() {
-  std::function<MemberList()> listed_members;
-  if (!config_.cluster_file.empty()) {
-    listed_members = [this] {
-      return roster_ != nullptr ? roster_->governing_list() : MemberList();
-    };
-  }
-  return {.node = *node_,
-          .state = *state_,
-          .applier = *applier_,
-          .leases = *leases_,
-          .watches = *watches_,
-          .compactor = *compactor_,
-          .clock = clock(),
-          .peer_service = [this](MemberId peer) -> kj::Maybe<capnp::Capability::Client> {
-            if (transport_ == nullptr) return nullptr;  // shutting down
-            return transport_->service_of(peer);
-          },
-          .refuse_writes = [this] { return disk_policy_->refuse_writes(); },
-          // A call may outlive its connection, and run during the final checkpoint.
-          .stats =
-              [this] {
-                ServerStats stats = monitoring_ != nullptr ? monitoring_->stats() : ServerStats{};
-                stats.warnings.insert(stats.warnings.end(), setting_warnings_.begin(),
-                                      setting_warnings_.end());
-                return stats;
-              },
-          .identify =
-              [this](std::string address, Duration timeout) {
-                return raft::identify(tls_->peer_network(), environment_.timer, std::move(address),
-                                      timeout);
-              },
-          .why_not_serving = [this] { return membership_.why_not_serving(); },
-          .why_no_leader = [this] { return why_no_leader(); },
-          .describe = [this](MemberId member) { return peers_.describe(member); },
-          .space_status = [this]() -> const SpaceStatus& { return space_.space_status(); },
-          .take_snapshot =
-              [this](SnapshotFormat as) -> kj::Promise<Result<std::shared_ptr<raft::Snapshot>>> {
-            return checkpoints_->take_snapshot(*snapshots_, as, environment_.timer);
-          },
-          .why_no_snapshot = [this] { return snapshots_->why_no_room(); },
-          .warn = [](const std::string& line) { spdlog::warn("{}", line); },
-          .log_level = change_log_level,
-          .post = environment_.post,
-          .run = environment_.run,
-          .random = environment_.random,
-          .access_control_is_durable = [this] { return checkpoints_->access_control_is_durable(); },
-          .listed_members = std::move(listed_members),
-          .inform = [](const std::string& line) { spdlog::info("{}", line); },
-          .send_connections_away = [this](Instant since) { return clients_->send_away(since); },
-          .outage_of = [this](MemberId peer) { return recorder_->outage_of(peer); },
-          .settings = [this] { return settings_in_force(config_, cluster_settings_); },
-          .check_setting =
-              [this](const SettingChange& change) {
-                return check_setting(config_, state_->settings(), change);
-              }};
+void Member::inform(const std::string& line) {
+  spdlog::info("{}", line);
+}
+
+void Member::warn(const std::string& line) {
+  spdlog::warn("{}", line);
+}
+
+std::vector<std::string> Member::warnings() {
+  auto all = monitoring_ != nullptr ? monitoring_->warnings() : std::vector<std::string>();
+  all.insert(all.end(), setting_warnings_.begin(), setting_warnings_.end());
+  return all;
 }
 
 etcd::Options Member::etcd_options() const {
@@ -604,7 +552,7 @@ http::Dependencies Member::http_dependencies() {
           .cluster = [this] { return cluster(); }};
 }
 
-std::string Member::why_no_leader() const {
+std::string Member::why_no_leader() {
   // The member that the others cannot reach learns that only from them.
   if (const auto idle = membership_.why_not_serving()) return *idle + peers_.wait_reasons();
   const std::string why = peers_.why_no_leader(node_->status().configuration);
@@ -622,7 +570,7 @@ void Member::receive(raft::Message message) {
 void Member::end_turn() {
   if (!membership_.participates()) return;  // a sole voter would elect itself
   const Instant now = environment_.now();
-  api_->leader_changes().on_turn(now);
+  api_->leader_changes.on_turn(now);
   disk_policy_->poll_if_written();
   node_->pump(now);
   wakeup_.set(now, node_->deadline());

@@ -19,13 +19,13 @@
 #include "raft/node/node.h"
 #include "raft/transport/transport.h"
 #include "schema/rpc/loop.h"
-#include "service/api/api.h"
+#include "service/api/context.h"
 #include "service/directory/data_directory.h"
 #include "service/http/server.h"
-#include "service/replica/compactor.h"
 #include "service/replica/digest_checker.h"
 #include "service/server/adapters.h"
 #include "service/server/client_port.h"
+#include "service/server/config/cluster_settings.h"
 #include "service/server/config/config.h"
 #include "service/server/disk/checkpoints.h"
 #include "service/server/disk/disk_policy.h"
@@ -36,6 +36,7 @@
 #include "service/server/disk/storage.h"
 #include "service/server/event_recorder.h"
 #include "service/server/key_counter.h"
+#include "service/server/logging.h"
 #include "service/server/loop_timing.h"
 #include "service/server/member_tls.h"
 #include "service/server/membership/incarnations.h"
@@ -115,7 +116,7 @@ struct MemberParts {
 
 http::Options http_options(const ServerConfig& config);
 
-class Member {
+class Member final : private HostPeers, private HostDisk, private HostProcess {
  public:
   // For `ended`, see LocalMembership::Handlers and FullFollower::Dependencies::rebuild.
   Member(MemberEnvironment environment, const ServerConfig& config, DataDirectory& data,
@@ -152,9 +153,7 @@ class Member {
   raft::CoreOptions core_options(std::size_t cached_log_bytes) const;
   raft::TransportOptions transport_options() const;
   raft::Transport::Handlers transport_handlers();
-  Duration leader_timeout() const;
   ApiOptions api_options() const;
-  ApiDependencies api_dependencies();
   etcd::Options etcd_options() const;
   http::Dependencies http_dependencies();
   LocalMembership::Handlers membership_handlers(std::function<void(const Error&)> ended);
@@ -166,7 +165,48 @@ class Member {
   void dial(const Roster::Addresses& configured);
   void receive(raft::Message message);
   rpc::Task<void> run_periodic_tasks();
-  std::string why_no_leader() const;
+
+  // The service's host. A call may outlive its connection, and run after disconnect().
+  kj::Maybe<capnp::Capability::Client> service_of(MemberId peer) override {
+    if (transport_ == nullptr) return nullptr;
+    return transport_->service_of(peer);
+  }
+  kj::Promise<Result<raft::Identification>> probe(std::string address, Duration timeout) override {
+    return raft::identify(tls_->peer_network(), environment_.timer, std::move(address), timeout);
+  }
+  std::optional<std::string> why_not_serving() override { return membership_.why_not_serving(); }
+  std::string why_no_leader() override;
+  std::string describe(MemberId peer) override { return peers_.describe(peer); }
+  std::optional<Outage> outage_of(MemberId peer) override { return recorder_->outage_of(peer); }
+  std::optional<MemberList> listed_members() override {
+    if (config_.cluster_file.empty()) return std::nullopt;
+    return roster_ != nullptr ? roster_->governing_list() : MemberList();
+  }
+  std::optional<Error> write_refusal() override { return disk_policy_->refuse_writes(); }
+  bool store_has_room() override { return store_->has_room(); }
+  const SpaceStatus& space() override { return space_.space_status(); }
+  kj::Promise<OpenSnapshot> take_snapshot(SnapshotFormat format) override {
+    return checkpoints_->take_snapshot(*snapshots_, format, environment_.timer);
+  }
+  std::string why_no_snapshot() override { return snapshots_->why_no_room(); }
+  bool access_control_is_durable() override { return checkpoints_->access_control_is_durable(); }
+  void inform(const std::string& line) override;
+  void warn(const std::string& line) override;
+  Result<std::string> log_level(std::string_view level) override { return change_log_level(level); }
+  void report(schema::MemberStatus::Builder out) override {
+    if (monitoring_ != nullptr) monitoring_->report(out);
+  }
+  void report(schema::MemberCondition::Builder out) override {
+    if (monitoring_ != nullptr) monitoring_->report(out);
+  }
+  std::vector<std::string> warnings() override;
+  void list_settings(schema::Maintenance::SettingsResults::Builder out) override {
+    encode_settings(config_, cluster_settings_, out);
+  }
+  Result<SettingChange> check_setting(const SettingChange& change) override {
+    return service::check_setting(config_, state_->settings(), change);
+  }
+  bool send_connections_away(Instant since) override { return clients_->send_away(since); }
 
   MemberEnvironment environment_;
   ServerConfig config_;
@@ -193,14 +233,9 @@ class Member {
   std::unique_ptr<raft::WriterLog> log_;
   std::unique_ptr<raft::Node> node_;
   std::unique_ptr<CheckpointScheduler> checkpoints_;
-  std::unique_ptr<StateLeaseSource> lease_source_;
-  std::unique_ptr<LeaseKeeper> leases_;
-  std::unique_ptr<StateWatchSource> watch_source_;
-  std::unique_ptr<WatchHub> watches_;
-  std::unique_ptr<Compactor> compactor_;
   std::unique_ptr<KeyCounter> keys_;
   frontend::MemoryBudget client_memory_{environment_.timer, config_.client_memory};
-  std::unique_ptr<Api> api_;
+  std::unique_ptr<Context> api_;
   std::unique_ptr<DiskPolicy> disk_policy_;
   std::unique_ptr<FullFollower> full_follower_;
   std::unique_ptr<Scrubber> scrubber_;

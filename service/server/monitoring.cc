@@ -90,7 +90,7 @@ void add_consensus(Exposition& out, const raft::CoreStatus& core, const raft::No
 }
 
 void add_peers(Exposition& out, const raft::CoreStatus& core, const raft::Transport& transport,
-               const Api& api) {
+               const Context& api) {
   for (const MemberId peer : core.configuration.members()) {
     if (peer == core.self) continue;
     // A rebuilt member keeps its name and gets a new id.
@@ -293,12 +293,12 @@ void add_disk(Exposition& out, const DiskSpace& space) {
 
 std::string Monitoring::metrics(const http::PrefixFilter& may_see) const {
   const raft::CoreStatus core = deps_.node.status();
-  const Context& api = deps_.api.context();
+  const Context& api = deps_.api;
   Exposition out;
   add_identity(out, deps_.membership.identity(), deps_.state);
   add_consensus(out, core, deps_.node.counts());
   out.gauge("coord_draining", "1 if this member is draining or stopping.",
-            deps_.api.context().drain.is_draining());
+            deps_.api.drain.is_draining());
   add_peers(out, core, deps_.transport, deps_.api);
   add_requests(out, api.requests);
   add_queues(out, api);
@@ -310,7 +310,7 @@ std::string Monitoring::metrics(const http::PrefixFilter& may_see) const {
   add_zookeeper_metrics(out, deps_);
   add_security(out, api, deps_.tls);
   add_state(out, deps_.state, deps_.keys);
-  add_watches(out, deps_.watches.stats());
+  add_watches(out, deps_.api.watches.stats());
   add_storage(out, deps_.log, deps_.store);
   out.counter("coord_scrub_passes_total", "Scrubs of the whole state that found no damage.",
               deps_.scrubber.passes());
@@ -348,15 +348,14 @@ rpc::Task<std::vector<http::Check>> Monitoring::readiness() {
                      ? std::nullopt
                      : std::optional<std::string>("this member does not vote yet"));
   }
-  add("leader", deps_.node.leader().is_zero()
-                    ? std::optional(deps_.api.context().deps.why_no_leader())
-                    : std::nullopt);
+  add("leader", deps_.node.leader().is_zero() ? std::optional(deps_.api.deps.peers.why_no_leader())
+                                              : std::nullopt);
   checks.push_back(
       {.name = "read", .status = read.ok() ? Status::success() : Status(read.error())});
-  if (const Status open = deps_.api.context().gate.check_open(); !open.ok()) {
+  if (const Status open = deps_.api.gate.check_open(); !open.ok()) {
     checks.push_back({.name = "first-admin", .status = open});
   }
-  const Drain& drain = deps_.api.context().drain;
+  const Drain& drain = deps_.api.drain;
   const bool stopping = drain.is_stopping();
   add("drain", drain.is_draining() && !stopping
                    ? std::optional<std::string>("this member is draining")
@@ -366,36 +365,47 @@ rpc::Task<std::vector<http::Check>> Monitoring::readiness() {
   co_return checks;
 }
 
-ServerStats Monitoring::stats() const {
-  ServerStats stats;
-  stats.version = version_text();
-  stats.uptime = std::chrono::duration_cast<milliseconds>(deps_.clock.now() - started_);
-  stats.log_bytes = deps_.log.stats().disk_bytes;
-  stats.state_bytes = deps_.store.stats().disk.file_bytes;
-  stats.disk_free_bytes = deps_.space.usage().free();
-  stats.disk_reserve_bytes = deps_.space.reserve();
-  stats.connections = deps_.clients.stats().connections;
-  stats.watches = deps_.watches.stats().watches + deps_.api.endpoint().tree_counts().watches;
-  stats.loop_stall_max = stalls_.longest();
-  stats.log_syncs = deps_.log.sync_durations();
-  stats.resident_bytes = metrics::resident_bytes().value_or(0);
-  stats.warnings = deps_.tls.warnings(deps_.state.access().enabled());
+std::uint64_t Monitoring::uptime_ms() const {
+  return static_cast<std::uint64_t>((deps_.clock.now() - started_) / milliseconds(1));
+}
+
+void Monitoring::report(schema::MemberStatus::Builder out) const {
+  out.setUptimeMs(uptime_ms());
+  out.setLogBytes(deps_.log.stats().disk_bytes);
+  out.setStateBytes(deps_.store.stats().disk.file_bytes);
+  out.setDiskFreeBytes(deps_.space.usage().free());
+  out.setDiskReserveBytes(deps_.space.reserve());
+  out.setConnections(deps_.clients.stats().connections);
+  out.setWatches(deps_.api.watches.stats().watches + deps_.api.endpoint().tree_counts().watches);
+  out.setLoopStallMaxUs(static_cast<std::uint64_t>(stalls_.longest() / microseconds(1)));
+  const DurationHistogram durations = deps_.log.sync_durations();
+  auto syncs = out.getLoad().getLogSyncs();
+  for (unsigned i = 0; i < syncs.size(); ++i) syncs.set(i, durations.buckets[i]);
+  out.getLoad().setResidentBytes(metrics::resident_bytes().value_or(0));
+}
+
+void Monitoring::report(schema::MemberCondition::Builder out) const {
+  out.setUptimeMs(uptime_ms());
   const std::vector<std::string> rejections = deps_.tls.rejections();
-  stats.restart_risk = rejections.empty() ? deps_.tls_trial.failure() : rejections.front();
-  if (const std::string& damage = deps_.scrubber.warning(); !damage.empty()) {
-    stats.warnings.push_back(damage);
-    stats.restart_risk = damage;
+  std::string risk = deps_.scrubber.warning();
+  if (risk.empty()) risk = rejections.empty() ? deps_.tls_trial.failure() : rejections.front();
+  out.setRestartRisk(to_text(risk));
+  if (deps_.roster == nullptr) return;
+  const std::string listed = to_text(deps_.roster->listed());
+  out.setMemberList(to_text(listed));
+  out.setClusterFileProblem(to_text(deps_.roster->problem()));
+}
+
+std::vector<std::string> Monitoring::warnings() const {
+  std::vector<std::string> all = deps_.tls.warnings(deps_.state.access().enabled());
+  all.push_back(deps_.scrubber.warning());
+  all.push_back(deps_.tls_trial.failure());
+  if (const std::string why = deps_.api.deps.disk.why_no_snapshot(); !why.empty()) {
+    all.push_back("this member " + why);
   }
-  if (!deps_.tls_trial.failure().empty()) stats.warnings.push_back(deps_.tls_trial.failure());
-  if (const std::string why = deps_.api.context().deps.why_no_snapshot(); !why.empty()) {
-    stats.warnings.push_back("this member " + why);
-  }
-  if (deps_.roster != nullptr) {
-    stats.member_list = to_text(deps_.roster->listed());
-    stats.cluster_file_problem = deps_.roster->problem();
-    if (!stats.cluster_file_problem.empty()) stats.warnings.push_back(stats.cluster_file_problem);
-  }
-  return stats;
+  if (deps_.roster != nullptr) all.push_back(deps_.roster->problem());
+  std::erase(all, std::string());
+  return all;
 }
 
 void Monitoring::record_turn(Duration longest) {

@@ -10,7 +10,7 @@
 
 #include "raft/node/durable_log.h"
 #include "raft/transport/transport.h"
-#include "service/api/api.h"
+#include "service/api/context.h"
 #include "service/server/client_port.h"
 #include "service/server/disk/disk_space.h"
 #include "service/server/disk/scrubber.h"
@@ -20,7 +20,6 @@
 #include "service/server/membership/roster.h"
 #include "service/server/tls_trial.h"
 #include "service/store/store.h"
-#include "service/watch/watch_hub.h"
 
 namespace coord::service {
 
@@ -38,9 +37,8 @@ class Monitoring final {
     const Roster* roster;  // null without a cluster file
     const MemberTls& tls;
     const TlsTrial& tls_trial;
-    const WatchHub& watches;
     KeyCounter& keys;
-    Api& api;
+    Context& api;
     const ClientPort& clients;
     const http::Server& http;
     const etcd::Server& etcd;
@@ -55,11 +53,16 @@ class Monitoring final {
 
   std::string metrics(const http::PrefixFilter& may_see) const;
   rpc::Task<std::vector<http::Check>> readiness();
-  ServerStats stats() const;
+  // These three are as in HostProcess.
+  void report(schema::MemberStatus::Builder out) const;
+  void report(schema::MemberCondition::Builder out) const;
+  std::vector<std::string> warnings() const;
   // Takes the longest loop turn since the previous call, and logs it if it was a stall.
   void record_turn(Duration longest);
 
  private:
+  std::uint64_t uptime_ms() const;
+
   const Dependencies deps_;
   const Instant started_ = deps_.clock.now();
   StallTracker stalls_;

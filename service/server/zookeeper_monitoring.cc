@@ -58,10 +58,10 @@ rpc::Task<Result<bool>> MemberWords::admit(const ClientPeer& peer, std::string_v
       .method = method,
       .needs = access == Access::kAdministrator ? CallRule::Needs::kAdmin : CallRule::Needs::kLogin,
       .barrier = access == Access::kUser ? CallRule::Barrier::kNone : CallRule::Barrier::kAlways};
-  Gate& gate = member_.api.gate();
+  Gate& gate = member_.api.gate;
   std::optional<Status> admitted = gate.admit(*caller, rule);
   if (!admitted) {
-    auto admitting = gate.admit_after_barrier(caller, rule, member_.api.context().deadline(0));
+    auto admitting = gate.admit_after_barrier(caller, rule, member_.api.deadline(0));
     const Status status = co_await std::move(admitting);
     admitted = status;
   }
@@ -71,7 +71,7 @@ rpc::Task<Result<bool>> MemberWords::admit(const ClientPeer& peer, std::string_v
 
 MemberWords::Facts MemberWords::facts() const {
   const raft::CoreStatus core = member_.node.status();
-  const RequestLimits& limits = member_.api.context().options.limits;
+  const RequestLimits& limits = member_.api.options.limits;
   Facts facts{.version = version_text(),
               .member = core.self.value(),
               .port = port_,
@@ -84,7 +84,7 @@ MemberWords::Facts MemberWords::facts() const {
               .log_bytes = member_.log.stats().disk_bytes,
               .members_version = core.configuration_index.value()};
   for (const MemberId id : core.configuration.members()) {
-    const MemberRecord record = member_.api.context().member(id);
+    const MemberRecord record = member_.api.member(id);
     const auto& addresses = core.configuration.addresses;
     facts.members.push_back(
         {.id = id.value(),
@@ -120,7 +120,7 @@ MemberWords::Figures MemberWords::figures() const {
   if (max) add("max_file_descriptor_count", *max);
   add_times("fsynctime", member_.log.sync_durations());
   add_times("snapshottime", member_.store.checkpoint_durations());
-  const Context& api = member_.api.context();
+  const Context& api = member_.api;
   add("auth_failed_count", api.gate.stats().failed_logins);
   add("connection_rejected", member_.clients.stats().totals.refused);
   add("looking_count", member_.node.counts().leader_changes);
@@ -149,7 +149,7 @@ std::vector<std::string> MemberWords::ephemerals(std::uint64_t session, std::str
 }
 
 void MemberWords::visit_watches(const WatchVisitor& visit) const {
-  member_.api.context().tree->visit_watches(0, [&visit](const TreeHub::WatchView& watch) {
+  member_.api.tree->visit_watches(0, [&visit](const TreeHub::WatchView& watch) {
     return visit(watch.path, watch.caller.address);
   });
 }

@@ -153,7 +153,7 @@ void Cluster::rejoin(std::size_t index) {
 
 void Cluster::make_foreign(std::size_t index) {
   isolate(index);
-  server(index).api().set_cluster(ClusterId(2));
+  server(index).api().options.cluster = ClusterId(2);
   port(index).cut();
 }
 

@@ -32,7 +32,7 @@ rpc::Task<void> collect(kj::AsyncIoStream& stream, std::string& output) {
 std::string send_requests(std::string_view input) {
   kj::_::Debug::setLogLevel(kj::LogSeverity::FATAL);
   service::TestCluster cluster(1);
-  service::Api& api = cluster.leader().api();
+  service::Context& api = cluster.leader().api();
   frontend::MemoryBudget memory(cluster.clock().timer, 64 * limits::kMiB);
   etcd::Shared etcd_shared(etcd_options(), cluster.leader().api().endpoint(), memory);
   service::http::Server server(

@@ -108,7 +108,7 @@ TEST(IncludeRule, FrontEnds_SeeOnlyTheEndpoint_AndServerAndBackupStayApart) {
        {"service/http/a.cc", "service/etcd/gateway/a.cc", "service/frontend/a.h"}) {
     EXPECT_TRUE(allows(path, "service/api/endpoint.h") && allows(path, "service/frontend/b.h"));
     for (const char* header :
-         {"service/api/api.h", "service/state/state.h", "service/replica/clock.h"}) {
+         {"service/api/context.h", "service/state/state.h", "service/replica/clock.h"}) {
       EXPECT_FALSE(allows(path, header)) << path << " " << header;
     }
   }

@@ -101,7 +101,7 @@ bool close_locally(Context& api, std::uint64_t number,
   number -= api.activity->id_offset();
   if (asked.getWatch()) {
     // Clients resume a watch after any error but a few, of which this one fits.
-    return api.deps.watches.close(
+    return api.watches.close(
         number, make_error(ErrorCode::kPermissionDenied, "an administrator has closed this watch"));
   }
   const auto found = api.activity->links().find(number);
@@ -130,13 +130,14 @@ rpc::Task<Status> close_activity(Context& api, CloseCall call, CallerPtr caller)
   }
   if (caller->kind == Caller::Kind::kMember) {
     const bool closed = close_locally(api, *number, asked);
-    if (closed) api.deps.inform(fmt::format("closed the {} {} on request", what, printable(id)));
+    if (closed)
+      api.deps.process.inform(fmt::format("closed the {} {} on request", what, printable(id)));
     call.getResults().setClosed(closed);
     co_return Status::success();
   }
   const Result<MemberId> owner = member_called(api, id.substr(0, split));
   if (!owner) co_return owner.error();
-  const bool is_sent = api.deps.peer_service(*owner) != nullptr;
+  const bool is_sent = api.deps.peers.service_of(*owner) != nullptr;
   auto asking = ask_members<schema::Maintenance::CloseResults>(api, {*owner}, [&](auto& member) {
     auto request = member.closeRequest();
     request.setId(asked.getId());

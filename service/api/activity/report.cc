@@ -102,7 +102,7 @@ class ActivityReport final {
 
   void visit_watches(std::uint64_t after, const std::function<bool(const Item&)>& visitor) const {
     bool goes_on = true;
-    api_.deps.watches.visit(after, [&](const WatchHub::View& watch) {
+    api_.watches.visit(after, [&](const WatchHub::View& watch) {
       const auto* permit = static_cast<const MeteredPermit*>(watch.permit);
       if (permit == nullptr) return true;
       const Caller& caller = *permit->caller;

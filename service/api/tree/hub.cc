@@ -187,7 +187,7 @@ TreeHub::TreeHub(Context& api)
       watches_(api.options.limits.clients.tree_watches, api.client_quotas, api.deps.clock.timer),
       source_(api.deps.state),
       quorum_(source_, api.deps.clock.timer,
-              [&api](Duration timeout) { return read_index(api, timeout).promise(); },
+              [&api](Duration timeout) { return api.read_index(timeout).promise(); },
               api.options.leader_timeout,
               {.needed = [this] { return !open_.empty(); },
                .confirmed = [this] { check_logins(); },

@@ -1,10 +1,12 @@
 #include "service/server/config/cluster_settings.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "raft/base/ascii.h"
 #include "raft/base/printable.h"
 #include "raft/base/text.h"
+#include "service/api/codec.h"
 #include "service/server/config/settings_file.h"
 #include "service/server/resource_limits.h"
 
@@ -113,24 +115,28 @@ ServerConfig with_cluster_settings(ServerConfig own, const StoredSettings& store
   return own;
 }
 
-std::vector<SettingInForce> settings_in_force(const ServerConfig& own,
-                                              const StoredSettings& stored) {
-  std::vector<SettingInForce> all;
+void encode_settings(const ServerConfig& own, const StoredSettings& stored,
+                     schema::Maintenance::SettingsResults::Builder out) {
+  auto all = out.initSettings(
+      static_cast<unsigned>(std::ranges::count_if(settings(), belongs_to_cluster)));
+  unsigned next = 0;
   for (const Setting& setting : settings()) {
     if (!belongs_to_cluster(setting)) continue;
     const auto given = own.own_settings.find(setting.name);
     const OwnSetting mine =
         given != own.own_settings.end() ? given->second : OwnSetting{setting.default_value};
-    const std::string value = comparable(setting, mine.value);
-    all.push_back({setting.name, value, mine.source, value, setting.has_limits_by_name()});
-    const auto found = stored.find(setting.name);
-    if (found == stored.end()) continue;
-    if (const auto cluster = read_value(setting, found->second)) {
-      all.back().value = comparable(setting, *cluster);
-      all.back().source = "cluster";
+    OwnSetting in_force = mine;
+    if (const auto found = stored.find(setting.name); found != stored.end()) {
+      if (const auto value = read_value(setting, found->second)) in_force = {*value, "cluster"};
     }
+    auto item = all[next++];
+    item.setName(to_text(setting.name));
+    item.setHidden(setting.has_limits_by_name());
+    auto here = item.initMembers(1)[0];
+    here.setValue(to_text(comparable(setting, in_force.value)));
+    here.setSource(to_text(in_force.source));
+    here.setOwn(to_text(comparable(setting, mine.value)));
   }
-  return all;
 }
 
 Result<SettingChange> check_setting(const ServerConfig& own, StoredSettings stored,

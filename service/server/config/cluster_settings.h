@@ -7,10 +7,9 @@
 
 #include <map>
 #include <string>
-#include <vector>
 
 #include "raft/base/result.h"
-#include "service/api/context.h"
+#include "service/api/host.h"
 #include "service/server/config/config.h"
 #include "service/server/config/settings.h"
 
@@ -32,9 +31,9 @@ std::string too_few_descriptors(std::uint64_t connections);
 // and any conflict with the member's own values.
 ServerConfig with_cluster_settings(ServerConfig own, const StoredSettings& stored);
 
-// These two are as in ApiDependencies.
-std::vector<SettingInForce> settings_in_force(const ServerConfig& own,
-                                              const StoredSettings& stored);
+// These two are for HostProcess.
+void encode_settings(const ServerConfig& own, const StoredSettings& stored,
+                     schema::Maintenance::SettingsResults::Builder out);
 Result<SettingChange> check_setting(const ServerConfig& own, StoredSettings stored,
                                     const SettingChange& written);
 

@@ -38,7 +38,7 @@ class CheckpointScheduler {
   void write();
   // The same at a clean stop. Waits until it is on disk, unless the disk is full.
   void write_final(kj::Timer& timer, kj::WaitScope& scope);
-  // As ApiDependencies::take_snapshot.
+  // As HostDisk::take_snapshot.
   rpc::Task<Result<std::shared_ptr<raft::Snapshot>>> take_snapshot(StateSnapshots& snapshots,
                                                                    SnapshotFormat format,
                                                                    kj::Timer& timer);

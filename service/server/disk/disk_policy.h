@@ -8,7 +8,7 @@
 #include <optional>
 
 #include "raft/node/durable_log.h"
-#include "service/api/api.h"
+#include "service/api/context.h"
 #include "service/replica/compactor.h"
 #include "service/server/disk/ballast.h"
 #include "service/server/disk/checkpoints.h"
@@ -28,7 +28,7 @@ class DiskPolicy final {
     Applier& applier;
     CheckpointScheduler& checkpoints;
     Compactor& compactor;
-    const Api& api;
+    const Context& api;
     Clock clock;
     Ballast& ballast;
     Worker& worker;
@@ -44,7 +44,7 @@ class DiskPolicy final {
   void poll_if_written();
   // Takes effect at the next poll. Less is kept under a quota.
   void set_log_bytes_kept(std::uint64_t bytes) { log_bytes_kept_ = bytes; }
-  // As ApiDependencies::refuse_writes.
+  // As HostDisk::write_refusal.
   std::optional<Error> refuse_writes() const;
 
  private:

@@ -7,7 +7,7 @@
 #include <string>
 
 #include "raft/transport/transport.h"
-#include "service/api/api.h"
+#include "service/api/context.h"
 #include "service/server/config/config.h"
 #include "service/server/member_tls.h"
 #include "service/server/membership/local_membership.h"
@@ -27,7 +27,7 @@ class PeerContact final {
     const LocalMembership& membership;
     PeerHealth& health;
     MemberTls& tls;
-    Api& api;
+    Context& api;
     Clock clock;
     const Roster* roster;  // null without a cluster file
   };

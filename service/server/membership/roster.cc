@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "service/api/reconfigure.h"
 #include "service/server/config/initial_cluster.h"
 
 namespace coord::service {
@@ -109,7 +110,7 @@ rpc::Task<void> Roster::lead() {
   for (auto& each : asked) co_await std::move(each);
   if (!found.empty()) {
     // An applicant erases its data for a vacancy, so a deposed leader must not report one.
-    auto barrier = deps_.api.read_index(kRosterTimeout);
+    auto barrier = deps_.api.read_index(kRosterTimeout).promise();
     const Result<Index> confirmed = co_await kj::mv(barrier);
     if (!confirmed.ok()) co_return;
   }
@@ -134,9 +135,9 @@ rpc::Task<void> Roster::lead() {
   auto taking = take(step);
   const Status taken = co_await std::move(taking);
   // A step that is refused is repeated in every round.
-  if (deps_.api.context().gate.enabled() && (is_new || taken.ok())) {
+  if (deps_.api.gate.enabled() && (is_new || taken.ok())) {
     const std::string what = "cluster file: " + step.text;
-    deps_.api.audit().add(
+    deps_.api.audit.add(
         {.event = AuditRecord::Event::kAdministration, .user = {}, .address = {}, .what = what},
         taken);
   }
@@ -162,8 +163,8 @@ rpc::Task<void> Roster::ask_for_list(MemberId member) {
 rpc::Task<Status> Roster::take(RosterStep step) {
   using Kind = RosterStep::Kind;
   if (step.kind == Kind::kHandOver) {
-    const Status begun = deps_.node.transfer_leadership(deps_.api.context().succession.choose());
-    if (begun.ok()) deps_.api.leader_changes().hands_over(LeaderCause::kMembership);
+    const Status begun = deps_.node.transfer_leadership(deps_.api.succession.choose());
+    if (begun.ok()) deps_.api.leader_changes.hands_over(LeaderCause::kMembership);
     co_return begun;
   }
   if (step.kind == Kind::kMove) {
@@ -181,8 +182,10 @@ rpc::Task<Status> Roster::take(RosterStep step) {
     wanted.setName(step.name.c_str());
     wanted.setPeerAddress(listed().at(step.name).c_str());
   }
-  auto changing = deps_.api.change_members(change.asReader());
-  co_return co_await std::move(changing);
+  auto changing = change_members(deps_.api, change.asReader(), deps_.api.deadline(0),
+                                 ChangeSource::kClusterFile);
+  const auto changed = co_await std::move(changing);
+  co_return changed.ok() ? Status() : Status(changed.error());
 }
 
 // --- Every member --------------------------------------------------------------------------------
@@ -216,7 +219,7 @@ rpc::Task<void> Roster::look_for_members() {
 // A founder that never started has published no name.
 std::string Roster::name_of(MemberId member, const std::string& address) const {
   if (member == deps_.membership.identity().member) return deps_.config.name;
-  if (std::string name = deps_.api.context().member(member).name; !name.empty()) return name;
+  if (std::string name = deps_.api.member(member).name; !name.empty()) return name;
   const auto entry = std::ranges::find(listed(), address, &MemberList::value_type::second);
   return entry == listed().end() ? deps_.api.name_of(member) : entry->first;
 }

@@ -14,7 +14,7 @@
 #include <string>
 
 #include "raft/transport/transport.h"
-#include "service/api/api.h"
+#include "service/api/context.h"
 #include "service/server/config/config.h"
 #include "service/server/membership/local_membership.h"
 #include "service/server/membership/problem_log.h"
@@ -39,7 +39,7 @@ class Roster final {
     raft::Transport& transport;
     kj::Network& peer_ports;
     const LocalMembership& membership;
-    Api& api;
+    Context& api;
     Worker& disk;
     Clock clock;
     // The result of addresses() may have changed.

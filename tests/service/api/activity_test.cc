@@ -22,7 +22,7 @@ TEST(Activity, HotKey_IsFoundAndEstimated_AmongManyLongKeysAndHosts_AndIsForgott
   TestCluster cluster(1);
   TestClient client(cluster, cluster.leader());
   ASSERT_EQ(client.log_in(), "ok");
-  ClientActivity& activity = *cluster.leader().api().context().activity;
+  ClientActivity& activity = *cluster.leader().api().activity;
   capnp::MallocMessageBuilder message;
   auto read = message.initRoot<schema::Read>();
   auto key = read.initRange().initBegin(8192);

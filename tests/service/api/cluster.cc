@@ -175,7 +175,8 @@ kj::Maybe<capnp::Capability::Client> TestCluster::peer_service(MemberId from, Me
   if (!linked(from, to)) return nullptr;
   auto& cut = cuts_[to];
   if (cut.get() == nullptr) cut = kj::refcounted<Cut>([this, to] { return old_.contains(to); });
-  return capnp::membrane(member(to.value()).api().peer_capability(), cut->addRef());
+  capnp::Capability::Client service = member(to.value()).forward();
+  return capnp::membrane(kj::mv(service), cut->addRef());
 }
 
 // --- A member ----------------------------------------------------------------------------------
@@ -200,7 +201,7 @@ class TextSnapshot final : public raft::Snapshot {
 
 TestMember::TestMember(TestCluster& cluster, MemberId self,
                        const raft::Configuration& configuration, RequestLimits limits)
-    : cluster_(cluster), self_(self), state_(std::make_unique<State>(tables_, *this)) {
+    : cluster_(cluster), self_(self), state_(std::make_unique<State>(tables_, observer_)) {
   const Clock clock = cluster.clock();
   applier_ = std::make_unique<Applier>(*state_, clock);
   raft::CoreOptions core;
@@ -214,66 +215,38 @@ TestMember::TestMember(TestCluster& cluster, MemberId self,
                                        raft::Node::Dependencies{.log = log_,
                                                                 .peers = *this,
                                                                 .state_machine = *applier_,
-                                                                .observer = *this,
+                                                                .observer = observer_,
                                                                 .snapshots = snapshots_,
                                                                 .clock = clock.now,
                                                                 .logger = &silent()},
                                        cluster.now());
   applier_->attach(*node_);
   applier_->wait_while([this] { return lags; });
-  lease_source_ = std::make_unique<StateLeaseSource>(*state_);
-  leases_ = std::make_unique<LeaseKeeper>(*lease_source_, *applier_, clock.timer);
-  watch_source_ = std::make_unique<StateWatchSource>(*state_);
-  watches_ = std::make_unique<WatchHub>(
-      *watch_source_, clock.timer, [this](schema::Header::Builder out) { api_->fill(out); },
-      [this](Duration timeout) { return api_->read_index(timeout); });
-  compactor_ = std::make_unique<Compactor>(
-      *state_, *applier_, clock, [] { return true; }, cluster.history());
   ApiOptions options;
   options.cluster = kCluster;
   options.self = self;
   options.limits = limits;
+  options.history = cluster.history();
+  options.version = "this-one";
   options.password_cost = kCheapPasswordCost;
   if (cluster.configure_) cluster.configure_(options);
   for (const MemberId id : configuration.voters) {
     options.names.emplace(id, fmt::format("n{}", id));
   }
-  api_ = std::make_unique<Api>(
+  api_ = std::make_unique<Context>(
       std::move(options),
       ApiDependencies{
           .node = *node_,
           .state = *state_,
           .applier = *applier_,
-          .leases = *leases_,
-          .watches = *watches_,
-          .compactor = *compactor_,
+          .peers = *this,
+          .disk = *this,
+          .process = *this,
           .clock = clock,
-          .peer_service = [this](MemberId to) { return cluster_.peer_service(self_, to); },
-          .refuse_writes = [this] { return refuse_writes; },
-          .stats =
-              [this] {
-                return ServerStats{
-                    .version = "this-one",
-                    .uptime = std::chrono::floor<milliseconds>(cluster_.now().time_since_epoch())};
-              },
-          .identify = [this](std::string address,
-                             Duration) -> kj::Promise<Result<raft::Identification>> {
-            if (cluster_.probes_hang) return kj::NEVER_DONE;
-            return cluster_.identify(address);
-          },
-          .space_status = [this]() -> const SpaceStatus& { return space_status; },
-          .take_snapshot =
-              [this](SnapshotFormat) -> kj::Promise<Result<std::shared_ptr<raft::Snapshot>>> {
-            return cluster_.timer()
-                .afterDelay(snapshot_takes.count() * kj::MILLISECONDS)
-                .then([this]() -> Result<std::shared_ptr<raft::Snapshot>> {
-                  return std::shared_ptr<raft::Snapshot>(std::make_shared<TextSnapshot>(snapshot));
-                });
-          },
-          .random = [random = std::make_shared<Prng>(self.value())] { return random->next(); },
-          .settings = [] { return std::vector<SettingInForce>(); },
-          .check_setting =
-              [](const SettingChange& change) { return Result<SettingChange>(change); }});
+          .post = nullptr,
+          .run = nullptr,
+          .random = [random = std::make_shared<Prng>(self.value())] { return random->next(); }});
+  observer_.attach(*api_);
   login_ =
       api_->client_capability({.address = "client:1"}).loginRequest().send().wait(cluster.scope());
   KJ_IF_MAYBE (login, login_) services_ = login;
@@ -297,44 +270,27 @@ void TestMember::receive(raft::Message message) {
 }
 
 void TestMember::send(std::vector<raft::Message> messages) {
-  api_->drain().withhold_campaign(messages);
+  api_->drain.withhold_campaign(messages);
   for (raft::Message& message : messages) cluster_.messages_.push_back(std::move(message));
 }
 
-void TestMember::on_changes(Revision revision, std::span<const Change> changes) {
-  watches_->on_changes(revision, changes);
+kj::Maybe<capnp::Capability::Client> TestMember::service_of(MemberId peer) {
+  return cluster_.peer_service(self_, peer);
 }
-void TestMember::on_lease_granted(LeaseId lease, milliseconds ttl) {
-  leases_->on_lease_granted(lease, ttl);
+
+kj::Promise<Result<raft::Identification>> TestMember::probe(std::string address, Duration) {
+  if (cluster_.probes_hang) return kj::NEVER_DONE;
+  return cluster_.identify(address);
 }
-void TestMember::on_lease_renewed(LeaseId lease) {
-  leases_->on_lease_renewed(lease);
+
+kj::Promise<HostDisk::OpenSnapshot> TestMember::take_snapshot(SnapshotFormat) {
+  return cluster_.timer().afterDelay(snapshot_takes.count() * kj::MILLISECONDS).then([this] {
+    return OpenSnapshot(std::shared_ptr<raft::Snapshot>(std::make_shared<TextSnapshot>(snapshot)));
+  });
 }
-void TestMember::on_lease_ended(LeaseId lease) {
-  leases_->on_lease_ended(lease);
-  api_->on_lease_ended(lease);
-}
-void TestMember::on_node_events(Revision revision, std::span<const NodeEvent> events) {
-  api_->on_node_events(revision, events);
-}
-void TestMember::on_session_attached(LeaseId session, Sequence first) {
-  api_->on_session_attached(session, first);
-}
-void TestMember::on_compacted(Revision oldest_kept) {
-  compactor_->on_compacted(oldest_kept);
-}
-void TestMember::on_reloaded() {
-  api_->on_reloaded();
-  leases_->on_reloaded();
-  watches_->on_reloaded();
-}
-void TestMember::on_lock_changed(const LockName& name, LeaseId lease) {
-  api_->on_lock_changed(name, lease);
-}
-void TestMember::on_fact(const raft::Fact& fact) {
-  leases_->on_fact(fact);
-  compactor_->on_fact(fact);
-  api_->on_fact(fact);
+
+std::uint64_t TestMember::uptime_ms() const {
+  return static_cast<std::uint64_t>(cluster_.now().time_since_epoch() / milliseconds(1));
 }
 
 // --- Requests ----------------------------------------------------------------------------------

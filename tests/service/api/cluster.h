@@ -16,11 +16,8 @@
 #include <vector>
 
 #include "schema/rpc/sync.h"
-#include "service/api/api.h"
+#include "service/api/observer.h"
 #include "service/replica/applier.h"
-#include "service/replica/compactor.h"
-#include "service/replica/lease_keeper.h"
-#include "service/watch/watch_hub.h"
 #include "tests/raft/node/fake_snapshots.h"
 #include "tests/service/state/map_tables.h"
 
@@ -45,7 +42,7 @@ class TestLog final : public raft::DurableLog {
   std::vector<raft::Ticket> submitted_;
 };
 
-class TestMember final : public StateObserver, public raft::NodeObserver, public raft::PeerLinks {
+class TestMember final : public raft::PeerLinks, HostPeers, HostDisk, HostProcess {
  public:
   TestMember(TestCluster& cluster, MemberId self, const raft::Configuration& configuration,
              RequestLimits limits);
@@ -54,8 +51,8 @@ class TestMember final : public StateObserver, public raft::NodeObserver, public
   raft::Node& node() { return *node_; }
   State& state() { return *state_; }
   Applier& applier() { return *applier_; }
-  Api& api() { return *api_; }
-  Compactor& compactor() { return *compactor_; }
+  Context& api() { return *api_; }
+  Compactor& compactor() { return api_->compactor; }
   MapTables& tables() { return tables_; }
   TestLog& log() { return log_; }
   MemberId id() const { return self_; }
@@ -69,7 +66,7 @@ class TestMember final : public StateObserver, public raft::NodeObserver, public
   schema::Maintenance::Client maintenance() { return services_->getServices().getMaintenance(); }
   schema::Membership::Client membership() { return services_->getServices().getMembership(); }
   // The capability that a peer gets.
-  schema::Forward::Client forward() { return api_->peer_capability().castAs<schema::Forward>(); }
+  schema::Forward::Client forward() { return api_->peer_capability(); }
 
   // Installs the other member's state as a snapshot. The node is bypassed, so isolate this member.
   void install_snapshot_of(TestMember& other);
@@ -86,33 +83,45 @@ class TestMember final : public StateObserver, public raft::NodeObserver, public
   milliseconds snapshot_takes{0};
 
  private:
-  void on_changes(Revision revision, std::span<const Change> changes) override;
-  void on_lease_granted(LeaseId lease, milliseconds ttl) override;
-  void on_lease_renewed(LeaseId lease) override;
-  void on_lease_ended(LeaseId lease) override;
-  void on_node_events(Revision revision, std::span<const NodeEvent> events) override;
-  void on_session_attached(LeaseId session, Sequence first) override;
-  void on_lock_changed(const LockName& name, LeaseId lease) override;
-  void on_member_published(const MemberRecord&) override {}
-  void on_compacted(Revision oldest_kept) override;
-  void on_reloaded() override;
-  void on_fact(const raft::Fact& fact) override;
+  kj::Maybe<capnp::Capability::Client> service_of(MemberId peer) override;
+  kj::Promise<Result<raft::Identification>> probe(std::string address, Duration) override;
+  std::optional<std::string> why_not_serving() override { return {}; }
+  std::string why_no_leader() override {
+    return "no leader is known: a majority of the members is unreachable";
+  }
+  std::string describe(MemberId peer) override { return fmt::format("member {}", peer); }
+  std::optional<Outage> outage_of(MemberId) override { return {}; }
+  std::optional<std::map<std::string, std::string>> listed_members() override { return {}; }
+  std::optional<Error> write_refusal() override { return refuse_writes; }
+  bool store_has_room() override { return true; }
+  const SpaceStatus& space() override { return space_status; }
+  kj::Promise<OpenSnapshot> take_snapshot(SnapshotFormat) override;
+  std::string why_no_snapshot() override { return {}; }
+  bool access_control_is_durable() override { return true; }
+  void inform(const std::string&) override {}
+  void warn(const std::string&) override {}
+  Result<std::string> log_level(std::string_view) override {
+    return make_error(ErrorCode::kUnsupported, "there is no log");
+  }
+  void report(schema::MemberStatus::Builder out) override { out.setUptimeMs(uptime_ms()); }
+  void report(schema::MemberCondition::Builder out) override { out.setUptimeMs(uptime_ms()); }
+  std::vector<std::string> warnings() override { return {}; }
+  void list_settings(schema::Maintenance::SettingsResults::Builder) override {}
+  Result<SettingChange> check_setting(const SettingChange& change) override { return change; }
+  bool send_connections_away(Instant) override { return false; }
   void send(std::vector<raft::Message> messages) override;
+  std::uint64_t uptime_ms() const;
 
   TestCluster& cluster_;
   MemberId self_;
   TestLog log_;
   raft::testing::NoSnapshots snapshots_;
   MapTables tables_;
+  ServiceObserver observer_;
   std::unique_ptr<State> state_;
   std::unique_ptr<Applier> applier_;
   std::unique_ptr<raft::Node> node_;
-  std::unique_ptr<StateLeaseSource> lease_source_;
-  std::unique_ptr<LeaseKeeper> leases_;
-  std::unique_ptr<StateWatchSource> watch_source_;
-  std::unique_ptr<WatchHub> watches_;
-  std::unique_ptr<Compactor> compactor_;
-  std::unique_ptr<Api> api_;
+  std::unique_ptr<Context> api_;
   kj::Maybe<capnp::Response<schema::Coord::LoginResults>> login_;
   capnp::Response<schema::Coord::LoginResults>* services_ = nullptr;
 };

@@ -14,7 +14,7 @@ TEST(Drain, WaitsForAForwardedWrite_AndHandsOver) {
   fill_put(request.initWrites(1)[0], "k", "v");
   auto writing = request.send();
   cluster.run(milliseconds(5));
-  auto draining = leader.api().drain().begin(Drain::Until::kStop);
+  auto draining = leader.api().drain.begin(Drain::Until::kStop);
   cluster.run(milliseconds(100));
   EXPECT_FALSE(draining.poll(cluster.scope()));
   for (std::size_t i = 1; i <= 3; ++i) cluster.member(i).log().held = false;
@@ -27,7 +27,7 @@ TEST(Drain, WaitsForAForwardedWrite_AndHandsOver) {
 TEST(Drain, DrainedMember_IsNotElected_WhileAnotherCanBe) {
   TestCluster cluster(3);
   TestMember& drained = cluster.follower();
-  cluster.wait(drained.api().drain().begin(Drain::Until::kUndone));
+  cluster.wait(drained.api().drain.begin(Drain::Until::kUndone));
   const std::uint64_t campaigns = drained.node().counts().campaigns;
   for (int i = 0; i < 10; ++i) {
     cluster.isolate(cluster.leader().id());
@@ -43,7 +43,7 @@ TEST(Drain, DrainedMember_WithTheLongestLog_IsElectedAndHandsOver) {
   TestMember& leader = cluster.leader();
   TestMember& drained = cluster.follower();
   TestMember& other = cluster.member(6 - leader.id().value() - drained.id().value());
-  cluster.wait(drained.api().drain().begin(Drain::Until::kUndone));
+  cluster.wait(drained.api().drain.begin(Drain::Until::kUndone));
   cluster.isolate(other.id());
   auto request = leader.kv().writeRequest();
   fill_put(request.initWrites(1)[0], "k", "v");
@@ -72,7 +72,7 @@ TEST_F(Priority, LeadershipReturns_AfterATransfer_UnlessTheMemberIsDraining) {
   EXPECT_NE(&cluster_.leader(), &best_);
   cluster_.run(seconds(6));
   EXPECT_EQ(&cluster_.leader(), &best_);
-  cluster_.wait(best_.api().drain().begin(Drain::Until::kUndone));
+  cluster_.wait(best_.api().drain.begin(Drain::Until::kUndone));
   const Term term = best_.node().term();
   cluster_.run(seconds(30));
   EXPECT_EQ(cluster_.leader().id(), MemberId(2));

@@ -84,7 +84,7 @@ TEST_F(Levels, LeaderAtLevel1_MaySendASnapshot_BeforeItsFirstCommit) {
   follower.log().held = true;
   cluster_.run(milliseconds(100));
   ASSERT_FALSE(leader.node().confirmed_leader());
-  EXPECT_TRUE(leader.api().may_receive_snapshot(follower.id()).ok());
+  EXPECT_TRUE(leader.api().levels.may_receive_snapshot(follower.id()).ok());
 }
 
 TEST_F(Levels, OlderNewMember_IsRejected_NamingBothVersions) {

@@ -58,7 +58,7 @@ TEST(Login, Guessing_IsThrottled_EvenForTheRightPassword) {
   secured.connect(secured.leader, "root");
   secured.cluster.run(client.error.retry_after);
   EXPECT_EQ(client.log_in(TestClient::password("root")), "ok");
-  const Gate::Stats& stats = secured.leader.api().context().gate.stats();
+  const Gate::Stats& stats = secured.leader.api().gate.stats();
   EXPECT_EQ(stats.failed_logins, 5U);
   EXPECT_EQ(stats.throttled_logins, 1U);
 }
@@ -231,7 +231,7 @@ TEST(Password, OfACertificateOnlyUser_IsRefusedByTheLeader_IfAnOlderMemberForwar
   SecuredCluster secured(1);
   ASSERT_EQ(secured.root.set_password("guest", ""), "ok");
   secured.enable();
-  auto leader = secured.leader.api().peer_capability().castAs<schema::Forward>();
+  auto leader = secured.leader.api().peer_capability();
   auto request = leader.commitAuthRequest();
   request.initOrigin().setUser("guest");
   auto account = request.initCommand().initChange().initSetPassword();

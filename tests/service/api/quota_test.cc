@@ -41,7 +41,7 @@ struct QuotaClient {
 };
 
 QuotaUsage quota_at(TestMember& member, std::string_view name) {
-  for (const QuotaUsage& quota : member.api().context().quotas()) {
+  for (const QuotaUsage& quota : member.api().quotas()) {
     if (quota.name == name) return quota;
   }
   ADD_FAILURE() << name << " is not on";
@@ -190,7 +190,7 @@ TEST(ClientQuota, Slots_AreLimitedForEachClientAndInAll_UntilReleased) {
 
 TEST(ClientQuota, Login_IsRefused_WhileTheAddressHasItsConnections) {
   TestCluster cluster(1, with_clients({.client_connections = 1}));
-  Api& api = cluster.leader().api();
+  Context& api = cluster.leader().api();
   const auto refused = [&](schema::Coord::Client& connection) {
     return cluster.wait(connection.loginRequest().send()).hasFailure();
   };

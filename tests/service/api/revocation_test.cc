@@ -201,7 +201,7 @@ TEST(Enable, IsRefused_NamingTheMemberThatIsCutOff) {
   EXPECT_EQ(secured.root.enable(), "unreachable");
   EXPECT_THAT(secured.root.error.message,
               testing::HasSubstr(follower.api().name_of(follower.id())));
-  EXPECT_FALSE(secured.leader.api().context().gate.enabled());
+  EXPECT_FALSE(secured.leader.api().gate.enabled());
 }
 
 TEST(Enable, HoldsAtANewMember_ThatHasAppliedNothing) {
@@ -214,7 +214,7 @@ TEST(Enable, HoldsAtANewMember_ThatHasAppliedNothing) {
   add.getChange().getAddLearner().setPeerAddress(TestCluster::address_of(joining.id()));
   ASSERT_EQ(secured.root.send(kj::mv(add)), "ok");
   secured.cluster.run(milliseconds(200));
-  ASSERT_FALSE(joining.api().context().gate.enabled());
+  ASSERT_FALSE(joining.api().gate.enabled());
   auto remove = joining.membership().changeRequest();
   remove.initChange().setRemove(joining.id().value());
   auto removing = remove.send();

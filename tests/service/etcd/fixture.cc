@@ -65,8 +65,7 @@ bool TestCall::read_into(Message& response, milliseconds patience) {
 TestClient::TestClient(TestCluster& cluster, TestMember& member, ClientPeer peer)
     : cluster_(cluster),
       memory_(cluster.clock().timer, kTestMemoryBytes),
-      shared_({.limits = etcd_limits(member.api().context().options.limits),
-               .client_url = "http://own:1"},
+      shared_({.limits = etcd_limits(member.api().options.limits), .client_url = "http://own:1"},
               member.api().endpoint(), memory_),
       logins_(shared_, std::move(peer)) {}
 

@@ -45,7 +45,7 @@ class EtcdGateway : public ::testing::Test {
     EXPECT_THAT(next_chunk(*watcher), HasSubstr(R"("created":true)"));
     return watcher;
   }
-  std::size_t watches() { return member_.api().context().deps.watches.stats().watches; }
+  std::size_t watches() { return member_.api().watches.stats().watches; }
 
   // Empty at the end of the response.
   static std::string next_chunk(http::TestClient& client) {

@@ -69,7 +69,7 @@ Endpoint recording(KvClient& client, Endpoint real) {
 KvClient::KvClient(TestCluster& cluster, TestMember& member, std::size_t memory_bytes)
     : memory(cluster.clock().timer, memory_bytes),
       cluster_(cluster),
-      shared_({.limits = etcd_limits(member.api().context().options.limits)},
+      shared_({.limits = etcd_limits(member.api().options.limits)},
               recording(*this, member.api().endpoint()), memory),
       logins_(shared_, {.address = "test:1"}) {
   range("key: 'log in'");

@@ -238,7 +238,7 @@ TEST_F(EtcdLocks, Release_WakesOneWaiter_HoweverLongTheQueue) {
   }
   settle();
   const auto requests = [&] {
-    const RequestStats& stats = follower.api().context().requests;
+    const RequestStats& stats = follower.api().requests;
     return stats.latency(Operation::kGet).count + stats.latency(Operation::kTxn).count;
   };
   const auto before = requests();

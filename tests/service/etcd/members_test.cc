@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <string>
 
+#include "service/api/reconfigure.h"
 #include "tests/service/etcd/fixture.h"
 
 namespace coord::service::etcd {
@@ -194,13 +195,14 @@ TEST(ReservedPlace, IsNotGrantedAgain_ByANewLeaderThatLags_WheneverTheOldOneIsCu
     for (std::size_t i = 1; i <= 3; ++i) cluster.member(i).lags = &cluster.member(i) != &old;
     std::vector<kj::Promise<Result<raft::Place>>> claims;
     cluster.incarnation = Incarnation(1);
-    claims.push_back(old.api().claim_place(address, cluster.incarnation));
+    claims.push_back(claim_place(old.api(), address, cluster.incarnation).promise());
     for (int i = 0; i < turns; ++i) cluster.step();
     cluster.isolate(old.id());
     cluster.run(seconds(3));
     cluster.incarnation = Incarnation(2);
     for (std::size_t i = 1; i <= 3; ++i)
-      claims.push_back(cluster.member(i).api().claim_place(address, cluster.incarnation));
+      claims.push_back(
+          claim_place(cluster.member(i).api(), address, cluster.incarnation).promise());
     cluster.run(milliseconds(20));
     for (std::size_t i = 1; i <= 3; ++i) cluster.member(i).lags = false;
     int granted = 0;
@@ -219,7 +221,8 @@ TEST(ReservedPlace, GoesToOneOfManyRivals_WhileLeadersAreCutOff) {
       for (std::size_t asked = 0; asked < 6; ++asked) {
         cluster.incarnation = Incarnation(claims.size() + 1);
         claims.push_back(
-            cluster.member(asked % 3 + 1).api().claim_place(address, cluster.incarnation));
+            claim_place(cluster.member(asked % 3 + 1).api(), address, cluster.incarnation)
+                .promise());
       }
       for (auto turns = random.below(8); turns > 0; --turns) cluster.step();
       cluster.heal();

@@ -106,7 +106,7 @@ class WatchFixture : public testing::Test {
     request.setRevision(revision);
     ASSERT_FALSE(cluster_.wait(request.send()).hasFailure());
   }
-  WatchHub& hub() { return member_.api().context().deps.watches; }
+  WatchHub& hub() { return member_.api().watches; }
 
   TestCluster cluster_;
   TestMember& leader_;

@@ -58,7 +58,7 @@ class HttpWatch : public HttpTest {
     return ask("POST /v1/txn", "", txn.dump()).json()["revision"];
   }
 
-  std::size_t watches() { return member_.api().context().deps.watches.stats().watches; }
+  std::size_t watches() { return member_.api().watches.stats().watches; }
 
   std::unique_ptr<TestClient> watcher_ = connect();
 };
@@ -180,7 +180,7 @@ TEST_F(HttpWatch, StalledStreams_AreClosedAtOnce_WhenTheyExceedTheBudget) {
 TEST_F(HttpWatch, Stream_EndsWithAnError_WhenTheMemberShutsDown) {
   open_stream("");
   message();
-  member_.api().context().deps.watches.shut_down();
+  member_.api().watches.shut_down();
   const std::string last = message();
   EXPECT_THAT(last, StartsWith("event: error\n"));
   EXPECT_EQ(data_of(last)["error"]["code"], "shuttingDown");

@@ -1,0 +1,48 @@
+// Passes the events of the state and the node to the service's components. Both need their observer
+// when they are constructed, and the service needs them, so it is attached later.
+//
+// Loop thread.
+#pragma once
+
+#include <span>
+
+#include "service/api/context.h"
+#include "service/api/tree/hub.h"
+
+namespace coord::service {
+
+class ServiceObserver : public StateObserver, public raft::NodeObserver {
+ public:
+  // Must be called once, before any entry is applied.
+  void attach(Context& api) { api_ = &api; }
+
+  void on_changes(Revision revision, std::span<const Change> changes) override {
+    api_->watches.on_changes(revision, changes);
+  }
+  void on_lease_granted(LeaseId lease, milliseconds ttl) override {
+    api_->leases.on_lease_granted(lease, ttl);
+  }
+  void on_lease_renewed(LeaseId lease) override { api_->leases.on_lease_renewed(lease); }
+  void on_lease_ended(LeaseId lease) override {
+    api_->leases.on_lease_ended(lease);
+    api_->tree->on_lease_ended(lease);
+  }
+  void on_node_events(Revision revision, std::span<const NodeEvent> events) override {
+    api_->tree->on_node_events(revision, events);
+  }
+  void on_session_attached(LeaseId session, Sequence first) override {
+    api_->tree->on_session_attached(session, first);
+  }
+  void on_lock_changed(const LockName& name, LeaseId lease) override {
+    api_->locks.on_lock_changed(name, lease);
+  }
+  void on_member_published(const MemberRecord&) override {}
+  void on_compacted(Revision oldest_kept) override { api_->compactor.on_compacted(oldest_kept); }
+  void on_reloaded() override { api_->on_reloaded(); }
+  void on_fact(const raft::Fact& fact) override { api_->on_fact(fact); }
+
+ private:
+  Context* api_ = nullptr;
+};
+
+}  // namespace coord::service

@@ -30,45 +30,6 @@ std::string comparable(const Setting& setting, const std::string& value) {
 
 }  // namespace
 
-void assign_setting(const Setting& setting, const std::string& value, ServerConfig& config) {
-  const std::string& name = setting.name;
-  RequestLimits& limits = config.limits;
-  const std::uint64_t number = parse_number<std::uint64_t>(value).value_or(0);
-  const std::map<std::string_view, std::uint64_t*> numbers = {
-      {"history-revisions", &config.history_revisions},
-      {"history-bytes", &config.history_bytes},
-      {"log-bytes-kept", &config.log_bytes_kept},
-      {"max-key-bytes", &limits.key_bytes_max},
-      {"max-value-bytes", &limits.value_bytes_max},
-      {"max-request-bytes", &limits.request_bytes_max},
-      {"max-txn-operations", &limits.transaction_operations_max},
-      {"max-client-rate", &limits.clients.client_operations_per_second},
-      {"max-connections", &limits.clients.connections},
-      {"max-client-connections", &limits.clients.client_connections},
-      {"max-watches", &limits.clients.watches},
-      {"max-client-watches", &limits.clients.client_watches},
-      {"zookeeper-max-packet-bytes", &limits.tree.packet_bytes_max},
-      {"zookeeper-max-watches", &limits.clients.tree_watches}};
-  const std::map<std::string_view, std::map<std::string, std::uint64_t>*> lists = {
-      {"max-prefix-keys", &limits.prefixes.keys},
-      {"max-prefix-bytes", &limits.prefixes.bytes},
-      {"max-user-rate", &limits.clients.user_rates},
-      {"max-host-rate", &limits.clients.host_rates}};
-  if (name == "history-keep") {
-    config.history_keep = *parse_duration(value);
-  } else if (name == "zookeeper-min-session-timeout-ms") {
-    limits.tree.session_timeout_min_ms = static_cast<std::uint32_t>(number);
-  } else if (name == "zookeeper-max-session-timeout-ms") {
-    limits.tree.session_timeout_max_ms = static_cast<std::uint32_t>(number);
-  } else if (name == "zookeeper-container-keep-ms") {
-    limits.tree.container_keep_ms = static_cast<std::uint32_t>(number);
-  } else if (setting.has_limits_by_name()) {
-    *lists.at(name) = *parse_prefix_limits(setting.kind, value);
-  } else {
-    *numbers.at(name) = number;
-  }
-}
-
 Status check_request_limits(const RequestLimits& limits) {
   if (limits.key_bytes_max + limits.value_bytes_max < limits.request_bytes_max) return {};
   return make_error(ErrorCode::kInvalidArgument,

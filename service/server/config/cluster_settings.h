@@ -17,9 +17,6 @@ namespace coord::service {
 
 using StoredSettings = std::map<std::string, std::string>;
 
-// The setting must belong to the cluster, and `value` be a result of read_value().
-void assign_setting(const Setting& setting, const std::string& value, ServerConfig& config);
-
 // Fails with kInvalidArgument unless a request can hold the largest key and value.
 Status check_request_limits(const RequestLimits& limits);
 Status check_session_timeouts(const RequestLimits& limits);

@@ -68,12 +68,6 @@ class Values {
     std::from_chars(digits.data(), digits.data() + digits.size(), number);
     return number;
   }
-  std::vector<std::string> addresses(const std::string& name) const {
-    return has(name) ? *parse_addresses(text(name)) : std::vector<std::string>();
-  }
-  std::vector<std::string> words(const std::string& name) const {
-    return has(name) ? *split_list(text(name)) : std::vector<std::string>();
-  }
 
  private:
   std::map<std::string, Value> values_;
@@ -240,8 +234,6 @@ Status derive_cluster(const Values& values, ServerConfig& config) {
     }
     config.listen_peer = config.advertise_peer = self->second;
   }
-  config.join = values.addresses("join");
-  config.join_peers = values.addresses("join-peers");
   if (values.has("listen-peer")) config.listen_peer = values.text("listen-peer");
   return {};
 }
@@ -255,10 +247,6 @@ Status derive_addresses(const Values& values, ServerConfig& config) {
         "{}: {} is a wildcard and cannot be advertised: use this machine's own address or name",
         location_of(values, {name}), values.text(name));
   }
-  config.listen_etcd = values.addresses("listen-etcd");
-  config.listen_zookeeper = values.addresses("listen-zookeeper");
-  config.listen_plain = values.addresses("listen-plain");
-  config.advertise_etcd = values.text("advertise-etcd");
   const std::string& given_peer = values.text("advertise-peer");
   const bool is_listed = !config.advertise_peer.empty();
   if (is_listed && !given_peer.empty() && given_peer != config.advertise_peer) {
@@ -267,7 +255,6 @@ Status derive_addresses(const Values& values, ServerConfig& config) {
                    config.initial_cluster_given ? "initial-cluster" : "the cluster file",
                    config.advertise_peer);
   }
-  config.listen_client = values.text("listen-client");
   if (!config.listen_client.ends_with(":0")) {
     // The client port serves etcd's clients anyway.
     std::erase(config.listen_etcd, config.listen_client);
@@ -344,13 +331,10 @@ Result<PortTls> derive_port_tls(const Values& values, const std::string& prefix,
 }
 
 Status derive_tls_policy(const Values& values, ServerConfig& config) {
-  config.certificates_log_in = values.text("tls-cert-login") == "true";
-  config.metrics_require_tls = values.text("metrics-tls-mode") == "required";
   if (config.metrics_require_tls && config.client_tls.mode == TlsMode::kOff) {
     return invalid("{}: that port uses the TLS of the client port: add tls-cert and tls-key",
                    location_of(values, {"metrics-tls-mode"}));
   }
-  config.tls_ciphers = values.words("tls-ciphers");
   for (const std::string& suite : config.tls_ciphers) {
     if (std::ranges::count(rpc::kTls12Suites, suite) +
             std::ranges::count(rpc::kTls13Suites, suite) ==
@@ -371,7 +355,6 @@ Status derive_tls(const Values& values, ServerConfig& config) {
   if (!peers) return peers.error();
   config.client_tls = *clients;
   config.peer_tls = *peers;
-  config.client_certificates_required = values.text("tls-client-certs") == "required";
   if (peers->mode != TlsMode::kOff && peers->files.ca.empty()) {
     return invalid(
         "{}: members verify each other by a CA: add tls-ca or peer-tls-ca, or set peer-tls-mode to "
@@ -408,7 +391,6 @@ Status derive_cluster_settings(const Values& values, ServerConfig& config) {
   for (const Setting& setting : settings()) {
     if (!belongs_to_cluster(setting)) continue;
     const Value& value = values[setting.name];
-    assign_setting(setting, value.text, config);
     config.own_settings[setting.name] = {value.text, value.source};
   }
   if (const Status timeouts = check_session_timeouts(config.limits); !timeouts.ok()) {
@@ -425,9 +407,6 @@ Status derive_cluster_settings(const Values& values, ServerConfig& config) {
 }
 
 Status derive_timing(const Values& values, ServerConfig& config) {
-  config.heartbeat = milliseconds(values.number("heartbeat-ms"));
-  config.election = milliseconds(values.number("election-ms"));
-  config.leader_priority = static_cast<std::uint32_t>(values.number("leader-priority"));
   if (values.has("busy-poll-us")) config.busy_poll = microseconds(values.number("busy-poll-us"));
   if (config.election >= 5 * config.heartbeat) return {};
   return invalid("{}: election-ms ({}) must be at least 5 times heartbeat-ms ({})",
@@ -463,7 +442,8 @@ Status derive_first_admin(const Values& values, ServerConfig& config) {
 Result<ServerConfig> derive_config(const Values& values, bool rebuild) {
   ServerConfig config;
   config.rebuild = rebuild;
-  config.name = values.text("name");
+  for (const Setting& setting : settings())
+    assign_setting(setting, values.text(setting.name), config);
   config.data_dir = values.has("data-dir") ? values.text("data-dir") : "coord-data/" + config.name;
   for (const auto part : {derive_cluster, derive_addresses, derive_tls, derive_timing,
                           derive_cluster_settings, derive_memory, derive_first_admin}) {
@@ -472,20 +452,11 @@ Result<ServerConfig> derive_config(const Values& values, bool rebuild) {
   if (!config.initial_cluster_given && !config.joins() && config.cluster_file.empty()) {
     config.initial_cluster = {{config.name, config.advertise_peer}};
   }
-  config.log_level = values.text("log-level");
   config.log_format = values.text("log-format") == "json" ? LogFormat::kJson : LogFormat::kText;
-  config.slow_request = milliseconds(values.number("slow-request-ms"));
-  config.listen_metrics = values.addresses("listen-metrics");
   if (values.has("etcd-metrics")) config.etcd_metrics = values.text("etcd-metrics") == "true";
-  if (values.has("http-hosts")) config.http_hosts = *parse_hosts(values.text("http-hosts"));
-  config.plain_http_hosts = values.words("plain-http-hosts");
-  config.http_api = values.text("http-api") == "true";
-  config.etcd_streams_max = static_cast<std::uint32_t>(values.number("etcd-max-streams"));
   config.audit_log = values.has("audit-log") ? std::filesystem::path(values.text("audit-log"))
                                              : config.data_dir / "audit.log";
-  config.token_ttl = milliseconds(values.number("token-ttl-ms"));
   if (values.has("storage-reserve")) config.storage_reserve = values.number("storage-reserve");
-  config.scrub_interval = *parse_duration(values.text("scrub-interval"));
   return config;
 }
 

@@ -8,6 +8,7 @@
 #include <cctype>
 #include <charconv>
 #include <filesystem>
+#include <type_traits>
 #include <utility>
 
 #include "raft/base/ascii.h"
@@ -17,6 +18,7 @@
 #include "schema/rpc/net/socket_address.h"
 #include "service/replica/request_limits.h"
 #include "service/server/config/addresses.h"
+#include "service/server/config/config.h"
 #include "service/server/config/settings_file.h"
 #include "service/state/accounts.h"
 
@@ -25,6 +27,7 @@ namespace coord::service {
 namespace {
 
 using Kind = Setting::Kind;
+using Field = Setting::Field;
 
 // Stands for "no upper bound".
 constexpr std::uint64_t kUnbounded = std::uint64_t{1} << 62;
@@ -52,6 +55,7 @@ std::vector<Setting> table() {
   return {
       {.name = "name",
        .kind = Kind::kName,
+       .field = [](auto& c) -> Field { return &c.name; },
        .group = kMember,
        .help = "Name of this member, unique in the cluster",
        .default_value = "n1"},
@@ -70,6 +74,7 @@ std::vector<Setting> table() {
        .max = kUnbounded},
       {.name = "scrub-interval",
        .kind = Kind::kDuration,
+       .field = [](auto& c) -> Field { return &c.scrub_interval; },
        .group = kMember,
        .help = "Longest time for one background check of all stored data; a small state is checked "
                "more often. 0 checks only that the files are in place",
@@ -85,6 +90,7 @@ std::vector<Setting> table() {
 
       {.name = "listen-client",
        .kind = Kind::kAddress,
+       .field = [](auto& c) -> Field { return &c.listen_client; },
        .group = kAddresses,
        .help = "Address to listen on for clients; 0.0.0.0:PORT listens on all interfaces",
        .default_value = "127.0.0.1:4701"},
@@ -107,30 +113,35 @@ std::vector<Setting> table() {
        .default_help = "this member's address in --initial-cluster, or --listen-peer"},
       {.name = "listen-etcd",
        .kind = Kind::kAddresses,
+       .field = [](auto& c) -> Field { return &c.listen_etcd; },
        .group = kAddresses,
        .help = "Additional addresses that work like --listen-client, for clients that expect "
                "etcd's port 2379",
        .default_help = "none"},
       {.name = "listen-zookeeper",
        .kind = Kind::kAddresses,
+       .field = [](auto& c) -> Field { return &c.listen_zookeeper; },
        .group = kAddresses,
        .help = "Additional addresses that serve only ZooKeeper's protocol, for clients that expect "
                "port 2181",
        .default_help = "none"},
       {.name = "listen-plain",
        .kind = Kind::kAddresses,
+       .field = [](auto& c) -> Field { return &c.listen_plain; },
        .group = kAddresses,
        .help = "Additional client addresses that serve plain text even if TLS and client "
                "certificates are required elsewhere",
        .default_help = "none"},
       {.name = "advertise-etcd",
        .kind = Kind::kUrl,
+       .field = [](auto& c) -> Field { return &c.advertise_etcd; },
        .group = kAddresses,
        .help = "URL of this member in the member list that etcd's clients get",
        .default_help =
            "--advertise-client with the port of --listen-etcd, and https if TLS is required"},
       {.name = "listen-metrics",
        .kind = Kind::kAddresses,
+       .field = [](auto& c) -> Field { return &c.listen_metrics; },
        .group = kAddresses,
        .help = "Additional addresses that serve only metrics and health checks, without a login",
        .default_help = "none"},
@@ -143,18 +154,21 @@ std::vector<Setting> table() {
        .choices = {"true", "false"}},
       {.name = "http-hosts",
        .kind = Kind::kHosts,
+       .field = [](auto& c) -> Field { return &c.http_hosts; },
        .group = kAddresses,
        .help = "Host names under which HTTP clients may reach this member, besides localhost, IP "
                "addresses and the names in its own addresses",
        .default_help = "none"},
       {.name = "plain-http-hosts",
        .kind = Kind::kWords,
+       .field = [](auto& c) -> Field { return &c.plain_http_hosts; },
        .group = kAddresses,
        .help = "The only names and IP addresses that HTTP requests without TLS may have as their "
                "Host, on every path of the client ports",
        .default_help = "no such limit"},
       {.name = "http-api",
        .kind = Kind::kChoice,
+       .field = [](auto& c) -> Field { return &c.http_api; },
        .group = kAddresses,
        .help = "Whether the HTTP API, the console and etcd's JSON gateway are served. Health "
                "checks and metrics always are",
@@ -162,6 +176,7 @@ std::vector<Setting> table() {
        .choices = {"true", "false"}},
       {.name = "etcd-max-streams",
        .kind = Kind::kCount,
+       .field = [](auto& c) -> Field { return &c.etcd_streams_max; },
        .group = kAddresses,
        .help = "Maximum number of gRPC calls at once on one connection",
        .default_value = "32768",
@@ -188,12 +203,14 @@ std::vector<Setting> table() {
        .default_help = "none"},
       {.name = "join",
        .kind = Kind::kAddresses,
+       .field = [](auto& c) -> Field { return &c.join; },
        .group = kCluster,
        .help = "Client addresses of a running cluster to join. Start with an empty data directory, "
                "then run `coordctl member add`",
        .default_help = "none"},
       {.name = "join-peers",
        .kind = Kind::kAddresses,
+       .field = [](auto& c) -> Field { return &c.join_peers; },
        .group = kCluster,
        .help = "Peer addresses of all members of a running cluster to which `etcdctl member add` "
                "has added this member's peer address",
@@ -201,6 +218,7 @@ std::vector<Setting> table() {
 
       {.name = "heartbeat-ms",
        .kind = Kind::kMilliseconds,
+       .field = [](auto& c) -> Field { return &c.heartbeat; },
        .group = kTiming,
        .help = "Interval between the leader's heartbeats",
        .default_value = "50",
@@ -208,6 +226,7 @@ std::vector<Setting> table() {
        .max = 60'000},
       {.name = "election-ms",
        .kind = Kind::kMilliseconds,
+       .field = [](auto& c) -> Field { return &c.election; },
        .group = kTiming,
        .help = "Election timeout, randomized between N and 2N; at least 5 heartbeats",
        .default_value = "500",
@@ -215,6 +234,7 @@ std::vector<Setting> table() {
        .max = 600'000},
       {.name = "leader-priority",
        .kind = Kind::kCount,
+       .field = [](auto& c) -> Field { return &c.leader_priority; },
        .group = kTiming,
        .help = "The leader hands over to a healthy voter that has a higher priority",
        .default_value = "0",
@@ -231,6 +251,7 @@ std::vector<Setting> table() {
 
       {.name = "log-level",
        .kind = Kind::kChoice,
+       .field = [](auto& c) -> Field { return &c.log_level; },
        .group = kLog,
        .help = "Minimum level of the messages logged to standard error",
        .default_value = "info",
@@ -243,6 +264,7 @@ std::vector<Setting> table() {
        .choices = {"text", "json"}},
       {.name = "slow-request-ms",
        .kind = Kind::kMilliseconds,
+       .field = [](auto& c) -> Field { return &c.slow_request; },
        .group = kLog,
        .help = "Log requests that take at least this long; 0 disables this",
        .default_value = "500",
@@ -251,11 +273,13 @@ std::vector<Setting> table() {
 
       {.name = "history-keep",
        .kind = Kind::kDuration,
+       .field = [](auto& c) -> Field { return &c.history_keep; },
        .group = kHistory,
        .help = "How long old values can be read and watched: 90s, 30m, 1h, 7d",
        .default_value = "1h"},
       {.name = "history-revisions",
        .kind = Kind::kCount,
+       .field = [](auto& c) -> Field { return &c.history_revisions; },
        .group = kHistory,
        .help = "Number of newest revisions to keep even if they are older than --history-keep",
        .default_value = "10000",
@@ -263,6 +287,7 @@ std::vector<Setting> table() {
        .max = kUnbounded},
       {.name = "history-bytes",
        .kind = Kind::kBytes,
+       .field = [](auto& c) -> Field { return &c.history_bytes; },
        .group = kHistory,
        .help = "Maximum size of the history; overrides the two settings above. 0 means no limit",
        .default_value = std::to_string(8 * 1024 * std::uint64_t{limits::kMiB}),
@@ -270,6 +295,7 @@ std::vector<Setting> table() {
        .max = kUnbounded},
       {.name = "log-bytes-kept",
        .kind = Kind::kBytes,
+       .field = [](auto& c) -> Field { return &c.log_bytes_kept; },
        .group = kHistory,
        .help = "Size of the Raft log to keep for lagging members, at most 1/16 of the disk. A "
                "member that is further behind gets a snapshot",
@@ -279,6 +305,7 @@ std::vector<Setting> table() {
 
       {.name = "max-key-bytes",
        .kind = Kind::kBytes,
+       .field = [](auto& c) -> Field { return &c.limits.key_bytes_max; },
        .group = kLimits,
        .help = "Maximum size of a key",
        .default_value = std::to_string(limits::kKeyBytesMax),
@@ -286,6 +313,7 @@ std::vector<Setting> table() {
        .max = limits::kConfigurableKeyBytesMax},
       {.name = "max-value-bytes",
        .kind = Kind::kBytes,
+       .field = [](auto& c) -> Field { return &c.limits.value_bytes_max; },
        .group = kLimits,
        .help = "Maximum size of a value",
        .default_value = std::to_string(limits::kValueBytesMax),
@@ -293,6 +321,7 @@ std::vector<Setting> table() {
        .max = limits::kConfigurableRequestBytesMax},
       {.name = "max-request-bytes",
        .kind = Kind::kBytes,
+       .field = [](auto& c) -> Field { return &c.limits.request_bytes_max; },
        .group = kLimits,
        .help = "Maximum size of a write or transaction",
        .default_value = std::to_string(limits::kRequestBytesMax),
@@ -300,6 +329,7 @@ std::vector<Setting> table() {
        .max = limits::kConfigurableRequestBytesMax},
       {.name = "max-txn-operations",
        .kind = Kind::kCount,
+       .field = [](auto& c) -> Field { return &c.limits.transaction_operations_max; },
        .group = kLimits,
        .help = "Maximum number of comparisons and operations in a transaction",
        .default_value = std::to_string(limits::kTransactionOperationsMax),
@@ -308,16 +338,19 @@ std::vector<Setting> table() {
 
       {.name = "max-prefix-keys",
        .kind = Kind::kPrefixCounts,
+       .field = [](auto& c) -> Field { return &c.limits.prefixes.keys; },
        .group = kQuotas,
        .help = "Maximum number of keys under each of these prefixes",
        .default_help = "no limit"},
       {.name = "max-prefix-bytes",
        .kind = Kind::kPrefixBytes,
+       .field = [](auto& c) -> Field { return &c.limits.prefixes.bytes; },
        .group = kQuotas,
        .help = "Maximum size of the keys and values under each of these prefixes, without history",
        .default_help = "no limit"},
       {.name = "max-client-rate",
        .kind = Kind::kCount,
+       .field = [](auto& c) -> Field { return &c.limits.clients.client_operations_per_second; },
        .group = kQuotas,
        .help = "Maximum operations per second at this member for each user, or for each address "
                "without a login; 0 means no limit",
@@ -326,17 +359,20 @@ std::vector<Setting> table() {
        .max = kRateMax},
       {.name = "max-user-rate",
        .kind = Kind::kUserRates,
+       .field = [](auto& c) -> Field { return &c.limits.clients.user_rates; },
        .group = kQuotas,
        .help = "The same for these users, instead of --max-client-rate",
        .default_help = "none"},
       {.name = "max-host-rate",
        .kind = Kind::kHostRates,
+       .field = [](auto& c) -> Field { return &c.limits.clients.host_rates; },
        .group = kQuotas,
        .help = "The same for all clients at each of these addresses together, with or without a "
                "login; IP:PORT is one connection, and PROGRAM@IP one program",
        .default_help = "none"},
       {.name = "max-connections",
        .kind = Kind::kCount,
+       .field = [](auto& c) -> Field { return &c.limits.clients.connections; },
        .group = kQuotas,
        .help = "Maximum number of client connections to this member",
        .default_help = "10000, or what the limit on open files allows",
@@ -344,6 +380,7 @@ std::vector<Setting> table() {
        .max = kUnbounded},
       {.name = "max-client-connections",
        .kind = Kind::kCount,
+       .field = [](auto& c) -> Field { return &c.limits.clients.client_connections; },
        .group = kQuotas,
        .help = "Maximum number of connections to this member from each address; 0 means no limit",
        .default_value = "0",
@@ -351,6 +388,7 @@ std::vector<Setting> table() {
        .max = kUnbounded},
       {.name = "max-watches",
        .kind = Kind::kCount,
+       .field = [](auto& c) -> Field { return &c.limits.clients.watches; },
        .group = kQuotas,
        .help = "Maximum number of watches at this member",
        .default_value = std::to_string(kWatchesMax),
@@ -358,6 +396,7 @@ std::vector<Setting> table() {
        .max = kUnbounded},
       {.name = "max-client-watches",
        .kind = Kind::kCount,
+       .field = [](auto& c) -> Field { return &c.limits.clients.client_watches; },
        .group = kQuotas,
        .help = "Maximum number of watches at this member for each user, or for each address "
                "without a login; 0 means no limit",
@@ -367,6 +406,7 @@ std::vector<Setting> table() {
 
       {.name = "zookeeper-max-packet-bytes",
        .kind = Kind::kBytes,
+       .field = [](auto& c) -> Field { return &c.limits.tree.packet_bytes_max; },
        .group = kZooKeeper,
        .help = "Maximum size of a request, as jute.maxbuffer; a larger one closes the connection",
        .default_value = std::to_string(TreeLimits().packet_bytes_max),
@@ -374,6 +414,7 @@ std::vector<Setting> table() {
        .max = limits::kConfigurableRequestBytesMax - limits::kMiB},
       {.name = "zookeeper-max-watches",
        .kind = Kind::kCount,
+       .field = [](auto& c) -> Field { return &c.limits.clients.tree_watches; },
        .group = kZooKeeper,
        .help = "Maximum number of their watches at this member, which --max-watches does not count",
        .default_value = std::to_string(ClientLimits().tree_watches),
@@ -381,6 +422,7 @@ std::vector<Setting> table() {
        .max = kUnbounded},
       {.name = "zookeeper-min-session-timeout-ms",
        .kind = Kind::kMilliseconds,
+       .field = [](auto& c) -> Field { return &c.limits.tree.session_timeout_min_ms; },
        .group = kZooKeeper,
        .help = "Shortest session timeout; a client that requests less gets this",
        .default_value = std::to_string(TreeLimits().session_timeout_min_ms),
@@ -388,6 +430,7 @@ std::vector<Setting> table() {
        .max = kSessionTimeoutMsMax},
       {.name = "zookeeper-max-session-timeout-ms",
        .kind = Kind::kMilliseconds,
+       .field = [](auto& c) -> Field { return &c.limits.tree.session_timeout_max_ms; },
        .group = kZooKeeper,
        .help = "Longest session timeout; a client that requests more gets this",
        .default_value = std::to_string(TreeLimits().session_timeout_max_ms),
@@ -395,6 +438,7 @@ std::vector<Setting> table() {
        .max = kSessionTimeoutMsMax},
       {.name = "zookeeper-container-keep-ms",
        .kind = Kind::kMilliseconds,
+       .field = [](auto& c) -> Field { return &c.limits.tree.container_keep_ms; },
        .group = kZooKeeper,
        .help = "How long a container node stays after its last child was deleted",
        .default_value = std::to_string(TreeLimits().container_keep_ms),
@@ -420,6 +464,7 @@ std::vector<Setting> table() {
        .default_help = "none"},
       {.name = "tls-client-certs",
        .kind = Kind::kChoice,
+       .field = [](auto& c) -> Field { return &c.client_certificates_required; },
        .group = kTlsGroup,
        .help = "Whether clients must present a certificate",
        .default_value = "optional",
@@ -432,18 +477,21 @@ std::vector<Setting> table() {
        .choices = {"required", "optional", "off"}},
       {.name = "tls-cert-login",
        .kind = Kind::kChoice,
+       .field = [](auto& c) -> Field { return &c.certificates_log_in; },
        .group = kTlsGroup,
        .help = "Whether a client certificate logs in as the user with its common name",
        .default_value = "true",
        .choices = {"true", "false"}},
       {.name = "tls-ciphers",
        .kind = Kind::kWords,
+       .field = [](auto& c) -> Field { return &c.tls_ciphers; },
        .group = kTlsGroup,
        .help = "The cipher suites to use on all ports, by their IANA names. A version of TLS "
                "without one is off",
        .default_help = "all that Coord has"},
       {.name = "metrics-tls-mode",
        .kind = Kind::kChoice,
+       .field = [](auto& c) -> Field { return &c.metrics_require_tls; },
        .group = kTlsGroup,
        .help = "TLS on the ports of --listen-metrics; optional also serves plain text",
        .default_value = "optional",
@@ -489,6 +537,7 @@ std::vector<Setting> table() {
        .default_help = "audit.log in the data directory"},
       {.name = "token-ttl-ms",
        .kind = Kind::kMilliseconds,
+       .field = [](auto& c) -> Field { return &c.token_ttl; },
        .group = kAccess,
        .help = "How long a login's token is valid unless it is renewed",
        .default_value = "3600000",
@@ -878,6 +927,27 @@ Result<std::string> read_value(const Setting& setting, std::string_view written)
       return read_choice(setting, written);
   }
   return std::string(written);
+}
+
+void assign_setting(const Setting& setting, const std::string& value, ServerConfig& config) {
+  const std::uint64_t number = parse_number(value, {}).value_or(0);
+  const Kind kind = setting.kind;
+  const auto assign = [&]<class T>(T* field) {
+    if constexpr (std::is_same_v<T, std::string>) {
+      *field = value;
+    } else if constexpr (std::is_same_v<T, bool>) {
+      *field = value == "true" || value == "required";
+    } else if constexpr (std::is_integral_v<T>) {
+      *field = static_cast<T>(number);
+    } else if constexpr (std::is_same_v<T, milliseconds>) {
+      *field = kind == Kind::kDuration ? *parse_duration(value) : milliseconds(number);
+    } else if constexpr (std::is_same_v<T, std::vector<std::string>>) {
+      *field = value.empty() ? T() : *split_list(value);
+    } else {
+      *field = *parse_prefix_limits(kind, value);
+    }
+  };
+  if (setting.field != nullptr) std::visit(assign, setting.field(config));
 }
 
 std::string sample_file(const std::map<std::string, std::string>& given) {

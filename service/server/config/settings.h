@@ -8,9 +8,11 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <variant>
 #include <vector>
 
 #include "raft/base/result.h"
+#include "raft/base/types.h"
 
 namespace CLI {
 class App;
@@ -23,6 +25,8 @@ inline constexpr std::uint64_t kClientMemoryMin = std::uint64_t{64} << 20;
 
 // "data-dir" -> "COORD_DATA_DIR"
 std::string variable_of(std::string_view name);
+
+struct ServerConfig;
 
 struct Setting {
   // The value's type.
@@ -48,9 +52,14 @@ struct Setting {
     kUserRates,  // USER=N,...
     kHostRates,  // IP=N,...
   };
+  // A bool is set by the choices "true" and "required".
+  using Field = std::variant<std::string*, bool*, std::uint32_t*, std::uint64_t*, milliseconds*,
+                             std::vector<std::string>*, std::map<std::string, std::uint64_t>*>;
 
   std::string name;  // "data-dir": --data-dir, COORD_DATA_DIR
   Kind kind;
+  // Where the value goes. Null if config.cc derives the field.
+  Field (*field)(ServerConfig&) = nullptr;
   std::string group = {};  // the heading in --help
   std::string help = {};
   // The default, as a user would write it. Empty if it depends on other settings; `default_help`
@@ -88,6 +97,9 @@ std::string suggest_name(std::string_view written);
 // table's spelling. An empty value is valid only if `default_value` is empty, and selects the
 // default. Error: kInvalidArgument.
 Result<std::string> read_value(const Setting& setting, std::string_view written);
+
+// Sets the setting's field, if it has one, to a result of read_value().
+void assign_setting(const Setting& setting, const std::string& value, ServerConfig& config);
 
 // Parses the value of a setting that has_limits_by_name(). Error: kInvalidArgument.
 Result<std::map<std::string, std::uint64_t>> parse_prefix_limits(Setting::Kind kind,

@@ -26,7 +26,7 @@ class CancellableServer : public Interface::Server {
  public:
   capnp::Capability::Server::DispatchCallResult dispatchCall(
       std::uint64_t interface, std::uint16_t method,
-      capnp::CallContext<capnp::AnyPointer, capnp::AnyPointer> call) final {
+      capnp::CallContext<capnp::AnyPointer, capnp::AnyPointer> call) override {
 #if COORD_CAPNP_1
     auto result = Interface::Server::dispatchCall(interface, method, call);
     result.allowCancellation = true;

@@ -9,7 +9,6 @@ coord_library(
     codec.cc
     context.cc
     drain.cc
-    event_calls.cc
     first_admin.cc
     forward.cc
     leadership_transfer.cc

@@ -6,13 +6,19 @@
 #include <utility>
 
 #include "raft/base/printable.h"
-#include "service/api/calls.h"
-#include "service/api/connection.h"
+#include "service/api/service.h"
 #include "service/state/access_control.h"
 
 namespace coord::service {
 
 namespace {
+
+using AuthStatusCall = capnp::CallContext<schema::Auth::StatusParams, schema::Auth::StatusResults>;
+using AuthRenewCall = capnp::CallContext<schema::Auth::RenewParams, schema::Auth::RenewResults>;
+using LogoutCall = capnp::CallContext<schema::Auth::LogoutParams, schema::Auth::LogoutResults>;
+using AuthChangeCall = capnp::CallContext<schema::Auth::ChangeParams, schema::Auth::ChangeResults>;
+using UsersCall = capnp::CallContext<schema::Auth::UsersParams, schema::Auth::UsersResults>;
+using RolesCall = capnp::CallContext<schema::Auth::RolesParams, schema::Auth::RolesResults>;
 
 // A valid change is far smaller, unless it is padded with fields that this version does not know.
 constexpr std::size_t kChangeWordsMax = 64 * 1024;
@@ -158,20 +164,18 @@ rpc::Task<void> list_accounts(Context& api, Flow& flow, Call call, CallerPtr cal
   co_await std::move(reading);
 }
 
-}  // namespace
-
-void serve_auth_status(Context& api, AuthStatusCall call, const Caller& caller) {
+void serve_auth_status(Context& api, Flow&, AuthStatusCall call, CallerPtr caller) {
   auto out = call.getResults();
   api.fill(out.initHeader());
-  encode_login(api, caller, out.initLogin());
+  encode_login(api, *caller, out.initLogin());
   if (!call.getParams().getWithRoles() || out.getLogin().getUser().size() == 0) return;
   const AccessControl& access = api.deps.state.access();
-  const std::vector<std::string>& names = access.user(caller.user)->roles;
+  const std::vector<std::string>& names = access.user(caller->user)->roles;
   auto roles = out.initRoles(list_size(names.size()));
   for (unsigned i = 0; i < roles.size(); ++i) encode_role(*access.role(names[i]), roles[i]);
 }
 
-rpc::Task<void> serve_auth_renew(Context& api, AuthRenewCall call, CallerPtr caller) {
+rpc::Task<void> serve_auth_renew(Context& api, Flow&, AuthRenewCall call, CallerPtr caller) {
   Status status = api.gate.check_login(*caller);
   if (status.ok() && !caller->token_hash.empty()) {
     capnp::MallocMessageBuilder message(16);
@@ -209,6 +213,7 @@ rpc::Task<void> serve_logout(ApiConnection& connection, LogoutCall call, CallerP
   api.fill(call.getResults().initHeader());
 }
 
+// Wipes the password from the request, which must happen even if the gate refuses the call.
 Secret take_password(schema::AuthChange::Reader change) {
   return has_account(change) ? take_secret(view(account_of(change).getPassword())) : Secret();
 }
@@ -251,7 +256,8 @@ rpc::Task<void> serve_auth_change(Context& api, AuthChangeCall call, CallerPtr c
   }
   auto out = call.getResults();
   api.fill(out.initHeader());
-  encode(committed.unconfirmed, out.initUnconfirmed(list_size(committed.unconfirmed.size())));
+  service::encode(committed.unconfirmed,
+                  out.initUnconfirmed(list_size(committed.unconfirmed.size())));
   if (!committed.status.ok()) api.fail(committed.status.error(), out.initFailure());
 }
 
@@ -261,6 +267,44 @@ rpc::Task<void> serve_users(Context& api, Flow& flow, UsersCall call, CallerPtr 
 
 rpc::Task<void> serve_roles(Context& api, Flow& flow, RolesCall call, CallerPtr caller) {
   return list_accounts(api, flow, call, std::move(caller), "Auth.roles", answer_roles);
+}
+
+class AuthService final : public Service<schema::Auth> {
+ public:
+  using Service::Service;
+  kj::Promise<void> status(StatusContext call) override {
+    return pass(call, open_rule("Auth.status"), serve_auth_status);
+  }
+  kj::Promise<void> renew(RenewContext call) override {
+    return pass(call, user_rule("Auth.renew", kFree, RuleBarrier::kAlways), serve_auth_renew);
+  }
+  kj::Promise<void> logout(LogoutContext call) override {
+    return pass(call, user_rule("Auth.logout", kFree),
+                [this](Context&, Flow&, LogoutCall admitted, const CallerPtr& who) {
+                  return serve_logout(*connection_, admitted, who);
+                });
+  }
+  // The handler lets users change the password that they know, and nothing else.
+  kj::Promise<void> change(ChangeContext call) override {
+    const auto password = std::make_shared<Secret>(take_password(call.getParams().getChange()));
+    return pass(call, user_rule("Auth.change", 1, RuleBarrier::kAlways),
+                [password](Context& context, Flow&, AuthChangeCall admitted, const CallerPtr& who) {
+                  return serve_auth_change(context, admitted, who, std::move(*password));
+                });
+  }
+  // These two handlers check the right to administer, after their barrier.
+  kj::Promise<void> users(UsersContext call) override {
+    return pass(call, user_rule("Auth.users"), serve_users);
+  }
+  kj::Promise<void> roles(RolesContext call) override {
+    return pass(call, user_rule("Auth.roles"), serve_roles);
+  }
+};
+
+}  // namespace
+
+kj::Own<schema::Auth::Server> auth_service(std::shared_ptr<ApiConnection> connection) {
+  return kj::heap<AuthService>(std::move(connection));
 }
 
 }  // namespace coord::service

@@ -153,7 +153,7 @@ rpc::Task<AuthCommitted> commit_auth(Context& api, schema::AuthCommand::Reader c
   auto remote = [&](schema::Forward::Client leader) {
     return forward_auth(api, kj::mv(leader), command, origin, deadline, committed);
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, std::ref(local), std::ref(remote));
   committed.status = co_await std::move(done);
   if (committed.status.ok() && !command.isChange() && !command.isRemoveToken()) {
     // The caller's answer describes the token as this member sees it. It is valid either way.
@@ -162,17 +162,6 @@ rpc::Task<AuthCommitted> commit_auth(Context& api, schema::AuthCommand::Reader c
     static_cast<void>(co_await kj::mv(applying));
   }
   co_return committed;
-}
-
-rpc::Task<void> serve_commit_auth(Context& api, CommitAuthCall call) {
-  const auto params = call.getParams();
-  auto committing = commit_auth(api, params.getCommand(), params.getOrigin(),
-                                api.deadline(params.getDeadlineMs()), Forwarding::kRefused);
-  const auto committed = co_await std::move(committing);
-  auto out = call.getResults();
-  if (!committed.status.ok()) encode(committed.status.error(), out.initFailure());
-  out.setIndex(committed.index.value());
-  encode(committed.unconfirmed, out.initUnconfirmed(list_size(committed.unconfirmed.size())));
 }
 
 rpc::Task<void> serve_await_applied(Context& api, AwaitAppliedCall call) {

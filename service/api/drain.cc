@@ -4,8 +4,7 @@
 #include <utility>
 
 #include "raft/core/quorum.h"
-#include "service/api/ask_members.h"
-#include "service/api/calls.h"
+#include "service/api/context.h"
 #include "service/watch/watch_hub.h"
 
 namespace coord::service {
@@ -144,34 +143,6 @@ void Drain::on_fact(const raft::Fact& fact) {
   }
   withheld_.clear();
   refused_pre_vote_ = false;
-}
-
-// --- Maintenance.drain ---------------------------------------------------------------------------
-
-rpc::Task<void> serve_drain(Context& api, DrainCall call) {
-  const MemberId member(call.getParams().getMember());
-  if (member != api.options.self) {
-    const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-    const bool is_sent = api.deps.peers.service_of(member) != nullptr;
-    auto asking =
-        ask_member<schema::Maintenance::DrainResults>(api, member, deadline, [&](auto& peer) {
-          auto request = peer.drainRequest();
-          request.setMember(member.value());
-          request.setUndo(call.getParams().getUndo());
-          return request;
-        });
-    const auto answer = co_await kj::mv(asking);
-    if (answer.response == nullptr) co_return refuse(api, call, in_doubt(answer.error, is_sent));
-    call.setResults(*answer.response);
-    co_return;
-  }
-  if (call.getParams().getUndo()) {
-    api.drain.undo();
-  } else {
-    co_await api.drain.begin(Drain::Until::kUndone);
-  }
-  api.fill(call.getResults().initHeader());
-  call.getResults().setLeads(api.leader.is_local());
 }
 
 }  // namespace coord::service

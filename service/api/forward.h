@@ -8,8 +8,8 @@
 #include <utility>
 
 #include "schema/rpc/task.h"
+#include "service/api/calls.h"
 #include "service/api/codec.h"
-#include "service/api/context.h"
 
 namespace coord::service {
 
@@ -41,6 +41,26 @@ rpc::Task<Status> forward_call(Context& api, capnp::CallContext<Params, Results>
   } catch (const kj::Exception& exception) {
     co_return rpc_failure(exception);
   }
+}
+
+// Serves a call by `local` if this member leads, and otherwise sends `make_request(leader,
+// params)`.
+template <class Call, class MakeRequest>
+kj::Promise<void> serve_on_leader(Context& api, Call call, const Caller& caller,
+                                  rpc::Task<Status> (*local)(Context&, Call, Instant),
+                                  MakeRequest make_request) {
+  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
+  kj::Promise<Status> done = api.forwarder.run_on_leader(
+      deadline, forwarding_for(caller),
+      [&api, call, deadline, local] { return local(api, call, deadline); },
+      [&api, call, deadline, make_request](schema::Forward::Client leader) mutable {
+        auto request = make_request(leader, call.getParams());
+        request.setDeadlineMs(api.remaining_ms(deadline));
+        return forward_call(api, call, deadline, kj::mv(request));
+      });
+  return done.then([&api, call](const Status& status) mutable {
+    if (!status.ok()) refuse(api, call, status.error());
+  });
 }
 
 }  // namespace coord::service

@@ -104,20 +104,14 @@ rpc::Task<Status> transfer_locally(Context& api, LeadershipTransferCall call, In
 
 }  // namespace
 
-rpc::Task<void> serve_leadership_transfer(Context& api, LeadershipTransferCall call,
-                                          Forwarding forwarding) {
-  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto local = [&] { return transfer_locally(api, call, deadline); };
-  auto remote = [&](schema::Forward::Client leader) {
+kj::Promise<void> serve_leadership_transfer(Context& api, Flow&, LeadershipTransferCall call,
+                                            CallerPtr caller) {
+  return serve_on_leader(api, call, *caller, transfer_locally, [](auto& leader, auto params) {
     auto request = leader.transferRequest();
-    request.setTarget(call.getParams().getTarget());
-    request.setFrom(call.getParams().getFrom());
-    request.setDeadlineMs(api.remaining_ms(deadline));
-    return forward_call(api, call, deadline, kj::mv(request));
-  };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
-  const Status status = co_await std::move(done);
-  if (!status.ok()) refuse(api, call, status.error());
+    request.setTarget(params.getTarget());
+    request.setFrom(params.getFrom());
+    return request;
+  });
 }
 
 }  // namespace coord::service

@@ -9,14 +9,18 @@
 #include <utility>
 #include <vector>
 
-#include "service/api/calls.h"
 #include "service/api/codec.h"
 #include "service/api/forward.h"
+#include "service/api/service.h"
 #include "service/replica/lease_keeper.h"
 
 namespace coord::service {
 
 namespace {
+
+using RenewCall = capnp::CallContext<schema::Lease::RenewParams, schema::Lease::RenewResults>;
+using LeaseGetCall = capnp::CallContext<schema::Lease::GetParams, schema::Lease::GetResults>;
+using LeaseListCall = capnp::CallContext<schema::Lease::ListParams, schema::Lease::ListResults>;
 
 constexpr std::size_t kLeasesPerPage = 1000;
 constexpr std::size_t kClaimsPerPage = 10'000;
@@ -56,7 +60,7 @@ std::size_t claims_of(const LeaseRecord& lease) {
 }
 
 // The lease's remaining time. Fails if this member is no longer the leader.
-Result<milliseconds> remaining(const Context& api, const LeaseRecord& lease) {
+Result<milliseconds> remaining(Context& api, const LeaseRecord& lease) {
   const auto left = api.leases.remaining(lease.id);
   if (!left) return api.not_leader();
   return *left;
@@ -86,7 +90,7 @@ KeyPage read_keys(const State& state, schema::Lease::GetParams::Reader wanted,
 }
 
 // Returns how many records were read.
-Result<std::size_t> answer_get(const Context& api, LeaseGetCall& call, const std::string& after) {
+Result<std::size_t> answer_get(Context& api, LeaseGetCall& call, const std::string& after) {
   const LeaseId id(call.getParams().getId());
   const auto lease = api.deps.state.lease(id);
   if (!lease) return no_lease(id);
@@ -126,7 +130,7 @@ struct LeasePage {
   bool more = false;
   Status status = {};
 
-  Scheduler::Slice fill(const Context& api) {
+  Scheduler::Slice fill(Context& api) {
     std::size_t records = 0;
     while (records < api.options.limits.scan_keys_per_slice) {
       auto next = api.deps.state.leases({.after = after, .limit = 1});
@@ -241,9 +245,9 @@ rpc::Task<Status> list_own(Context& api, LeaseListCall call, const Caller& calle
   }
 }
 
-}  // namespace
+// --- The service ---------------------------------------------------------------------------------
 
-rpc::Task<void> serve_renew(Context& api, RenewCall call, CallerPtr caller) {
+rpc::Task<void> serve_renew(Context& api, Flow&, RenewCall call, CallerPtr caller) {
   const Instant deadline = api.deadline(0);
   const auto ids = call.getParams().getIds();
   Status status = api.validator.check_call_size(ids.size(), 0);
@@ -264,7 +268,8 @@ rpc::Task<void> serve_renew(Context& api, RenewCall call, CallerPtr caller) {
     for (unsigned i = 0; i < list.size(); ++i) list.set(i, leases[i].value());
     return forward_call(api, call, deadline, kj::mv(request));
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), local, remote);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), std::ref(local),
+                                          std::ref(remote));
   status = co_await std::move(done);
   if (!status.ok()) co_return refuse(api, call, status.error());
   for (const auto& [position, error] : denied) {
@@ -300,7 +305,8 @@ rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call, Cal
   // Each skipped page stays allocated in the response, which limits their number.
   constexpr int kPagesMax = 8;
   for (int page = 0; page < kPagesMax; ++page) {
-    auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), local, remote);
+    auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), std::ref(local),
+                                            std::ref(remote));
     status = co_await std::move(done);
     if (!status.ok()) co_return refuse(api, call, status.error());
     if (!restricted) co_return;
@@ -329,9 +335,34 @@ rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call, C
     request.setAfter(call.getParams().getAfter());
     return forward_call(api, call, deadline, kj::mv(request));
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), local, remote);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), std::ref(local),
+                                          std::ref(remote));
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
+}
+
+class LeaseService final : public Service<schema::Lease> {
+ public:
+  using Service::Service;
+  kj::Promise<void> renew(RenewContext call) override {
+    // A renewal names no user in the log, so it is decided here alone.
+    const auto rule = user_rule("Lease.renew", kFree, RuleBarrier::kAlways);
+    return pass(call, rule, serve_renew, {.timed_as = Operation::kLeaseRenew});
+  }
+  kj::Promise<void> get(GetContext call) override {
+    const auto rule = user_rule("Lease.get", 1, RuleBarrier::kAlways);
+    return pass(call, rule, serve_lease_get, {.timed_as = Operation::kLeaseRead});
+  }
+  kj::Promise<void> list(ListContext call) override {
+    const auto rule = user_rule("Lease.list", 1, RuleBarrier::kAlways);
+    return pass(call, rule, serve_lease_list, {.timed_as = Operation::kLeaseRead});
+  }
+};
+
+}  // namespace
+
+kj::Own<schema::Lease::Server> lease_service(std::shared_ptr<ApiConnection> connection) {
+  return kj::heap<LeaseService>(std::move(connection));
 }
 
 }  // namespace coord::service

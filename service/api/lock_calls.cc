@@ -1,14 +1,19 @@
 // The Lock service: await, show and list. Acquire and release are writes (writes.cc).
+// Each call waits for the read barrier, and so sees every write acknowledged before it.
 #include <string>
 #include <utility>
 #include <vector>
 
-#include "service/api/calls.h"
 #include "service/api/codec.h"
+#include "service/api/service.h"
 
 namespace coord::service {
 
 namespace {
+
+using LockAwaitCall = capnp::CallContext<schema::Lock::AwaitParams, schema::Lock::AwaitResults>;
+using LockShowCall = capnp::CallContext<schema::Lock::ShowParams, schema::Lock::ShowResults>;
+using LockListCall = capnp::CallContext<schema::Lock::ListParams, schema::Lock::ListResults>;
 
 // Limits on one page: locks, and holders plus waiters. The lock that reaches a limit is included.
 constexpr std::size_t kLocksPerPage = 256;
@@ -91,9 +96,7 @@ Status check_await(Context& api, const Caller& caller, schema::Lock::AwaitParams
   return api.gate.record(caller, "Lock.await", std::move(status));
 }
 
-}  // namespace
-
-rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call, CallerPtr caller) {
+rpc::Task<void> serve_lock_await(Context& api, Flow&, LockAwaitCall call, CallerPtr caller) {
   const auto params = call.getParams();
   const Instant deadline = api.deadline(params.getDeadlineMs());
   Status status = api.validator.check_lock(params.getLock());
@@ -143,6 +146,26 @@ rpc::Task<void> serve_lock_list(Context& api, Flow& flow, LockListCall call, Cal
       [&] { return api.gate.may_lock(*caller, names, call.getParams().getElections()); },
       [&] { return answered(call, answer_list(api, call)); });
   co_await std::move(reading);
+}
+
+class LockService final : public Service<schema::Lock> {
+ public:
+  using Service::Service;
+  kj::Promise<void> await(AwaitContext call) override {
+    return pass(call, user_rule("Lock.await", kFree), serve_lock_await);
+  }
+  kj::Promise<void> show(ShowContext call) override {
+    return pass(call, user_rule("Lock.show"), serve_lock_show, {.timed_as = Operation::kLockRead});
+  }
+  kj::Promise<void> list(ListContext call) override {
+    return pass(call, user_rule("Lock.list"), serve_lock_list, {.timed_as = Operation::kLockRead});
+  }
+};
+
+}  // namespace
+
+kj::Own<schema::Lock::Server> lock_service(std::shared_ptr<ApiConnection> connection) {
+  return kj::heap<LockService>(std::move(connection));
 }
 
 }  // namespace coord::service

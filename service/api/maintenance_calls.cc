@@ -1,4 +1,5 @@
-// The Maintenance service: compaction on request, alarms, and snapshots for backups.
+// The Maintenance service: compaction on request, alarms, snapshots for backups, the log level and
+// draining. Settings and activity have their own files.
 #include <fmt/format.h>
 
 #include <memory>
@@ -9,15 +10,29 @@
 #include <vector>
 
 #include "raft/base/limits.h"
-#include "service/api/calls.h"
+#include "service/api/ask_members.h"
 #include "service/api/codec.h"
 #include "service/api/forward.h"
+#include "service/api/service.h"
 #include "service/replica/commands.h"
 #include "service/replica/compactor.h"
 
 namespace coord::service {
 
 namespace {
+
+using CompactCall =
+    capnp::CallContext<schema::Maintenance::CompactParams, schema::Maintenance::CompactResults>;
+using SnapshotCall =
+    capnp::CallContext<schema::Maintenance::SnapshotParams, schema::Maintenance::SnapshotResults>;
+using RecordBackupCall = capnp::CallContext<schema::Maintenance::RecordBackupParams,
+                                            schema::Maintenance::RecordBackupResults>;
+using LogLevelCall =
+    capnp::CallContext<schema::Maintenance::LogLevelParams, schema::Maintenance::LogLevelResults>;
+using AlarmsCall =
+    capnp::CallContext<schema::Maintenance::AlarmsParams, schema::Maintenance::AlarmsResults>;
+using DrainCall =
+    capnp::CallContext<schema::Maintenance::DrainParams, schema::Maintenance::DrainResults>;
 
 rpc::Task<Status> compact_locally(Context& api, CompactCall call, Instant deadline) {
   const Revision compact_to(call.getParams().getRevision());
@@ -94,7 +109,7 @@ rpc::Task<Status> alarms_locally(Context& api, AlarmsCall call, Instant deadline
   co_return Status::success();
 }
 
-rpc::Task<Status> record_backup_locally(Context& api, Instant deadline) {
+rpc::Task<Status> record_backup_locally(Context& api, RecordBackupCall, Instant deadline) {
   auto committing =
       api.deps.applier.commit(encode_record_backup(api.deps.applier.stamp()), deadline);
   const auto applied = co_await kj::mv(committing);
@@ -188,36 +203,22 @@ class SnapshotDownload final : public schema::SnapshotReader::Server {
   kj::Promise<void> idle_;
 };
 
-}  // namespace
-
-rpc::Task<void> serve_alarms(Context& api, AlarmsCall call, Forwarding forwarding) {
-  const auto params = call.getParams();
-  const Instant deadline = api.deadline(params.getDeadlineMs());
-  Status status = api.validator.check_call_size(params.getRaise().size() + params.getClear().size(),
-                                                params.totalSize().wordCount * sizeof(capnp::word));
+rpc::Task<void> serve_alarms(Context& api, Flow&, AlarmsCall call, CallerPtr caller) {
+  const auto asked = call.getParams();
+  const Status status =
+      api.validator.check_call_size(asked.getRaise().size() + asked.getClear().size(),
+                                    asked.totalSize().wordCount * sizeof(capnp::word));
   if (!status.ok()) co_return refuse(api, call, status.error());
-  auto local = [&] { return alarms_locally(api, call, deadline); };
-  auto remote = [&](schema::Forward::Client leader) {
+  auto done = serve_on_leader(api, call, *caller, alarms_locally, [](auto& leader, auto params) {
     auto request = leader.alarmsRequest();
     request.setRaise(params.getRaise());
     request.setClear(params.getClear());
-    request.setDeadlineMs(api.remaining_ms(deadline));
-    return forward_call(api, call, deadline, kj::mv(request));
-  };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
-  status = co_await std::move(done);
-  if (!status.ok()) refuse(api, call, status.error());
+    return request;
+  });
+  co_await kj::mv(done);
 }
 
-std::string describe_alarms(const Context& api) {
-  const Alarm& alarm = api.deps.state.alarms().front();
-  return fmt::format(
-      "new data is refused while the alarm {} is raised for {}; clear it with `etcdctl alarm "
-      "disarm`",
-      alarm_name(alarm), api.name_of(alarm.member));
-}
-
-void serve_log_level(Context& api, LogLevelCall call) {
+void serve_log_level(Context& api, Flow&, LogLevelCall call, CallerPtr) {
   const auto wanted = call.getParams().getLevel();
   const Result<std::string> level = api.deps.process.log_level({wanted.cStr(), wanted.size()});
   if (!level) return refuse(api, call, level.error());
@@ -226,23 +227,17 @@ void serve_log_level(Context& api, LogLevelCall call) {
   out.setLevel(to_text(*level));
 }
 
-rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forwarding) {
-  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  Status status;
+rpc::Task<void> serve_compact(Context& api, Flow&, CompactCall call, CallerPtr caller) {
   if (call.getParams().getRevision() == 0) {
-    status = make_error(ErrorCode::kInvalidArgument, "there is no revision 0");
-  } else {
-    auto local = [&] { return compact_locally(api, call, deadline); };
-    auto remote = [&](schema::Forward::Client leader) {
-      auto request = leader.compactRequest();
-      request.setRevision(call.getParams().getRevision());
-      request.setDeadlineMs(api.remaining_ms(deadline));
-      return forward_call(api, call, deadline, kj::mv(request));
-    };
-    auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
-    status = co_await std::move(done);
+    const Error error = make_error(ErrorCode::kInvalidArgument, "there is no revision 0");
+    co_return refuse(api, call, error);
   }
-  if (!status.ok()) refuse(api, call, status.error());
+  auto done = serve_on_leader(api, call, *caller, compact_locally, [](auto& leader, auto params) {
+    auto request = leader.compactRequest();
+    request.setRevision(params.getRevision());
+    return request;
+  });
+  co_await kj::mv(done);
 }
 
 rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller,
@@ -269,21 +264,117 @@ rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller
   out.setSnapshot(kj::heap<SnapshotDownload>(api, caller, format));
 }
 
-rpc::Task<void> serve_record_backup(Context& api, RecordBackupCall call, Forwarding forwarding) {
-  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
+rpc::Task<void> serve_record_backup(Context& api, Flow&, RecordBackupCall call, CallerPtr caller) {
   // Does not wait for the level, which would slow down every backup during an upgrade.
-  Status status = api.levels.require(kBackupLevel, "recording a backup");
+  const Status status = api.levels.require(kBackupLevel, "recording a backup");
   if (!status.ok()) co_return refuse(api, call, status.error());
-  auto local = [&] { return record_backup_locally(api, deadline); };
-  auto remote = [&](schema::Forward::Client leader) {
-    auto request = leader.recordBackupRequest();
-    request.setDeadlineMs(api.remaining_ms(deadline));
-    return forward_call(api, call, deadline, kj::mv(request));
-  };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
-  status = co_await std::move(done);
-  if (!status.ok()) co_return refuse(api, call, status.error());
+  auto done = serve_on_leader(api, call, *caller, record_backup_locally,
+                              [](auto& leader, auto) { return leader.recordBackupRequest(); });
+  co_await kj::mv(done);
+  api.fill(call.getResults().getHeader());
+}
+
+rpc::Task<void> serve_drain(Context& api, Flow&, DrainCall call, CallerPtr) {
+  const MemberId member(call.getParams().getMember());
+  if (member != api.options.self) {
+    const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
+    const bool is_sent = api.deps.peers.service_of(member) != nullptr;
+    auto asking =
+        ask_member<schema::Maintenance::DrainResults>(api, member, deadline, [&](auto& peer) {
+          auto request = peer.drainRequest();
+          request.setMember(member.value());
+          request.setUndo(call.getParams().getUndo());
+          return request;
+        });
+    const auto answer = co_await kj::mv(asking);
+    if (answer.response == nullptr) co_return refuse(api, call, in_doubt(answer.error, is_sent));
+    call.setResults(*answer.response);
+    co_return;
+  }
+  if (call.getParams().getUndo()) {
+    api.drain.undo();
+  } else {
+    co_await api.drain.begin(Drain::Until::kUndone);
+  }
   api.fill(call.getResults().initHeader());
+  call.getResults().setLeads(api.leader.is_local());
+}
+
+class MaintenanceService final : public Service<schema::Maintenance> {
+ public:
+  using Service::Service;
+  kj::Promise<void> compact(CompactContext call) override {
+    return pass(call, admin_rule("Maintenance.compact"), serve_compact, {.audited = true});
+  }
+  kj::Promise<void> snapshot(SnapshotContext call) override {
+    const auto barrier = call.getParams().getLocal() ? local_barrier() : RuleBarrier::kAlways;
+    const auto serve = [this](Context& context, Flow&, SnapshotCall admitted, CallerPtr caller) {
+      return serve_snapshot(context, admitted, std::move(caller),
+                            connection_->peer.profile.snapshot_format);
+    };
+    return pass(call, backup_rule("Maintenance.snapshot", barrier), serve,
+                {.audited = true, .for_peers = false});
+  }
+  kj::Promise<void> recordBackup(RecordBackupContext call) override {
+    return pass(call, backup_rule("Maintenance.recordBackup", RuleBarrier::kAlways),
+                serve_record_backup);
+  }
+  kj::Promise<void> logLevel(LogLevelContext call) override {
+    return pass(call, admin_rule("Maintenance.logLevel", local_barrier()), serve_log_level,
+                {.audited = true, .for_peers = false});
+  }
+  kj::Promise<void> alarms(AlarmsContext call) override {
+    if (call.getParams().getRaise().size() == 0 && call.getParams().getClear().size() == 0) {
+      return pass(call, user_rule("Maintenance.alarms", 1, RuleBarrier::kAlways), serve_alarms);
+    }
+    return pass(call, admin_rule("Maintenance.alarms"), serve_alarms, {.audited = true});
+  }
+  kj::Promise<void> drain(DrainContext call) override {
+    CallRule rule = admin_rule("Maintenance.drain", local_barrier());
+    rule.delays_drain = false;
+    return pass(call, rule, serve_drain, {.audited = true});
+  }
+  // An operator may share a host, and so a rate limit, with the client that floods.
+  kj::Promise<void> activity(ActivityContext call) override {
+    const std::size_t operations = api().gate.restricts(*connection_->caller) ? 1 : kFree;
+    const auto rule = user_rule("Maintenance.activity", operations, RuleBarrier::kIfPossible);
+    return pass(call, rule, serve_activity);
+  }
+  kj::Promise<void> close(CloseContext call) override {
+    CallRule rule = admin_rule("Maintenance.close", local_barrier());
+    rule.operations = api().gate.restricts(*connection_->caller) ? 1 : kFree;
+    return pass(call, rule, serve_close, {.audited = true});
+  }
+  // Both are free, so that no rate keeps an administrator from lifting it.
+  kj::Promise<void> changeSetting(ChangeSettingContext call) override {
+    CallRule rule = admin_rule("Maintenance.changeSetting");
+    rule.operations = kFree;
+    return pass(call, rule, serve_change_setting);
+  }
+  kj::Promise<void> settings(SettingsContext call) override {
+    return pass(call, user_rule("Maintenance.settings", kFree), serve_settings);
+  }
+
+ private:
+  // These calls work without a quorum, unless that could admit a revoked administrator.
+  RuleBarrier local_barrier() const {
+    return api().gate.enabled() ? RuleBarrier::kAlways : RuleBarrier::kIfPossible;
+  }
+};
+
+}  // namespace
+
+kj::Own<schema::Maintenance::Server> maintenance_service(
+    std::shared_ptr<ApiConnection> connection) {
+  return kj::heap<MaintenanceService>(std::move(connection));
+}
+
+std::string describe_alarms(const Context& api) {
+  const Alarm& alarm = api.deps.state.alarms().front();
+  return fmt::format(
+      "new data is refused while the alarm {} is raised for {}; clear it with `etcdctl alarm "
+      "disarm`",
+      alarm_name(alarm), api.name_of(alarm.member));
 }
 
 }  // namespace coord::service

@@ -7,17 +7,24 @@
 #include <utility>
 #include <vector>
 
-#include "service/api/calls.h"
 #include "service/api/forward.h"
 #include "service/api/reconfigure.h"
+#include "service/api/service.h"
 
 namespace coord::service {
 
 namespace {
 
+using ProbeCall =
+    capnp::CallContext<schema::Membership::ProbeParams, schema::Membership::ProbeResults>;
+using ChangeCall =
+    capnp::CallContext<schema::Membership::ChangeParams, schema::Membership::ChangeResults>;
+using ProgressCall =
+    capnp::CallContext<schema::Membership::ProgressParams, schema::Membership::ProgressResults>;
+
 constexpr milliseconds kConditionTimeout{500};
 
-rpc::Task<Status> probe_locally(Context& api, ProbeCall call) {
+rpc::Task<Status> probe_locally(Context& api, ProbeCall call, Instant) {
   const std::string address = call.getParams().getPeerAddress();
   if (Status status = check_peer_address(address); !status.ok()) co_return status;
   auto asking = probe(api, address);
@@ -149,7 +156,51 @@ rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant dead
   co_return Status::success();
 }
 
+kj::Promise<void> serve_probe(Context& api, Flow&, ProbeCall call, CallerPtr caller) {
+  return serve_on_leader(api, call, *caller, probe_locally, [](auto& leader, auto params) {
+    auto request = leader.probeRequest();
+    request.setPeerAddress(params.getPeerAddress());
+    return request;
+  });
+}
+
+kj::Promise<void> serve_change(Context& api, Flow&, ChangeCall call, CallerPtr caller) {
+  return serve_on_leader(api, call, *caller, change_locally, [](auto& leader, auto params) {
+    auto request = leader.changeRequest();
+    request.setChange(params.getChange());
+    return request;
+  });
+}
+
+kj::Promise<void> serve_progress(Context& api, Flow&, ProgressCall call, CallerPtr caller) {
+  return serve_on_leader(api, call, *caller, progress_locally,
+                         [](auto& leader, auto) { return leader.progressRequest(); });
+}
+
+class MembershipService final : public Service<schema::Membership> {
+ public:
+  using Service::Service;
+  kj::Promise<void> probe(ProbeContext call) override {
+    return pass(call, admin_rule("Membership.probe"), serve_probe, {.audited = true});
+  }
+  kj::Promise<void> change(ChangeContext call) override {
+    return pass(call, admin_rule("Membership.change"), serve_change, {.audited = true});
+  }
+  kj::Promise<void> progress(ProgressContext call) override {
+    return pass(call, also_for_members(user_rule("Membership.progress", 1, RuleBarrier::kAlways)),
+                serve_progress);
+  }
+  kj::Promise<void> transfer(TransferContext call) override {
+    return pass(call, admin_rule("Membership.transfer"), serve_leadership_transfer,
+                {.audited = true});
+  }
+};
+
 }  // namespace
+
+kj::Own<schema::Membership::Server> membership_service(std::shared_ptr<ApiConnection> connection) {
+  return kj::heap<MembershipService>(std::move(connection));
+}
 
 void encode_condition(const Context& api, schema::MemberCondition::Builder condition) {
   using Wire = schema::MemberCondition::Room;
@@ -172,47 +223,6 @@ void encode_condition(const Context& api, schema::MemberCondition::Builder condi
                     : space_status.amount == SpaceStatus::Amount::kShort ? Wire::SHORT
                                                                          : Wire::NONE);
   condition.setNoRoom(to_text(space_status.reason));
-}
-
-rpc::Task<void> serve_probe(Context& api, ProbeCall call, Forwarding forwarding) {
-  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto local = [&] { return probe_locally(api, call); };
-  auto remote = [&](schema::Forward::Client leader) {
-    auto request = leader.probeRequest();
-    request.setPeerAddress(call.getParams().getPeerAddress());
-    request.setDeadlineMs(api.remaining_ms(deadline));
-    return forward_call(api, call, deadline, kj::mv(request));
-  };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
-  const Status status = co_await std::move(done);
-  if (!status.ok()) refuse(api, call, status.error());
-}
-
-rpc::Task<void> serve_change(Context& api, ChangeCall call, Forwarding forwarding) {
-  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto local = [&] { return change_locally(api, call, deadline); };
-  auto remote = [&](schema::Forward::Client leader) {
-    auto request = leader.changeRequest();
-    request.setChange(call.getParams().getChange());
-    request.setDeadlineMs(api.remaining_ms(deadline));
-    return forward_call(api, call, deadline, kj::mv(request));
-  };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
-  const Status status = co_await std::move(done);
-  if (!status.ok()) refuse(api, call, status.error());
-}
-
-rpc::Task<void> serve_progress(Context& api, ProgressCall call, Forwarding forwarding) {
-  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto local = [&] { return progress_locally(api, call, deadline); };
-  auto remote = [&](schema::Forward::Client leader) {
-    auto request = leader.progressRequest();
-    request.setDeadlineMs(api.remaining_ms(deadline));
-    return forward_call(api, call, deadline, kj::mv(request));
-  };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
-  const Status status = co_await std::move(done);
-  if (!status.ok()) refuse(api, call, status.error());
 }
 
 }  // namespace coord::service

@@ -1,17 +1,24 @@
-// Calls between members other than forwarded requests: publishing a member's record (its name and
-// addresses), and fetching state digests.
+// The Forward service, which members call on each other, and publishing a member's record (its
+// name and addresses).
 #include <capnp/message.h>
 
 #include <utility>
 
-#include "service/api/calls.h"
 #include "service/api/codec.h"
 #include "service/api/forward.h"
+#include "service/api/service.h"
 #include "service/replica/commands.h"
 
 namespace coord::service {
 
 namespace {
+
+using CommitAuthCall =
+    capnp::CallContext<schema::Forward::CommitAuthParams, schema::Forward::CommitAuthResults>;
+using PublishCall =
+    capnp::CallContext<schema::Forward::PublishMemberParams, schema::Forward::PublishMemberResults>;
+using DigestsCall =
+    capnp::CallContext<schema::Forward::DigestsParams, schema::Forward::DigestsResults>;
 
 rpc::Task<Status> forward_publish(Context& api, schema::MemberInfo::Reader member,
                                   schema::Forward::Client leader, Instant deadline) {
@@ -49,20 +56,9 @@ rpc::Task<Status> publish_record(Context& api, MemberRecord record, Instant dead
   auto remote = [&](schema::Forward::Client leader) {
     return forward_publish(api, member.asReader(), kj::mv(leader), deadline);
   };
-  auto done = api.forwarder.run_on_leader(deadline, Forwarding::kAllowed, local, remote);
+  auto done = api.forwarder.run_on_leader(deadline, Forwarding::kAllowed, std::ref(local),
+                                          std::ref(remote));
   co_return co_await std::move(done);
-}
-
-}  // namespace
-
-rpc::Task<Status> publish_locally(Context& api, schema::MemberInfo::Reader member,
-                                  Instant deadline) {
-  Bytes command = encode_member(member, api.deps.applier.stamp());
-  auto committed = api.deps.applier.commit(std::move(command), deadline);
-  const auto applied = co_await kj::mv(committed);
-  if (!applied) co_return applied.error();
-  if (applied->failure) co_return *applied->failure;
-  co_return Status::success();
 }
 
 rpc::Task<void> serve_publish(Context& api, PublishCall call) {
@@ -87,6 +83,102 @@ void serve_digests(const Context& api, DigestsCall call) {
     out.setIndex(index.value());
     out.setDigest(digest);
   }
+}
+
+void take_announcement(Context& api, schema::ClusterEvent::Reader announced) {
+  ClusterEvent event = decode_event(announced);
+  if (event.kind == event_kind::kLeader) return api.leader_changes.on_resigned(event);
+  api.events.add(std::move(event));
+}
+
+rpc::Task<void> serve_commit_auth(Context& api, CommitAuthCall call) {
+  const auto params = call.getParams();
+  auto committing = commit_auth(api, params.getCommand(), params.getOrigin(),
+                                api.deadline(params.getDeadlineMs()), Forwarding::kRefused);
+  const auto committed = co_await std::move(committing);
+  auto out = call.getResults();
+  if (!committed.status.ok()) encode(committed.status.error(), out.initFailure());
+  out.setIndex(committed.index.value());
+  service::encode(committed.unconfirmed,
+                  out.initUnconfirmed(list_size(committed.unconfirmed.size())));
+}
+
+// The service for peers. The requests that they forward go to the clients' services. The peer port
+// has authenticated the member, so the gate admits everything.
+class ForwardService final : public Service<schema::Forward> {
+ public:
+  using Service::Service;
+  DispatchCallResult dispatchCall(
+      std::uint64_t interface, std::uint16_t method,
+      capnp::CallContext<capnp::AnyPointer, capnp::AnyPointer> call) override {
+    const auto to = [&](auto& server) { return server->dispatchCall(interface, method, call); };
+    if (interface == capnp::typeId<schema::Kv>()) return to(kv_);
+    if (interface == capnp::typeId<schema::Lease>()) return to(lease_);
+    if (interface == capnp::typeId<schema::Maintenance>()) return to(maintenance_);
+    if (interface == capnp::typeId<schema::Membership>()) return to(membership_);
+    return Service::dispatchCall(interface, method, call);
+  }
+  kj::Promise<void> publishMember(PublishMemberContext call) override {
+    return serve_publish(api(), call);
+  }
+  kj::Promise<void> commitAuth(CommitAuthContext call) override {
+    return serve_commit_auth(api(), call);
+  }
+  kj::Promise<void> awaitApplied(AwaitAppliedContext call) override {
+    return serve_await_applied(api(), call);
+  }
+  kj::Promise<void> digests(DigestsContext call) override {
+    serve_digests(api(), call);
+    return kj::READY_NOW;
+  }
+  kj::Promise<void> status(StatusContext call) override {
+    encode_status(api(), call.getResults().initStatus());
+    return kj::READY_NOW;
+  }
+  kj::Promise<void> condition(ConditionContext call) override {
+    encode_condition(api(), call.getResults().initCondition());
+    return kj::READY_NOW;
+  }
+  kj::Promise<void> events(EventsContext call) override {
+    const auto& own = api().events.events();
+    auto list = call.getResults().initEvents(list_size(own.size()));
+    for (unsigned i = 0; i < list.size(); ++i) encode(own[i], list[i]);
+    return kj::READY_NOW;
+  }
+  kj::Promise<void> announce(AnnounceContext call) override {
+    take_announcement(api(), call.getParams().getEvent());
+    return kj::READY_NOW;
+  }
+  kj::Promise<void> waitsFor(WaitsForContext call) override {
+    const auto reason = api().deps.peers.why_not_serving();
+    if (reason) call.getResults().setReason(to_text(*reason));
+    return kj::READY_NOW;
+  }
+
+ private:
+  kj::Own<schema::Kv::Server> kv_ = kv_service(connection_);
+  kj::Own<schema::Lease::Server> lease_ = lease_service(connection_);
+  kj::Own<schema::Maintenance::Server> maintenance_ = maintenance_service(connection_);
+  kj::Own<schema::Membership::Server> membership_ = membership_service(connection_);
+};
+
+}  // namespace
+
+schema::Forward::Client Context::peer_capability() {
+  auto connection = std::make_shared<ApiConnection>(*this);
+  connection->caller =
+      std::make_shared<Caller>(Caller{.kind = Caller::Kind::kMember, .author = "another member"});
+  return kj::heap<ForwardService>(std::move(connection));
+}
+
+rpc::Task<Status> publish_locally(Context& api, schema::MemberInfo::Reader member,
+                                  Instant deadline) {
+  Bytes command = encode_member(member, api.deps.applier.stamp());
+  auto committed = api.deps.applier.commit(std::move(command), deadline);
+  const auto applied = co_await kj::mv(committed);
+  if (!applied) co_return applied.error();
+  if (applied->failure) co_return *applied->failure;
+  co_return Status::success();
 }
 
 kj::Promise<Status> Context::publish_self(MemberRecord record) {

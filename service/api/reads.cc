@@ -378,7 +378,7 @@ rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call, Caller
   co_await std::move(reading);
 }
 
-rpc::Task<void> serve_revision_at(Context& api, RevisionAtCall call, CallerPtr caller) {
+rpc::Task<void> serve_revision_at(Context& api, Flow&, RevisionAtCall call, CallerPtr caller) {
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto awaiting = await_level(api, 2, "reading by time", deadline);
   Status status = co_await std::move(awaiting);

@@ -75,7 +75,8 @@ void merge_setting(const SettingsAnswers& answers, schema::SettingStatus::Builde
 
 }  // namespace
 
-rpc::Task<void> serve_change_setting(Context& api, ChangeSettingCall call, CallerPtr caller) {
+rpc::Task<void> serve_change_setting(Context& api, Flow&, ChangeSettingCall call,
+                                     CallerPtr caller) {
   const auto params = call.getParams();
   const Instant deadline = api.deadline(params.getDeadlineMs());
   // Also without access control, unlike other administration: this changes every client's limits.
@@ -95,7 +96,8 @@ rpc::Task<void> serve_change_setting(Context& api, ChangeSettingCall call, Calle
   auto awaiting = await_level(api, kSettingsLevel, "a setting of the cluster", deadline);
   Status status = co_await std::move(awaiting);
   if (status.ok()) {
-    auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), local, remote);
+    auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), std::ref(local),
+                                            std::ref(remote));
     status = co_await std::move(done);
   }
   if (audited) audited->finish(status);
@@ -110,7 +112,7 @@ rpc::Task<void> serve_change_setting(Context& api, ChangeSettingCall call, Calle
                                  printable(view(made.getValue())))});
 }
 
-rpc::Task<void> serve_settings(Context& api, SettingsCall call, CallerPtr caller) {
+rpc::Task<void> serve_settings(Context& api, Flow&, SettingsCall call, CallerPtr caller) {
   if (caller->kind == Caller::Kind::kMember) co_return answer_own_settings(api, call);
   const std::uint32_t wanted_ms = call.getParams().getDeadlineMs();
   const milliseconds timeout(wanted_ms == 0 ? kSettingsTimeoutMs

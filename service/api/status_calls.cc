@@ -1,20 +1,35 @@
-// The Cluster service: member list, status and health.
+// The Cluster service: member list, status, health and events. Each reports this member's own view,
+// or that of the members in reach, and responds even without a leader.
+#include <algorithm>
 #include <cstdint>
 #include <string>
 #include <utility>
 #include <vector>
 
 #include "service/api/ask_members.h"
-#include "service/api/calls.h"
+#include "service/api/service.h"
 #include "service/api/target_configuration.h"
 
 namespace coord::service {
 
 namespace {
 
-constexpr std::uint32_t kStatusOfTimeoutMs = 1000;
+using MembersCall =
+    capnp::CallContext<schema::Cluster::MembersParams, schema::Cluster::MembersResults>;
+using StatusCall =
+    capnp::CallContext<schema::Cluster::StatusParams, schema::Cluster::StatusResults>;
+using StatusOfCall =
+    capnp::CallContext<schema::Cluster::StatusOfParams, schema::Cluster::StatusOfResults>;
+using HealthCall =
+    capnp::CallContext<schema::Cluster::HealthParams, schema::Cluster::HealthResults>;
+using EventsCall =
+    capnp::CallContext<schema::Cluster::EventsParams, schema::Cluster::EventsResults>;
 
-schema::Role encode(raft::RoleName role) {
+constexpr std::uint32_t kStatusOfTimeoutMs = 1000;
+constexpr std::uint32_t kEventsByDefault = 100;
+constexpr std::uint32_t kEventsPerCallMax = 1000;
+
+schema::Role encode_raft_role(raft::RoleName role) {
   switch (role) {
     case raft::RoleName::kFollower:
       return schema::Role::FOLLOWER;
@@ -41,7 +56,7 @@ void encode_member(const Context& api, const raft::Configuration& configuration,
 
 void encode_consensus(const raft::CoreStatus& core, schema::MemberStatus::Builder out) {
   const bool learner = is_learner(core.configuration, core.self);
-  out.setRole(learner ? schema::Role::LEARNER : encode(core.role));
+  out.setRole(learner ? schema::Role::LEARNER : encode_raft_role(core.role));
   out.setTerm(core.term.value());
   out.setLeader(core.leader.value());
   out.setCommitIndex(core.commit.value());
@@ -95,9 +110,7 @@ void hide_quotas(const Context& api, const Caller& caller, schema::MemberStatus:
   for (unsigned i = 0; i < list.size(); ++i) list.setWithCaveats(i, shown[i]);
 }
 
-}  // namespace
-
-void serve_members(Context& api, MembersCall call) {
+void serve_members(Context& api, Flow&, MembersCall call, CallerPtr) {
   const auto configuration = api.deps.node.status().configuration;
   const auto ids = configuration.members();
   auto out = call.getResults();
@@ -112,6 +125,106 @@ void serve_members(Context& api, MembersCall call) {
   out.setLeader(api.deps.node.leader().value());
   auto list = out.initMembers(static_cast<unsigned>(ids.size()));
   for (unsigned i = 0; i < ids.size(); ++i) encode_member(api, configuration, ids[i], list[i]);
+}
+
+void serve_status(Context& api, Flow&, StatusCall call, CallerPtr caller) {
+  auto out = call.getResults();
+  api.fill(out.initHeader());
+  encode_status(api, out.initStatus());
+  hide_quotas(api, *caller, out.getStatus());
+}
+
+rpc::Task<void> serve_status_of(Context& api, Flow&, StatusOfCall call, CallerPtr caller) {
+  const MemberId member(call.getParams().getMember());
+  const std::uint32_t timeout_ms = call.getParams().getDeadlineMs();
+  const Instant deadline = api.deadline(timeout_ms == 0 ? kStatusOfTimeoutMs : timeout_ms);
+  auto asking = ask_member<schema::Forward::StatusResults>(
+      api, member, deadline, [](schema::Forward::Client& peer) { return peer.statusRequest(); });
+  const auto answer = co_await kj::mv(asking);
+  if (answer.response == nullptr) co_return refuse(api, call, answer.error);
+  call.getResults().setStatus(answer.response->getStatus());
+  api.fill(call.getResults().initHeader());
+  hide_quotas(api, *caller, call.getResults().getStatus());
+}
+
+rpc::Task<void> serve_health(Context& api, Flow&, HealthCall call, CallerPtr) {
+  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
+  Status status;
+  const auto idle = api.deps.peers.why_not_serving();
+  if (idle) {
+    status = make_error(ErrorCode::kNoQuorum, "{}", *idle);
+  } else if (const Status open = api.gate.check_open(); !open.ok()) {
+    status = open;
+  } else if (call.getParams().getLinearizable()) {
+    auto barrier = api.barrier.wait(deadline);
+    status = co_await std::move(barrier);
+  } else if (api.deps.node.leader().is_zero()) {
+    status = make_error(ErrorCode::kNoQuorum, "{}", api.deps.peers.why_no_leader());
+  }
+  auto out = call.getResults();
+  api.fill(out.initHeader());
+  out.setHealthy(status.ok());
+  if (!status.ok()) out.setReason(to_text(status.error().message));
+}
+
+rpc::Task<void> serve_events(Context& api, Flow&, EventsCall call, CallerPtr caller) {
+  const auto params = call.getParams();
+  const std::uint64_t now = api.deps.clock.wall_ms();
+  const std::uint64_t since =
+      params.getAgo() ? now - std::min(now, params.getSinceMs()) : params.getSinceMs();
+  const std::size_t limit =
+      params.getLimit() == 0 ? kEventsByDefault : std::min(params.getLimit(), kEventsPerCallMax);
+  auto asking = ask_members<schema::Forward::EventsResults>(
+      api, {}, [](schema::Forward::Client& member) { return member.eventsRequest(); });
+  const auto answers = co_await kj::mv(asking);
+  std::vector<ClusterEvent> records;
+  for (const auto& answer : answers) {
+    if (!answer.response) continue;
+    for (const auto record : answer.response->getEvents()) {
+      records.push_back(decode_event(record));
+      records.back().seen_by.push_back(answer.name);
+    }
+  }
+  std::vector<ClusterEvent> events = merge_events(std::move(records));
+  // Settings name prefixes, users and hosts.
+  const bool hides_settings = !api.gate.may_administer(*caller).ok();
+  std::erase_if(events, [&](const ClusterEvent& event) {
+    return event.time_ms < since || (hides_settings && event.kind == event_kind::kSetting);
+  });
+  auto out = call.getResults();
+  api.fill(out.initHeader());
+  out.setMore(events.size() > limit);
+  auto list = out.initEvents(list_size(std::min(events.size(), limit)));
+  for (unsigned i = 0; i < list.size(); ++i) encode(events[i], list[i]);
+  encode_missing(answers, out);
+}
+
+class ClusterService final : public Service<schema::Cluster> {
+ public:
+  using Service::Service;
+  kj::Promise<void> members(MembersContext call) override {
+    return pass(call, also_for_members(user_rule("Cluster.members", kFree)), serve_members);
+  }
+  kj::Promise<void> status(StatusContext call) override {
+    return pass(call, also_for_members(user_rule("Cluster.status", kFree)), serve_status);
+  }
+  kj::Promise<void> statusOf(StatusOfContext call) override {
+    return pass(call, also_for_members(user_rule("Cluster.statusOf")), serve_status_of);
+  }
+  kj::Promise<void> events(EventsContext call) override {
+    return pass(call, also_for_members(user_rule("Cluster.events")), serve_events);
+  }
+  kj::Promise<void> health(HealthContext call) override {
+    CallRule rule = open_rule("Cluster.health");
+    rule.is_health_check = true;
+    return pass(call, rule, serve_health);
+  }
+};
+
+}  // namespace
+
+kj::Own<schema::Cluster::Server> cluster_service(std::shared_ptr<ApiConnection> connection) {
+  return kj::heap<ClusterService>(std::move(connection));
 }
 
 void encode_status(const Context& api, schema::MemberStatus::Builder status) {
@@ -135,46 +248,6 @@ void encode_status(const Context& api, schema::MemberStatus::Builder status) {
   encode_load(api.requests, status.initLoad());
   api.deps.process.report(status);
   encode_quotas(api.quotas(), status);
-}
-
-void serve_status(Context& api, StatusCall call, const Caller& caller) {
-  auto out = call.getResults();
-  api.fill(out.initHeader());
-  encode_status(api, out.initStatus());
-  hide_quotas(api, caller, out.getStatus());
-}
-
-rpc::Task<void> serve_status_of(Context& api, StatusOfCall call, CallerPtr caller) {
-  const MemberId member(call.getParams().getMember());
-  const std::uint32_t timeout_ms = call.getParams().getDeadlineMs();
-  const Instant deadline = api.deadline(timeout_ms == 0 ? kStatusOfTimeoutMs : timeout_ms);
-  auto asking = ask_member<schema::Forward::StatusResults>(
-      api, member, deadline, [](schema::Forward::Client& peer) { return peer.statusRequest(); });
-  const auto answer = co_await kj::mv(asking);
-  if (answer.response == nullptr) co_return refuse(api, call, answer.error);
-  call.getResults().setStatus(answer.response->getStatus());
-  api.fill(call.getResults().initHeader());
-  hide_quotas(api, *caller, call.getResults().getStatus());
-}
-
-rpc::Task<void> serve_health(Context& api, HealthCall call) {
-  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  Status status;
-  const auto idle = api.deps.peers.why_not_serving();
-  if (idle) {
-    status = make_error(ErrorCode::kNoQuorum, "{}", *idle);
-  } else if (const Status open = api.gate.check_open(); !open.ok()) {
-    status = open;
-  } else if (call.getParams().getLinearizable()) {
-    auto barrier = api.barrier.wait(deadline);
-    status = co_await std::move(barrier);
-  } else if (api.deps.node.leader().is_zero()) {
-    status = make_error(ErrorCode::kNoQuorum, "{}", api.deps.peers.why_no_leader());
-  }
-  auto out = call.getResults();
-  api.fill(out.initHeader());
-  out.setHealthy(status.ok());
-  if (!status.ok()) out.setReason(to_text(status.error().message));
 }
 
 }  // namespace coord::service

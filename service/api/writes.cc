@@ -724,7 +724,7 @@ rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, CallerPtr 
   auto remote = [&](schema::Forward::Client leader) {
     return forward_write(api, flow, request, kj::mv(leader), deadline);
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, std::ref(local), std::ref(remote));
   const Status status = co_await std::move(done);
   if (status.ok()) co_return;
   if (is_failure_to_commit(status.error().code)) api.requests.count_failed_writes(own_writes);

@@ -26,11 +26,11 @@ class Forwarder final {
   Forwarder(LeaderTracker& leader, Clock clock, std::function<Error()> not_leader)
       : leader_(leader), clock_(std::move(clock)), not_leader_(std::move(not_leader)) {}
 
-  // `local()` and `remote(service)` return Task<Status>, and live in the caller's frame. An attempt
-  // that fails with kNotLeader and had no effect is retried until the deadline.
-  template <class Local, class Remote>
-  rpc::Task<Status> run_on_leader(Instant deadline, Forwarding forwarding, Local& local,
-                                  Remote& remote) {
+  // An attempt that fails with kNotLeader and had no effect is retried until the deadline.
+  // Passing `local` and `remote` by std::ref saves their allocation.
+  rpc::Task<Status> run_on_leader(
+      Instant deadline, Forwarding forwarding, std::function<rpc::Task<Status>()> local,
+      std::function<rpc::Task<Status>(schema::Forward::Client)> remote) {
     Backoff backoff(kBackoffMin, kBackoffMax);
     for (;;) {
       Status status;

@@ -160,7 +160,7 @@ rpc::Task<void> serve_activity(Context& api, Flow& flow, ActivityCall call, Call
   api.fill(call.getResults().initHeader());
 }
 
-rpc::Task<void> serve_close(Context& api, CloseCall call, CallerPtr caller) {
+rpc::Task<void> serve_close(Context& api, Flow&, CloseCall call, CallerPtr caller) {
   auto closing = close_activity(api, call, caller);
   const Status status = co_await std::move(closing);
   if (!status.ok()) co_return refuse(api, call, status.error());

@@ -65,7 +65,7 @@ struct Setting {
   // The default, as a user would write it. Empty if it depends on other settings; `default_help`
   // then describes it.
   std::string default_value = {};
-  std::string default_help = {};
+  std::string default_help = "none";
   // The range of a numeric setting.
   std::uint64_t min = 0;
   std::uint64_t max = 0;

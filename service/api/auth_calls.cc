@@ -116,8 +116,7 @@ std::size_t answer_users(const Context& api, UsersCall& call) {
   const auto page = params.hasOnly()
                         ? AccountPage<UserRecord>{.items = {*access.user(view(params.getOnly()))}}
                         : access.users(view(params.getAfter()));
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setMore(page.more);
   auto list = out.initUsers(list_size(page.items.size()));
   for (unsigned i = 0; i < list.size(); ++i) {
@@ -141,8 +140,7 @@ std::size_t answer_roles(const Context& api, RolesCall& call) {
   const auto page = params.hasOnly()
                         ? AccountPage<RoleRecord>{.items = {*access.role(view(params.getOnly()))}}
                         : access.roles(view(params.getAfter()));
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setMore(page.more);
   auto list = out.initRoles(list_size(page.items.size()));
   for (unsigned i = 0; i < list.size(); ++i) encode_role(page.items[i], list[i]);
@@ -165,8 +163,7 @@ rpc::Task<void> list_accounts(Context& api, Flow& flow, Call call, CallerPtr cal
 }
 
 void serve_auth_status(Context& api, Flow&, AuthStatusCall call, CallerPtr caller) {
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   encode_login(api, *caller, out.initLogin());
   if (!call.getParams().getWithRoles() || out.getLogin().getUser().size() == 0) return;
   const AccessControl& access = api.deps.state.access();
@@ -187,8 +184,7 @@ rpc::Task<void> serve_auth_renew(Context& api, Flow&, AuthRenewCall call, Caller
     status = committed.status;
   }
   if (!status.ok()) co_return refuse(api, call, status.error());
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   encode_login(api, *caller, out.initLogin());
 }
 
@@ -254,8 +250,7 @@ rpc::Task<void> serve_auth_change(Context& api, AuthChangeCall call, CallerPtr c
     committed.status = ensured.status;
     if (!ensured.index.is_zero()) committed.unconfirmed = ensured.unconfirmed;
   }
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   service::encode(committed.unconfirmed,
                   out.initUnconfirmed(list_size(committed.unconfirmed.size())));
   if (!committed.status.ok()) api.fail(committed.status.error(), out.initFailure());

@@ -7,6 +7,7 @@
 #include <capnp/capability.h>
 
 #include <cstddef>
+#include <functional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -125,18 +126,23 @@ inline Forwarding forwarding_for(const Caller& caller) {
   return caller.kind == Caller::Kind::kClient ? Forwarding::kAllowed : Forwarding::kRefused;
 }
 
+// Returns the call's results, with their header filled in.
+template <class Call>
+auto respond(const Context& api, Call& call) {
+  auto out = call.getResults();
+  api.fill(out.initHeader());
+  return out;
+}
+
 // Responds to any call with a header and a failure.
 template <class Call>
 void refuse(const Context& api, Call& call, const Error& error) {
-  auto out = call.getResults();
-  api.fill(out.initHeader());
-  api.fail(error, out.initFailure());
+  api.fail(error, respond(api, call).initFailure());
 }
 
-// Waits for the read barrier, then runs a read in slices. `read()` returns a Scheduler::Slice.
-template <class Read>
-rpc::Task<Status> read_linearizably(Context& api, Flow& flow, Instant deadline, Lane lane,
-                                    Read read) {
+// Waits for the read barrier, then runs a read in slices.
+inline rpc::Task<Status> read_linearizably(Context& api, Flow& flow, Instant deadline, Lane lane,
+                                           std::function<Scheduler::Slice()> read) {
   auto barrier = api.barrier.wait(deadline);
   const Status status = co_await std::move(barrier);
   if (!status.ok()) co_return status;
@@ -151,11 +157,12 @@ rpc::Task<void> read_if_allowed(Context& api, Flow& flow, Call call, const Calle
                                 std::string_view method, Instant deadline, Lane lane, May may,
                                 Read read) {
   Status allowed;
-  auto reading = read_linearizably(api, flow, deadline, lane, [&] {
+  auto slice = [&] {
     allowed = api.gate.authenticate(caller);
     if (allowed.ok()) allowed = may();
     return allowed.ok() ? read() : Scheduler::Slice{.records = 1};
-  });
+  };
+  auto reading = read_linearizably(api, flow, deadline, lane, std::ref(slice));
   Status status = co_await std::move(reading);
   if (status.ok()) status = api.gate.record(caller, method, allowed);
   if (!status.ok()) refuse(api, call, status.error());

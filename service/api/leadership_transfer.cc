@@ -96,8 +96,7 @@ rpc::Task<Status> transfer_locally(Context& api, LeadershipTransferCall call, In
   auto transferring = transfer_leadership(api, wanted, deadline);
   const auto leader = co_await std::move(transferring);
   if (!leader) co_return leader.error();
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setLeader(leader->value());
   co_return Status::success();
 }

@@ -38,8 +38,7 @@ rpc::Task<Status> renew_locally(Context& api, RenewCall call, std::vector<LeaseI
   auto renewing = api.leases.renew(leases, pace);
   const auto renewed = co_await kj::mv(renewing);
   if (!renewed) co_return renewed.error();
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   auto results = out.initResults(static_cast<unsigned>(renewed->size()));
   for (unsigned i = 0; i < renewed->size(); ++i) {
     const LeaseKeeper::Renewal& renewal = (*renewed)[i];
@@ -98,8 +97,7 @@ Result<std::size_t> answer_get(Context& api, LeaseGetCall& call, const std::stri
   if (!left) return left.error();
   const KeyPage page = read_keys(api.deps.state, call.getParams(), after);
   const auto& keys = page.keys;
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setMore(page.more);
   encode(*lease, *left, out.initInfo());
   auto list = out.initKeys(static_cast<unsigned>(keys.size()));
@@ -157,8 +155,7 @@ rpc::Task<Status> list_locally(Context& api, Flow& flow, LeaseListCall call, Ins
   const Status status = co_await std::move(reading);
   if (!status.ok()) co_return status;
   if (!page.status.ok()) co_return page.status;
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setMore(page.more);
   auto list = out.initLeases(static_cast<unsigned>(page.leases.size()));
   for (unsigned i = 0; i < list.size(); ++i)

@@ -53,8 +53,7 @@ std::size_t answer_show(const Context& api, LockShowCall& call) {
                       "the election {} has no leader until the delay of the last one is over",
                       name.name));
   } else {
-    auto out = call.getResults();
-    api.fill(out.initHeader());
+    auto out = respond(api, call);
     encode(*lock, state, out.initInfo());
   }
   return 2 * entries_of(*lock);
@@ -76,8 +75,7 @@ std::size_t answer_list(const Context& api, LockListCall& call) {
     value_bytes += next.front().value.size();
     locks.push_back(std::move(next.front()));
   }
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setMore(more);
   if (more) out.setCursor(to_data(locks.back().name.name));
   std::erase_if(locks, is_leaderless);
@@ -116,8 +114,7 @@ rpc::Task<void> serve_lock_await(Context& api, Flow&, LockAwaitCall call, Caller
   if (!standing) co_return refuse(api, call, standing.error());
   status = check_await(api, *caller, params);
   if (!status.ok()) co_return refuse(api, call, status.error());
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   encode(*standing, out.initResult());
   if (!std::holds_alternative<Queued>(*standing)) co_return;
   auto blockers = api.deps.state.lock_blockers({.names = {name}, .lease = lease});

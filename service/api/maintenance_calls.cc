@@ -39,8 +39,7 @@ rpc::Task<Status> compact_locally(Context& api, CompactCall call, Instant deadli
   auto compacting = api.compactor.compact(compact_to, deadline);
   const Status status = co_await kj::mv(compacting);
   if (!status.ok()) co_return status;
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setCompactRevision(api.deps.state.compacted().value());
   co_return Status::success();
 }
@@ -60,8 +59,7 @@ void answer_alarms(const Context& api, AlarmsCall& call, const std::vector<Alarm
       item.setKind(encode(alarm.kind));
     }
   };
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   list(before, [&](unsigned size) { return out.initBefore(size); });
   list(after, [&](unsigned size) { return out.initAfter(size); });
 }
@@ -222,8 +220,7 @@ void serve_log_level(Context& api, Flow&, LogLevelCall call, CallerPtr) {
   const auto wanted = call.getParams().getLevel();
   const Result<std::string> level = api.deps.process.log_level({wanted.cStr(), wanted.size()});
   if (!level) return refuse(api, call, level.error());
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setLevel(to_text(*level));
 }
 
@@ -259,8 +256,7 @@ rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller
         "any other server starts from it with ACCESS CONTROL OFF",
         caller->user));
   }
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setSnapshot(kj::heap<SnapshotDownload>(api, caller, format));
 }
 

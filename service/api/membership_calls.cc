@@ -30,8 +30,7 @@ rpc::Task<Status> probe_locally(Context& api, ProbeCall call, Instant) {
   auto asking = probe(api, address);
   const auto found = co_await std::move(asking);
   if (!found) co_return found.error();
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   auto identity = out.initIdentity();
   identity.setCluster(found->cluster.value());
   identity.setId(found->member.value());
@@ -46,8 +45,7 @@ rpc::Task<Status> change_locally(Context& api, ChangeCall call, Instant deadline
   auto changing = change_members(api, call.getParams().getChange(), deadline);
   const auto changed = co_await std::move(changing);
   if (!changed) co_return changed.error();
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setMember(changed->member.value());
   out.setMade(changed->made);
   co_return Status::success();
@@ -122,8 +120,7 @@ rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant dead
   if (!confirmed.ok()) co_return confirmed.error();
   const raft::CoreStatus core = api.deps.node.status();
   if (core.role != raft::RoleName::kLeader) co_return api.not_leader();
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setLastIndex(core.last.index.value());
   const auto ids = core.configuration.members();
   auto list = out.initMembers(static_cast<unsigned>(ids.size()));

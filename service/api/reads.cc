@@ -319,8 +319,7 @@ std::size_t answer_history(const Context& api, HistoryCall& call) {
     refuse(api, call, found.error());
     return 1;
   }
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   auto versions = out.initVersions(static_cast<unsigned>(found->items.size()));
   for (unsigned i = 0; i < versions.size(); ++i) encode(found->items[i], versions[i]);
   out.setCursor(to_data(found->cursor));
@@ -395,8 +394,7 @@ rpc::Task<void> serve_revision_at(Context& api, Flow&, RevisionAtCall call, Call
   }
   const auto found = api.deps.state.revision_at(time_ms);
   if (!found) co_return refuse(api, call, found.error());
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setRevision(found->value());
 }
 

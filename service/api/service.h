@@ -7,6 +7,9 @@
 // Loop thread.
 #pragma once
 
+#include <capnp/dynamic.h>
+
+#include <cstdint>
 #include <memory>
 #include <optional>
 #include <string_view>
@@ -83,8 +86,7 @@ class TypedCall final : public AnyCall {
   std::optional<schema::Failure::Builder> init_failure(
       [[maybe_unused]] const Context& api) override {
     if constexpr (requires(Call call) { call.getResults().initFailure(); }) {
-      api.fill(call_.getResults().initHeader());
-      return call_.getResults().initFailure();
+      return respond(api, call_).initFailure();
     }
     return std::nullopt;
   }

@@ -36,8 +36,7 @@ rpc::Task<Status> change_setting_locally(Context& api, ChangeSettingCall call, I
   if (applied->failure) co_return *applied->failure;
   auto finding = find_unconfirmed(api);
   const std::vector<std::string> unconfirmed = co_await std::move(finding);
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setName(to_text(change->name));
   if (change->value) out.setValue(to_text(*change->value));
   service::encode(unconfirmed, out.initUnconfirmed(list_size(unconfirmed.size())));
@@ -121,8 +120,7 @@ rpc::Task<void> serve_settings(Context& api, Flow&, SettingsCall call, CallerPtr
       api, {.timeout = timeout},
       [](schema::Forward::Client& member) { return member.settingsRequest(); });
   const SettingsAnswers answers = co_await kj::mv(asking);
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   encode_missing(answers, out);
   api.deps.process.list_settings(out);
   for (auto setting : out.getSettings()) {

@@ -113,8 +113,7 @@ void hide_quotas(const Context& api, const Caller& caller, schema::MemberStatus:
 void serve_members(Context& api, Flow&, MembersCall call, CallerPtr) {
   const auto configuration = api.deps.node.status().configuration;
   const auto ids = configuration.members();
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   if (ids.empty()) {
     // Clients call this first. They must not mistake a server that has not joined for a member.
     const auto idle = api.deps.peers.why_not_serving();
@@ -128,8 +127,7 @@ void serve_members(Context& api, Flow&, MembersCall call, CallerPtr) {
 }
 
 void serve_status(Context& api, Flow&, StatusCall call, CallerPtr caller) {
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   encode_status(api, out.initStatus());
   hide_quotas(api, *caller, out.getStatus());
 }
@@ -161,8 +159,7 @@ rpc::Task<void> serve_health(Context& api, Flow&, HealthCall call, CallerPtr) {
   } else if (api.deps.node.leader().is_zero()) {
     status = make_error(ErrorCode::kNoQuorum, "{}", api.deps.peers.why_no_leader());
   }
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setHealthy(status.ok());
   if (!status.ok()) out.setReason(to_text(status.error().message));
 }
@@ -191,8 +188,7 @@ rpc::Task<void> serve_events(Context& api, Flow&, EventsCall call, CallerPtr cal
   std::erase_if(events, [&](const ClusterEvent& event) {
     return event.time_ms < since || (hides_settings && event.kind == event_kind::kSetting);
   });
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setMore(events.size() > limit);
   auto list = out.initEvents(list_size(std::min(events.size(), limit)));
   for (unsigned i = 0; i < list.size(); ++i) encode(events[i], list[i]);

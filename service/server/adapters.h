@@ -18,7 +18,7 @@
 namespace coord::service {
 
 // Also notifies the server's own components.
-class Observers final : public ServiceObserver {
+class Observers : public ServiceObserver {
  public:
   void attach(Context& api, LocalMembership& place, KeyCounter& keys) {
     ServiceObserver::attach(api);

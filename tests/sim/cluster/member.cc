@@ -29,50 +29,32 @@ raft::Configuration configuration_of(const service::State& state,
 }
 
 // Records applied changes in the Truth, then forwards them.
-class TruthRecorder final : public service::StateObserver {
+class TruthRecorder final : public service::Observers {
  public:
-  TruthRecorder(Simulation& simulation, std::function<Truth&()> truth, std::uint64_t member,
-                service::StateObserver& next)
-      : simulation_(simulation), truth_(std::move(truth)), member_(member), next_(next) {}
+  TruthRecorder(Simulation& simulation, std::function<Truth&()> truth, std::uint64_t member)
+      : simulation_(simulation), truth_(std::move(truth)), member_(member) {}
 
   void on_changes(Revision revision, std::span<const service::Change> changes) override {
     truth_().applied(member_, revision, changes);
-    next_.on_changes(revision, changes);
+    Observers::on_changes(revision, changes);
   }
-  void on_node_events(Revision revision, std::span<const service::NodeEvent> events) override {
-    next_.on_node_events(revision, events);
-  }
-  void on_session_attached(LeaseId session, Sequence first) override {
-    next_.on_session_attached(session, first);
-  }
-  void on_lease_granted(LeaseId lease, milliseconds ttl) override {
-    next_.on_lease_granted(lease, ttl);
-  }
-  void on_lease_renewed(LeaseId lease) override { next_.on_lease_renewed(lease); }
   void on_lease_ended(LeaseId lease) override {
     truth_().lease_ended(lease);
-    next_.on_lease_ended(lease);
-  }
-  void on_lock_changed(const service::LockName& name, LeaseId lease) override {
-    next_.on_lock_changed(name, lease);
-  }
-  void on_member_published(const service::MemberRecord& member) override {
-    next_.on_member_published(member);
+    Observers::on_lease_ended(lease);
   }
   void on_compacted(Revision oldest_kept) override {
     truth_().compacted = std::max(truth_().compacted, oldest_kept);
-    next_.on_compacted(oldest_kept);
+    Observers::on_compacted(oldest_kept);
   }
   void on_reloaded() override {
     simulation_.reached(Situation::kClusterSnapshot);
-    next_.on_reloaded();
+    Observers::on_reloaded();
   }
 
  private:
   Simulation& simulation_;
   const std::function<Truth&()> truth_;
   const std::uint64_t member_;
-  service::StateObserver& next_;
 };
 
 }  // namespace
@@ -158,7 +140,6 @@ class Member::Running final : public Process {
   void set_clock(std::int64_t drift) { set_drift(drift); }
 
   std::optional<service::DataDirectory> data;
-  std::unique_ptr<TruthRecorder> recorder;
   std::optional<MeteredTables> tables;
   std::optional<service::Member> member;
   service::State* state = nullptr;
@@ -375,14 +356,12 @@ Result<service::MemberParts> Member::open_parts(Running& process,
       [&process](const Error& error) { process.end(error); });
   if (!store.ok()) return store.error();
   parts.store = std::move(*store);
-  parts.observers = std::make_unique<service::Observers>();
   const auto truth = [this, &process]() -> Truth& {
     return options_.truth_of ? options_.truth_of(process.member->cluster()) : truth_;
   };
-  process.recorder =
-      std::make_unique<TruthRecorder>(simulation_, truth, options_.host, *parts.observers);
+  parts.observers = std::make_unique<TruthRecorder>(simulation_, truth, options_.host);
   process.tables.emplace(*parts.store);
-  parts.state = std::make_unique<service::State>(*process.tables, *process.recorder);
+  parts.state = std::make_unique<service::State>(*process.tables, *parts.observers);
   process.state = parts.state.get();
   auto restored = raft::restore(*parts.log, parts.state->position().applied,
                                 configuration_of(*parts.state, parts.configuration),

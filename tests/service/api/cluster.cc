@@ -295,6 +295,16 @@ std::uint64_t TestMember::uptime_ms() const {
 
 // --- Requests ----------------------------------------------------------------------------------
 
+capnp::RemotePromise<schema::Kv::WriteResults> send_writes(
+    schema::Kv::Client kv, const std::vector<commands::WriteFill>& writes,
+    std::uint32_t deadline_ms) {
+  auto request = kv.writeRequest();
+  request.setDeadlineMs(deadline_ms);
+  auto list = request.initWrites(list_size(writes.size()));
+  for (unsigned i = 0; i < list.size(); ++i) writes[i](list[i]);
+  return request.send();
+}
+
 capnp::Data::Reader bytes(std::string_view text) {
   return {reinterpret_cast<const kj::byte*>(text.data()), text.size()};
 }

@@ -19,6 +19,7 @@
 #include "service/api/observer.h"
 #include "service/replica/applier.h"
 #include "tests/raft/node/fake_snapshots.h"
+#include "tests/service/state/commands.h"
 #include "tests/service/state/map_tables.h"
 
 namespace coord::service {
@@ -220,6 +221,10 @@ class TestCluster {
   std::map<MemberId, kj::Own<Cut>> cuts_;
   std::vector<std::unique_ptr<TestMember>> members_;
 };
+
+capnp::RemotePromise<schema::Kv::WriteResults> send_writes(
+    schema::Kv::Client kv, const std::vector<commands::WriteFill>& writes,
+    std::uint32_t deadline_ms = 0);
 
 // Helpers for building requests.
 capnp::Data::Reader bytes(std::string_view text);

@@ -481,9 +481,8 @@ class CompactedCluster : public testing::Test {
  protected:
   void write(int writes) {
     for (int i = 0; i < writes; ++i) {
-      auto request = cluster_.leader().kv().writeRequest();
-      fill_put(request.initWrites(1)[0], "k", "v" + std::to_string(i));
-      cluster_.wait(request.send());
+      cluster_.wait(
+          send_writes(cluster_.leader().kv(), {commands::put("k", "v" + std::to_string(i))}));
     }
   }
   auto compact(TestMember& member, std::uint64_t revision) {

@@ -10,9 +10,7 @@ TEST(Drain, WaitsForAForwardedWrite_AndHandsOver) {
   TestCluster cluster(3);
   TestMember& leader = cluster.leader();
   for (std::size_t i = 1; i <= 3; ++i) cluster.member(i).log().held = true;
-  auto request = cluster.follower().kv().writeRequest();
-  fill_put(request.initWrites(1)[0], "k", "v");
-  auto writing = request.send();
+  auto writing = send_writes(cluster.follower().kv(), {commands::put("k", "v")});
   cluster.run(milliseconds(5));
   auto draining = leader.api().drain.begin(Drain::Until::kStop);
   cluster.run(milliseconds(100));
@@ -45,9 +43,7 @@ TEST(Drain, DrainedMember_WithTheLongestLog_IsElectedAndHandsOver) {
   TestMember& other = cluster.member(6 - leader.id().value() - drained.id().value());
   cluster.wait(drained.api().drain.begin(Drain::Until::kUndone));
   cluster.isolate(other.id());
-  auto request = leader.kv().writeRequest();
-  fill_put(request.initWrites(1)[0], "k", "v");
-  cluster.wait(request.send());
+  cluster.wait(send_writes(leader.kv(), {commands::put("k", "v")}));
   cluster.heal();
   cluster.isolate(leader.id());
   cluster.run(milliseconds(1500));

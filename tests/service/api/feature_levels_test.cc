@@ -14,9 +14,7 @@ using testing::HasSubstr;
 class Levels : public testing::Test {
  protected:
   auto write(TestMember& member) {
-    auto request = member.kv().writeRequest();
-    fill_put(request.initWrites(1)[0], "k", "v");
-    return cluster_.wait(request.send());
+    return cluster_.wait(send_writes(member.kv(), {commands::put("k", "v")}));
   }
   std::uint64_t revision_of_a_write(TestMember& member) {
     return write(member).getResults()[0].getRevision();

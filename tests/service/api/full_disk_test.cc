@@ -27,9 +27,7 @@ class FullDisk : public testing::Test {
 
   template <class Fill>
   Code code_of(Fill fill) {
-    auto request = cluster_.leader().kv().writeRequest();
-    fill(request.initWrites(1)[0]);
-    const auto response = cluster_.wait(request.send());
+    const auto response = cluster_.wait(send_writes(cluster_.leader().kv(), {fill}));
     EXPECT_FALSE(response.hasFailure()) << response.getFailure().getMessage().cStr();
     const auto result = response.getResults()[0];
     if (!result.isFailure()) return kDone;

@@ -18,10 +18,7 @@ using schema::WriteResult;
 
 auto put(schema::Kv::Client kv, std::string_view key, std::string_view value,
          std::uint32_t deadline_ms = 0) {
-  auto request = kv.writeRequest();
-  request.setDeadlineMs(deadline_ms);
-  fill_put(request.initWrites(1)[0], key, value);
-  return request.send();
+  return send_writes(kv, {commands::put(std::string(key), std::string(value))}, deadline_ms);
 }
 
 enum class Ask { kLinearizable, kLocal };
@@ -114,11 +111,20 @@ TEST(Follower, Write_IsForwarded) {
 
 TEST(Follower, ForwardedWrite_IsNotForwardedAgain) {
   TestCluster cluster(3);
-  auto request = cluster.follower().forward().writeRequest();
-  fill_put(request.initWrites(1)[0], "a", "1");
-  const auto response = cluster.wait(request.send());
+  const auto response =
+      cluster.wait(send_writes(cluster.follower().forward(), {commands::put("a", "1")}));
   EXPECT_EQ(code_of(response.getFailure()), ErrorCode::kNotLeader);
   EXPECT_EQ(response.getFailure().getOutcome(), schema::Outcome::NOT_APPLIED);
+}
+
+TEST(PeerService, RefusesTheMethodsThatAreOnlyForClients) {
+  TestCluster cluster(1);
+  auto peer = cluster.leader().forward();
+  EXPECT_THROW(cluster.wait(peer.historyRequest().send()), kj::Exception);
+  EXPECT_THROW(cluster.wait(peer.listKeysRequest().send()), kj::Exception);
+  EXPECT_THROW(cluster.wait(peer.revisionAtRequest().send()), kj::Exception);
+  EXPECT_THROW(cluster.wait(peer.snapshotRequest().send()), kj::Exception);
+  EXPECT_THROW(cluster.wait(peer.logLevelRequest().send()), kj::Exception);
 }
 
 TEST(Follower, Outcome_IsUnknown_WhenTheLeaderIsLostDuringAWrite) {

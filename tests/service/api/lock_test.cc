@@ -12,21 +12,16 @@ namespace {
 class Locks : public testing::Test {
  protected:
   void grant(std::uint64_t lease, std::uint64_t ttl_ms = 60'000) {
-    auto request = cluster_.leader().kv().writeRequest();
-    fill_grant(request.initWrites(1)[0], lease, ttl_ms);
-    cluster_.wait(request.send());
+    cluster_.wait(
+        send_writes(cluster_.leader().kv(), {commands::grant(lease, {.ttl_ms = ttl_ms})}));
   }
   void acquire(std::uint64_t lease) {
-    auto request = cluster_.leader().kv().writeRequest();
-    fill_acquire(request.initWrites(1)[0], "l", lease, true);
-    cluster_.wait(request.send());
+    cluster_.wait(
+        send_writes(cluster_.leader().kv(), {commands::acquire(commands::lock("l"), lease)}));
   }
   void release(std::uint64_t lease) {
-    auto request = cluster_.leader().kv().writeRequest();
-    auto release = request.initWrites(1)[0].initLockRelease();
-    release.initLock().setName(bytes("l"));
-    release.setLease(lease);
-    cluster_.wait(request.send());
+    cluster_.wait(
+        send_writes(cluster_.leader().kv(), {commands::release(commands::lock("l"), lease)}));
   }
   auto await(TestMember& member, std::uint64_t lease, std::uint32_t deadline_ms = 10'000) {
     auto request = member.lock().awaitRequest();
@@ -37,9 +32,7 @@ class Locks : public testing::Test {
   }
 
   auto write(const commands::WriteFill& fill) {
-    auto request = cluster_.follower().kv().writeRequest();
-    fill(request.initWrites(1)[0]);
-    return cluster_.wait(request.send());
+    return cluster_.wait(send_writes(cluster_.follower().kv(), {fill}));
   }
   std::uint64_t lost_at(std::uint64_t lease) {
     auto request = cluster_.follower().lease().renewRequest();
@@ -94,9 +87,7 @@ TEST_F(Locks, Waiter_IsAnswered_WhenItLeavesTheQueue) {
   for (const std::uint64_t lease : {1u, 2u}) acquire(lease);
   auto waiting = await(cluster_.follower(), 2);
   cluster_.run(milliseconds(5));
-  auto request = cluster_.leader().kv().writeRequest();
-  request.initWrites(1)[0].setLeaseRevoke(2);
-  cluster_.wait(request.send());
+  cluster_.wait(send_writes(cluster_.leader().kv(), {commands::revoke(2)}));
   EXPECT_TRUE(cluster_.wait(kj::mv(waiting)).getResult().isAbsent());
   EXPECT_TRUE(cluster_.wait(await(cluster_.leader(), 99)).getResult().isAbsent());
 }
@@ -230,9 +221,7 @@ TEST(LockRights, WaitingSet_RevealsNothingOfANameThatItsUserMayNotSee) {
       c::in_session(2, 1, c::with_terms({.others = {"secret"}}, c::acquire(c::lock("app/l"), 2)));
   ASSERT_EQ(worker.write(set), "ok");
   secured.enable();
-  auto retry = worker.services().getKv().writeRequest();
-  set(retry.initWrites(1)[0]);
-  const auto retried = secured.cluster.wait(retry.send());
+  const auto retried = secured.cluster.wait(send_writes(worker.services().getKv(), {set}));
   ASSERT_TRUE(retried.getResults()[0].isLockAcquire());
   EXPECT_EQ(retried.getResults()[0].getBlockedBy().size(), 0u);
   auto await = worker.services().getLock().awaitRequest();

@@ -78,9 +78,7 @@ class MembershipCalls : public testing::Test {
     return names;
   }
   auto put(TestMember& at, std::string_view key) {
-    auto request = at.kv().writeRequest();
-    fill_put(request.initWrites(1)[0], key, "x");
-    return request.send();
+    return send_writes(at.kv(), {commands::put(std::string(key), "x")});
   }
   auto transfer(TestMember& at, MemberId target, MemberId from = {}) {
     auto request = at.membership().transferRequest();
@@ -232,9 +230,7 @@ TEST_F(MembershipCalls, FailedTransfer_KeepsTheLeader_AndWritesResume) {
   const Instant begun = cluster_.now();
   auto at_leader = put(leader, "a");
   auto forwarded = put(other, "b");
-  auto grant = leader.kv().writeRequest();
-  fill_grant(grant.initWrites(1)[0], 7, 10'000);
-  auto granted = grant.send();
+  auto granted = send_writes(leader.kv(), {commands::grant(7, {.ttl_ms = 10'000})});
   cluster_.run(milliseconds(200));
   EXPECT_FALSE(at_leader.poll(cluster_.scope())) << "it waits";
   const auto answer = cluster_.wait(kj::mv(transferring));
@@ -299,10 +295,8 @@ TEST_F(MembershipCalls, LargeWrites_SurviveRetries_DuringAFailedTransfer) {
   ClientConnection to_other(cluster_, other);
   const std::string value(900 * limits::kKiB, 'v');
   const auto put_large = [&](ClientConnection& connection, std::string_view key) {
-    auto request = connection.kv().writeRequest();
-    request.setDeadlineMs(20'000);
-    fill_put(request.initWrites(1)[0], key, value);
-    return request.send();
+    return send_writes(connection.kv(), {commands::put(std::string(key), std::string(value))},
+                       20'000);
   };
   auto transferring = transfer(leader, target.id());
   cluster_.step();
@@ -436,9 +430,9 @@ TEST_F(MembershipCalls, RepeatedTransfer_IsANoOp_OnceLeadershipHasMoved) {
 TEST_F(MembershipCalls, Renewal_IsAcknowledged_DuringALeadershipTransfer) {
   TestMember& leader = cluster_.leader();
   TestMember& follower = cluster_.follower();
-  auto grant = leader.kv().writeRequest();
-  fill_grant(grant.initWrites(1)[0], 7, 10'000);
-  EXPECT_EQ(error_of(cluster_.wait(grant.send())), "");
+  EXPECT_EQ(
+      error_of(cluster_.wait(send_writes(leader.kv(), {commands::grant(7, {.ttl_ms = 10'000})}))),
+      "");
   auto transferring = transfer(leader, follower.id());
   cluster_.step();
   std::vector<kj::Promise<std::string>> renewals;

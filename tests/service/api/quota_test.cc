@@ -17,10 +17,7 @@ struct QuotaClient {
   using Codes = std::vector<std::optional<ErrorCode>>;
 
   Codes write_all(TestMember& member, const std::vector<commands::WriteFill>& writes) {
-    auto request = member.kv().writeRequest();
-    auto list = request.initWrites(static_cast<unsigned>(writes.size()));
-    for (unsigned i = 0; i < list.size(); ++i) writes[i](list[i]);
-    const auto response = cluster.wait(request.send());
+    const auto response = cluster.wait(send_writes(member.kv(), writes));
     if (response.hasFailure()) return Codes(writes.size(), keep(response.getFailure()));
     Codes codes;
     for (const auto result : response.getResults()) {

@@ -7,10 +7,7 @@ namespace coord::service {
 namespace {
 
 auto put(schema::Kv::Client kv, std::string_view key, std::uint32_t deadline_ms = 10'000) {
-  auto request = kv.writeRequest();
-  fill_put(request.initWrites(1)[0], key, "1");
-  request.setDeadlineMs(deadline_ms);
-  return request.send();
+  return send_writes(kv, {commands::put(std::string(key), "1")}, deadline_ms);
 }
 
 // A member that falls behind the others.
@@ -67,9 +64,7 @@ TEST_F(Reloaded, ReadOfARevisionInTheSnapshot_IsAnswered) {
 
 TEST_F(Reloaded, LockWaiters_AreRechecked) {
   const auto write = [&](auto&& fill) {
-    auto request = cluster_.leader().kv().writeRequest();
-    fill(request.initWrites(1)[0]);
-    cluster_.wait(request.send());
+    cluster_.wait(send_writes(cluster_.leader().kv(), {fill}));
   };
   const auto await = [&](std::uint64_t lease) {
     auto request = behind_->lock().awaitRequest();

@@ -134,9 +134,7 @@ TEST_F(Revocation, IsolatedMember_RefusesLocalReadsAndWatches_AfterFiveSeconds) 
   follower_.lags = true;
   cluster_.heal();
   while (follower_.node().leader().is_zero()) cluster_.step();
-  auto write = admin.services().getKv().writeRequest();
-  fill_put(write.initWrites(1)[0], "a", "1");
-  auto writing = write.send();
+  auto writing = send_writes(admin.services().getKv(), {commands::put("a", "1")});
   cluster_.run(milliseconds(100));
   follower_.lags = false;
   EXPECT_EQ(verdict_of_call(cluster_.wait(kj::mv(writing))), "unauthenticated");

@@ -21,25 +21,19 @@ class Scheduling : public testing::TestWithParam<unsigned> {
     return cluster_.wait(kj::mv(login)).getServices().getKv();
   }
 
-  static auto write(schema::Kv::Client kv, const std::vector<commands::WriteFill>& fills) {
-    auto request = kv.writeRequest();
-    auto writes = request.initWrites(static_cast<unsigned>(fills.size()));
-    for (unsigned i = 0; i < writes.size(); ++i) fills[i](writes[i]);
-    return request.send();
-  }
-
   void write_each(unsigned count, const std::function<commands::WriteFill(unsigned)>& make) {
     for (unsigned next = 1; next <= count;) {
       std::vector<commands::WriteFill> fills;
       while (next <= count && fills.size() < 1000) fills.push_back(make(next++));
-      ASSERT_FALSE(cluster_.wait(write(member_.kv(), fills)).hasFailure());
+      ASSERT_FALSE(cluster_.wait(send_writes(member_.kv(), fills)).hasFailure());
     }
   }
   void put_keys(unsigned count) {
     write_each(count, [](unsigned i) { return commands::put(fmt::format("key/{}", i), "v"); });
   }
   void put_large_value() {
-    cluster_.wait(write(member_.kv(), {commands::put("large", std::string(limits::kMiB, 'x'))}));
+    cluster_.wait(
+        send_writes(member_.kv(), {commands::put("large", std::string(limits::kMiB, 'x'))}));
   }
   void grant_leases(unsigned count) {
     write_each(count, [](unsigned i) { return commands::grant(i, {.ttl_ms = 600'000}); });
@@ -180,18 +174,18 @@ TEST_P(Scheduling, ExpensiveWrites_AreAppliedOneATurn_AndOnlyOtherConnectionsOve
       commands::txn({.then = {commands::op_get(commands::prefix("key/"), {.count_only = true}),
                               commands::op_increment("counted", 1)}});
   const auto counted = [](schema::Kv::Client kv) {
-    return write(kv, {commands::txn({.then = {commands::op_increment("counted", 0)}})})
+    return send_writes(kv, {commands::txn({.then = {commands::op_increment("counted", 0)}})})
         .then([](auto&& answer) {
           return answer.getResults()[0].getTxn().getResults()[0].getIncrement();
         });
   };
   for (TestMember* entry : {&member_, &cluster_.follower()}) {
     entry_ = entry;
-    cluster_.wait(write(member_.kv(), {commands::put("counted", "0")}));
+    cluster_.wait(send_writes(member_.kv(), {commands::put("counted", "0")}));
     auto busy = connect();
-    start(write(busy, std::vector(scale_, count)).ignoreResult());
+    start(send_writes(busy, std::vector(scale_, count)).ignoreResult());
     start(counted(busy).then([&](std::int64_t before) { EXPECT_GE(before, scale_); }));
-    for (int i = 0; i < 5; ++i) start(write(connect(), {count}).ignoreResult());
+    for (int i = 0; i < 5; ++i) start(send_writes(connect(), {count}).ignoreResult());
     EXPECT_LE(cluster_.wait(counted(connect())), 1);
     EXPECT_LE(finish().records, 9000u);
   }
@@ -202,7 +196,7 @@ TEST_P(Scheduling, ExpensiveWriteThatWasSlow_IsFollowedByAPause) {
   const auto count =
       commands::txn({.then = {commands::op_get(commands::prefix("key/"), {.count_only = true})}});
   member_.log().held = true;
-  start(write(connect(), {count, count}).ignoreResult());
+  start(send_writes(connect(), {count, count}).ignoreResult());
   cluster_.run(milliseconds(150));
   member_.log().held = false;
   cluster_.run(milliseconds(150));
@@ -215,7 +209,7 @@ TEST_P(Scheduling, ManyWritesOfMediumCost_AreSpreadOverTurns) {
   put_keys(900);
   const auto count =
       commands::txn({.then = {commands::op_get(commands::prefix("key/"), {.count_only = true})}});
-  for (unsigned i = 0; i < scale_; ++i) start(write(connect(), {count}).ignoreResult());
+  for (unsigned i = 0; i < scale_; ++i) start(send_writes(connect(), {count}).ignoreResult());
   EXPECT_LE(finish().records, 9000u);
 }
 
@@ -251,7 +245,7 @@ TEST_P(Scheduling, PageOfLocks_CostsTheSame_HoweverManyTheirLeaseHolds) {
 
 TEST_P(Scheduling, SessionAmongManyLeases_IsFoundInSlices) {
   grant_leases(100 * scale_);
-  cluster_.wait(write(member_.kv(), {commands::grant(1'000'000, {.session = true})}));
+  cluster_.wait(send_writes(member_.kv(), {commands::grant(1'000'000, {.session = true})}));
   auto request = member_.lease().listRequest();
   request.setSessionsOnly(true);
   start(request.send().then([](auto&& answer) { EXPECT_EQ(answer.getLeases().size(), 1u); }));

@@ -110,10 +110,7 @@ Verdict TestClient::enable() {
 }
 
 std::vector<Verdict> TestClient::write_all(const std::vector<commands::WriteFill>& writes) {
-  auto request = services().getKv().writeRequest();
-  auto list = request.initWrites(list_size(writes.size()));
-  for (unsigned i = 0; i < list.size(); ++i) writes[i](list[i]);
-  return verdicts_of(cluster_.wait(request.send()), writes.size());
+  return verdicts_of(cluster_.wait(send_writes(services().getKv(), writes)), writes.size());
 }
 
 std::vector<Verdict> TestClient::read_all(const std::vector<commands::RangeFill>& ranges,

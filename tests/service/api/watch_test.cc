@@ -58,9 +58,8 @@ class WatchInACluster : public testing::Test {
     return answer.getHandle();
   }
   void put(TestMember& at, std::string_view value) {
-    auto request = at.kv().writeRequest();
-    fill_put(request.initWrites(1)[0], "config", value);
-    EXPECT_FALSE(cluster.wait(request.send()).hasFailure());
+    EXPECT_FALSE(cluster.wait(send_writes(at.kv(), {commands::put("config", std::string(value))}))
+                     .hasFailure());
   }
   // Partitions one member while all have watches. That member's watches must fail, and it must
   // reject new ones until the partition heals.

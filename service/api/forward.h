@@ -43,8 +43,7 @@ rpc::Task<Status> forward_call(Context& api, capnp::CallContext<Params, Results>
   }
 }
 
-// Serves a call by `local` if this member leads, and otherwise sends `make_request(leader,
-// params)`.
+// Serves a call by `local` on the leader. Other members send it `make_request(leader, params)`.
 template <class Call, class MakeRequest>
 kj::Promise<void> serve_on_leader(Context& api, Call call, const Caller& caller,
                                   rpc::Task<Status> (*local)(Context&, Call, Instant),

@@ -4,13 +4,11 @@ coord_library(
     activity/calls.cc
     activity/client_activity.cc
     activity/report.cc
-    api.cc
     auth_calls.cc
     auth_commit.cc
     codec.cc
     context.cc
     drain.cc
-    event_calls.cc
     first_admin.cc
     forward.cc
     leadership_transfer.cc

@@ -7,24 +7,30 @@
 #include <utility>
 #include <vector>
 
-#include "service/api/calls.h"
 #include "service/api/forward.h"
 #include "service/api/reconfigure.h"
+#include "service/api/service.h"
 
 namespace coord::service {
 
 namespace {
 
+using ProbeCall =
+    capnp::CallContext<schema::Membership::ProbeParams, schema::Membership::ProbeResults>;
+using ChangeCall =
+    capnp::CallContext<schema::Membership::ChangeParams, schema::Membership::ChangeResults>;
+using ProgressCall =
+    capnp::CallContext<schema::Membership::ProgressParams, schema::Membership::ProgressResults>;
+
 constexpr milliseconds kConditionTimeout{500};
 
-rpc::Task<Status> probe_locally(Context& api, ProbeCall call) {
+rpc::Task<Status> probe_locally(Context& api, ProbeCall call, Instant) {
   const std::string address = call.getParams().getPeerAddress();
   if (Status status = check_peer_address(address); !status.ok()) co_return status;
   auto asking = probe(api, address);
   const auto found = co_await std::move(asking);
   if (!found) co_return found.error();
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   auto identity = out.initIdentity();
   identity.setCluster(found->cluster.value());
   identity.setId(found->member.value());
@@ -39,8 +45,7 @@ rpc::Task<Status> change_locally(Context& api, ChangeCall call, Instant deadline
   auto changing = change_members(api, call.getParams().getChange(), deadline);
   const auto changed = co_await std::move(changing);
   if (!changed) co_return changed.error();
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setMember(changed->member.value());
   out.setMade(changed->made);
   co_return Status::success();
@@ -78,7 +83,8 @@ rpc::Task<void> add_condition(Context& api, const raft::CoreStatus& core,
   const MemberId id(out.getId());
   const auto add = [&](schema::MemberCondition::Reader condition) {
     std::string problem = condition.getClusterFileProblem();
-    if (!problem.empty() && !api.deps.listed_members) problem += "; the leader has no cluster-file";
+    if (!problem.empty() && !api.deps.peers.listed_members())
+      problem += "; the leader has no cluster-file";
     out.setClusterFileProblem(to_text(problem));
     out.setDraining(condition.getDraining());
     if (!out.getCaughtUp()) return out.setObstacle(condition.getNoSnapshot());
@@ -91,7 +97,7 @@ rpc::Task<void> add_condition(Context& api, const raft::CoreStatus& core,
     add(message.getRoot<schema::MemberCondition>());
     co_return;
   }
-  auto service = api.deps.peer_service(id);
+  auto service = api.deps.peers.service_of(id);
   KJ_IF_MAYBE (capability, service) {
     try {
       auto sent = until<capnp::Response<schema::Forward::ConditionResults>>(
@@ -114,8 +120,7 @@ rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant dead
   if (!confirmed.ok()) co_return confirmed.error();
   const raft::CoreStatus core = api.deps.node.status();
   if (core.role != raft::RoleName::kLeader) co_return api.not_leader();
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setLastIndex(core.last.index.value());
   const auto ids = core.configuration.members();
   auto list = out.initMembers(static_cast<unsigned>(ids.size()));
@@ -148,74 +153,73 @@ rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant dead
   co_return Status::success();
 }
 
+kj::Promise<void> serve_probe(Context& api, Flow&, ProbeCall call, CallerPtr caller) {
+  return serve_on_leader(api, call, *caller, probe_locally, [](auto& leader, auto params) {
+    auto request = leader.probeRequest();
+    request.setPeerAddress(params.getPeerAddress());
+    return request;
+  });
+}
+
+kj::Promise<void> serve_change(Context& api, Flow&, ChangeCall call, CallerPtr caller) {
+  return serve_on_leader(api, call, *caller, change_locally, [](auto& leader, auto params) {
+    auto request = leader.changeRequest();
+    request.setChange(params.getChange());
+    return request;
+  });
+}
+
+kj::Promise<void> serve_progress(Context& api, Flow&, ProgressCall call, CallerPtr caller) {
+  return serve_on_leader(api, call, *caller, progress_locally,
+                         [](auto& leader, auto) { return leader.progressRequest(); });
+}
+
+class MembershipService final : public Service<schema::Membership> {
+ public:
+  using Service::Service;
+  kj::Promise<void> probe(ProbeContext call) override {
+    return pass(call, admin_rule("Membership.probe"), serve_probe, {.audited = true});
+  }
+  kj::Promise<void> change(ChangeContext call) override {
+    return pass(call, admin_rule("Membership.change"), serve_change, {.audited = true});
+  }
+  kj::Promise<void> progress(ProgressContext call) override {
+    return pass(call, also_for_members(user_rule("Membership.progress", 1, RuleBarrier::kAlways)),
+                serve_progress);
+  }
+  kj::Promise<void> transfer(TransferContext call) override {
+    return pass(call, admin_rule("Membership.transfer"), serve_leadership_transfer,
+                {.audited = true});
+  }
+};
+
 }  // namespace
+
+kj::Own<schema::Membership::Server> membership_service(std::shared_ptr<ApiConnection> connection) {
+  return kj::heap<MembershipService>(std::move(connection));
+}
 
 void encode_condition(const Context& api, schema::MemberCondition::Builder condition) {
   using Wire = schema::MemberCondition::Room;
   condition.setLevel(kFeatureLevel);
-  const ServerStats stats = api.deps.stats();
-  condition.setRestartRisk(to_text(stats.restart_risk));
-  condition.setMemberList(to_text(stats.member_list));
-  condition.setClusterFileProblem(to_text(stats.cluster_file_problem));
-  condition.setUptimeMs(static_cast<std::uint64_t>(stats.uptime.count()));
+  api.deps.process.report(condition);
   condition.setPriority(api.options.leader_priority);
   condition.setDraining(api.drain.is_draining());
   condition.setStopping(api.drain.is_stopping());
   condition.setLeader(api.deps.node.leader().value());
-  condition.setNoSnapshot(to_text(api.deps.why_no_snapshot()));
+  condition.setNoSnapshot(to_text(api.deps.disk.why_no_snapshot()));
   const raft::Configuration configuration = api.deps.node.status().configuration;
   std::vector<std::uint64_t> unreached;
   for (const MemberId id : configuration.members()) {
     if (id == api.options.self || !configuration.is_voter(id)) continue;
-    if (api.deps.peer_service(id) == nullptr) unreached.push_back(id.value());
+    if (api.deps.peers.service_of(id) == nullptr) unreached.push_back(id.value());
   }
   condition.setUnreached(kj::arrayPtr(std::as_const(unreached).data(), unreached.size()));
-  const SpaceStatus& space_status = api.deps.space_status();
+  const SpaceStatus& space_status = api.deps.disk.space();
   condition.setRoom(space_status.amount == SpaceStatus::Amount::kEnough  ? Wire::ENOUGH
                     : space_status.amount == SpaceStatus::Amount::kShort ? Wire::SHORT
                                                                          : Wire::NONE);
   condition.setNoRoom(to_text(space_status.reason));
-}
-
-rpc::Task<void> serve_probe(Context& api, ProbeCall call, Forwarding forwarding) {
-  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto local = [&] { return probe_locally(api, call); };
-  auto remote = [&](schema::Forward::Client leader) {
-    auto request = leader.probeRequest();
-    request.setPeerAddress(call.getParams().getPeerAddress());
-    request.setDeadlineMs(api.remaining_ms(deadline));
-    return forward_call(api, call, deadline, kj::mv(request));
-  };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
-  const Status status = co_await std::move(done);
-  if (!status.ok()) refuse(api, call, status.error());
-}
-
-rpc::Task<void> serve_change(Context& api, ChangeCall call, Forwarding forwarding) {
-  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto local = [&] { return change_locally(api, call, deadline); };
-  auto remote = [&](schema::Forward::Client leader) {
-    auto request = leader.changeRequest();
-    request.setChange(call.getParams().getChange());
-    request.setDeadlineMs(api.remaining_ms(deadline));
-    return forward_call(api, call, deadline, kj::mv(request));
-  };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
-  const Status status = co_await std::move(done);
-  if (!status.ok()) refuse(api, call, status.error());
-}
-
-rpc::Task<void> serve_progress(Context& api, ProgressCall call, Forwarding forwarding) {
-  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto local = [&] { return progress_locally(api, call, deadline); };
-  auto remote = [&](schema::Forward::Client leader) {
-    auto request = leader.progressRequest();
-    request.setDeadlineMs(api.remaining_ms(deadline));
-    return forward_call(api, call, deadline, kj::mv(request));
-  };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
-  const Status status = co_await std::move(done);
-  if (!status.ok()) refuse(api, call, status.error());
 }
 
 }  // namespace coord::service

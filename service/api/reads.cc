@@ -319,8 +319,7 @@ std::size_t answer_history(const Context& api, HistoryCall& call) {
     refuse(api, call, found.error());
     return 1;
   }
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   auto versions = out.initVersions(static_cast<unsigned>(found->items.size()));
   for (unsigned i = 0; i < versions.size(); ++i) encode(found->items[i], versions[i]);
   out.setCursor(to_data(found->cursor));
@@ -378,7 +377,7 @@ rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call, Caller
   co_await std::move(reading);
 }
 
-rpc::Task<void> serve_revision_at(Context& api, RevisionAtCall call, CallerPtr caller) {
+rpc::Task<void> serve_revision_at(Context& api, Flow&, RevisionAtCall call, CallerPtr caller) {
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto awaiting = await_level(api, 2, "reading by time", deadline);
   Status status = co_await std::move(awaiting);
@@ -395,8 +394,7 @@ rpc::Task<void> serve_revision_at(Context& api, RevisionAtCall call, CallerPtr c
   }
   const auto found = api.deps.state.revision_at(time_ms);
   if (!found) co_return refuse(api, call, found.error());
-  auto out = call.getResults();
-  api.fill(out.initHeader());
+  auto out = respond(api, call);
   out.setRevision(found->value());
 }
 

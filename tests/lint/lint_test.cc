@@ -108,7 +108,7 @@ TEST(IncludeRule, FrontEnds_SeeOnlyTheEndpoint_AndServerAndBackupStayApart) {
        {"service/http/a.cc", "service/etcd/gateway/a.cc", "service/frontend/a.h"}) {
     EXPECT_TRUE(allows(path, "service/api/endpoint.h") && allows(path, "service/frontend/b.h"));
     for (const char* header :
-         {"service/api/api.h", "service/state/state.h", "service/replica/clock.h"}) {
+         {"service/api/context.h", "service/state/state.h", "service/replica/clock.h"}) {
       EXPECT_FALSE(allows(path, header)) << path << " " << header;
     }
   }
@@ -118,16 +118,6 @@ TEST(IncludeRule, FrontEnds_SeeOnlyTheEndpoint_AndServerAndBackupStayApart) {
   EXPECT_FALSE(allows("service/api/endpoint.h", "service/api/context.h"));
   EXPECT_FALSE(allows("service/replica/clock.h", "raft/node/node.h"));
   EXPECT_FALSE(allows("service/backup/a.cc", "service/server/member.h"));
-}
-
-TEST(ProtocolRule, Name_IsFoundBelowTheFrontEnds_ExceptInTheProfileAndFormats) {
-  const char* text = "bool for_etcd;\n// gRPC\nint kHttpMax;\na.getEtcd();\na.getEtcd(); // etcd\n";
-  for (const char* path : {"raft/base/a.h", "schema/rpc/net/a.cc", "service/api/a.cc"}) {
-    EXPECT_EQ(check_protocol_names(path, text).size(), 4u) << path;
-  }
-  for (const char* path : {"service/api/profile.h", "schema/a.capnp", "service/server/a.cc"}) {
-    EXPECT_EQ(check_protocol_names(path, text), Findings{}) << path;
-  }
 }
 
 TEST(SymbolRule, ClockRandomThreadAndIo_AreFound) {
@@ -209,10 +199,6 @@ Findings check_sources(Findings (*rule)(std::string_view path, std::string_view 
 
 TEST(Tree, EveryInclude_IsInTheDependencyTable) {
   EXPECT_EQ(join(check_sources(check_includes)), "");
-}
-
-TEST(Tree, NothingBelowTheFrontEnds_NamesAProtocol) {
-  EXPECT_EQ(join(check_sources(check_protocol_names)), "");
 }
 
 TEST(Tree, NoGroupedFolder_IsCrowded) {

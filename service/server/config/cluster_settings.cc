@@ -1,10 +1,12 @@
 #include "service/server/config/cluster_settings.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "raft/base/ascii.h"
 #include "raft/base/printable.h"
 #include "raft/base/text.h"
+#include "service/api/codec.h"
 #include "service/server/config/settings_file.h"
 #include "service/server/resource_limits.h"
 
@@ -27,45 +29,6 @@ std::string comparable(const Setting& setting, const std::string& value) {
 }
 
 }  // namespace
-
-void assign_setting(const Setting& setting, const std::string& value, ServerConfig& config) {
-  const std::string& name = setting.name;
-  RequestLimits& limits = config.limits;
-  const std::uint64_t number = parse_number<std::uint64_t>(value).value_or(0);
-  const std::map<std::string_view, std::uint64_t*> numbers = {
-      {"history-revisions", &config.history_revisions},
-      {"history-bytes", &config.history_bytes},
-      {"log-bytes-kept", &config.log_bytes_kept},
-      {"max-key-bytes", &limits.key_bytes_max},
-      {"max-value-bytes", &limits.value_bytes_max},
-      {"max-request-bytes", &limits.request_bytes_max},
-      {"max-txn-operations", &limits.transaction_operations_max},
-      {"max-client-rate", &limits.clients.client_operations_per_second},
-      {"max-connections", &limits.clients.connections},
-      {"max-client-connections", &limits.clients.client_connections},
-      {"max-watches", &limits.clients.watches},
-      {"max-client-watches", &limits.clients.client_watches},
-      {"zookeeper-max-packet-bytes", &limits.tree.packet_bytes_max},
-      {"zookeeper-max-watches", &limits.clients.tree_watches}};
-  const std::map<std::string_view, std::map<std::string, std::uint64_t>*> lists = {
-      {"max-prefix-keys", &limits.prefixes.keys},
-      {"max-prefix-bytes", &limits.prefixes.bytes},
-      {"max-user-rate", &limits.clients.user_rates},
-      {"max-host-rate", &limits.clients.host_rates}};
-  if (name == "history-keep") {
-    config.history_keep = *parse_duration(value);
-  } else if (name == "zookeeper-min-session-timeout-ms") {
-    limits.tree.session_timeout_min_ms = static_cast<std::uint32_t>(number);
-  } else if (name == "zookeeper-max-session-timeout-ms") {
-    limits.tree.session_timeout_max_ms = static_cast<std::uint32_t>(number);
-  } else if (name == "zookeeper-container-keep-ms") {
-    limits.tree.container_keep_ms = static_cast<std::uint32_t>(number);
-  } else if (setting.has_limits_by_name()) {
-    *lists.at(name) = *parse_prefix_limits(setting.kind, value);
-  } else {
-    *numbers.at(name) = number;
-  }
-}
 
 Status check_request_limits(const RequestLimits& limits) {
   if (limits.key_bytes_max + limits.value_bytes_max < limits.request_bytes_max) return {};
@@ -113,24 +76,28 @@ ServerConfig with_cluster_settings(ServerConfig own, const StoredSettings& store
   return own;
 }
 
-std::vector<SettingInForce> settings_in_force(const ServerConfig& own,
-                                              const StoredSettings& stored) {
-  std::vector<SettingInForce> all;
+void encode_settings(const ServerConfig& own, const StoredSettings& stored,
+                     schema::Maintenance::SettingsResults::Builder out) {
+  auto all = out.initSettings(
+      static_cast<unsigned>(std::ranges::count_if(settings(), belongs_to_cluster)));
+  unsigned next = 0;
   for (const Setting& setting : settings()) {
     if (!belongs_to_cluster(setting)) continue;
     const auto given = own.own_settings.find(setting.name);
     const OwnSetting mine =
         given != own.own_settings.end() ? given->second : OwnSetting{setting.default_value};
-    const std::string value = comparable(setting, mine.value);
-    all.push_back({setting.name, value, mine.source, value, setting.has_limits_by_name()});
-    const auto found = stored.find(setting.name);
-    if (found == stored.end()) continue;
-    if (const auto cluster = read_value(setting, found->second)) {
-      all.back().value = comparable(setting, *cluster);
-      all.back().source = "cluster";
+    OwnSetting in_force = mine;
+    if (const auto found = stored.find(setting.name); found != stored.end()) {
+      if (const auto value = read_value(setting, found->second)) in_force = {*value, "cluster"};
     }
+    auto item = all[next++];
+    item.setName(to_text(setting.name));
+    item.setHidden(setting.has_limits_by_name());
+    auto here = item.initMembers(1)[0];
+    here.setValue(to_text(comparable(setting, in_force.value)));
+    here.setSource(to_text(in_force.source));
+    here.setOwn(to_text(comparable(setting, mine.value)));
   }
-  return all;
 }
 
 Result<SettingChange> check_setting(const ServerConfig& own, StoredSettings stored,

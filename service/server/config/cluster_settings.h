@@ -7,19 +7,15 @@
 
 #include <map>
 #include <string>
-#include <vector>
 
 #include "raft/base/result.h"
-#include "service/api/context.h"
+#include "service/api/host.h"
 #include "service/server/config/config.h"
 #include "service/server/config/settings.h"
 
 namespace coord::service {
 
 using StoredSettings = std::map<std::string, std::string>;
-
-// The setting must belong to the cluster, and `value` be a result of read_value().
-void assign_setting(const Setting& setting, const std::string& value, ServerConfig& config);
 
 // Fails with kInvalidArgument unless a request can hold the largest key and value.
 Status check_request_limits(const RequestLimits& limits);
@@ -32,9 +28,9 @@ std::string too_few_descriptors(std::uint64_t connections);
 // and any conflict with the member's own values.
 ServerConfig with_cluster_settings(ServerConfig own, const StoredSettings& stored);
 
-// These two are as in ApiDependencies.
-std::vector<SettingInForce> settings_in_force(const ServerConfig& own,
-                                              const StoredSettings& stored);
+// These two are for HostProcess.
+void encode_settings(const ServerConfig& own, const StoredSettings& stored,
+                     schema::Maintenance::SettingsResults::Builder out);
 Result<SettingChange> check_setting(const ServerConfig& own, StoredSettings stored,
                                     const SettingChange& written);
 

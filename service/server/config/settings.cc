@@ -8,6 +8,7 @@
 #include <cctype>
 #include <charconv>
 #include <filesystem>
+#include <type_traits>
 #include <utility>
 
 #include "raft/base/ascii.h"
@@ -17,6 +18,7 @@
 #include "schema/rpc/net/socket_address.h"
 #include "service/replica/request_limits.h"
 #include "service/server/config/addresses.h"
+#include "service/server/config/config.h"
 #include "service/server/config/settings_file.h"
 #include "service/state/accounts.h"
 
@@ -25,6 +27,7 @@ namespace coord::service {
 namespace {
 
 using Kind = Setting::Kind;
+using Field = Setting::Field;
 
 // Stands for "no upper bound".
 constexpr std::uint64_t kUnbounded = std::uint64_t{1} << 62;
@@ -35,466 +38,424 @@ constexpr std::uint64_t kRateMax = 100'000'000;
 constexpr std::uint64_t kSessionTimeoutMsMin = 100;
 constexpr std::uint64_t kSessionTimeoutMsMax = 7 * 24 * 3'600'000;
 
-constexpr const char* kMember = "This member";
-constexpr const char* kAddresses = "Addresses";
-constexpr const char* kCluster = "Cluster (first start only; the data directory records it)";
-constexpr const char* kTiming = "Timing";
-constexpr const char* kLog = "Log";
 constexpr const char* kHistory = "History (`coordctl config set` overrides these)";
 constexpr const char* kLimits = "Request limits (`coordctl config set` overrides these)";
 constexpr const char* kQuotas = "Quotas (`coordctl config set` overrides these)";
 constexpr const char* kZooKeeper = "ZooKeeper's clients (`coordctl config set` overrides these)";
-constexpr const char* kTlsGroup = "TLS (PEM files, read again when they change)";
-constexpr const char* kAccess = "Access control";
 constexpr const char* kOther = "Other flags";
 
 std::vector<Setting> table() {
-  return {
-      {.name = "name",
+  std::vector<Setting> all;
+  const char* group = nullptr;
+  const auto add = [&](Setting setting) {
+    setting.group = group;
+    all.push_back(std::move(setting));
+  };
+
+  group = "This member";
+  add({.name = "name",
        .kind = Kind::kName,
-       .group = kMember,
+       .field = [](auto& c) -> Field { return &c.name; },
        .help = "Name of this member, unique in the cluster",
-       .default_value = "n1"},
-      {.name = "data-dir",
+       .default_value = "n1"});
+  add({.name = "data-dir",
        .kind = Kind::kPath,
-       .group = kMember,
        .help = "Directory for the log and the state",
-       .default_help = "coord-data/NAME in the current directory"},
-      {.name = "storage-reserve",
+       .default_help = "coord-data/NAME in the current directory"});
+  add({.name = "storage-reserve",
        .kind = Kind::kBytes,
-       .group = kMember,
        .help = "Disk space to keep free. Below it, history is compacted and then new data is "
                "refused; 0 disables this",
        .default_help = "288 MiB, at most a quarter of the disk",
-       .min = 0,
-       .max = kUnbounded},
-      {.name = "scrub-interval",
+       .max = kUnbounded});
+  add({.name = "scrub-interval",
        .kind = Kind::kDuration,
-       .group = kMember,
+       .field = [](auto& c) -> Field { return &c.scrub_interval; },
        .help = "Longest time for one background check of all stored data; a small state is checked "
                "more often. 0 checks only that the files are in place",
-       .default_value = "1d"},
-      {.name = "client-memory",
+       .default_value = "1d"});
+  add({.name = "client-memory",
        .kind = Kind::kBytes,
-       .group = kMember,
        .help = "Memory for the requests, responses and watch events of all clients. Slow clients "
                "are disconnected to stay within it",
        .default_help = "up to a third of the machine's or cgroup's memory, at most 1 GiB",
        .min = kClientMemoryMin,
-       .max = kUnbounded},
+       .max = kUnbounded});
 
-      {.name = "listen-client",
+  group = "Addresses";
+  add({.name = "listen-client",
        .kind = Kind::kAddress,
-       .group = kAddresses,
+       .field = [](auto& c) -> Field { return &c.listen_client; },
        .help = "Address to listen on for clients; 0.0.0.0:PORT listens on all interfaces",
-       .default_value = "127.0.0.1:4701"},
-      {.name = "listen-peer",
+       .default_value = "127.0.0.1:4701"});
+  add({.name = "listen-peer",
        .kind = Kind::kAddress,
-       .group = kAddresses,
        .help = "Address to listen on for the other members",
-       .default_help = "this member's address in --initial-cluster, or 127.0.0.1:4702"},
-      {.name = "advertise-client",
+       .default_help = "this member's address in --initial-cluster, or 127.0.0.1:4702"});
+  add({.name = "advertise-client",
        .kind = Kind::kAddress,
-       .group = kAddresses,
        .help = "Address at which clients reach this member, if it is not --listen-client",
        .default_help =
            "--listen-client; if that is 0.0.0.0:PORT, the host at which the other members "
-           "reach this one"},
-      {.name = "advertise-peer",
+           "reach this one"});
+  add({.name = "advertise-peer",
        .kind = Kind::kAddress,
-       .group = kAddresses,
        .help = "Address at which the other members reach this one, if it is not --listen-peer",
-       .default_help = "this member's address in --initial-cluster, or --listen-peer"},
-      {.name = "listen-etcd",
+       .default_help = "this member's address in --initial-cluster, or --listen-peer"});
+  add({.name = "listen-etcd",
        .kind = Kind::kAddresses,
-       .group = kAddresses,
+       .field = [](auto& c) -> Field { return &c.listen_etcd; },
        .help = "Additional addresses that work like --listen-client, for clients that expect "
-               "etcd's port 2379",
-       .default_help = "none"},
-      {.name = "listen-zookeeper",
+               "etcd's port 2379"});
+  add({.name = "listen-zookeeper",
        .kind = Kind::kAddresses,
-       .group = kAddresses,
+       .field = [](auto& c) -> Field { return &c.listen_zookeeper; },
        .help = "Additional addresses that serve only ZooKeeper's protocol, for clients that expect "
-               "port 2181",
-       .default_help = "none"},
-      {.name = "listen-plain",
+               "port 2181"});
+  add({.name = "listen-plain",
        .kind = Kind::kAddresses,
-       .group = kAddresses,
+       .field = [](auto& c) -> Field { return &c.listen_plain; },
        .help = "Additional client addresses that serve plain text even if TLS and client "
-               "certificates are required elsewhere",
-       .default_help = "none"},
-      {.name = "advertise-etcd",
+               "certificates are required elsewhere"});
+  add({.name = "advertise-etcd",
        .kind = Kind::kUrl,
-       .group = kAddresses,
+       .field = [](auto& c) -> Field { return &c.advertise_etcd; },
        .help = "URL of this member in the member list that etcd's clients get",
        .default_help =
-           "--advertise-client with the port of --listen-etcd, and https if TLS is required"},
-      {.name = "listen-metrics",
+           "--advertise-client with the port of --listen-etcd, and https if TLS is required"});
+  add({.name = "listen-metrics",
        .kind = Kind::kAddresses,
-       .group = kAddresses,
-       .help = "Additional addresses that serve only metrics and health checks, without a login",
-       .default_help = "none"},
-      {.name = "etcd-metrics",
+       .field = [](auto& c) -> Field { return &c.listen_metrics; },
+       .help = "Additional addresses that serve only metrics and health checks, without a login"});
+  add({.name = "etcd-metrics",
        .kind = Kind::kChoice,
-       .group = kAddresses,
        .help = "Whether /metrics also has the metrics of etcd's alerts and dashboard, under their "
                "names",
        .default_help = "from the first call of an etcd client on",
-       .choices = {"true", "false"}},
-      {.name = "http-hosts",
+       .choices = {"true", "false"}});
+  add({.name = "http-hosts",
        .kind = Kind::kHosts,
-       .group = kAddresses,
+       .field = [](auto& c) -> Field { return &c.http_hosts; },
        .help = "Host names under which HTTP clients may reach this member, besides localhost, IP "
-               "addresses and the names in its own addresses",
-       .default_help = "none"},
-      {.name = "plain-http-hosts",
+               "addresses and the names in its own addresses"});
+  add({.name = "plain-http-hosts",
        .kind = Kind::kWords,
-       .group = kAddresses,
+       .field = [](auto& c) -> Field { return &c.plain_http_hosts; },
        .help = "The only names and IP addresses that HTTP requests without TLS may have as their "
                "Host, on every path of the client ports",
-       .default_help = "no such limit"},
-      {.name = "http-api",
+       .default_help = "no such limit"});
+  add({.name = "http-api",
        .kind = Kind::kChoice,
-       .group = kAddresses,
+       .field = [](auto& c) -> Field { return &c.http_api; },
        .help = "Whether the HTTP API, the console and etcd's JSON gateway are served. Health "
                "checks and metrics always are",
        .default_value = "true",
-       .choices = {"true", "false"}},
-      {.name = "etcd-max-streams",
+       .choices = {"true", "false"}});
+  add({.name = "etcd-max-streams",
        .kind = Kind::kCount,
-       .group = kAddresses,
+       .field = [](auto& c) -> Field { return &c.etcd_streams_max; },
        .help = "Maximum number of gRPC calls at once on one connection",
        .default_value = "32768",
        .min = 1,
-       .max = 32'768},
+       .max = 32'768});
 
-      {.name = "cluster-file",
+  group = "Cluster (first start only; the data directory records it)";
+  add({.name = "cluster-file",
        .kind = Kind::kFile,
-       .group = kCluster,
        .help = "File with the line `members = NAME=HOST:PORT,...`, the same on each member. By it, "
                "members found, join and leave the cluster, and replace lost data. Read again when "
-               "it changes",
-       .default_help = "none"},
-      {.name = "initial-cluster",
+               "it changes"});
+  add({.name = "initial-cluster",
        .kind = Kind::kMembers,
-       .group = kCluster,
        .help = "Peer addresses of all members of a new cluster, including this one; must be the "
                "same on each",
-       .default_help = "this member alone"},
-      {.name = "initial-cluster-token",
+       .default_help = "this member alone"});
+  add({.name = "initial-cluster-token",
        .kind = Kind::kName,
-       .group = kCluster,
-       .help = "Members found a cluster together only if this is the same on each",
-       .default_help = "none"},
-      {.name = "join",
+       .help = "Members found a cluster together only if this is the same on each"});
+  add({.name = "join",
        .kind = Kind::kAddresses,
-       .group = kCluster,
+       .field = [](auto& c) -> Field { return &c.join; },
        .help = "Client addresses of a running cluster to join. Start with an empty data directory, "
-               "then run `coordctl member add`",
-       .default_help = "none"},
-      {.name = "join-peers",
+               "then run `coordctl member add`"});
+  add({.name = "join-peers",
        .kind = Kind::kAddresses,
-       .group = kCluster,
+       .field = [](auto& c) -> Field { return &c.join_peers; },
        .help = "Peer addresses of all members of a running cluster to which `etcdctl member add` "
-               "has added this member's peer address",
-       .default_help = "none"},
+               "has added this member's peer address"});
 
-      {.name = "heartbeat-ms",
+  group = "Timing";
+  add({.name = "heartbeat-ms",
        .kind = Kind::kMilliseconds,
-       .group = kTiming,
+       .field = [](auto& c) -> Field { return &c.heartbeat; },
        .help = "Interval between the leader's heartbeats",
        .default_value = "50",
        .min = 1,
-       .max = 60'000},
-      {.name = "election-ms",
+       .max = 60'000});
+  add({.name = "election-ms",
        .kind = Kind::kMilliseconds,
-       .group = kTiming,
+       .field = [](auto& c) -> Field { return &c.election; },
        .help = "Election timeout, randomized between N and 2N; at least 5 heartbeats",
        .default_value = "500",
        .min = 5,
-       .max = 600'000},
-      {.name = "leader-priority",
+       .max = 600'000});
+  add({.name = "leader-priority",
        .kind = Kind::kCount,
-       .group = kTiming,
+       .field = [](auto& c) -> Field { return &c.leader_priority; },
        .help = "The leader hands over to a healthy voter that has a higher priority",
        .default_value = "0",
-       .min = 0,
-       .max = 1000},
-      {.name = "busy-poll-us",
+       .max = 1000});
+  add({.name = "busy-poll-us",
        .kind = Kind::kMicroseconds,
-       .group = kTiming,
        .help = "How long to poll for work before sleeping, under load. Lowers latency and uses up "
                "to one processor; 0 disables it",
        .default_help = "400, or 0 if this process may use less than two processors",
-       .min = 0,
-       .max = 10'000},
+       .max = 10'000});
 
-      {.name = "log-level",
+  group = "Log";
+  add({.name = "log-level",
        .kind = Kind::kChoice,
-       .group = kLog,
+       .field = [](auto& c) -> Field { return &c.log_level; },
        .help = "Minimum level of the messages logged to standard error",
        .default_value = "info",
-       .choices = {"trace", "debug", "info", "warn", "error"}},
-      {.name = "log-format",
+       .choices = {"trace", "debug", "info", "warn", "error"}});
+  add({.name = "log-format",
        .kind = Kind::kChoice,
-       .group = kLog,
        .help = "Plain text, or one JSON object per line",
        .default_value = "text",
-       .choices = {"text", "json"}},
-      {.name = "slow-request-ms",
+       .choices = {"text", "json"}});
+  add({.name = "slow-request-ms",
        .kind = Kind::kMilliseconds,
-       .group = kLog,
+       .field = [](auto& c) -> Field { return &c.slow_request; },
        .help = "Log requests that take at least this long; 0 disables this",
        .default_value = "500",
-       .min = 0,
-       .max = 3'600'000},
+       .max = 3'600'000});
 
-      {.name = "history-keep",
+  group = kHistory;
+  add({.name = "history-keep",
        .kind = Kind::kDuration,
-       .group = kHistory,
+       .field = [](auto& c) -> Field { return &c.history_keep; },
        .help = "How long old values can be read and watched: 90s, 30m, 1h, 7d",
-       .default_value = "1h"},
-      {.name = "history-revisions",
+       .default_value = "1h"});
+  add({.name = "history-revisions",
        .kind = Kind::kCount,
-       .group = kHistory,
+       .field = [](auto& c) -> Field { return &c.history_revisions; },
        .help = "Number of newest revisions to keep even if they are older than --history-keep",
        .default_value = "10000",
-       .min = 0,
-       .max = kUnbounded},
-      {.name = "history-bytes",
+       .max = kUnbounded});
+  add({.name = "history-bytes",
        .kind = Kind::kBytes,
-       .group = kHistory,
+       .field = [](auto& c) -> Field { return &c.history_bytes; },
        .help = "Maximum size of the history; overrides the two settings above. 0 means no limit",
        .default_value = std::to_string(8 * 1024 * std::uint64_t{limits::kMiB}),
-       .min = 0,
-       .max = kUnbounded},
-      {.name = "log-bytes-kept",
+       .max = kUnbounded});
+  add({.name = "log-bytes-kept",
        .kind = Kind::kBytes,
-       .group = kHistory,
+       .field = [](auto& c) -> Field { return &c.log_bytes_kept; },
        .help = "Size of the Raft log to keep for lagging members, at most 1/16 of the disk. A "
                "member that is further behind gets a snapshot",
        .default_value = std::to_string(limits::kLogBytesKept),
-       .min = 0,
-       .max = kUnbounded},
+       .max = kUnbounded});
 
-      {.name = "max-key-bytes",
+  group = kLimits;
+  add({.name = "max-key-bytes",
        .kind = Kind::kBytes,
-       .group = kLimits,
+       .field = [](auto& c) -> Field { return &c.limits.key_bytes_max; },
        .help = "Maximum size of a key",
        .default_value = std::to_string(limits::kKeyBytesMax),
        .min = 1,
-       .max = limits::kConfigurableKeyBytesMax},
-      {.name = "max-value-bytes",
+       .max = limits::kConfigurableKeyBytesMax});
+  add({.name = "max-value-bytes",
        .kind = Kind::kBytes,
-       .group = kLimits,
+       .field = [](auto& c) -> Field { return &c.limits.value_bytes_max; },
        .help = "Maximum size of a value",
        .default_value = std::to_string(limits::kValueBytesMax),
        .min = 1,
-       .max = limits::kConfigurableRequestBytesMax},
-      {.name = "max-request-bytes",
+       .max = limits::kConfigurableRequestBytesMax});
+  add({.name = "max-request-bytes",
        .kind = Kind::kBytes,
-       .group = kLimits,
+       .field = [](auto& c) -> Field { return &c.limits.request_bytes_max; },
        .help = "Maximum size of a write or transaction",
        .default_value = std::to_string(limits::kRequestBytesMax),
        .min = limits::kConfigurableRequestBytesMin,
-       .max = limits::kConfigurableRequestBytesMax},
-      {.name = "max-txn-operations",
+       .max = limits::kConfigurableRequestBytesMax});
+  add({.name = "max-txn-operations",
        .kind = Kind::kCount,
-       .group = kLimits,
+       .field = [](auto& c) -> Field { return &c.limits.transaction_operations_max; },
        .help = "Maximum number of comparisons and operations in a transaction",
        .default_value = std::to_string(limits::kTransactionOperationsMax),
        .min = 1,
-       .max = limits::kConfigurableTransactionOperationsMax},
+       .max = limits::kConfigurableTransactionOperationsMax});
 
-      {.name = "max-prefix-keys",
+  group = kQuotas;
+  add({.name = "max-prefix-keys",
        .kind = Kind::kPrefixCounts,
-       .group = kQuotas,
+       .field = [](auto& c) -> Field { return &c.limits.prefixes.keys; },
        .help = "Maximum number of keys under each of these prefixes",
-       .default_help = "no limit"},
-      {.name = "max-prefix-bytes",
+       .default_help = "no limit"});
+  add({.name = "max-prefix-bytes",
        .kind = Kind::kPrefixBytes,
-       .group = kQuotas,
+       .field = [](auto& c) -> Field { return &c.limits.prefixes.bytes; },
        .help = "Maximum size of the keys and values under each of these prefixes, without history",
-       .default_help = "no limit"},
-      {.name = "max-client-rate",
+       .default_help = "no limit"});
+  add({.name = "max-client-rate",
        .kind = Kind::kCount,
-       .group = kQuotas,
+       .field = [](auto& c) -> Field { return &c.limits.clients.client_operations_per_second; },
        .help = "Maximum operations per second at this member for each user, or for each address "
                "without a login; 0 means no limit",
        .default_value = "0",
-       .min = 0,
-       .max = kRateMax},
-      {.name = "max-user-rate",
+       .max = kRateMax});
+  add({.name = "max-user-rate",
        .kind = Kind::kUserRates,
-       .group = kQuotas,
-       .help = "The same for these users, instead of --max-client-rate",
-       .default_help = "none"},
-      {.name = "max-host-rate",
+       .field = [](auto& c) -> Field { return &c.limits.clients.user_rates; },
+       .help = "The same for these users, instead of --max-client-rate"});
+  add({.name = "max-host-rate",
        .kind = Kind::kHostRates,
-       .group = kQuotas,
+       .field = [](auto& c) -> Field { return &c.limits.clients.host_rates; },
        .help = "The same for all clients at each of these addresses together, with or without a "
-               "login; IP:PORT is one connection, and PROGRAM@IP one program",
-       .default_help = "none"},
-      {.name = "max-connections",
+               "login; IP:PORT is one connection, and PROGRAM@IP one program"});
+  add({.name = "max-connections",
        .kind = Kind::kCount,
-       .group = kQuotas,
+       .field = [](auto& c) -> Field { return &c.limits.clients.connections; },
        .help = "Maximum number of client connections to this member",
        .default_help = "10000, or what the limit on open files allows",
        .min = 1,
-       .max = kUnbounded},
-      {.name = "max-client-connections",
+       .max = kUnbounded});
+  add({.name = "max-client-connections",
        .kind = Kind::kCount,
-       .group = kQuotas,
+       .field = [](auto& c) -> Field { return &c.limits.clients.client_connections; },
        .help = "Maximum number of connections to this member from each address; 0 means no limit",
        .default_value = "0",
-       .min = 0,
-       .max = kUnbounded},
-      {.name = "max-watches",
+       .max = kUnbounded});
+  add({.name = "max-watches",
        .kind = Kind::kCount,
-       .group = kQuotas,
+       .field = [](auto& c) -> Field { return &c.limits.clients.watches; },
        .help = "Maximum number of watches at this member",
        .default_value = std::to_string(kWatchesMax),
        .min = 1,
-       .max = kUnbounded},
-      {.name = "max-client-watches",
+       .max = kUnbounded});
+  add({.name = "max-client-watches",
        .kind = Kind::kCount,
-       .group = kQuotas,
+       .field = [](auto& c) -> Field { return &c.limits.clients.client_watches; },
        .help = "Maximum number of watches at this member for each user, or for each address "
                "without a login; 0 means no limit",
        .default_value = "0",
-       .min = 0,
-       .max = kUnbounded},
+       .max = kUnbounded});
 
-      {.name = "zookeeper-max-packet-bytes",
+  group = kZooKeeper;
+  add({.name = "zookeeper-max-packet-bytes",
        .kind = Kind::kBytes,
-       .group = kZooKeeper,
+       .field = [](auto& c) -> Field { return &c.limits.tree.packet_bytes_max; },
        .help = "Maximum size of a request, as jute.maxbuffer; a larger one closes the connection",
        .default_value = std::to_string(TreeLimits().packet_bytes_max),
        .min = limits::kKiB,
-       .max = limits::kConfigurableRequestBytesMax - limits::kMiB},
-      {.name = "zookeeper-max-watches",
+       .max = limits::kConfigurableRequestBytesMax - limits::kMiB});
+  add({.name = "zookeeper-max-watches",
        .kind = Kind::kCount,
-       .group = kZooKeeper,
+       .field = [](auto& c) -> Field { return &c.limits.clients.tree_watches; },
        .help = "Maximum number of their watches at this member, which --max-watches does not count",
        .default_value = std::to_string(ClientLimits().tree_watches),
        .min = 1,
-       .max = kUnbounded},
-      {.name = "zookeeper-min-session-timeout-ms",
+       .max = kUnbounded});
+  add({.name = "zookeeper-min-session-timeout-ms",
        .kind = Kind::kMilliseconds,
-       .group = kZooKeeper,
+       .field = [](auto& c) -> Field { return &c.limits.tree.session_timeout_min_ms; },
        .help = "Shortest session timeout; a client that requests less gets this",
        .default_value = std::to_string(TreeLimits().session_timeout_min_ms),
        .min = kSessionTimeoutMsMin,
-       .max = kSessionTimeoutMsMax},
-      {.name = "zookeeper-max-session-timeout-ms",
+       .max = kSessionTimeoutMsMax});
+  add({.name = "zookeeper-max-session-timeout-ms",
        .kind = Kind::kMilliseconds,
-       .group = kZooKeeper,
+       .field = [](auto& c) -> Field { return &c.limits.tree.session_timeout_max_ms; },
        .help = "Longest session timeout; a client that requests more gets this",
        .default_value = std::to_string(TreeLimits().session_timeout_max_ms),
        .min = kSessionTimeoutMsMin,
-       .max = kSessionTimeoutMsMax},
-      {.name = "zookeeper-container-keep-ms",
+       .max = kSessionTimeoutMsMax});
+  add({.name = "zookeeper-container-keep-ms",
        .kind = Kind::kMilliseconds,
-       .group = kZooKeeper,
+       .field = [](auto& c) -> Field { return &c.limits.tree.container_keep_ms; },
        .help = "How long a container node stays after its last child was deleted",
        .default_value = std::to_string(TreeLimits().container_keep_ms),
-       .min = 0,
-       .max = kSessionTimeoutMsMax},
+       .max = kSessionTimeoutMsMax});
 
-      {.name = "tls-cert",
+  group = "TLS (PEM files, read again when they change)";
+  add({.name = "tls-cert",
        .kind = Kind::kFile,
-       .group = kTlsGroup,
        .help =
            "Certificate of this member, followed by any intermediates. Turns TLS on for clients "
-           "and members",
-       .default_help = "none"},
-      {.name = "tls-key",
+           "and members"});
+  add({.name = "tls-key", .kind = Kind::kFile, .help = "Private key of --tls-cert, not encrypted"});
+  add({.name = "tls-ca",
        .kind = Kind::kFile,
-       .group = kTlsGroup,
-       .help = "Private key of --tls-cert, not encrypted",
-       .default_help = "none"},
-      {.name = "tls-ca",
-       .kind = Kind::kFile,
-       .group = kTlsGroup,
-       .help = "Authorities that issue the certificates of clients and members",
-       .default_help = "none"},
-      {.name = "tls-client-certs",
+       .help = "Authorities that issue the certificates of clients and members"});
+  add({.name = "tls-client-certs",
        .kind = Kind::kChoice,
-       .group = kTlsGroup,
+       .field = [](auto& c) -> Field { return &c.client_certificates_required; },
        .help = "Whether clients must present a certificate",
        .default_value = "optional",
-       .choices = {"optional", "required"}},
-      {.name = "tls-mode",
+       .choices = {"optional", "required"}});
+  add({.name = "tls-mode",
        .kind = Kind::kChoice,
-       .group = kTlsGroup,
        .help = "TLS on the client port; optional also serves plain text, while clients move to TLS",
        .default_help = "required with a certificate, otherwise off",
-       .choices = {"required", "optional", "off"}},
-      {.name = "tls-cert-login",
+       .choices = {"required", "optional", "off"}});
+  add({.name = "tls-cert-login",
        .kind = Kind::kChoice,
-       .group = kTlsGroup,
+       .field = [](auto& c) -> Field { return &c.certificates_log_in; },
        .help = "Whether a client certificate logs in as the user with its common name",
        .default_value = "true",
-       .choices = {"true", "false"}},
-      {.name = "tls-ciphers",
+       .choices = {"true", "false"}});
+  add({.name = "tls-ciphers",
        .kind = Kind::kWords,
-       .group = kTlsGroup,
+       .field = [](auto& c) -> Field { return &c.tls_ciphers; },
        .help = "The cipher suites to use on all ports, by their IANA names. A version of TLS "
                "without one is off",
-       .default_help = "all that Coord has"},
-      {.name = "metrics-tls-mode",
+       .default_help = "all that Coord has"});
+  add({.name = "metrics-tls-mode",
        .kind = Kind::kChoice,
-       .group = kTlsGroup,
+       .field = [](auto& c) -> Field { return &c.metrics_require_tls; },
        .help = "TLS on the ports of --listen-metrics; optional also serves plain text",
        .default_value = "optional",
-       .choices = {"optional", "required"}},
-      {.name = "peer-tls-cert",
+       .choices = {"optional", "required"}});
+  add({.name = "peer-tls-cert",
        .kind = Kind::kFile,
-       .group = kTlsGroup,
        .help = "Certificate for connections between members",
-       .default_help = "--tls-cert"},
-      {.name = "peer-tls-key",
+       .default_help = "--tls-cert"});
+  add({.name = "peer-tls-key",
        .kind = Kind::kFile,
-       .group = kTlsGroup,
        .help = "Private key of --peer-tls-cert",
-       .default_help = "--tls-key"},
-      {.name = "peer-tls-ca",
+       .default_help = "--tls-key"});
+  add({.name = "peer-tls-ca",
        .kind = Kind::kFile,
-       .group = kTlsGroup,
        .help = "Authorities that issue the certificates of members",
-       .default_help = "--tls-ca"},
-      {.name = "peer-tls-mode",
+       .default_help = "--tls-ca"});
+  add({.name = "peer-tls-mode",
        .kind = Kind::kChoice,
-       .group = kTlsGroup,
        .help = "TLS between members; optional also uses plain text with members that have no "
                "certificate yet, and on-demand with all that do not require TLS",
        .default_help = "required with a certificate, otherwise off",
-       .choices = {"required", "optional", "on-demand", "off"}},
+       .choices = {"required", "optional", "on-demand", "off"}});
 
-      {.name = "first-admin",
+  group = "Access control";
+  add({.name = "first-admin",
        .kind = Kind::kUser,
-       .group = kAccess,
        .help = "Create this administrator and turn access control on before serving any client, "
-               "unless it has been on before",
-       .default_help = "none"},
-      {.name = "first-admin-password-file",
+               "unless it has been on before"});
+  add({.name = "first-admin-password-file",
        .kind = Kind::kFile,
-       .group = kAccess,
-       .help = "File with the password of --first-admin, read only to create that user",
-       .default_help = "none"},
-      {.name = "audit-log",
+       .help = "File with the password of --first-admin, read only to create that user"});
+  add({.name = "audit-log",
        .kind = Kind::kFile,
-       .group = kAccess,
        .help = "File for logins, refusals and administration, one JSON object per line",
-       .default_help = "audit.log in the data directory"},
-      {.name = "token-ttl-ms",
+       .default_help = "audit.log in the data directory"});
+  add({.name = "token-ttl-ms",
        .kind = Kind::kMilliseconds,
-       .group = kAccess,
+       .field = [](auto& c) -> Field { return &c.token_ttl; },
        .help = "How long a login's token is valid unless it is renewed",
        .default_value = "3600000",
        .min = 1000,
-       .max = 30ull * 24 * 3'600'000},
-  };
+       .max = 30ull * 24 * 3'600'000});
+  return all;
 }
 
 // "COORD_DATA_DIR" -> "data-dir"
@@ -878,6 +839,27 @@ Result<std::string> read_value(const Setting& setting, std::string_view written)
       return read_choice(setting, written);
   }
   return std::string(written);
+}
+
+void assign_setting(const Setting& setting, const std::string& value, ServerConfig& config) {
+  const std::uint64_t number = parse_number(value, {}).value_or(0);
+  const Kind kind = setting.kind;
+  const auto assign = [&]<class T>(T* field) {
+    if constexpr (std::is_same_v<T, std::string>) {
+      *field = value;
+    } else if constexpr (std::is_same_v<T, bool>) {
+      *field = value == "true" || value == "required";
+    } else if constexpr (std::is_integral_v<T>) {
+      *field = static_cast<T>(number);
+    } else if constexpr (std::is_same_v<T, milliseconds>) {
+      *field = kind == Kind::kDuration ? *parse_duration(value) : milliseconds(number);
+    } else if constexpr (std::is_same_v<T, std::vector<std::string>>) {
+      *field = value.empty() ? T() : *split_list(value);
+    } else {
+      *field = *parse_prefix_limits(kind, value);
+    }
+  };
+  if (setting.field != nullptr) std::visit(assign, setting.field(config));
 }
 
 std::string sample_file(const std::map<std::string, std::string>& given) {

@@ -17,10 +17,7 @@ struct QuotaClient {
   using Codes = std::vector<std::optional<ErrorCode>>;
 
   Codes write_all(TestMember& member, const std::vector<commands::WriteFill>& writes) {
-    auto request = member.kv().writeRequest();
-    auto list = request.initWrites(static_cast<unsigned>(writes.size()));
-    for (unsigned i = 0; i < list.size(); ++i) writes[i](list[i]);
-    const auto response = cluster.wait(request.send());
+    const auto response = cluster.wait(send_writes(member.kv(), writes));
     if (response.hasFailure()) return Codes(writes.size(), keep(response.getFailure()));
     Codes codes;
     for (const auto result : response.getResults()) {
@@ -41,7 +38,7 @@ struct QuotaClient {
 };
 
 QuotaUsage quota_at(TestMember& member, std::string_view name) {
-  for (const QuotaUsage& quota : member.api().context().quotas()) {
+  for (const QuotaUsage& quota : member.api().quotas()) {
     if (quota.name == name) return quota;
   }
   ADD_FAILURE() << name << " is not on";
@@ -190,7 +187,7 @@ TEST(ClientQuota, Slots_AreLimitedForEachClientAndInAll_UntilReleased) {
 
 TEST(ClientQuota, Login_IsRefused_WhileTheAddressHasItsConnections) {
   TestCluster cluster(1, with_clients({.client_connections = 1}));
-  Api& api = cluster.leader().api();
+  Context& api = cluster.leader().api();
   const auto refused = [&](schema::Coord::Client& connection) {
     return cluster.wait(connection.loginRequest().send()).hasFailure();
   };

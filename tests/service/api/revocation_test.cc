@@ -134,9 +134,7 @@ TEST_F(Revocation, IsolatedMember_RefusesLocalReadsAndWatches_AfterFiveSeconds) 
   follower_.lags = true;
   cluster_.heal();
   while (follower_.node().leader().is_zero()) cluster_.step();
-  auto write = admin.services().getKv().writeRequest();
-  fill_put(write.initWrites(1)[0], "a", "1");
-  auto writing = write.send();
+  auto writing = send_writes(admin.services().getKv(), {commands::put("a", "1")});
   cluster_.run(milliseconds(100));
   follower_.lags = false;
   EXPECT_EQ(verdict_of_call(cluster_.wait(kj::mv(writing))), "unauthenticated");
@@ -201,7 +199,7 @@ TEST(Enable, IsRefused_NamingTheMemberThatIsCutOff) {
   EXPECT_EQ(secured.root.enable(), "unreachable");
   EXPECT_THAT(secured.root.error.message,
               testing::HasSubstr(follower.api().name_of(follower.id())));
-  EXPECT_FALSE(secured.leader.api().context().gate.enabled());
+  EXPECT_FALSE(secured.leader.api().gate.enabled());
 }
 
 TEST(Enable, HoldsAtANewMember_ThatHasAppliedNothing) {
@@ -214,7 +212,7 @@ TEST(Enable, HoldsAtANewMember_ThatHasAppliedNothing) {
   add.getChange().getAddLearner().setPeerAddress(TestCluster::address_of(joining.id()));
   ASSERT_EQ(secured.root.send(kj::mv(add)), "ok");
   secured.cluster.run(milliseconds(200));
-  ASSERT_FALSE(joining.api().context().gate.enabled());
+  ASSERT_FALSE(joining.api().gate.enabled());
   auto remove = joining.membership().changeRequest();
   remove.initChange().setRemove(joining.id().value());
   auto removing = remove.send();

@@ -45,7 +45,7 @@ class EtcdGateway : public ::testing::Test {
     EXPECT_THAT(next_chunk(*watcher), HasSubstr(R"("created":true)"));
     return watcher;
   }
-  std::size_t watches() { return member_.api().context().deps.watches.stats().watches; }
+  std::size_t watches() { return member_.api().watches.stats().watches; }
 
   // Empty at the end of the response.
   static std::string next_chunk(http::TestClient& client) {
@@ -65,7 +65,7 @@ class EtcdGateway : public ::testing::Test {
   Status ready_;
   std::vector<schema::Alarm::Kind> alarms_;
   frontend::MemoryBudget memory_{cluster_.clock().timer, 16 * limits::kMiB};
-  Shared shared_{{.limits = extended_limits({})},
+  Shared shared_{{.limits = etcd_limits({})},
                  [this] {
                    Endpoint endpoint = member_.api().endpoint();
                    endpoint.has_leader = [this] { return has_leader_; };

@@ -10,7 +10,7 @@
 #include <string>
 #include <system_error>
 
-#include "raft/storage/posix_file_system.h"
+#include "raft/storage/files.h"
 
 namespace coord::raft {
 
@@ -35,7 +35,7 @@ std::string rescue(int descriptor, const struct stat& file, const std::filesyste
   if (!copied) {
     return "deleted, and cannot be written back (" + why + "). The next start reports what is lost";
   }
-  static_cast<void>(PosixFileSystem().sync_directory(path.parent_path()).ok());
+  static_cast<void>(sync_directory(path.parent_path()).ok());
   if (is_back) return "deleted. It has been written back";
   return "replaced. The right content is now in " + beside + ": move that file over it";
 }

@@ -7,26 +7,20 @@
 #include <algorithm>
 #include <cerrno>
 #include <string>
-#include <string_view>
 #include <system_error>
+
+#include "raft/storage/files.h"
 
 namespace coord::raft {
 
 namespace {
 
-Error io_error(int number, const std::string& what) {
-  const bool full = number == ENOSPC || number == EDQUOT;
-  return make_error(full ? ErrorCode::kStorageFull : ErrorCode::kIo, "{}: {}", what,
-                    std::generic_category().message(number));
-}
-
 // Uses the file's current name: the log renames segments while they are open.
-Error io_error(int number, std::string_view failed_to, int descriptor) {
+Error io_error(int number, const char* failed_to, int descriptor) {
   std::error_code error;
   const auto path =
       std::filesystem::read_symlink("/proc/self/fd/" + std::to_string(descriptor), error);
-  return io_error(
-      number, "cannot " + std::string(failed_to) + ' ' + (error ? "an open file" : path.string()));
+  return file_error(failed_to, error ? "an open file" : path, number);
 }
 
 Status write_all(int descriptor, std::uint64_t offset, std::span<const std::byte> bytes) {
@@ -43,22 +37,19 @@ Status write_all(int descriptor, std::uint64_t offset, std::span<const std::byte
 
 class PosixFile final : public File {
  public:
-  explicit PosixFile(int descriptor) : descriptor_(descriptor) {}
-  ~PosixFile() override { ::close(descriptor_); }
-  PosixFile(const PosixFile&) = delete;
-  PosixFile& operator=(const PosixFile&) = delete;
+  explicit PosixFile(int descriptor) : file_(descriptor) {}
 
   Status write_at(std::uint64_t offset, std::span<const std::byte> bytes) override {
-    return write_all(descriptor_, offset, bytes);
+    return write_all(file_.get(), offset, bytes);
   }
 
   Result<std::size_t> read_at(std::uint64_t offset, std::span<std::byte> buffer) override {
     std::size_t done = 0;
     while (done < buffer.size()) {
-      const ssize_t count = ::pread(descriptor_, buffer.data() + done, buffer.size() - done,
+      const ssize_t count = ::pread(file_.get(), buffer.data() + done, buffer.size() - done,
                                     static_cast<off_t>(offset + done));
       if (count < 0 && errno == EINTR) continue;
-      if (count < 0) return io_error(errno, "read", descriptor_);
+      if (count < 0) return io_error(errno, "read", file_.get());
       if (count == 0) break;
       done += static_cast<std::size_t>(count);
     }
@@ -68,50 +59,47 @@ class PosixFile final : public File {
   Status sync() override {
     // Never retried: after a failure the kernel has marked the pages clean, so a second call would
     // falsely report success.
-    if (::fdatasync(descriptor_) != 0) return io_error(errno, "sync", descriptor_);
+    if (::fdatasync(file_.get()) != 0) return io_error(errno, "sync", file_.get());
     return {};
   }
 
   Status allocate(std::uint64_t size) override {
-    if (const int number = ::posix_fallocate(descriptor_, 0, static_cast<off_t>(size))) {
-      return io_error(number, "allocate", descriptor_);
+    if (const int number = ::posix_fallocate(file_.get(), 0, static_cast<off_t>(size))) {
+      return io_error(number, "allocate", file_.get());
     }
     return {};
   }
 
   Status truncate(std::uint64_t size) override {
-    if (::ftruncate(descriptor_, static_cast<off_t>(size)) != 0) {
-      return io_error(errno, "truncate", descriptor_);
+    if (::ftruncate(file_.get(), static_cast<off_t>(size)) != 0) {
+      return io_error(errno, "truncate", file_.get());
     }
     return {};
   }
 
   Result<std::uint64_t> size() override {
     struct stat status = {};
-    if (::fstat(descriptor_, &status) != 0) return io_error(errno, "examine", descriptor_);
+    if (::fstat(file_.get(), &status) != 0) return io_error(errno, "examine", file_.get());
     return static_cast<std::uint64_t>(status.st_size);
   }
 
-  int descriptor() const override { return descriptor_; }
+  int descriptor() const override { return file_.get(); }
 
  private:
-  const int descriptor_;
+  const FileDescriptor file_;
 };
 
 class PosixBlockFile final : public BlockFile {
  public:
   // If `background` is null, asynchronous writes are disabled.
   PosixBlockFile(int descriptor, BackgroundWrite* background)
-      : descriptor_(descriptor), background_(background) {}
+      : file_(descriptor), background_(background) {}
   ~PosixBlockFile() override {
     if (writing_) background_->wait();
-    ::close(descriptor_);
   }
-  PosixBlockFile(const PosixBlockFile&) = delete;
-  PosixBlockFile& operator=(const PosixBlockFile&) = delete;
 
   Status write(std::uint64_t offset, std::span<const Block> blocks) override {
-    return write_all(descriptor_, offset, std::as_bytes(blocks));
+    return write_all(file_.get(), offset, std::as_bytes(blocks));
   }
 
   bool can_begin_write() const override { return background_ != nullptr && background_->is_fast(); }
@@ -120,21 +108,21 @@ class PosixBlockFile final : public BlockFile {
                    std::function<void(Status)> done) override {
     writing_ = true;
     const auto bytes = std::as_bytes(blocks);
-    background_->begin(descriptor_, offset, bytes,
+    background_->begin(file_.get(), offset, bytes,
                        [this, offset, bytes, done = std::move(done)](std::int64_t result) {
                          writing_ = false;
                          if (result < 0 && result != -EAGAIN && result != -EINTR) {
-                           return done(io_error(static_cast<int>(-result), "write", descriptor_));
+                           return done(io_error(static_cast<int>(-result), "write", file_.get()));
                          }
                          // A short write is rare: write the rest synchronously.
                          const std::size_t written =
                              result < 0 ? 0 : static_cast<std::size_t>(result);
-                         done(write_all(descriptor_, offset + written, bytes.subspan(written)));
+                         done(write_all(file_.get(), offset + written, bytes.subspan(written)));
                        });
   }
 
  private:
-  const int descriptor_;
+  const FileDescriptor file_;
   BackgroundWrite* const background_;
   bool writing_ = false;
 };
@@ -150,7 +138,7 @@ Result<std::unique_ptr<BlockFile>> PosixFileSystem::open_blocks(const std::files
     background = nullptr;
     descriptor = ::open(path.c_str(), kFlags);
   }
-  if (descriptor < 0) return io_error(errno, "cannot open " + path.string());
+  if (descriptor < 0) return file_error("open", path);
   return std::unique_ptr<BlockFile>(std::make_unique<PosixBlockFile>(descriptor, background));
 }
 
@@ -158,7 +146,7 @@ Result<std::unique_ptr<File>> PosixFileSystem::open(const std::filesystem::path&
   const int access = mode == Mode::kReadExisting ? O_RDONLY : O_RDWR;
   const int create = mode == Mode::kCreateNew ? O_CREAT | O_EXCL : 0;
   const int descriptor = ::open(path.c_str(), access | O_CLOEXEC | create, 0640);
-  if (descriptor < 0) return io_error(errno, "cannot open " + path.string());
+  if (descriptor < 0) return file_error("open", path);
   return std::unique_ptr<File>(std::make_unique<PosixFile>(descriptor));
 }
 
@@ -169,7 +157,7 @@ Result<std::vector<std::string>> PosixFileSystem::list(const std::filesystem::pa
   for (; !error && at != std::filesystem::directory_iterator(); at.increment(error)) {
     names.push_back(at->path().filename().string());
   }
-  if (error) return io_error(error.value(), "cannot list " + directory.string());
+  if (error) return file_error("list", directory, error.value());
   std::sort(names.begin(), names.end());
   return names;
 }
@@ -185,30 +173,27 @@ Status PosixFileSystem::create_directories(const std::filesystem::path& director
       const Status synced = sync_directory(parent.empty() ? "." : parent);
       if (!synced.ok()) return synced;
     } else if (error) {
-      return io_error(error.value(), "cannot create " + made.string());
+      return file_error("create", made, error.value());
     }
   }
   return {};
 }
 
 Status PosixFileSystem::rename(const std::filesystem::path& from, const std::filesystem::path& to) {
-  if (::rename(from.c_str(), to.c_str()) != 0) {
-    return io_error(errno, "cannot rename " + from.string());
-  }
+  if (::rename(from.c_str(), to.c_str()) != 0) return file_error("rename", from);
   return {};
 }
 
 Status PosixFileSystem::remove(const std::filesystem::path& path) {
-  if (::unlink(path.c_str()) != 0) return io_error(errno, "cannot remove " + path.string());
+  if (::unlink(path.c_str()) != 0) return file_error("remove", path);
   return {};
 }
 
+// Stricter than coord::sync_directory(): the log refuses a file system that cannot do this.
 Status PosixFileSystem::sync_directory(const std::filesystem::path& directory) {
-  const int descriptor = ::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-  if (descriptor < 0) return io_error(errno, "cannot open " + directory.string());
-  const int failed = ::fsync(descriptor) != 0 ? errno : 0;
-  ::close(descriptor);
-  if (failed != 0) return io_error(failed, "cannot sync " + directory.string());
+  const FileDescriptor file(::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+  if (!file.valid()) return file_error("open", directory);
+  if (::fsync(file.get()) != 0) return file_error("sync", directory);
   return {};
 }
 

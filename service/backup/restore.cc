@@ -11,6 +11,7 @@
 
 #include "raft/base/hash.h"
 #include "raft/node/durable_log.h"
+#include "raft/storage/files.h"
 #include "raft/storage/posix_file_system.h"
 #include "service/backup/import.h"
 #include "service/directory/anchor.h"
@@ -21,7 +22,6 @@
 #include "service/state/records.h"
 #include "service/state/restored.h"
 #include "service/state/tokens.h"
-#include "service/store/files.h"
 #include "service/store/lmdb_database.h"
 #include "service/store/snapshot.h"
 

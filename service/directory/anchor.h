@@ -10,7 +10,7 @@
 #include <string>
 
 #include "raft/base/result.h"
-#include "service/store/files.h"
+#include "raft/storage/files.h"
 
 namespace coord::service {
 

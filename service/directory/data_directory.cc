@@ -14,8 +14,8 @@
 #include <utility>
 #include "raft/base/hash.h"
 #include "raft/storage/file_in_use.h"
+#include "raft/storage/files.h"
 #include "service/directory/member_files.h"
-#include "service/store/files.h"
 
 namespace coord::service {
 
@@ -83,17 +83,7 @@ Result<bool> marker_exists(const fs::path& file) {
   std::error_code error;
   const bool there = fs::exists(file, error);
   if (!error) return there;
-  return make_error(ErrorCode::kIo, "cannot access {}: {}", file.string(), error.message());
-}
-
-Status write_and_sync(const fs::path& path, const std::string& text) {
-  const FileDescriptor file(::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644));
-  if (!file.valid()) return file_error("create", path);
-  if (::write(file.get(), text.data(), text.size()) != static_cast<ssize_t>(text.size())) {
-    return file_error("write", path);
-  }
-  if (::fsync(file.get()) != 0) return file_error("sync", path);
-  return Status::success();
+  return file_error("access", file, error.value());
 }
 
 // Version 0.2 gave this reason for healthy files too. Opening the state checks its length again.
@@ -502,7 +492,7 @@ Result<std::optional<std::string>> read_file(const fs::path& path) {
   std::error_code error;
   const bool there = fs::exists(path, error);
   if (error) {
-    return make_error(ErrorCode::kIo, "cannot access {}: {}", path.string(), error.message());
+    return file_error("access", path, error.value());
   }
   if (!there) return std::optional<std::string>();
   std::ifstream in(path, std::ios::binary);

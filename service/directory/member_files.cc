@@ -11,7 +11,7 @@
 #include <string>
 #include <system_error>
 
-#include "service/store/files.h"
+#include "raft/storage/files.h"
 
 namespace coord::service {
 

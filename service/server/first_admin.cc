@@ -5,8 +5,8 @@
 
 #include <filesystem>
 
+#include "raft/storage/files.h"
 #include "schema/rpc/line_reader.h"
-#include "service/store/files.h"
 
 namespace coord::service {
 

@@ -23,6 +23,7 @@
 #include <vector>
 
 #include "raft/base/backoff.h"
+#include "raft/storage/files.h"
 #include "schema/rpc/loop.h"
 #include "service/directory/anchor.h"
 #include "service/etcd/command/command.h"
@@ -32,7 +33,6 @@
 #include "service/server/membership/applicant.h"
 #include "service/server/resource_limits.h"
 #include "service/server/server.h"
-#include "service/store/files.h"
 
 namespace {
 

@@ -15,9 +15,9 @@
 
 #include "raft/base/check.h"
 #include "raft/storage/file_in_use.h"
+#include "raft/storage/files.h"
 #include "raft/storage/posix_file_system.h"
 #include "service/store/fault_guard.h"
-#include "service/store/files.h"
 #include "service/store/layers.h"
 #include "service/store/lmdb_length.h"
 #include "service/store/lmdb_lock_file.h"

@@ -13,7 +13,7 @@
 #include <system_error>
 
 #include "raft/base/check.h"
-#include "service/store/files.h"
+#include "raft/storage/files.h"
 
 namespace coord::service {
 

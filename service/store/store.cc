@@ -8,8 +8,8 @@
 #include <vector>
 
 #include "raft/base/check.h"
+#include "raft/storage/files.h"
 #include "service/store/checkpoint.h"
-#include "service/store/files.h"
 #include "service/store/lmdb_database.h"
 #include "service/store/overlay.h"
 #include "service/store/scrub.h"

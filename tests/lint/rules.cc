@@ -39,7 +39,8 @@ const std::vector<Row>& table() {
       // The tables' interface belongs to the state, which is written against it.
       {"service/store",
        {"raft/base", "raft/core", "raft/storage/file_system.h", "raft/storage/posix_file_system.h",
-        "raft/storage/file_in_use.h", "service/state/tables.h", "service/state/encoding.h"},
+        "raft/storage/file_in_use.h", "raft/storage/files.h", "service/state/tables.h",
+        "service/state/encoding.h"},
        {"lmdb", "absl", "posix", "fmt"}},
       {"service/migration",
        {"raft/base", "raft/core", "service/state", "service/store/layers.h",
@@ -47,7 +48,7 @@ const std::vector<Row>& table() {
        {"lmdb", "absl", "fmt"}},
       {"service/directory",
        {"raft/base", "schema/rpc/net/socket_address.h", "service/state/results.h",
-        "service/store/files.h", "raft/storage/file_in_use.h"},
+        "raft/storage/files.h", "raft/storage/file_in_use.h"},
        {"fmt", "posix"}},
       // Works on files and directories, without a running member.
       {"service/backup",
@@ -104,7 +105,7 @@ const std::vector<Row>& table() {
       {"client/coordctl",
        {"client", "raft/base", "coord", "schema/limits.h", "schema/rpc/net/socket_address.h",
         "service/backup", "service/directory/member_list.h", "service/etcd/snapshot/reader.h",
-        "service/store/files.h", "schema/rpc/line_reader.h", "service/zookeeper/import/import.h"},
+        "raft/storage/files.h", "schema/rpc/line_reader.h", "service/zookeeper/import/import.h"},
        {"capnp", "kj", "asio", "cli11", "fmt", "json", "openssl", "posix"}},
   };
   return rows;

@@ -16,8 +16,8 @@
 #include "client/coordctl/io/partial_file.h"
 #include "client/coordctl/io/text.h"
 #include "raft/base/date_time.h"
+#include "raft/storage/files.h"
 #include "schema/rpc/net/socket_address.h"
-#include "service/store/files.h"
 
 namespace coord::ctl {
 
@@ -53,7 +53,7 @@ Status save_pem(const fs::path& path, const Pem& pem, mode_t mode,
   if (done) done = file.set_mode(mode);
   if (done) done = file.sync();
   if (done) done = file.publish(if_exists);
-  return done ? service::sync_directory(target->parent_path()) : done;
+  return done ? sync_directory(target->parent_path()) : done;
 }
 
 Status save_key(const fs::path& path, const PrivateKey& key, PartialFile::IfExists if_exists) {

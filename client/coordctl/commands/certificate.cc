@@ -15,7 +15,7 @@
 #include <ctime>
 #include <string_view>
 
-#include "service/store/files.h"
+#include "raft/storage/files.h"
 
 namespace coord::ctl {
 
@@ -124,7 +124,7 @@ std::vector<std::string> hosts_of(const X509* certificate) {
 // Without stdio, whose buffer would keep a copy of a key.
 Result<Bio> open_pem(const std::filesystem::path& path) {
   const int file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
-  if (file < 0) return service::file_error("open", path);
+  if (file < 0) return file_error("open", path);
   return Bio(BIO_new_fd(file, BIO_CLOSE), BIO_free);
 }
 

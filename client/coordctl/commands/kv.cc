@@ -12,7 +12,7 @@
 #include "client/coordctl/io/console.h"
 #include "client/coordctl/io/text.h"
 #include "raft/base/date_time.h"
-#include "service/store/files.h"
+#include "raft/storage/files.h"
 
 namespace coord::ctl {
 
@@ -171,8 +171,8 @@ void note_file_name(const Printer& out, const PutArguments& arguments) {
 Result<std::string> value_to_put(const PutArguments& arguments) {
   if (arguments.file.empty()) return value_of(arguments.value);
   if (arguments.file == "-") return read_standard_input();
-  const service::FileDescriptor file(::open(arguments.file.c_str(), O_RDONLY | O_CLOEXEC));
-  if (!file.valid()) return service::file_error("open", arguments.file);
+  const FileDescriptor file(::open(arguments.file.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file.valid()) return file_error("open", arguments.file);
   return read_value(file.get(), arguments.file);
 }
 

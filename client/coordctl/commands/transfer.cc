@@ -21,9 +21,9 @@
 #include "client/coordctl/io/input_file.h"
 #include "client/coordctl/io/record.h"
 #include "client/coordctl/io/text.h"
+#include "raft/storage/files.h"
 #include "schema/limits.h"
 #include "schema/rpc/line_reader.h"
-#include "service/store/files.h"
 
 namespace coord::ctl {
 

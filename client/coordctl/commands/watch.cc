@@ -14,6 +14,7 @@
 #include "client/coordctl/io/text.h"
 #include "client/coordctl/process/child.h"
 #include "client/coordctl/process/signal_waiter.h"
+#include "raft/storage/files.h"
 
 namespace coord::ctl {
 
@@ -52,19 +53,13 @@ void print_event(const Printer& out, const WatchEvent& event) {
 
 // Replaces standard input with these bytes, for the next child process to read.
 Status replace_standard_input(std::string_view bytes) {
-  const int file = ::memfd_create("value", MFD_CLOEXEC);
-  bool done = file >= 0;
-  while (done && !bytes.empty()) {
-    const ssize_t size = ::write(file, bytes.data(), bytes.size());
-    done = size > 0;
-    if (done) bytes.remove_prefix(static_cast<std::size_t>(size));
+  const FileDescriptor file(::memfd_create("value", MFD_CLOEXEC));
+  if (file.valid() && write_fully(file.get(), bytes, "the value") &&
+      ::lseek(file.get(), 0, SEEK_SET) == 0 && ::dup2(file.get(), STDIN_FILENO) >= 0) {
+    return {};
   }
-  done = done && ::lseek(file, 0, SEEK_SET) == 0 && ::dup2(file, STDIN_FILENO) >= 0;
-  const int error = errno;
-  if (file >= 0) ::close(file);
-  if (done) return {};
   return make_error(ErrorCode::kIo, "cannot pass the value to the command: {}",
-                    std::strerror(error));
+                    std::strerror(errno));
 }
 
 // Handles each change: prints a line, or runs the program and waits for it.

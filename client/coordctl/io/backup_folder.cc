@@ -80,9 +80,9 @@ Status verify_backup(const fs::path& path, NameParts named) {
 
 Result<FolderBackup> add_backup(const fs::path& directory, const ProduceBackup& produce) {
   if (::mkdir(directory.c_str(), 0700) == 0) {
-    if (Status synced = service::sync_directory(directory / ".."); !synced) return synced.error();
+    if (Status synced = sync_directory(directory / ".."); !synced) return synced.error();
   } else if (errno != EEXIST) {
-    return service::file_error("create", directory);
+    return file_error("create", directory);
   }
   PartialFile file(directory / "coord-*.backup");
   if (Status created = file.status(); !created) return created.error();
@@ -93,7 +93,7 @@ Result<FolderBackup> add_backup(const fs::path& directory, const ProduceBackup& 
   file.set_name(name);
   Status done = file.sync();
   if (done) done = file.publish();
-  if (done) done = service::sync_directory(directory);
+  if (done) done = sync_directory(directory);
   if (!done) return done.error();
   return FolderBackup{directory / name, *summary};
 }
@@ -130,7 +130,7 @@ Result<Pruned> prune_backups(const FolderBackup& added, std::size_t keep) {
       }
     } else if (backup < own) {
       if (::unlink(file.c_str()) != 0 && errno != ENOENT) {
-        return service::file_error("delete", file);
+        return file_error("delete", file);
       }
       pruned.deleted.push_back(file);
     }

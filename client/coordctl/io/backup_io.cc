@@ -45,7 +45,7 @@ Status check_replaceable(const std::string& path) {
 
 // etcd's file is not read in order, so a pipe is copied first.
 Result<service::BackupSource> open_etcd_snapshot(InputFile& input) {
-  service::FileDescriptor file(::fcntl(input.descriptor(), F_DUPFD_CLOEXEC, 0));
+  FileDescriptor file(::fcntl(input.descriptor(), F_DUPFD_CLOEXEC, 0));
   if (service::etcd::is_snapshot(file)) {
     return service::etcd::open_snapshot(std::move(file), input.name());
   }
@@ -57,7 +57,7 @@ Result<service::BackupSource> open_etcd_snapshot(InputFile& input) {
     if (!size) return size.error();
     if (*size == 0) return service::etcd::open_snapshot(*std::move(copy), input.name());
     const Status written =
-        service::write_fully(copy->get(), {buffer.data(), *size}, "a copy of the input in TMPDIR");
+        write_fully(copy->get(), {buffer.data(), *size}, "a copy of the input in TMPDIR");
     if (!written) return written.error();
   }
 }
@@ -112,16 +112,16 @@ Result<service::BackupSummary> write_backup(const service::ByteSink& output,
                                             const ProduceBackup& produce) {
   const std::string name = "the new backup";
   std::array<int, 2> ends{};
-  if (::pipe2(ends.data(), O_CLOEXEC) != 0) return service::file_error("create a pipe for", name);
-  const service::FileDescriptor to_verify(ends[0]);
+  if (::pipe2(ends.data(), O_CLOEXEC) != 0) return file_error("create a pipe for", name);
+  const FileDescriptor to_verify(ends[0]);
   const service::ByteSource read = [&](std::span<char> buffer) {
-    return service::read_fully(to_verify.get(), buffer, name);
+    return read_fully(to_verify.get(), buffer, name);
   };
   std::future<Result<service::BackupSummary>> verified;
   Status produced;
   {
     // Closing it ends the verifier, also when `produce` throws.
-    const service::FileDescriptor to_verifier(ends[1]);
+    const FileDescriptor to_verifier(ends[1]);
     verified = std::async(std::launch::async, [&] {
       Result<service::BackupSummary> summary = service::read_backup({.read = read, .name = name});
       // After an error, the producer must not block on a full pipe.
@@ -133,7 +133,7 @@ Result<service::BackupSummary> write_backup(const service::ByteSink& output,
     });
     produced = produce([&](std::string_view bytes) {
       const Status written = output(bytes);
-      return written ? service::write_fully(to_verifier.get(), bytes, name) : written;
+      return written ? write_fully(to_verifier.get(), bytes, name) : written;
     });
   }
   Result<service::BackupSummary> summary = verified.get();

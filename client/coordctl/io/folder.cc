@@ -25,8 +25,6 @@ namespace coord::ctl {
 namespace {
 
 namespace fs = std::filesystem;
-using service::file_error;
-using service::FileDescriptor;
 
 // Left out in both directions: a checkout's history is not data, and Git runs what its config says.
 constexpr std::string_view kGitDirectory = ".git";

@@ -11,7 +11,7 @@
 #include <utility>
 
 #include "raft/base/result.h"
-#include "service/store/files.h"
+#include "raft/storage/files.h"
 
 namespace coord::ctl {
 
@@ -38,11 +38,11 @@ class FolderWriter final {
   Status finish();
 
  private:
-  FolderWriter(std::string directory, service::FileDescriptor root)
+  FolderWriter(std::string directory, FileDescriptor root)
       : directory_(std::move(directory)), root_(std::move(root)) {}
 
   std::string directory_;
-  service::FileDescriptor root_;
+  FileDescriptor root_;
 };
 
 }  // namespace coord::ctl

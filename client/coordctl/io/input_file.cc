@@ -89,9 +89,9 @@ std::string temporary_directory() {
 
 Result<InputFile> InputFile::open(const std::string& path) {
   const std::string name = path == "-" ? "standard input" : path;
-  service::FileDescriptor file(path == "-" ? ::fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0)
-                                           : ::open(path.c_str(), O_RDONLY | O_NOCTTY | O_CLOEXEC));
-  if (!file.valid()) return service::file_error("open", name);
+  FileDescriptor file(path == "-" ? ::fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0)
+                                  : ::open(path.c_str(), O_RDONLY | O_NOCTTY | O_CLOEXEC));
+  if (!file.valid()) return file_error("open", name);
   InputFile input(name, std::move(file));
   if (input.is_terminal()) return input;
   std::string first(kSignatureBytesMax, '\0');
@@ -132,22 +132,21 @@ Error InputFile::wrong_kind(std::string_view wanted) const {
 Result<std::size_t> InputFile::read(std::span<char> buffer) {
   const std::size_t kept = first_bytes_.copy(buffer.data(), buffer.size(), first_bytes_taken_);
   first_bytes_taken_ += kept;
-  const Result<std::size_t> size = service::read_fully(file_.get(), buffer.subspan(kept), name_);
+  const Result<std::size_t> size = read_fully(file_.get(), buffer.subspan(kept), name_);
   if (!size) return size.error();
   return kept + *size;
 }
 
-Result<service::FileDescriptor> open_temporary_copy() {
+Result<FileDescriptor> open_temporary_copy() {
   std::string path = temporary_directory() + "/coordctl-XXXXXX";
-  service::FileDescriptor file(::mkostemp(path.data(), O_CLOEXEC));
+  FileDescriptor file(::mkostemp(path.data(), O_CLOEXEC));
   if (!file.valid()) return temporary_copy_error();
   ::unlink(path.c_str());
   return file;
 }
 
 Error temporary_copy_error() {
-  return service::file_error("keep a temporary copy of the input (TMPDIR) in",
-                             temporary_directory());
+  return file_error("keep a temporary copy of the input (TMPDIR) in", temporary_directory());
 }
 
 }  // namespace coord::ctl

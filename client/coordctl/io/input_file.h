@@ -12,7 +12,7 @@
 #include <utility>
 
 #include "raft/base/result.h"
-#include "service/store/files.h"
+#include "raft/storage/files.h"
 
 namespace coord::ctl {
 
@@ -43,17 +43,17 @@ class InputFile final {
   int descriptor() const { return file_.get(); }
 
  private:
-  InputFile(std::string name, service::FileDescriptor file)
+  InputFile(std::string name, FileDescriptor file)
       : name_(std::move(name)), file_(std::move(file)) {}
 
   std::string name_;
-  service::FileDescriptor file_;
+  FileDescriptor file_;
   std::string first_bytes_;
   std::size_t first_bytes_taken_ = 0;  // by read()
 };
 
 // An unnamed file in TMPDIR, for a copy of input that can be read only once.
-Result<service::FileDescriptor> open_temporary_copy();
+Result<FileDescriptor> open_temporary_copy();
 // For a failed system call on that file.
 Error temporary_copy_error();
 

@@ -26,7 +26,7 @@ Result<OutputFile> OutputFile::open(const std::string& path) {
   if (path == "-" || (exists && is_same_as_stream(found, STDOUT_FILENO))) {
     output.path_ = "standard output";
     output.is_standard_output_ = true;
-    output.in_place_ = service::FileDescriptor(::fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0));
+    output.in_place_ = FileDescriptor(::fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0));
   } else {
     Result<std::filesystem::path> target = follow_links(path);
     if (!target) return target.error();
@@ -37,9 +37,9 @@ Result<OutputFile> OutputFile::open(const std::string& path) {
       return output;
     }
     output.in_place_ =
-        service::FileDescriptor(::open(path.c_str(), O_WRONLY | O_TRUNC | O_NOCTTY | O_CLOEXEC));
+        FileDescriptor(::open(path.c_str(), O_WRONLY | O_TRUNC | O_NOCTTY | O_CLOEXEC));
   }
-  if (!output.in_place_.valid()) return service::file_error("open", output.path_);
+  if (!output.in_place_.valid()) return file_error("open", output.path_);
   return output;
 }
 
@@ -54,18 +54,18 @@ bool OutputFile::is_terminal() const {
 
 Status OutputFile::append(std::string_view data) {
   if (replacement_) return replacement_->append(data);
-  return service::write_fully(in_place_.get(), data, path_);
+  return write_fully(in_place_.get(), data, path_);
 }
 
 Status OutputFile::finish() {
   if (!replacement_) {
     // Pipes, sockets and most character devices cannot be synced.
     if (::fsync(in_place_.get()) == 0 || errno == EINVAL || errno == EROFS) return {};
-    return service::file_error("sync", path_);
+    return file_error("sync", path_);
   }
   Status done = replacement_->sync();
   if (done) done = replacement_->publish();
-  return done ? service::sync_directory(path_.parent_path()) : done;
+  return done ? sync_directory(path_.parent_path()) : done;
 }
 
 }  // namespace coord::ctl

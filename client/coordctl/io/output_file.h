@@ -11,7 +11,7 @@
 
 #include "client/coordctl/io/partial_file.h"
 #include "raft/base/result.h"
-#include "service/store/files.h"
+#include "raft/storage/files.h"
 
 namespace coord::ctl {
 
@@ -34,7 +34,7 @@ class OutputFile final {
 
   std::filesystem::path path_;
   std::unique_ptr<PartialFile> replacement_;  // null: `in_place_` is written
-  service::FileDescriptor in_place_;
+  FileDescriptor in_place_;
   bool is_standard_output_ = false;
 };
 

@@ -36,13 +36,12 @@ bool is_in_proc(const fs::path& path) {
 Result<fs::path> follow_links(const fs::path& path) {
   // The kernel detects loops, and may refuse another user's link in a shared directory.
   if (struct stat status{}; ::stat(path.c_str(), &status) != 0 && errno != ENOENT) {
-    return service::file_error("access", path);
+    return file_error("access", path);
   }
   constexpr int kLinksMax = 40;  // as in the kernel; the links may change meanwhile
   std::error_code error;
   fs::path at = fs::absolute(path, error);
-  if (error)
-    return make_error(ErrorCode::kIo, "cannot access {}: {}", path.string(), error.message());
+  if (error) return file_error("access", path, error.value());
   for (int links = 0; links < kLinksMax && !is_in_proc(at); ++links) {
     const fs::path target = fs::read_symlink(at, error);
     if (error) break;
@@ -54,13 +53,12 @@ Result<fs::path> follow_links(const fs::path& path) {
 PartialFile::PartialFile(fs::path path, int directory)
     : path_(std::move(path)), directory_(directory), temporary_path_(random_sibling(path_)) {
   const auto create = [this](const fs::path& where, int flags) {
-    file_ = service::FileDescriptor(
-        ::openat(directory_, where.c_str(), flags | O_WRONLY | O_CLOEXEC, 0600));
+    file_ = FileDescriptor(::openat(directory_, where.c_str(), flags | O_WRONLY | O_CLOEXEC, 0600));
     return file_.valid();
   };
   if (::access(kOwnDescriptors, X_OK) == 0 && create(path_.parent_path() / ".", O_TMPFILE)) return;
   has_temporary_path_ = create(temporary_path_, O_CREAT | O_EXCL);
-  if (!has_temporary_path_) failure_ = service::file_error("create", path_);
+  if (!has_temporary_path_) failure_ = file_error("create", path_);
 }
 
 PartialFile::~PartialFile() {
@@ -69,7 +67,7 @@ PartialFile::~PartialFile() {
 
 Status PartialFile::append(std::string_view data) {
   if (failure_) return *failure_;
-  if (Status written = service::write_fully(file_.get(), data, path_); !written) {
+  if (Status written = write_fully(file_.get(), data, path_); !written) {
     failure_ = written.error();
   }
   return status();
@@ -77,7 +75,7 @@ Status PartialFile::append(std::string_view data) {
 
 Status PartialFile::set_mode(mode_t mode) {
   if (!failure_ && ::fchmod(file_.get(), mode) != 0) {
-    failure_ = service::file_error("set the mode of", path_);
+    failure_ = file_error("set the mode of", path_);
   }
   return status();
 }
@@ -89,7 +87,7 @@ void PartialFile::copy_owner() {
 }
 
 Status PartialFile::sync() {
-  if (!failure_ && ::fsync(file_.get()) != 0) failure_ = service::file_error("sync", path_);
+  if (!failure_ && ::fsync(file_.get()) != 0) failure_ = file_error("sync", path_);
   return status();
 }
 
@@ -107,7 +105,7 @@ Status PartialFile::publish(IfExists if_exists) {
       has_temporary_path_ ||
       ::linkat(AT_FDCWD, fmt::format("{}/{}", kOwnDescriptors, file_.get()).c_str(), directory_,
                temporary_path_.c_str(), AT_SYMLINK_FOLLOW) == 0;
-  if (!has_temporary_path_ || !rename(if_exists)) failure_ = service::file_error("create", path_);
+  if (!has_temporary_path_ || !rename(if_exists)) failure_ = file_error("create", path_);
   return status();
 }
 

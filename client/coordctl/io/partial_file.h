@@ -18,7 +18,7 @@
 #include <string_view>
 
 #include "raft/base/result.h"
-#include "service/store/files.h"
+#include "raft/storage/files.h"
 
 namespace coord::ctl {
 
@@ -55,7 +55,7 @@ class PartialFile final {
   const int directory_;
   const std::filesystem::path temporary_path_;
   bool has_temporary_path_ = false;
-  service::FileDescriptor file_;
+  FileDescriptor file_;
   std::optional<Error> failure_;
 };
 

@@ -8,9 +8,9 @@
 #include <string>
 
 #include "raft/base/result.h"
+#include "raft/storage/files.h"
 #include "service/backup/backup_file.h"
 #include "service/etcd/snapshot/page_reader.h"
-#include "service/store/files.h"
 
 namespace coord::service::etcd {
 

@@ -12,8 +12,8 @@
 #include <filesystem>
 #include <optional>
 
+#include "raft/storage/files.h"
 #include "service/server/disk/disk_space.h"
-#include "service/store/files.h"
 #include "service/store/worker.h"
 
 namespace coord::service {

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "raft/base/hash.h"
+#include "raft/storage/files.h"
 #include "service/backup/restore.h"
 #include "service/directory/member_files.h"
 #include "service/etcd/gateway/gateway.h"
@@ -19,7 +20,6 @@
 #include "service/server/membership/first_start.h"
 #include "service/server/membership/problem_log.h"
 #include "service/server/membership/roster.h"
-#include "service/store/files.h"
 
 namespace coord::service {
 

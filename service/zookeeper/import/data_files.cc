@@ -9,7 +9,7 @@
 #include <optional>
 #include <system_error>
 
-#include "service/store/files.h"
+#include "raft/storage/files.h"
 #include "service/zookeeper/import/import.h"
 
 namespace coord::service::zookeeper {

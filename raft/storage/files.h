@@ -1,6 +1,8 @@
-// File helpers. They block on the disk, so do not call them on a running event loop.
+// File helpers for the log, the store, the data directory and coordctl.
+// They block on the disk, so do not call them on a running event loop.
 #pragma once
 
+#include <cerrno>
 #include <cstddef>
 #include <filesystem>
 #include <functional>
@@ -10,10 +12,13 @@
 
 #include "raft/base/result.h"
 
-namespace coord::service {
+namespace coord {
 
-// Converts errno to kStorageFull or kIo.
-Error file_error(const char* what, const std::filesystem::path& path);
+// Converts an errno to kStorageFull or kIo.
+Error file_error(const char* what, const std::filesystem::path& path, int number = errno);
+
+// Creates or overwrites a file, and syncs it, but not its directory.
+[[nodiscard]] Status write_and_sync(const std::filesystem::path& path, std::string_view bytes);
 
 // An atomic rename that is durable when it returns. `from` must already be synced.
 [[nodiscard]] Status rename_durably(const std::filesystem::path& from,
@@ -49,4 +54,4 @@ class FileDescriptor {
   int fd_ = -1;
 };
 
-}  // namespace coord::service
+}  // namespace coord

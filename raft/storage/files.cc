@@ -1,4 +1,4 @@
-#include "service/store/files.h"
+#include "raft/storage/files.h"
 
 #include <fcntl.h>
 #include <poll.h>
@@ -8,7 +8,7 @@
 #include <cstring>
 #include <memory>
 
-namespace coord::service {
+namespace coord {
 
 namespace {
 
@@ -21,14 +21,22 @@ bool may_retry(int file, short event) {
 
 }  // namespace
 
-Error file_error(const char* what, const std::filesystem::path& path) {
-  const bool full = errno == ENOSPC || errno == EDQUOT;
+Error file_error(const char* what, const std::filesystem::path& path, int number) {
+  const bool full = number == ENOSPC || number == EDQUOT;
   return make_error(full ? ErrorCode::kStorageFull : ErrorCode::kIo, "cannot {} {}: {}", what,
-                    path.string(), std::strerror(errno));
+                    path.string(), std::strerror(number));
 }
 
 FileDescriptor::~FileDescriptor() {
   if (fd_ >= 0) ::close(fd_);
+}
+
+Status write_and_sync(const std::filesystem::path& path, std::string_view bytes) {
+  const FileDescriptor file(::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644));
+  if (!file.valid()) return file_error("create", path);
+  if (Status written = write_fully(file.get(), bytes, path); !written) return written;
+  if (::fsync(file.get()) != 0) return file_error("sync", path);
+  return Status::success();
 }
 
 Status sync_directory(const std::filesystem::path& path) {
@@ -81,4 +89,4 @@ void prefetch_file(const std::filesystem::path& path, const std::function<bool()
   }
 }
 
-}  // namespace coord::service
+}  // namespace coord

@@ -25,5 +25,3 @@ coord_library(service_etcd
           gateway/gateway_reader.cc
   DEPS service_frontend service_etcd_messages service_http schema_rpc PkgConfig::NGHTTP2
        PkgConfig::YAML ZLIB::ZLIB)
-
-add_subdirectory(snapshot)

@@ -3,4 +3,3 @@ coord_library(service_zookeeper
   DEPS service_frontend schema_rpc OpenSSL::Crypto)
 
 add_subdirectory(words)
-add_subdirectory(import)

@@ -77,6 +77,15 @@ TEST(IncludeRule, ForbiddenNeighbour_IsFound) {
             1u);
 }
 
+TEST(IncludeRule, CoordctlAndTheFileFormats_IncludeNoFrontEnd) {
+  for (const char* path :
+       {"client/coordctl/a.cc", "service/etcd_snapshot/a.cc", "service/zookeeper_import/a.cc"}) {
+    for (const std::string folder : {"etcd", "zookeeper", "http", "frontend"}) {
+      EXPECT_EQ(check_includes(path, "#include \"service/" + folder + "/a.h\"").size(), 1u) << path;
+    }
+  }
+}
+
 TEST(IncludeRule, ForbiddenPackage_IsFound) {
   EXPECT_EQ(check_includes("raft/core/a.cc", "#include <kj/async.h>\n").size(), 1u);
   EXPECT_EQ(check_includes("raft/node/a.h", "  #  include <asio/io_context.hpp>\n").size(), 1u);

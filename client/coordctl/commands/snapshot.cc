@@ -17,7 +17,7 @@
 #include "service/backup/recover.h"
 #include "service/backup/restore.h"
 #include "service/directory/member_list.h"
-#include "service/zookeeper/import/import.h"
+#include "service/zookeeper_import/import.h"
 
 namespace coord::ctl {
 

@@ -13,7 +13,7 @@
 
 #include "client/coordctl/io/input_file.h"
 #include "client/coordctl/io/text.h"
-#include "service/etcd/snapshot/reader.h"
+#include "service/etcd_snapshot/reader.h"
 
 namespace coord::ctl {
 

@@ -9,7 +9,7 @@
 #include <string_view>
 
 #include "service/etcd/call.h"
-#include "service/etcd/permissions.h"
+#include "service/etcd_snapshot/permissions.h"
 
 namespace coord::service::etcd {
 

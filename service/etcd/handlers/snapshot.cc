@@ -1,4 +1,4 @@
-// etcd's Snapshot call. The services provide the file (service/etcd/snapshot/writer.h), with the
+// etcd's Snapshot call. The services provide the file (service/etcd_snapshot/writer.h), with the
 // rights and limits of any other backup.
 #include <algorithm>
 #include <cstdint>

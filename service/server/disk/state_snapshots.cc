@@ -7,7 +7,7 @@
 #include "raft/base/text.h"
 #include "raft/storage/files.h"
 #include "service/directory/anchor.h"
-#include "service/etcd/snapshot/writer.h"
+#include "service/etcd_snapshot/writer.h"
 #include "service/server/disk/storage.h"
 #include "service/state/state.h"
 #include "service/store/stored_tables.h"

@@ -13,7 +13,7 @@
 #include "service/directory/member_files.h"
 #include "service/etcd/gateway/gateway.h"
 #include "service/etcd/grpc/server.h"
-#include "service/etcd/snapshot/reader.h"
+#include "service/etcd_snapshot/reader.h"
 #include "service/metrics/exposition.h"
 #include "service/server/config/initial_cluster.h"
 #include "service/server/membership/applicant_step.h"

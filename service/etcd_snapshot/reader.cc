@@ -1,4 +1,4 @@
-#include "service/etcd/snapshot/reader.h"
+#include "service/etcd_snapshot/reader.h"
 
 #include <fmt/format.h>
 #include <sys/file.h>
@@ -14,8 +14,8 @@
 
 #include "raft/base/printable.h"
 #include "service/backup/import.h"
-#include "service/etcd/permissions.h"
-#include "service/etcd/snapshot/format.h"
+#include "service/etcd_snapshot/format.h"
+#include "service/etcd_snapshot/permissions.h"
 #include "service/state/encoding.h"
 
 namespace coord::service::etcd {

@@ -14,7 +14,7 @@
 #include <string_view>
 #include <utility>
 
-#include "service/zookeeper/jute.h"
+#include "service/zookeeper_import/jute.h"
 
 namespace coord::service::zookeeper {
 

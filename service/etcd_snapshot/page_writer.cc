@@ -1,8 +1,8 @@
-#include "service/etcd/snapshot/page_writer.h"
+#include "service/etcd_snapshot/page_writer.h"
 
 #include <span>
 
-#include "service/etcd/snapshot/format.h"
+#include "service/etcd_snapshot/format.h"
 #include "service/state/encoding.h"
 
 namespace coord::service::etcd {

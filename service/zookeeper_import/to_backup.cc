@@ -12,8 +12,8 @@
 #include "service/backup/import.h"
 #include "service/state/tree/acl.h"
 #include "service/state/tree/node_records.h"
-#include "service/zookeeper/import/import.h"
-#include "service/zookeeper/import/source_tree.h"
+#include "service/zookeeper_import/import.h"
+#include "service/zookeeper_import/source_tree.h"
 
 namespace coord::service::zookeeper {
 

@@ -9,8 +9,8 @@
 
 #include "schema/tree.h"
 #include "service/store/fault_guard.h"
-#include "service/zookeeper/import/formats.h"
-#include "service/zookeeper/import/import.h"
+#include "service/zookeeper_import/formats.h"
+#include "service/zookeeper_import/import.h"
 
 namespace coord::service::zookeeper {
 

@@ -1,12 +1,10 @@
 """Clients that send too much, too little or too slowly are refused, and disturb nobody."""
 
-import re
 import resource
 import select
 import socket
 import time
 import unittest
-from pathlib import Path
 
 from harness import Cluster, eventually
 
@@ -22,7 +20,7 @@ class Limits(unittest.TestCase):
         self.memory_before = self.memory()
 
     def memory(self):
-        return int(re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{self.member.process.pid}/status").read_text())[1]) << 10
+        return self.member.process_figure("RssAnon") << 10
 
     def open(self, data=b"", receive_buffer=None):
         connection = self.enterContext(socket.socket())

@@ -1,5 +1,5 @@
 # Real processes on loopback.
-coord_test_library(integration_load SOURCES stall_monitor.cc peer_network.cc write_load.cc
+coord_test_library(integration_load SOURCES stall_monitor.cc write_load.cc
                    DEPS test_support coord)
 
 add_executable(cas_counter cas_counter.cc)

@@ -12,7 +12,6 @@ import subprocess
 import time
 import unittest
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 from harness import BIN, Cluster, Member, eventually, free_port, skip
@@ -108,7 +107,7 @@ class GrpcTest(unittest.TestCase):
 
     def peak_memory(self) -> int:
         assert self.member.process is not None
-        return int(Path(f"/proc/{self.member.process.pid}/status").read_text().split("VmHWM:")[1].split()[0]) * 1024
+        return self.member.process_figure("VmHWM") * 1024
 
     def test_Port_TellsGrpcFromHttp_WhenTheFirstBytesComeOneByOne(self) -> None:
         def trickle(start: bytes) -> Client:

@@ -5,6 +5,7 @@
 #include <random>
 
 #include "tests/support/cluster.h"
+#include "tests/support/proxy.h"
 #include "tests/support/tcp.h"
 
 namespace coord::test {
@@ -93,15 +94,14 @@ TEST_F(Hostile, HugeDeclaredMessageSize_AllocatesNoMemory) {
 }
 
 TEST_F(Hostile, AValidExchangeCutAtEveryByte_LeavesTheServersRunning) {
-  RecordingProxy peer_proxy(cluster_.peer_port(0));
-  cluster_.advertise_peer(0, "127.0.0.1:" + std::to_string(peer_proxy.port()));
+  Proxy peer_proxy(std::vector{cluster_.peer_port(0)});
+  cluster_.advertise_peer(0, peer_proxy.address(0));
   cluster_.start_all();
   cluster_.wait_until_serving();
   std::string client_bytes;
   {
-    RecordingProxy proxy(cluster_.client_port(0));
-    const std::string through = "127.0.0.1:" + std::to_string(proxy.port());
-    ASSERT_EQ(cluster_.ctl({"--endpoints", through, "put", "key", "value"}).exit_code, 0);
+    Proxy proxy(std::vector{cluster_.client_port(0)});
+    ASSERT_EQ(cluster_.ctl({"--endpoints", proxy.address(0), "put", "key", "value"}).exit_code, 0);
     client_bytes = proxy.recorded();
   }
   const std::string peer_bytes = peer_proxy.recorded().substr(0, 4096);

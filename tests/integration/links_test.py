@@ -1,55 +1,10 @@
 """Real members whose links are slow, refuse connections or change their address, and what health says of it."""
 
 import json
-import socket
-import threading
-import time
 import unittest
-from concurrent.futures import ThreadPoolExecutor
 
 from harness import Cluster, eventually, free_port
-
-
-class Relay:
-    """Forwards connections to `target`. While `rate` is set, at that many bytes a second in that direction."""
-
-    def __init__(self, target):
-        self.target = "127.0.0.1", int(target.split(":")[1])
-        self.rate = None
-        self.delay = 0  # of the responses, in seconds
-        self.accepts = True
-        self.carried = 0
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
-        threading.Thread(target=self.serve, daemon=True).start()
-
-    def serve(self):
-        while True:
-            threading.Thread(target=self.forward, args=[self.listener.accept()[0]], daemon=True).start()
-
-    def forward(self, near):
-        with near, socket.socket() as far:
-            if self.accepts and far.connect_ex(self.target) == 0:
-                threading.Thread(target=self.copy, args=[far, near, False], daemon=True).start()
-                self.copy(near, far, True)
-
-    def copy(self, source, sink, forward):
-        def send_at(due, data):
-            time.sleep(max(0, due - time.monotonic()))
-            sink.sendall(data)
-
-        try:
-            with ThreadPoolExecutor(1) as later:
-                while data := source.recv(16384):
-                    if forward:
-                        sink.sendall(data)
-                        self.carried += len(data)
-                        time.sleep(len(data) / self.rate if self.rate else 0)
-                    else:
-                        later.submit(send_at, time.monotonic() + self.delay, data)
-            sink.shutdown(socket.SHUT_RDWR)
-        except OSError:
-            pass
+from proxy import Proxy
 
 
 class LinksTest(unittest.TestCase):
@@ -57,7 +12,8 @@ class LinksTest(unittest.TestCase):
         self.cluster = Cluster(3)
         self.addCleanup(self.cluster.close)
         self.n1, self.n2, self.n3 = self.cluster.members
-        self.to_n3 = Relay(self.n3.peer_address)
+        self.to_n3 = Proxy(self.n3, peers=True)
+        self.addCleanup(self.to_n3.close)
         for member in self.cluster.members:
             member.flags = [flag.replace(self.n3.peer_address, self.to_n3.address) for flag in member.flags]
         # As the leader, it counts a member as active between two slow appends.

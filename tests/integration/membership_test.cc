@@ -9,10 +9,10 @@
 #include <optional>
 #include <sstream>
 
-#include "tests/integration/peer_network.h"
 #include "tests/integration/stall_monitor.h"
 #include "tests/integration/write_load.h"
 #include "tests/support/cluster.h"
+#include "tests/support/proxy.h"
 
 namespace coord::test {
 namespace {
@@ -269,8 +269,8 @@ TEST_F(Membership, Configuration_SurvivesRestarts_AfterACheckpoint) {
 TEST_F(Membership, InterruptedAdd_IsUndone) {
   start(1);
   const int fresh = cluster_->add_joining();
-  PeerNetwork network({cluster_->peer_port(0), cluster_->peer_port(fresh)},
-                      [this](int member) { return cluster_->process(member).pid(); });
+  Proxy network({cluster_->peer_port(0), cluster_->peer_port(fresh)},
+                [this](int member) { return cluster_->process(member).pid(); });
   // Allow two connections, the identity probes of coordctl and of the leader, and block the rest.
   network.limit_connections(1, 2);
   cluster_->advertise_peer(fresh, network.address(1));

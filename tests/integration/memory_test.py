@@ -11,7 +11,6 @@ import ssl
 import struct
 import subprocess
 import unittest
-from pathlib import Path
 
 from grpc_test import DATA, KEY, MIB, OK, PREFACE, PUT, RANGE, SETTINGS, Client, frame, metric
 from harness import BIN, Cluster, eventually
@@ -105,7 +104,7 @@ class Memory(unittest.TestCase):
             self.assertEqual(self.member.request("PUT", f"/v1/kv/a{number}", bytes(MIB)).status, 200)
 
     def peak(self):
-        return int(Path(f"/proc/{self.member.process.pid}/status").read_text().split("VmHWM:")[1].split()[0]) << 10
+        return self.member.process_figure("VmHWM") << 10
 
     def stall(self, data, encrypted):
         connection = socket.socket()

@@ -143,7 +143,7 @@ class Overload(unittest.TestCase):
                     holder.ok(zk.PING)  # answered after a renewal
                     slowest = max(slowest, time.monotonic() - sent)
                     most = max(most, metric(self.member, "coord_client_memory_bytes"))
-                peak = int(Path(f"/proc/{self.member.process.pid}/status").read_text().split("VmHWM:")[1].split()[0])
+                peak = self.member.process_figure("VmHWM")
                 print(f"{protocol.__name__}: {CLIENTS} writers in {time.monotonic() - began:.1f} s, slowest renewal "
                       f"{slowest:.2f} s, {most / MIB:.0f} MiB of the budget, peak {peak >> 10} MiB")
                 self.assertEqual({repr(writer.exception()) for writer in writers}, {"None"})

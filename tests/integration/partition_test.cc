@@ -12,8 +12,8 @@
 #include <thread>
 #include <vector>
 
-#include "tests/integration/peer_network.h"
 #include "tests/support/cluster.h"
+#include "tests/support/proxy.h"
 
 namespace coord::test {
 namespace {
@@ -59,7 +59,7 @@ class Partition : public testing::Test {
   }
 
   Cluster cluster_;
-  PeerNetwork network_;
+  Proxy network_;
 };
 
 TEST_F(Partition, IsolatedLeader_ServesNoStaleReadAndReportsNoWrongOutcome) {

@@ -146,6 +146,11 @@ class Member:
     def log(self) -> str:
         return self.log_file.read_text(errors="replace")
 
+    def process_figure(self, name: str, file: str = "status") -> int:
+        """A number of /proc/PID/FILE. Memory is in KiB."""
+        assert self.process
+        return int(Path(f"/proc/{self.process.pid}/{file}").read_text().split(f"\n{name}:")[1].split()[0])
+
     def connect(self, timeout: float = 30) -> http.client.HTTPConnection:
         if self.tls is not None:
             return http.client.HTTPSConnection(self.address, timeout=timeout, context=self.tls)

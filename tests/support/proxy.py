@@ -1,4 +1,4 @@
-"""A TCP proxy in front of one member, for faults between a client and the cluster."""
+"""A TCP proxy in front of one member, for faults between it and its clients or peers."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import re
 import socket
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from harness import Member
 
@@ -14,8 +15,12 @@ from harness import Member
 class Proxy:
     """Forwards connections to a member. While it is `silent`, it discards their bytes."""
 
-    def __init__(self, member: Member) -> None:
+    def __init__(self, member: Member, *, peers: bool = False) -> None:
         self.silent = False
+        self.accepts = True  # otherwise it closes new connections
+        self.carried = 0  # bytes of requests
+        self.rate: float | None = None  # the most of them in a second
+        self.delay = 0.0  # of the responses, in seconds; resetting it could reorder them
         self.last_renewal = 0.0
         # The next request that contains these bytes reaches the member, but its response is lost with the connection.
         self.lose_response_to: bytes | None = None
@@ -24,12 +29,17 @@ class Proxy:
         self.connections: list[socket.socket] = []
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
-        threading.Thread(target=self.accept, args=[member.port], daemon=True).start()
+        port = int(member.peer_address.split(":")[1]) if peers else member.port
+        threading.Thread(target=self.accept, args=[port], daemon=True).start()
 
     def accept(self, port: int) -> None:
         with contextlib.suppress(OSError):
             while True:
-                ends = self.listener.accept()[0], socket.create_connection(("127.0.0.1", port))
+                ends = self.listener.accept()[0], socket.socket()
+                if not self.accepts or ends[1].connect_ex(("127.0.0.1", port)) != 0:
+                    for end in ends:
+                        end.close()
+                    continue
                 self.connections += ends
                 doomed = threading.Event()
                 for source, target in ends, ends[::-1]:
@@ -38,8 +48,12 @@ class Proxy:
                                      daemon=True).start()
 
     def forward(self, source: socket.socket, target: socket.socket, doomed: threading.Event, requests: bool) -> None:
-        with contextlib.suppress(OSError):
-            while (data := source.recv(65536)) and (requests or not doomed.is_set()):
+        def send_at(due: float, data: bytes) -> None:
+            time.sleep(max(0, due - time.monotonic()))
+            target.sendall(data)
+
+        with contextlib.suppress(OSError), ThreadPoolExecutor(1) as later:
+            while (data := source.recv(16384 if self.rate else 65536)) and (requests or not doomed.is_set()):
                 if re.match(rb"POST /v1/sessions/\d+/renew", data):
                     self.last_renewal = time.monotonic()
                 if requests and (wanted := self.lose_response_to) and wanted in data:
@@ -49,8 +63,16 @@ class Proxy:
                     target.sendall(data[:data.index(mark)])
                     self.cuts += 1
                     break
-                if not self.silent:
+                if self.silent:
+                    continue
+                if self.delay and not requests:
+                    later.submit(send_at, time.monotonic() + self.delay, data)
+                else:
                     target.sendall(data)
+                if requests:
+                    self.carried += len(data)
+                    time.sleep(len(data) / self.rate if self.rate else 0)
+        with contextlib.suppress(OSError):
             if not self.silent:
                 target.shutdown(socket.SHUT_WR)
 

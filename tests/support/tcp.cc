@@ -7,7 +7,6 @@
 
 #include <array>
 #include <stdexcept>
-#include <vector>
 
 namespace coord::test {
 
@@ -82,80 +81,6 @@ bool RawConnection::closed_by_peer(int timeout_ms) {
     if (::recv(fd_, ignored.data(), ignored.size(), MSG_DONTWAIT) <= 0) return true;
   }
   return false;
-}
-
-RecordingProxy::RecordingProxy(int target_port)
-    : target_port_(target_port), listener_(listen_on_loopback()) {
-  thread_ = std::thread([this] { serve(); });
-}
-
-RecordingProxy::~RecordingProxy() {
-  stopping_ = true;
-  thread_.join();
-  ::close(listener_.fd);
-}
-
-std::string RecordingProxy::recorded() const {
-  const std::lock_guard lock(mutex_);
-  return recorded_;
-}
-
-void RecordingProxy::serve() {
-  struct Pair {
-    int near;
-    int far;
-    bool record;
-  };
-  std::vector<Pair> pairs;
-  bool first = true;
-  while (!stopping_) {
-    std::vector<pollfd> states = {{listener_.fd, POLLIN, 0}};
-    for (const Pair& pair : pairs) {
-      states.push_back({pair.near, POLLIN, 0});
-      states.push_back({pair.far, POLLIN, 0});
-    }
-    ::poll(states.data(), states.size(), 50);
-    std::vector<Pair> kept;
-    for (std::size_t i = 0; i < pairs.size(); ++i) {
-      bool open = true;
-      const auto forward_data = [&](const pollfd& state, int to, bool record) {
-        if (state.revents == 0) return;
-        std::array<char, 65536> buffer;
-        const ssize_t n = ::recv(state.fd, buffer.data(), buffer.size(), MSG_DONTWAIT);
-        if (n <= 0 || !send_all(to, buffer.data(), static_cast<std::size_t>(n))) {
-          open = false;
-          return;
-        }
-        if (record) {
-          const std::lock_guard lock(mutex_);
-          recorded_.append(buffer.data(), static_cast<std::size_t>(n));
-        }
-      };
-      forward_data(states[1 + 2 * i], pairs[i].far, pairs[i].record);
-      if (open) forward_data(states[2 + 2 * i], pairs[i].near, false);
-      if (open) {
-        kept.push_back(pairs[i]);
-      } else {
-        ::close(pairs[i].near);
-        ::close(pairs[i].far);
-      }
-    }
-    pairs = kept;
-    if (states[0].revents != 0) {
-      const int near = ::accept4(listener_.fd, nullptr, nullptr, SOCK_CLOEXEC);
-      const int far = near < 0 ? -1 : connect_to(target_port_);
-      if (far >= 0) {
-        pairs.push_back({near, far, first});
-        first = false;
-      } else if (near >= 0) {
-        ::close(near);
-      }
-    }
-  }
-  for (const Pair& pair : pairs) {
-    ::close(pair.near);
-    ::close(pair.far);
-  }
 }
 
 }  // namespace coord::test

@@ -1,11 +1,8 @@
-// Raw TCP helpers: a client that sends arbitrary bytes, and a recording proxy.
+// Raw TCP helpers, and a client that sends arbitrary bytes.
 #pragma once
 
-#include <atomic>
 #include <cstddef>
-#include <mutex>
 #include <string>
-#include <thread>
 
 namespace coord::test {
 
@@ -38,29 +35,6 @@ class RawConnection {
 
  private:
   int fd_ = -1;
-};
-
-// Listens on a free port, forwards every connection to `target_port`, and records what the first
-// connection sends to the target.
-class RecordingProxy {
- public:
-  explicit RecordingProxy(int target_port);
-  ~RecordingProxy();
-  RecordingProxy(const RecordingProxy&) = delete;
-  RecordingProxy& operator=(const RecordingProxy&) = delete;
-
-  int port() const { return listener_.port; }
-  std::string recorded() const;
-
- private:
-  void serve();
-
-  int target_port_;
-  const Listener listener_;
-  std::atomic<bool> stopping_{false};
-  mutable std::mutex mutex_;
-  std::string recorded_;
-  std::thread thread_;
 };
 
 }  // namespace coord::test

@@ -2,8 +2,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "tests/integration/peer_network.h"
 #include "tests/support/cluster.h"
+#include "tests/support/proxy.h"
 
 namespace coord::test {
 namespace {
@@ -36,7 +36,7 @@ class DegradedCluster : public ::testing::Test {
   }
 
   Cluster cluster_;
-  PeerNetwork network_;
+  Proxy network_;
 };
 
 TEST_F(DegradedCluster, Health_NamesTheDownMember_AndSucceeds) {

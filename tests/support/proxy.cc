@@ -1,4 +1,4 @@
-#include "tests/integration/peer_network.h"
+#include "tests/support/proxy.h"
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
@@ -6,6 +6,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <filesystem>
 #include <fstream>
@@ -45,16 +46,19 @@ bool has_socket(pid_t process, const std::string& inode) {
   return false;
 }
 
-bool forward_data(int from, int to) {
+bool forward_data(int from, int to, std::string* record = nullptr) {
   std::array<char, 65536> buffer;
   const ssize_t size = ::recv(from, buffer.data(), buffer.size(), MSG_DONTWAIT);
   if (size <= 0) return false;
-  return send_all(to, buffer.data(), static_cast<std::size_t>(size));
+  const auto bytes = static_cast<std::size_t>(size);
+  if (record != nullptr)
+    record->append(buffer.data(), std::min(bytes, buffer.size() - record->size()));
+  return send_all(to, buffer.data(), bytes);
 }
 
 }  // namespace
 
-PeerNetwork::PeerNetwork(std::vector<int> target_ports, std::function<pid_t(int)> process)
+Proxy::Proxy(std::vector<int> target_ports, std::function<pid_t(int)> process)
     : process_(std::move(process)) {
   for (const int target : target_ports) {
     gates_.push_back({.target_port = target, .listener = listen_on_loopback()});
@@ -62,7 +66,7 @@ PeerNetwork::PeerNetwork(std::vector<int> target_ports, std::function<pid_t(int)
   thread_ = std::thread([this] { serve(); });
 }
 
-PeerNetwork::~PeerNetwork() {
+Proxy::~Proxy() {
   {
     const std::lock_guard lock(mutex_);
     stopping_ = true;
@@ -75,26 +79,31 @@ PeerNetwork::~PeerNetwork() {
   }
 }
 
-std::string PeerNetwork::address(int member) const {
+std::string Proxy::address(int member) const {
   return "127.0.0.1:" + std::to_string(gates_[static_cast<std::size_t>(member)].listener.port);
 }
 
-void PeerNetwork::isolate(std::set<int> members) {
+void Proxy::isolate(std::set<int> members) {
   const std::lock_guard lock(mutex_);
   isolated_ = std::move(members);
   for (Pair& pair : pairs_) pair.cut = pair.cut || blocked(pair.source, pair.target);
 }
 
-void PeerNetwork::limit_connections(int member, int connections) {
+void Proxy::limit_connections(int member, int connections) {
   const std::lock_guard lock(mutex_);
   gates_[static_cast<std::size_t>(member)].accepted_max = connections;
 }
 
-bool PeerNetwork::blocked(int source, int target) const {
+std::string Proxy::recorded() {
+  const std::lock_guard lock(mutex_);
+  return recorded_;
+}
+
+bool Proxy::blocked(int source, int target) const {
   return isolated_.contains(source) != isolated_.contains(target);
 }
 
-int PeerNetwork::member_with_socket(int port) const {
+int Proxy::member_with_socket(int port) const {
   const std::string inode = inode_of(port);
   for (std::size_t i = 0; !inode.empty() && i < gates_.size(); ++i) {
     if (has_socket(process_(static_cast<int>(i)), inode)) return static_cast<int>(i);
@@ -102,14 +111,14 @@ int PeerNetwork::member_with_socket(int port) const {
   return -1;
 }
 
-void PeerNetwork::accept_at(int target) {
+void Proxy::accept_at(int target) {
   Gate& gate = gates_[static_cast<std::size_t>(target)];
   sockaddr_in from{};
   socklen_t size = sizeof from;
   Pair pair{.target = target};
   pair.near = ::accept4(gate.listener.fd, reinterpret_cast<sockaddr*>(&from), &size, SOCK_CLOEXEC);
   if (pair.near < 0) return;
-  pair.source = member_with_socket(ntohs(from.sin_port));
+  if (process_) pair.source = member_with_socket(ntohs(from.sin_port));
   pair.cut = blocked(pair.source, target) || gate.accepted++ >= gate.accepted_max;
   // A connection attempt across a partition hangs: it is accepted here and never forwarded.
   if (!pair.cut) pair.far = connect_to(gate.target_port);
@@ -117,10 +126,11 @@ void PeerNetwork::accept_at(int target) {
     ::close(pair.near);
     return;
   }
+  pair.first = !pair.cut && forwarded_++ == 0;
   pairs_.push_back(pair);
 }
 
-void PeerNetwork::serve() {
+void Proxy::serve() {
   for (;;) {
     std::vector<pollfd> states;
     std::vector<std::size_t> open;  // the pairs that are polled
@@ -143,7 +153,8 @@ void PeerNetwork::serve() {
       if (pair.cut) continue;
       const pollfd& near = states[gates_.size() + 2 * i];
       const pollfd& far = states[gates_.size() + 2 * i + 1];
-      const bool ended = (near.revents != 0 && !forward_data(pair.near, pair.far)) ||
+      const bool ended = (near.revents != 0 &&
+                          !forward_data(pair.near, pair.far, pair.first ? &recorded_ : nullptr)) ||
                          (far.revents != 0 && !forward_data(pair.far, pair.near));
       if (ended) over.insert(open[i]);
     }

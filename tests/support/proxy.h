@@ -1,4 +1,4 @@
-// A partitionable network between members: a proxy in front of each peer port. The dialing member
+// A TCP proxy in front of one port of each member, to record or partition. The dialing member
 // is identified from /proc, so that one member can be isolated while the others stay connected. A
 // connection that was cut stays dead even after healing, like TCP deep in retransmission backoff
 // after a long partition. New connections work.
@@ -18,13 +18,13 @@
 
 namespace coord::test {
 
-class PeerNetwork {
+class Proxy {
  public:
-  // `target_ports` are the members' own peer ports; `process` gives a member's process id.
-  PeerNetwork(std::vector<int> target_ports, std::function<pid_t(int member)> process);
-  ~PeerNetwork();
-  PeerNetwork(const PeerNetwork&) = delete;
-  PeerNetwork& operator=(const PeerNetwork&) = delete;
+  // `process` gives a member's process id. Only isolate() needs it.
+  explicit Proxy(std::vector<int> target_ports, std::function<pid_t(int member)> process = {});
+  ~Proxy();
+  Proxy(const Proxy&) = delete;
+  Proxy& operator=(const Proxy&) = delete;
 
   // The address to advertise: "127.0.0.1:PORT".
   std::string address(int member) const;
@@ -34,6 +34,8 @@ class PeerNetwork {
   void heal() { isolate({}); }
   // Forwards only the first `connections` connections to `member`. Later ones hang.
   void limit_connections(int member, int connections);
+  // The first 64 KiB that the first forwarded connection sent to its target.
+  std::string recorded();
 
  private:
   struct Gate {
@@ -48,6 +50,7 @@ class PeerNetwork {
     int source = -1;
     int target = -1;
     bool cut = false;
+    bool first = false;
   };
 
   void serve();
@@ -60,6 +63,8 @@ class PeerNetwork {
   std::mutex mutex_;
   std::set<int> isolated_;
   std::vector<Pair> pairs_;
+  int forwarded_ = 0;  // connections
+  std::string recorded_;
   bool stopping_ = false;
   std::thread thread_;
 };

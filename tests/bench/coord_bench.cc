@@ -5,8 +5,7 @@
 #include <cstdint>
 #include <cstdlib>
 #include <cstring>
-#include <latch>
-#include <memory>
+#include <deque>
 #include <string>
 #include <vector>
 
@@ -40,9 +39,7 @@ Clock::time_point stamp_of(const std::string& value) {
 
 class LoadSlot final : public Slot {
  public:
-  LoadSlot(const Options& options, Client& client, Meter& meter, std::latch& done,
-           std::uint64_t number)
-      : Slot(options, meter, done, number), client_(client), value_bytes_(options.value_bytes) {}
+  LoadSlot(const Place& place, Client& client) : Slot(place), client_(client) {}
 
  private:
   void begin(Action action) override {
@@ -56,7 +53,7 @@ class LoadSlot final : public Slot {
       case Action::kLockCycle:
         return cycle();
       case Action::kStampedPut:
-        return put(stamped_value(value_bytes_, started()));
+        return put(stamped_value(value().size(), started()));
     }
   }
 
@@ -77,7 +74,6 @@ class LoadSlot final : public Slot {
   }
 
   Client& client_;
-  const std::size_t value_bytes_;
   Lock lock_;
 };
 
@@ -92,46 +88,18 @@ ClientOptions client_options(const Options& options) {
           .password = password == nullptr ? "" : password};
 }
 
-class LoadClient {
- public:
-  LoadClient(const Options& options, std::latch& done, int number)
-      : client_(std::make_unique<Client>(client_options(options))) {
-    for (int i = 0; i < options.outstanding; ++i) {
-      slots_.push_back(
-          std::make_unique<LoadSlot>(options, *client_, meter_, done, Slot::number(number, i)));
+Watcher watch(Client& client, Meter& meter) {
+  return client.watch({KeyRange::prefix("bench/")}, {}, [&meter](Result<WatchUpdate> update) {
+    if (!update) {
+      if (update.error().code == ErrorCode::kCancelled) return;  // shutting down
+      fail(update.error());
     }
-    if (options.op == "watch") watch();
-  }
-
-  void open(Window window) { meter_.open(window); }
-  void start() {
-    for (const auto& slot : slots_) slot->start();
-  }
-  // Destroys the client, which stops the thread that updates the meter.
-  const Meter& stop() {
-    client_.reset();
-    return meter_;
-  }
-
- private:
-  void watch() {
-    watcher_ = client_->watch({KeyRange::prefix("bench/")}, {}, [this](Result<WatchUpdate> update) {
-      if (!update) {
-        if (update.error().code == ErrorCode::kCancelled) return;  // shutting down
-        fail(update.error());
-      }
-      const Clock::time_point now = Clock::now();
-      for (const WatchEvent& event : update->events) {
-        meter_.succeeded(stamp_of(event.current.value), now);
-      }
-    });
-  }
-
-  Meter meter_;
-  std::vector<std::unique_ptr<LoadSlot>> slots_;
-  std::unique_ptr<Client> client_;  // declared after what its callbacks use
-  Watcher watcher_;
-};
+    const Clock::time_point now = Clock::now();
+    for (const WatchEvent& event : update->events) {
+      meter.succeeded(stamp_of(event.current.value), now);
+    }
+  });
+}
 
 void fill(const Options& options) {
   // Below the servers' default request limit.
@@ -156,9 +124,16 @@ void require_cluster(const Options& options) {
 Measurement measure(const Options& options) {
   require_cluster(options);
   if (uses_keys(options)) fill(options);
-  return measure_clients(options, [&](int number, std::latch& done) {
-    return std::make_unique<LoadClient>(options, done, number);
-  });
+  Slots slots(options);
+  std::vector<Watcher> watchers;
+  std::deque<Client> clients;
+  for (int i = 0; i < options.clients; ++i) {
+    Meter& meter = slots.add_client<LoadSlot>(clients.emplace_back(client_options(options)));
+    if (options.op == "watch") watchers.push_back(watch(clients.back(), meter));
+  }
+  slots.start().wait();
+  clients.clear();
+  return slots.result();
 }
 
 }  // namespace

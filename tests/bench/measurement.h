@@ -1,14 +1,10 @@
-// Latency recording, the measurement loop and the report, shared by all load generators.
+// Latency recording and the report, shared by all load generators.
 #pragma once
 
 #include <array>
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
-#include <latch>
-#include <memory>
-#include <utility>
-#include <vector>
 
 #include "tests/bench/options.h"
 
@@ -46,11 +42,6 @@ using Clock = std::chrono::steady_clock;
 struct Window {
   Clock::time_point begin;
   Clock::time_point end;
-
-  static Window after_warmup(const Options& options) {
-    const Clock::time_point begin = Clock::now() + options.warmup;
-    return {begin, begin + options.duration};
-  }
 };
 
 // Records one client's operations. A run has three phases: warm-up, the measurement window, and
@@ -85,36 +76,8 @@ class Meter final {
 struct Measurement {
   Histogram latencies;
   std::uint64_t fails = 0;
-
-  void add(const Meter& meter) {
-    latencies.merge(meter.latencies());
-    fails += meter.fails();
-  }
 };
 
 void print(const Options& options, const Measurement& measurement);
-
-// Runs a measurement. All clients are created before the first one starts. `make(number, done)`
-// creates a client, which must have: open(Window), which opens its meter; start(), after which each
-// of its slots counts `done` down once; and stop(), which stops all use of the meter and returns
-// it. `wait(done)` returns when all slots have stopped; clients without threads do their I/O in it.
-template <class Make, class Wait>
-Measurement measure_clients(const Options& options, Make make, Wait wait) {
-  std::latch done(std::ptrdiff_t{options.clients} * options.outstanding);
-  std::vector<decltype(make(0, done))> clients;
-  for (int i = 0; i < options.clients; ++i) clients.push_back(make(i, done));
-  const Window window = Window::after_warmup(options);
-  for (const auto& client : clients) client->open(window);
-  for (const auto& client : clients) client->start();
-  wait(done);
-  Measurement measurement;
-  for (const auto& client : clients) measurement.add(client->stop());
-  return measurement;
-}
-
-template <class Make>
-Measurement measure_clients(const Options& options, Make make) {
-  return measure_clients(options, std::move(make), [](const std::latch& done) { done.wait(); });
-}
 
 }  // namespace coord::bench

@@ -2,13 +2,14 @@
 
 namespace coord::bench {
 
-Slot::Slot(const Options& options, Meter& meter, std::latch& done, std::uint64_t number)
-    : options_(options),
-      meter_(meter),
-      done_(done),
-      prng_(number),
-      value_(options.value_bytes, 'v'),
-      lock_name_(options.op == "lock-contended" ? shared_lock_name() : own_lock_name(number)) {}
+Slot::Slot(const Place& place)
+    : options_(place.options),
+      meter_(place.meter),
+      done_(place.done),
+      prng_(place.number),
+      value_(options_.value_bytes, 'v'),
+      lock_name_(options_.op == "lock-contended" ? shared_lock_name()
+                                                 : own_lock_name(place.number)) {}
 
 void Slot::start() {
   action_ = next_action();
@@ -38,6 +39,22 @@ void Slot::ended(bool succeeded) {
   } else {
     start();
   }
+}
+
+const std::latch& Slots::start() {
+  const Clock::time_point begin = Clock::now() + options_.warmup;
+  for (Meter& meter : meters_) meter.open({begin, begin + options_.duration});
+  for (const auto& slot : slots_) slot->start();
+  return done_;
+}
+
+Measurement Slots::result() const {
+  Measurement sum;
+  for (const Meter& meter : meters_) {
+    sum.latencies.merge(meter.latencies());
+    sum.fails += meter.fails();
+  }
+  return sum;
 }
 
 }  // namespace coord::bench

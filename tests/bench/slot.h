@@ -7,8 +7,11 @@
 #pragma once
 
 #include <cstdint>
+#include <deque>
 #include <latch>
+#include <memory>
 #include <string>
+#include <vector>
 
 #include "raft/base/prng.h"
 #include "tests/bench/measurement.h"
@@ -26,8 +29,14 @@ enum class Action : std::uint8_t {
 
 class Slot {
  public:
-  // `done` counts the slots that have stopped.
-  Slot(const Options& options, Meter& meter, std::latch& done, std::uint64_t number);
+  struct Place {
+    const Options& options;
+    Meter& meter;
+    std::latch& done;  // counts the slots that have stopped
+    std::uint64_t number;
+  };
+
+  explicit Slot(const Place& place);
   virtual ~Slot() = default;
   Slot(const Slot&) = delete;
   Slot& operator=(const Slot&) = delete;
@@ -59,6 +68,36 @@ class Slot {
   const std::string lock_name_;
   Action action_{};
   Clock::time_point started_;
+};
+
+// The slots and meters of all clients. It must outlive their connections, whose callbacks use them.
+class Slots final {
+ public:
+  explicit Slots(const Options& options)
+      : options_(options), done_(std::ptrdiff_t{options.clients} * options.outstanding) {}
+
+  // Call once for each client, before start(). Returns the client's meter.
+  template <class SlotType, class Connection>
+  Meter& add_client(Connection& connection) {
+    const int client = static_cast<int>(meters_.size());
+    Meter& meter = meters_.emplace_back();
+    for (int i = 0; i < options_.outstanding; ++i) {
+      const Slot::Place place{options_, meter, done_, Slot::number(client, i)};
+      slots_.push_back(std::make_unique<SlotType>(place, connection));
+    }
+    return meter;
+  }
+
+  // Returns a latch that opens when all slots have stopped.
+  const std::latch& start();
+  // The connections' threads must have stopped.
+  Measurement result() const;
+
+ private:
+  const Options& options_;
+  std::latch done_;
+  std::deque<Meter> meters_;
+  std::vector<std::unique_ptr<Slot>> slots_;
 };
 
 }  // namespace coord::bench

@@ -1,9 +1,9 @@
-// etcd-bench: load generator for etcd, the counterpart of coord-bench in tests/bench/compare.
+// etcd-bench: load generator for etcd, the counterpart of coord-bench.
 #include <algorithm>
 #include <chrono>
 #include <cstdint>
+#include <deque>
 #include <latch>
-#include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -34,9 +34,10 @@ std::uint64_t grant_lease(const Options& options, Connection& connection) {
 
 class LoadSlot final : public Slot, private Call {
  public:
-  LoadSlot(const Options& options, Connection& connection, std::uint64_t lease, Meter& meter,
-           std::latch& done, std::uint64_t number)
-      : Slot(options, meter, done, number), connection_(connection), lease_(lease) {}
+  LoadSlot(const Place& place, Connection& connection)
+      : Slot(place),
+        connection_(connection),
+        lease_(place.options.op.starts_with("lock") ? grant_lease(place.options, connection) : 0) {}
 
  private:
   void begin(Action action) override {
@@ -83,28 +84,6 @@ class LoadSlot final : public Slot, private Call {
   bool unlocking_ = false;
 };
 
-class LoadClient {
- public:
-  LoadClient(const Options& options, Connection& connection, std::latch& done, int number) {
-    const bool locks = options.op.starts_with("lock");
-    for (int i = 0; i < options.outstanding; ++i) {
-      const std::uint64_t lease = locks ? grant_lease(options, connection) : 0;
-      slots_.push_back(std::make_unique<LoadSlot>(options, connection, lease, meter_, done,
-                                                  Slot::number(number, i)));
-    }
-  }
-
-  void open(Window window) { meter_.open(window); }
-  void start() {
-    for (const auto& slot : slots_) slot->start();
-  }
-  const Meter& stop() { return meter_; }
-
- private:
-  Meter meter_;
-  std::vector<std::unique_ptr<LoadSlot>> slots_;
-};
-
 void fill(const Options& options, const std::string& endpoint) {
   constexpr std::uint64_t kPutsInTransaction = 100;
   Connection connection(endpoint);
@@ -122,20 +101,16 @@ void fill(const Options& options, const std::string& endpoint) {
 Measurement measure(const Options& options) {
   const std::string leader = find_leader(options.endpoints);
   if (uses_keys(options)) fill(options, leader);
-  std::vector<std::unique_ptr<Connection>> owned;
+  Slots slots(options);
+  std::deque<Connection> owned;
   std::vector<Connection*> connections;
   for (int i = 0; i < options.clients; ++i) {
-    connections.push_back(owned.emplace_back(std::make_unique<Connection>(leader)).get());
+    connections.push_back(&owned.emplace_back(leader));
+    slots.add_client<LoadSlot>(owned.back());
   }
-  return measure_clients(
-      options,
-      [&](int number, std::latch& done) {
-        return std::make_unique<LoadClient>(options, *connections[static_cast<std::size_t>(number)],
-                                            done, number);
-      },
-      [&](const std::latch& done) {
-        while (!done.try_wait()) Connection::exchange(connections);
-      });
+  const std::latch& done = slots.start();
+  while (!done.try_wait()) Connection::exchange(connections);
+  return slots.result();
 }
 
 }  // namespace

@@ -1,5 +1,5 @@
-// zookeeper-bench: load generator for ZooKeeper, the counterpart of coord-bench in
-// tests/bench/compare. It uses the C client's asynchronous API. Each client is a session with its
+// zookeeper-bench: load generator for ZooKeeper, the counterpart of coord-bench.
+// It uses the C client's asynchronous API. Each client is a session with its
 // own connection and threads, and each completion callback starts the next operation.
 //
 // put sets the data of existing nodes: a create is not repeatable and also modifies the parent.
@@ -9,7 +9,7 @@
 #include <zookeeper/zookeeper.h>
 
 #include <algorithm>
-#include <memory>
+#include <deque>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -31,9 +31,8 @@ std::string node(const std::string& name) {
 
 class LoadSlot final : public Slot {
  public:
-  LoadSlot(const Options& options, zhandle_t* handle, Meter& meter, std::latch& done,
-           std::uint64_t number)
-      : Slot(options, meter, done, number), handle_(handle), directory_(node(lock_name())) {}
+  LoadSlot(const Place& place, Session& session)
+      : Slot(place), handle_(session.handle()), directory_(node(lock_name())) {}
 
  private:
   void begin(Action action) override {
@@ -135,31 +134,6 @@ class LoadSlot final : public Slot {
   bool held_ = false;
 };
 
-class LoadClient {
- public:
-  LoadClient(const Options& options, const std::string& endpoint, std::latch& done, int number)
-      : session_(std::make_unique<Session>(endpoint)) {
-    for (int i = 0; i < options.outstanding; ++i) {
-      slots_.push_back(std::make_unique<LoadSlot>(options, session_->handle(), meter_, done,
-                                                  Slot::number(number, i)));
-    }
-  }
-
-  void open(Window window) { meter_.open(window); }
-  void start() {
-    for (const auto& slot : slots_) slot->start();
-  }
-  const Meter& stop() {
-    session_.reset();
-    return meter_;
-  }
-
- private:
-  Meter meter_;
-  std::vector<std::unique_ptr<LoadSlot>> slots_;
-  std::unique_ptr<Session> session_;  // declared after what its callbacks use
-};
-
 // Creates the parent node of every lock.
 void make_locks(const Options& options, Session& session) {
   session.create(node("bench-lock"));
@@ -197,9 +171,13 @@ Measurement measure(const Options& options) {
   }
   std::optional<BackgroundWriter> writes;
   if (options.op == "get" || options.op == "mixed") writes.emplace(leader);
-  return measure_clients(options, [&](int number, std::latch& done) {
-    return std::make_unique<LoadClient>(options, leader, done, number);
-  });
+  Slots slots(options);
+  std::deque<Session> sessions;
+  for (int i = 0; i < options.clients; ++i)
+    slots.add_client<LoadSlot>(sessions.emplace_back(leader));
+  slots.start().wait();
+  sessions.clear();
+  return slots.result();
 }
 
 }  // namespace

@@ -210,8 +210,7 @@ void print(const Options& options, const std::vector<double>& times_ms) {
 int main(int argc, char** argv) {
   using namespace coord::bench;
   Options options;
-  CLI::App app("Kill the leader repeatedly and time the next acknowledged write",
-               "tests/bench/failover");
+  CLI::App app("Kill the leader repeatedly and time the next acknowledged write", "coord-failover");
   app.add_option("--kills", options.kills, "Number of kills")
       ->check(CLI::Range(1, 10'000))
       ->capture_default_str();

@@ -7,7 +7,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from harness import ENVIRONMENT, Cluster, Member, skip
+from harness import ENVIRONMENT, Cluster, Member, eventually, skip
 
 
 @functools.cache
@@ -37,3 +37,8 @@ class Etcd(Cluster):
 
     def healthy(self) -> bool:
         return all(member.request("GET", "/health").status == 200 for member in self.members)
+
+    def leader(self) -> Member:
+        def leads(member: Member) -> bool:
+            return member.running() and b"\netcd_server_is_leader 1" in member.request("GET", "/metrics").body
+        return eventually("there is a leader", lambda: [member for member in self.members if leads(member)])[0]

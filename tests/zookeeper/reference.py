@@ -22,11 +22,10 @@ def require(*paths: str | Path, section: str = "zookeeper") -> None:
 
 
 class ZooKeeperMember(Member):
-    jvm_flags: Sequence[str] = ("-Xmx256m",)
+    jvm_flags: Sequence[str] = (*QUICK_JVM, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Xmx256m")
 
     def command(self) -> list[str | Path]:
-        return ["java", *QUICK_JVM, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", *self.jvm_flags,
-                "-cp", f"{JARS}/zookeeper.jar:{JARS}/slf4j-simple.jar",
+        return ["java", *self.jvm_flags, "-cp", f"{JARS}/zookeeper.jar:{JARS}/slf4j-simple.jar",
                 "org.apache.zookeeper.server.quorum.QuorumPeerMain"]
 
     def mode(self) -> str:

@@ -1,19 +1,15 @@
-#!/usr/bin/env python3
-"""Compares Coord with etcd at large sizes, over etcd's protocol, in alternating runs on three local members.
-Prints the medians and their ratios. README.md describes the workloads and the figures. Builds build/release,
-unless COORD_BIN names a folder with coordd, coordctl and scale-bench."""
+"""The benchmarks at large sizes. README.md describes the workloads and the figures."""
 
 from __future__ import annotations
 
 import argparse
 import base64
 import contextlib
+import functools
 import json
 import os
 import re
 import shutil
-import signal
-import statistics
 import subprocess
 import sys
 import time
@@ -21,19 +17,21 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-sys.dont_write_bytecode = True
-sys.path += [str(Path(__file__).resolve().parents[1] / folder) for folder in ("support", "etcd")]
+from driver import Measurements, alternate, anonymous_mib, as_flags, build, new_cluster
+from harness import BIN, ENVIRONMENT, Cluster, Member, eventually
+from reference import Etcd
+from results import Figures
 
-from harness import BIN, ENVIRONMENT, ROOT, Cluster, Member, eventually  # noqa: E402
-from reference import Etcd  # noqa: E402
-
-Figures = dict[str, float]
 MIB = 1 << 20
 PENDING = re.compile(rb"^coord_checkpoint_pending_bytes (\d+)", re.MULTILINE)
 # Each group runs on a new cluster, in this order. Watches and leases get their own, so that memory is theirs alone.
 GROUPS = [["fill", "update", "list", "recover", "shrink"], ["watches"], ["leases"]]
-CLIENT_FLAGS = {"keys": 100_000, "value-bytes": 2048, "outstanding": 256, "updates": 100_000, "rate": 0,
+CLIENT_FLAGS = {"keys": 100_000, "value_bytes": 2048, "outstanding": 256, "updates": 100_000, "rate": 0,
                 "watches": 500_000, "leases": 500_000, "ttl": 60, "seconds": 0}
+# The first shows what the machine alone does. Those that start with a slash go over HTTP.
+LISTINGS = ["version", "connections --limit 1000", "watches --limit 1000", "watches --prefix bench-watch/0 --sort lag",
+            "top --limit 1000", "du bench --depth 1", "du bench --depth 2 --sort size", "ls -l bench/", "find 711",
+            "/v1/watches?limit=1000", "/v1/top?limit=1000", "/v1/keys/?contains=711", "/v1/keys/?sort=size"]
 
 
 def read_key(member: Member) -> Any:
@@ -51,11 +49,6 @@ def await_serving(member: Member) -> Any:
 
 def files_of(member: Member) -> list[Path]:
     return [Path(folder, name) for folder, _, names in os.walk(member.data) for name in names]
-
-
-def process_figure(member: Member, file: str, name: str) -> int:
-    lines = Path(f"/proc/{member.process.pid}/{file}").read_text().splitlines() if member.process else []
-    return sum(int(line.split()[1]) for line in lines if line.startswith(f"{name}:"))
 
 
 def cpu_s(member: Member) -> float:
@@ -94,8 +87,7 @@ class Bench:
 
     def recover(self) -> Figures:
         """Under steady updates, kills a follower twice, and then empties it."""
-        status = self.members[0].request("POST", "/v3/maintenance/status", {}).json()
-        victim = self.members[status["leader"] == status["header"]["member_id"]]
+        victim = self.cluster.follower()
         others = ",".join(member.address for member in self.members if member is not victim)
         rate = self.options.rate or 1000
         figures: Figures = {}
@@ -145,9 +137,8 @@ class Bench:
     @contextlib.contextmanager
     def client(self, workload: str, figures: Figures, **flags: object) -> Iterator[subprocess.Popen[bytes]]:
         """Runs scale-bench. After the block, waits for it, and adds its figures and the members'."""
-        given = {name: getattr(self.options, name.replace("-", "_")) for name in CLIENT_FLAGS}
-        given |= {"endpoints": self.cluster.endpoints} | flags
-        arguments = [f"--{name}={value}" for name, value in given.items()]
+        given = {name: getattr(self.options, name) for name in CLIENT_FLAGS}
+        arguments = as_flags(**given | {"endpoints": self.cluster.endpoints} | flags)
         term = self.term()
         self.peak_mib = 0
         with subprocess.Popen([self.options.client, workload, *arguments], stdout=subprocess.PIPE) as process:
@@ -162,7 +153,7 @@ class Bench:
         figures |= {"leader_changed": int(self.term() != term), "anonymous_mib": self.peak_mib}
 
     def pause(self) -> None:
-        self.peak_mib = max(self.peak_mib, *(process_figure(m, "status", "RssAnon") / 1024 for m in self.members))
+        self.peak_mib = max(self.peak_mib, anonymous_mib(self.cluster))
         time.sleep(0.1)
 
     def term(self) -> int:
@@ -175,7 +166,7 @@ class Bench:
             while (pending := PENDING.search(member.request("GET", "/metrics").body)) and int(pending[1]) > MIB / 16:
                 self.pause()
         before = -MIB
-        while (written := sum(process_figure(member, "io", "write_bytes") for member in self.members)) >= before + MIB:
+        while (written := sum(member.process_figure("write_bytes", "io") for member in self.members)) >= before + MIB:
             before = written
             time.sleep(2)
 
@@ -198,74 +189,53 @@ def device_statistics(directory: Path) -> Path:
     return Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
 
 
-def new_cluster(system: str, options: argparse.Namespace) -> Cluster:
-    if system == "etcd":
+def scale(options: argparse.Namespace) -> None:
+    """Coord and etcd at large sizes, over etcd's protocol."""
+    def measure(group: list[str], system: str) -> Measurements:
+        if "update" in only and not device_statistics(options.dir).exists():
+            sys.exit(f"{options.dir} has no block device to count writes at: choose a --dir on ext4 or XFS")
         quota = (8 << 30) + 4 * (options.keys + options.updates) * options.value_bytes
-        return Etcd(3, ["--log-level=error", f"--quota-backend-bytes={quota}"], options.dir)
-    cluster = Cluster(3, [f"--max-watches={max(options.watches, 3)}", *options.coord_flag], options.dir)
-    for member in cluster.members:
-        member.environment = {}  # with busy polling, the default
-    return cluster
+        limit = f"--quota-backend-bytes={quota}" if system == "etcd" else f"--max-watches={max(options.watches, 3)}"
+        with new_cluster(options, system, limit) as cluster:
+            yield from ((name, getattr(Bench(cluster, options), name)()) for name in group if name in only)
+    only = set(options.only)
+    if only & set(GROUPS[0]):
+        only.add("fill")
+    build("scale-bench")
+    alternate(options, ["coord", "etcd"], *(functools.partial(measure, group) for group in GROUPS if only & set(group)))
 
 
-def parse_options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
-    parser.add_argument("--only", default="update,list,watches", help=f"workloads, of {','.join(sum(GROUPS, []))}")
-    parser.add_argument("--systems", default="coord,etcd", help="the systems to measure")
-    parser.add_argument("--runs", type=int, default=3, help="number of runs of each system")
-    parser.add_argument("--dir", type=Path, default=ROOT / "build", help="where to put the data")
-    parser.add_argument("--client", default=BIN / "scale-bench", help="the load generator")
-    parser.add_argument("--coord-flag", action="append", default=[], help="for coordd: --coord-flag=--NAME=VALUE")
-    for name, default in CLIENT_FLAGS.items():
-        parser.add_argument(f"--{name}", type=int, default=default, metavar="N", help="see scale-bench --help")
-    options = parser.parse_args()
-    options.only, options.systems = set(options.only.split(",")), options.systems.split(",")
-    if unknown := (options.only - set(sum(GROUPS, []))) | (set(options.systems) - {"coord", "etcd"}):
-        parser.error(f"unknown workload or system: {', '.join(unknown)}")
-    if options.only & set(GROUPS[0]):
-        options.only.add("fill")
-    options.dir.mkdir(parents=True, exist_ok=True)
-    if "update" in options.only and not device_statistics(options.dir).exists():
-        parser.error(f"{options.dir} has no block device to count writes at: choose a --dir on ext4 or XFS")
-    return options
+def slowest_put(leader: Member, listing: str, seconds: float) -> Figures:
+    at = f"--endpoints={leader.address}"
+    flags = as_flags(keys=1, warmup=0, duration=f"{seconds * 1000:.0f}ms")
+    with subprocess.Popen([str(BIN / "coord-bench"), "put", at, "--json", *flags], stdout=subprocess.PIPE) as puts:
+        while puts.poll() is None:
+            if listing.startswith("/"):
+                assert leader.request("GET", listing + "&timeout=1m").status == 200, listing
+            else:
+                subprocess.run([str(BIN / "coordctl"), at, "--timeout=1m", *listing.split()], env=ENVIRONMENT,
+                               stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=True)
+        figures = json.loads(puts.communicate()[0])
+    assert figures["fails"] == 0, figures
+    return {"max_us": figures["max_us"]}
 
 
-def print_medians(results: dict[str, dict[str, list[float]]], systems: list[str]) -> None:
-    print(f"{'':34}", *(f"{system:>10}" for system in systems), " " + "/".join(systems) if systems[1:] else "")
-    for name, values in results.items():
-        # One lost lease or election in any run counts.
-        worst = name.endswith((" lost", " leader_changed"))
-        summary = {system: max(runs) if worst else statistics.median(runs) for system, runs in values.items()}
-        row = [summary.get(system) for system in systems]
-        ratio = f"{row[0] / row[1]:11.2f}" if len(row) == 2 and row[0] is not None and row[1] else ""
-        print(f"{name:34}", *(" " * 10 if value is None else f"{value:10.2f}" for value in row), ratio)
-
-
-def main() -> None:
-    options = parse_options()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    if "COORD_BIN" not in os.environ:
-        subprocess.run([ROOT / ".ci/setup", "release", "coordd", "coordctl", "scale-bench"], stdout=2, check=True)
-    if "etcd" in options.systems:
-        folder = subprocess.check_output([ROOT / "tests/etcd/find-etcd"], text=True).rstrip("\n")
-        ENVIRONMENT["PATH"] = f"{folder}:{os.environ['PATH']}"
-    results: dict[str, dict[str, list[float]]] = {}
-    try:
-        for run in range(1, options.runs + 1):
-            for workloads in filter(None, ([name for name in group if name in options.only] for group in GROUPS)):
-                # Alternate the order, so that drift in the machine's speed favours neither system.
-                for system in options.systems[::1 if run % 2 else -1]:
-                    os.sync()
-                    with new_cluster(system, options) as cluster:
-                        for workload in workloads:
-                            figures = getattr(Bench(cluster, options), workload)()
-                            print(f"run {run}, {system} {workload}:",
-                                  *(f"{name}={value:.6g}" for name, value in figures.items()), file=sys.stderr)
-                            for name, value in figures.items():
-                                results.setdefault(f"{workload} {name}", {}).setdefault(system, []).append(value)
-    finally:
-        print_medians(results, options.systems)
-
-
-if __name__ == "__main__":
-    main()
+def listings(options: argparse.Namespace) -> None:
+    """The slowest put while each listing or search repeats at the leader. Fails above the bound."""
+    def measure(system: str) -> Measurements:
+        with new_cluster(options, system, f"--max-watches={options.watches + 10}", "--busy-poll-us=0") as cluster:
+            client = str(BIN / "scale-bench")
+            flags = as_flags(endpoints=cluster.endpoints, keys=options.keys, watches=options.watches)
+            subprocess.run([client, "fill", *flags, "--value-bytes=64"], stdout=2, check=True)
+            with subprocess.Popen([client, "watches", *flags, "--seconds=86400"], stdout=2) as watcher:
+                try:
+                    eventually("the leader has all watches", lambda: watcher.poll() is not None or bool(
+                        cluster.leader().request("GET", "/v1/status").json()["watches"] == options.watches), 120)
+                    yield from ((each, slowest_put(cluster.leader(), each, options.duration)) for each in LISTINGS)
+                    assert watcher.poll() is None, "the watches have ended"
+                finally:
+                    watcher.kill()
+    build("coord-bench", "scale-bench")
+    results = alternate(options, ["coord"], measure)
+    if any(results.summary(each)["coord"]["max_us"] > 1000 * options.bound_ms for each in LISTINGS):
+        sys.exit(f"a put took more than {options.bound_ms} ms")

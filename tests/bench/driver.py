@@ -1,0 +1,121 @@
+"""What all benchmarks share: building, clusters, load generators, and sides that take turns."""
+
+import contextlib
+import functools
+import itertools
+import json
+import os
+import subprocess
+import sys
+import time
+from argparse import Namespace
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from harness import BIN, ENVIRONMENT, ROOT, Cluster
+from reference import Etcd
+from results import Figures, Results
+from tests.zookeeper.reference import ZooKeeper
+
+Measurements = Iterator[tuple[str, Figures]]  # each with the name of its load
+say = functools.partial(print, file=sys.stderr)
+
+
+def build(*targets: str, packages: bool = False) -> None:
+    """With `packages`, also installs the other systems and their load generators."""
+    if "COORD_BIN" not in os.environ:
+        section = ["--with", "compare"] if packages else []
+        subprocess.run([str(ROOT / ".ci/setup"), *section, "release", "coordd", "coordctl", *targets], stdout=2,
+                       check=True)
+
+
+def as_flags(**values: object) -> list[str]:
+    return [f"--{name.replace('_', '-')}={value}" for name, value in values.items() if value is not None]
+
+
+def new_cluster(options: Namespace, system: str, *flags: str, binaries: Path = BIN) -> Cluster:
+    """Three members, not yet started, with the system's defaults instead of those for tests."""
+    if system == "etcd":
+        return Etcd(3, ["--log-level=error", *flags], options.dir)
+    if system == "zookeeper":
+        ensemble = ZooKeeper(3, ["forceSync=yes", "preAllocSize=65536", "extendedTypesEnabled=false"], [], options.dir)
+        for server in ensemble.servers:
+            server.jvm_flags = ["-Xmx1000m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
+        return ensemble
+    cluster = Cluster(3, [*flags, *options.coord_flag], options.dir)
+    if binaries != BIN:
+        cluster.binaries, cluster.health = binaries, ["health"]  # it may be any release
+    for member in cluster.members:
+        member.binaries, member.environment = binaries, {}  # with busy polling, the default
+    return cluster
+
+
+def anonymous_mib(cluster: Cluster) -> float:
+    return max(member.process_figure("RssAnon") for member in cluster.members if member.running()) / 1024
+
+
+def run_load(options: Namespace, cluster: Cluster, generator: str, load: str, clients: int = 1,
+             password: str = "", **flags: object) -> Figures:
+    """Runs OP@N from GENERATOR-bench. The clients share the N outstanding operations."""
+    op, total = load.split("@")
+    clients = min(options.connections or clients, int(total))
+    flags = {"warmup": f"{options.warmup * 1000:.0f}ms", "duration": f"{options.duration * 1000:.0f}ms", **flags}
+    command = [str(cluster.binaries / f"{generator}-bench"), op, "--json",
+               *as_flags(endpoints=cluster.endpoints, clients=clients, outstanding=int(total) // clients, **flags)]
+    peak_mib = 0.0
+    environment = ENVIRONMENT | {"COORDCTL_PASSWORD": password}
+    with subprocess.Popen(command, stdout=subprocess.PIPE, env=environment) as process:
+        try:
+            while process.returncode is None:
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    output = process.communicate(timeout=1)[0]
+                peak_mib = max(peak_mib, anonymous_mib(cluster))
+        finally:
+            process.kill()
+    assert process.returncode == 0, f"{generator}-bench {op} failed"
+    figures = json.loads(output) | {"peak_mib": peak_mib}
+    return {name: figures[name] for name in ("clients", "ops_s", "p50_us", "p99_us", "max_us", "fails", "peak_mib")}
+
+
+def note_other_load() -> None:
+    """Other processes distort a measurement, because every wake-up waits for them."""
+    before = Path("/proc/stat").read_text().split()[1:9]
+    time.sleep(1)  # the sampling interval
+    ticks = [int(new) - int(old) for old, new in zip(before, Path("/proc/stat").read_text().split()[1:9])]
+    if (busy := 1 - (ticks[3] + ticks[4]) / max(sum(ticks), 1)) >= 0.1:
+        say(f"Note: other programs use {busy:.0%} of the processors")
+
+
+def alternate(options: Namespace, sides: list[str], *parts: Callable[[str], Measurements]) -> Results:
+    """In each run, the sides take turns at each of the `parts`. Prints the results, even after a failure, and exits
+    if they miss a requirement."""
+    chosen = options.systems or sides
+    if unknown := set(chosen) - set(sides):
+        sys.exit(f"--systems: there is no {unknown.pop()}; choose from {','.join(sides)}")
+    for load, side, *_ in (each.split(":") for each in options.require):
+        if not {sides[0], side} <= set(chosen) or ("loads" in options and load not in options.loads):
+            sys.exit(f"{load}:{side} is required, but not measured")
+    options.dir.mkdir(parents=True, exist_ok=True)
+    file_system = subprocess.check_output(["stat", "-f", "-c", "%T", options.dir], text=True).strip()
+    say(f"Data: {options.dir} ({file_system}); {len(os.sched_getaffinity(0))} processors")
+    if "coord" in chosen:
+        subprocess.run([BIN / "coordd", "--version"], stdout=2, check=True)
+    if "etcd" in chosen:
+        subprocess.check_output(ROOT / "tests/etcd/find-etcd")  # unpacks it if necessary, and prints its version
+    if "zookeeper" in chosen:
+        subprocess.run(["dpkg-query", "-W", "zookeeper"], stdout=2)
+    results = Results(sides)
+    try:
+        for run, part in itertools.product(range(1, options.runs + 1), parts):
+            # Alternate the order, so that drift in the machine's speed favours no side.
+            for side in chosen[::1 if run % 2 else -1]:
+                os.sync()
+                note_other_load()
+                for load, figures in part(side):
+                    say(f"run {run}, {side} {load}:", *(f"{name}={value:.7g}" for name, value in figures.items()))
+                    results.add(load, side, figures)
+    finally:
+        results.show(options.json)
+    if missed := results.missed(options.require):
+        sys.exit("\n".join(missed))
+    return results

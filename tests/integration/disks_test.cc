@@ -204,8 +204,7 @@ TEST_F(Disks, InterruptedRebuild_IsCompletedByANormalStart) {
   cluster_.start(member, {"--rebuild"});
   ASSERT_TRUE(eventually([&] {
     // The new identity is that of a joining member: it lists no initial members.
-    std::ifstream file(cluster_.data_directory(member) + "/identity");
-    const std::string identity(std::istreambuf_iterator<char>(file), {});
+    const std::string identity = file_text(cluster_.data_directory(member) + "/identity");
     return !identity.empty() && identity.find("initial") == std::string::npos;
   }));
   cluster_.kill(member);

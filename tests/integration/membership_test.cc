@@ -285,10 +285,8 @@ TEST_F(Membership, InterruptedAdd_IsUndone) {
   EXPECT_TRUE(eventually([&] { return names().size() == 2; }));
   add.signal(SIGINT);
   EXPECT_EQ(add.wait(Milliseconds(20000)), 1);
-  std::ifstream file(output);
-  std::ostringstream said;
-  said << file.rdbuf();
-  EXPECT_NE(said.str().find("interrupted; n2 was removed again"), std::string::npos) << said.str();
+  const std::string said = file_text(output);
+  EXPECT_NE(said.find("interrupted; n2 was removed again"), std::string::npos) << said;
   EXPECT_EQ(names(), std::vector<std::string>{"n1"});
 }
 

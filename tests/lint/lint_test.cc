@@ -7,6 +7,7 @@
 #include <memory>
 #include <sstream>
 
+#include "tests/file_text.h"
 #include "tests/lint/rules.h"
 #include "tests/temporary_directory.h"
 
@@ -18,11 +19,8 @@ namespace fs = std::filesystem;
 const fs::path kRoot = COORD_SOURCE_DIR;
 
 std::string read_file(const fs::path& path) {
-  std::ifstream file(path, std::ios::binary);
-  EXPECT_TRUE(file) << path;
-  std::ostringstream text;
-  text << file.rdbuf();
-  return text.str();
+  EXPECT_TRUE(std::ifstream(path)) << path;
+  return test::file_text(path);
 }
 
 // Every file of the tree, relative to the root.

@@ -135,9 +135,7 @@ TEST_F(Mistakes, WatchOfAPrefix_GetsAHint_AndContinues) {
       {program("coordctl"), "watch", "config/"},
       {.environment = {{"COORDCTL_ENDPOINTS", cluster_.endpoints()}}, .output_file = output});
   EXPECT_TRUE(eventually([&] {
-    std::ostringstream text;
-    text << std::ifstream(output).rdbuf();
-    return text.str().find("watch config/ --prefix") != std::string::npos;
+    return file_text(output).find("watch config/ --prefix") != std::string::npos;
   })) << "12";
   EXPECT_TRUE(watch.running());
 }

@@ -5,9 +5,9 @@
 
 #include <filesystem>
 
+#include "raft/storage/files.h"
 #include "schema/rpc/line_reader.h"
 #include "service/api/calls.h"
-#include "service/store/files.h"
 
 namespace coord::service {
 

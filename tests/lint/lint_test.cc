@@ -7,6 +7,7 @@
 #include <memory>
 #include <sstream>
 
+#include "tests/file_text.h"
 #include "tests/lint/rules.h"
 #include "tests/temporary_directory.h"
 
@@ -18,11 +19,8 @@ namespace fs = std::filesystem;
 const fs::path kRoot = COORD_SOURCE_DIR;
 
 std::string read_file(const fs::path& path) {
-  std::ifstream file(path, std::ios::binary);
-  EXPECT_TRUE(file) << path;
-  std::ostringstream text;
-  text << file.rdbuf();
-  return text.str();
+  EXPECT_TRUE(std::ifstream(path)) << path;
+  return test::file_text(path);
 }
 
 // Every file of the tree, relative to the root.
@@ -75,6 +73,15 @@ TEST(IncludeRule, ForbiddenNeighbour_IsFound) {
   EXPECT_EQ(check_includes("client/lib/a.cc", "#include \"service/state/state.h\"\n").size(), 1u);
   EXPECT_EQ(check_includes("service/store/a.cc", "#include \"service/state/state.h\"\n").size(),
             1u);
+}
+
+TEST(IncludeRule, CoordctlAndTheFileFormats_IncludeNoFrontEnd) {
+  for (const char* path :
+       {"client/coordctl/a.cc", "service/etcd_snapshot/a.cc", "service/zookeeper_import/a.cc"}) {
+    for (const std::string folder : {"etcd", "zookeeper", "http", "frontend"}) {
+      EXPECT_EQ(check_includes(path, "#include \"service/" + folder + "/a.h\"").size(), 1u) << path;
+    }
+  }
 }
 
 TEST(IncludeRule, ForbiddenPackage_IsFound) {

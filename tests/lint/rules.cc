@@ -39,7 +39,8 @@ const std::vector<Row>& table() {
       // The tables' interface belongs to the state, which is written against it.
       {"service/store",
        {"raft/base", "raft/core", "raft/storage/file_system.h", "raft/storage/posix_file_system.h",
-        "raft/storage/file_in_use.h", "service/state/tables.h", "service/state/encoding.h"},
+        "raft/storage/file_in_use.h", "raft/storage/files.h", "service/state/tables.h",
+        "service/state/encoding.h"},
        {"lmdb", "absl", "posix", "fmt"}},
       {"service/migration",
        {"raft/base", "raft/core", "service/state", "service/store/layers.h",
@@ -47,7 +48,7 @@ const std::vector<Row>& table() {
        {"lmdb", "absl", "fmt"}},
       {"service/directory",
        {"raft/base", "schema/rpc/net/socket_address.h", "service/state/results.h",
-        "service/store/files.h", "raft/storage/file_in_use.h"},
+        "raft/storage/files.h", "raft/storage/file_in_use.h"},
        {"fmt", "posix"}},
       // Works on files and directories, without a running member.
       {"service/backup",
@@ -76,20 +77,22 @@ const std::vector<Row>& table() {
        {"raft/base", "service/api/endpoint.h", "service/frontend", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt", "json", "openssl", "posix"}},
       {"service/etcd",
-       {"raft/base", "service/api/endpoint.h", "service/frontend", "schema", "schema/rpc"},
+       {"raft/base", "service/api/endpoint.h", "service/frontend", "schema", "schema/rpc",
+        "service/etcd_snapshot/permissions.h"},
        {"capnp", "kj", "fmt", "nghttp2", "protobuf", "json", "yaml"}},
       // etcd's file format. It works on a whole state, like service/backup.
-      {"service/etcd/snapshot",
-       {"raft/base", "raft/core", "schema", "service/backup", "service/etcd/permissions.h",
+      {"service/etcd_snapshot",
+       {"raft/base", "raft/core", "schema", "service/backup", "raft/storage/files.h",
         "service/state", "service/store"},
        {"fmt", "openssl", "posix"}},
       {"service/zookeeper",
-       {"raft/base", "service/api/endpoint.h", "service/frontend", "schema", "schema/rpc"},
+       {"raft/base", "service/api/endpoint.h", "service/frontend", "schema", "schema/rpc",
+        "service/zookeeper_import/jute.h"},
        {"capnp", "kj", "fmt", "openssl"}},
       // ZooKeeper's file formats. Like service/backup, it works on a whole state.
-      {"service/zookeeper/import",
+      {"service/zookeeper_import",
        {"raft/base", "schema", "service/backup", "service/state", "service/store",
-        "service/zookeeper/jute.h"},
+        "raft/storage/files.h"},
        {"fmt", "openssl", "posix"}},
       {"service/metrics", {"raft/base"}, {"fmt", "prometheus", "posix"}},
       {"service/server",
@@ -103,8 +106,8 @@ const std::vector<Row>& table() {
       // The one part of the client that also works on files of the server.
       {"client/coordctl",
        {"client", "raft/base", "coord", "schema/limits.h", "schema/rpc/net/socket_address.h",
-        "service/backup", "service/directory/member_list.h", "service/etcd/snapshot/reader.h",
-        "service/store/files.h", "schema/rpc/line_reader.h", "service/zookeeper/import/import.h"},
+        "service/backup", "service/directory/member_list.h", "service/etcd_snapshot/reader.h",
+        "raft/storage/files.h", "schema/rpc/line_reader.h", "service/zookeeper_import/import.h"},
        {"capnp", "kj", "asio", "cli11", "fmt", "json", "openssl", "posix"}},
   };
   return rows;

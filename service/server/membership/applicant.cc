@@ -8,18 +8,18 @@
 #include <vector>
 
 #include "raft/base/hash.h"
+#include "raft/storage/files.h"
 #include "service/backup/restore.h"
 #include "service/directory/member_files.h"
 #include "service/etcd/gateway/gateway.h"
 #include "service/etcd/grpc/server.h"
-#include "service/etcd/snapshot/reader.h"
+#include "service/etcd_snapshot/reader.h"
 #include "service/metrics/exposition.h"
 #include "service/server/config/initial_cluster.h"
 #include "service/server/membership/applicant_step.h"
 #include "service/server/membership/first_start.h"
 #include "service/server/membership/problem_log.h"
 #include "service/server/membership/roster.h"
-#include "service/store/files.h"
 
 namespace coord::service {
 

@@ -9,8 +9,8 @@
 #include <optional>
 #include <system_error>
 
-#include "service/store/files.h"
-#include "service/zookeeper/import/import.h"
+#include "raft/storage/files.h"
+#include "service/zookeeper_import/import.h"
 
 namespace coord::service::zookeeper {
 

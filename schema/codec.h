@@ -58,6 +58,7 @@ inline void encode(const coord::Error& error, Failure::Builder out) {
   const auto longest = static_cast<std::int64_t>(std::numeric_limits<std::uint32_t>::max());
   out.setRetryAfterMs(
       static_cast<std::uint32_t>(std::clamp<std::int64_t>(error.retry_after.count(), 0, longest)));
+  out.setCause(static_cast<std::uint16_t>(error.cause));
   out.setRevision(error.revision.value());
 }
 
@@ -74,6 +75,7 @@ inline coord::Error decode(Failure::Reader failure) {
   if (failure.getOutcome() == Outcome::APPLIED) error.outcome = coord::Outcome::kApplied;
   error.leader_hint = std::string(view(failure.getLeader()));
   error.retry_after = milliseconds(failure.getRetryAfterMs());
+  error.cause = static_cast<ErrorCause>(failure.getCause());
   error.revision = Revision(failure.getRevision());
   return error;
 }

@@ -36,6 +36,7 @@ struct Failure {
   leader @3 :Text;            # HOST:PORT of the leader's client address, if known
   retryAfterMs @4 :UInt32;    # do not retry sooner than this
   revision @5 :UInt64;        # compacted: the oldest revision kept; futureRevision: the current one
+  cause @6 :UInt16;           # ErrorCause of raft/base/error.h; 0: not stated
 }
 
 struct KeyValue {

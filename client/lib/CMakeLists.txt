@@ -60,6 +60,8 @@ foreach(header check error result strong types)
   install(FILES ${PROJECT_SOURCE_DIR}/raft/base/${header}.h
           DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/coord/base/raft/base COMPONENT dev)
 endforeach()
+install(FILES ${PROJECT_SOURCE_DIR}/schema/records.h
+        DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/coord/base/schema COMPONENT dev)
 
 set(package_dir ${CMAKE_INSTALL_LIBDIR}/cmake/coord)
 configure_package_config_file(coord-config.cmake.in coord-config.cmake

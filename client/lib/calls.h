@@ -3,17 +3,18 @@
 // Also classifies error codes, for this loop and for the pipelines.
 #pragma once
 
+#include <capnp/capability.h>
+
 #include <algorithm>
-#include <cstddef>
 #include <cstdint>
-#include <optional>
+#include <functional>
+#include <memory>
 #include <string>
-#include <type_traits>
 #include <utility>
 
+#include "client/lib/convert.h"
 #include "client/lib/directory.h"
 #include "client/lib/environment.h"
-#include "raft/base/backoff.h"
 #include "raft/base/result.h"
 #include "schema/rpc/task.h"
 
@@ -21,12 +22,6 @@ namespace coord::internal {
 
 // Default timeout of one attempt, after which another member is tried.
 constexpr Duration kAttemptTimeout = seconds(1);
-// A mutating call is not retried with less than 1/kLastAttemptDivisor of its timeout left.
-constexpr int kLastAttemptDivisor = 8;
-// Quotas are per member. A request that any member can serve is retried this often before it waits.
-constexpr unsigned kOverloadedTriesElsewhere = 2;
-// Bounds pagination, whatever a server responds.
-constexpr std::size_t kPagesMax = 100'000;
 
 // The same request may succeed later or at another member.
 bool is_transient(ErrorCode code);
@@ -50,23 +45,9 @@ inline std::uint32_t server_deadline_ms(Instant deadline, Instant now) {
   return static_cast<std::uint32_t>(std::clamp<std::int64_t>(most, 1, UINT32_MAX));
 }
 
-// Counts the attempts of a mutating call that may have taken effect, or still may: those sent and
-// not reported as unapplied. The response to a later attempt proves nothing about them.
-class InDoubtAttempts final {
- public:
-  // An attempt was sent.
-  void begin() { ++open_; }
-  // The attempt is known to have had no effect.
-  void end() { --open_; }
-  bool exists() const { return open_ > 0; }
-
- private:
-  unsigned open_ = 0;
-};
-
 struct Call {
   Route route = Route::kLeader;
-  Instant deadline;
+  Instant deadline = {};
   // An attempt that takes longer is abandoned and retried, with half as much time again.
   Duration attempt_timeout = kAttemptTimeout;
   // The call can change state, so a failure must report the outcome of all attempts together.
@@ -79,104 +60,62 @@ struct Call {
   bool urgent = false;
 };
 
+// One attempt of a call. Only filling a request and reading its answer depend on their types:
+// promises and coroutines for each type of result take minutes to compile.
+struct Attempt {
+  // Sends the request with the call's deadline, if it has such a field. `take` stores the result of
+  // an answer that is no failure. It must overwrite, because a malformed answer throws midway and
+  // is retried.
+  template <class Params, class Results, class Take>
+  kj::Promise<Status> send(capnp::Request<Params, Results>&& request, Take take) const {
+    if constexpr (requires { request.setDeadlineMs(0); }) request.setDeadlineMs(deadline_ms);
+    return send_raw(kj::mv(request), [take](typename Results::Reader answer) -> Status {
+      if (answer.hasFailure()) return to_error(answer.getFailure());
+      take(answer);
+      return {};
+    });
+  }
+
+  // Sends the request as it is. `judge` gets every answer, and returns the attempt's status.
+  template <class Params, class Results, class Judge>
+  kj::Promise<Status> send_raw(capnp::Request<Params, Results>&& request, Judge judge) const {
+    return send_untyped(capnp::RequestHook::from(kj::mv(request)),
+                        [self = *this, judge](capnp::AnyPointer::Reader untyped) -> Status {
+                          const auto answer = untyped.getAs<Results>();
+                          self.directory.answered(self.connection, answer.getHeader());
+                          return judge(answer);
+                        });
+  }
+
+  Directory& directory;
+  Connection& connection;
+  std::uint32_t deadline_ms;  // the server's
+  bool again = false;         // an earlier attempt may have taken effect
+
+ private:
+  static kj::Promise<Status> send_untyped(kj::Own<capnp::RequestHook> request,
+                                          std::function<Status(capnp::AnyPointer::Reader)> judge);
+};
+
+// Makes one attempt, and may be called many times. Whatever it refers to must outlive the call.
+using Send = std::function<kj::Promise<Status>(Attempt)>;
+
 class Calls final {
  public:
   Calls(Environment& environment, Directory& directory)
       : environment_(environment), directory_(directory) {}
 
-  // Sends one attempt's request. Passes the response header to the Directory, then converts the
-  // response to a Result with `take`.
-  template <class Request, class Take>
-  auto send(Connection& connection, Request request, Take take) {
-    return request.send().then([this, &connection, take = std::move(take)](auto&& answer) {
-      directory_.answered(connection, answer.getHeader());
-      return take(answer);
-    });
-  }
+  rpc::Task<Status> retry(Call call, Send send);
+  // Makes one attempt at that endpoint, without failover, and another if the token has expired.
+  rpc::Task<Status> at_endpoint(std::string endpoint, Instant deadline, Send send);
 
-  // `attempt(Connection&)` returns a kj::Promise<Result<T>>. It is copied into the coroutine and
-  // may be called many times. In the form `attempt(Connection&, bool again)`, `again` means that an
-  // earlier attempt may have taken effect.
-  template <class T, class Attempt>
-  rpc::Task<Result<T>> retry(Call call, Attempt attempt) {
-    InDoubtAttempts in_doubt;
-    const Duration whole = call.deadline - environment_.clock();
-    Error last = make_error(ErrorCode::kUnreachable, "no member was reached");
-    Backoff backoff(milliseconds(5), milliseconds(40));
-    std::shared_ptr<Connection> suspected;  // where an attempt last timed out
-    for (unsigned tries = 0;; ++tries) {
-      const Duration delay = backoff.next();
-      std::shared_ptr<Connection> connection;
-      try {
-        auto picked = co_await environment_.timer.timeoutAfter(
-            left(call.deadline), directory_.wait_for(call.route).promise());
-        if (!picked.ok()) co_return with_outcome(in_doubt, picked.error());
-        connection = std::move(picked).value();
-      } catch (const kj::Exception& exception) {
-        co_return with_outcome(in_doubt, no_connection_error(exception, std::move(last)));
-      }
-      const std::shared_ptr<Connection> routed = connection;
-      if (call.urgent && routed->congested()) connection = co_await directory_.bypass(routed);
-      if (connection->closed()) continue;
-      // With so little time left, a retry would only turn a known outcome into an unknown one.
-      const bool late = call.deadline - environment_.clock() < whole / kLastAttemptDivisor;
-      if (call.changes && tries > 0 && late && !in_doubt.exists()) co_return last;
-      bool broken = false;
-      try {
-        const auto limit = std::min(left(call.deadline), to_kj(call.attempt_timeout));
-        const bool again = in_doubt.exists();
-        if (call.changes) in_doubt.begin();
-        // Leave a suspected member as soon as there is a better one, not at the next timeout.
-        std::optional<rpc::Task<void>> suspecting;
-        if (connection == suspected)
-          suspecting.emplace(directory_.keep_suspecting(connection, call.route));
-        auto result =
-            co_await environment_.timer.timeoutAfter(limit, begin<T>(attempt, *connection, again));
-        if (result.ok()) co_return result;
-        if (call.changes && result.error().outcome == Outcome::kNotApplied) in_doubt.end();
-        const bool logs_in = result.error().code == ErrorCode::kUnauthenticated &&
-                             directory_.log_in_again(connection);
-        if (!logs_in && is_final(call, result.error().code))
-          co_return with_outcome(in_doubt, std::move(result).error());
-        last = std::move(result).error();
-        if (last.code == ErrorCode::kNotLeader || last.code == ErrorCode::kNoQuorum ||
-            last.code == ErrorCode::kShuttingDown) {
-          directory_.not_leader(connection, last.leader_hint);
-        }
-      } catch (const kj::Exception& exception) {
-        if (exception.getType() == kj::Exception::Type::UNIMPLEMENTED) {
-          if (call.changes) in_doubt.end();
-          co_return with_outcome(
-              in_doubt, make_error(ErrorCode::kUnsupported, "{} does not support this call",
-                                   connection->address()));
-        }
-        if (exception.getType() == kj::Exception::Type::OVERLOADED) {
-          last = no_answer(call, *connection);
-          suspected = connection;
-          call.attempt_timeout += call.attempt_timeout / 2;
-          if (environment_.clock() < call.deadline) directory_.suspect(connection, call.route);
-        } else {
-          broken = true;
-          last = make_error(ErrorCode::kConnectionLost, "the connection to {} was lost: {}",
-                            connection->address(), exception.getDescription().cStr());
-        }
-      }
-      if (routed->bypass == connection) routed->bypass = nullptr;
-      if (broken) directory_.lost(connection);
-      if (environment_.clock() >= call.deadline) co_return with_outcome(in_doubt, std::move(last));
-      if (const Duration rest = rest_after(last, call, tries); rest > delay) {
-        const bool over = to_kj(rest) >= left(call.deadline);
-        co_await environment_.timer.afterDelay(std::min(left(call.deadline), to_kj(rest)));
-        if (over) co_return with_outcome(in_doubt, std::move(last));
-        continue;
-      }
-      // After a lost connection, try another member immediately, unless failures keep recurring.
-      if (!broken || tries > 2) {
-        co_await environment_.timer.afterDelay(
-            std::min(left(call.deadline), to_kj(jittered(delay))));
-      }
-    }
-  }
+  // Calls retry() for each page of a listing. `send` updates the position from each answer.
+  struct Position {
+    std::string cursor = {};
+    bool more = true;
+  };
+  rpc::Task<Status> read_pages(Call call,
+                               std::function<kj::Promise<Status>(Attempt, Position&)> send);
 
   // True while every call fails immediately: see Directory::refusal().
   bool refused() const { return directory_.refusal().has_value(); }
@@ -187,23 +126,11 @@ class Calls final {
   bool ever_connected() const { return directory_.ever_connected(); }
 
  private:
-  template <class T, class Attempt>
-  static kj::Promise<Result<T>> begin(Attempt& attempt, Connection& connection, bool again) {
-    if constexpr (std::is_invocable_v<Attempt&, Connection&, bool>) {
-      return attempt(connection, again);
-    } else {
-      return attempt(connection);
-    }
-  }
-  static bool is_final(const Call& call, ErrorCode code) {
-    const bool late = code == ErrorCode::kUnreachable || code == ErrorCode::kDeadlineExceeded;
-    return !is_transient(code) || (late && call.leader_waits);
-  }
-  // The delay that an overloaded member asked for, unless other members are worth trying first.
-  static Duration rest_after(const Error& error, const Call& call, unsigned tries) {
-    if (error.code != ErrorCode::kOverloaded) return Duration(0);
-    if (call.route == Route::kAny && tries < kOverloadedTriesElsewhere) return Duration(0);
-    return std::min<Duration>(error.retry_after, call.attempt_timeout);
+  rpc::Task<Result<std::shared_ptr<Connection>>> to_endpoint(std::string endpoint,
+                                                             Instant deadline);
+  rpc::Task<Status> attempt_once(Connection& connection, Instant deadline, const Send& send);
+  Attempt attempt_at(Connection& connection, Instant deadline) const {
+    return {directory_, connection, server_deadline_ms(deadline, environment_.clock())};
   }
   // Without a leader, a healthy member is silent because it is waiting for one.
   Error no_answer(const Call& call, const Connection& connection) const {
@@ -215,12 +142,6 @@ class Calls final {
     }
     return make_error(ErrorCode::kDeadlineExceeded, "{} did not respond in time",
                       connection.address());
-  }
-  // Sets the outcome to kUnknown if any attempt is in doubt.
-  static Error with_outcome(const InDoubtAttempts& in_doubt, Error error) {
-    if (in_doubt.exists() && error.outcome == Outcome::kNotApplied)
-      error.outcome = Outcome::kUnknown;
-    return error;
   }
   Error no_connection_error(const kj::Exception& exception, Error last) const {
     // Not a timeout: the Directory was closed during the wait.

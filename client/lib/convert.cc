@@ -8,24 +8,8 @@
 namespace coord::internal {
 
 Error to_error(schema::Failure::Reader failure) {
-  Error error;
-  error.code = static_cast<ErrorCode>(failure.getCode());
-  error.message = to_string(failure.getMessage());
-  // The default, for an outcome value that only a newer server knows.
-  error.outcome = Outcome::kUnknown;
-  switch (failure.getOutcome()) {
-    case schema::Outcome::NOT_APPLIED:
-      error.outcome = Outcome::kNotApplied;
-      break;
-    case schema::Outcome::APPLIED:
-      error.outcome = Outcome::kApplied;
-      break;
-    case schema::Outcome::UNKNOWN:
-      break;
-  }
-  error.leader_hint = to_string(failure.getLeader());
-  error.retry_after = milliseconds(failure.getRetryAfterMs());
-  error.revision = Revision(failure.getRevision());
+  Error error = decode(failure);
+  error.code = static_cast<ErrorCode>(failure.getCode());  // also one that this version lacks
   return error;
 }
 
@@ -160,15 +144,6 @@ MemberInfo to_member_info(schema::MemberInfo::Reader info) {
           .client_address = to_string(info.getClientAddress()),
           .learner = info.getLearner(),
           .down = to_outage(info.getDown())};
-}
-
-std::vector<MissingMember> to_missing(capnp::List<schema::MissingMember>::Reader members) {
-  std::vector<MissingMember> missing;
-  for (const auto member : members) {
-    missing.push_back(
-        {MemberId(member.getId()), to_string(member.getName()), to_error(member.getFailure())});
-  }
-  return missing;
 }
 
 MemberStatus to_member_status(schema::MemberStatus::Reader status) {

@@ -10,6 +10,7 @@
 #include "coord/operations.h"
 #include "schema/codec.h"
 #include "schema/coord.capnp.h"
+#include "schema/records_codec.h"
 
 namespace coord::internal {
 
@@ -24,13 +25,6 @@ struct Queued {
 struct NotQueued {};
 using LockStatus = std::variant<Granted, Queued, NotQueued>;
 
-inline std::string to_string(capnp::Data::Reader data) {
-  return {reinterpret_cast<const char*>(data.begin()), data.size()};
-}
-inline std::string to_string(capnp::Text::Reader text) {
-  return {text.cStr(), text.size()};
-}
-
 Error to_error(schema::Failure::Reader failure);
 // `result` is a failure.
 Error to_error(schema::WriteResult::Reader result);
@@ -44,7 +38,6 @@ LeaseInfo to_lease_info(schema::LeaseInfo::Reader info);
 std::optional<MemberOutage> to_outage(schema::Outage::Reader outage);
 MemberInfo to_member_info(schema::MemberInfo::Reader info);
 MemberStatus to_member_status(schema::MemberStatus::Reader status);
-std::vector<MissingMember> to_missing(capnp::List<schema::MissingMember>::Reader members);
 // Bounded, so that no value from a member can overflow a time.
 milliseconds token_ttl(schema::Login::Reader login);
 Consistency to_consistency(schema::Consistency::Reader consistency);

@@ -24,27 +24,6 @@
 
 namespace coord::internal {
 
-// Guarantees that an operation completes, even if its coroutine is destroyed.
-template <class Response>
-class CompletionGuard {
- public:
-  explicit CompletionGuard(CompletionPtr<Response> completion)
-      : completion_(std::move(completion)) {}
-  CompletionGuard(CompletionGuard&&) noexcept = default;
-  ~CompletionGuard() {
-    if (completion_ == nullptr) return;
-    Error error = make_error(ErrorCode::kCancelled, "the client was closed");
-    error.outcome = Outcome::kUnknown;
-    internal::complete(std::move(completion_), std::move(error));
-  }
-  void complete(Response response) {
-    internal::complete(std::exchange(completion_, nullptr), std::move(response));
-  }
-
- private:
-  CompletionPtr<Response> completion_;
-};
-
 class Core final : private kj::TaskSet::ErrorHandler {
  public:
   // Handles returned to callers refer to `engine`.
@@ -59,11 +38,6 @@ class Core final : private kj::TaskSet::ErrorHandler {
   // do nothing.
   void close(std::function<void()> done);
 
-  // Runs a coroutine and completes the operation with its result.
-  template <class Response>
-  void spawn(CompletionPtr<Response> completion, rpc::Task<Response> task) {
-    tasks_.add(finish(CompletionGuard<Response>(std::move(completion)), std::move(task)));
-  }
   void spawn(rpc::Task<void> task) { tasks_.add(std::move(task)); }
 
   // For destroyed handles: the result is discarded.
@@ -92,13 +66,14 @@ class Core final : private kj::TaskSet::ErrorHandler {
   Instant deadline(milliseconds timeout) const {
     return environment_.clock() + timeout_or_default(timeout);
   }
-
- private:
-  template <class Response>
-  static rpc::Task<void> finish(CompletionGuard<Response> guard, rpc::Task<Response> task) {
-    guard.complete(co_await std::move(task));
+  // For a call that would take as long at the next member: one attempt may use the whole timeout.
+  Call long_call(milliseconds timeout, Call call) const {
+    call.deadline = deadline(timeout);
+    call.attempt_timeout = timeout_or_default(timeout);
+    return call;
   }
 
+ private:
   rpc::Task<void> shut_down();
   void schedule_turn();
   void turn();

@@ -34,17 +34,18 @@ struct PollResult {
   Revision revision;  // applied by the responding member
 };
 
-kj::Promise<Result<PollResult>> poll_lock(Connection& connection, const LockName& lock,
-                                          LeaseId lease, milliseconds wait, LockToken held = {}) {
+kj::Promise<Status> poll_lock(Connection& connection, PollResult& result, const LockName& lock,
+                              LeaseId lease, milliseconds wait, LockToken held = {}) {
   auto request = connection.lock().awaitRequest();
   encode(request.initLock(), lock);
   request.setLease(lease.value());
   request.setHeldToken(held.value());
   request.setDeadlineMs(static_cast<std::uint32_t>(std::max<std::int64_t>(1, wait.count())));
-  return request.send().then([](auto&& answer) -> Result<PollResult> {
+  return request.send().then([&result](auto&& answer) -> Status {
     if (answer.hasFailure()) return to_error(answer.getFailure());
-    return PollResult{to_lock_status(answer.getResult(), answer.getBlockedBy()),
-                      Revision(answer.getHeader().getRevision())};
+    result = {to_lock_status(answer.getResult(), answer.getBlockedBy()),
+              Revision(answer.getHeader().getRevision())};
+    return {};
   });
 }
 
@@ -271,21 +272,25 @@ rpc::Task<Result<LockStatus>> Locks::await(Claim& claim, std::shared_ptr<LiveSes
     if (claim.is_over(now)) co_return LockStatus(Queued());
     const milliseconds poll =
         until - now < kPoll ? std::chrono::ceil<milliseconds>(until - now) : kPoll;
-    const auto attempt = [lock = wanted.lock, lease = session->id, poll](Connection& connection) {
-      return poll_lock(connection, lock, lease, poll);
+    PollResult answer;
+    const Send send = [&](Attempt attempt) {
+      return poll_lock(attempt.connection, answer, wanted.lock, session->id, poll);
     };
-    auto poll_once = calls_.retry<PollResult>(
-        {.deadline = now + kPollTimeout * 2, .attempt_timeout = kPollTimeout}, attempt);
-    auto cancelled_wait = wanted.stop->when_requested().then(
-        [] { return Result<PollResult>(PollResult{.status = Queued(), .revision = {}}); });
-    auto answer = co_await std::move(poll_once).promise().exclusiveJoin(kj::mv(cancelled_wait));
-    if (!answer.ok()) {
-      if (!is_undecided(answer.error().code)) co_return in_doubt(answer.error());
+    auto poll_once =
+        calls_.retry({.deadline = now + kPollTimeout * 2, .attempt_timeout = kPollTimeout}, send);
+    auto cancelled_wait = wanted.stop->when_requested().then([&answer] {
+      answer.status = Queued();
+      return Status();
+    });
+    const Status polled =
+        co_await std::move(poll_once).promise().exclusiveJoin(kj::mv(cancelled_wait));
+    if (!polled.ok()) {
+      if (!is_undecided(polled.error().code)) co_return in_doubt(polled.error());
       co_await environment_.timer.afterDelay(to_kj(kLockRetryDelay));
       continue;
     }
-    if (!std::holds_alternative<Queued>(answer->status)) co_return answer->status;
-    claim.update(std::get<Queued>(answer->status));
+    if (!std::holds_alternative<Queued>(answer.status)) co_return answer.status;
+    claim.update(std::get<Queued>(answer.status));
   }
 }
 
@@ -364,16 +369,17 @@ rpc::Task<void> Locks::monitor_new_locks() {
 rpc::Task<void> Locks::monitor(std::shared_ptr<LiveLock> hold) {
   const milliseconds poll = std::clamp(hold->session->ttl / 4, kMonitorPollMin, kMonitorPollMax);
   const Duration attempt_timeout = poll + kAttemptTimeout;
-  const auto attempt = [hold, poll](Connection& connection) {
-    return poll_lock(connection, hold->lock, hold->session->id, poll, hold->token);
+  PollResult answer;
+  const Send send = [&](Attempt attempt) {
+    return poll_lock(attempt.connection, answer, hold->lock, hold->session->id, poll, hold->token);
   };
   while (!hold->gone.load()) {
     const Instant sent = environment_.clock();
-    auto polling = calls_.retry<PollResult>(
-        {.deadline = sent + attempt_timeout, .attempt_timeout = attempt_timeout}, attempt);
-    const auto answer = co_await std::move(polling);
+    auto polling = calls_.retry(
+        {.deadline = sent + attempt_timeout, .attempt_timeout = attempt_timeout}, send);
+    const Status polled = co_await std::move(polling);
     if (hold->gone.load()) break;
-    if (answer.ok() && proves_lost(*answer, hold->token)) {
+    if (polled.ok() && proves_lost(answer, hold->token)) {
       lose_broken(*hold);
       break;
     }

@@ -282,23 +282,26 @@ rpc::Task<void> Logins::keep_alive(Calls& calls) {
     }
     const Call call{
         .deadline = now + kTokenRenewTimeout, .attempt_timeout = kPasswordWait, .urgent = true};
-    const auto attempt = [this, deadline = call.deadline](Connection& connection) {
-      return renew_at(connection, deadline).promise();
+    milliseconds ttl{0};
+    const Send send = [&](Attempt attempt) {
+      return renew_at(attempt.connection, call.deadline, ttl).promise();
     };
-    const auto ttl = co_await calls.retry<milliseconds>(call, attempt);
-    if (ttl.ok() && ttl->count() > 0) backoff.reset();
+    const Status renewed = co_await calls.retry(call, send);
+    if (renewed.ok() && ttl.count() > 0) backoff.reset();
     // Do not repeat a refused login in the background: the next request does that.
-    if (!ttl.ok() && ttl.error().code == ErrorCode::kUnauthenticated) renew_at_ = Instant::max();
+    if (!renewed.ok() && renewed.error().code == ErrorCode::kUnauthenticated)
+      renew_at_ = Instant::max();
     co_await environment_.timer.afterDelay(to_kj(backoff.next()));
   }
 }
 
-// Returns the token's TTL; zero if there is no token.
-rpc::Task<Result<milliseconds>> Logins::renew_at(Connection& connection, Instant deadline) {
+// Stores the token's TTL; zero if there is no token.
+rpc::Task<Status> Logins::renew_at(Connection& connection, Instant deadline, milliseconds& ttl) {
   const Status presented = co_await present_token(connection);
   if (!presented.ok()) co_return presented.error();
   const std::uint64_t number = connection.token_number;
-  if (number != token_number_) co_return milliseconds(0);
+  ttl = milliseconds(0);
+  if (number != token_number_) co_return Status();
   connection.require_open();
   const Instant sent = environment_.clock();
   auto request = connection.auth().renewRequest();
@@ -308,71 +311,73 @@ rpc::Task<Result<milliseconds>> Logins::renew_at(Connection& connection, Instant
   if (answer.hasFailure()) co_return to_error(answer.getFailure());
   if (number != token_number_)
     co_return make_error(ErrorCode::kCancelled, "the token was replaced");
-  const milliseconds ttl = token_ttl(answer.getLogin());
+  ttl = token_ttl(answer.getLogin());
   renew_at_ = ttl.count() > 0 ? sent + ttl / kRenewDivisor : Instant::max();
-  co_return ttl;
+  co_return Status();
 }
 
-rpc::Task<Result<LoginResult>> Logins::share_token(Calls& calls, Instant deadline) {
+rpc::Task<Status> Logins::share_token(Calls& calls, Instant deadline, LoginResult& result) {
   if (options_error_.has_value()) co_return *options_error_;
   if (password_.empty() && token_.empty()) {
     co_return make_error(ErrorCode::kInvalidArgument, "a token needs a user and a password");
   }
-  const auto attempt = [this, deadline](Connection& connection) {
-    return renew_at(connection, deadline)
-        .promise()
-        .then([&connection](Result<milliseconds> ttl) -> Result<milliseconds> {
-          if (!ttl.ok() || ttl->count() > 0) return ttl;
-          if (!connection.login_info().knows_logins) {
-            return make_error(ErrorCode::kUnsupported, "{} is too old to support logins",
-                              connection.address());
-          }
-          if (connection.login_info().user.empty()) return ttl;
-          return make_error(ErrorCode::kNoQuorum, "{} cannot create a token without a quorum",
-                            connection.address());
-        });
+  milliseconds ttl{0};
+  const Send send = [&](Attempt attempt) {
+    Connection& connection = attempt.connection;
+    return renew_at(connection, deadline, ttl).promise().then([&](Status status) -> Status {
+      if (!status.ok() || ttl.count() > 0) return status;
+      if (!connection.login_info().knows_logins) {
+        return make_error(ErrorCode::kUnsupported, "{} is too old to support logins",
+                          connection.address());
+      }
+      if (connection.login_info().user.empty()) return status;
+      return make_error(ErrorCode::kNoQuorum, "{} cannot create a token without a quorum",
+                        connection.address());
+    });
   };
   const Call call{.deadline = deadline, .attempt_timeout = deadline - environment_.clock()};
-  const auto ttl = co_await calls.retry<milliseconds>(call, attempt);
-  if (!ttl.ok()) co_return ttl.error();
-  if (token_.empty() || ttl->count() == 0) {
+  const Status renewed = co_await calls.retry(call, send);
+  if (!renewed.ok()) co_return renewed;
+  if (token_.empty() || ttl.count() == 0) {
     co_return make_error(ErrorCode::kUnauthenticated,
                          "there is no user {:?}; while access control is off, the client is served "
                          "as anonymous",
                          user_);
   }
   token_is_shared_ = true;
-  LoginResult result{.user = user_, .token = token_, .ttl = *ttl};
-  co_return result;
+  result = {.user = user_, .token = token_, .ttl = ttl};
+  co_return Status();
 }
 
 rpc::Task<Status> Logins::log_out(Calls& calls, Instant deadline) {
   if (token_.empty()) co_return Status();
   const std::uint64_t number = token_number_;
-  const auto attempt = [this, deadline](Connection& connection) {
-    return log_out_at(connection, deadline).promise();
+  bool ended = false;
+  const Send send = [&](Attempt attempt) {
+    return log_out_at(attempt.connection, deadline, ended).promise();
   };
   const Call call{.deadline = deadline, .attempt_timeout = kPasswordWait, .changes = true};
-  const auto done = co_await calls.retry<bool>(call, attempt);
+  const auto done = co_await calls.retry(call, send);
   // A refused token is already invalid.
   if (!done.ok() && done.error().code != ErrorCode::kUnauthenticated) co_return done.error();
-  if (number == token_number_ || (done.ok() && *done)) forget_token();
+  if (number == token_number_ || (done.ok() && ended)) forget_token();
   co_return Status();
 }
 
-// Returns whether the current token was logged out by this attempt.
-rpc::Task<Result<bool>> Logins::log_out_at(Connection& connection, Instant deadline) {
+// Stores whether the current token was logged out by this attempt.
+rpc::Task<Status> Logins::log_out_at(Connection& connection, Instant deadline, bool& ended) {
   const Status presented = co_await present_token(connection);
   if (!presented.ok()) co_return presented.error();
-  if (connection.token_number != token_number_) co_return false;
+  if (connection.token_number != token_number_) co_return Status();
   connection.require_open();
   auto request = connection.auth().logoutRequest();
   request.setDeadlineMs(server_deadline_ms(deadline, environment_.clock()));
   const auto answer =
       co_await kj::Promise<capnp::Response<schema::Auth::LogoutResults>>(request.send());
-  if (!answer.hasFailure()) co_return connection.token_number == token_number_;
+  ended = !answer.hasFailure() && connection.token_number == token_number_;
+  if (!answer.hasFailure()) co_return Status();
   Error error = to_error(answer.getFailure());
-  if (error.code == ErrorCode::kUnauthenticated) co_return false;
+  if (error.code == ErrorCode::kUnauthenticated) co_return Status();
   co_return error;
 }
 

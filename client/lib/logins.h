@@ -53,7 +53,7 @@ class Logins final {
   // Renews the token until close().
   rpc::Task<void> keep_alive(Calls& calls);
   // Client::login() and Client::logout().
-  rpc::Task<Result<LoginResult>> share_token(Calls& calls, Instant deadline);
+  rpc::Task<Status> share_token(Calls& calls, Instant deadline, LoginResult& result);
   rpc::Task<Status> log_out(Calls& calls, Instant deadline);
   // Forgets the password, and logs the token out unless another program may be using it.
   rpc::Task<void> close(Calls& calls, Instant deadline);
@@ -74,8 +74,8 @@ class Logins final {
   // Logs the connection in again, unless it uses the current token.
   rpc::Task<Status> present_token(Connection& connection);
   // One attempt each.
-  rpc::Task<Result<milliseconds>> renew_at(Connection& connection, Instant deadline);
-  rpc::Task<Result<bool>> log_out_at(Connection& connection, Instant deadline);
+  rpc::Task<Status> renew_at(Connection& connection, Instant deadline, milliseconds& ttl);
+  rpc::Task<Status> log_out_at(Connection& connection, Instant deadline, bool& ended);
 
   // Resolves at the next notify(), or after `most`.
   kj::Promise<void> changed_within(Duration most);

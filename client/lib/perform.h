@@ -1,5 +1,7 @@
-// Operations that are not a single batched read or write. Each is a coroutine on the event loop.
+// Operations that are not a single batched read or write. I/O thread.
 #pragma once
+
+#include <utility>
 
 #include "client/lib/core.h"
 #include "coord/operations.h"
@@ -7,51 +9,28 @@
 
 namespace coord::internal {
 
-rpc::Task<Result<HistoryResult>> perform(Core& core, op::History op);
-rpc::Task<Result<Revision>> perform(Core& core, op::RevisionAt op);
-rpc::Task<Result<ListResult>> perform(Core& core, op::ListKeys op);
+// clang-format off
+#define COORD_UNBATCHED_OPERATIONS(X) \
+  X(History) X(RevisionAt) X(ListKeys) X(LeaseRenew) X(LeaseGet) X(LeaseList) X(OpenSession) \
+  X(DefaultSession) X(CloseSession) X(AcquireLock) X(Campaign) X(Release) X(Proclaim) X(ShowLock) \
+  X(ListLocks) X(Leader) X(ObserverNext) X(Members) X(EndpointStatus) X(Compact) X(RecordBackup) \
+  X(ReadSnapshot) X(Health) X(LogLevel) X(GetActivity) X(CloseActivity) X(ListClusterEvents) \
+  X(ChangeSetting) X(ListSettings) X(GetAuthStatus) X(Login) X(Logout) X(ChangeAuth) X(ListUsers) \
+  X(ListRoles) X(ProbeMember) X(ChangeMembers) X(Progress) X(DrainMember) X(TransferLeadership)
+// clang-format on
 
-rpc::Task<Result<milliseconds>> perform(Core& core, op::LeaseRenew op);
-rpc::Task<Result<LeaseInfo>> perform(Core& core, op::LeaseGet op);
-rpc::Task<Result<std::vector<LeaseInfo>>> perform(Core& core, op::LeaseList op);
+struct NoValue {};
+NoValue response_value(const Status&);
+template <class T>
+T response_value(const Result<T>&);
+template <class Op>
+using ValueOf = decltype(response_value(std::declval<typename Op::Response>()));
 
-rpc::Task<Result<Session>> perform(Core& core, op::OpenSession op);
-rpc::Task<Result<Session>> perform(Core& core, op::DefaultSession op);
-rpc::Task<Status> perform(Core& core, op::CloseSession op);
-
-rpc::Task<Result<Lock>> perform(Core& core, op::AcquireLock op);
-rpc::Task<Result<Leadership>> perform(Core& core, op::Campaign op);
-rpc::Task<Status> perform(Core& core, op::Release op);
-rpc::Task<Status> perform(Core& core, op::Proclaim op);
-rpc::Task<Result<LockInfo>> perform(Core& core, op::ShowLock op);
-rpc::Task<Result<std::vector<LockInfo>>> perform(Core& core, op::ListLocks op);
-rpc::Task<Result<LeaderInfo>> perform(Core& core, op::Leader op);
-rpc::Task<Result<std::optional<LeaderInfo>>> perform(Core& core, op::ObserverNext op);
-
-rpc::Task<Result<MembersResult>> perform(Core& core, op::Members op);
-rpc::Task<Result<MemberStatus>> perform(Core& core, op::EndpointStatus op);
-rpc::Task<Result<Revision>> perform(Core& core, op::Compact op);
-rpc::Task<Status> perform(Core& core, op::RecordBackup op);
-rpc::Task<Result<SnapshotResult>> perform(Core& core, op::ReadSnapshot op);
-rpc::Task<Result<HealthResult>> perform(Core& core, op::Health op);
-rpc::Task<Result<std::string>> perform(Core& core, op::LogLevel op);
-rpc::Task<Result<ActivityResult>> perform(Core& core, op::GetActivity op);
-rpc::Task<Result<bool>> perform(Core& core, op::CloseActivity op);
-rpc::Task<Result<ClusterEvents>> perform(Core& core, op::ListClusterEvents op);
-rpc::Task<Result<SettingChanged>> perform(Core& core, op::ChangeSetting op);
-rpc::Task<Result<SettingsResult>> perform(Core& core, op::ListSettings op);
-
-rpc::Task<Result<AuthStatus>> perform(Core& core, op::GetAuthStatus op);
-rpc::Task<Result<LoginResult>> perform(Core& core, op::Login op);
-rpc::Task<Status> perform(Core& core, op::Logout op);
-rpc::Task<Result<AuthChanged>> perform(Core& core, op::ChangeAuth op);
-rpc::Task<Result<std::vector<UserInfo>>> perform(Core& core, op::ListUsers op);
-rpc::Task<Result<std::vector<RoleInfo>>> perform(Core& core, op::ListRoles op);
-
-rpc::Task<Result<MemberIdentity>> perform(Core& core, op::ProbeMember op);
-rpc::Task<Result<MemberChanged>> perform(Core& core, op::ChangeMembers op);
-rpc::Task<Result<MembersProgress>> perform(Core& core, op::Progress op);
-rpc::Task<Result<MemberDrained>> perform(Core& core, op::DrainMember op);
-rpc::Task<Result<MemberId>> perform(Core& core, op::TransferLeadership op);
+// On success, perform() has stored the value in `result`. The arguments outlive the task, so a
+// plain call is no coroutine: it returns Calls::retry() with a function that refers to them.
+#define COORD_DECLARE(Op) \
+  rpc::Task<Status> perform(Core& core, op::Op& op, ValueOf<op::Op>& result);
+COORD_UNBATCHED_OPERATIONS(COORD_DECLARE)
+#undef COORD_DECLARE
 
 }  // namespace coord::internal

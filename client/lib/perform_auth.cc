@@ -95,81 +95,57 @@ void encode_auth_change(schema::AuthChange::Builder target, const op::ChangeAuth
   }
 }
 
+RoleInfo to_role_info(schema::RoleInfo::Reader role) {
+  RoleInfo info{.name = to_string(role.getName())};
+  for (const auto rule : role.getRules()) {
+    const std::optional<AccessRight> right = to_right(rule.getRight());
+    if (!right.has_value()) continue;
+    info.rules.push_back({.right = *right,
+                          .range = right == AccessRight::kAdmin || right == AccessRight::kBackup
+                                       ? KeyRange::all()
+                                       : to_key_range(rule.getRange()),
+                          .deny = rule.getDeny()});
+  }
+  return info;
+}
+
 // The two lists, which are sorted by name and paginated alike.
 struct UserListing {
   using Info = UserInfo;
   static auto request(Connection& connection) { return connection.auth().usersRequest(); }
-  static std::vector<Info> decode(schema::Auth::UsersResults::Reader answer) {
-    std::vector<Info> users;
-    for (const auto user : answer.getUsers()) {
-      users.push_back({.name = to_string(user.getName()), .has_password = user.getHasPassword()});
-      for (const auto role : user.getRoles()) users.back().roles.push_back(to_string(role));
-    }
-    return users;
-  }
+  static auto decode(auto answer) { return decode_all(answer.getUsers(), to_user_info); }
 };
 struct RoleListing {
   using Info = RoleInfo;
   static auto request(Connection& connection) { return connection.auth().rolesRequest(); }
-  template <class Answer>
-  static std::vector<Info> decode(const Answer& answer) {
-    std::vector<Info> roles;
-    for (const auto role : answer.getRoles()) {
-      roles.push_back({.name = to_string(role.getName())});
-      for (const auto rule : role.getRules()) {
-        const std::optional<AccessRight> right = to_right(rule.getRight());
-        if (!right.has_value()) continue;
-        roles.back().rules.push_back(
-            {.right = *right,
-             .range = right == AccessRight::kAdmin || right == AccessRight::kBackup
-                          ? KeyRange::all()
-                          : to_key_range(rule.getRange()),
-             .deny = rule.getDeny()});
-      }
-    }
-    return roles;
-  }
+  static auto decode(auto answer) { return decode_all(answer.getRoles(), to_role_info); }
 };
 
-// Lists the names after `after`. Unless `through` is empty, stops at the page that reaches it.
+// Lists all names or, unless `near` is empty, the pages from just before that name up to it.
 template <class Listing>
-rpc::Task<Result<std::vector<typename Listing::Info>>> list_by_name(Core& core, Instant deadline,
-                                                                    std::string after = {},
-                                                                    std::string through = {}) {
-  struct Page {
-    std::vector<typename Listing::Info> items;
-    bool more = false;
-  };
+rpc::Task<Status> list_by_name(Core& core, Instant deadline,
+                               std::vector<typename Listing::Info>& all,
+                               const std::string& near = {}) {
   const Call call{.deadline = deadline};
-  const auto attempt = [&core, &after, deadline](Connection& connection) {
-    auto request = Listing::request(connection);
-    request.setAfter(to_text(after));
-    request.setDeadlineMs(server_deadline_ms(deadline, core.environment().clock()));
-    return core.calls().send(connection, kj::mv(request), [](auto&& answer) -> Result<Page> {
-      if (answer.hasFailure()) return to_error(answer.getFailure());
-      return Page{Listing::decode(answer), answer.getMore()};
+  return core.calls().read_pages(call, [&all, near](Attempt attempt, Calls::Position& position) {
+    auto request = Listing::request(attempt.connection);
+    request.setAfter(to_text(all.empty() ? near.substr(0, near.size() - 1) : all.back().name));
+    return attempt.send(kj::mv(request), [&all, near, &position](auto answer) {
+      auto page = Listing::decode(answer);
+      position.more =
+          answer.getMore() && !page.empty() && (near.empty() || page.back().name < near);
+      std::move(page.begin(), page.end(), std::back_inserter(all));
     });
-  };
-  std::vector<typename Listing::Info> all;
-  for (std::size_t pages = 0; pages < kPagesMax; ++pages) {
-    auto page = co_await core.calls().retry<Page>(call, attempt);
-    if (!page.ok()) co_return page.error();
-    std::move(page->items.begin(), page->items.end(), std::back_inserter(all));
-    if (!page->more || page->items.empty()) break;
-    after = all.back().name;
-    if (!through.empty() && after >= through) break;
-  }
-  co_return all;
+  });
 }
 
 // True if the list is known not to contain the name.
 template <class Listing>
 rpc::Task<bool> is_unlisted(Core& core, Instant deadline, std::string name) {
   if (name.empty()) co_return false;
-  auto listing = list_by_name<Listing>(core, deadline, name.substr(0, name.size() - 1), name);
-  const auto listed = co_await std::move(listing);
-  co_return listed.ok() && std::none_of(listed->begin(), listed->end(),
-                                        [&](const auto& each) { return each.name == name; });
+  std::vector<typename Listing::Info> all;
+  const Status listed = co_await list_by_name<Listing>(core, deadline, all, name);
+  co_return listed.ok() && std::ranges::count(all, name, &Listing::Info::name) == 0;
 }
 
 // Returns the error with which a retry fails if an earlier attempt has made the change. For an
@@ -194,61 +170,52 @@ rpc::Task<std::optional<ErrorCode>> error_if_repeated(Core& core, const op::Chan
 
 }  // namespace
 
-rpc::Task<Result<AuthStatus>> perform(Core& core, op::GetAuthStatus op) {
-  const auto attempt = [&core](Connection& connection) {
-    auto request = connection.auth().statusRequest();
+rpc::Task<Status> perform(Core& core, op::GetAuthStatus& op, AuthStatus& result) {
+  return core.calls().retry({.deadline = core.deadline(op.timeout)}, [&](Attempt attempt) {
+    auto request = attempt.connection.auth().statusRequest();
     request.setWithRoles(true);
-    return core.calls().send(connection, kj::mv(request), [](auto&& answer) -> Result<AuthStatus> {
-      if (answer.hasFailure()) return to_error(answer.getFailure());
+    return attempt.send(kj::mv(request), [&](auto answer) {
       const auto login = answer.getLogin();
-      return AuthStatus{.enabled = login.getEnabled(),
-                        .user = to_string(login.getUser()),
-                        .admin = login.getAdmin(),
-                        .token_ttl = token_ttl(login),
-                        .header = to_header(answer.getHeader()),
-                        .roles = RoleListing::decode(answer)};
+      result = {.enabled = login.getEnabled(),
+                .user = to_string(login.getUser()),
+                .admin = login.getAdmin(),
+                .token_ttl = token_ttl(login),
+                .header = to_header(answer.getHeader()),
+                .roles = RoleListing::decode(answer)};
     });
-  };
-  const Call call{.deadline = core.deadline(op.timeout)};
-  co_return co_await core.calls().retry<AuthStatus>(call, attempt);
+  });
 }
 
-rpc::Task<Result<LoginResult>> perform(Core& core, op::Login op) {
-  return core.logins().share_token(core.calls(), core.deadline(op.timeout));
+rpc::Task<Status> perform(Core& core, op::Login& op, LoginResult& result) {
+  return core.logins().share_token(core.calls(), core.deadline(op.timeout), result);
 }
 
-rpc::Task<Status> perform(Core& core, op::Logout op) {
+rpc::Task<Status> perform(Core& core, op::Logout& op, NoValue&) {
   return core.logins().log_out(core.calls(), core.deadline(op.timeout));
 }
 
-rpc::Task<Result<AuthChanged>> perform(Core& core, op::ChangeAuth op) {
-  const Instant deadline = core.deadline(op.timeout);
-  const std::optional<ErrorCode> repeated = co_await error_if_repeated(core, op, deadline);
-  const auto attempt = [&core, &op, repeated, deadline](Connection& connection, bool again) {
-    auto request = connection.auth().changeRequest();
+rpc::Task<Status> perform(Core& core, op::ChangeAuth& op, AuthChanged& result) {
+  const Call call = core.long_call(op.timeout, {.changes = true});
+  const std::optional<ErrorCode> repeated = co_await error_if_repeated(core, op, call.deadline);
+  const Send send = [&](Attempt attempt) {
+    auto request = attempt.connection.auth().changeRequest();
     encode_auth_change(request.initChange(), op);
     request.setEnsure(op.kind == AuthKind::kEnsureUser);
-    request.setDeadlineMs(server_deadline_ms(deadline, core.environment().clock()));
-    return core.calls().send(connection, kj::mv(request),
-                             [repeated, again](auto&& answer) -> Result<AuthChanged> {
-                               if (answer.hasFailure()) {
-                                 Error error = to_error(answer.getFailure());
-                                 if (!again || error.code != repeated) return error;
-                               }
-                               AuthChanged changed{.existed = answer.getExisted(),
-                                                   .password_changed = answer.getPasswordChanged()};
-                               for (const auto name : answer.getUnconfirmed()) {
-                                 changed.unconfirmed.push_back(to_string(name));
-                               }
-                               return changed;
-                             });
+    request.setDeadlineMs(attempt.deadline_ms);
+    return attempt.send_raw(kj::mv(request), [&, again = attempt.again](auto answer) -> Status {
+      if (answer.hasFailure()) {
+        Error error = to_error(answer.getFailure());
+        if (!again || error.code != repeated) return error;
+      }
+      result.unconfirmed = to_strings(answer.getUnconfirmed());
+      result.existed = answer.getExisted();
+      result.password_changed = answer.getPasswordChanged();
+      return {};
+    });
   };
-  const Call call{.deadline = deadline,
-                  .attempt_timeout = core.timeout_or_default(op.timeout),
-                  .changes = true};
   const bool sets_password = op.kind == AuthKind::kSetPassword || op.kind == AuthKind::kEnsureUser;
   if (sets_password) core.logins().begin_password_change(op.user, op.password);
-  auto changed = co_await core.calls().retry<AuthChanged>(call, attempt);
+  auto changed = co_await core.calls().retry(call, send);
   if (sets_password) {
     core.logins().end_password_change(op.user, op.password,
                                       changed.ok() ? Outcome::kApplied : changed.error().outcome);
@@ -256,12 +223,12 @@ rpc::Task<Result<AuthChanged>> perform(Core& core, op::ChangeAuth op) {
   co_return changed;
 }
 
-rpc::Task<Result<std::vector<UserInfo>>> perform(Core& core, op::ListUsers op) {
-  return list_by_name<UserListing>(core, core.deadline(op.timeout));
+rpc::Task<Status> perform(Core& core, op::ListUsers& op, std::vector<UserInfo>& result) {
+  return list_by_name<UserListing>(core, core.deadline(op.timeout), result);
 }
 
-rpc::Task<Result<std::vector<RoleInfo>>> perform(Core& core, op::ListRoles op) {
-  return list_by_name<RoleListing>(core, core.deadline(op.timeout));
+rpc::Task<Status> perform(Core& core, op::ListRoles& op, std::vector<RoleInfo>& result) {
+  return list_by_name<RoleListing>(core, core.deadline(op.timeout), result);
 }
 
 }  // namespace coord::internal

@@ -47,34 +47,33 @@ rpc::Task<Result<std::shared_ptr<HoldState>>> acquire(Core& core, Locks::Acquire
 
 enum class Show { kHolders, kHoldersAndWaiters };
 
-rpc::Task<Result<LockInfo>> show(Core& core, LockName lock, Show what, Instant deadline) {
-  const auto attempt = [&core, lock, what](Connection& connection) {
-    auto request = connection.lock().showRequest();
+rpc::Task<Status> show(Core& core, const LockName& lock, Show what, Instant deadline,
+                       LockInfo& result) {
+  return core.calls().retry({.deadline = deadline}, [&, what](Attempt attempt) {
+    auto request = attempt.connection.lock().showRequest();
     request.setHoldersOnly(what == Show::kHolders);
     encode(request.initLock(), lock);
-    return core.calls().send(connection, kj::mv(request), [](auto&& answer) -> Result<LockInfo> {
-      if (answer.hasFailure()) return to_error(answer.getFailure());
-      return to_lock_info(answer.getInfo());
-    });
-  };
-  co_return co_await core.calls().retry<LockInfo>({.deadline = deadline}, attempt);
+    return attempt.send(kj::mv(request),
+                        [&](auto answer) { result = to_lock_info(answer.getInfo()); });
+  });
 }
 
-rpc::Task<Result<LeaderInfo>> leader(Core& core, std::string election, Instant deadline) {
-  LockName lock{.name = election, .election = true};
-  auto info = co_await show(core, std::move(lock), Show::kHolders, deadline);
-  if (info.ok() && !info->holders.empty()) {
-    const LockHolder& holder = info->holders.front();
-    co_return LeaderInfo{.election = election,
-                         .value = info->value,
-                         .token = holder.token,
-                         .session = holder.session,
-                         .name = holder.name,
-                         .host = holder.host,
-                         .pid = holder.pid};
-  }
-  if (!info.ok() && info.error().code != ErrorCode::kLockNotFound) co_return info.error();
-  co_return make_error(ErrorCode::kNoLeaderElected, "nobody leads {}", election);
+rpc::Task<Status> leader(Core& core, std::string election, Instant deadline, LeaderInfo& result) {
+  const LockName lock{.name = election, .election = true};
+  LockInfo info;
+  const Status shown = co_await show(core, lock, Show::kHolders, deadline, info);
+  if (!shown.ok() && shown.error().code != ErrorCode::kLockNotFound) co_return shown;
+  if (info.holders.empty())
+    co_return make_error(ErrorCode::kNoLeaderElected, "nobody leads {}", election);
+  const LockHolder& holder = info.holders.front();
+  result = {.election = election,
+            .value = info.value,
+            .token = holder.token,
+            .session = holder.session,
+            .name = holder.name,
+            .host = holder.host,
+            .pid = holder.pid};
+  co_return Status();
 }
 
 // Minimum timeout of the leader lookup. Without it, polling with a zero timeout would never
@@ -95,22 +94,24 @@ std::optional<milliseconds> left(Core& core, std::optional<Instant> until) {
 
 }  // namespace
 
-rpc::Task<Result<Session>> perform(Core& core, op::OpenSession op) {
+rpc::Task<Status> perform(Core& core, op::OpenSession& op, Session& result) {
   const Instant deadline = core.deadline(op.options.timeout);
   auto live = co_await core.sessions().open(std::move(op.options), deadline);
   if (!live.ok()) co_return live.error();
   auto state = std::make_shared<SessionState>(core.engine(), std::move(live).value());
   state->closes = true;
-  co_return Access::session(std::move(state));
+  result = Access::session(std::move(state));
+  co_return Status();
 }
 
-rpc::Task<Result<Session>> perform(Core& core, op::DefaultSession op) {
+rpc::Task<Status> perform(Core& core, op::DefaultSession& op, Session& result) {
   auto live = co_await core.sessions().wait_for_default(core.deadline(op.timeout));
   if (!live.ok()) co_return live.error();
-  co_return Access::session(std::make_shared<SessionState>(core.engine(), std::move(live).value()));
+  result = Access::session(std::make_shared<SessionState>(core.engine(), std::move(live).value()));
+  co_return Status();
 }
 
-rpc::Task<Status> perform(Core& core, op::CloseSession op) {
+rpc::Task<Status> perform(Core& core, op::CloseSession& op, NoValue&) {
   if (op.session == nullptr) co_return no_session();
   if (op.abandon) {
     core.sessions().lose(*op.session->live, Sessions::Loss::kByClock);
@@ -119,7 +120,7 @@ rpc::Task<Status> perform(Core& core, op::CloseSession op) {
   co_return co_await core.sessions().close(op.session->live, core.deadline(milliseconds(0)));
 }
 
-rpc::Task<Result<Lock>> perform(Core& core, op::AcquireLock op) {
+rpc::Task<Status> perform(Core& core, op::AcquireLock& op, Lock& result) {
   Locks::Acquire wanted;
   wanted.lock = {.name = std::move(op.name), .election = false};
   wanted.mode = op.options.mode;
@@ -133,10 +134,11 @@ rpc::Task<Result<Lock>> perform(Core& core, op::AcquireLock op) {
   auto hold =
       co_await acquire(core, std::move(wanted), op.options.session.get(), op.options.stop.get());
   if (!hold.ok()) co_return hold.error();
-  co_return Access::lock(std::move(hold).value());
+  result = Access::lock(std::move(hold).value());
+  co_return Status();
 }
 
-rpc::Task<Result<Leadership>> perform(Core& core, op::Campaign op) {
+rpc::Task<Status> perform(Core& core, op::Campaign& op, Leadership& result) {
   Locks::Acquire wanted;
   wanted.lock = {.name = std::move(op.election), .election = true};
   wanted.value = std::move(op.value);
@@ -147,62 +149,42 @@ rpc::Task<Result<Leadership>> perform(Core& core, op::Campaign op) {
   auto hold =
       co_await acquire(core, std::move(wanted), op.options.session.get(), op.options.stop.get());
   if (!hold.ok()) co_return hold.error();
-  co_return Access::leadership(std::move(hold).value());
+  result = Access::leadership(std::move(hold).value());
+  co_return Status();
 }
 
-rpc::Task<Status> perform(Core& core, op::Release op) {
-  co_return co_await core.locks().release(op.hold->live, core.options().timeout);
+rpc::Task<Status> perform(Core& core, op::Release& op, NoValue&) {
+  return core.locks().release(op.hold->live, core.options().timeout);
 }
 
-rpc::Task<Status> perform(Core& core, op::Proclaim op) {
-  co_return co_await core.locks().proclaim(op.hold->live, std::move(op.value));
+rpc::Task<Status> perform(Core& core, op::Proclaim& op, NoValue&) {
+  return core.locks().proclaim(op.hold->live, std::move(op.value));
 }
 
-rpc::Task<Result<LockInfo>> perform(Core& core, op::ShowLock op) {
-  const Instant deadline = core.deadline(op.timeout);
-  co_return co_await show(core, std::move(op.lock), Show::kHoldersAndWaiters, deadline);
+rpc::Task<Status> perform(Core& core, op::ShowLock& op, LockInfo& result) {
+  return show(core, op.lock, Show::kHoldersAndWaiters, core.deadline(op.timeout), result);
 }
 
-rpc::Task<Result<std::vector<LockInfo>>> perform(Core& core, op::ListLocks op) {
-  struct Page {
-    std::vector<LockInfo> locks;
-    bool more = false;
-    std::string cursor;
-  };
-  const Instant deadline = core.deadline(op.timeout);
-  std::vector<LockInfo> all;
-  std::string cursor;
-  for (std::size_t pages = 0; pages < kPagesMax; ++pages) {
-    const auto attempt = [&core, elections = op.elections, prefix = op.prefix,
-                          cursor](Connection& connection) {
-      auto request = connection.lock().listRequest();
-      request.setElections(elections);
-      request.setPrefix(to_data(prefix));
-      if (!cursor.empty()) request.setCursor(to_data(cursor));
-      return core.calls().send(connection, kj::mv(request), [](auto&& answer) -> Result<Page> {
-        if (answer.hasFailure()) return to_error(answer.getFailure());
-        Page page;
-        for (const auto lock : answer.getLocks()) page.locks.push_back(to_lock_info(lock));
-        page.more = answer.getMore();
-        page.cursor = to_string(answer.getCursor());
-        return page;
-      });
-    };
-    auto page = co_await core.calls().retry<Page>({.deadline = deadline}, attempt);
-    if (!page.ok()) co_return page.error();
-    std::move(page->locks.begin(), page->locks.end(), std::back_inserter(all));
-    if (!page->more) break;
-    cursor = std::move(page->cursor);
-  }
-  co_return all;
+rpc::Task<Status> perform(Core& core, op::ListLocks& op, std::vector<LockInfo>& result) {
+  const Call call{.deadline = core.deadline(op.timeout)};
+  return core.calls().read_pages(call, [&](Attempt attempt, Calls::Position& position) {
+    auto request = attempt.connection.lock().listRequest();
+    request.setElections(op.elections);
+    request.setPrefix(to_data(op.prefix));
+    if (!position.cursor.empty()) request.setCursor(to_data(position.cursor));
+    return attempt.send(kj::mv(request), [&](auto answer) {
+      auto page = decode_all(answer.getLocks(), to_lock_info);
+      position = {.cursor = to_string(answer.getCursor()), .more = answer.getMore()};
+      std::move(page.begin(), page.end(), std::back_inserter(result));
+    });
+  });
 }
 
-rpc::Task<Result<LeaderInfo>> perform(Core& core, op::Leader op) {
-  const Instant deadline = core.deadline(op.timeout);
-  co_return co_await leader(core, std::move(op.election), deadline);
+rpc::Task<Status> perform(Core& core, op::Leader& op, LeaderInfo& result) {
+  return leader(core, std::move(op.election), core.deadline(op.timeout), result);
 }
 
-rpc::Task<Result<std::optional<LeaderInfo>>> perform(Core& core, op::ObserverNext op) {
+rpc::Task<Status> perform(Core& core, op::ObserverNext& op, std::optional<LeaderInfo>& result) {
   const std::shared_ptr<LiveObserver> live = op.observer->live;
   // Drop our reference, so that destroying the handle cancels the watch during this wait.
   op.observer.reset();
@@ -219,13 +201,12 @@ rpc::Task<Result<std::optional<LeaderInfo>>> perform(Core& core, op::ObserverNex
           update->kind == WatchUpdate::Kind::kListEnd || update->kind == WatchUpdate::Kind::kEvents;
       continue;
     }
-    auto now = co_await leader(core, observer.election, deadline_within(core, until));
+    LeaderInfo current;
+    const Status found =
+        co_await leader(core, observer.election, deadline_within(core, until), current);
+    if (!found.ok() && found.error().code != ErrorCode::kNoLeaderElected) co_return found;
     std::optional<LeaderInfo> leads;
-    if (now.ok()) {
-      leads = std::move(now).value();
-    } else if (now.error().code != ErrorCode::kNoLeaderElected) {
-      co_return now.error();
-    }
+    if (found.ok()) leads = std::move(current);
     observer.stale = false;
     const bool same = observer.last_result.has_value() &&
                       observer.last_result->has_value() == leads.has_value() &&
@@ -233,7 +214,8 @@ rpc::Task<Result<std::optional<LeaderInfo>>> perform(Core& core, op::ObserverNex
                                               (*observer.last_result)->value == leads->value));
     if (same) continue;
     observer.last_result = leads;
-    co_return leads;
+    result = leads;
+    co_return Status();
   }
 }
 

@@ -30,13 +30,6 @@ void encode_change(schema::MemberChange::Builder target, const op::UpdateMember&
   update.setPeerAddress(to_text(change.peer_address));
 }
 
-Call change_until(Core& core, Instant deadline) {
-  return {.deadline = deadline,
-          .attempt_timeout = deadline - core.environment().clock(),
-          .changes = true,
-          .leader_waits = true};
-}
-
 Replication to_replication(schema::MemberProgress::Replication replication) {
   switch (replication) {
     case schema::MemberProgress::Replication::PROBE:
@@ -49,111 +42,84 @@ Replication to_replication(schema::MemberProgress::Replication replication) {
   return Replication::kProbe;
 }
 
+MemberProgress to_progress(schema::MemberProgress::Reader member) {
+  return {.id = MemberId(member.getId()),
+          .match_index = Index(member.getMatchIndex()),
+          .replication = to_replication(member.getReplication()),
+          .caught_up = member.getCaughtUp(),
+          .recently_active = member.getRecentlyActive(),
+          .obstacle = to_string(member.getObstacle()),
+          .restart_risk = to_string(member.getRestartRisk()),
+          .cluster_file_problem = to_string(member.getClusterFileProblem()),
+          .draining = member.getDraining(),
+          .down = to_outage(member.getDown())};
+}
+
 }  // namespace
 
-rpc::Task<Result<MemberIdentity>> perform(Core& core, op::ProbeMember op) {
-  const Instant deadline = core.deadline(op.timeout);
-  const auto attempt = [&core, address = std::move(op.peer_address),
-                        deadline](Connection& connection) {
-    auto request = connection.membership().probeRequest();
-    request.setPeerAddress(to_text(address));
-    request.setDeadlineMs(server_deadline_ms(deadline, core.environment().clock()));
-    return core.calls().send(
-        connection, kj::mv(request), [](auto&& answer) -> Result<MemberIdentity> {
-          if (answer.hasFailure()) return to_error(answer.getFailure());
-          const auto identity = answer.getIdentity();
-          return MemberIdentity{.cluster = ClusterId(identity.getCluster()),
-                                .id = MemberId(identity.getId()),
-                                .name = to_string(identity.getName()),
-                                .client_address = to_string(identity.getClientAddress()),
-                                .version = to_string(identity.getVersion()),
-                                .empty = identity.getEmpty()};
-        });
-  };
-  const Call call{.deadline = deadline,
-                  .attempt_timeout = core.timeout_or_default(op.timeout),
-                  .leader_waits = true};
-  co_return co_await core.calls().retry<MemberIdentity>(call, attempt);
+rpc::Task<Status> perform(Core& core, op::ProbeMember& op, MemberIdentity& result) {
+  const Call call = core.long_call(op.timeout, {.leader_waits = true});
+  return core.calls().retry(call, [&](Attempt attempt) {
+    auto request = attempt.connection.membership().probeRequest();
+    request.setPeerAddress(to_text(op.peer_address));
+    return attempt.send(kj::mv(request), [&](auto answer) {
+      const auto identity = answer.getIdentity();
+      result = {.cluster = ClusterId(identity.getCluster()),
+                .id = MemberId(identity.getId()),
+                .name = to_string(identity.getName()),
+                .client_address = to_string(identity.getClientAddress()),
+                .version = to_string(identity.getVersion()),
+                .empty = identity.getEmpty()};
+    });
+  });
 }
 
-rpc::Task<Result<MemberChanged>> perform(Core& core, op::ChangeMembers op) {
-  const Instant deadline = core.deadline(op.timeout);
-  const auto attempt = [&core, change = std::move(op.change), deadline](Connection& connection,
-                                                                        bool again) {
-    auto request = connection.membership().changeRequest();
-    std::visit([&](const auto& each) { encode_change(request.initChange(), each); }, change);
-    request.setDeadlineMs(server_deadline_ms(deadline, core.environment().clock()));
-    const auto* remove = std::get_if<op::RemoveMember>(&change);
-    const MemberId removed = remove == nullptr ? MemberId() : remove->id;
-    return core.calls().send(
-        connection, kj::mv(request), [removed, again](auto&& answer) -> Result<MemberChanged> {
-          if (!answer.hasFailure()) {
-            return MemberChanged{.member = MemberId(answer.getMember()),
-                                 .made = again || answer.getMade()};
-          }
-          Error error = to_error(answer.getFailure());
-          // An earlier attempt may have removed the member. Either way, it is gone.
-          if (again && !removed.is_zero() && error.code == ErrorCode::kMemberNotFound) {
-            return MemberChanged{.member = removed, .made = true};
-          }
-          return error;
-        });
-  };
-  co_return co_await core.calls().retry<MemberChanged>(change_until(core, deadline), attempt);
+rpc::Task<Status> perform(Core& core, op::ChangeMembers& op, MemberChanged& result) {
+  const Call call = core.long_call(op.timeout, {.changes = true, .leader_waits = true});
+  return core.calls().retry(call, [&](Attempt attempt) {
+    auto request = attempt.connection.membership().changeRequest();
+    std::visit([&](const auto& each) { encode_change(request.initChange(), each); }, op.change);
+    request.setDeadlineMs(attempt.deadline_ms);
+    return attempt.send_raw(kj::mv(request), [&, again = attempt.again](auto answer) -> Status {
+      result = {.member = MemberId(answer.getMember()), .made = again || answer.getMade()};
+      if (!answer.hasFailure()) return {};
+      Error error = to_error(answer.getFailure());
+      // An earlier attempt may have removed the member. Either way, it is gone.
+      const auto* remove = std::get_if<op::RemoveMember>(&op.change);
+      result.member = remove == nullptr ? MemberId() : remove->id;
+      if (again && !result.member.is_zero() && error.code == ErrorCode::kMemberNotFound) return {};
+      return error;
+    });
+  });
 }
 
-rpc::Task<Result<MembersProgress>> perform(Core& core, op::Progress op) {
-  const Instant deadline = core.deadline(op.timeout);
-  const auto attempt = [&core, deadline](Connection& connection) {
-    auto request = connection.membership().progressRequest();
-    request.setDeadlineMs(server_deadline_ms(deadline, core.environment().clock()));
-    return core.calls().send(
-        connection, kj::mv(request), [](auto&& answer) -> Result<MembersProgress> {
-          if (answer.hasFailure()) return to_error(answer.getFailure());
-          MembersProgress result;
-          result.last_index = Index(answer.getLastIndex());
-          for (const auto member : answer.getMembers()) {
-            result.members.push_back(
-                {.id = MemberId(member.getId()),
-                 .match_index = Index(member.getMatchIndex()),
-                 .replication = to_replication(member.getReplication()),
-                 .caught_up = member.getCaughtUp(),
-                 .recently_active = member.getRecentlyActive(),
-                 .obstacle = to_string(member.getObstacle()),
-                 .restart_risk = to_string(member.getRestartRisk()),
-                 .cluster_file_problem = to_string(member.getClusterFileProblem()),
-                 .draining = member.getDraining(),
-                 .down = to_outage(member.getDown())});
-          }
-          result.header = to_header(answer.getHeader());
-          return result;
-        });
-  };
-  co_return co_await core.calls().retry<MembersProgress>({.deadline = deadline}, attempt);
+rpc::Task<Status> perform(Core& core, op::Progress& op, MembersProgress& result) {
+  return core.calls().retry({.deadline = core.deadline(op.timeout)}, [&](Attempt attempt) {
+    return attempt.send(attempt.connection.membership().progressRequest(), [&](auto answer) {
+      result.last_index = Index(answer.getLastIndex());
+      result.members = decode_all(answer.getMembers(), to_progress);
+      result.header = to_header(answer.getHeader());
+    });
+  });
 }
 
-rpc::Task<Result<MemberId>> perform(Core& core, op::TransferLeadership op) {
-  const Instant deadline = core.deadline(op.timeout);
-  MemberId from;
+rpc::Task<Status> perform(Core& core, op::TransferLeadership& op, MemberId& result) {
+  const Call call = core.long_call(op.timeout, {.changes = true, .leader_waits = true});
+  MembersProgress before;
   if (op.target.is_zero()) {
     // Name the current leader, so that a retry after a lost response does not transfer again.
-    const op::Progress question{.timeout = op.timeout};
-    auto asking = perform(core, question);
-    const auto progress = co_await std::move(asking);
-    if (!progress.ok()) co_return progress.error();
-    from = progress->header.member;
+    op::Progress question{.timeout = op.timeout};
+    const Status asked = co_await perform(core, question, before);
+    if (!asked.ok()) co_return asked;
   }
-  const auto attempt = [&core, target = op.target, from, deadline](Connection& connection) {
-    auto request = connection.membership().transferRequest();
-    request.setTarget(target.value());
-    request.setFrom(from.value());
-    request.setDeadlineMs(server_deadline_ms(deadline, core.environment().clock()));
-    return core.calls().send(connection, kj::mv(request), [](auto&& answer) -> Result<MemberId> {
-      if (answer.hasFailure()) return to_error(answer.getFailure());
-      return MemberId(answer.getLeader());
-    });
+  const Send send = [&](Attempt attempt) {
+    auto request = attempt.connection.membership().transferRequest();
+    request.setTarget(op.target.value());
+    request.setFrom(before.header.member.value());
+    return attempt.send(kj::mv(request),
+                        [&](auto answer) { result = MemberId(answer.getLeader()); });
   };
-  co_return co_await core.calls().retry<MemberId>(change_until(core, deadline), attempt);
+  co_return co_await core.calls().retry(call, send);
 }
 
 }  // namespace coord::internal

@@ -205,8 +205,9 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::reserve(LockNames name
 rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::open(SessionOptions options,
                                                                Instant deadline) {
   if (options.name->empty()) options.name = options_.name;
-  const auto attempt = [this, options](Connection& connection) -> kj::Promise<Result<Opened>> {
-    auto request = connection.kv().writeRequest();
+  std::optional<Opened> granted;
+  const Send send = [&](Attempt attempt) {
+    auto request = attempt.connection.kv().writeRequest();
     auto grant = request.initWrites(1)[0].initLeaseGrant();
     grant.setId(random_lease_id(environment_.random()).value());
     grant.setNonce(environment_.random());
@@ -216,7 +217,7 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::open(SessionOptions op
     grant.setHost(to_text(environment_.host));
     grant.setPid(environment_.pid);
     const Instant sent = environment_.clock();
-    return calls_.send(connection, kj::mv(request), [this, sent](auto&& answer) {
+    return attempt.send_raw(kj::mv(request), [this, sent, &granted](auto answer) -> Status {
       auto result = opened(answer, sent);
       if (result.ok() && sent + valid_for(result->ttl) <= environment_.clock()) {
         tasks_.add(revoke_until_answered(result->id));
@@ -226,14 +227,16 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::open(SessionOptions op
                             result->ttl.count());
       }
       open_error_ = result.ok() ? std::nullopt : std::optional<Error>(result.error());
-      return result;
+      if (!result.ok()) return result.error();
+      granted = *result;
+      return {};
     });
   };
-  auto result = co_await calls_.retry<Opened>(
-      {.deadline = deadline, .attempt_timeout = kSessionAttemptTimeout, .urgent = true}, attempt);
+  auto result = co_await calls_.retry(
+      {.deadline = deadline, .attempt_timeout = kSessionAttemptTimeout, .urgent = true}, send);
   if (!result.ok()) co_return result.error();
-  auto session = std::make_shared<LiveSession>(result->id, result->ttl, options.name.get());
-  begin(session, result->sent);
+  auto session = std::make_shared<LiveSession>(granted->id, granted->ttl, options.name.get());
+  begin(session, granted->sent);
   co_return session;
 }
 
@@ -274,12 +277,11 @@ rpc::Task<void> Sessions::close_all(Instant deadline) {
 }
 
 rpc::Task<Status> Sessions::revoke(std::vector<LeaseId> leases, Instant deadline) {
-  struct Done {};
-  const auto attempt = [this, leases](Connection& connection) -> kj::Promise<Result<Done>> {
-    auto request = connection.kv().writeRequest();
+  const Send send = [&leases](Attempt attempt) {
+    auto request = attempt.connection.kv().writeRequest();
     auto writes = request.initWrites(static_cast<unsigned>(leases.size()));
     for (unsigned i = 0; i < writes.size(); ++i) writes[i].setLeaseRevoke(leases[i].value());
-    return calls_.send(connection, kj::mv(request), [](auto&& answer) -> Result<Done> {
+    return attempt.send_raw(kj::mv(request), [](auto answer) -> Status {
       if (answer.hasFailure()) return to_error(answer.getFailure());
       for (const auto result : answer.getResults()) {
         if (!result.isFailure()) continue;
@@ -287,15 +289,15 @@ rpc::Task<Status> Sessions::revoke(std::vector<LeaseId> leases, Instant deadline
         // Already revoked by an earlier attempt, or expired: that is success.
         if (error.code != ErrorCode::kLeaseNotFound) return error;
       }
-      return Done();
+      return {};
     });
   };
   const Call call{.deadline = deadline, .attempt_timeout = kRevokeTimeout};
-  auto result = co_await calls_.retry<Done>(call, attempt);
+  auto result = co_await calls_.retry(call, send);
   // A password or a certificate may be in mid-rotation.
   while (!result.ok() && calls_.refused() && environment_.clock() + kSessionRetryDelay < deadline) {
     co_await environment_.timer.afterDelay(to_kj(kSessionRetryDelay));
-    result = co_await calls_.retry<Done>(call, attempt);
+    result = co_await calls_.retry(call, send);
   }
   if (result.ok()) co_return Status();
   Error error = result.error();
@@ -305,6 +307,20 @@ rpc::Task<Status> Sessions::revoke(std::vector<LeaseId> leases, Instant deadline
 
 // ------------------------------------------------------------------------------------------------
 // Renewal and loss
+
+kj::Promise<Status> send_renewal(Attempt attempt, LeaseId id, milliseconds& ttl) {
+  auto request = attempt.connection.lease().renewRequest();
+  request.initIds(1).set(0, id.value());
+  return attempt.send_raw(kj::mv(request), [&ttl](auto answer) -> Status {
+    if (answer.hasFailure()) return to_error(answer.getFailure());
+    const auto results = answer.getResults();
+    if (results.size() != 1)
+      return make_error(ErrorCode::kInternal, "one renewal, {} results", results.size());
+    if (results[0].isFailure()) return to_error(results[0].getFailure());
+    ttl = milliseconds(results[0].getTtlMs());
+    return {};
+  });
+}
 
 rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
   const Duration interval = renew_interval(session->ttl);
@@ -321,40 +337,34 @@ rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
       (void)co_await close(session, environment_.clock() + kRevokeTimeout);
       co_return;
     }
-    const auto attempt = [this, id = session->id](Connection& connection) {
-      auto request = connection.lease().renewRequest();
-      request.initIds(1).set(0, id.value());
-      const Instant sent = environment_.clock();
-      return calls_.send(connection, kj::mv(request), [sent](auto&& answer) -> Result<Instant> {
-        if (answer.hasFailure()) return to_error(answer.getFailure());
-        const auto results = answer.getResults();
-        if (results.size() != 1)
-          return make_error(ErrorCode::kInternal, "one renewal, not one result");
-        if (results[0].isFailure()) return to_error(results[0].getFailure());
-        return sent;
-      });
+    Instant sent;
+    milliseconds ttl{0};
+    const Send send = [&](Attempt attempt) {
+      sent = environment_.clock();
+      return send_renewal(attempt, session->id, ttl);
     };
-    auto sent = co_await calls_.retry<Instant>(
+    const Status renewed = co_await calls_.retry(
         {.deadline = session->valid_until(), .attempt_timeout = attempt_timeout, .urgent = true},
-        attempt);
+        send);
     if (session->ended.load()) co_return;
-    if (sent.ok()) {
+    if (renewed.ok()) {
       session->refusal.reset();
-      extend(*session, *sent);
+      extend(*session, sent);
       // Validity counts from the send, so a slow response must not delay the next renewal.
-      pause = std::max(Duration(0), *sent + interval - environment_.clock());
+      pause = std::max(Duration(0), sent + interval - environment_.clock());
       if (session->unacknowledged_bytes > kUnacknowledgedBytesMax && !session->has_outstanding()) {
         tasks_.add(acknowledge(session));
       }
       std::erase_if(session->locks, [](const auto& each) { return each.second.expired(); });
-    } else if (sent.error().code == ErrorCode::kLeaseNotFound ||
-               sent.error().code == ErrorCode::kSessionExpired) {
+    } else if (renewed.error().code == ErrorCode::kLeaseNotFound ||
+               renewed.error().code == ErrorCode::kSessionExpired) {
       lose(*session, Loss::kByServer);
     } else {
-      const ErrorCode code = sent.error().code;
+      const ErrorCode code = renewed.error().code;
       if (code == ErrorCode::kPermissionDenied || code == ErrorCode::kUnauthenticated) {
         session->refusal =
-            make_error(code, "the session could not be renewed: {}", sent.error().message);
+            make_error(code, "the session could not be renewed: {}", renewed.error().message)
+                .because(renewed.error().cause);
       }
       // A refused login says nothing about the session: the password may be in mid-rotation.
       if (code == ErrorCode::kPermissionDenied) lose(*session, Loss::kByRefusal);
@@ -429,24 +439,23 @@ rpc::Task<void> Sessions::revoke_when_unused(std::shared_ptr<LiveSession> sessio
 }
 
 rpc::Task<void> Sessions::acknowledge(std::shared_ptr<LiveSession> session) {
-  struct Done {};
   session->unacknowledged_bytes = 0;
   const Sequence sequence = session->take_sequence();
-  const auto attempt = [this, session, sequence](Connection& connection) {
-    auto request = connection.kv().writeRequest();
+  const Send send = [session, sequence](Attempt attempt) {
+    auto request = attempt.connection.kv().writeRequest();
     auto write = request.initWrites(1)[0];
     write.setSession(session->id.value());
     write.setSequence(sequence.value());
     write.setFirstOutstanding(session->first_outstanding().value());
     write.initTxn();
-    return calls_.send(connection, kj::mv(request), [](auto&& answer) -> Result<Done> {
+    return attempt.send_raw(kj::mv(request), [](auto answer) -> Status {
       if (answer.hasFailure()) return to_error(answer.getFailure());
-      return Done();
+      return {};
     });
   };
-  (void)co_await calls_.retry<Done>({.deadline = environment_.clock() + Duration(session->ttl),
-                                     .attempt_timeout = kSessionAttemptTimeout},
-                                    attempt);
+  (void)co_await calls_.retry({.deadline = environment_.clock() + Duration(session->ttl),
+                               .attempt_timeout = kSessionAttemptTimeout},
+                              send);
   session->answered(sequence);
 }
 

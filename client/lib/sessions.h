@@ -153,4 +153,7 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   kj::TaskSet tasks_;
 };
 
+// One attempt to renew a lease, which stores its TTL.
+kj::Promise<Status> send_renewal(Attempt attempt, LeaseId id, milliseconds& ttl);
+
 }  // namespace coord::internal

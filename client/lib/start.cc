@@ -9,22 +9,61 @@
 namespace coord::internal {
 namespace {
 
-// Runs an operation's perform() coroutine on the I/O thread.
+// Runs an operation's perform() on the I/O thread.
+class UnbatchedJob : public Job {
+ public:
+  void run(std::unique_ptr<Job> self, Core& core) final {
+    core.spawn(drive(std::move(self), core));
+  }
+  void abandon(const Error& reason) final { finish(reason); }
+
+ protected:
+  // Guarantees that the operation completes, even if its task is destroyed.
+  void cancel_if_running() {
+    if (!running_) return;
+    Error error = client_closed();
+    error.outcome = Outcome::kUnknown;
+    finish(std::move(error));
+  }
+
+ private:
+  virtual rpc::Task<Status> begin(Core& core) = 0;
+  virtual void finish(const Status& status) = 0;
+
+  rpc::Task<void> drive(std::unique_ptr<Job> self, Core& core) {
+    running_ = true;
+    const Status status = co_await begin(core);
+    running_ = false;
+    finish(status);
+    self.reset();
+  }
+
+  bool running_ = false;
+};
+
 template <class Op>
-class CoroutineJob final : public Job {
+class TypedJob final : public UnbatchedJob {
  public:
   using Response = typename Op::Response;
 
-  CoroutineJob(Op op, CompletionPtr<Response> completion)
+  TypedJob(Op op, CompletionPtr<Response> completion)
       : op_(std::move(op)), completion_(std::move(completion)) {}
-
-  void run(std::unique_ptr<Job>, Core& core) override {
-    core.spawn(std::move(completion_), perform(core, std::move(op_)));
-  }
-  void abandon(const Error& reason) override { complete(std::move(completion_), reason); }
+  ~TypedJob() override { cancel_if_running(); }
 
  private:
-  Op op_;
+  rpc::Task<Status> begin(Core& core) override { return perform(core, *op_, result_); }
+  void finish(const Status& status) override {
+    op_.reset();  // its handles and callbacks must not outlive the call
+    if constexpr (std::is_same_v<Response, Status>) {
+      complete(std::move(completion_), status);
+    } else {
+      complete(std::move(completion_),
+               status.ok() ? Response(std::move(result_)) : Response(status.error()));
+    }
+  }
+
+  std::optional<Op> op_;
+  ValueOf<Op> result_ = ValueOf<Op>();
   CompletionPtr<Response> completion_;
 };
 
@@ -62,7 +101,7 @@ std::unique_ptr<Job> make_job(Op op, CompletionPtr<typename Op::Response> comple
   } else if constexpr (std::is_same_v<Op, op::WatchNext>) {
     return std::make_unique<WatchNextJob>(std::move(op), std::move(completion));
   } else {
-    return std::make_unique<CoroutineJob<Op>>(std::move(op), std::move(completion));
+    return std::unique_ptr<Job>(new TypedJob<Op>(std::move(op), std::move(completion)));
   }
 }
 
@@ -82,63 +121,19 @@ void start(const EnginePtr& engine, Op op, CompletionPtr<typename Op::Response> 
   engine->submit(make_job(std::move(op), std::move(completion)));
 }
 
-template void start(const EnginePtr&, op::Put, CompletionPtr<op::Put::Response>);
-template void start(const EnginePtr&, op::Delete, CompletionPtr<op::Delete::Response>);
-template void start(const EnginePtr&, op::Cas, CompletionPtr<op::Cas::Response>);
-template void start(const EnginePtr&, op::Transact, CompletionPtr<op::Transact::Response>);
-template void start(const EnginePtr&, op::Get, CompletionPtr<op::Get::Response>);
-template void start(const EnginePtr&, op::Range, CompletionPtr<op::Range::Response>);
-template void start(const EnginePtr&, op::LeaseGrant, CompletionPtr<op::LeaseGrant::Response>);
-template void start(const EnginePtr&, op::LeaseRenew, CompletionPtr<op::LeaseRenew::Response>);
-template void start(const EnginePtr&, op::LeaseRevoke, CompletionPtr<op::LeaseRevoke::Response>);
-template void start(const EnginePtr&, op::LeaseGet, CompletionPtr<op::LeaseGet::Response>);
-template void start(const EnginePtr&, op::LeaseList, CompletionPtr<op::LeaseList::Response>);
-template void start(const EnginePtr&, op::History, CompletionPtr<op::History::Response>);
-template void start(const EnginePtr&, op::ListKeys, CompletionPtr<op::ListKeys::Response>);
-template void start(const EnginePtr&, op::ChangeSetting,
-                    CompletionPtr<op::ChangeSetting::Response>);
-template void start(const EnginePtr&, op::ListSettings, CompletionPtr<op::ListSettings::Response>);
-template void start(const EnginePtr&, op::RevisionAt, CompletionPtr<op::RevisionAt::Response>);
-template void start(const EnginePtr&, op::OpenSession, CompletionPtr<op::OpenSession::Response>);
-template void start(const EnginePtr&, op::DefaultSession,
-                    CompletionPtr<op::DefaultSession::Response>);
-template void start(const EnginePtr&, op::CloseSession, CompletionPtr<op::CloseSession::Response>);
-template void start(const EnginePtr&, op::AcquireLock, CompletionPtr<op::AcquireLock::Response>);
-template void start(const EnginePtr&, op::Campaign, CompletionPtr<op::Campaign::Response>);
-template void start(const EnginePtr&, op::Release, CompletionPtr<op::Release::Response>);
-template void start(const EnginePtr&, op::Proclaim, CompletionPtr<op::Proclaim::Response>);
-template void start(const EnginePtr&, op::BreakLock, CompletionPtr<op::BreakLock::Response>);
-template void start(const EnginePtr&, op::ShowLock, CompletionPtr<op::ShowLock::Response>);
-template void start(const EnginePtr&, op::ListLocks, CompletionPtr<op::ListLocks::Response>);
-template void start(const EnginePtr&, op::Leader, CompletionPtr<op::Leader::Response>);
-template void start(const EnginePtr&, op::WatchNext, CompletionPtr<op::WatchNext::Response>);
-template void start(const EnginePtr&, op::ObserverNext, CompletionPtr<op::ObserverNext::Response>);
-template void start(const EnginePtr&, op::Members, CompletionPtr<op::Members::Response>);
-template void start(const EnginePtr&, op::EndpointStatus,
-                    CompletionPtr<op::EndpointStatus::Response>);
-template void start(const EnginePtr&, op::Compact, CompletionPtr<op::Compact::Response>);
-template void start(const EnginePtr&, op::RecordBackup, CompletionPtr<op::RecordBackup::Response>);
-template void start(const EnginePtr&, op::ReadSnapshot, CompletionPtr<op::ReadSnapshot::Response>);
-template void start(const EnginePtr&, op::Health, CompletionPtr<op::Health::Response>);
-template void start(const EnginePtr&, op::LogLevel, CompletionPtr<op::LogLevel::Response>);
-template void start(const EnginePtr&, op::ListClusterEvents,
-                    CompletionPtr<op::ListClusterEvents::Response>);
-template void start(const EnginePtr&, op::GetActivity, CompletionPtr<op::GetActivity::Response>);
-template void start(const EnginePtr&, op::CloseActivity,
-                    CompletionPtr<op::CloseActivity::Response>);
-template void start(const EnginePtr&, op::GetAuthStatus,
-                    CompletionPtr<op::GetAuthStatus::Response>);
-template void start(const EnginePtr&, op::Login, CompletionPtr<op::Login::Response>);
-template void start(const EnginePtr&, op::Logout, CompletionPtr<op::Logout::Response>);
-template void start(const EnginePtr&, op::ChangeAuth, CompletionPtr<op::ChangeAuth::Response>);
-template void start(const EnginePtr&, op::ListUsers, CompletionPtr<op::ListUsers::Response>);
-template void start(const EnginePtr&, op::ListRoles, CompletionPtr<op::ListRoles::Response>);
-template void start(const EnginePtr&, op::ProbeMember, CompletionPtr<op::ProbeMember::Response>);
-template void start(const EnginePtr&, op::ChangeMembers,
-                    CompletionPtr<op::ChangeMembers::Response>);
-template void start(const EnginePtr&, op::Progress, CompletionPtr<op::Progress::Response>);
-template void start(const EnginePtr&, op::DrainMember, CompletionPtr<op::DrainMember::Response>);
-template void start(const EnginePtr&, op::TransferLeadership,
-                    CompletionPtr<op::TransferLeadership::Response>);
+#define COORD_START(Op) \
+  template void start(const EnginePtr&, op::Op, CompletionPtr<op::Op::Response>);
+COORD_START(Put)
+COORD_START(Delete)
+COORD_START(Cas)
+COORD_START(Transact)
+COORD_START(Get)
+COORD_START(Range)
+COORD_START(LeaseGrant)
+COORD_START(LeaseRevoke)
+COORD_START(BreakLock)
+COORD_START(WatchNext)
+COORD_UNBATCHED_OPERATIONS(COORD_START)
+#undef COORD_START
 
 }  // namespace coord::internal

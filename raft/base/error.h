@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "raft/base/types.h"
 
@@ -83,6 +84,21 @@ std::string_view to_string(ErrorCode code);
 // "notApplied", "applied", "unknown".
 std::string_view to_string(Outcome outcome);
 
+// Distinguishes errors of one code that call for different steps. The values are on the wire.
+enum class ErrorCause : std::uint16_t {
+  kUnstated = 0,
+  kUnknownCall = 1,          // kUnsupported: the member that was asked is too old
+  kTooManyNames = 2,         // kTooManyOperations: in a request for locks
+  kPeerUnreachable = 3,      // kUnreachable: a member's report about another
+  kProbeUnanswered = 4,      // kUnreachable: no server is at the probed peer address
+  kWrongPassword = 5,        // kUnauthenticated
+  kCertificateOfNoUser = 6,  // kUnauthenticated
+  kInvalidToken = 7,         // kUnauthenticated
+  kDeniedByRule = 8,         // kPermissionDenied
+  kLacksAdminRight = 9,      // kPermissionDenied
+  kLacksRight = 10,          // kPermissionDenied
+};
+
 struct Error {
   ErrorCode code = ErrorCode::kInternal;
   // One human-readable sentence that names the operands, without a trailing period.
@@ -94,8 +110,19 @@ struct Error {
   milliseconds retry_after{0};
   // kCompacted: the oldest revision still kept. kFutureRevision: the current revision.
   Revision revision{};
+  // Unstated by members up to 0.3, and in a session's stored replies, so equality ignores it.
+  ErrorCause cause = ErrorCause::kUnstated;
 
-  friend bool operator==(const Error&, const Error&) = default;
+  Error because(ErrorCause stated) && {
+    cause = stated;
+    return std::move(*this);
+  }
+
+  friend bool operator==(const Error& a, const Error& b) {
+    return a.code == b.code && a.message == b.message && a.outcome == b.outcome &&
+           a.leader_hint == b.leader_hint && a.retry_after == b.retry_after &&
+           a.revision == b.revision;
+  }
 };
 
 }  // namespace coord

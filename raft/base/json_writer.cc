@@ -7,6 +7,8 @@
 
 namespace coord {
 
+constexpr std::int64_t kExactMax = std::int64_t{1} << 53;
+
 JsonWriter& JsonWriter::object(std::string_view name) {
   return open(name, '{');
 }
@@ -33,16 +35,17 @@ JsonWriter& JsonWriter::boolean(std::string_view name, bool value) {
 
 JsonWriter& JsonWriter::number(std::string_view name, std::uint64_t value) {
   const fmt::format_int digits(value);
+  if (style_.numeric_ids && value > std::uint64_t{kExactMax}) return text(name, digits.c_str());
   return literal(name, {digits.data(), digits.size()});
 }
 
 JsonWriter& JsonWriter::integer(std::string_view name, std::int64_t value) {
-  constexpr std::int64_t kExactMax = std::int64_t{1} << 53;
   const std::string digits = fmt::to_string(value);
   return value >= -kExactMax && value <= kExactMax ? literal(name, digits) : text(name, digits);
 }
 
 JsonWriter& JsonWriter::id(std::string_view name, std::uint64_t value) {
+  if (style_.numeric_ids) return number(name, value);
   const fmt::format_int digits(value);
   return text(name, {digits.data(), digits.size()});
 }
@@ -58,13 +61,13 @@ JsonWriter& JsonWriter::text(std::string_view name, std::string_view value) {
       continue;
     }
     const Utf8Character next = decode_utf8(value.substr(i));
-    if (c >= 0x7f && next.valid && !escapes_.ascii_only) {
+    if (c >= 0x7f && next.valid && !style_.ascii_only) {
       i += next.size;
       continue;
     }
     out_ += value.substr(copied, i - copied);
     escape(next.point);
-    i += escapes_.ascii_only ? next.size : 1;
+    i += style_.ascii_only ? next.size : 1;
     copied = i;
   }
   out_ += value.substr(copied);
@@ -77,6 +80,10 @@ JsonWriter& JsonWriter::bytes(std::string_view name, std::string_view value) {
   return object(name).text("base64", to_base64(value)).end_object();
 }
 
+JsonWriter& JsonWriter::label(std::string_view name, std::string_view value) {
+  return style_.exact_labels ? bytes(name, value) : text(name, value);
+}
+
 JsonWriter& JsonWriter::optional_number(std::string_view name, std::uint64_t value) {
   return value == 0 ? null(name) : number(name, value);
 }
@@ -87,6 +94,10 @@ JsonWriter& JsonWriter::optional_id(std::string_view name, std::uint64_t value) 
 
 JsonWriter& JsonWriter::optional_text(std::string_view name, std::string_view value) {
   return value.empty() ? null(name) : text(name, value);
+}
+
+JsonWriter& JsonWriter::optional_label(std::string_view name, std::string_view value) {
+  return value.empty() ? null(name) : label(name, value);
 }
 
 JsonWriter& JsonWriter::optional_time(std::string_view name, std::uint64_t since_1970_ms) {
@@ -131,7 +142,7 @@ void JsonWriter::escape(std::uint32_t point) {
   if (point == '"' || point == '\\') {
     out_ += static_cast<char>(point);
   } else if (point >= '\b' && point <= '\r' &&
-             escapes_.letters.find(kLetters[point - '\b']) != std::string_view::npos) {
+             style_.letters.find(kLetters[point - '\b']) != std::string_view::npos) {
     out_ += kLetters[point - '\b'];
   } else {
     out_ += 'u';

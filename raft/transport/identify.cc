@@ -171,7 +171,8 @@ rpc::Task<Result<Identification>> identify(kj::Network& network, kj::Timer& time
   } catch (const kj::Exception& exception) {
     reason = reason_of(exception);
   }
-  co_return make_error(ErrorCode::kUnreachable, "{} cannot be reached: {}", address, reason);
+  co_return make_error(ErrorCode::kUnreachable, "{} cannot be reached: {}", address, reason)
+      .because(ErrorCause::kProbeUnanswered);
 }
 
 }  // namespace coord::raft

@@ -67,7 +67,8 @@ Error no_answer_from(const Context& api, MemberId member, const kj::Exception& e
     return make_error(ErrorCode::kUnreachable, "{} is too busy to answer in time", name);
   }
   return make_error(ErrorCode::kUnreachable, "{} cannot reach {}{}", api.name_of(api.options.self),
-                    name, exception.getType() == kj::Exception::Type::OVERLOADED ? " in time" : "");
+                    name, exception.getType() == kj::Exception::Type::OVERLOADED ? " in time" : "")
+      .because(ErrorCause::kPeerUnreachable);
 }
 
 Error in_doubt(Error error, bool was_sent) {

@@ -34,9 +34,11 @@ Status check_target(const Context& api, const raft::CoreStatus& core, MemberId t
 
 Error no_reachable_target(const Context& api, MemberId target) {
   if (target.is_zero()) {
-    return make_error(ErrorCode::kUnreachable, "the leader cannot reach any other voter");
+    return make_error(ErrorCode::kUnreachable, "the leader cannot reach any other voter")
+        .because(ErrorCause::kPeerUnreachable);
   }
-  return make_error(ErrorCode::kUnreachable, "the leader cannot reach {}", api.name_of(target));
+  return make_error(ErrorCode::kUnreachable, "the leader cannot reach {}", api.name_of(target))
+      .because(ErrorCause::kPeerUnreachable);
 }
 
 // Returns nullopt while the transfer is in progress.

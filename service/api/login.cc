@@ -114,7 +114,8 @@ rpc::Task<Status> by_certificate(Context& api, const ClientPeer& peer, LoginIden
     co_return Status::success();
   co_return make_error(ErrorCode::kUnauthenticated,
                        "the client certificate is for {}, but there is no such user",
-                       printable(name));
+                       printable(name))
+      .because(ErrorCause::kCertificateOfNoUser);
 }
 
 Status find_token(const Context& api, const std::string& hash, LoginIdentity& identity) {
@@ -122,7 +123,8 @@ Status find_token(const Context& api, const std::string& hash, LoginIdentity& id
   const TokenRecord* token = access.token(hash);
   if (token == nullptr || token->expires_ms <= api.deps.clock.wall_ms()) {
     return make_error(ErrorCode::kUnauthenticated,
-                      "the token is unknown or has expired: log in again");
+                      "the token is unknown or has expired: log in again")
+        .because(ErrorCause::kInvalidToken);
   }
   identity.user = token->user;
   identity.token_hash = hash;
@@ -178,7 +180,9 @@ rpc::Task<Status> add_token(Context& api, const ApiConnection& connection, Token
 // Clients take a wrong password as final. A member that is cut off may have missed a new user or
 // password, so it sends them to another.
 Error mismatch(const Status& barrier) {
-  if (barrier.ok()) return make_error(ErrorCode::kUnauthenticated, "wrong user name or password");
+  if (barrier.ok())
+    return make_error(ErrorCode::kUnauthenticated, "wrong user name or password")
+        .because(ErrorCause::kWrongPassword);
   Error error = barrier.error();
   error.message =
       "the user name or password is wrong, or newer than this member's state: " + error.message;

@@ -80,7 +80,8 @@ Result<std::string> hash_token(std::string_view text) {
       text.find_first_not_of(kTokenDigits, kTokenPrefix.size()) != std::string_view::npos) {
     return make_error(ErrorCode::kUnauthenticated,
                       "the token is malformed: expected \"{}\" and {} lowercase hex digits",
-                      kTokenPrefix, 2 * kTokenRandomBytes);
+                      kTokenPrefix, 2 * kTokenRandomBytes)
+        .because(ErrorCause::kInvalidToken);
   }
   std::string hash(SHA256_DIGEST_LENGTH, '\0');
   const auto* done = SHA256(as_unsigned(text.data()), text.size(), as_unsigned(hash.data()));

@@ -54,6 +54,7 @@ Error lacks_right(const Accounts& accounts, const UserRecord& user, Right right,
   Error error =
       make_error(ErrorCode::kPermissionDenied, "user {} lacks the {} right on {}",
                  printable(user.name), to_string(right), describe_range(access.range, noun));
+  error.cause = ErrorCause::kLacksRight;
   const auto wanted = to_interval(access.range);
   if (!wanted) return error;
   for (const std::string& name : user.roles) {
@@ -64,6 +65,7 @@ Error lacks_right(const Accounts& accounts, const UserRecord& user, Right right,
       if (!rule.deny || rule.right != right || !rule.range().contains(*key)) continue;
       error.message += fmt::format(": the role {} denies it on {}", printable(name),
                                    describe_range(rule.range(), noun));
+      error.cause = ErrorCause::kDeniedByRule;
       return error;
     }
   }
@@ -185,12 +187,14 @@ Status AccessControl::check_access(const User& user, const Access& access) const
     case Access::Action::kBackUp:
       if (allows(user.roles, Right::kBackup, access.range)) return Status::success();
       return make_error(ErrorCode::kPermissionDenied, "user {} lacks the backup right",
-                        printable(user.record.name));
+                        printable(user.record.name))
+          .because(ErrorCause::kLacksRight);
     case Access::Action::kAdminister:
       break;
   }
   return make_error(ErrorCode::kPermissionDenied, "user {} lacks the admin right",
-                    printable(user.record.name));
+                    printable(user.record.name))
+      .because(ErrorCause::kLacksAdminRight);
 }
 
 // Skips to the end of each allowed interval, like check_claims().

@@ -82,7 +82,8 @@ Status add_terms(schema::LockAcquireWith::Reader with, LockRequest& request) {
 Status add_names(capnp::List<capnp::Data>::Reader others, std::vector<LockName>& names) {
   if (others.size() >= limits::kLockNamesMax) {
     return make_error(ErrorCode::kTooManyOperations, "the request has {} names, {} are allowed",
-                      others.size() + 1, limits::kLockNamesMax);
+                      others.size() + 1, limits::kLockNamesMax)
+        .because(ErrorCause::kTooManyNames);
   }
   for (const auto other : others) {
     if (other.size() == 0) return empty_lock_name();

@@ -33,7 +33,7 @@ const std::vector<Row>& table() {
       {"raft/transport",
        {"raft/base", "raft/core", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt"}},
-      {"schema", {"raft/base"}, {"capnp", "kj"}},
+      {"schema", {"raft/base"}, {"capnp", "kj", "fmt"}},
       {"schema/rpc", {"raft/base", "schema"}, {"asio", "kj", "capnp", "openssl", "posix", "fmt"}},
       {"service/state", {"raft/base", "raft/core", "schema"}, {"capnp", "kj", "fmt"}, true},
       // The tables' interface belongs to the state, which is written against it.
@@ -102,9 +102,10 @@ const std::vector<Row>& table() {
       {"jepsen", {"coord"}, {"cli11", "fmt", "posix"}},
       // The one part of the client that also works on files of the server.
       {"client/coordctl",
-       {"client", "raft/base", "coord", "schema/limits.h", "schema/rpc/net/socket_address.h",
-        "service/backup", "service/directory/member_list.h", "service/etcd/snapshot/reader.h",
-        "service/store/files.h", "schema/rpc/line_reader.h", "service/zookeeper/import/import.h"},
+       {"client", "raft/base", "coord", "schema/limits.h", "schema/records_json.h",
+        "schema/rpc/net/socket_address.h", "service/backup", "service/directory/member_list.h",
+        "service/etcd/snapshot/reader.h", "service/store/files.h", "schema/rpc/line_reader.h",
+        "service/zookeeper/import/import.h"},
        {"capnp", "kj", "asio", "cli11", "fmt", "json", "openssl", "posix"}},
   };
   return rows;

@@ -25,37 +25,6 @@ struct ActivityQuery {
   std::string prefix = {};      // not for kConnections
 };
 
-struct Activity {
-  std::string id = {};  // of a connection or a watch, for closing it
-  std::string member = {};
-  std::string connection = {};
-  std::string user = {};
-  std::string host = {};
-  std::string address = {};
-  std::string name = {};  // of the program
-  std::uint32_t pid = 0;
-  std::string protocol = {};
-  std::string kind = {};  // "key", "prefix", "range", "lock" or "election"
-  std::string key = {};   // cut to 256 bytes
-  std::uint32_t key_bytes = 0;
-  std::string end = {};
-  std::uint32_t ranges = 0;
-  milliseconds age{0};
-  milliseconds idle{0};
-  std::uint64_t watches = 0;
-  std::uint64_t lag = 0;  // in revisions
-  // Per second, over the last 5 to 10 s.
-  struct Rates {
-    float requests = 0;  // includes the next three
-    float reads = 0;
-    float writes = 0;
-    float refused = 0;
-    float events = 0;
-    float read_bytes = 0;
-    float written_bytes = 0;
-  } rates = {};
-};
-
 struct ActivityResult {
   // One table. For kTop three: clients, keys, and flows (one client on one key).
   std::vector<std::vector<Activity>> tables = {};

@@ -77,12 +77,6 @@ struct RoleInfo {
   std::vector<AccessRule> rules = {};
 };
 
-struct UserInfo {
-  std::string name = {};
-  std::vector<std::string> roles = {};
-  bool has_password = false;  // otherwise only a client certificate can stand for this user
-};
-
 // The result of a change to users, roles or access control.
 struct AuthChanged {
   // Names of the members that did not confirm the change in time. They may serve local reads and

@@ -22,6 +22,7 @@
 #include "raft/base/error.h"
 #include "raft/base/result.h"
 #include "raft/base/types.h"
+#include "schema/records.h"
 
 namespace coord {
 
@@ -497,26 +498,6 @@ struct MemberChanged {
   // A clearer name for `made`.
   bool changed() const { return made; }
 };
-// A member that a result for the whole cluster does not cover.
-struct MissingMember {
-  MemberId id = {};
-  std::string name = {};
-  Error error = {};  // kUnreachable, kUnsupported (it is too old), or its own
-};
-// A setting that can be set for the whole cluster, with values as coordd takes them.
-struct SettingStatus {
-  struct AtMember {
-    std::string member = {};
-    std::string value = {};   // in force; empty: none, or a default that depends on the member
-    std::string source = {};  // "cluster", "default", a flag, a variable, or FILE:LINE
-    std::string own = {};     // what is in force without the cluster's value
-  };
-  std::string name = {};
-  std::optional<std::string> value = {};  // the cluster's
-  std::vector<AtMember> members = {};
-  bool differs = false;  // the values in force are not all equal
-  bool hidden = false;   // the values are left out, because only administrators may see them
-};
 struct SettingsResult {
   std::vector<SettingStatus> settings = {};
   std::vector<MissingMember> missing = {};
@@ -525,17 +506,6 @@ struct SettingChanged {
   std::string name = {};  // both in normal form
   std::string value = {};
   std::vector<std::string> unconfirmed = {};  // members that have yet to apply it
-};
-// Kinds and causes are listed in coordd's manual. Later versions may add some.
-struct ClusterEvent {
-  std::uint64_t time_ms = 0;  // since 1970
-  std::string kind = {};
-  std::string member = {};  // the name of the member that it is about, if any
-  std::string cause = {};   // why a leadership ended
-  std::string text = {};    // complete without the other fields
-  bool warning = false;
-  Term term = {};  // of a new leader
-  std::vector<std::string> seen_by = {};
 };
 struct ClusterEventsOptions {
   milliseconds since{0};  // since 1970 or, with `ago`, before now

@@ -11,7 +11,7 @@
 namespace coord {
 namespace {
 
-std::string json_of(std::string_view text, JsonEscapes escapes) {
+std::string json_of(std::string_view text, JsonStyle escapes) {
   return JsonWriter(escapes).text(JsonWriter::kItem, text).take();
 }
 

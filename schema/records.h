@@ -1,0 +1,85 @@
+// The records that HTTP and coordctl print alike. They are part of libcoord's public interface.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "raft/base/error.h"
+#include "raft/base/types.h"
+
+namespace coord {
+
+struct Activity {
+  std::string id = {};  // of a connection or a watch, for closing it
+  std::string member = {};
+  std::string connection = {};
+  std::string user = {};
+  std::string host = {};
+  std::string address = {};
+  std::string name = {};  // of the program
+  std::uint32_t pid = 0;
+  std::string protocol = {};
+  std::string kind = {};  // "key", "prefix", "range", "lock" or "election"
+  std::string key = {};   // cut to 256 bytes
+  std::uint32_t key_bytes = 0;
+  std::string end = {};
+  std::uint32_t ranges = 0;
+  milliseconds age{0};
+  milliseconds idle{0};
+  std::uint64_t watches = 0;
+  std::uint64_t lag = 0;  // in revisions
+  // Per second, over the last 5 to 10 s.
+  struct Rates {
+    float requests = 0;  // includes the next three
+    float reads = 0;
+    float writes = 0;
+    float refused = 0;
+    float events = 0;
+    float read_bytes = 0;
+    float written_bytes = 0;
+  } rates = {};
+};
+
+struct UserInfo {
+  std::string name = {};
+  std::vector<std::string> roles = {};
+  bool has_password = false;  // otherwise only a client certificate can stand for this user
+};
+
+// A member that a result for the whole cluster does not cover.
+struct MissingMember {
+  MemberId id = {};
+  std::string name = {};
+  Error error = {};  // kUnreachable, kUnsupported (it is too old), or its own
+};
+
+// Kinds and causes are listed in coordd's manual. Later versions may add some.
+struct ClusterEvent {
+  std::uint64_t time_ms = 0;  // since 1970
+  std::string kind = {};
+  std::string member = {};  // the name of the member that it is about, if any
+  std::string cause = {};   // why a leadership ended
+  std::string text = {};    // complete without the other fields
+  bool warning = false;
+  Term term = {};  // of a new leader
+  std::vector<std::string> seen_by = {};
+};
+
+// A setting that can be set for the whole cluster, with values as coordd takes them.
+struct SettingStatus {
+  struct AtMember {
+    std::string member = {};
+    std::string value = {};   // in force; empty: none, or a default that depends on the member
+    std::string source = {};  // "cluster", "default", a flag, a variable, or FILE:LINE
+    std::string own = {};     // what is in force without the cluster's value
+  };
+  std::string name = {};
+  std::optional<std::string> value = {};  // the cluster's
+  std::vector<AtMember> members = {};
+  bool differs = false;  // the values in force are not all equal
+  bool hidden = false;   // the values are left out, because only administrators may see them
+};
+
+}  // namespace coord

@@ -1,0 +1,87 @@
+// Decodes the records of records.h, and lists, from their messages.
+#pragma once
+
+#include <array>
+#include <string>
+#include <vector>
+
+#include "schema/codec.h"
+#include "schema/records.h"
+
+namespace coord {
+
+inline std::string to_string(capnp::Data::Reader data) {
+  return {reinterpret_cast<const char*>(data.begin()), data.size()};
+}
+inline std::string to_string(capnp::Text::Reader text) {
+  return {text.cStr(), text.size()};
+}
+
+auto decode_all(auto list, auto decode_one) {
+  std::vector<decltype(decode_one(list[0]))> all;
+  for (const auto each : list) all.push_back(decode_one(each));
+  return all;
+}
+
+std::vector<std::string> to_strings(auto list) {
+  return decode_all(list, [](auto each) { return to_string(each); });
+}
+
+inline ClusterEvent to_cluster_event(schema::ClusterEvent::Reader in) {
+  return {.time_ms = in.getTimeMs(),
+          .kind = to_string(in.getKind()),
+          .member = to_string(in.getMember()),
+          .cause = to_string(in.getCause()),
+          .text = to_string(in.getText()),
+          .warning = in.getWarning(),
+          .term = Term(in.getTerm()),
+          .seen_by = to_strings(in.getSeenBy())};
+}
+
+inline Activity to_activity(schema::Activity::Reader row) {
+  constexpr std::array kKinds = {"key", "prefix", "range", "lock", "election"};
+  const auto kind = static_cast<std::size_t>(row.getKind());
+  const auto rates = row.getRates();
+  return {.id = to_string(row.getId()),
+          .member = to_string(row.getMember()),
+          .connection = to_string(row.getConnection()),
+          .user = to_string(row.getUser()),
+          .host = to_string(row.getHost()),
+          .address = to_string(row.getAddress()),
+          .name = to_string(row.getName()),
+          .pid = row.getPid(),
+          .protocol = to_string(row.getProtocol()),
+          .kind = kind < kKinds.size() ? kKinds[kind] : "unknown",
+          .key = to_string(row.getKey()),
+          .key_bytes = row.getKeyBytes(),
+          .end = to_string(row.getEnd()),
+          .ranges = row.getRanges(),
+          .age = milliseconds(row.getAgeMs()),
+          .idle = milliseconds(row.getIdleMs()),
+          .watches = row.getWatches(),
+          .lag = row.getLag(),
+          .rates = {rates.getRequests(), rates.getReads(), rates.getWrites(), rates.getRefused(),
+                    rates.getEvents(), rates.getReadBytes(), rates.getWrittenBytes()}};
+}
+
+inline SettingStatus to_setting(schema::SettingStatus::Reader given) {
+  SettingStatus setting{.name = to_string(given.getName()),
+                        .differs = given.getDiffers(),
+                        .hidden = given.getHidden()};
+  if (given.getIsSet()) setting.value = to_string(given.getValue());
+  for (const auto at : given.getMembers()) {
+    setting.members.push_back({to_string(at.getMember()), to_string(at.getValue()),
+                               to_string(at.getSource()), to_string(at.getOwn())});
+  }
+  return setting;
+}
+
+inline MissingMember to_missing_member(schema::MissingMember::Reader member) {
+  return {MemberId(member.getId()), to_string(member.getName()), decode(member.getFailure())};
+}
+
+inline UserInfo to_user_info(schema::UserInfo::Reader user) {
+  return {to_string(user.getName()), to_strings(user.getRoles()), user.getHasPassword()};
+}
+
+}  // namespace coord

@@ -33,8 +33,6 @@ Response file_response(const Request& request, std::string_view name) {
   return response;
 }
 
-}  // namespace
-
 rpc::Task<Response> get_openapi(Exchange& exchange) {
   co_return file_response(exchange.request, "openapi.json");
 }
@@ -48,5 +46,13 @@ rpc::Task<Response> get_console_file(Exchange& exchange) {
   moved.add_header("Location", "../");
   co_return moved;
 }
+
+}  // namespace
+
+const RouteTable kFileRoutes = {
+    {Method::GET, "/v1/openapi.json", get_openapi, Route::Kind::kFile},
+    {Method::GET, "/", get_console_file, Route::Kind::kFile},
+    {Method::GET, "/console/{file}", get_console_file, Route::Kind::kFile},
+};
 
 }  // namespace coord::service::http

@@ -20,6 +20,10 @@ constexpr milliseconds kSessionTtlDefault{10'000};
 
 enum class LeaseKind { kLease, kSession };
 
+LeaseKind lease_kind(const Exchange& exchange) {
+  return exchange.request.path() == "/v1/sessions" ? LeaseKind::kSession : LeaseKind::kLease;
+}
+
 std::uint64_t read_lease_id(Exchange& exchange) {
   const auto id = parse_number(exchange.captures.front());
   if (!id) exchange.arguments->reject(exchange.captures.front(), "is not a decimal id");
@@ -39,14 +43,8 @@ void write_ttl(JsonWriter& json, std::uint64_t id, std::uint64_t ttl_ms) {
   json.id("id", id).number("ttl_ms", ttl_ms).number("remaining_ms", ttl_ms);
 }
 
-void write_locks(JsonWriter& json, std::string_view name,
-                 capnp::List<schema::LockName>::Reader locks) {
-  json.array(name);
-  for (const auto lock : locks) {
-    json.object().bytes("name", view(lock.getName()));
-    json.boolean("election", lock.getElection()).end_object();
-  }
-  json.end_array();
+void write_lock_name(JsonWriter& json, schema::LockName::Reader lock) {
+  json.bytes("name", view(lock.getName())).boolean("election", lock.getElection());
 }
 
 void write_lease(JsonWriter& json, schema::LeaseInfo::Reader lease) {
@@ -54,35 +52,29 @@ void write_lease(JsonWriter& json, schema::LeaseInfo::Reader lease) {
   json.number("remaining_ms", lease.getRemainingMs()).boolean("session", lease.getSession());
   json.bytes("name", view(lease.getName())).bytes("host", view(lease.getHost()));
   json.number("pid", lease.getPid()).number("attached_keys", lease.getKeys());
-  write_locks(json, "held", lease.getLocks());
-  write_locks(json, "waiting", lease.getWaitsFor());
+  json.objects("held", lease.getLocks(), write_lock_name);
+  json.objects("waiting", lease.getWaitsFor(), write_lock_name);
   json.optional_time("granted", lease.getGrantedAtMs());
   json.optional_text("owner", view(lease.getOwner()));
 }
 
-rpc::Task<Response> list_leases_of(Exchange& exchange, LeaseKind kind) {
+rpc::Task<Response> list_leases(Exchange& exchange) {
+  const LeaseKind kind = lease_kind(exchange);
   auto call = exchange.services().getLease().listRequest();
   call.setSessionsOnly(kind == LeaseKind::kSession);
   if (exchange.arguments->text("cursor") != "") {
     call.setAfter(exchange.arguments->number("cursor").value_or(0));
   }
-  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
-  const auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return reply.getFailure();
-
-  JsonWriter json;
-  json.object().array(kind == LeaseKind::kSession ? "sessions" : "leases");
-  std::uint64_t last = 0;
-  for (const auto lease : reply.getLeases()) {
-    write_lease(json.object(), lease);
-    json.end_object();
-    last = lease.getId();
-  }
-  json.end_array().boolean("more", reply.getMore());
-  co_return json.optional_id("cursor", reply.getMore() ? last : 0);
+  return plain_call(exchange, call, [kind](auto reply, JsonWriter& json) {
+    const auto leases = reply.getLeases();
+    const std::uint64_t last = leases.size() == 0 ? 0 : leases[leases.size() - 1].getId();
+    json.objects(kind == LeaseKind::kSession ? "sessions" : "leases", leases, write_lease);
+    json.boolean("more", reply.getMore()).optional_id("cursor", reply.getMore() ? last : 0);
+  });
 }
 
-rpc::Task<Response> grant_lease(Exchange& exchange, LeaseKind kind) {
+rpc::Task<Response> grant_lease(Exchange& exchange) {
+  const LeaseKind kind = lease_kind(exchange);
   Arguments& arguments = *exchange.arguments;
   SingleWrite call(exchange);
   call.read_options();
@@ -107,36 +99,15 @@ rpc::Task<Response> grant_lease(Exchange& exchange, LeaseKind kind) {
   co_return response;
 }
 
-}  // namespace
-
-rpc::Task<Response> list_leases(Exchange& exchange) {
-  return list_leases_of(exchange, LeaseKind::kLease);
-}
-
-rpc::Task<Response> list_sessions(Exchange& exchange) {
-  return list_leases_of(exchange, LeaseKind::kSession);
-}
-
-rpc::Task<Response> create_lease(Exchange& exchange) {
-  return grant_lease(exchange, LeaseKind::kLease);
-}
-
-rpc::Task<Response> create_session(Exchange& exchange) {
-  return grant_lease(exchange, LeaseKind::kSession);
-}
-
 rpc::Task<Response> get_lease(Exchange& exchange) {
   auto call = exchange.services().getLease().getRequest();
   call.setId(read_lease_id(exchange));
-  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
-  const auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return reply.getFailure();
-
-  JsonWriter json;
-  write_lease(json.object(), reply.getInfo());
-  json.array("keys");
-  for (const auto key : reply.getKeys()) json.bytes(JsonWriter::kItem, view(key));
-  co_return json.end_array();
+  return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
+    write_lease(json, reply.getInfo());
+    json.array("keys");
+    for (const auto key : reply.getKeys()) json.bytes(JsonWriter::kItem, view(key));
+    json.end_array();
+  });
 }
 
 rpc::Task<Response> renew_lease(Exchange& exchange) {
@@ -168,5 +139,20 @@ rpc::Task<Response> revoke_lease(Exchange& exchange) {
   JsonWriter json;
   co_return json.object().id("id", id).boolean("revoked", true);
 }
+
+}  // namespace
+
+const RouteTable kLeaseRoutes = {
+    {Method::GET, "/v1/leases", with_timeout<list_leases>},
+    {Method::POST, "/v1/leases", grant_lease},
+    {Method::GET, "/v1/leases/{id}", with_timeout<get_lease>},
+    {Method::DELETE, "/v1/leases/{id}", revoke_lease},
+    {Method::POST, "/v1/leases/{id}/renew", with_timeout<renew_lease>, Route::Kind::kRescue},
+    {Method::GET, "/v1/sessions", with_timeout<list_leases>},
+    {Method::POST, "/v1/sessions", grant_lease},
+    {Method::GET, "/v1/sessions/{id}", with_timeout<get_lease>},
+    {Method::DELETE, "/v1/sessions/{id}", revoke_lease},
+    {Method::POST, "/v1/sessions/{id}/renew", with_timeout<renew_lease>, Route::Kind::kRescue},
+};
 
 }  // namespace coord::service::http

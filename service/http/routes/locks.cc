@@ -307,26 +307,17 @@ rpc::Task<Response> release_hold(Exchange& exchange) {
   co_return response;
 }
 
-}  // namespace
-
 rpc::Task<Response> list_locks(Exchange& exchange) {
   Arguments& arguments = *exchange.arguments;
   auto call = exchange.services().getLock().listRequest();
   call.setElections(is_election(exchange));
   call.setPrefix(to_data(arguments.bytes("prefix").value_or("")));
   call.setCursor(to_data(read_cursor(arguments)));
-  if (Status status = arguments.finish(); !status.ok()) co_return status.error();
-  const auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return reply.getFailure();
-
-  JsonWriter json;
-  json.object().array(is_election(exchange) ? "elections" : "locks");
-  for (const auto lock : reply.getLocks()) {
-    write_lock(json.object(), lock);
-    json.end_object();
-  }
-  write_cursor(json.end_array(), reply.getMore() ? view(reply.getCursor()) : "");
-  co_return at_revision(json, reply.getHeader().getRevision());
+  return plain_call(exchange, call, [&exchange](auto reply, JsonWriter& json) {
+    json.objects(is_election(exchange) ? "elections" : "locks", reply.getLocks(), write_lock);
+    write_cursor(json, reply.getMore() ? view(reply.getCursor()) : "");
+    return at_revision(json, reply.getHeader().getRevision());
+  });
 }
 
 rpc::Task<Response> get_lock(Exchange& exchange) {
@@ -402,5 +393,20 @@ rpc::Task<Response> proclaim(Exchange& exchange) {
   Response response = co_await send_for_revision(exchange, call, schema::WriteResult::PROCLAIM);
   co_return response;
 }
+
+}  // namespace
+
+const RouteTable kLockRoutes = {
+    {Method::GET, "/v1/locks", with_timeout<list_locks>},
+    {Method::GET, "/v1/locks/{name}", with_timeout<get_lock>},
+    {Method::POST, "/v1/locks", acquire_lock},
+    {Method::POST, "/v1/locks/{name}", acquire_lock},
+    {Method::DELETE, "/v1/locks/{name}", release_lock},
+    {Method::GET, "/v1/elections", with_timeout<list_locks>},
+    {Method::GET, "/v1/elections/{name}", with_timeout<get_lock>},
+    {Method::POST, "/v1/elections/{name}", acquire_lock},
+    {Method::PUT, "/v1/elections/{name}", proclaim},
+    {Method::DELETE, "/v1/elections/{name}", release_lock},
+};
 
 }  // namespace coord::service::http

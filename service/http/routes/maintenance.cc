@@ -8,6 +8,7 @@
 #include "schema/codec.h"
 #include "service/frontend/retry.h"
 #include "service/http/routes/routes.h"
+#include "service/http/routes/translate.h"
 #include "service/http/wire/syntax.h"
 
 namespace coord::service::http {
@@ -86,18 +87,13 @@ Response health_response(const std::vector<Check>& checks, bool verbose) {
   return response;
 }
 
-}  // namespace
-
 rpc::Task<Response> compact_history(Exchange& exchange) {
   auto call = exchange.services().getMaintenance().compactRequest();
   exchange.arguments->require("revision");
   call.setRevision(exchange.arguments->positive("revision").value_or(0));
-  call.setDeadlineMs(exchange.deadline_ms);
-  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
-  const auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return reply.getFailure();
-  JsonWriter json;
-  co_return json.object().number("compact_revision", reply.getCompactRevision());
+  return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
+    json.number("compact_revision", reply.getCompactRevision());
+  });
 }
 
 rpc::Task<Response> get_snapshot(Exchange& exchange) {
@@ -124,11 +120,9 @@ rpc::Task<Response> serve_log_level(Exchange& exchange) {
     if (level == "") arguments.reject("level", "must not be empty");
     call.setLevel(to_text(level.value_or("")));
   }
-  if (Status status = arguments.finish(); !status.ok()) co_return status.error();
-  const auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return reply.getFailure();
-  JsonWriter json;
-  co_return json.object().text("level", view(reply.getLevel()));
+  return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
+    json.text("level", view(reply.getLevel()));
+  });
 }
 
 rpc::Task<Response> get_liveness(Exchange& exchange) {
@@ -164,5 +158,18 @@ rpc::Task<Response> get_metrics(Exchange& exchange) {
   co_return Response(kMetricsType,
                      metrics([&shown](std::string_view prefix) { return shown.contains(prefix); }));
 }
+
+}  // namespace
+
+const RouteTable kMaintenanceRoutes = {
+    {Method::POST, "/v1/compact", compact_history},
+    {Method::GET, "/v1/snapshot", get_snapshot},
+    {Method::POST, "/v1/snapshot", get_snapshot, Route::Kind::kForm},
+    {Method::GET, "/v1/log-level", serve_log_level},
+    {Method::PUT, "/v1/log-level", serve_log_level},
+    {Method::GET, "/livez", get_liveness, Route::Kind::kHealth},
+    {Method::GET, "/readyz", get_readiness, Route::Kind::kHealth},
+    {Method::GET, "/metrics", get_metrics, Route::Kind::kMetrics},
+};
 
 }  // namespace coord::service::http

@@ -105,21 +105,16 @@ std::uint64_t leader_of(const MemberList& list, const std::optional<ProgressRepl
   return progress ? progress->getHeader().getMemberId() : list.getLeader();
 }
 
-ChangeCall change_call(const Exchange& exchange) {
-  auto call = exchange.services().getMembership().changeRequest();
-  call.setDeadlineMs(exchange.deadline_ms);
-  return call;
-}
-
-rpc::Task<Response> send_change(ChangeCall& call, std::string_view done, std::string_view name) {
+rpc::Task<Response> send_change(Exchange& exchange, ChangeCall& call, std::string_view done,
+                                std::string_view member) {
   const bool adds = call.getChange().isAddLearner();
-  const auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return reply.getFailure();
-  JsonWriter json;
-  json.object().text("done", done).text("name", name).id("id", reply.getMember());
-  Response response(json, adds ? 201 : 200);
-  if (adds) response.add_header("Location", fmt::format("/v1/members/{}", reply.getMember()));
-  co_return response;
+  const std::string name(member);
+  return plain_call(exchange, call, [adds, done, name](auto reply, JsonWriter& json) {
+    json.text("done", done).text("name", name).id("id", reply.getMember());
+    Response response(json, adds ? 201 : 200);
+    if (adds) response.add_header("Location", fmt::format("/v1/members/{}", reply.getMember()));
+    return response;
+  });
 }
 
 // Makes a change that needs nothing but the id of the member in the path.
@@ -129,9 +124,9 @@ rpc::Task<Response> change_member(
   const auto list = co_await fetch_members(exchange);
   const auto member = find_member(list, exchange.captures.front());
   if (!member) co_return member.error();
-  auto call = change_call(exchange);
+  auto call = exchange.services().getMembership().changeRequest();
   describe(call.initChange(), member->getId());
-  Response response = co_await send_change(call, done, view(member->getName()));
+  Response response = co_await send_change(exchange, call, done, view(member->getName()));
   co_return response;
 }
 
@@ -144,37 +139,15 @@ Response leader_response(const MemberList& list, std::uint64_t leader, std::uint
   return json.object().text("name", name).id("id", leader).number("term", term);
 }
 
-void write_quotas(JsonWriter& json, capnp::List<schema::QuotaStatus>::Reader quotas) {
-  json.array("quotas");
-  for (const auto quota : quotas) {
-    json.object().text("setting", view(quota.getName()));
-    if (quota.getPrefix().size() == 0) {
-      json.null("prefix");
-    } else {
-      json.bytes("prefix", view(quota.getPrefix()));
-    }
-    json.number("limit", quota.getLimit()).number("used", quota.getUsed());
-    json.number("refused", quota.getRefused()).end_object();
-  }
-  json.end_array();
+void write_quota(JsonWriter& json, schema::QuotaStatus::Reader quota) {
+  const std::string_view prefix = view(quota.getPrefix());
+  json.text("setting", view(quota.getName()));
+  prefix.empty() ? json.null("prefix") : json.bytes("prefix", prefix);
+  json.number("limit", quota.getLimit()).number("used", quota.getUsed());
+  json.number("refused", quota.getRefused());
 }
 
 constexpr std::uint64_t kEventsLimitMax = 1000;
-
-void write_cluster_event(JsonWriter& json, schema::ClusterEvent::Reader event) {
-  json.object().optional_time("time", event.getTimeMs()).text("kind", view(event.getKind()));
-  json.optional_text("member", view(event.getMember()));
-  json.optional_text("cause", view(event.getCause()));
-  if (event.getTerm() == 0) {
-    json.null("term");
-  } else {
-    json.number("term", event.getTerm());
-  }
-  json.boolean("warning", event.getWarning()).text("text", view(event.getText()));
-  json.array("seen_by");
-  for (const auto name : event.getSeenBy()) json.text(JsonWriter::kItem, view(name));
-  json.end_array().end_object();
-}
 
 void write_load(JsonWriter& json, schema::MemberLoad::Reader load) {
   const auto write_list = [&json](std::string_view name, capnp::List<std::uint64_t>::Reader list) {
@@ -218,13 +191,9 @@ Response status_response(schema::Header::Reader header, schema::MemberStatus::Re
   json.number("disk_reserve_bytes", status.getDiskReserveBytes());
   json.boolean("draining", status.getDraining());
   if (load == Load::kIncluded && status.hasLoad()) write_load(json, status.getLoad());
-  write_quotas(json, status.getQuotas());
-  json.array("warnings");
-  for (const auto warning : status.getWarnings()) json.text(JsonWriter::kItem, view(warning));
-  return json.end_array();
+  json.objects("quotas", status.getQuotas(), write_quota);
+  return json.texts("warnings", to_strings(status.getWarnings()));
 }
-
-}  // namespace
 
 rpc::Task<Response> list_members(Exchange& exchange) {
   const auto wanted = exchange.arguments->boolean("progress");
@@ -263,13 +232,11 @@ rpc::Task<Response> add_member(Exchange& exchange) {
   arguments.require("name");
   arguments.require("peer");
   const std::string name = arguments.text("name").value_or("");
-  auto call = change_call(exchange);
+  auto call = exchange.services().getMembership().changeRequest();
   auto learner = call.initChange().initAddLearner();
   learner.setName(to_text(name));
   learner.setPeerAddress(to_text(arguments.text("peer").value_or("")));
-  if (Status status = arguments.finish(); !status.ok()) co_return status.error();
-  Response response = co_await send_change(call, "added", name);
-  co_return response;
+  return send_change(exchange, call, "added", name);
 }
 
 rpc::Task<Response> update_member(Exchange& exchange) {
@@ -300,11 +267,11 @@ rpc::Task<Response> replace_member(Exchange& exchange) {
   if (!old) co_return old.error();
   const auto learner = find_member(list, with);
   if (!learner) co_return learner.error();
-  auto call = change_call(exchange);
+  auto call = exchange.services().getMembership().changeRequest();
   auto replacement = call.initChange().initReplace();
   replacement.setOld(old->getId());
   replacement.setNew(learner->getId());
-  Response response = co_await send_change(call, "replaced", view(learner->getName()));
+  Response response = co_await send_change(exchange, call, "replaced", view(learner->getName()));
   co_return response;
 }
 
@@ -351,10 +318,10 @@ rpc::Task<Response> transfer_leadership(Exchange& exchange) {
 }
 
 rpc::Task<Response> get_status(Exchange& exchange) {
-  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
-  const auto reply = co_await exchange.services().getCluster().statusRequest().send();
-  if (reply.hasFailure()) co_return reply.getFailure();
-  co_return status_response(reply.getHeader(), reply.getStatus());
+  auto call = exchange.services().getCluster().statusRequest();
+  return plain_call(exchange, call, [](auto reply, JsonWriter&) {
+    return status_response(reply.getHeader(), reply.getStatus());
+  });
 }
 
 rpc::Task<Response> get_member_status(Exchange& exchange) {
@@ -385,16 +352,29 @@ rpc::Task<Response> list_events(Exchange& exchange) {
     }
   }
   call.setLimit(static_cast<std::uint32_t>(arguments.number("limit", kEventsLimitMax).value_or(0)));
-  call.setDeadlineMs(exchange.deadline_ms);
-  if (Status status = arguments.finish(); !status.ok()) co_return status.error();
-  const auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return reply.getFailure();
-  JsonWriter json;
-  json.object().array("events");
-  for (const auto event : reply.getEvents()) write_cluster_event(json, event);
-  json.end_array().boolean("more", reply.getMore());
-  write_missing(json, reply.getMissing());
-  co_return json;
+  return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
+    json.objects("events", decode_all(reply.getEvents(), to_cluster_event), write_cluster_event);
+    write_missing(json.boolean("more", reply.getMore()), reply.getMissing());
+  });
 }
+
+}  // namespace
+
+const RouteTable kMemberRoutes = {
+    {Method::GET, "/v1/members", list_members},
+    {Method::POST, "/v1/members", add_member},
+    {Method::GET, "/v1/members/{member}", get_member},
+    {Method::PATCH, "/v1/members/{member}", update_member},
+    {Method::DELETE, "/v1/members/{member}", remove_member},
+    {Method::POST, "/v1/members/{member}/promote", promote_member},
+    {Method::POST, "/v1/members/{member}/replace", replace_member},
+    {Method::POST, "/v1/members/{member}/drain", drain_member},
+    {Method::DELETE, "/v1/members/{member}/drain", drain_member},
+    {Method::GET, "/v1/members/{member}/status", get_member_status},
+    {Method::GET, "/v1/leader", get_leader},
+    {Method::POST, "/v1/leader", transfer_leadership},
+    {Method::GET, "/v1/status", get_status},
+    {Method::GET, "/v1/events", list_events, Route::Kind::kRescue},
+};
 
 }  // namespace coord::service::http

@@ -343,7 +343,7 @@ rpc::Task<Response> read_keys(Exchange& exchange) {
 }
 
 void write_version(JsonWriter& json, schema::KeyVersion::Reader version) {
-  json.object().number("revision", version.getRevision());
+  json.number("revision", version.getRevision());
   json.optional_time("time", version.getTimeMs())
       .optional_text("author", view(version.getAuthor()));
   json.boolean("deleted", version.getDeleted());
@@ -352,7 +352,6 @@ void write_version(JsonWriter& json, schema::KeyVersion::Reader version) {
     json.number("create_revision", version.getCreateRevision());
     json.number("version", version.getVersion()).id("lease", version.getLease());
   }
-  json.end_object();
 }
 
 void read_list_query(Exchange& exchange, schema::ListQuery::Builder query) {
@@ -372,7 +371,7 @@ void read_list_query(Exchange& exchange, schema::ListQuery::Builder query) {
 }
 
 void write_list_entry(JsonWriter& json, schema::ListEntry::Reader entry) {
-  json.object().bytes("key", view(entry.getName())).boolean("prefix", entry.getSubtree());
+  json.bytes("key", view(entry.getName())).boolean("prefix", entry.getSubtree());
   json.number("keys", entry.getKeys()).number("bytes", entry.getBytes());
   if (!entry.getSubtree()) {
     const auto key = entry.getKey();
@@ -382,31 +381,22 @@ void write_list_entry(JsonWriter& json, schema::ListEntry::Reader entry) {
     json.number("version", key.getVersion()).id("lease", key.getLease());
     json.optional_time("time", key.getTimeMs()).optional_text("author", view(key.getAuthor()));
   }
-  json.end_object();
 }
-
-}  // namespace
 
 rpc::Task<Response> get_keys(Exchange& exchange) {
   return is_watch(exchange) ? watch_keys(exchange) : read_keys(exchange);
 }
 
 rpc::Task<Response> list_keys(Exchange& exchange) {
-  Arguments& arguments = *exchange.arguments;
   auto call = exchange.services().getKv().listKeysRequest();
-  call.setDeadlineMs(exchange.deadline_ms);
   read_list_query(exchange, call.initQuery());
-  if (Status status = arguments.finish(); !status.ok()) co_return status.error();
-  const auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return reply.getFailure();
-
-  JsonWriter json;
-  json.object().number("revision", reply.getRevision());
-  json.number("keys", reply.getKeys()).number("bytes", reply.getBytes());
-  write_cursor(json, view(reply.getCursor()));
-  json.array("items");
-  for (const auto entry : reply.getEntries()) write_list_entry(json, entry);
-  co_return at_revision(json.end_array(), reply.getRevision());
+  return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
+    json.number("revision", reply.getRevision());
+    json.number("keys", reply.getKeys()).number("bytes", reply.getBytes());
+    write_cursor(json, view(reply.getCursor()));
+    json.objects("items", reply.getEntries(), write_list_entry);
+    return at_revision(json, reply.getRevision());
+  });
 }
 
 rpc::Task<Response> get_history(Exchange& exchange) {
@@ -415,17 +405,20 @@ rpc::Task<Response> get_history(Exchange& exchange) {
   call.setKey(to_data(read_subject(exchange, "key")));
   call.setLimit(read_limit(arguments));
   call.setCursor(to_data(read_cursor(arguments)));
-  call.setDeadlineMs(exchange.deadline_ms);
-  if (Status status = arguments.finish(); !status.ok()) co_return status.error();
-  const auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return reply.getFailure();
-
-  JsonWriter json;
-  json.object().array("versions");
-  for (const auto version : reply.getVersions()) write_version(json, version);
-  json.end_array().number("compact_revision", reply.getCompactRevision());
-  write_cursor(json, view(reply.getCursor()));
-  co_return at_revision(json, reply.getHeader().getRevision());
+  return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
+    json.objects("versions", reply.getVersions(), write_version);
+    json.number("compact_revision", reply.getCompactRevision());
+    write_cursor(json, view(reply.getCursor()));
+    return at_revision(json, reply.getHeader().getRevision());
+  });
 }
+
+}  // namespace
+
+const RouteTable kReadRoutes = {
+    {Method::GET, "/v1/kv/{key}", get_keys},
+    {Method::GET, "/v1/history/{key}", get_history},
+    {Method::GET, "/v1/keys/{key}", list_keys},
+};
 
 }  // namespace coord::service::http

@@ -3,9 +3,9 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <array>
 #include <set>
 #include <utility>
+#include <vector>
 
 #include "raft/base/ascii.h"
 #include "raft/base/limits.h"
@@ -20,111 +20,11 @@ namespace {
 
 using RouteKind = Route::Kind;
 
-// Applies ?timeout to a read or renewal, whose call has no deadline of its own.
-template <Handler* kHandler>
-rpc::Task<Response> with_timeout(Exchange& exchange) {
-  kj::Promise<Response> handling = kHandler(exchange);
-  if (const std::uint32_t ms = exchange.deadline_ms; ms != 0) {
-    Error late = make_error(ErrorCode::kDeadlineExceeded, "there was no answer within {} ms", ms);
-    if (exchange.request.method() == Method::POST) late.outcome = Outcome::kUnknown;
-    handling =
-        handling.exclusiveJoin(exchange.timer().afterDelay(ms * kj::MILLISECONDS).then([late] {
-          return Response(late, Repetition::kSafe);
-        }));
-  }
-  Response response = co_await kj::mv(handling);
-  co_return response;
-}
-
 // A condition that is ignored would make a write unconditional.
 bool has_unusable_condition(const Request& request, const Route& route) {
   return route.method != Method::GET && route.path != "/v1/kv/{key}" &&
          (request.header(Header::kIfMatch) || request.header(Header::kIfNoneMatch));
 }
-
-// The first match wins, so the most frequent requests come first.
-constexpr auto kRoutes = std::to_array<Route>({
-    {Method::GET, "/v1/kv/{key}", get_keys},
-    {Method::PUT, "/v1/kv/{key}", put_key, RouteKind::kValue},
-    {Method::DELETE, "/v1/kv/{key}", delete_keys},
-    {Method::POST, "/v1/txn", run_txn},
-    {Method::GET, "/v1/history/{key}", get_history},
-    {Method::GET, "/v1/keys/{key}", list_keys},
-
-    {Method::GET, "/v1/leases", with_timeout<list_leases>},
-    {Method::POST, "/v1/leases", create_lease},
-    {Method::GET, "/v1/leases/{id}", with_timeout<get_lease>},
-    {Method::DELETE, "/v1/leases/{id}", revoke_lease},
-    {Method::POST, "/v1/leases/{id}/renew", with_timeout<renew_lease>, RouteKind::kRescue},
-    {Method::GET, "/v1/sessions", with_timeout<list_sessions>},
-    {Method::POST, "/v1/sessions", create_session},
-    {Method::GET, "/v1/sessions/{id}", with_timeout<get_lease>},
-    {Method::DELETE, "/v1/sessions/{id}", revoke_lease},
-    {Method::POST, "/v1/sessions/{id}/renew", with_timeout<renew_lease>, RouteKind::kRescue},
-
-    {Method::GET, "/v1/locks", with_timeout<list_locks>},
-    {Method::GET, "/v1/locks/{name}", with_timeout<get_lock>},
-    {Method::POST, "/v1/locks", acquire_lock},
-    {Method::POST, "/v1/locks/{name}", acquire_lock},
-    {Method::DELETE, "/v1/locks/{name}", release_lock},
-    {Method::GET, "/v1/elections", with_timeout<list_locks>},
-    {Method::GET, "/v1/elections/{name}", with_timeout<get_lock>},
-    {Method::POST, "/v1/elections/{name}", acquire_lock},
-    {Method::PUT, "/v1/elections/{name}", proclaim},
-    {Method::DELETE, "/v1/elections/{name}", release_lock},
-
-    {Method::GET, "/v1/members", list_members},
-    {Method::POST, "/v1/members", add_member},
-    {Method::GET, "/v1/members/{member}", get_member},
-    {Method::PATCH, "/v1/members/{member}", update_member},
-    {Method::DELETE, "/v1/members/{member}", remove_member},
-    {Method::POST, "/v1/members/{member}/promote", promote_member},
-    {Method::POST, "/v1/members/{member}/replace", replace_member},
-    {Method::POST, "/v1/members/{member}/drain", drain_member},
-    {Method::DELETE, "/v1/members/{member}/drain", drain_member},
-    {Method::GET, "/v1/members/{member}/status", get_member_status},
-    {Method::GET, "/v1/leader", get_leader},
-    {Method::POST, "/v1/leader", transfer_leadership},
-    {Method::GET, "/v1/status", get_status},
-    {Method::GET, "/v1/events", list_events, RouteKind::kRescue},
-    {Method::GET, "/v1/connections", list_connections, RouteKind::kRescue},
-    {Method::DELETE, "/v1/connections/{id}", close_activity, RouteKind::kRescue},
-    {Method::GET, "/v1/watches", list_watches, RouteKind::kRescue},
-    {Method::DELETE, "/v1/watches/{id}", close_activity, RouteKind::kRescue},
-    {Method::GET, "/v1/top", get_top, RouteKind::kRescue},
-    {Method::POST, "/v1/compact", compact_history},
-    {Method::GET, "/v1/snapshot", get_snapshot},
-    {Method::POST, "/v1/snapshot", get_snapshot, RouteKind::kForm},
-    {Method::GET, "/v1/log-level", serve_log_level},
-    {Method::PUT, "/v1/log-level", serve_log_level},
-    {Method::GET, "/v1/config", list_settings, RouteKind::kRescue},
-    {Method::PUT, "/v1/config/{setting}", change_setting, RouteKind::kRescue},
-    {Method::DELETE, "/v1/config/{setting}", change_setting, RouteKind::kRescue},
-
-    {Method::POST, "/v1/login", create_login, RouteKind::kLogin},
-    {Method::POST, "/v1/login/renew", renew_login, RouteKind::kRescue},
-    {Method::POST, "/v1/logout", end_login},
-    {Method::GET, "/v1/auth", get_auth},
-    {Method::PUT, "/v1/auth", set_auth},
-    {Method::GET, "/v1/users", list_users},
-    {Method::POST, "/v1/users", add_user},
-    {Method::DELETE, "/v1/users/{user}", remove_user},
-    {Method::PUT, "/v1/users/{user}/password", set_password},
-    {Method::PUT, "/v1/users/{user}/roles/{role}", change_grant},
-    {Method::DELETE, "/v1/users/{user}/roles/{role}", change_grant},
-    {Method::GET, "/v1/roles", list_roles},
-    {Method::POST, "/v1/roles", add_role},
-    {Method::DELETE, "/v1/roles/{role}", remove_role},
-    {Method::POST, "/v1/roles/{role}/rules", change_rule},
-    {Method::DELETE, "/v1/roles/{role}/rules", change_rule},
-
-    {Method::GET, "/livez", get_liveness, RouteKind::kHealth},
-    {Method::GET, "/readyz", get_readiness, RouteKind::kHealth},
-    {Method::GET, "/metrics", get_metrics, RouteKind::kMetrics},
-    {Method::GET, "/v1/openapi.json", get_openapi, RouteKind::kFile},
-    {Method::GET, "/", get_console_file, RouteKind::kFile},
-    {Method::GET, "/console/{file}", get_console_file, RouteKind::kFile},
-});
 
 constexpr std::size_t kLoginBodyBytesMax = 16 * limits::kKiB;
 // More than the JSON of any one operation of a transaction has.
@@ -164,7 +64,7 @@ const Route* find_route(const Exchange& exchange, std::vector<std::string_view>&
   const Method method =
       is_check || request.method() == Method::HEAD ? Method::GET : request.method();
   const std::string_view path = is_check && request.path() == "/" ? "/readyz" : request.path();
-  for (const Route& route : kRoutes) {
+  for (const Route& route : all_routes()) {
     if (route.method != method || !is_served(route, exchange.routes)) continue;
     if (is_check && route.kind != RouteKind::kHealth) continue;
     captures.clear();
@@ -177,7 +77,7 @@ Response no_route(const Exchange& exchange) {
   const std::string_view path = exchange.request.path();
   std::set<std::string> methods;
   std::vector<std::string_view> captures;
-  for (const Route& route : kRoutes) {
+  for (const Route& route : all_routes()) {
     if (!is_served(route, exchange.routes) || !matches(route.path, path, captures)) continue;
     methods.insert(kj::str(route.method).cStr());
     if (route.method == Method::GET) methods.insert("HEAD");
@@ -272,7 +172,31 @@ void read_arguments(Exchange& exchange, const Route& route) {
 }  // namespace
 
 std::span<const Route> all_routes() {
-  return kRoutes;
+  static const std::vector<Route> all = [] {
+    std::vector<Route> routes;
+    // The first match wins, so the most frequent requests come first.
+    for (const RouteTable& table :
+         {kReadRoutes, kWriteRoutes, kTxnRoutes, kLeaseRoutes, kLockRoutes, kMemberRoutes,
+          kActivityRoutes, kMaintenanceRoutes, kSettingRoutes, kUserRoutes, kFileRoutes}) {
+      for (const Route& route : table) routes.push_back(route);
+    }
+    return routes;
+  }();
+  return all;
+}
+
+rpc::Task<Response> run_with_timeout(Exchange& exchange, Handler* handler) {
+  kj::Promise<Response> handling = handler(exchange);
+  if (const std::uint32_t ms = exchange.deadline_ms; ms != 0) {
+    Error late = make_error(ErrorCode::kDeadlineExceeded, "there was no answer within {} ms", ms);
+    if (exchange.request.method() == Method::POST) late.outcome = Outcome::kUnknown;
+    handling =
+        handling.exclusiveJoin(exchange.timer().afterDelay(ms * kj::MILLISECONDS).then([late] {
+          return Response(late, Repetition::kSafe);
+        }));
+  }
+  Response response = co_await kj::mv(handling);
+  co_return response;
 }
 
 rpc::Task<Response> dispatch(Exchange& exchange) {

@@ -2,6 +2,7 @@
 // agree with openapi.json, which a test checks.
 #pragma once
 
+#include <initializer_list>
 #include <span>
 #include <string_view>
 
@@ -40,30 +41,20 @@ rpc::Task<Response> dispatch(Exchange& exchange);
 // The same, for a request that the extension claims.
 rpc::Task<Response> dispatch(Exchange& exchange, Extension& extension);
 
-// reads.cc, writes.cc, txn.cc
-Handler get_keys, list_keys, get_history, put_key, delete_keys, run_txn;
-// watch.cc; get_keys() passes a watch on.
+// Each subject's file ends with its routes.
+using RouteTable = std::initializer_list<Route>;
+extern const RouteTable kReadRoutes, kWriteRoutes, kTxnRoutes, kLeaseRoutes, kLockRoutes,
+    kMemberRoutes, kActivityRoutes, kMaintenanceRoutes, kSettingRoutes, kUserRoutes, kFileRoutes;
+
+// watch.cc; a GET of keys passes a watch on.
 bool is_watch(const Exchange& exchange);
 Handler watch_keys;
-// leases.cc
-Handler list_leases, list_sessions, create_lease, create_session, get_lease, renew_lease,
-    revoke_lease;
-// locks.cc; all but proclaim() serve both locks and elections.
-Handler list_locks, get_lock, acquire_lock, release_lock, proclaim;
-// members.cc
-Handler list_members, get_member, add_member, update_member, remove_member, promote_member,
-    replace_member, drain_member, get_leader, transfer_leadership, get_status, get_member_status,
-    list_events;
-// maintenance.cc
-Handler compact_history, get_snapshot, serve_log_level, get_liveness, get_readiness, get_metrics;
-// activity.cc
-Handler list_connections, list_watches, get_top, close_activity;
-// settings.cc
-Handler list_settings, change_setting;
-// users.cc
-Handler create_login, renew_login, end_login, get_auth, set_auth, list_users, add_user, remove_user,
-    set_password, change_grant, list_roles, add_role, remove_role, change_rule;
-// files.cc
-Handler get_openapi, get_console_file;
+
+// Applies ?timeout to a read or renewal, whose call has no deadline of its own.
+rpc::Task<Response> run_with_timeout(Exchange& exchange, Handler* handler);
+template <Handler* kHandler>
+rpc::Task<Response> with_timeout(Exchange& exchange) {
+  return run_with_timeout(exchange, kHandler);
+}
 
 }  // namespace coord::service::http

@@ -121,13 +121,7 @@ void write_cursor(JsonWriter& json, std::string_view cursor) {
 }
 
 void write_missing(JsonWriter& json, capnp::List<schema::MissingMember>::Reader members) {
-  json.array("missing");
-  for (const auto member : members) {
-    const Error error = decode(member.getFailure());
-    json.object().text("name", view(member.getName())).id("id", member.getId());
-    json.text("error", to_string(error.code)).text("message", error.message).end_object();
-  }
-  json.end_array();
+  json.objects("missing", decode_all(members, to_missing_member), write_missing_member);
 }
 
 void write_fields(JsonWriter& json, schema::KeyValue::Reader item, Values values) {
@@ -176,6 +170,15 @@ Response precondition_failed(schema::KeyValue::Reader found, std::uint64_t revis
       at_revision(json.optional_number("found_mod_revision", modified), revision, 412);
   if (modified != 0) response.add_etag(modified);
   return response;
+}
+
+rpc::Task<Response> send_untyped(
+    Exchange& exchange, kj::Own<capnp::RequestHook> call,
+    std::function<Response(capnp::AnyPointer::Reader, JsonWriter&)> render) {
+  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
+  const auto reply = co_await call->send();
+  JsonWriter json;
+  co_return render(reply, json.object());
 }
 
 SingleWrite::SingleWrite(Exchange& exchange, std::size_t bytes)

@@ -1,16 +1,20 @@
-// The translations that several handlers share: keys and ranges, cursors, and writes.
+// The translations that several handlers share: keys and ranges, cursors, calls and writes.
 #pragma once
 
 #include <capnp/capability.h>
 
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <string_view>
+#include <type_traits>
 
 #include "raft/base/json_writer.h"
 #include "schema/coord.capnp.h"
+#include "schema/records_codec.h"
+#include "schema/records_json.h"
 #include "service/http/exchange.h"
 #include "service/http/wire/syntax.h"
 
@@ -75,6 +79,34 @@ Response at_revision(JsonWriter& json, std::uint64_t revision, unsigned status =
 
 // Status 412, with the key's current state. `found` is empty if the key does not exist.
 Response precondition_failed(schema::KeyValue::Reader found, std::uint64_t revision);
+
+// --- Plain calls ---
+
+// The part of plain_call() that does not depend on the call's types, and so is compiled once.
+rpc::Task<Response> send_untyped(
+    Exchange& exchange, kj::Own<capnp::RequestHook> call,
+    std::function<Response(capnp::AnyPointer::Reader, JsonWriter&)> render);
+
+// Finishes the arguments, and sends the call with the request's deadline, if it has such a field.
+// Unless either fails, `render(reply, json)` writes the fields of the response's object, or returns
+// the response. It runs after the handler has returned, so it must not refer to its locals.
+template <class Params, class Results, class Render>
+rpc::Task<Response> plain_call(Exchange& exchange, capnp::Request<Params, Results>& call,
+                               Render render) {
+  if constexpr (requires { call.setDeadlineMs(0); }) call.setDeadlineMs(exchange.deadline_ms);
+  const auto typed = [render](capnp::AnyPointer::Reader untyped, JsonWriter& json) -> Response {
+    const auto reply = untyped.getAs<Results>();
+    if (reply.hasFailure()) return reply.getFailure();
+    if constexpr (std::is_void_v<
+                      std::invoke_result_t<Render, typename Results::Reader, JsonWriter&>>) {
+      render(reply, json);
+      return json;
+    } else {
+      return render(reply, json);
+    }
+  };
+  return send_untyped(exchange, capnp::RequestHook::from(kj::mv(call)), typed);
+}
 
 // --- Writes ---
 

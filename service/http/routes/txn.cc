@@ -176,8 +176,6 @@ bool write_txn(JsonWriter& json, schema::TxnResult::Reader txn, const TxnShape& 
   return true;
 }
 
-}  // namespace
-
 rpc::Task<Response> run_txn(Exchange& exchange) {
   Arguments& arguments = *exchange.arguments;
   SingleWrite call(exchange, exchange.body.size());
@@ -192,5 +190,11 @@ rpc::Task<Response> run_txn(Exchange& exchange) {
   if (!write_txn(json, call.result().getTxn(), shape)) co_return reused_idempotency_key();
   co_return at_revision(json, call.result().getRevision());
 }
+
+}  // namespace
+
+const RouteTable kTxnRoutes = {
+    {Method::POST, "/v1/txn", run_txn},
+};
 
 }  // namespace coord::service::http

@@ -19,12 +19,10 @@ bool has_range(schema::Right right) {
   return right != schema::Right::ADMIN && right != schema::Right::BACKUP;
 }
 
-JsonWriter login_response(schema::Login::Reader login) {
-  JsonWriter json;
-  json.object().boolean("enabled", login.getEnabled()).optional_text("user", view(login.getUser()));
+void write_login(JsonWriter& json, schema::Login::Reader login) {
+  json.boolean("enabled", login.getEnabled()).optional_text("user", view(login.getUser()));
   json.boolean("admin", login.getAdmin()).number("ttl_ms", login.getTtlMs());
   if (login.getToken().size() != 0) json.text("token", view(login.getToken()));
-  return json;
 }
 
 std::string required_text(Arguments& arguments, std::string_view name) {
@@ -32,12 +30,13 @@ std::string required_text(Arguments& arguments, std::string_view name) {
   return arguments.text(name).value_or("");
 }
 
-// `describe` reads the arguments into the change. It is called before the first suspension.
-rpc::Task<Response> change_auth(Exchange& exchange,
-                                std::function<void(schema::AuthChange::Builder)> describe) {
+// Reads the arguments into the change.
+using DescribeChange = void(Exchange&, schema::AuthChange::Builder);
+
+rpc::Task<Response> change_auth(Exchange& exchange, DescribeChange* describe) {
   auto call = exchange.services().getAuth().changeRequest();
   call.setDeadlineMs(exchange.deadline_ms);
-  describe(call.initChange());
+  describe(exchange, call.initChange());
   const bool adds = call.getChange().isAddUser() || call.getChange().isAddRole();
   const auto change = call.getChange().asReader();
   const bool removes = change.isRemoveUser() || change.isRemoveRole() || change.isRevokeRole() ||
@@ -57,15 +56,19 @@ rpc::Task<Response> change_auth(Exchange& exchange,
   json.object();
   if (existed) json.boolean("existed", true);
   if (reply.getPasswordChanged()) json.boolean("password_changed", true);
-  json.array("unconfirmed");
-  for (const auto member : reply.getUnconfirmed()) json.text(JsonWriter::kItem, view(member));
-  co_return Response(json.end_array(), adds && !existed ? 201 : 200);
+  json.texts("unconfirmed", to_strings(reply.getUnconfirmed()));
+  co_return Response(json, adds && !existed ? 201 : 200);
+}
+
+template <DescribeChange* kDescribe>
+rpc::Task<Response> auth_change(Exchange& exchange) {
+  return change_auth(exchange, kDescribe);
 }
 
 void write_rule(JsonWriter& json, schema::Rule::Reader rule) {
   const auto names = right_names();
   const auto right = static_cast<std::size_t>(rule.getRight());
-  json.object().text("right", right < names.size() ? names[right] : "unknown");
+  json.text("right", right < names.size() ? names[right] : "unknown");
   json.boolean("deny", rule.getDeny());
   if (has_range(rule.getRight())) {
     const auto range = rule.getRange();
@@ -73,20 +76,11 @@ void write_rule(JsonWriter& json, schema::Rule::Reader rule) {
     if (range.isPrefix()) json.boolean("prefix", true);
     if (range.isEnd()) json.bytes("end", view(range.getEnd()));
   }
-  json.end_object();
 }
 
-void write_roles(JsonWriter& json, capnp::List<schema::RoleInfo>::Reader roles) {
-  json.array("roles");
-  for (const auto role : roles) {
-    json.object().text("name", view(role.getName())).array("rules");
-    for (const auto rule : role.getRules()) write_rule(json, rule);
-    json.end_array().end_object();
-  }
-  json.end_array();
+void write_role(JsonWriter& json, schema::RoleInfo::Reader role) {
+  json.text("name", view(role.getName())).objects("rules", role.getRules(), write_rule);
 }
-
-}  // namespace
 
 rpc::Task<Response> create_login(Exchange& exchange) {
   Arguments& arguments = *exchange.arguments;
@@ -103,16 +97,15 @@ rpc::Task<Response> create_login(Exchange& exchange) {
     co_return make_error(ErrorCode::kNoQuorum,
                          "the cluster cannot store a token now: try again, or use Basic");
   }
-  co_return login_response(login);
+  JsonWriter json;
+  write_login(json.object(), login);
+  co_return json;
 }
 
 rpc::Task<Response> renew_login(Exchange& exchange) {
-  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
   auto call = exchange.services().getAuth().renewRequest();
-  call.setDeadlineMs(exchange.deadline_ms);
-  const auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return reply.getFailure();
-  co_return login_response(reply.getLogin());
+  return plain_call(exchange, call,
+                    [](auto reply, JsonWriter& json) { write_login(json, reply.getLogin()); });
 }
 
 rpc::Task<Response> end_login(Exchange& exchange) {
@@ -126,122 +119,109 @@ rpc::Task<Response> end_login(Exchange& exchange) {
 }
 
 rpc::Task<Response> get_auth(Exchange& exchange) {
-  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
   auto call = exchange.services().getAuth().statusRequest();
   call.setWithRoles(true);
-  const auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return reply.getFailure();
-  JsonWriter json = login_response(reply.getLogin());
-  write_roles(json, reply.getRoles());
-  co_return json;
+  return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
+    write_login(json, reply.getLogin());
+    json.objects("roles", reply.getRoles(), write_role);
+  });
 }
 
-rpc::Task<Response> set_auth(Exchange& exchange) {
-  return change_auth(exchange, [&](schema::AuthChange::Builder change) {
-    exchange.arguments->require("enabled");
-    if (exchange.arguments->flag("enabled")) {
-      change.setEnable();
-    } else {
-      change.setDisable();
-    }
-  });
+void set_auth(Exchange& exchange, schema::AuthChange::Builder change) {
+  exchange.arguments->require("enabled");
+  if (exchange.arguments->flag("enabled")) {
+    change.setEnable();
+  } else {
+    change.setDisable();
+  }
 }
 
 rpc::Task<Response> list_users(Exchange& exchange) {
   auto call = exchange.services().getAuth().usersRequest();
   call.setAfter(to_text(read_cursor(*exchange.arguments)));
-  call.setDeadlineMs(exchange.deadline_ms);
-  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
-  const auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return reply.getFailure();
-
-  JsonWriter json;
-  json.object().array("users");
-  std::string_view last;
-  for (const auto user : reply.getUsers()) {
-    last = view(user.getName());
-    json.object().text("name", last).array("roles");
-    for (const auto role : user.getRoles()) json.text(JsonWriter::kItem, view(role));
-    json.end_array().boolean("has_password", user.getHasPassword()).end_object();
-  }
-  write_cursor(json.end_array(), reply.getMore() ? last : "");
-  co_return json;
-}
-
-rpc::Task<Response> add_user(Exchange& exchange) {
-  return change_auth(exchange, [&](schema::AuthChange::Builder change) {
-    auto account = change.initAddUser();
-    account.setUser(to_text(required_text(*exchange.arguments, "name")));
-    account.setPassword(to_data(exchange.arguments->secret("password").value_or("")));
+  return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
+    const auto users = decode_all(reply.getUsers(), to_user_info);
+    json.objects("users", users, write_user);
+    write_cursor(json, reply.getMore() && !users.empty() ? users.back().name : "");
   });
 }
 
-rpc::Task<Response> remove_user(Exchange& exchange) {
-  return change_auth(exchange, [&](schema::AuthChange::Builder change) {
-    change.setRemoveUser(to_text(exchange.captures.front()));
-  });
+void add_user(Exchange& exchange, schema::AuthChange::Builder change) {
+  auto account = change.initAddUser();
+  account.setUser(to_text(required_text(*exchange.arguments, "name")));
+  account.setPassword(to_data(exchange.arguments->secret("password").value_or("")));
 }
 
-rpc::Task<Response> set_password(Exchange& exchange) {
-  return change_auth(exchange, [&](schema::AuthChange::Builder change) {
-    exchange.arguments->require("password");
-    auto account = change.initSetPassword();
-    account.setUser(to_text(exchange.captures.front()));
-    account.setPassword(to_data(exchange.arguments->secret("password").value_or("")));
-  });
+void remove_user(Exchange& exchange, schema::AuthChange::Builder change) {
+  change.setRemoveUser(to_text(exchange.captures.front()));
 }
 
-rpc::Task<Response> change_grant(Exchange& exchange) {
-  return change_auth(exchange, [&](schema::AuthChange::Builder change) {
-    auto grant =
-        exchange.request.method() == Method::PUT ? change.initGrantRole() : change.initRevokeRole();
-    grant.setUser(to_text(exchange.captures[0]));
-    grant.setRole(to_text(exchange.captures[1]));
-  });
+void set_password(Exchange& exchange, schema::AuthChange::Builder change) {
+  exchange.arguments->require("password");
+  auto account = change.initSetPassword();
+  account.setUser(to_text(exchange.captures.front()));
+  account.setPassword(to_data(exchange.arguments->secret("password").value_or("")));
+}
+
+void change_grant(Exchange& exchange, schema::AuthChange::Builder change) {
+  auto grant =
+      exchange.request.method() == Method::PUT ? change.initGrantRole() : change.initRevokeRole();
+  grant.setUser(to_text(exchange.captures[0]));
+  grant.setRole(to_text(exchange.captures[1]));
 }
 
 rpc::Task<Response> list_roles(Exchange& exchange) {
   auto call = exchange.services().getAuth().rolesRequest();
   call.setAfter(to_text(read_cursor(*exchange.arguments)));
-  call.setDeadlineMs(exchange.deadline_ms);
-  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
-  const auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return reply.getFailure();
-
-  JsonWriter json;
-  const auto roles = reply.getRoles();
-  write_roles(json.object(), roles);
-  write_cursor(json, reply.getMore() ? view(roles[roles.size() - 1].getName()) : "");
-  co_return json;
-}
-
-rpc::Task<Response> add_role(Exchange& exchange) {
-  return change_auth(exchange, [&](schema::AuthChange::Builder change) {
-    change.setAddRole(to_text(required_text(*exchange.arguments, "name")));
+  return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
+    const auto roles = reply.getRoles();
+    json.objects("roles", roles, write_role);
+    write_cursor(json, reply.getMore() ? view(roles[roles.size() - 1].getName()) : "");
   });
 }
 
-rpc::Task<Response> remove_role(Exchange& exchange) {
-  return change_auth(exchange, [&](schema::AuthChange::Builder change) {
-    change.setRemoveRole(to_text(exchange.captures.front()));
-  });
+void add_role(Exchange& exchange, schema::AuthChange::Builder change) {
+  change.setAddRole(to_text(required_text(*exchange.arguments, "name")));
 }
 
-rpc::Task<Response> change_rule(Exchange& exchange) {
-  return change_auth(exchange, [&](schema::AuthChange::Builder change) {
-    Arguments& arguments = *exchange.arguments;
-    const bool sets = exchange.request.method() == Method::POST;
-    auto role = sets ? change.initSetRules() : change.initUnsetRules();
-    role.setName(to_text(exchange.captures.front()));
-    auto rule = role.initRules(1)[0];
-    arguments.require("right");
-    rule.setRight(static_cast<schema::Right>(arguments.choice("right", right_names()).value_or(0)));
-    if (sets) rule.setDeny(arguments.flag("deny"));
-    if (!has_range(rule.getRight())) return;
-    // A forgotten key must not turn a rule for a prefix into one for everything.
-    if (!arguments.has("from") && !arguments.has("end")) arguments.require("key");
-    read_range(arguments, arguments.bytes("key").value_or("")).write_to(rule.initRange());
-  });
+void remove_role(Exchange& exchange, schema::AuthChange::Builder change) {
+  change.setRemoveRole(to_text(exchange.captures.front()));
 }
+
+void change_rule(Exchange& exchange, schema::AuthChange::Builder change) {
+  Arguments& arguments = *exchange.arguments;
+  const bool sets = exchange.request.method() == Method::POST;
+  auto role = sets ? change.initSetRules() : change.initUnsetRules();
+  role.setName(to_text(exchange.captures.front()));
+  auto rule = role.initRules(1)[0];
+  arguments.require("right");
+  rule.setRight(static_cast<schema::Right>(arguments.choice("right", right_names()).value_or(0)));
+  if (sets) rule.setDeny(arguments.flag("deny"));
+  if (!has_range(rule.getRight())) return;
+  // A forgotten key must not turn a rule for a prefix into one for everything.
+  if (!arguments.has("from") && !arguments.has("end")) arguments.require("key");
+  read_range(arguments, arguments.bytes("key").value_or("")).write_to(rule.initRange());
+}
+
+}  // namespace
+
+const RouteTable kUserRoutes = {
+    {Method::POST, "/v1/login", create_login, Route::Kind::kLogin},
+    {Method::POST, "/v1/login/renew", renew_login, Route::Kind::kRescue},
+    {Method::POST, "/v1/logout", end_login},
+    {Method::GET, "/v1/auth", get_auth},
+    {Method::PUT, "/v1/auth", auth_change<set_auth>},
+    {Method::GET, "/v1/users", list_users},
+    {Method::POST, "/v1/users", auth_change<add_user>},
+    {Method::DELETE, "/v1/users/{user}", auth_change<remove_user>},
+    {Method::PUT, "/v1/users/{user}/password", auth_change<set_password>},
+    {Method::PUT, "/v1/users/{user}/roles/{role}", auth_change<change_grant>},
+    {Method::DELETE, "/v1/users/{user}/roles/{role}", auth_change<change_grant>},
+    {Method::GET, "/v1/roles", list_roles},
+    {Method::POST, "/v1/roles", auth_change<add_role>},
+    {Method::DELETE, "/v1/roles/{role}", auth_change<remove_role>},
+    {Method::POST, "/v1/roles/{role}/rules", auth_change<change_rule>},
+    {Method::DELETE, "/v1/roles/{role}/rules", auth_change<change_rule>},
+};
 
 }  // namespace coord::service::http

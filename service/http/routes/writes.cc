@@ -73,8 +73,6 @@ std::optional<Response> conditional_failure(schema::WriteResult::Reader result,
   return reused_idempotency_key();
 }
 
-}  // namespace
-
 rpc::Task<Response> put_key(Exchange& exchange) {
   Arguments& arguments = *exchange.arguments;
   const std::string key = read_subject(exchange, "key");
@@ -148,5 +146,12 @@ rpc::Task<Response> delete_keys(Exchange& exchange) {
   if (previous) write_items(json, "previous", done.getPrevious());
   co_return at_revision(json, result.getRevision());
 }
+
+}  // namespace
+
+const RouteTable kWriteRoutes = {
+    {Method::PUT, "/v1/kv/{key}", put_key, Route::Kind::kValue},
+    {Method::DELETE, "/v1/kv/{key}", delete_keys},
+};
 
 }  // namespace coord::service::http

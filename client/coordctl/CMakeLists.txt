@@ -1,7 +1,7 @@
 # The two libraries hold what can be tested without a cluster.
 coord_library(coordctl_text
   SOURCES cli/arguments.cc cli/suggestions.cc commands/txn_parser.cc
-          io/console.cc io/json.cc io/password.cc io/record.cc io/text.cc
+          io/console.cc io/password.cc io/record.cc io/text.cc
   DEPS coord raft_base service_store nlohmann_json::nlohmann_json)
 coord_library(coordctl_child
   SOURCES process/child.cc process/process_tree.cc process/signal_waiter.cc

@@ -140,24 +140,19 @@ Context::Variables Context::child_environment(Variables variables) {
   return variables;
 }
 
-Json::Object json_of(const KeyValue& record) {
-  return {{"key", Json::bytes(record.key)},
-          {"value", Json::bytes(record.value)},
-          {"create_revision", Json::number(record.create_revision)},
-          {"mod_revision", Json::number(record.mod_revision)},
-          {"version", Json::number(record.version)},
-          {"lease", Json::number(record.lease)}};
+void write_key_value(JsonWriter& json, const KeyValue& record) {
+  write_metadata(json.bytes("key", record.key).bytes("value", record.value), record);
 }
 
-Json json_of(const std::vector<MissingMember>& missing) {
-  Json::Array members;
-  for (const MissingMember& member : missing) {
-    members.push_back(Json::object({{"name", member.name},
-                                    {"id", Json::number(member.id)},
-                                    {"error", to_string(member.error.code)},
-                                    {"message", member.error.message}}));
-  }
-  return members;
+void write_metadata(JsonWriter& json, const KeyValue& record) {
+  json.number("create_revision", record.create_revision);
+  json.number("mod_revision", record.mod_revision);
+  json.number("version", record.version).number("lease", record.lease);
+}
+
+void write_item(JsonWriter& json, std::string_view name, const std::optional<KeyValue>& record) {
+  if (record) write_key_value(json.object(name), *record);
+  record ? json.end_object() : json.null(name);
 }
 
 void note_missing(const Printer& out, const std::vector<MissingMember>& missing) {

@@ -9,7 +9,6 @@
 #include <vector>
 
 #include "client/coordctl/io/console.h"
-#include "client/coordctl/io/json.h"
 #include "coord/client.h"
 #include "raft/base/error.h"
 
@@ -63,11 +62,12 @@ class Context final {
   Secret lent_token_;
 };
 
-// The fields that `get` and `watch` print.
-Json::Object json_of(const KeyValue& record);
+// The fields that `get` and `watch` print; those after the key and the value; an object or null.
+void write_key_value(JsonWriter& json, const KeyValue& record);
+void write_metadata(JsonWriter& json, const KeyValue& record);
+void write_item(JsonWriter& json, std::string_view name, const std::optional<KeyValue>& record);
 
-// The members that a result for the whole cluster does not cover: as an array, and as notes.
-Json json_of(const std::vector<MissingMember>& missing);
+// Names the members that a result for the whole cluster does not cover.
 void note_missing(const Printer& out, const std::vector<MissingMember>& missing);
 
 }  // namespace coord::ctl

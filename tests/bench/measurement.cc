@@ -6,7 +6,7 @@
 #include <bit>
 #include <cmath>
 
-#include "client/coordctl/io/json.h"
+#include "client/coordctl/io/console.h"
 
 namespace coord::bench {
 
@@ -64,17 +64,11 @@ void print(const Options& options, const Measurement& measurement) {
   const std::int64_t max_us =
       std::chrono::duration_cast<std::chrono::microseconds>(measurement.latencies.max()).count();
   if (options.json) {
-    const auto number = [](std::int64_t value) { return ctl::Json::number(value); };
-    const ctl::Json line = ctl::Json::object({{"op", options.op},
-                                              {"clients", number(options.clients)},
-                                              {"outstanding", number(options.outstanding)},
-                                              {"ops_s", ctl::Json::number(ops_s)},
-                                              {"p50_us", number(percentile_us(0.50))},
-                                              {"p99_us", number(percentile_us(0.99))},
-                                              {"p999_us", number(percentile_us(0.999))},
-                                              {"max_us", number(max_us)},
-                                              {"fails", ctl::Json::number(measurement.fails)}});
-    fmt::print("{}\n", line.text());
+    JsonWriter json = ctl::json_object().text("op", options.op).integer("clients", options.clients);
+    json.integer("outstanding", options.outstanding).number("ops_s", ops_s);
+    json.integer("p50_us", percentile_us(0.50)).integer("p99_us", percentile_us(0.99));
+    json.integer("p999_us", percentile_us(0.999)).integer("max_us", max_us);
+    fmt::print("{}\n", json.number("fails", measurement.fails).end_object().take());
     return;
   }
   fmt::print("{}: {} ops/s, {} client{} with {} outstanding\n", options.op, ops_s, options.clients,

@@ -12,6 +12,7 @@
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/process/signal_waiter.h"
 #include "raft/base/text.h"
+#include "schema/records_json.h"
 
 namespace coord::ctl {
 
@@ -22,40 +23,6 @@ constexpr milliseconds kTopInterval{2000};
 std::vector<std::string> tables_of(ActivityQuery::Subject subject) {
   if (subject == ActivityQuery::Subject::kTop) return {"clients", "keys", "flows"};
   return {subject == ActivityQuery::Subject::kWatches ? "watches" : "connections"};
-}
-
-// As in the HTTP API.
-Json json_of_activity(std::string_view table, const Activity& row) {
-  const auto number = [](auto value) { return Json::number(static_cast<std::uint64_t>(value)); };
-  const auto text = [](const std::string& value) { return value.empty() ? Json() : Json(value); };
-  Json::Object all;
-  const auto add = [&all](const Json::Object& more) {
-    all.insert(all.end(), more.begin(), more.end());
-  };
-  if (!row.id.empty()) add({{"id", row.id}, {"age_ms", number(row.age.count())}});
-  if (table != "keys") {
-    add({{"member", text(row.member)}, {"connection", text(row.connection)}});
-    add({{"user", text(row.user)}, {"host", row.host}, {"address", text(row.address)}});
-    add({{"name", text(row.name)}, {"pid", row.pid == 0 ? Json() : number(row.pid)}});
-    all.emplace_back("protocol", text(row.protocol));
-  }
-  if (table == "connections") {
-    add({{"idle_ms", number(row.idle.count())}, {"watches", number(row.watches)}});
-  } else if (table != "clients") {
-    add({{"kind", row.kind}, {"key", Json::bytes(row.key)}, {"key_bytes", number(row.key_bytes)}});
-  }
-  if (table == "watches") {
-    all.emplace_back("end", row.end.empty() ? Json() : Json::bytes(row.end));
-    add({{"ranges", number(row.ranges)}, {"lag", number(row.lag)}});
-  }
-  all.emplace_back("rates", Json::object({{"requests", Json::rate(row.rates.requests)},
-                                          {"reads", Json::rate(row.rates.reads)},
-                                          {"writes", Json::rate(row.rates.writes)},
-                                          {"refused", Json::rate(row.rates.refused)},
-                                          {"events", Json::rate(row.rates.events)},
-                                          {"read_bytes", Json::rate(row.rates.read_bytes)},
-                                          {"written_bytes", Json::rate(row.rates.written_bytes)}}));
-  return all;
 }
 
 std::string describe_keys(const Activity& row) {
@@ -106,14 +73,12 @@ std::vector<TableRow> columns_of(std::string_view table, const Activity& row) {
 void print_activity(const Printer& out, const ActivityQuery& query, const ActivityResult& result) {
   const std::vector<std::string> names = tables_of(query.subject);
   const bool is_top = query.subject == ActivityQuery::Subject::kTop;
-  Json::Object json;
-  if (!is_top) json.emplace_back("total", Json::number(result.total));
+  JsonWriter json = json_object();
+  if (!is_top) json.number("total", result.total);
   for (std::size_t i = 0; i < std::min(names.size(), result.tables.size()); ++i) {
     const std::vector<Activity>& table = result.tables[i];
     if (out.json()) {
-      Json::Array rows;
-      for (const Activity& row : table) rows.push_back(json_of_activity(names[i], row));
-      json.emplace_back(names[i], rows);
+      write_activity(json, names[i], table);
       continue;
     }
     if (is_top) out.line(std::array{"Clients", "\nKeys", "\nWho uses which key"}.at(i));
@@ -125,8 +90,7 @@ void print_activity(const Printer& out, const ActivityQuery& query, const Activi
                            result.total, names[i]));
     }
   }
-  json.emplace_back("missing", json_of(result.missing));
-  if (out.json()) out.object(json);
+  if (out.json()) out.object(json.objects("missing", result.missing, write_missing_member));
   note_missing(out, result.missing);
 }
 
@@ -158,8 +122,7 @@ ExitCode close_one(Context& context, const ActivityArguments& arguments) {
   const Printer& out = context.out();
   if (!closed) return out.fail(closed.error());
   if (!*closed) return out.fail(ExitCode::kNotFound, "notFound", quote(id) + " is not open");
-  out.line(out.json() ? Json::object({{"id", id}, {"closed", true}}).text()
-                      : "closed " + escape(id));
+  out.result(json_object().text("id", id).boolean("closed", true), "closed " + escape(id));
   return ExitCode::kOk;
 }
 

@@ -68,14 +68,12 @@ void print_certificate(const Printer& out, const PemPaths& paths, const Certific
   const CertificateSubject subject = subject_of(certificate);
   const std::string expires = format_time(expiry_of(certificate));
   if (out.json()) {
-    return out.object(
-        Json::object({{"kind", subject.kind == SubjectKind::kAuthority ? std::string_view("ca")
-                                                                       : kind_name(subject.kind)},
-                      {"name", Json::bytes(subject.name)},
-                      {"hosts", Json::Array(subject.hosts.begin(), subject.hosts.end())},
-                      {"expires", expires},
-                      {"certificate", Json::bytes(paths.certificate.string())},
-                      {"key", Json::bytes(paths.key.string())}}));
+    JsonWriter json = json_object();
+    json.text("kind", subject.kind == SubjectKind::kAuthority ? std::string_view("ca")
+                                                              : kind_name(subject.kind));
+    json.bytes("name", subject.name).texts("hosts", subject.hosts).text("expires", expires);
+    json.bytes("certificate", paths.certificate.string()).bytes("key", paths.key.string());
+    return out.object(json);
   }
   out.line(fmt::format("{}\t{}\t{}\tuntil {}{}{}", escape(paths.certificate.string()),
                        escape(paths.key.string()), kind_name(subject.kind), expires.substr(0, 10),

@@ -17,47 +17,30 @@ namespace coord::ctl {
 
 namespace {
 
-Json json_of_quota(const QuotaStatus& quota) {
+void write_quota(JsonWriter& json, const QuotaStatus& quota) {
   // Not "name": scripts that match text would take it for the member's.
-  return Json::object({{"setting", Json::bytes(quota.name)},
-                       {"prefix", Json::bytes(quota.prefix)},
-                       {"limit", Json::number(quota.limit)},
-                       {"used", Json::number(quota.used)},
-                       {"refused", Json::number(quota.refused)}});
+  json.bytes("setting", quota.name).bytes("prefix", quota.prefix).number("limit", quota.limit);
+  json.number("used", quota.used).number("refused", quota.refused);
 }
 
-Json json_of_member(const MemberStatus& status) {
-  Json::Array quotas;
-  for (const QuotaStatus& quota : status.quotas) quotas.push_back(json_of_quota(quota));
-  Json::Array warnings;
-  for (const std::string& warning : status.warnings) warnings.push_back(Json::bytes(warning));
-  return Json::object({
-      {"name", Json::bytes(status.info.name)},
-      {"id", Json::number(status.info.id)},
-      {"role", to_string(status.role)},
-      {"term", Json::number(status.term)},
-      {"leader", Json::number(status.leader)},
-      {"commit_index", Json::number(status.commit_index)},
-      {"applied_index", Json::number(status.applied_index)},
-      {"revision", Json::number(status.revision)},
-      {"version", Json::bytes(status.version)},
-      {"feature_level", Json::number(std::uint64_t{status.feature_level})},
-      {"endpoint", Json::bytes(status.info.client_address)},
-      {"last_index", Json::number(status.last_index)},
-      {"compact_revision", Json::number(status.compact_revision)},
-      {"uptime_ms", Json::number(std::int64_t{status.uptime.count()})},
-      {"log_bytes", Json::number(status.log_bytes)},
-      {"state_bytes", Json::number(status.state_bytes)},
-      {"leases", Json::number(status.leases)},
-      {"watches", Json::number(status.watches)},
-      {"connections", Json::number(status.connections)},
-      {"loop_stall_max_us", Json::number(std::int64_t{status.loop_stall_max.count()})},
-      {"disk_free_bytes", Json::number(status.disk_free_bytes)},
-      {"disk_reserve_bytes", Json::number(status.disk_reserve_bytes)},
-      {"draining", status.draining},
-      {"quotas", std::move(quotas)},
-      {"warnings", std::move(warnings)},
-  });
+JsonWriter json_of_member(const MemberStatus& status) {
+  JsonWriter json = json_object().bytes("name", status.info.name).number("id", status.info.id);
+  json.text("role", to_string(status.role)).number("term", status.term);
+  json.number("leader", status.leader).number("commit_index", status.commit_index);
+  json.number("applied_index", status.applied_index).number("revision", status.revision);
+  json.bytes("version", status.version).number("feature_level", status.feature_level);
+  json.bytes("endpoint", status.info.client_address).number("last_index", status.last_index);
+  json.number("compact_revision", status.compact_revision);
+  json.integer("uptime_ms", status.uptime.count()).number("log_bytes", status.log_bytes);
+  json.number("state_bytes", status.state_bytes).number("leases", status.leases);
+  json.number("watches", status.watches).number("connections", status.connections);
+  json.integer("loop_stall_max_us", status.loop_stall_max.count());
+  json.number("disk_free_bytes", status.disk_free_bytes);
+  json.number("disk_reserve_bytes", status.disk_reserve_bytes);
+  json.boolean("draining", status.draining);
+  json.objects("quotas", status.quotas, write_quota).array("warnings");
+  for (const std::string& warning : status.warnings) json.bytes(JsonWriter::kItem, warning);
+  return json.end_array();
 }
 
 // The role shown for a member that did not answer.
@@ -66,19 +49,12 @@ std::string_view role_of(const Error& error) {
 }
 
 // For a member that did not answer: the fields that the other members know.
-Json json_of_member(const MemberInfo& member, const Error& error,
-                    const Result<MembersProgress>& progress) {
-  Json::Object object = {{"name", Json::bytes(member.name)},
-                         {"id", Json::number(member.id)},
-                         {"role", role_of(error)},
-                         {"term", Json()},
-                         {"leader", Json()},
-                         {"commit_index", Json()},
-                         {"applied_index", Json()},
-                         {"revision", Json()},
-                         {"version", Json()},
-                         {"endpoint", Json::bytes(member.client_address)},
-                         {"error", Json::bytes(error.message)}};
+JsonWriter json_of_member(const MemberInfo& member, const Error& error,
+                          const Result<MembersProgress>& progress) {
+  JsonWriter object = json_object().bytes("name", member.name).number("id", member.id);
+  object.text("role", role_of(error)).null("term").null("leader").null("commit_index");
+  object.null("applied_index").null("revision").null("version");
+  object.bytes("endpoint", member.client_address).bytes("error", error.message);
   add_outage(object, outage_of(member, progress));
   return object;
 }
@@ -230,42 +206,34 @@ std::vector<SettingStatus> differing_settings(Client& client, const FaultToleran
   return std::move(all->settings);
 }
 
-Json::Array json_of_outages(const std::vector<MemberInfo>& members,
-                            const Result<MembersProgress>& progress) {
-  Json::Array down;
-  for (const MemberInfo& member : members) {
-    Json::Object object = {{"name", Json::bytes(member.name)}};
-    add_outage(object, outage_of(member, progress));
-    if (object.size() > 1) down.emplace_back(std::move(object));
-  }
-  return down;
-}
-
-Json json_of_health(const HealthResult& health, const FaultTolerance& tolerance,
-                    const std::vector<MemberStatus>& short_of_space, Json::Array down,
-                    const std::vector<SettingStatus>& differing) {
-  const auto names_in = [](const std::vector<FaultTolerance::Reason>& reasons) {
-    Json::Array names;
-    for (const FaultTolerance::Reason& reason : reasons) names.emplace_back(reason.member);
-    return names;
+JsonWriter json_of_health(const HealthResult& health, const FaultTolerance& tolerance,
+                          const std::vector<MemberStatus>& short_of_space,
+                          const std::vector<MemberInfo>& members,
+                          const Result<MembersProgress>& progress,
+                          const std::vector<SettingStatus>& differing) {
+  JsonWriter json = json_object().boolean("healthy", health.healthy).bytes("reason", health.reason);
+  const auto write_names = [&json](std::string_view name, const auto& reasons) {
+    json.array(name);
+    for (const FaultTolerance::Reason& each : reasons) json.text(JsonWriter::kItem, each.member);
+    json.end_array();
   };
-  Json::Array names;
-  for (const MemberStatus& member : short_of_space) names.push_back(Json::bytes(member.info.name));
-  Json::Array settings;
-  for (const SettingStatus& setting : differing) settings.push_back(Json::bytes(setting.name));
-  return Json::object(
-      {{"healthy", health.healthy},
-       {"reason", Json::bytes(health.reason)},
-       {"member", Json::number(health.header.member)},
-       {"unreachable", Json::Array(tolerance.missing.begin(), tolerance.missing.end())},
-       {"failures_borne", Json::number(std::uint64_t{tolerance.failures_tolerated})},
-       {"short_of_disk_space", std::move(names)},
-       {"draining", Json::Array(tolerance.draining.begin(), tolerance.draining.end())},
-       {"unfit", names_in(tolerance.unfit)},
-       {"restart_at_risk", names_in(tolerance.restart_risks)},
-       {"cluster_file_differs", names_in(tolerance.file_problems)},
-       {"down", std::move(down)},
-       {"settings_differ", std::move(settings)}});
+  json.number("member", health.header.member).texts("unreachable", tolerance.missing);
+  json.number("failures_borne", tolerance.failures_tolerated).array("short_of_disk_space");
+  for (const MemberStatus& member : short_of_space) json.bytes(JsonWriter::kItem, member.info.name);
+  json.end_array().texts("draining", tolerance.draining);
+  write_names("unfit", tolerance.unfit);
+  write_names("restart_at_risk", tolerance.restart_risks);
+  write_names("cluster_file_differs", tolerance.file_problems);
+  json.array("down");
+  for (const MemberInfo& member : members) {
+    const auto outage = outage_of(member, progress);
+    if (!outage) continue;
+    add_outage(json.object().bytes("name", member.name), outage);
+    json.end_object();
+  }
+  json.end_array().array("settings_differ");
+  for (const SettingStatus& setting : differing) json.bytes(JsonWriter::kItem, setting.name);
+  return json.end_array();
 }
 
 }  // namespace
@@ -365,8 +333,7 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
     differing = differing_settings(context.client(), tolerance);
   }
   if (out.json()) {
-    out.object(
-        json_of_health(health, tolerance, full, json_of_outages(listed, progress), differing));
+    out.object(json_of_health(health, tolerance, full, listed, progress, differing));
   } else if (health.healthy) {
     out.line("healthy");
   }
@@ -434,8 +401,7 @@ ExitCode log_level(Context& context, const LogLevelArguments& arguments) {
       error.message = fmt::format("{}: {}", display_name(member), error.message);
       code = out.fail(error);
     } else if (out.json()) {
-      out.object(
-          Json::object({{"name", Json::bytes(member.name)}, {"level", Json::bytes(*level)}}));
+      out.object(json_object().bytes("name", member.name).bytes("level", *level));
     } else {
       out.line(fmt::format("{}\t{}", escape(member.name), escape(*level)));
     }
@@ -446,20 +412,13 @@ ExitCode log_level(Context& context, const LogLevelArguments& arguments) {
 ExitCode compact(Context& context, Revision revision) {
   const Result<Revision> oldest = context.client().compact(revision);
   if (!oldest) return context.out().fail(oldest.error());
-  if (context.out().json()) {
-    context.out().object(Json::object({{"compact_revision", Json::number(*oldest)}}));
-  } else {
-    context.out().line(fmt::format("compacted: the oldest revision kept is {}", *oldest));
-  }
+  context.out().result(json_object().number("compact_revision", *oldest),
+                       fmt::format("compacted: the oldest revision kept is {}", *oldest));
   return ExitCode::kOk;
 }
 
 ExitCode version(Context& context) {
-  if (context.out().json()) {
-    context.out().object(Json::object({{"version", COORD_VERSION}}));
-  } else {
-    context.out().line("coordctl " COORD_VERSION);
-  }
+  context.out().result(json_object().text("version", COORD_VERSION), "coordctl " COORD_VERSION);
   return ExitCode::kOk;
 }
 

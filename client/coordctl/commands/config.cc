@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "client/coordctl/commands/commands.h"
+#include "schema/records_json.h"
 
 namespace coord::ctl {
 
@@ -24,35 +25,14 @@ ExitCode report_setting(const Printer& out, const Result<SettingChanged>& change
     return out.fail(error);
   }
   const std::vector<std::string>& late = changed->unconfirmed;
-  if (out.json()) {
-    out.object(Json::object({{"name", Json::bytes(changed->name)},
-                             {"value", sets ? Json::bytes(changed->value) : Json()},
-                             {"unconfirmed", Json::Array(late.begin(), late.end())}}));
-  } else {
-    out.line(sets ? fmt::format("{} = {}", changed->name, escape(changed->value))
+  JsonWriter json = json_object().bytes("name", changed->name);
+  sets ? json.bytes("value", changed->value) : json.null("value");
+  out.result(json.texts("unconfirmed", late),
+             sets ? fmt::format("{} = {}", changed->name, escape(changed->value))
                   : escape(changed->name) + " is each member's own");
-  }
   for (const std::string& member : late)
     out.note(escape(member) + " has not confirmed, and follows when it catches up");
   return ExitCode::kOk;
-}
-
-Json json_of_setting(const SettingStatus& setting, const std::vector<MissingMember>& missing) {
-  const auto shown = [&setting](const std::string& value) {
-    return setting.hidden ? Json() : Json::bytes(value);
-  };
-  Json::Array members;
-  for (const SettingStatus::AtMember& at : setting.members) {
-    members.push_back(Json::object({{"name", Json::bytes(at.member)},
-                                    {"value", shown(at.value)},
-                                    {"own", shown(at.own)},
-                                    {"source", Json::bytes(at.source)}}));
-  }
-  return Json::object({{"name", Json::bytes(setting.name)},
-                       {"cluster", setting.value ? shown(*setting.value) : Json()},
-                       {"differs", setting.differs},
-                       {"members", std::move(members)},
-                       {"missing", json_of(missing)}});
 }
 
 }  // namespace
@@ -93,7 +73,9 @@ ExitCode config_list(Context& context) {
   }
   std::vector<TableRow> rows = {{"SETTING", "MEMBER", "SOURCE", "VALUE"}};
   for (const SettingStatus& setting : all->settings) {
-    if (out.json()) out.object(json_of_setting(setting, all->missing));
+    JsonWriter json = json_object();
+    write_setting(json, setting);
+    if (out.json()) out.object(json.objects("missing", all->missing, write_missing_member));
     const bool alike =
         !setting.differs && std::ranges::all_of(setting.members, [&setting](const auto& at) {
           return at.source == setting.members.front().source;

@@ -7,28 +7,9 @@
 #include "client/coordctl/io/console.h"
 #include "client/coordctl/io/text.h"
 #include "raft/base/date_time.h"
+#include "schema/records_json.h"
 
 namespace coord::ctl {
-
-namespace {
-
-Json json_of_cluster_event(const ClusterEvent& event) {
-  const auto optional = [](const std::string& text) {
-    return text.empty() ? Json() : Json::bytes(text);
-  };
-  Json::Array seen_by;
-  for (const std::string& name : event.seen_by) seen_by.push_back(Json::bytes(name));
-  return Json::object({{"time", format_time(event.time_ms)},
-                       {"kind", Json::bytes(event.kind)},
-                       {"member", optional(event.member)},
-                       {"cause", optional(event.cause)},
-                       {"term", event.term.is_zero() ? Json() : Json::number(event.term)},
-                       {"warning", event.warning},
-                       {"text", Json::bytes(event.text)},
-                       {"seen_by", std::move(seen_by)}});
-}
-
-}  // namespace
 
 ExitCode cluster_events(Context& context, const ClusterEventsOptions& options) {
   const Printer& out = context.out();
@@ -37,7 +18,7 @@ ExitCode cluster_events(Context& context, const ClusterEventsOptions& options) {
   std::ranges::reverse(found->events);  // the newest ends up next to the prompt
   std::vector<TableRow> rows = {{"TIME", "KIND", "CAUSE", "SEEN-BY", "EVENT"}};
   for (const ClusterEvent& event : found->events) {
-    if (out.json()) out.object(json_of_cluster_event(event));
+    if (out.json()) out.object(event, write_cluster_event);
     rows.push_back({format_time(event.time_ms), escape(event.kind),
                     event.cause.empty() ? "-" : escape(event.cause),
                     escape(fmt::format("{}", fmt::join(event.seen_by, ","))), escape(event.text)});

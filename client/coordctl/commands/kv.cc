@@ -37,27 +37,23 @@ void print_version(const Printer& out, const KeyVersion& version) {
                                 version.author.empty() ? "-" : escape(version.author),
                                 version.deleted ? "delete" : "put\t" + escape(version.value)));
   }
-  Json::Object fields = {{"revision", Json::number(version.revision)},
-                         {"time", version.time_ms == 0 ? Json() : Json(time)},
-                         {"author", version.author.empty() ? Json() : Json::bytes(version.author)},
-                         {"deleted", version.deleted}};
+  JsonWriter fields = json_object().number("revision", version.revision);
+  fields.optional_time("time", version.time_ms).optional_label("author", version.author);
+  fields.boolean("deleted", version.deleted);
   if (!version.deleted) {
-    fields.emplace_back("value", Json::bytes(version.value));
-    fields.emplace_back("create_revision", Json::number(version.create_revision));
-    fields.emplace_back("version", Json::number(version.version));
-    fields.emplace_back("lease", Json::number(version.lease));
+    fields.bytes("value", version.value).number("create_revision", version.create_revision);
+    fields.number("version", version.version).number("lease", version.lease);
   }
-  out.object(Json(std::move(fields)));
+  out.object(std::move(fields));
 }
 
 // Prints one line of `get --prefix`. Key and value are escaped, so the line has exactly one tab.
 void print_record(const Printer& out, const GetArguments& arguments, const KeyValue& record) {
   if (out.json()) {
-    Json::Object fields = json_of(record);
-    if (arguments.keys_only) {
-      std::erase_if(fields, [](const Json::Member& field) { return field.first == "value"; });
-    }
-    out.object(Json(std::move(fields)));
+    JsonWriter json = json_object().bytes("key", record.key);
+    if (!arguments.keys_only) json.bytes("value", record.value);
+    write_metadata(json, record);
+    out.object(std::move(json));
   } else if (arguments.keys_only) {
     out.line(escape(record.key));
   } else if (arguments.value_only) {
@@ -151,11 +147,7 @@ ExitCode get_count(Context& context, const GetArguments& arguments) {
                                           : KeyRange::key(arguments.key);
   const Result<std::uint64_t> count = count_keys(context.client(), range, options_of(arguments));
   if (!count) return context.out().fail(count.error());
-  if (context.out().json()) {
-    context.out().object(Json::object({{"count", Json::number(*count)}}));
-  } else {
-    context.out().line(fmt::to_string(*count));
-  }
+  context.out().result(json_object().number("count", *count), fmt::to_string(*count));
   return ExitCode::kOk;
 }
 
@@ -191,11 +183,8 @@ KeyRange range_of(const DeleteArguments& arguments) {
 ExitCode del_dry_run(Context& context, const DeleteArguments& arguments) {
   const Result<std::uint64_t> count = count_keys(context.client(), range_of(arguments));
   if (!count) return context.out().fail(count.error());
-  if (context.out().json()) {
-    context.out().object(Json::object({{"would_delete", Json::number(*count)}}));
-  } else {
-    context.out().line(fmt::format("would delete {}", *count));
-  }
+  context.out().result(json_object().number("would_delete", *count),
+                       fmt::format("would delete {}", *count));
   return ExitCode::kOk;
 }
 
@@ -233,12 +222,10 @@ void note_after_deletion(Context& context, const DeleteArguments& arguments,
 void print_deleted(const Printer& out, const DeleteArguments& arguments,
                    const DeleteResult& result) {
   if (out.json()) {
-    Json::Object fields = {{"revision", Json::number(result.revision)},
-                           {"deleted", Json::number(result.deleted)}};
-    Json::Array previous;
-    for (const KeyValue& record : result.previous) previous.emplace_back(json_of(record));
-    if (arguments.want_previous) fields.emplace_back("previous", std::move(previous));
-    return out.object(Json(std::move(fields)));
+    JsonWriter fields = json_object().number("revision", result.revision);
+    fields.number("deleted", result.deleted);
+    if (arguments.want_previous) fields.objects("previous", result.previous, write_key_value);
+    return out.object(std::move(fields));
   }
   out.line(fmt::format("deleted {}, revision {}", result.deleted, result.revision));
   for (const KeyValue& record : result.previous)
@@ -294,11 +281,9 @@ ExitCode put(Context& context, const PutArguments& arguments) {
   if (!result) return context.out().fail(result.error());
   note_file_name(context.out(), arguments);
   if (context.out().json()) {
-    Json::Object fields = {{"revision", Json::number(result->revision)}};
-    if (arguments.want_previous) {
-      fields.emplace_back("previous", result->previous ? Json(json_of(*result->previous)) : Json());
-    }
-    context.out().object(Json(std::move(fields)));
+    JsonWriter fields = json_object().number("revision", result->revision);
+    if (arguments.want_previous) write_item(fields, "previous", result->previous);
+    context.out().object(std::move(fields));
     return ExitCode::kOk;
   }
   context.out().line(fmt::format("revision {}", result->revision));
@@ -350,14 +335,14 @@ ExitCode cas(Context& context, const CasArguments& arguments) {
       context.client().cas(arguments.key, expect, std::move(*value), {.guard = arguments.guard});
   if (!result) return context.out().fail(result.error());
   if (context.out().json()) {
-    Json::Object fields = {{"revision", Json::number(result->revision)},
-                           {"succeeded", result->succeeded}};
+    JsonWriter fields = json_object().number("revision", result->revision);
+    fields.boolean("succeeded", result->succeeded);
     if (!result->succeeded) {
       const auto& met = result->current;
-      fields.emplace_back("found", met ? Json::bytes(met->value) : Json());
-      fields.emplace_back("found_mod_revision", met ? Json::number(met->mod_revision) : Json());
+      met ? fields.bytes("found", met->value) : fields.null("found");
+      fields.optional_number("found_mod_revision", met ? met->mod_revision.value() : 0);
     }
-    context.out().object(Json(std::move(fields)));
+    context.out().object(std::move(fields));
   } else if (result->succeeded) {
     context.out().line(fmt::format("revision {}", result->revision));
   }

@@ -14,31 +14,22 @@ namespace coord::ctl {
 namespace {
 
 // The fields that every lease command prints.
-Json::Object json_of_lease(LeaseId id, milliseconds ttl, milliseconds remaining) {
-  return {{"id", Json::number(id)},
-          {"ttl_ms", Json::number(std::int64_t{ttl.count()})},
-          {"remaining_ms", Json::number(std::int64_t{remaining.count()})}};
+JsonWriter json_of_lease(LeaseId id, milliseconds ttl, milliseconds remaining) {
+  JsonWriter json = json_object().number("id", id).integer("ttl_ms", ttl.count());
+  return json.integer("remaining_ms", remaining.count());
 }
 
-Json::Array json_of_names(const std::vector<LockName>& names) {
-  Json::Array locks;
-  for (const LockName& lock : names) {
-    locks.push_back(Json::object({{"name", Json::bytes(lock.name)}, {"election", lock.election}}));
-  }
-  return locks;
+void write_lock_name(JsonWriter& json, const LockName& lock) {
+  json.bytes("name", lock.name).boolean("election", lock.election);
 }
 
-Json::Object json_of_lease(const LeaseInfo& lease) {
-  Json::Object fields = json_of_lease(lease.id, lease.ttl, lease.remaining);
-  fields.emplace_back("session", lease.session);
-  fields.emplace_back("name", Json::bytes(lease.name));
-  fields.emplace_back("host", Json::bytes(lease.host));
-  fields.emplace_back("pid", Json::number(std::uint64_t{lease.pid}));
-  fields.emplace_back("attached_keys", Json::number(lease.attached_keys));
-  fields.emplace_back("held", json_of_names(lease.held));
-  fields.emplace_back("waiting", json_of_names(lease.waiting));
-  fields.emplace_back("owner", lease.owner.empty() ? Json() : Json::bytes(lease.owner));
-  return fields;
+JsonWriter json_of_lease(const LeaseInfo& lease) {
+  JsonWriter fields = json_of_lease(lease.id, lease.ttl, lease.remaining);
+  fields.boolean("session", lease.session).bytes("name", lease.name).bytes("host", lease.host);
+  fields.number("pid", lease.pid).number("attached_keys", lease.attached_keys);
+  fields.objects("held", lease.held, write_lock_name);
+  fields.objects("waiting", lease.waiting, write_lock_name);
+  return fields.optional_label("owner", lease.owner);
 }
 
 std::string text_of(const LeaseInfo& lease) {
@@ -60,11 +51,7 @@ std::string text_of(const LeaseInfo& lease) {
 }
 
 void print(const Printer& out, const LeaseInfo& lease) {
-  if (out.json()) {
-    out.object(Json(json_of_lease(lease)));
-  } else {
-    out.line(text_of(lease));
-  }
+  out.result(json_of_lease(lease), text_of(lease));
 }
 
 ExitCode print_all(Context& context, const Result<std::vector<LeaseInfo>>& leases) {
@@ -86,22 +73,15 @@ Status check_session(Context& context, LeaseId id) {
 ExitCode lease_grant(Context& context, milliseconds ttl) {
   const Result<LeaseGrantResult> lease = context.client().lease_grant(ttl);
   if (!lease) return context.out().fail(lease.error());
-  if (context.out().json()) {
-    context.out().object(Json(json_of_lease(lease->id, lease->ttl, lease->ttl)));
-  } else {
-    context.out().line(fmt::to_string(lease->id));
-  }
+  context.out().result(json_of_lease(lease->id, lease->ttl, lease->ttl), fmt::to_string(lease->id));
   return ExitCode::kOk;
 }
 
 ExitCode lease_revoke(Context& context, LeaseId id) {
   const Status status = context.client().lease_revoke(id);
   if (!status) return context.out().fail(status.error());
-  if (context.out().json()) {
-    context.out().object(Json::object({{"id", Json::number(id)}, {"revoked", true}}));
-  } else {
-    context.out().line(fmt::format("revoked {}", id));
-  }
+  context.out().result(json_object().number("id", id).boolean("revoked", true),
+                       fmt::format("revoked {}", id));
   return ExitCode::kOk;
 }
 
@@ -109,11 +89,8 @@ ExitCode lease_keepalive(Context& context, const KeepaliveArguments& arguments) 
   while (true) {
     const Result<milliseconds> ttl = context.client().lease_renew(arguments.id);
     if (!ttl) return context.out().fail(ttl.error());
-    if (context.out().json()) {
-      context.out().object(Json(json_of_lease(arguments.id, *ttl, *ttl)));
-    } else {
-      context.out().line(fmt::format("{}\tttl {}", arguments.id, format_duration(*ttl)));
-    }
+    context.out().result(json_of_lease(arguments.id, *ttl, *ttl),
+                         fmt::format("{}\tttl {}", arguments.id, format_duration(*ttl)));
     if (arguments.once) return ExitCode::kOk;
     std::this_thread::sleep_for(std::max(*ttl / 3, milliseconds(1)));
   }
@@ -123,11 +100,9 @@ ExitCode lease_ttl(Context& context, LeaseId id) {
   const Result<LeaseInfo> lease = context.client().lease_info(id);
   if (!lease) return context.out().fail(lease.error());
   if (context.out().json()) {
-    Json::Object fields = json_of_lease(*lease);
-    Json::Array keys;
-    for (const std::string& key : lease->keys) keys.push_back(Json::bytes(key));
-    fields.emplace_back("keys", std::move(keys));
-    context.out().object(Json(std::move(fields)));
+    JsonWriter json = json_of_lease(*lease).array("keys");
+    for (const std::string& key : lease->keys) json.bytes(JsonWriter::kItem, key);
+    context.out().object(json.end_array());
     return ExitCode::kOk;
   }
   context.out().line(text_of(*lease));

@@ -17,14 +17,12 @@ using PrintEntry = void (*)(const Printer&, const ListEntry&);
 
 void print_name(const Printer& out, const ListEntry& entry) {
   if (!out.json()) return out.line(escape(entry.name));
-  out.object(Json::object({{"key", Json::bytes(entry.name)}}));
+  out.object(json_object().bytes("key", entry.name));
 }
 
-Json::Object json_of_sums(const ListEntry& entry) {
-  return {{"key", Json::bytes(entry.name)},
-          {"prefix", !entry.key},
-          {"keys", Json::number(entry.keys)},
-          {"bytes", Json::number(entry.bytes)}};
+JsonWriter json_of_sums(const ListEntry& entry) {
+  JsonWriter json = json_object().bytes("key", entry.name).boolean("prefix", !entry.key);
+  return json.number("keys", entry.keys).number("bytes", entry.bytes);
 }
 
 std::string sums_text(std::uint64_t keys, std::uint64_t bytes) {
@@ -32,7 +30,7 @@ std::string sums_text(std::uint64_t keys, std::uint64_t bytes) {
 }
 
 void print_sums(const Printer& out, const ListEntry& entry) {
-  if (out.json()) return out.object(Json(json_of_sums(entry)));
+  if (out.json()) return out.object(json_of_sums(entry));
   out.line(sums_text(entry.keys, entry.bytes) + '\t' + escape(entry.name));
 }
 
@@ -50,15 +48,10 @@ void print_details(const Printer& out, const ListEntry& entry) {
                                 key.lease.is_zero() ? "-" : fmt::to_string(key.lease), time,
                                 key.author.empty() ? "-" : escape(key.author), escape(entry.name)));
   }
-  Json::Object fields = json_of_sums(entry);
-  fields.insert(fields.end(), {{"size", Json::number(size)},
-                               {"create_revision", Json::number(key.create_revision)},
-                               {"mod_revision", Json::number(key.revision)},
-                               {"version", Json::number(key.version)},
-                               {"lease", Json::number(key.lease)},
-                               {"time", key.time_ms == 0 ? Json() : Json(time)},
-                               {"author", key.author.empty() ? Json() : Json::bytes(key.author)}});
-  out.object(Json(std::move(fields)));
+  JsonWriter json = json_of_sums(entry).number("size", size);
+  json.number("create_revision", key.create_revision).number("mod_revision", key.revision);
+  json.number("version", key.version).number("lease", key.lease);
+  out.object(json.optional_time("time", key.time_ms).optional_label("author", key.author));
 }
 
 // Prints the entries up to the limit, unless `print` is null. Returns the last page that was read.
@@ -130,13 +123,9 @@ ExitCode du(Context& context, const ListArguments& arguments) {
   if (!total) return out.fail(total.error());
   // By name, the scan ends at the limit.
   if (!total->cursor.empty() && !arguments.largest_first) return ExitCode::kOk;
-  if (out.json()) {
-    out.object(Json::object({{"keys", Json::number(total->keys)},
-                             {"bytes", Json::number(total->bytes)},
-                             {"revision", Json::number(total->revision)}}));
-  } else {
-    out.line(sums_text(total->keys, total->bytes));
-  }
+  JsonWriter json = json_object().number("keys", total->keys).number("bytes", total->bytes);
+  json.number("revision", total->revision);
+  out.result(json, sums_text(total->keys, total->bytes));
   return ExitCode::kOk;
 }
 

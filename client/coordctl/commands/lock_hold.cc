@@ -97,7 +97,7 @@ class PendingResult {
 struct Holding {
   std::string what;       // "the lock \"x\"", for messages
   std::string lost_name;  // the JSON error name for a loss
-  Json::Object fields;    // the JSON line printed when there is no command
+  JsonWriter fields;      // the JSON line printed when there is no command
   std::string text;       // the same line as text
   std::vector<std::pair<std::string, std::string>> environment;
   Session session;
@@ -128,11 +128,7 @@ void exit_when_reader_is_gone(SignalWaiter& signals) {
 
 ExitCode hold_until_signal(Context& context, SignalWaiter& signals, const Holding& holding,
                            const std::stop_token& token) {
-  if (context.out().json()) {
-    context.out().object(Json(holding.fields));
-  } else {
-    context.out().line(holding.text);
-  }
+  context.out().result(holding.fields, holding.text);
   const std::stop_callback on_loss(token, [&signals] { signals.wake(); });
   while (!token.stop_requested()) {
     if (wait_for_event(context, signals)) continue;
@@ -216,10 +212,11 @@ Holding holding_of(const LockArguments& arguments, const Lock& lock) {
   return {
       .what = "the lock " + brief(arguments.name),
       .lost_name = "lockLost",
-      .fields = {{"name", Json::bytes(arguments.name)},
-                 {"mode", arguments.shared ? "shared" : "exclusive"},
-                 {"token", Json::number(lock.token())},
-                 {"session", Json::number(session)}},
+      .fields = json_object()
+                    .bytes("name", arguments.name)
+                    .text("mode", arguments.shared ? "shared" : "exclusive")
+                    .number("token", lock.token())
+                    .number("session", session),
       .text = fmt::format("{}\ttoken {}", escape(arguments.name), token),
       .environment = {{"COORD_LOCK_NAME", arguments.name},
                       {"COORD_LOCK_TOKEN", token},
@@ -235,10 +232,11 @@ Holding holding_of(const ElectArguments& arguments, const std::string& value,
   return {
       .what = "the leadership of " + brief(arguments.name),
       .lost_name = "leadershipLost",
-      .fields = {{"name", Json::bytes(arguments.name)},
-                 {"value", Json::bytes(value)},
-                 {"token", Json::number(leadership.token())},
-                 {"session", Json::number(session)}},
+      .fields = json_object()
+                    .bytes("name", arguments.name)
+                    .bytes("value", value)
+                    .number("token", leadership.token())
+                    .number("session", session),
       .text = fmt::format("{}\ttoken {}", escape(arguments.name), token),
       .environment = {{"COORD_ELECTION_NAME", arguments.name},
                       {"COORD_ELECTION_VALUE", value},

@@ -16,38 +16,25 @@ std::string_view to_string(LockMode mode) {
   return mode == LockMode::kShared ? "shared" : "exclusive";
 }
 
-Json json_of_holder(const LockHolder& holder) {
-  Json::Object fields = {
-      {"session", Json::number(holder.session)},        {"token", Json::number(holder.token)},
-      {"since", format_time(holder.since_ms)},          {"host", Json::bytes(holder.host)},
-      {"pid", Json::number(std::uint64_t{holder.pid})}, {"name", Json::bytes(holder.name)}};
-  if (holder.take != 0) {
-    fields.emplace_back("mode", to_string(holder.mode));
-    fields.emplace_back("take", Json::number(std::uint64_t{holder.take}));
-    fields.emplace_back("name_count", Json::number(std::uint64_t{holder.name_count}));
-    fields.emplace_back("delay_ms", Json::number(std::int64_t{holder.delay.count()}));
-  }
-  return Json(std::move(fields));
+void write_holder(JsonWriter& json, const LockHolder& holder) {
+  json.number("session", holder.session).number("token", holder.token);
+  json.text("since", format_time(holder.since_ms)).bytes("host", holder.host);
+  json.number("pid", holder.pid).bytes("name", holder.name);
+  if (holder.take == 0) return;
+  json.text("mode", to_string(holder.mode)).number("take", holder.take);
+  json.number("name_count", holder.name_count).integer("delay_ms", holder.delay.count());
 }
 
-Json::Array json_of_holders(const std::vector<LockHolder>& holders) {
-  Json::Array items;
-  for (const LockHolder& holder : holders) items.push_back(json_of_holder(holder));
-  return items;
-}
-
-Json json_of_lock(const LockInfo& lock) {
-  Json::Object fields = {{"name", Json::bytes(lock.lock.name)}};
+void write_lock(JsonWriter& json, const LockInfo& lock) {
+  json.bytes("name", lock.lock.name);
   if (lock.lock.election) {
-    fields.emplace_back("value", Json::bytes(lock.value));
+    json.bytes("value", lock.value);
   } else {
-    fields.emplace_back("mode", to_string(lock.mode));
-    fields.emplace_back("permits", Json::number(std::uint64_t{lock.permits}));
+    json.text("mode", to_string(lock.mode)).number("permits", lock.permits);
   }
-  fields.emplace_back("holders", json_of_holders(lock.holders));
-  fields.emplace_back("waiters", json_of_holders(lock.waiters));
-  fields.emplace_back("delayed", json_of_holders(lock.delayed));
-  return Json(std::move(fields));
+  json.objects("holders", lock.holders, write_holder);
+  json.objects("waiters", lock.waiters, write_holder);
+  json.objects("delayed", lock.delayed, write_holder);
 }
 
 std::string text_of(const LockHolder& holder) {
@@ -89,34 +76,22 @@ std::string text_of(const LockInfo& lock) {
 
 void print(const Printer& out, const LockInfo& lock) {
   if (out.json()) {
-    out.object(json_of_lock(lock));
+    out.object(lock, write_lock);
   } else {
     out.line(text_of(lock));
   }
 }
 
 void print_leader(const Printer& out, const LeaderInfo& leader) {
-  if (out.json()) {
-    out.object(Json::object({{"name", Json::bytes(leader.election)},
-                             {"value", Json::bytes(leader.value)},
-                             {"token", Json::number(leader.token)},
-                             {"session", Json::number(leader.session)},
-                             {"host", Json::bytes(leader.host)},
-                             {"pid", Json::number(std::uint64_t{leader.pid})}}));
-  } else {
-    out.line(fmt::format("{}\t{}", leader.token, escape(leader.value)));
-  }
+  JsonWriter json = json_object().bytes("name", leader.election).bytes("value", leader.value);
+  json.number("token", leader.token).number("session", leader.session).bytes("host", leader.host);
+  json.number("pid", leader.pid);
+  out.result(json, fmt::format("{}\t{}", leader.token, escape(leader.value)));
 }
 
 void print_nobody(const Printer& out, const std::string& election) {
-  if (out.json()) {
-    out.object(Json::object({{"name", Json::bytes(election)},
-                             {"value", Json()},
-                             {"token", Json()},
-                             {"session", Json()}}));
-  } else {
-    out.line("-");
-  }
+  out.result(json_object().bytes("name", election).null("value").null("token").null("session"),
+             "-");
 }
 
 Result<LockInfo> show(Context& context, const LockName& lock) {
@@ -131,12 +106,9 @@ ExitCode end_election_delay(Context& context, const LockName& election, const Er
     const bool no_delay = code == ErrorCode::kLockNotFound || code == ErrorCode::kStaleToken;
     return context.out().fail(no_delay ? not_shown : ended.error());
   }
-  if (context.out().json()) {
-    context.out().object(
-        Json::object({{"name", Json::bytes(election.name)}, {"broken", true}, {"holder", Json()}}));
-  } else {
-    context.out().line(escape(election.name) + "\tdelay ended");
-  }
+  context.out().result(
+      json_object().bytes("name", election.name).boolean("broken", true).null("holder"),
+      escape(election.name) + "\tdelay ended");
   return ExitCode::kOk;
 }
 
@@ -191,14 +163,11 @@ ExitCode lock_break(Context& context, const BreakArguments& arguments) {
       continue;  // released in the meantime
     }
     if (!broken) return context.out().fail(broken.error());
-    if (context.out().json()) {
-      context.out().object(Json::object({{"name", Json::bytes(lock.name)},
-                                         {"broken", true},
-                                         {"holder", json_of_holder(holder)}}));
-    } else {
-      context.out().line(fmt::format("{}\ttaken from token {}  {}", escape(lock.name), holder.token,
+    JsonWriter json = json_object().bytes("name", lock.name).boolean("broken", true);
+    write_holder(json.object("holder"), holder);
+    context.out().result(json.end_object(),
+                         fmt::format("{}\ttaken from token {}  {}", escape(lock.name), holder.token,
                                      text_of(holder)));
-    }
   }
   return ExitCode::kOk;
 }

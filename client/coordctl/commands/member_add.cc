@@ -39,11 +39,9 @@ class ProgressLine {
     const std::uint64_t match = std::min(last, member.match_index.value());
     if (!is_terminal_ && polls_++ % kLinesEvery != 0) return;
     if (out_.json()) {
-      out_.object(Json::object({{"progress", Json::bytes(name)},
-                                {"match_index", Json::number(match)},
-                                {"last_index", Json::number(last)},
-                                {"replication", to_string(member.replication)},
-                                {"active", member.recently_active}}));
+      JsonWriter json = json_object().bytes("progress", name).number("match_index", match);
+      json.number("last_index", last).text("replication", to_string(member.replication));
+      out_.object(json.boolean("active", member.recently_active));
       return;
     }
     const std::string text =
@@ -130,10 +128,12 @@ class MemberAddition {
 
  private:
   ExitCode report_probe_failure(const Error& error) {
-    // Any other message is about the cluster, not about the new member.
-    if (!error.message.starts_with(peer_ + " cannot be reached")) {
-      return out().fail(error);
-    }
+    // Any other error is about the cluster, not about the new member. Members up to 0.3 state no
+    // cause.
+    const bool is_absent = error.cause == ErrorCause::kUnstated
+                               ? error.message.starts_with(peer_ + " cannot be reached")
+                               : error.cause == ErrorCause::kProbeUnanswered;
+    if (!is_absent) return out().fail(error);
     return out().fail(exit_code_of(error), to_string(error.code),
                       fmt::format("{}; start {} there first, with --join", error.message, name_));
   }
@@ -186,6 +186,7 @@ class MemberAddition {
         line.clear();
         return roll_back(
             all ? make_error(ErrorCode::kUnreachable, "the leader cannot reach {}", shown())
+                      .because(ErrorCause::kPeerUnreachable)
                 : all.error());
       }
       if (progress == nullptr) continue;

@@ -69,10 +69,9 @@ std::optional<MemberOutage> outage_of(const MemberInfo& member,
   return progress != nullptr ? progress->down : member.down;
 }
 
-void add_outage(Json::Object& object, const std::optional<MemberOutage>& outage) {
+void add_outage(JsonWriter& object, const std::optional<MemberOutage>& outage) {
   if (!outage) return;
-  object.emplace_back("down_since", format_time(outage->since_ms));
-  object.emplace_back("down_reason", Json::bytes(outage->reason));
+  object.text("down_since", format_time(outage->since_ms)).bytes("down_reason", outage->reason);
 }
 
 void note_outages(const Printer& out, const std::vector<MemberInfo>& members,
@@ -185,12 +184,7 @@ std::string tolerance_text(const FaultTolerance& tolerance) {
 
 void report_done(const Printer& out, std::string_view done, const std::string& name, MemberId id,
                  const std::string& text) {
-  if (out.json()) {
-    out.object(
-        Json::object({{"done", done}, {"name", Json::bytes(name)}, {"id", Json::number(id)}}));
-  } else {
-    out.line(text);
-  }
+  out.result(json_object().text("done", done).bytes("name", name).number("id", id), text);
 }
 
 namespace {
@@ -210,21 +204,19 @@ std::optional<std::uint64_t> behind(Index last, const MemberProgress& progress) 
   return last.value() - std::min(last.value(), progress.match_index.value());
 }
 
-Json json_of_listed(MemberId leader, const MemberInfo& member, const Result<MembersProgress>& all) {
-  Json::Object object = {{"name", Json::bytes(member.name)},
-                         {"id", Json::number(member.id)},
-                         {"role", role_of(leader, member)},
-                         {"peer", Json::bytes(member.peer_address)},
-                         {"endpoint", Json::bytes(member.client_address)}};
+JsonWriter json_of_listed(MemberId leader, const MemberInfo& member,
+                          const Result<MembersProgress>& all) {
+  JsonWriter object = json_object().bytes("name", member.name).number("id", member.id);
+  object.text("role", role_of(leader, member)).bytes("peer", member.peer_address);
+  object.bytes("endpoint", member.client_address);
   if (const MemberProgress* progress = progress_if_known(all, member.id)) {
-    object.emplace_back("active", progress->recently_active);
-    object.emplace_back("replication", to_string(progress->replication));
-    object.emplace_back("match_index", Json::number(progress->match_index));
+    object.boolean("active", progress->recently_active);
+    object.text("replication", to_string(progress->replication));
+    object.number("match_index", progress->match_index);
     if (const auto lag = behind(all->last_index, *progress)) {
-      object.emplace_back("behind", Json::number(*lag));
+      object.number("behind", *lag);
     }
-    object.emplace_back("caught_up", progress->caught_up);
-    object.emplace_back("draining", progress->draining);
+    object.boolean("caught_up", progress->caught_up).boolean("draining", progress->draining);
   }
   add_outage(object, outage_of(member, all));
   return object;
@@ -362,12 +354,8 @@ ExitCode leader_show(Context& context) {
     term = progress->header.term;
   }
   const std::string name = display_name(members->members, leader);
-  if (context.out().json()) {
-    context.out().object(Json::object(
-        {{"name", Json::bytes(name)}, {"id", Json::number(leader)}, {"term", Json::number(term)}}));
-  } else {
-    context.out().line(name);
-  }
+  context.out().result(json_object().bytes("name", name).number("id", leader).number("term", term),
+                       name);
   return ExitCode::kOk;
 }
 

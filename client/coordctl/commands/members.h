@@ -25,7 +25,7 @@ const MemberProgress* progress_of(const MembersProgress& all, MemberId id);
 // the list.
 std::optional<MemberOutage> outage_of(const MemberInfo& member, const Result<MembersProgress>& all);
 // These report outages as JSON fields, and in text output as notes.
-void add_outage(Json::Object& object, const std::optional<MemberOutage>& outage);
+void add_outage(JsonWriter& object, const std::optional<MemberOutage>& outage);
 void note_outages(const Printer& out, const std::vector<MemberInfo>& members,
                   const Result<MembersProgress>& all);
 

@@ -45,20 +45,14 @@ std::string rule_line(const std::string& role, const AccessRule& rule) {
                      to_string(rule.right), has_range(rule.right) ? range_text(rule.range) : "all");
 }
 
-Json json_of_rules(const std::vector<AccessRule>& rules) {
-  Json::Array all;
-  for (const auto& [right, range, deny] : rules) {
-    Json::Object fields = {{"right", to_string(right)}, {"deny", deny}};
-    const KeyRange::Kind kind = range.kind();
-    const bool bounds = kind == KeyRange::Kind::kBetween || kind == KeyRange::Kind::kFrom;
-    if (has_range(right)) {
-      fields.emplace_back(bounds ? "from" : "key", Json::bytes(range.begin()));
-      if (kind == KeyRange::Kind::kPrefix) fields.emplace_back("prefix", true);
-      if (kind == KeyRange::Kind::kBetween) fields.emplace_back("end", Json::bytes(range.end()));
-    }
-    all.emplace_back(std::move(fields));
-  }
-  return all;
+void write_rule(JsonWriter& json, const AccessRule& rule) {
+  json.text("right", to_string(rule.right)).boolean("deny", rule.deny);
+  if (!has_range(rule.right)) return;
+  const KeyRange::Kind kind = rule.range.kind();
+  const bool bounds = kind == KeyRange::Kind::kBetween || kind == KeyRange::Kind::kFrom;
+  json.bytes(bounds ? "from" : "key", rule.range.begin());
+  if (kind == KeyRange::Kind::kPrefix) json.boolean("prefix", true);
+  if (kind == KeyRange::Kind::kBetween) json.bytes("end", rule.range.end());
 }
 
 Result<std::vector<AccessRight>> parse_rights(const std::string& list) {
@@ -164,8 +158,8 @@ void note_lifted_denials(const Printer& out, const RoleInfo& role, const std::st
                        others == 0 ? "" : fmt::format(", and {} more", others)));
 }
 
-Json json_of(const RoleInfo& role) {
-  return Json::object({{"name", Json::bytes(role.name)}, {"rules", json_of_rules(role.rules)}});
+void write_role(JsonWriter& json, const RoleInfo& role) {
+  json.bytes("name", role.name).objects("rules", role.rules, write_rule);
 }
 
 std::vector<std::string> lines_of(const RoleInfo& role) {
@@ -185,10 +179,10 @@ ExitCode role_add(Context& context, const NameArguments& arguments) {
         fmt::format("the role exists, with {}", role->rules.empty() ? "no rules" : "the rules");
     for (const AccessRule& rule : role->rules) text += '\n' + rule_line(name, rule);
     return report_unchanged(
-        context.out(), {{"role", Json::bytes(name)}, {"rules", json_of_rules(role->rules)}}, text);
+        context.out(),
+        json_done("unchanged").bytes("role", name).objects("rules", role->rules, write_rule), text);
   }
-  return report_auth_change(context.out(), changed,
-                            {{"done", "added"}, {"role", Json::bytes(name)}},
+  return report_auth_change(context.out(), changed, json_done("added").bytes("role", name),
                             "added role " + escape(name));
 }
 
@@ -199,9 +193,10 @@ ExitCode role_remove(Context& context, const NameArguments& arguments) {
     return context.out().fail(role.error());
   const Result<AuthChanged> changed = context.client().remove_role(name);
   if (!changed)
-    return fail_unless_gone(context.out(), changed.error(), ensure, {{"role", Json::bytes(name)}});
+    return fail_unless_gone(context.out(), changed.error(), ensure,
+                            json_done("unchanged").bytes("role", name));
   const ExitCode code =
-      report_auth_change(context.out(), changed, {{"done", "removed"}, {"role", Json::bytes(name)}},
+      report_auth_change(context.out(), changed, json_done("removed").bytes("role", name),
                          "removed role " + escape(name));
   if (code == ExitCode::kOk && role) note_lifted_denials(context.out(), *role, "its users");
   return code;
@@ -213,7 +208,7 @@ ExitCode role_list(Context& context) {
   if (!roles) return out.fail(roles.error());
   for (const RoleInfo& role : *roles) {
     if (out.json()) {
-      out.object(json_of(role));
+      out.object(role, write_role);
       continue;
     }
     for (const std::string& line : lines_of(role)) out.line(line);
@@ -226,7 +221,7 @@ ExitCode role_change(Context& context, const RuleArguments& arguments) {
   Result<std::vector<AccessRule>> rules = rules_of(arguments);
   if (!rules) return out.usage(rules.error().message);
   const Result<RoleInfo> role = find_role(context.client(), arguments.role);
-  const Json::Object subject = {{"role", Json::bytes(arguments.role)}};
+  const JsonWriter subject = json_done("unchanged").bytes("role", arguments.role);
   if (!role) return fail_unless_gone(out, role.error(), arguments.ensure, subject);
   if (arguments.ensure) {
     std::erase_if(*rules,
@@ -253,9 +248,9 @@ ExitCode role_change(Context& context, const RuleArguments& arguments) {
   const ExitCode code = report_auth_change(out,
                                            unset ? context.client().unset_rules(role->name, *rules)
                                                  : context.client().set_rules(role->name, *rules),
-                                           {{"done", unset ? "unset" : "set"},
-                                            {"role", Json::bytes(role->name)},
-                                            {"rules", json_of_rules(*rules)}},
+                                           json_done(unset ? "unset" : "set")
+                                               .bytes("role", role->name)
+                                               .objects("rules", *rules, write_rule),
                                            fmt::format("{}", fmt::join(lines, "\n")));
   if (code == ExitCode::kOk && flips) out.note("this replaced the opposite rule for the same keys");
   if (code == ExitCode::kOk && arguments.change == RuleChange::kDeny) {

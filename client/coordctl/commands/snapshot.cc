@@ -46,25 +46,15 @@ class DownloadProgress {
   const bool enabled_;
 };
 
-Json json_of_texts(const auto& texts) {
-  return Json::Array(texts.begin(), texts.end());
-}
-
 ExitCode print_import(const Printer& out, const std::string& name,
                       const service::BackupSummary& backup) {
   const service::ImportSummary& file = *backup.imported;
   if (out.json()) {
-    out.object(Json::object({{"file", Json::bytes(name)},
-                             {"format", file.format},
-                             {"revision", Json::number(backup.revision)},
-                             {"compacted", Json::number(backup.compacted)},
-                             {"keys", Json::number(backup.keys)},
-                             {"leases", Json::number(file.leases)},
-                             {"users", Json::number(file.users)},
-                             {"access_control", file.access_control},
-                             {"bytes", Json::number(backup.bytes)},
-                             {"unsupported", json_of_texts(file.losses)},
-                             {"notes", json_of_texts(file.notes)}}));
+    JsonWriter json = json_object().bytes("file", name).text("format", file.format);
+    json.number("revision", backup.revision).number("compacted", backup.compacted);
+    json.number("keys", backup.keys).number("leases", file.leases).number("users", file.users);
+    json.boolean("access_control", file.access_control).number("bytes", backup.bytes);
+    out.object(json.texts("unsupported", file.losses).texts("notes", file.notes));
     return ExitCode::kOk;
   }
   out.line(fmt::format("format       {}", file.format));
@@ -96,16 +86,12 @@ ExitCode print_backup(const Printer& out, const std::string& file,
   if (backup.imported) return print_import(out, file, backup);
   const std::string changed = backup.changed_ms == 0 ? "" : format_time(backup.changed_ms);
   if (out.json()) {
-    out.object(Json::object({{"file", Json::bytes(file)},
-                             {"cluster", fmt::format("{:016x}", backup.label.cluster.value())},
-                             {"revision", Json::number(backup.revision)},
-                             {"term", Json::number(backup.position.term)},
-                             {"index", Json::number(backup.position.index)},
-                             {"epoch", Json::number(backup.epoch)},
-                             {"changed", changed.empty() ? Json() : Json(changed)},
-                             {"saved", format_time(backup.label.saved_ms)},
-                             {"keys", Json::number(backup.keys)},
-                             {"bytes", Json::number(backup.bytes)}}));
+    JsonWriter json = json_object().bytes("file", file);
+    json.text("cluster", fmt::format("{:016x}", backup.label.cluster.value()));
+    json.number("revision", backup.revision).number("term", backup.position.term);
+    json.number("index", backup.position.index).number("epoch", backup.epoch);
+    json.optional_text("changed", changed).text("saved", format_time(backup.label.saved_ms));
+    out.object(json.number("keys", backup.keys).number("bytes", backup.bytes));
     return ExitCode::kOk;
   }
   out.line(fmt::format("cluster      {:016x}", backup.label.cluster.value()));
@@ -122,15 +108,11 @@ ExitCode print_tree_import(const Printer& out, const std::string& file,
                            const service::zookeeper::ImportReport& report) {
   const std::string zxid = fmt::format("{:#x}", report.zxid);
   if (out.json()) {
-    out.object(Json::object({{"file", Json::bytes(file)},
-                             {"zxid", zxid},
-                             {"snapshot", Json::bytes(report.snapshot)},
-                             {"transactions", Json::number(report.transactions)},
-                             {"nodes", Json::number(report.nodes)},
-                             {"sessions", Json::number(report.sessions)},
-                             {"digest_verified", report.digest_matches},
-                             {"forced", json_of_texts(report.doubts)},
-                             {"notes", json_of_texts(report.notes)}}));
+    JsonWriter json = json_object().bytes("file", file).text("zxid", zxid);
+    json.bytes("snapshot", report.snapshot).number("transactions", report.transactions);
+    json.number("nodes", report.nodes).number("sessions", report.sessions);
+    json.boolean("digest_verified", report.digest_matches).texts("forced", report.doubts);
+    out.object(json.texts("notes", report.notes));
     return ExitCode::kOk;
   }
   out.line(fmt::format("zxid         {}", zxid));
@@ -270,17 +252,15 @@ ExitCode snapshot_restore(Context& context, const SnapshotRestoreArguments& argu
   if (!restored) return out.fail(restored.error());
   const std::string cluster = fmt::format("{:016x}", restored->cluster.value());
   if (out.json()) {
-    Json::Object fields = {{"cluster", cluster},
-                           {"cluster_is_provisional", members->size() > 1},
-                           {"member", Json::number(restored->member)},
-                           {"epoch", Json::number(restored->epoch)},
-                           {"revision", Json::number(restored->revision)},
-                           {"keys", Json::number(restored->keys)}};
+    JsonWriter fields = json_object().text("cluster", cluster);
+    fields.boolean("cluster_is_provisional", members->size() > 1);
+    fields.number("member", restored->member).number("epoch", restored->epoch);
+    fields.number("revision", restored->revision).number("keys", restored->keys);
     if (imported) {
-      fields.emplace_back("dropped", json_of_texts(imported->losses));
-      fields.emplace_back("notes", json_of_texts(imported->notes));
+      fields.texts("dropped", imported->losses);
+      fields.texts("notes", imported->notes);
     }
-    out.object(Json(fields));
+    out.object(fields);
   } else {
     out.line(fmt::format("{} is a member of the new cluster {}, with {} keys {} {}", arguments.name,
                          cluster, restored->keys,

@@ -44,9 +44,9 @@ struct ExportTotals {
 };
 
 Status print_exported(const Printer& out, const KeyValue& record) {
-  Json::Object fields = {{"key", Json::bytes(record.key)}, {"value", Json::bytes(record.value)}};
-  if (!record.lease.is_zero()) fields.emplace_back("lease", Json::number(record.lease));
-  out.object(Json(std::move(fields)));
+  JsonWriter fields = json_object().bytes("key", record.key).bytes("value", record.value);
+  if (!record.lease.is_zero()) fields.number("lease", record.lease);
+  out.object(std::move(fields));
   if (out.finish()) return {};
   return make_error(ErrorCode::kIo, "the output is closed or its disk is full");
 }
@@ -58,10 +58,9 @@ void report_export(const Printer& out, const ExportArguments& arguments, const E
   if (arguments.directory.empty()) {
     out.note(text);
   } else if (out.json()) {
-    out.object(Json::object({{"exported", Json::number(totals.exported)},
-                             {"revision", Json::number(revision)},
-                             {"leased", Json::number(totals.leased)},
-                             {"refused", Json::number(totals.refused)}}));
+    JsonWriter json = json_object().number("exported", totals.exported);
+    json.number("revision", revision).number("leased", totals.leased);
+    out.object(json.number("refused", totals.refused));
   } else {
     out.line(text);
   }
@@ -306,14 +305,14 @@ class Importer final {
   void report() const {
     const Printer& out = context_.out();
     if (out.json()) {
-      Json::Object fields = {{"skipped", Json::number(skipped_)}};
+      JsonWriter fields = json_object().number("skipped", skipped_);
       if (arguments_.dry_run) {
-        fields.emplace_back("would_import", Json::number(count_));
+        fields.number("would_import", count_);
       } else {
-        fields.emplace_back("imported", Json::number(written_));
-        fields.emplace_back("revision", written_ == 0 ? Json() : Json::number(revision_));
+        fields.number("imported", written_);
+        written_ == 0 ? fields.null("revision") : fields.number("revision", revision_);
       }
-      out.object(Json(std::move(fields)));
+      out.object(std::move(fields));
     } else if (arguments_.dry_run) {
       out.line("would import " + key_count(count_));
     } else {

@@ -17,7 +17,7 @@ namespace {
 
 void print_child(const Printer& out, const std::string& name, bool subtree) {
   if (!out.json()) return out.line(escape(name));
-  out.object(Json::object({{"key", Json::bytes(name)}, {"prefix", subtree}}));
+  out.object(json_object().bytes("key", name).boolean("prefix", subtree));
 }
 
 // Returns nullopt if the source changed between the read and the write.
@@ -42,11 +42,8 @@ std::optional<ExitCode> try_to_copy(Context& context, const CopyArguments& argum
     return out.fail(ExitCode::kCompareFailed, "compareFailed",
                     fmt::format("{} exists; --overwrite replaces it", brief(arguments.target)));
   }
-  if (out.json()) {
-    out.object(Json::object({{"revision", Json::number(result->revision)}}));
-  } else {
-    out.line(fmt::format("revision {}", result->revision));
-  }
+  out.result(json_object().number("revision", result->revision),
+             fmt::format("revision {}", result->revision));
   return ExitCode::kOk;
 }
 

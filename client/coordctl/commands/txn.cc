@@ -11,26 +11,24 @@ namespace coord::ctl {
 namespace {
 
 struct ResultAsJson {
-  Json operator()(const TxnOperationResult::Get& get) const {
-    Json::Array items;
-    for (const KeyValue& record : get.items) items.emplace_back(json_of(record));
-    return Json::object({{"op", "get"},
-                         {"items", std::move(items)},
-                         {"count", Json::number(get.count)},
-                         {"more", get.more}});
+  JsonWriter& json;
+
+  void operator()(const TxnOperationResult::Get& get) const {
+    json.text("op", "get").objects("items", get.items, write_key_value);
+    json.number("count", get.count).boolean("more", get.more);
   }
-  Json operator()(const TxnOperationResult::Put&) const { return Json::object({{"op", "put"}}); }
-  Json operator()(const TxnOperationResult::Delete& del) const {
-    return Json::object({{"op", "del"}, {"deleted", Json::number(del.deleted)}});
+  void operator()(const TxnOperationResult::Put&) const { json.text("op", "put"); }
+  void operator()(const TxnOperationResult::Delete& del) const {
+    json.text("op", "del").number("deleted", del.deleted);
   }
-  Json operator()(const TxnOperationResult::Increment& increment) const {
-    return Json::object({{"op", "increment"}, {"number", Json::number(increment.number)}});
+  void operator()(const TxnOperationResult::Increment& increment) const {
+    json.text("op", "increment").integer("number", increment.number);
   }
-  Json operator()(const TxnOperationResult::SequentialPut& put) const {
-    return Json::object({{"op", "sequential"}, {"key", Json::bytes(put.key)}});
+  void operator()(const TxnOperationResult::SequentialPut& put) const {
+    json.text("op", "sequential").bytes("key", put.key);
   }
-  Json operator()(const TxnOperationResult::Nested&) const {
-    return Json::object({{"op", "txn"}});  // the txn syntax has no nesting
+  void operator()(const TxnOperationResult::Nested&) const {
+    json.text("op", "txn");  // the txn syntax has no nesting
   }
 };
 
@@ -56,19 +54,17 @@ struct ResultAsText {
 };
 
 void print_json(const Printer& out, const TxnResult& result) {
-  Json::Object fields = {{"revision", Json::number(result.revision)},
-                         {"succeeded", result.succeeded}};
+  JsonWriter fields = json_object().number("revision", result.revision);
+  fields.boolean("succeeded", result.succeeded);
   if (!result.succeeded) {
-    fields.emplace_back("failed_compare", Json::number(std::uint64_t{result.failed_compare}));
-    fields.emplace_back("found", result.met ? Json(json_of(*result.met)) : Json());
-    fields.emplace_back("found_count", Json::number(result.met_count));
+    fields.number("failed_compare", result.failed_compare);
+    write_item(fields, "found", result.met);
+    fields.number("found_count", result.met_count);
   }
-  Json::Array results;
-  for (const TxnOperationResult& each : result.results) {
-    results.push_back(std::visit(ResultAsJson(), each.what));
-  }
-  fields.emplace_back("results", std::move(results));
-  out.object(Json(std::move(fields)));
+  fields.objects("results", result.results, [](JsonWriter& json, const TxnOperationResult& each) {
+    std::visit(ResultAsJson{json}, each.what);
+  });
+  out.object(std::move(fields));
 }
 
 void print_text(const Printer& out, const TxnResult& result) {

@@ -14,6 +14,7 @@
 #include "client/coordctl/io/password.h"
 #include "client/coordctl/io/text.h"
 #include "raft/base/text.h"
+#include "schema/records_json.h"
 
 namespace coord::ctl {
 
@@ -53,13 +54,10 @@ Result<Secret> new_password(const Printer& out, const AccountArguments& argument
 
 ExitCode print_auth_status(const Printer& out, const AuthStatus& status, const std::string& text) {
   if (out.json()) {
-    Json::Array roles;
-    for (const RoleInfo& role : status.roles) roles.push_back(json_of(role));
-    out.object(Json::object({{"enabled", status.enabled},
-                             {"user", status.user.empty() ? Json() : Json::bytes(status.user)},
-                             {"admin", status.admin},
-                             {"ttl_ms", Json::number(std::int64_t{status.token_ttl.count()})},
-                             {"roles", std::move(roles)}}));
+    JsonWriter json = json_object();
+    json.boolean("enabled", status.enabled).optional_label("user", status.user);
+    json.boolean("admin", status.admin).integer("ttl_ms", status.token_ttl.count());
+    out.object(json.objects("roles", status.roles, write_role));
   } else if (!text.empty()) {
     out.line(text);
   }
@@ -96,23 +94,20 @@ ExitCode update_user(Context& context, const AccountArguments& arguments,
   }
   const bool is_unchanged = changes.empty();
   if (is_unchanged) changes.emplace_back("unchanged");
-  return report_auth_change(out, changed,
-                            {{"done", is_unchanged ? "unchanged" : "changed"},
-                             {"user", Json::bytes(name)},
-                             {"roles", Json::Array(roles.begin(), roles.end())}},
-                            fmt::format("user {} exists, with the roles [{}]: {}", escape(name),
-                                        fmt::join(roles, ","), fmt::join(changes, ", ")));
+  return report_auth_change(
+      out, changed,
+      json_done(is_unchanged ? "unchanged" : "changed").bytes("user", name).texts("roles", roles),
+      fmt::format("user {} exists, with the roles [{}]: {}", escape(name), fmt::join(roles, ","),
+                  fmt::join(changes, ", ")));
 }
 
 }  // namespace
 
-ExitCode report_unchanged(const Printer& out, Json::Object fields, const std::string& why) {
-  fields.emplace(fields.begin(), "done", "unchanged");
+ExitCode report_unchanged(const Printer& out, JsonWriter fields, const std::string& why) {
   return report_auth_change(out, AuthChanged(), std::move(fields), "unchanged: " + why);
 }
 
-ExitCode fail_unless_gone(const Printer& out, const Error& error, bool ensure,
-                          Json::Object fields) {
+ExitCode fail_unless_gone(const Printer& out, const Error& error, bool ensure, JsonWriter fields) {
   const bool no_user = error.code == ErrorCode::kUserNotFound;
   if (!ensure || (!no_user && error.code != ErrorCode::kRoleNotFound)) return out.fail(error);
   return report_unchanged(out, std::move(fields),
@@ -120,15 +115,10 @@ ExitCode fail_unless_gone(const Printer& out, const Error& error, bool ensure,
 }
 
 ExitCode report_auth_change(const Printer& out, const Result<AuthChanged>& changed,
-                            Json::Object fields, const std::string& text) {
+                            JsonWriter fields, const std::string& text) {
   if (!changed) return out.fail(changed.error());
   const std::vector<std::string>& late = changed->unconfirmed;
-  if (out.json()) {
-    fields.emplace_back("unconfirmed", Json::Array(late.begin(), late.end()));
-    out.object(Json(std::move(fields)));
-  } else {
-    out.line(text);
-  }
+  out.result(fields.texts("unconfirmed", late), text);
   if (!late.empty()) {
     out.note(
         fmt::format("{} did not confirm the change, and may serve stale reads and watches by "
@@ -161,12 +151,9 @@ ExitCode user_add(Context& context, const AccountArguments& arguments) {
                                  shell_word(user), shell_word(role));
     return out.fail(error);
   }
-  const ExitCode code =
-      report_auth_change(out, changed,
-                         {{"done", "added"},
-                          {"user", Json::bytes(user)},
-                          {"roles", Json::Array(arguments.roles.begin(), arguments.roles.end())}},
-                         "added user " + escape(user));
+  const ExitCode code = report_auth_change(
+      out, changed, json_done("added").bytes("user", user).texts("roles", arguments.roles),
+      "added user " + escape(user));
   if (arguments.roles.empty()) {
     out.note(
         fmt::format("the user has no rights yet: coordctl user grant {} ROLE", shell_word(user)));
@@ -187,7 +174,7 @@ ExitCode user_passwd(Context& context, const AccountArguments& arguments) {
   if (!password) return out.usage(password.error().message);
   return report_auth_change(
       out, context.client().set_password(user, *std::move(password)),
-      {{"done", "changed"}, {"user", Json::bytes(user)}},
+      json_done("changed").bytes("user", user),
       fmt::format("{} the password of {}, and ended that user's logins",
                   arguments.no_password ? "removed" : "changed", escape(user)));
 }
@@ -196,9 +183,9 @@ ExitCode user_remove(Context& context, const NameArguments& arguments) {
   const auto& [name, ensure] = arguments;
   const Result<AuthChanged> changed = context.client().remove_user(name);
   if (!changed)
-    return fail_unless_gone(context.out(), changed.error(), ensure, {{"user", Json::bytes(name)}});
-  return report_auth_change(context.out(), changed,
-                            {{"done", "removed"}, {"user", Json::bytes(name)}},
+    return fail_unless_gone(context.out(), changed.error(), ensure,
+                            json_done("unchanged").bytes("user", name));
+  return report_auth_change(context.out(), changed, json_done("removed").bytes("user", name),
                             "removed user " + escape(name));
 }
 
@@ -208,9 +195,7 @@ ExitCode user_list(Context& context) {
   if (!users) return out.fail(users.error());
   for (const UserInfo& user : *users) {
     if (out.json()) {
-      out.object(Json::object({{"name", Json::bytes(user.name)},
-                               {"roles", Json::Array(user.roles.begin(), user.roles.end())},
-                               {"has_password", user.has_password}}));
+      out.object(user, write_user);
       continue;
     }
     const std::string roles = fmt::format("{}", fmt::join(user.roles, ","));
@@ -229,10 +214,9 @@ ExitCode user_grant(Context& context, const GrantArguments& arguments) {
     const Result<RoleInfo> found = find_role(context.client(), role);
     if (!found) return context.out().fail(found.error());
   }
-  return report_auth_change(
-      context.out(), changed,
-      {{"done", "granted"}, {"user", Json::bytes(user)}, {"role", Json::bytes(role)}},
-      fmt::format("{} has the role {}", escape(user), escape(role)));
+  return report_auth_change(context.out(), changed,
+                            json_done("granted").bytes("user", user).bytes("role", role),
+                            fmt::format("{} has the role {}", escape(user), escape(role)));
 }
 
 ExitCode user_revoke(Context& context, const GrantArguments& arguments) {
@@ -243,19 +227,19 @@ ExitCode user_revoke(Context& context, const GrantArguments& arguments) {
       found ? context.client().revoke_role(user, role) : found.error();
   if (!changed) {
     return fail_unless_gone(context.out(), changed.error(), ensure,
-                            {{"user", Json::bytes(user)}, {"role", Json::bytes(role)}});
+                            json_done("unchanged").bytes("user", user).bytes("role", role));
   }
   const ExitCode code = report_auth_change(
-      context.out(), changed,
-      {{"done", "revoked"}, {"user", Json::bytes(user)}, {"role", Json::bytes(role)}},
+      context.out(), changed, json_done("revoked").bytes("user", user).bytes("role", role),
       fmt::format("{} no longer has the role {}", escape(user), escape(role)));
   if (code == ExitCode::kOk) note_lifted_denials(context.out(), *found, escape(user));
   return code;
 }
 
 ExitCode auth_enable(Context& context) {
-  const ExitCode code = report_auth_change(context.out(), context.client().enable_auth(),
-                                           {{"enabled", true}}, "access control is on");
+  const ExitCode code =
+      report_auth_change(context.out(), context.client().enable_auth(),
+                         json_object().boolean("enabled", true), "access control is on");
   if (code == ExitCode::kOk) {
     context.out().note("clients now need --user, COORDCTL_TOKEN or a user's certificate");
   }
@@ -267,8 +251,8 @@ ExitCode auth_disable(Context& context, const AuthDisableArguments& arguments) {
       !confirmed(context.out(), "every client will be able to read and change everything")) {
     return not_confirmed(context.out());
   }
-  return report_auth_change(context.out(), context.client().disable_auth(), {{"enabled", false}},
-                            "access control is off");
+  return report_auth_change(context.out(), context.client().disable_auth(),
+                            json_object().boolean("enabled", false), "access control is off");
 }
 
 ExitCode auth_status(Context& context) {
@@ -302,13 +286,9 @@ ExitCode login(Context& context) {
   }
   const Result<LoginResult> result = context.client().login();
   if (!result) return out.fail(result.error());
-  if (out.json()) {
-    out.object(Json::object({{"user", Json::bytes(result->user)},
-                             {"token", result->token.reveal()},
-                             {"ttl_ms", Json::number(std::int64_t{result->ttl.count()})}}));
-  } else {
-    out.line(result->token.reveal());
-  }
+  JsonWriter json = json_object().bytes("user", result->user);
+  json.text("token", result->token.reveal()).integer("ttl_ms", result->ttl.count());
+  out.result(json, result->token.reveal());
   out.note(fmt::format("put the token in COORDCTL_TOKEN; it expires in {} unless it is renewed",
                        format_duration(std::chrono::round<std::chrono::seconds>(result->ttl))));
   return ExitCode::kOk;
@@ -318,11 +298,7 @@ ExitCode logout(Context& context) {
   const Printer& out = context.out();
   if (context.globals().token.empty()) return out.usage("COORDCTL_TOKEN is not set");
   if (const Status ended = context.client().logout(); !ended) return out.fail(ended.error());
-  if (out.json()) {
-    out.object(Json::object({{"logged_out", true}}));
-  } else {
-    out.line("logged out");
-  }
+  out.result(json_object().boolean("logged_out", true), "logged out");
   out.note("the token is invalid now: unset COORDCTL_TOKEN");
   return ExitCode::kOk;
 }

@@ -7,20 +7,25 @@
 
 namespace coord::ctl {
 
+// Begins the `fields` of a change.
+inline JsonWriter json_done(std::string_view done) {
+  return json_object().text("done", done);
+}
+
 // Prints the error, or `text` and a warning about the members that did not confirm the change. In
 // JSON, prints `fields` and those members.
 ExitCode report_auth_change(const Printer& out, const Result<AuthChanged>& changed,
-                            Json::Object fields, const std::string& text);
+                            JsonWriter fields, const std::string& text);
 
 // Fails with the error. With `ensure`, a missing user or role is success, and is printed as such.
-ExitCode fail_unless_gone(const Printer& out, const Error& error, bool ensure, Json::Object fields);
-ExitCode report_unchanged(const Printer& out, Json::Object fields, const std::string& why);
+ExitCode fail_unless_gone(const Printer& out, const Error& error, bool ensure, JsonWriter fields);
+ExitCode report_unchanged(const Printer& out, JsonWriter fields, const std::string& why);
 
 // Fails with kRoleNotFound, and suggests a similar name.
 Result<RoleInfo> find_role(Client& client, const std::string& name);
 
 // As `role list` prints it.
-Json json_of(const RoleInfo& role);
+void write_role(JsonWriter& json, const RoleInfo& role);
 std::vector<std::string> lines_of(const RoleInfo& role);
 
 // Warns if the role denies anything, because `users` can then gain rights by losing it.

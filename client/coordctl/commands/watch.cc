@@ -21,10 +21,9 @@ namespace {
 
 void print_listed(const Printer& out, const KeyValue& record) {
   if (out.json()) {
-    Json::Object fields = json_of(record);
-    fields.emplace_back("type", "put");
-    fields.emplace_back("listed", true);
-    out.object(Json(std::move(fields)));
+    JsonWriter json = json_object();
+    write_key_value(json, record);
+    out.object(json.text("type", "put").boolean("listed", true));
   } else {
     out.line(fmt::format("{}\tlisted\t{}\t{}", record.mod_revision, escape(record.key),
                          escape(record.value)));
@@ -34,10 +33,10 @@ void print_listed(const Printer& out, const KeyValue& record) {
 void print_event(const Printer& out, const WatchEvent& event) {
   const KeyValue& record = event.current;
   if (out.json()) {
-    Json::Object fields = {{"type", event.deleted ? "delete" : "put"}};
-    for (Json::Member& field : json_of(record)) fields.push_back(std::move(field));
-    if (event.previous) fields.emplace_back("previous", json_of(*event.previous));
-    out.object(Json(std::move(fields)));
+    JsonWriter json = json_object().text("type", event.deleted ? "delete" : "put");
+    write_key_value(json, record);
+    if (event.previous) write_item(json, "previous", event.previous);
+    out.object(std::move(json));
   } else if (event.deleted) {
     out.line(fmt::format("{}\tdelete\t{}", record.mod_revision, escape(record.key)));
   } else {

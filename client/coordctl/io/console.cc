@@ -131,9 +131,8 @@ void to_standard_error(const std::string& line) {
 void Printer::error_line(std::string_view name, std::string_view bytes, Outcome outcome) const {
   const std::string message = one_line(bytes);
   if (json_) {
-    const Json line =
-        Json::object({{"error", name}, {"message", message}, {"outcome", to_string(outcome)}});
-    to_standard_error(line.text());
+    JsonWriter json = json_object().text("error", name).text("message", message);
+    to_standard_error(json.text("outcome", to_string(outcome)).end_object().take());
     return;
   }
   std::string line = "coordctl: " + message;
@@ -148,46 +147,55 @@ namespace {
 struct NextStep {
   ErrorCode code;
   std::string_view text;
-  std::string_view cause = {};  // it applies only to messages that contain this
+  ErrorCause cause = ErrorCause::kUnstated;  // unstated: any
+  // How members up to 0.3, which state no cause, word it.
+  std::string_view old_wording = {};
+
+  bool applies_to(const Error& error) const {
+    if (error.code != code) return false;
+    if (error.cause == ErrorCause::kUnstated)
+      return error.message.find(old_wording) != std::string::npos;
+    return cause == error.cause || cause == ErrorCause::kUnstated;
+  }
 };
 constexpr auto kNextSteps = std::to_array<NextStep>({
     {ErrorCode::kKeyTooLarge, "coordd --max-key-bytes or coordctl config sets the limit"},
     {ErrorCode::kValueTooLarge, "coordd --max-value-bytes or coordctl config sets the limit"},
     {ErrorCode::kRequestTooLarge, "coordd --max-request-bytes or coordctl config sets the limit"},
-    {ErrorCode::kTooManyOperations, "use fewer --and", " names, "},
+    {ErrorCode::kTooManyOperations, "use fewer --and", ErrorCause::kTooManyNames, " names, "},
     {ErrorCode::kTooManyOperations,
      "coordd --max-txn-operations or coordctl config sets the limit"},
     // A member's report about a peer, so the endpoints work.
     {ErrorCode::kUnreachable, "coordctl member list shows which members are down",
-     " cannot reach "},
+     ErrorCause::kPeerUnreachable, " cannot reach "},
     {ErrorCode::kUnreachable, "check --endpoints or COORDCTL_ENDPOINTS"},
     {ErrorCode::kUnauthenticated,
      "check the name and the password; an administrator can set another with coordctl user passwd",
-     "wrong user name or password"},
+     ErrorCause::kWrongPassword, "wrong user name or password"},
     {ErrorCode::kUnauthenticated,
      "an administrator can create it with coordctl user add NAME --no-password",
-     "but there is no such user"},
+     ErrorCause::kCertificateOfNoUser, "but there is no such user"},
     {ErrorCode::kUnauthenticated,
-     "replace COORDCTL_TOKEN with one from coordctl login, or unset it", "the token is "},
+     "replace COORDCTL_TOKEN with one from coordctl login, or unset it", ErrorCause::kInvalidToken,
+     "the token is "},
     {ErrorCode::kUnauthenticated,
      "log in with --user, a token in COORDCTL_TOKEN, or --tls-cert and --tls-key"},
     {ErrorCode::kPermissionDenied,
      "a denial beats every allow: ask for less, or have it removed with coordctl role unset",
-     "\" denies it on "},
+     ErrorCause::kDeniedByRule, "\" denies it on "},
     {ErrorCode::kPermissionDenied,
      "an administrator can grant it with coordctl user grant NAME admin",
-     "\" lacks the admin right"},
+     ErrorCause::kLacksAdminRight, "\" lacks the admin right"},
     {ErrorCode::kPermissionDenied, "an administrator can grant rights with coordctl role allow",
-     "\" lacks the "},
+     ErrorCause::kLacksRight, "\" lacks the "},
     {ErrorCode::kTls, "check --tls-ca, --tls-cert and --tls-key"},
 });
 
 }  // namespace
 
 ExitCode Printer::fail(const Error& error) const {
-  const auto next = std::find_if(kNextSteps.begin(), kNextSteps.end(), [&](const NextStep& each) {
-    return each.code == error.code && error.message.find(each.cause) != std::string::npos;
-  });
+  const auto next = std::find_if(kNextSteps.begin(), kNextSteps.end(),
+                                 [&](const NextStep& each) { return each.applies_to(error); });
   const bool has_hint =
       error.code == ErrorCode::kTls && error.message.find("--tls") != std::string::npos;
   error_line(to_string(error.code),

@@ -3,10 +3,11 @@
 
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
-#include "client/coordctl/io/json.h"
 #include "raft/base/error.h"
+#include "raft/base/json_writer.h"
 #include "raft/base/result.h"
 
 namespace coord::ctl {
@@ -33,6 +34,11 @@ ExitCode exit_code_of(const Error& error);
 // The table of exit codes for --help.
 extern const char* const kExitCodeHelp;
 
+// Returns a writer in coordctl's style, with an open object. Printer ends the object.
+inline JsonWriter json_object() {
+  return JsonWriter({.letters = "btnfr", .numeric_ids = true, .exact_labels = true}).object();
+}
+
 // Writes to standard output and standard error in the selected format. Every line is flushed, so
 // that the reader of a watch sees it at once.
 class Printer final {
@@ -40,7 +46,17 @@ class Printer final {
   explicit Printer(bool json) : json_(json) {}
 
   bool json() const { return json_; }
-  void object(const Json& json) const { line(json.text()); }
+  void object(JsonWriter json) const { line(json.end_object().take()); }
+  // The object whose fields `write(json, record)` writes.
+  void object(const auto& record, auto write) const {
+    JsonWriter json = json_object();
+    write(json, record);
+    object(std::move(json));
+  }
+  // Prints the form that is selected.
+  void result(const JsonWriter& json, std::string_view text) const {
+    json_ ? object(json) : line(text);
+  }
   void line(std::string_view text) const;
   // Writes the bytes without a newline.
   void raw(std::string_view bytes) const;

@@ -9,7 +9,6 @@
 #include <optional>
 #include <utility>
 
-#include "client/coordctl/io/json.h"
 #include "client/coordctl/io/text.h"
 #include "raft/base/encoding.h"
 

@@ -1,6 +1,9 @@
 #include "client/coordctl/io/console.h"
 
+#include <capnp/message.h>
 #include <gtest/gtest.h>
+
+#include "schema/codec.h"
 
 namespace coord::ctl {
 namespace {
@@ -25,6 +28,20 @@ TEST(ExitCode, EachKindOfFailure_HasItsOwnCode) {
 TEST(ExitCode, UnknownOutcome_TakesPrecedenceOverTheErrorCode) {
   EXPECT_EQ(code_of(ErrorCode::kDeadlineExceeded, Outcome::kUnknown), ExitCode::kOutcomeUnknown);
   EXPECT_EQ(code_of(ErrorCode::kConnectionLost, Outcome::kUnknown), ExitCode::kOutcomeUnknown);
+}
+
+TEST(Printer, Hint_FollowsTheCause_AndTheWordingOnlyWithoutOne) {
+  const auto suggests_passwd = [](std::string_view message, ErrorCause cause) {
+    capnp::MallocMessageBuilder wire;
+    auto failure = wire.initRoot<schema::Failure>();
+    encode(make_error(ErrorCode::kUnauthenticated, "{}", message).because(cause), failure);
+    ::testing::internal::CaptureStderr();
+    Printer(false).fail(decode(failure.asReader()));
+    return ::testing::internal::GetCapturedStderr().find("user passwd") != std::string::npos;
+  };
+  EXPECT_TRUE(suggests_passwd("reworded", ErrorCause::kWrongPassword));
+  EXPECT_TRUE(suggests_passwd("wrong user name or password", ErrorCause::kUnstated));
+  EXPECT_FALSE(suggests_passwd("wrong user name or password", ErrorCause::kInvalidToken));
 }
 
 }  // namespace

@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "client/coordctl/io/json.h"
+#include "client/coordctl/io/console.h"
 #include "client/coordctl/io/password.h"
 #include "client/coordctl/io/record.h"
 #include "schema/rpc/line_reader.h"
@@ -132,7 +132,7 @@ RC_GTEST_PROP(ImportRecord, AnyBytes_SurviveExportAndImport,
   Record sent{.key = {key.begin(), key.end()}, .value = {value.begin(), value.end()}};
   for (char& c : sent.value) c = ascii ? static_cast<char>(c & 0x7f) : c;
   const auto record = parse_records(
-      Json::object({{"key", Json::bytes(sent.key)}, {"value", Json::bytes(sent.value)}}).text());
+      json_object().bytes("key", sent.key).bytes("value", sent.value).end_object().take());
   RC_ASSERT(record.ok());
   RC_ASSERT(record->at(0).key == sent.key);
   RC_ASSERT(record->at(0).value == sent.value);

@@ -1,4 +1,4 @@
-#include "client/coordctl/io/json.h"
+#include "client/coordctl/io/console.h"
 
 #include <gtest/gtest.h>
 
@@ -7,33 +7,41 @@
 namespace coord::ctl {
 namespace {
 
+constexpr std::string_view kItem = JsonWriter::kItem;
+
+// A writer in coordctl's style that returns only what is written next.
+JsonWriter bare() {
+  JsonWriter json = json_object();
+  json.take();
+  return json;
+}
+
 TEST(Json, Object_IsOneLineInInsertionOrder) {
-  const Json json = Json::object({{"b", Json::number(std::uint64_t{7})},
-                                  {"a", "text"},
-                                  {"none", Json()},
-                                  {"yes", true},
-                                  {"list", Json::Array{Json::number(std::int64_t{-1}), "x"}}});
-  EXPECT_EQ(json.text(), R"({"b":7,"a":"text","none":null,"yes":true,"list":[-1,"x"]})");
+  JsonWriter json = json_object().id("b", 7).text("a", "text").null("none").boolean("yes", true);
+  json.array("list").integer(kItem, -1).text(kItem, "x").end_array();
+  EXPECT_EQ(json.end_object().take(),
+            R"({"b":7,"a":"text","none":null,"yes":true,"list":[-1,"x"]})");
 }
 
 TEST(Json, Integers_AreStrings_WhenADoubleWouldRoundThem) {
-  EXPECT_EQ(Json::number(std::uint64_t{9007199254740992}).text(), "9007199254740992");
-  EXPECT_EQ(Json::number(std::uint64_t{9007199254740993}).text(), R"("9007199254740993")");
-  EXPECT_EQ(Json::number(LeaseId::max()).text(), R"("18446744073709551615")");
-  EXPECT_EQ(Json::number(INT64_MIN).text(), R"("-9223372036854775808")");
-  EXPECT_EQ(Json::number(std::int64_t{-9007199254740992}).text(), "-9007199254740992");
-  EXPECT_EQ(Json::number(std::uint64_t{1234567890123}).text(), "1234567890123");
-  EXPECT_EQ(Json::number(std::int64_t{-1'200'000'000'000'000}).text(), "-1200000000000000");
+  EXPECT_EQ(bare().number(kItem, 9007199254740992).take(), "9007199254740992");
+  EXPECT_EQ(bare().number(kItem, 9007199254740993).take(), R"("9007199254740993")");
+  EXPECT_EQ(bare().number(kItem, LeaseId::max()).take(), R"("18446744073709551615")");
+  EXPECT_EQ(bare().integer(kItem, INT64_MIN).take(), R"("-9223372036854775808")");
+  EXPECT_EQ(bare().integer(kItem, -9007199254740992).take(), "-9007199254740992");
+  EXPECT_EQ(bare().number(kItem, 1234567890123).take(), "1234567890123");
+  EXPECT_EQ(bare().integer(kItem, -1'200'000'000'000'000).take(), "-1200000000000000");
 }
 
 TEST(Json, Bytes_AreBase64_WhenNotUtf8) {
-  EXPECT_EQ(Json::bytes("grün").text(), "\"grün\"");
-  EXPECT_EQ(Json::bytes("").text(), "\"\"");
-  EXPECT_EQ(Json::bytes("\xff\xfe").text(), R"({"base64":"//4="})");
+  EXPECT_EQ(bare().bytes(kItem, "grün").take(), "\"grün\"");
+  EXPECT_EQ(bare().bytes(kItem, "").take(), "\"\"");
+  EXPECT_EQ(bare().bytes(kItem, "\xff\xfe").take(), R"({"base64":"//4="})");
+  EXPECT_EQ(bare().label(kItem, "\xff\xfe").take(), R"({"base64":"//4="})");
 }
 
 TEST(Json, Text_IsEscaped) {
-  EXPECT_EQ(Json::bytes(std::string_view("q\" b\\ n\n z\0", 11)).text(),
+  EXPECT_EQ(bare().bytes(kItem, std::string_view("q\" b\\ n\n z\0", 11)).take(),
             R"("q\" b\\ n\n z\u0000")");
 }
 

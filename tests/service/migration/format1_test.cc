@@ -14,7 +14,7 @@
 #include <utility>
 #include <vector>
 
-#include "client/coordctl/io/json.h"
+#include "client/coordctl/io/console.h"
 #include "raft/storage/log.h"
 #include "raft/storage/posix_file_system.h"
 #include "service/state/records.h"
@@ -29,7 +29,7 @@ namespace coord::service {
 
 namespace {
 
-using ctl::Json;
+using ctl::json_object;
 using testing::HasSubstr;
 
 void write_file(const std::filesystem::path& path, std::string_view content) {
@@ -104,7 +104,8 @@ class Load {
 };
 
 std::string shortened(std::string_view bytes) {
-  return fmt::format("{} ({} bytes)", Json::bytes(bytes.substr(0, 100)).text(), bytes.size());
+  return fmt::format("{} ({} bytes)", JsonWriter().bytes("", bytes.substr(0, 100)).take(),
+                     bytes.size());
 }
 
 // One line for each record that differs.
@@ -139,14 +140,10 @@ void forget_digest(MapTables& tables) {
   tables.put(Table::kMeta, kMetaKey, record);
 }
 
-Json::Object json_of(std::string_view key, std::string_view value, Revision create_revision,
-                     Revision mod_revision, std::uint64_t version, LeaseId lease) {
-  return {{"key", Json::bytes(key)},
-          {"value", Json::bytes(value)},
-          {"create_revision", Json::number(create_revision)},
-          {"mod_revision", Json::number(mod_revision)},
-          {"version", Json::number(version)},
-          {"lease", Json::number(lease)}};
+std::string line_of(JsonWriter json, const auto& item, Revision mod_revision) {
+  json.bytes("key", item.key).bytes("value", item.value);
+  json.number("create_revision", item.create_revision).number("mod_revision", mod_revision);
+  return json.number("version", item.version).number("lease", item.lease).end_object().take();
 }
 
 std::vector<std::string> keys_at(const State& state, Revision revision) {
@@ -156,9 +153,7 @@ std::vector<std::string> keys_at(const State& state, Revision revision) {
   if (!range.ok()) return {range.error().message};
   std::vector<std::string> lines;
   for (const KeyValue& item : range->items) {
-    lines.push_back(Json(json_of(item.key, item.value, item.create_revision, item.mod_revision,
-                                 item.version, item.lease))
-                        .text());
+    lines.push_back(line_of(json_object(), item, item.mod_revision));
   }
   return lines;
 }
@@ -168,12 +163,8 @@ std::vector<std::string> changes_since(const State& state, Revision revision) {
   const auto next =
       state.changes_since(revision, SIZE_MAX, [&](Revision made, std::span<const Change> changes) {
         for (const Change& change : changes) {
-          Json::Object fields = {{"type", change.deleted ? "delete" : "put"}};
-          for (Json::Member& field : json_of(change.key, change.value, change.create_revision, made,
-                                             change.version, change.lease)) {
-            fields.push_back(std::move(field));
-          }
-          lines.push_back(Json(std::move(fields)).text());
+          const char* type = change.deleted ? "delete" : "put";
+          lines.push_back(line_of(json_object().text("type", type), change, made));
         }
       });
   if (!next.ok()) lines.push_back(next.error().message);
@@ -183,44 +174,29 @@ std::vector<std::string> changes_since(const State& state, Revision revision) {
 std::vector<std::string> leases(const State& state) {
   std::vector<std::string> lines;
   for (const LeaseRecord& lease : state.leases()) {
-    Json::Array held;
-    for (const LockName& name : lease.held) {
-      held.push_back(Json::object({{"name", name.name}, {"election", name.election}}));
-    }
-    lines.push_back(Json::object({{"id", Json::number(lease.id)},
-                                  {"ttl_ms", Json::number(std::int64_t{lease.ttl.count()})},
-                                  {"session", lease.session},
-                                  {"name", lease.name},
-                                  {"host", lease.host},
-                                  {"pid", Json::number(std::uint64_t{lease.pid})},
-                                  {"attached_keys", Json::number(lease.attached_keys)},
-                                  {"held", std::move(held)}})
-                        .text());
+    JsonWriter json = json_object().number("id", lease.id).integer("ttl_ms", lease.ttl.count());
+    json.boolean("session", lease.session).text("name", lease.name).text("host", lease.host);
+    json.number("pid", lease.pid).number("attached_keys", lease.attached_keys);
+    json.objects("held", lease.held, [](JsonWriter& out, const LockName& name) {
+      out.text("name", name.name).boolean("election", name.election);
+    });
+    lines.push_back(json.end_object().take());
   }
   return lines;
 }
 
-Json places(const State& state, const std::vector<LockHolder>& places) {
-  Json::Array all;
-  for (const LockHolder& place : places) {
-    const LeaseRecord lease = state.lease(place.lease).value();
-    all.push_back(Json::object({{"session", Json::number(place.lease)},
-                                {"token", Json::number(place.token)},
-                                {"host", lease.host},
-                                {"pid", Json::number(std::uint64_t{lease.pid})},
-                                {"name", lease.name}}));
-  }
-  return all;
-}
-
 std::vector<std::string> locks(const State& state) {
+  const auto write_place = [&state](JsonWriter& json, const LockHolder& place) {
+    const LeaseRecord lease = state.lease(place.lease).value();
+    json.number("session", place.lease).number("token", place.token).text("host", lease.host);
+    json.number("pid", lease.pid).text("name", lease.name);
+  };
   std::vector<std::string> lines;
   for (const LockRecord& lock : state.locks(false, {}, {}, 1000)) {
-    lines.push_back(Json::object({{"name", lock.name.name},
-                                  {"mode", lock.mode == LockMode::kShared ? "shared" : "exclusive"},
-                                  {"holders", places(state, lock.holders)},
-                                  {"waiters", places(state, lock.waiters)}})
-                        .text());
+    JsonWriter json = json_object().text("name", lock.name.name);
+    json.text("mode", lock.mode == LockMode::kShared ? "shared" : "exclusive");
+    json.objects("holders", lock.holders, write_place);
+    lines.push_back(json.objects("waiters", lock.waiters, write_place).end_object().take());
   }
   return lines;
 }

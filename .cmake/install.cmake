@@ -36,11 +36,8 @@ install(TARGETS coordd RUNTIME COMPONENT server)
 install(FILES ${installable}/coordd.8.gz DESTINATION ${CMAKE_INSTALL_MANDIR}/man8 COMPONENT server)
 install(FILES ${packaging}/monitoring/alerts.yml ${packaging}/monitoring/dashboard.json
         DESTINATION ${CMAKE_INSTALL_DATADIR}/coord/monitoring COMPONENT server)
-install(FILES service/MANUAL.md service/BY_HAND.md service/CONTAINERS.md service/SECURITY.md service/ETCD.md
-              service/ZOOKEEPER.md
-        DESTINATION ${CMAKE_INSTALL_DOCDIR}/service COMPONENT server)
-install(FILES client/MANUAL.md client/HTTP.md client/CONTRACT.md
-        DESTINATION ${CMAKE_INSTALL_DOCDIR}/client COMPONENT client)
+install(DIRECTORY service/docs DESTINATION ${CMAKE_INSTALL_DOCDIR}/service COMPONENT server)
+install(DIRECTORY client/docs DESTINATION ${CMAKE_INSTALL_DOCDIR}/client COMPONENT client)
 foreach(language go python)
   install(FILES client/${language}/README.md DESTINATION ${CMAKE_INSTALL_DOCDIR}/client/${language}
           COMPONENT client)

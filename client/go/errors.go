@@ -55,7 +55,7 @@ const (
 
 func (o Outcome) Error() string { return "coord: outcome " + string(o) }
 
-// A Code is the cause of an Error. The table of errors in client/MANUAL.md explains these and the
+// A Code is the cause of an Error. The table in client/docs/errors.md explains these and the
 // rarer ones, which can be written as Code("notANumber").
 type Code string
 

@@ -1,6 +1,6 @@
 package coord
 
-// The encoding of requests and responses, as client/HTTP.md describes it.
+// The encoding of requests and responses, as client/docs/http.md describes it.
 
 import (
 	"context"

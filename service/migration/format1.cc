@@ -341,7 +341,7 @@ Result<Format1State> read(const std::filesystem::path& path, bool is_snapshot,
   try {
     const File file(path);
     if (!file.is_format1()) {
-      return make_error(ErrorCode::kUnsupported, "{} is not a state file written by coordd 430f445",
+      return make_error(ErrorCode::kUnsupported, "{} is not a state file written by coordd 0.1",
                         path.string());
     }
     if (is_snapshot) file.verify_checksum();

@@ -1,5 +1,5 @@
 // The metrics that the alerts and the dashboard of etcd's mixin use, with Coord's values.
-// ETCD.md says what each one measures.
+// service/docs/etcd.md says what each one measures.
 #pragma once
 
 #include "service/metrics/exposition.h"

@@ -217,7 +217,7 @@ class ProxyTest(ConsoleTest):
         return f"http://127.0.0.1:{port}/coord"
 
     def test_Console_WorksUnderAPath_AlsoIfTheHostLosesItsPort(self):
-        manual = re.search(r"^location /coord/.*?^}", (ROOT / "service/MANUAL.md").read_text(), re.M | re.S)[0]
+        manual = re.search(r"^location /coord/.*?^}", (ROOT / "service/docs/console.md").read_text(), re.M | re.S)[0]
         manual = manual.replace("127.0.0.1:4701", member.address)
         for location in (manual, manual.replace("$http_host", "$host; proxy_set_header X-Forwarded-Host $http_host")):
             url = self.start_nginx(location)

@@ -35,7 +35,7 @@ def sh(script: str, stdin: str = "") -> str:
 
 def documented(section: str) -> str:
     """The commands of a section of the page on containers."""
-    text = (WORK / "service/CONTAINERS.md").read_text().split(f"\n## {section}\n")[1].split("\n## ")[0]
+    text = (WORK / "service/docs/containers.md").read_text().split(f"\n## {section}\n")[1].split("\n## ")[0]
     return "".join(re.findall(r"^```sh\n(.*?)^```$", text, re.MULTILINE | re.DOTALL))
 
 

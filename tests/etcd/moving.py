@@ -1,4 +1,4 @@
-"""Runs the commands of "Moving from etcd", as service/ETCD.md prints them."""
+"""Runs the commands of "Moving from etcd", as service/docs/etcd-move.md prints them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from reference import Etcd, EtcdMember
 
 def run(start: str, folder: Path, flags: str = "", **variables: str) -> str:
     """Runs the page's one command that starts like this."""
-    lines = (ROOT / "service/ETCD.md").read_text().replace("\\\n", "").splitlines()
+    lines = (ROOT / "service/docs/etcd-move.md").read_text().replace("\\\n", "").splitlines()
     [command] = [line for line in map(str.strip, lines) if line.startswith(start)]
     done = subprocess.run(["bash", "-c", f"{command} {flags}"], cwd=folder, capture_output=True, text=True,
                           timeout=300, env={**ENVIRONMENT, "PATH": f"{BIN}:{ENVIRONMENT['PATH']}", **variables})

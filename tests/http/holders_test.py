@@ -1,4 +1,4 @@
-"""The snippets of client/HTTP.md and the example program stop their work before anybody else can lead.
+"""The snippets of client/docs/http-locks.md and the example stop their work before anybody else can lead.
 
 Each runs as printed, with its TTL of 10 s, so all run at the same time, each against a member of its own. Only the
 members' addresses are replaced, and a snippet's one line of work is followed by work that never ends.
@@ -19,8 +19,8 @@ from pathlib import Path
 from harness import ENVIRONMENT, ROOT, Cluster, eventually, skip
 from proxy import Proxy
 
-CHAPTER = (ROOT / "client/HTTP.md").read_text().partition("## Elect a leader and hold a lock")[2]
-SNIPPETS = dict(re.findall(r"^```(\w+)\n(.*?)^```$", CHAPTER, re.MULTILINE | re.DOTALL))
+PAGE = (ROOT / "client/docs/http-locks.md").read_text()
+SNIPPETS = dict(re.findall(r"^```(\w+)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL))
 ENDLESS_WORK = {
     "js": 'console.log("holding"); await sleep(1e6);',
     "sh": "sh -c 'trap \"\" TERM; echo holding; sleep 1000'",

@@ -139,7 +139,7 @@ class Backups(unittest.TestCase):
         (member,) = self.start()
         if "--auth-key" not in self.shell("rclone serve s3 --help").stdout:
             skip("needs rclone 1.65 or later, from conda-forge through micromamba")
-        section = (ROOT / "service/MANUAL.md").read_text().partition("### Backups in S3")[2].partition("\n#")[0]
+        section = (ROOT / "service/docs/backup.md").read_text().partition("## Backups in S3")[2].partition("\n#")[0]
         upload, fetch = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
         store, config, port = self.cluster.directory / "s3", self.cluster.directory / "rclone.conf", free_port()
         (store / "coord-backups").mkdir(parents=True)

@@ -29,7 +29,7 @@ std::string read_file(const fs::path& path) {
 std::vector<std::string> all_files() {
   std::vector<std::string> paths = {"README.md", "CMakeLists.txt"};
   for (const char* top :
-       {"raft", "service", "schema", "client", "tests", "jepsen", ".ci", ".cmake"}) {
+       {"raft", "service", "schema", "client", "tests", "jepsen", ".ci", ".cmake", ".github"}) {
     for (const auto& entry : fs::recursive_directory_iterator(kRoot / top)) {
       if (entry.is_regular_file()) paths.push_back(entry.path().lexically_relative(kRoot));
     }
@@ -195,6 +195,21 @@ TEST(Tree, EveryRelativeLink_Resolves) {
     for (auto& finding : check_links(kRoot, path)) findings.push_back(std::move(finding));
   }
   EXPECT_TRUE(findings.empty()) << join(findings);
+}
+
+TEST(Tree, EveryManualPage_IsShort_AndInItsIndex) {
+  for (const char* folder : {"service/docs", "client/docs"}) {
+    const std::string index = read_file(kRoot / folder / "README.md");
+    for (const auto& page : fs::directory_iterator(kRoot / folder)) {
+      std::istringstream text(read_file(page.path()));
+      int words = 0;  // as `wc -w` counts them
+      for (std::string word; text >> word;) ++words;
+      EXPECT_LT(words, 2500) << page.path() << ": split it by topic";
+      const std::string name = page.path().filename();
+      EXPECT_TRUE(name == "README.md" || index.find("](" + name + ")") != std::string::npos)
+          << page.path() << " is not in its index";
+    }
+  }
 }
 
 Findings check_sources(Findings (*rule)(std::string_view path, std::string_view text)) {

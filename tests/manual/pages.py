@@ -57,13 +57,14 @@ class Page:
         return commands
 
     def table(self, first_heading: str) -> list[list[str]]:
-        """The rows of the table whose first column has this heading, without backquotes."""
+        """The rows of all tables whose first column has this heading, without backquotes."""
+        found = []
         for table in re.findall(r"(?:^\|.*\n)+", self.text, re.MULTILINE):
             rows = [[cell.strip() for cell in re.split(r"(?<!\\)\|", line)[1:-1]]
                     for line in table.replace("`", "").splitlines()]
             if rows[0][0] == first_heading:
-                return rows[2:]
-        raise PageError(f"{self.name}: there is no table whose first heading is '{first_heading}'")
+                found += rows[2:]
+        return found
 
     def inline_code(self) -> list[str]:
         return [" ".join(span.split()) for span in re.findall(r"`([^`]+)`", FENCE.sub("", self.text))]

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Moves a tree from ZooKeeper to Coord with the commands of service/ZOOKEEPER.md, and compares every node.
+"""Moves a tree from ZooKeeper to Coord with the commands of service/docs/zookeeper-move.md, and compares every node.
 
 ZooKeeper is written to while it takes the snapshot. The test also damages copies of its files.
 """
@@ -25,7 +25,7 @@ LONG_MS = 3_600_000  # the raw client does not ping
 
 def manual(start, folder, *flags, **variables):
     """Runs the page's one command that starts like this."""
-    lines = (ROOT / "service/ZOOKEEPER.md").read_text().splitlines()
+    lines = (ROOT / "service/docs/zookeeper-move.md").read_text().splitlines()
     [command] = [line for line in map(str.strip, lines) if line.startswith(start)]
     return subprocess.run(["bash", "-c", f'{command} "$@"', "-", *flags], cwd=folder, capture_output=True, text=True,
                           timeout=200, env={**ENVIRONMENT, "PATH": f"{BIN}:{ENVIRONMENT['PATH']}", **variables})

@@ -4,8 +4,8 @@
 # usage: service.sh NAME PREFIX URL...     (NAME and PREFIX percent-encoded)
 #
 # It keeps going while a member with a quorum is reachable. It kills itself and its child processes before its session
-# can expire, and as soon as it sees that its leadership or lock was broken: see "Elect a leader and hold a lock" in the
-# file client/HTTP.md. With access control, set COORDCTL_TOKEN.
+# can expire, and as soon as it sees that its leadership or lock was broken: see client/docs/http-locks.md.
+# With access control, set COORDCTL_TOKEN.
 
 # `timeout 0` sets no limit. It creates a process group, so that `kill 0` spares the caller, and passes signals on to it.
 [ "${SERVICE_GROUP-}" = $PPID ] || SERVICE_GROUP=$$ exec timeout 0 sh "$0" "$@"

@@ -20,7 +20,7 @@
 // be determined. Destroying the Client completes outstanding operations with kCancelled.
 //
 // A client uses one cluster. If its endpoints belong to different clusters, every operation fails
-// with kWrongCluster: see "One cluster" in client/MANUAL.md.
+// with kWrongCluster: see "One cluster" in client/docs/library.md.
 //
 // After fork() the Client works only in the parent. In the child every operation fails immediately;
 // create a new Client there.

@@ -493,7 +493,7 @@ Status check_no_data_of_etcd(const std::filesystem::path& directory) {
       "{0} holds etcd's data, which Coord cannot use in place. Stop all members of etcd, move the "
       "directory away, and convert one snapshot on every member: coordctl snapshot restore "
       "SNAPSHOT --data-dir {0} --name NAME --initial-cluster NAME=HOST:PORT,... (see \"Moving from "
-      "etcd\" in ETCD.md)",
+      "etcd\" in service/docs/etcd-move.md)",
       directory.string());
 }
 

@@ -1,4 +1,4 @@
-# service/CONTAINERS.md explains these by task.
+# service/docs/containers.md explains these by task.
 image:
   repository: coord
   tag: ""  # default: the chart's appVersion

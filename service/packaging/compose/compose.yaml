@@ -1,4 +1,4 @@
-# Three members on one machine, without TLS or access control: see service/CONTAINERS.md.
+# Three members on one machine, without TLS or access control: see service/docs/containers.md.
 name: coord
 
 x-member: &member

@@ -37,7 +37,7 @@ constexpr std::uint64_t kSessionTimeoutMsMax = 7 * 24 * 3'600'000;
 
 constexpr const char* kMember = "This member";
 constexpr const char* kAddresses = "Addresses";
-constexpr const char* kCluster = "Cluster (first start only; the data directory records it)";
+constexpr const char* kCluster = "Cluster (all but the cluster file are for the first start)";
 constexpr const char* kTiming = "Timing";
 constexpr const char* kLog = "Log";
 constexpr const char* kHistory = "History (`coordctl config set` overrides these)";

@@ -1,1 +1,1 @@
-"""The test of client/CONTRACT.md. README.md has the map."""
+"""The test of client/docs/contract.md. README.md has the map."""

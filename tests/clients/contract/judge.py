@@ -1,4 +1,4 @@
-"""The verdict on a History, by the rules of client/CONTRACT.md. It does not know which fault or scene made it."""
+"""The verdict on a History, by the rules of client/docs/contract.md. It does not know which fault or scene made it."""
 
 import itertools
 

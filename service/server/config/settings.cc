@@ -159,7 +159,7 @@ std::vector<Setting> table() {
        .min = 1,
        .max = 32'768});
 
-  group = "Cluster (first start only; the data directory records it)";
+  group = "Cluster (all but the cluster file are for the first start)";
   add({.name = "cluster-file",
        .kind = Kind::kFile,
        .help = "File with the line `members = NAME=HOST:PORT,...`, the same on each member. By it, "

@@ -254,9 +254,14 @@ rpc::Task<Status> Sessions::close(std::shared_ptr<LiveSession> session, Instant 
   }
   // Invalidate it locally before any server can act on the revocation.
   end(*session);
+  lost_.insert(session->id);  // for close_all(), if the client is destroyed meanwhile
   std::vector<LeaseId> leases = {session->id};
   Status status = co_await revoke(std::move(leases), deadline);
-  if (!status.ok()) tasks_.add(revoke_until_answered(session->id));
+  if (status.ok()) {
+    lost_.erase(session->id);
+  } else {
+    tasks_.add(revoke_until_answered(session->id));
+  }
   co_return status;
 }
 

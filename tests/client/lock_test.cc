@@ -619,6 +619,15 @@ TEST_F(OutageTest, ReleaseAndClose_ArriveAfterALongOutage_AndStartNoDelay) {
   EXPECT_FALSE(lock("lost", {.wait = seconds(15)}).ok());
 }
 
+TEST_F(OutageTest, Close_Arrives_WhenTheClientIsDestroyedBeforeItsRetry) {
+  auto session = perform(op::OpenSession{});
+  cluster.on(kWrite).next = {refuse(ErrorCode::kNoQuorum)};
+  session->async_close([](Status) {});
+  settle();
+  destroy_client();
+  EXPECT_TRUE(pass_until([&] { return !cluster.state().lease(session->id()); }, seconds(2)));
+}
+
 TEST_F(OutageTest, Lock_Survives_WhenEveryRenewalIsSlow) {
   const auto held = lock("l");
   renewals.always = Fault{.response_delay = seconds(2)};

@@ -1,9 +1,12 @@
 #include "client/coordctl/cli/arguments.h"
 
 #include <fmt/format.h>
+#include <sys/stat.h>
 
 #include <algorithm>
 #include <cstddef>
+#include <cstdlib>
+#include <sstream>
 #include <string_view>
 #include <utility>
 
@@ -24,6 +27,24 @@ bool looks_like_flag(std::string_view word) {
   if (word.size() < 2 || word[0] != '-') return false;
   if (word[1] == '-') return word.size() > 2 && kNeverFirst.find(word[2]) == std::string_view::npos;
   return kNeverFirst.find(word[1]) == std::string_view::npos && (word[1] < '0' || word[1] > '9');
+}
+
+bool is_executable_file(const std::string& path) {
+  struct stat status {};
+  return ::stat(path.c_str(), &status) == 0 && S_ISREG(status.st_mode) &&
+         (status.st_mode & S_IXUSR) != 0;
+}
+
+// ./job, /bin/sh, nice; not backups, /locks/a.
+bool looks_like_program(const std::string& word) {
+  if (word.starts_with("./") || word.starts_with("../")) return true;
+  if (word.find('/') != std::string::npos) return is_executable_file(word);
+  const char* const path = std::getenv("PATH");
+  std::istringstream folders(path != nullptr ? path : "/bin:/usr/bin");
+  for (std::string folder; std::getline(folders, folder, ':');) {
+    if (is_executable_file(fmt::format("{}/{}", folder.empty() ? "." : folder, word))) return true;
+  }
+  return false;
 }
 
 std::string flag_name(const std::string& word) {
@@ -143,14 +164,17 @@ void ArgumentSorter::take_dashes() {
 }
 
 // An unset variable in `lock $NAME -- $COMMAND` must not take another lock, or hold one forever.
+// But `lock -- NAME COMMAND` is valid too, and differs only in what its first word is.
 void ArgumentSorter::check_words_around_dashes() const {
-  if (next_ == words_.size()) refuse("no command follows --: is a variable unset?");
-  if (!texts_.empty() || words_[next_].starts_with('-')) return;
+  const bool is_last = next_ == words_.size();
+  if (is_last && !texts_.empty()) refuse("no command follows --: is a variable unset?");
+  if (is_last || !texts_.empty() || !looks_like_program(words_[next_])) return;
   // In `lock -- NAME -- COMMAND`, the first -- only ends the flags.
   for (std::size_t i = next_ + 1; i <= next_ + positionals().size() && i < words_.size(); ++i) {
     if (words_[i] == "--") return;
   }
-  refuse("NAME is required before --: is a variable unset?");
+  refuse(fmt::format("NAME is required before --, because {} is a program: is a variable unset?",
+                     brief(words_[next_])));
 }
 
 // Warns about the command's own flags after a program without the --: up to 0.1.0, coordctl

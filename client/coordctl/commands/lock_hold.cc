@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
 #include <chrono>
 #include <csignal>
 #include <cstdio>
@@ -186,10 +187,22 @@ ExitCode hold(Context& context, SignalWaiter& signals, const Holding& holding,
                          : hold_while_running(context, signals, holding, token, command);
 }
 
-ExitCode interrupted(Context& context, std::string_view what) {
+ExitCode interrupted(Context& context, SignalWaiter& signals, std::string_view what) {
   // Closing the client alone would not outlast a failover, and leave the claim in the queue.
-  if (auto session = context.client().session(milliseconds(1))) (void)session->close();
-  // Ensures that no callback runs after the PendingResult is destroyed.
+  std::atomic<bool> closed = false;
+  if (auto session = context.client().session(milliseconds(1))) {
+    // --timeout may be minutes, so the TTL or another signal also ends the attempt.
+    const Clock::time_point until = Clock::now() + session->ttl();
+    session->async_close([&closed, &signals](const Status&) {
+      closed = true;
+      signals.wake();
+    });
+    while (!closed && Clock::now() < until) {
+      const auto left = std::chrono::ceil<milliseconds>(until - Clock::now());
+      if (!wait_for_event(context, signals, left)) break;
+    }
+  }
+  // Ensures that no callback runs after `closed` or the PendingResult is destroyed.
   context.close_client();
   return context.out().fail(ExitCode::kNotHeld, "interrupted",
                             fmt::format("interrupted while waiting for {}", what));
@@ -267,7 +280,7 @@ ExitCode lock(Context& context, const LockArguments& arguments) {
                          .on_wait = pending.on_wait()},
                         [&pending](Result<Lock> result) { pending.set(std::move(result)); });
   std::optional<Result<Lock>> acquired = pending.wait();
-  if (!acquired) return interrupted(context, "the lock " + brief(arguments.name));
+  if (!acquired) return interrupted(context, signals, "the lock " + brief(arguments.name));
   if (!*acquired) return context.out().fail(acquired->error());
   Lock& lock = **acquired;
   const Holding holding = holding_of(arguments, lock);
@@ -289,7 +302,7 @@ ExitCode elect(Context& context, const ElectArguments& arguments) {
                          .on_wait = pending.on_wait()},
                         [&pending](Result<Leadership> result) { pending.set(std::move(result)); });
   std::optional<Result<Leadership>> elected = pending.wait();
-  if (!elected) return interrupted(context, "the leadership of " + brief(arguments.name));
+  if (!elected) return interrupted(context, signals, "the leadership of " + brief(arguments.name));
   if (!*elected) return context.out().fail(elected->error());
   Leadership& leadership = **elected;
   const Holding holding = holding_of(arguments, *value, leadership);

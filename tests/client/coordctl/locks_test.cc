@@ -77,9 +77,12 @@ TEST_F(CoordctlLocks, Command_GetsItsArgumentsAsTyped) {
            {"elect", "e", "me"},
            {"elect", "e", "me", "--"},
            {"elect", "e", "--ttl", "5s", "me", "--try"},
+           {"lock", "--", "l"},
            {"lock", "--", "-l"},
-           {"lock", "--", "l", "--"},
-           {"elect", "--", "e", "me", "--"},
+           {"lock", "--", "/tmp"},
+           {"lock", "--", "env", "--"},
+           {"elect", "--", "e", "me"},
+           {"elect", "--", "env", "me", "--"},
        }) {
     std::vector<std::string> line = begin;
     line.insert(line.end(), {"printf", "<%s>"});
@@ -295,9 +298,12 @@ TEST_F(CoordctlLocks, Elect_WaitsNoLongerThanAsked) {
 
 TEST_F(CoordctlLocks, MissingNameOrCommand_IsAUsageError) {
   for (const char* verb : {"lock", "elect"}) {
-    EXPECT_EQ(ctl({verb, "--", "env", "nice", "true"}).exit_code, 2);
+    for (const char* command : {"env", "/bin/sh", "./missing"}) {
+      EXPECT_EQ(ctl({verb, "--", command, "nice", "true"}).exit_code, 2) << command;
+    }
+    EXPECT_EQ(ctl({verb, "--"}).exit_code, 2);
     EXPECT_EQ(ctl({verb, "l", "--"}).exit_code, 2);
-    out({verb, "--list", "--", "prefix"});
+    out({verb, "--list", "--", "env"});
   }
 }
 
@@ -309,6 +315,24 @@ TEST_F(CoordctlLocks, TerminatedCommand_StartsTheDelay_EvenIfTheMemberReturnsAtO
   cluster_.process(0).signal(SIGCONT);
   EXPECT_EQ(aborted.exit_code, 5) << aborted.err;
   EXPECT_EQ(ctl({"lock", "l", "--try", "--", "true"}).exit_code, 5);
+}
+
+TEST_F(CoordctlLocks, InterruptedStandby_LeavesAHungMember_AtASecondSignalOrAfterItsTtl) {
+  Process holder = start({"lock", "l", "--ttl", "10m"}, "holder");
+  ASSERT_TRUE(eventually_printed("holder", "token"));
+  Process twice = start({"--timeout", "10m", "lock", "l", "--ttl", "10m", "true"}, "twice");
+  Process once = start({"--timeout", "10m", "lock", "l", "--ttl", "2s", "true"}, "once");
+  ASSERT_TRUE(eventually([&] {
+    return out({"lock", "--show", "l"}).find("2 waiting") != std::string::npos;
+  }));
+  cluster_.process(0).signal(SIGSTOP);
+  once.signal(SIGTERM);
+  // Two pending signals of one kind would count as one.
+  twice.signal(SIGTERM);
+  twice.signal(SIGALRM);
+  EXPECT_TRUE(eventually_printed("twice", "interrupted"));
+  EXPECT_EQ(once.wait(Milliseconds(30'000)), 5);
+  cluster_.process(0).signal(SIGCONT);
 }
 
 TEST_F(CoordctlLocks, Standby_Ends_WhenItsTerminalHangsUp) {

@@ -55,6 +55,8 @@ function(coord_use_precompiled_below parent)
         target_precompile_headers(${target} REUSE_FROM product_headers)
       endif()
       coord_match_precompiled(${target})
+      # kj/timer.h puts references to this library into every object.
+      target_link_libraries(${target} PRIVATE CapnProto::kj-async)
     endforeach()
   endforeach()
 endfunction()
@@ -64,6 +66,7 @@ if(COORD_TESTS)
   coord_precompile(test_headers <gtest/gtest.h> <gmock/gmock.h> <rapidcheck.h>)
   coord_compile_quickly(test_headers)
 endif()
-# The headers depend on the first two, and the third has no sources.
-set_target_properties(raft_base schema coord_installed PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
+# The headers depend on the first two. The next two must not refer to a timer, and the last has no sources.
+set_target_properties(raft_base schema raft_core service_state coord_installed
+                      PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
 coord_use_precompiled_below(${PROJECT_SOURCE_DIR})

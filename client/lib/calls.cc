@@ -10,8 +10,6 @@ namespace {
 
 // A mutating call is not retried with less than 1/kLastAttemptDivisor of its timeout left.
 constexpr int kLastAttemptDivisor = 8;
-// Quotas are per member. A request that any member can serve is retried this often before it waits.
-constexpr unsigned kOverloadedTriesElsewhere = 2;
 // Bounds pagination, whatever a server responds.
 constexpr std::size_t kPagesMax = 100'000;
 

@@ -20,6 +20,9 @@
 
 namespace coord::internal {
 
+// Quotas are per member. A request that any member can serve is retried this often before it waits.
+inline constexpr unsigned kOverloadedTriesElsewhere = 2;
+
 // Default timeout of one attempt, after which another member is tried.
 constexpr Duration kAttemptTimeout = seconds(1);
 

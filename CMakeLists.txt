@@ -30,9 +30,7 @@ set(CMAKE_CXX_FLAGS_DEV "-Og")
 
 find_program(CCACHE ccache)
 if(CCACHE)
-  # Without this, ccache stores nothing that uses a precompiled header.
-  set(COORD_CCACHE_SETTING CCACHE_SLOPPINESS=pch_defines,time_macros)
-  set(CMAKE_CXX_COMPILER_LAUNCHER env ${COORD_CCACHE_SETTING} ${CCACHE})
+  set(CMAKE_CXX_COMPILER_LAUNCHER sh ${PROJECT_SOURCE_DIR}/.cmake/cached ${CCACHE})
 endif()
 # A relative __FILE__ keeps the build's path out of messages, and lets ccache reuse objects from
 # another checkout.

@@ -32,10 +32,6 @@ function(coord_precompile name)
   target_link_libraries(${name} PRIVATE schema)
   target_precompile_headers(${name} PRIVATE ${common_headers} ${ARGN})
   coord_match_precompiled(${name})
-  if(CCACHE)  # it would not store a result made from headers that were generated a moment ago
-    set_target_properties(${name} PROPERTIES CXX_COMPILER_LAUNCHER
-      "env;${COORD_CCACHE_SETTING},include_file_mtime,include_file_ctime;${CCACHE}")
-  endif()
 endfunction()
 
 function(coord_use_precompiled_below parent)

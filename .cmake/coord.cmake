@@ -62,9 +62,9 @@ endfunction()
 
 # coord_optimize_little(TARGET...): for code that mostly waits. It compiles in about half the time.
 function(coord_optimize_little)
-  foreach(target IN LISTS ARGN)
-    target_compile_options(${target} PRIVATE "$<$<CONFIG:RelWithDebInfo>:-Og;-g0>")
-  endforeach()
+  if(CMAKE_BUILD_TYPE STREQUAL RelWithDebInfo)
+    set_property(TARGET ${ARGN} APPEND PROPERTY COMPILE_OPTIONS -Og -g0)
+  endif()
 endfunction()
 
 # coord_compile_quickly(TARGET): for test code, which takes far longer to optimize than to run. The libraries

@@ -47,6 +47,8 @@ function(coord_use_precompiled_below parent)
         continue()
       elseif("-O0" IN_LIST options)  # see coord_compile_quickly
         target_precompile_headers(${target} REUSE_FROM test_headers)
+      elseif("-Og" IN_LIST options)  # see coord_optimize_little
+        target_precompile_headers(${target} REUSE_FROM tool_headers)
       else()
         target_precompile_headers(${target} REUSE_FROM product_headers)
       endif()
@@ -58,6 +60,8 @@ function(coord_use_precompiled_below parent)
 endfunction()
 
 coord_precompile(product_headers)
+coord_precompile(tool_headers)
+coord_optimize_little(tool_headers)
 if(COORD_TESTS)
   coord_precompile(test_headers <gtest/gtest.h> <gmock/gmock.h> <rapidcheck.h>)
   coord_compile_quickly(test_headers)

@@ -622,10 +622,12 @@ TEST_F(OutageTest, ReleaseAndClose_ArriveAfterALongOutage_AndStartNoDelay) {
 TEST_F(OutageTest, Close_Arrives_WhenTheClientIsDestroyedBeforeItsRetry) {
   auto session = perform(op::OpenSession{});
   cluster.on(kWrite).next = {refuse(ErrorCode::kNoQuorum)};
-  session->async_close([](Status) {});
+  bool completed = false;
+  session->async_close([&](Status) { completed = true; });
   settle();
   destroy_client();
   EXPECT_TRUE(pass_until([&] { return !cluster.state().lease(session->id()); }, seconds(2)));
+  EXPECT_TRUE(pass_until([&] { return completed; }));  // until then it keeps the engine alive
 }
 
 TEST_F(OutageTest, Lock_Survives_WhenEveryRenewalIsSlow) {

@@ -53,6 +53,7 @@ void work(Claim& claim, const Hold& hold, const std::stop_token& end) {
     claim.report("lost", "");
     signalled.count_down();
   });
+  // The pause stands for a holder's work. held() is polled, as users do, because it is under test.
   for (;; std::this_thread::sleep_for(milliseconds(100))) {
     const Clock::time_point asked_at = Clock::now();
     if (!hold.held()) {

@@ -8,6 +8,7 @@
 #include "raft/transport/transport.h"
 #include "schema/limits.h"
 #include "schema/rpc/connection.h"
+#include "schema/rpc/net/text_network.h"
 #include "schema/rpc/task.h"
 
 namespace coord::service {
@@ -42,26 +43,7 @@ rpc::Task<kj::Own<kj::AsyncIoStream>> connect_on_demand(kj::Own<kj::NetworkAddre
   co_return co_await address->connect();
 }
 
-class OnDemandAddress final : public kj::NetworkAddress {
- public:
-  OnDemandAddress(kj::Own<kj::NetworkAddress> plain, OnDemandTarget target)
-      : plain_(kj::mv(plain)), target_(std::move(target)) {}
-
-  kj::Promise<kj::Own<kj::AsyncIoStream>> connect() override {
-    return connect_on_demand(plain_->clone(), target_);
-  }
-  kj::Own<kj::ConnectionReceiver> listen() override { KJ_UNIMPLEMENTED("only for dialling"); }
-  kj::Own<kj::NetworkAddress> clone() override {
-    return kj::heap<OnDemandAddress>(plain_->clone(), target_);
-  }
-  kj::String toString() override { return plain_->toString(); }
-
- private:
-  kj::Own<kj::NetworkAddress> plain_;
-  const OnDemandTarget target_;
-};
-
-class OnDemandNetwork final : public kj::Network {
+class OnDemandNetwork final : public rpc::TextNetwork {
  public:
   OnDemandNetwork(kj::Network& plain, kj::Own<kj::Network> secure, kj::Timer& timer)
       : plain_(plain), secure_(kj::mv(secure)), timer_(timer) {}
@@ -71,15 +53,11 @@ class OnDemandNetwork final : public kj::Network {
     return plain_.parseAddress(text, port_hint)
         .then([target = OnDemandTarget{*secure_, timer_, text.cStr()}](
                   kj::Own<kj::NetworkAddress> address) {
-          return kj::Own<kj::NetworkAddress>(kj::heap<OnDemandAddress>(kj::mv(address), target));
+          auto connect = [to = address->clone(), target]() mutable {
+            return connect_on_demand(to->clone(), target).promise();
+          };
+          return address_of({address->toString().cStr(), kj::mv(connect)});
         });
-  }
-  kj::Own<kj::NetworkAddress> getSockaddr(const void*, kj::uint) override {
-    KJ_UNIMPLEMENTED("TLS needs the host as text, to verify it");
-  }
-  kj::Own<kj::Network> restrictPeers(kj::ArrayPtr<const kj::StringPtr>,
-                                     kj::ArrayPtr<const kj::StringPtr>) override {
-    KJ_UNIMPLEMENTED("restrictPeers() is not supported");
   }
 
  private:

@@ -7,35 +7,17 @@ namespace {
 
 const std::vector<std::string> kAddresses = {"member1:1", "member2:1", "member3:1", "member4:1"};
 
-class PipeAddress final : public kj::NetworkAddress {
- public:
-  PipeAddress(Cluster& cluster, const PipeNetwork::Router& route, std::string address)
-      : cluster_(cluster), route_(route), address_(std::move(address)) {}
-
-  kj::Promise<kj::Own<kj::AsyncIoStream>> connect() override {
-    auto pipe = kj::newTwoWayPipe();
-    if (!cluster_.connect(route_(address_), kj::mv(pipe.ends[0]))) {
-      return KJ_EXCEPTION(DISCONNECTED, "connection refused");
-    }
-    return kj::mv(pipe.ends[1]);
-  }
-  kj::Own<kj::ConnectionReceiver> listen() override { KJ_UNIMPLEMENTED("not on pipes"); }
-  kj::Own<kj::NetworkAddress> clone() override {
-    return kj::heap<PipeAddress>(cluster_, route_, address_);
-  }
-  kj::String toString() override { return kj::str(address_.c_str()); }
-
- private:
-  Cluster& cluster_;
-  const PipeNetwork::Router& route_;
-  std::string address_;
-};
-
 }  // namespace
 
 kj::Promise<kj::Own<kj::NetworkAddress>> PipeNetwork::parseAddress(kj::StringPtr address,
                                                                    kj::uint) {
-  kj::Own<kj::NetworkAddress> parsed = kj::heap<PipeAddress>(cluster_, route, address.cStr());
+  const std::string text = address.cStr();
+  auto connect = [this, text]() -> kj::Promise<kj::Own<kj::AsyncIoStream>> {
+    auto pipe = kj::newTwoWayPipe();
+    if (cluster_.connect(route(text), kj::mv(pipe.ends[0]))) return kj::mv(pipe.ends[1]);
+    return KJ_EXCEPTION(DISCONNECTED, "connection refused");
+  };
+  auto parsed = address_of({text, kj::mv(connect)});
   return look_up().then([parsed = kj::mv(parsed)]() mutable { return kj::mv(parsed); });
 }
 

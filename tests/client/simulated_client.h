@@ -15,23 +15,17 @@
 #include "client/lib/handles.h"
 #include "coord/client.h"
 #include "raft/base/prng.h"
+#include "schema/rpc/net/text_network.h"
 #include "tests/client/cluster.h"
 
 namespace coord::scripted {
 
 // Connects to members by name.
-class PipeNetwork final : public kj::Network {
+class PipeNetwork final : public rpc::TextNetwork {
  public:
   explicit PipeNetwork(Cluster& cluster) : cluster_(cluster) {}
 
   kj::Promise<kj::Own<kj::NetworkAddress>> parseAddress(kj::StringPtr address, kj::uint) override;
-  kj::Own<kj::NetworkAddress> getSockaddr(const void*, kj::uint) override {
-    KJ_UNIMPLEMENTED("not on pipes");
-  }
-  kj::Own<kj::Network> restrictPeers(kj::ArrayPtr<const kj::StringPtr>,
-                                     kj::ArrayPtr<const kj::StringPtr>) override {
-    KJ_UNIMPLEMENTED("not on pipes");
-  }
 
   // Where a new connection to an address arrives.
   using Router = std::function<std::string(const std::string&)>;

@@ -19,6 +19,7 @@
 #include "schema/rpc/net/resolver.h"
 #include "schema/rpc/net/socket_address.h"
 #include "schema/rpc/net/stream.h"
+#include "schema/rpc/net/text_network.h"
 
 namespace coord::rpc {
 
@@ -143,41 +144,23 @@ kj::Promise<kj::Own<kj::AsyncIoStream>> connect_to(Loop::Impl& loop, const Socke
   return kj::newAdaptedPromise<kj::Own<kj::AsyncIoStream>, Connecting>(loop, address);
 }
 
-class Address final : public kj::NetworkAddress {
- public:
-  enum class From { kDigits, kName };
-
-  Address(Loop::Impl& loop, From from, std::vector<SocketAddress> addresses)
-      : loop_(loop), from_(from), addresses_(std::move(addresses)) {}
-
-  kj::Promise<kj::Own<kj::AsyncIoStream>> connect() override {
-    // For a numeric address, the error need not say which address failed.
-    if (from_ == From::kDigits) return connect_to(loop_, addresses_.front());
-    return connect_to_any(
-        loop_.timer(), interleave_families(addresses_),
-        [&loop = loop_](const SocketAddress& address) { return connect_to(loop, address); });
-  }
-  kj::Own<kj::ConnectionReceiver> listen() override {
-    KJ_REQUIRE(!addresses_.empty());
-    auto receiver = listen_on(loop_, addresses_.front());
+Destination any_of(Loop::Impl& loop, const std::vector<SocketAddress>& addresses) {
+  std::string text;
+  for (const SocketAddress& each : addresses) text += (text.empty() ? "" : ",") + each.to_string();
+  auto connect = [&loop, addresses] {
+    return connect_to_any(loop.timer(), interleave_families(addresses),
+                          [&loop](const SocketAddress& to) { return connect_to(loop, to); });
+  };
+  auto listen = [&loop, addresses]() -> kj::Own<kj::ConnectionReceiver> {
+    KJ_REQUIRE(!addresses.empty());
+    auto receiver = listen_on(loop, addresses.front());
     KJ_REQUIRE(receiver.ok(), receiver.error().message.c_str());
     return kj::mv(*receiver);
-  }
-  kj::Own<kj::NetworkAddress> clone() override {
-    return kj::heap<Address>(loop_, from_, addresses_);
-  }
-  kj::String toString() override {
-    return kj::strArray(
-        KJ_MAP(each, addresses_) { return kj::str(each.to_string().c_str()); }, ",");
-  }
+  };
+  return {std::move(text), std::move(connect), std::move(listen)};
+}
 
- private:
-  Loop::Impl& loop_;
-  From from_;
-  std::vector<SocketAddress> addresses_;
-};
-
-class SocketNetwork final : public kj::Network {
+class SocketNetwork final : public TextNetwork {
  public:
   SocketNetwork(Loop::Impl& loop, Resolver& resolver) : loop_(loop), resolver_(resolver) {}
 
@@ -190,34 +173,22 @@ class SocketNetwork final : public kj::Network {
       return kj::Exception(kj::Exception::Type::FAILED, __FILE__, __LINE__,
                            kj::str(where.error().message.c_str()));
     }
-    if (const auto numeric = numeric_address(*where))
-      return make_address(From::kDigits, {*numeric});
-    if (auto known = known_addresses(*where); !known.empty()) {
-      return make_address(From::kName, std::move(known));
+    if (const auto numeric = numeric_address(*where)) {
+      Destination destination = any_of(loop_, {*numeric});
+      // For a numeric address, the error need not say which address failed.
+      destination.connect = [&loop = loop_, to = *numeric] { return connect_to(loop, to); };
+      return address_of(std::move(destination));
+    }
+    if (const auto known = known_addresses(*where); !known.empty()) {
+      return address_of(any_of(loop_, known));
     }
     return resolver_.resolve(loop_, *where)
-        .then([&loop = loop_](std::vector<SocketAddress> addresses) {
-          return kj::Own<kj::NetworkAddress>(
-              kj::heap<Address>(loop, From::kName, std::move(addresses)));
+        .then([&loop = loop_](const std::vector<SocketAddress>& addresses) {
+          return address_of(any_of(loop, addresses));
         });
   }
 
-  kj::Own<kj::NetworkAddress> getSockaddr(const void* address, kj::uint length) override {
-    return make_address(From::kDigits, {SocketAddress::from(address, length)});
-  }
-
-  kj::Own<kj::Network> restrictPeers(kj::ArrayPtr<const kj::StringPtr>,
-                                     kj::ArrayPtr<const kj::StringPtr>) override {
-    KJ_UNIMPLEMENTED("restrictPeers() is not supported");
-  }
-
  private:
-  using From = Address::From;
-
-  kj::Own<kj::NetworkAddress> make_address(From from, std::vector<SocketAddress> addresses) {
-    return kj::heap<Address>(loop_, from, std::move(addresses));
-  }
-
   Loop::Impl& loop_;
   Resolver& resolver_;
 };

@@ -8,6 +8,7 @@
 
 #include "schema/rpc/net/socket_address.h"
 #include "schema/rpc/net/stream.h"
+#include "schema/rpc/net/text_network.h"
 #include "schema/rpc/task.h"
 #include "schema/rpc/tls/tls.h"
 #include "schema/rpc/tls/tls_session.h"
@@ -49,26 +50,7 @@ Task<kj::Own<kj::AsyncIoStream>> connect_with_tls(kj::Own<kj::NetworkAddress> ad
   co_return co_await address->connect();
 }
 
-class TlsAddress final : public kj::NetworkAddress {
- public:
-  TlsAddress(kj::Own<kj::NetworkAddress> address, TlsTarget target)
-      : address_(kj::mv(address)), target_(std::move(target)) {}
-
-  kj::Promise<kj::Own<kj::AsyncIoStream>> connect() override {
-    return connect_with_tls(address_->clone(), target_);
-  }
-  kj::Own<kj::ConnectionReceiver> listen() override { KJ_UNIMPLEMENTED("an Acceptor serves TLS"); }
-  kj::Own<kj::NetworkAddress> clone() override {
-    return kj::heap<TlsAddress>(address_->clone(), target_);
-  }
-  kj::String toString() override { return address_->toString(); }
-
- private:
-  kj::Own<kj::NetworkAddress> address_;
-  TlsTarget target_;
-};
-
-class TlsNetwork final : public kj::Network {
+class TlsNetwork final : public TextNetwork {
  public:
   TlsNetwork(kj::Network& network, TlsTarget target)
       : network_(network), target_(std::move(target)) {}
@@ -82,16 +64,11 @@ class TlsNetwork final : public kj::Network {
     if (where.ok()) target.host = where->host.empty() ? "localhost" : where->host;
     return network_.parseAddress(text, port_hint)
         .then([target = std::move(target)](kj::Own<kj::NetworkAddress> address) {
-          return kj::Own<kj::NetworkAddress>(kj::heap<TlsAddress>(kj::mv(address), target));
+          auto connect = [to = address->clone(), target]() mutable {
+            return connect_with_tls(to->clone(), target).promise();
+          };
+          return address_of({address->toString().cStr(), kj::mv(connect)});
         });
-  }
-
-  kj::Own<kj::NetworkAddress> getSockaddr(const void*, kj::uint) override {
-    KJ_UNIMPLEMENTED("TLS needs the host as text, to verify it");
-  }
-  kj::Own<kj::Network> restrictPeers(kj::ArrayPtr<const kj::StringPtr>,
-                                     kj::ArrayPtr<const kj::StringPtr>) override {
-    KJ_UNIMPLEMENTED("restrictPeers() is not supported");
   }
 
  private:

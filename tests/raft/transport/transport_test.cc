@@ -17,6 +17,7 @@
 #include "schema/rpc/connection.h"
 #include "schema/rpc/loop.h"
 #include "schema/rpc/net/network.h"
+#include "schema/rpc/net/text_network.h"
 #include "schema/rpc/server.h"
 #include "schema/rpc/task.h"
 
@@ -26,15 +27,10 @@ namespace {
 constexpr ClusterId kCluster(77);
 
 // Fails every name lookup, without using a real resolver.
-class NamelessNetwork final : public kj::Network {
+class NamelessNetwork final : public rpc::TextNetwork {
  public:
   kj::Promise<kj::Own<kj::NetworkAddress>> parseAddress(kj::StringPtr, kj::uint) override {
     return KJ_EXCEPTION(DISCONNECTED, "cannot resolve the name: Host not found");
-  }
-  kj::Own<kj::NetworkAddress> getSockaddr(const void*, kj::uint) override { KJ_UNIMPLEMENTED(""); }
-  kj::Own<kj::Network> restrictPeers(kj::ArrayPtr<const kj::StringPtr>,
-                                     kj::ArrayPtr<const kj::StringPtr>) override {
-    KJ_UNIMPLEMENTED("");
   }
 };
 

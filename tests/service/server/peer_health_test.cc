@@ -6,6 +6,7 @@
 #include <kj/debug.h>
 #include "schema/rpc/loop.h"
 #include "schema/rpc/net/network.h"
+#include "schema/rpc/net/text_network.h"
 
 namespace coord::service {
 namespace {
@@ -223,32 +224,15 @@ TEST_F(DialFailureMessage, IsGeneric_WhenAnOlderVersionSendsNoList) {
 }
 
 // Resolves every name to the same address.
-class HostsFile final : public kj::Network {
+class HostsFile final : public rpc::TextNetwork {
  public:
   explicit HostsFile(std::string address) : address_(std::move(address)) {}
 
   kj::Promise<kj::Own<kj::NetworkAddress>> parseAddress(kj::StringPtr, kj::uint) override {
-    return kj::Own<kj::NetworkAddress>(kj::heap<Address>(address_));
-  }
-  kj::Own<kj::NetworkAddress> getSockaddr(const void*, kj::uint) override { KJ_UNIMPLEMENTED(""); }
-  kj::Own<kj::Network> restrictPeers(kj::ArrayPtr<const kj::StringPtr>,
-                                     kj::ArrayPtr<const kj::StringPtr>) override {
-    KJ_UNIMPLEMENTED("");
+    return address_of({.text = address_, .connect = {}});
   }
 
  private:
-  class Address final : public kj::NetworkAddress {
-   public:
-    explicit Address(std::string text) : text_(std::move(text)) {}
-    kj::Promise<kj::Own<kj::AsyncIoStream>> connect() override { KJ_UNIMPLEMENTED(""); }
-    kj::Own<kj::ConnectionReceiver> listen() override { KJ_UNIMPLEMENTED(""); }
-    kj::Own<kj::NetworkAddress> clone() override { return kj::heap<Address>(text_); }
-    kj::String toString() override { return kj::str(text_.c_str()); }
-
-   private:
-    std::string text_;
-  };
-
   std::string address_;
 };
 

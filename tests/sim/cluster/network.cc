@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <cstring>
 #include <deque>
+#include "schema/rpc/net/text_network.h"
 
 namespace coord::sim::cluster {
 
@@ -300,30 +301,6 @@ class Receiver final : public kj::ConnectionReceiver {
   kj::Own<kj::PromiseFulfiller<kj::Own<kj::AsyncIoStream>>> waiting_;
 };
 
-class Address final : public kj::NetworkAddress {
- public:
-  Address(Network& network, Host from, std::string address)
-      : network_(network), from_(from), address_(kj::mv(address)) {}
-
-  kj::Promise<kj::Own<kj::AsyncIoStream>> connect() override {
-    auto paf = kj::newPromiseAndFulfiller<kj::Own<kj::AsyncIoStream>>();
-    network_.dial(from_, address_,
-                  std::make_shared<kj::Own<kj::PromiseFulfiller<kj::Own<kj::AsyncIoStream>>>>(
-                      kj::mv(paf.fulfiller)));
-    return kj::mv(paf.promise);
-  }
-  kj::Own<kj::ConnectionReceiver> listen() override { return network_.listen(from_, address_); }
-  kj::Own<kj::NetworkAddress> clone() override {
-    return kj::heap<Address>(network_, from_, address_);
-  }
-  kj::String toString() override { return kj::str(address_.c_str()); }
-
- private:
-  Network& network_;
-  const Host from_;
-  const std::string address_;
-};
-
 void Network::dial(
     Host from, std::string address,
     std::shared_ptr<kj::Own<kj::PromiseFulfiller<kj::Own<kj::AsyncIoStream>>>> dialling) {
@@ -349,30 +326,25 @@ void Network::dial(
   });
 }
 
-namespace {
-
-class HostNetwork final : public kj::Network {
+class HostNetwork final : public rpc::TextNetwork {
  public:
   HostNetwork(cluster::Network& network, Host host) : network_(network), host_(host) {}
 
   kj::Promise<kj::Own<kj::NetworkAddress>> parseAddress(kj::StringPtr address, kj::uint) override {
-    kj::Own<kj::NetworkAddress> parsed = kj::heap<Address>(network_, host_, address.cStr());
-    return kj::mv(parsed);
-  }
-  kj::Own<kj::NetworkAddress> getSockaddr(const void*, kj::uint) override {
-    KJ_UNIMPLEMENTED("hosts have names here");
-  }
-  kj::Own<kj::Network> restrictPeers(kj::ArrayPtr<const kj::StringPtr>,
-                                     kj::ArrayPtr<const kj::StringPtr>) override {
-    KJ_UNIMPLEMENTED("all hosts are simulated");
+    const std::string text = address.cStr();
+    auto connect = [&network = network_, from = host_, text] {
+      auto paf = kj::newPromiseAndFulfiller<kj::Own<kj::AsyncIoStream>>();
+      network.dial(from, text, std::make_shared<decltype(paf.fulfiller)>(kj::mv(paf.fulfiller)));
+      return kj::mv(paf.promise);
+    };
+    auto listen = [&network = network_, from = host_, text] { return network.listen(from, text); };
+    return address_of({text, kj::mv(connect), kj::mv(listen)});
   }
 
  private:
   cluster::Network& network_;
   const Host host_;
 };
-
-}  // namespace
 
 kj::Own<kj::Network> Network::at(Host host) {
   return kj::heap<HostNetwork>(*this, host);

@@ -50,7 +50,7 @@ class Network {
 
  private:
   friend class End;
-  friend class Address;
+  friend class HostNetwork;
   friend class Receiver;
   using ConnectionPtr = std::shared_ptr<Connection>;
 

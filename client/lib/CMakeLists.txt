@@ -15,11 +15,11 @@ coord_library(coord SOURCES
   live_watch.cc
   locks.cc
   logins.cc
-  perform_auth.cc
-  perform_cluster.cc
-  perform_keys.cc
-  perform_locks.cc
-  perform_membership.cc
+  perform/auth.cc
+  perform/cluster.cc
+  perform/keys.cc
+  perform/locks.cc
+  perform/membership.cc
   pipeline.cc
   reads.cc
   sessions.cc

@@ -2,7 +2,7 @@
 #include "client/lib/engine.h"
 #include "client/lib/environment.h"
 #include "client/lib/handles.h"
-#include "client/lib/perform.h"
+#include "client/lib/perform/perform.h"
 #include "client/lib/typed_request.h"
 #include "coord/async.h"
 

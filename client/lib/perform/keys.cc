@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "client/lib/convert.h"
-#include "client/lib/perform.h"
+#include "client/lib/perform/perform.h"
 
 namespace coord::internal {
 

@@ -3,7 +3,7 @@
 
 #include "client/lib/convert.h"
 #include "client/lib/handles.h"
-#include "client/lib/perform.h"
+#include "client/lib/perform/perform.h"
 
 namespace coord::internal {
 namespace {

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "client/lib/convert.h"
-#include "client/lib/perform.h"
+#include "client/lib/perform/perform.h"
 
 namespace coord::internal {
 namespace {

@@ -30,6 +30,7 @@ constexpr Duration kAboutToFire = microseconds(500);
 Loop::Impl::Impl()
     : io_(std::make_unique<asio::io_context>(1)), now_(Loop::clock()), turn_began_(now_) {
   mailbox_ = std::make_unique<Mailbox>(*io_);
+  poller_.emplace(*io_);
   kernel_timer_.emplace(*io_);
   timer_ = kj::heap<kj::TimerImpl>(to_kj(now_));
   kj_loop_.emplace(*this);
@@ -42,6 +43,7 @@ Loop::Impl::~Impl() {
   mailbox_->drop();
   network = nullptr;
   kernel_timer_.reset();
+  poller_.reset();
   mailbox_.reset();
   io_.reset();
   wait_scope_.reset();
@@ -53,7 +55,7 @@ Loop::Impl::~Impl() {
 
 bool Loop::Impl::wait() {
   if (end_turn()) return take_wake();
-  await_streams();
+  poller_->arm();
   const Instant ended = Loop::clock();
   arm_timer(ended);
   stats_.longest_turn = std::max(stats_.longest_turn, nanoseconds(ended - turn_began_));
@@ -74,6 +76,7 @@ bool Loop::Impl::wait() {
   } else {
     ++polls_skipped_;
   }
+  serve_streams();
   begin_turn(clock);
   stats_.found += found ? 1 : 0;
   busy_poll.note_wait(now_ - ended);
@@ -81,6 +84,7 @@ bool Loop::Impl::wait() {
 }
 
 bool Loop::Impl::wait_for_work() {
+  if (!ready_.empty()) return true;
   Instant clock = Loop::clock();
   const Instant until = clock + busy_poll.window(clock);
   while (clock < until && busy_poll.window(clock) > Duration(0)) {
@@ -106,7 +110,7 @@ bool Loop::Impl::should_poll(Instant clock) {
   KJ_IF_MAYBE (next, timer_->nextEvent()) {
     if (from_kj(*next) <= clock) return true;
   }
-  return polls_skipped_ >= empty_polls_;
+  return !ready_.empty() || polls_skipped_ >= empty_polls_;
 }
 
 bool Loop::Impl::poll() {
@@ -114,9 +118,10 @@ bool Loop::Impl::poll() {
   int count = 0;
   for (int found = 1; found > 0 && count < kHandlersPerTurnMax; count += found) {
     // Handlers may have started reads or posted work.
-    await_streams();
+    poller_->arm();
     mailbox_->run(kHandlersPerTurnMax);
-    found = run_handlers();
+    found = run_handlers() + static_cast<int>(ready_.size());
+    serve_streams();
   }
   begin_turn(Loop::clock());
   return take_wake();
@@ -144,11 +149,14 @@ bool Loop::Impl::end_turn() {
   return kj_loop_->isRunnable();
 }
 
-void Loop::Impl::await_streams() {
-  for (Stream* stream : reading_) {
-    if (stream != nullptr) stream->await_readable();
+// A stream that has more to read goes on in the next turn.
+void Loop::Impl::serve_streams() {
+  poller_->collect();
+  const std::size_t count = ready_.size();
+  for (std::size_t i = 0; i < count; ++i) {
+    if (ready_[i] != nullptr) ready_[i]->transfer();
   }
-  reading_.clear();
+  ready_.erase(ready_.begin(), ready_.begin() + static_cast<std::ptrdiff_t>(count));
 }
 
 void Loop::Impl::begin_turn(Instant clock) {
@@ -183,7 +191,7 @@ void Loop::Impl::mark_lingering(Stream& stream) {
 }
 
 void Loop::Impl::forget(Stream& stream) {
-  for (auto* streams : {&reading_, &dirty_}) {
+  for (auto* streams : {&ready_, &dirty_}) {
     std::replace(streams->begin(), streams->end(), &stream, static_cast<Stream*>(nullptr));
   }
   std::erase(lingering_, &stream);

@@ -20,6 +20,7 @@
 #include "schema/rpc/mailbox.h"
 #include "schema/rpc/net/buffers.h"
 #include "schema/rpc/net/network.h"
+#include "schema/rpc/net/poller.h"
 #include "schema/rpc/sync.h"
 
 namespace coord::rpc {
@@ -45,8 +46,9 @@ class Loop::Impl final : public kj::EventPort {
   kj::TimerImpl& timer() { return *timer_; }
   Instant now() const { return now_; }
 
-  // `stream` is waiting to become readable.
-  void mark_reading(Stream& stream) { reading_.push_back(&stream); }
+  Poller& poller() { return *poller_; }
+  // `stream` can read or write at the start of the next turn.
+  void mark_ready(Stream& stream) { ready_.push_back(&stream); }
   // `stream` has something to send at the end of this turn.
   void mark_dirty(Stream& stream) { dirty_.push_back(&stream); }
   // `stream` has non-urgent output, which may be delayed by a few milliseconds.
@@ -69,7 +71,7 @@ class Loop::Impl final : public kj::EventPort {
  private:
   // Runs the hooks, then flushes streams. True if KJ is runnable again, so the turn continues.
   bool end_turn();
-  void await_streams();
+  void serve_streams();
   void arm_timer(Instant clock);
   // Waits until a handler has run or work was posted; true if there was no need to sleep.
   bool wait_for_work();
@@ -83,6 +85,7 @@ class Loop::Impl final : public kj::EventPort {
   mutable std::atomic<bool> woken_{false};
   std::unique_ptr<asio::io_context> io_;
   std::unique_ptr<Mailbox> mailbox_;
+  std::optional<Poller> poller_;
   // One kernel timer serves all of KJ's timers. It is moved earlier at once, but later only when it
   // is about to fire needlessly: re-arming wakes the loop, and most timeouts are cancelled long
   // before they are due.
@@ -97,8 +100,7 @@ class Loop::Impl final : public kj::EventPort {
   std::optional<kj::EventLoop> kj_loop_;
   std::optional<kj::WaitScope> wait_scope_;
 
-  // Registered with the kernel only after all output is sent, to keep that off the latency path.
-  std::vector<Stream*> reading_;
+  std::vector<Stream*> ready_;
   std::vector<Stream*> dirty_;
   std::vector<Stream*> lingering_;
   Instant lingering_due_{};   // deadline for all of lingering_

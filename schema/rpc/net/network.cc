@@ -77,9 +77,8 @@ class Connecting {
              const SocketAddress& address)
       : fulfiller_(fulfiller),
         loop_(loop),
-        family_(address.family()),
         self_(std::make_shared<Connecting*>(this)),
-        socket_(wrap(loop, open_socket(family_), family_)) {
+        socket_(wrap(loop, open_socket(address.family()), address.family())) {
     tune(socket_.native_handle());
     if (::connect(socket_.native_handle(), address.get(), address.length) == 0) {
       finish(0);
@@ -109,15 +108,12 @@ class Connecting {
   }
   void finish(int error) {
     if (error != 0) return fulfiller_.reject(not_connected(error));
-    // A fresh registration with Asio: see Stream::write_side_.
-    fulfiller_.rejectIfThrows([&] {
-      fulfiller_.fulfill(kj::heap<Stream>(loop_, wrap(loop_, socket_.release(), family_)));
-    });
+    fulfiller_.rejectIfThrows(
+        [&] { fulfiller_.fulfill(kj::heap<Stream>(loop_, kj::AutoCloseFd(socket_.release()))); });
   }
 
   kj::PromiseFulfiller<kj::Own<kj::AsyncIoStream>>& fulfiller_;
   Loop::Impl& loop_;
-  int family_;
   std::shared_ptr<Connecting*> self_;  // null once the attempt is over or dropped
   Socket socket_;
 };
@@ -212,7 +208,7 @@ kj::Own<kj::Network> make_network(Loop::Impl& loop, Resolver& resolver) {
 
 kj::Own<kj::AsyncIoStream> adopt_socket(Loop::Impl& loop, int fd, int family) {
   if (family == AF_INET || family == AF_INET6) tune(fd);
-  return kj::heap<Stream>(loop, wrap(loop, fd, family));
+  return kj::heap<Stream>(loop, kj::AutoCloseFd(fd));
 }
 
 kj::TwoWayPipe make_pipe(Loop& loop) {

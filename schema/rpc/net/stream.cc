@@ -1,9 +1,9 @@
 #include "schema/rpc/net/stream.h"
 
-#include <fcntl.h>
 #include <kj/debug.h>
 #include <kj/string.h>
 #include <poll.h>
+#include <sys/epoll.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -15,6 +15,7 @@
 #include <system_error>
 #include <utility>
 
+#include "schema/rpc/loop_impl.h"
 #include "schema/rpc/net/read_node.h"
 
 namespace coord::rpc {
@@ -63,6 +64,10 @@ constexpr std::size_t kLingeringBytesMax = 4 * limits::kKiB;
 // one system call.
 constexpr std::size_t kGatheredBytesMax = 64 * limits::kKiB;
 constexpr std::size_t kShortReadBytes = 32 * limits::kKiB;
+constexpr std::size_t kCopiedInputBytesMax = 8 * limits::kKiB;
+constexpr std::uint32_t kHungUp = EPOLLERR | EPOLLHUP;  // both directions closed, or reset
+// A short read clears only EPOLLIN: it stops before the end of the input, and before urgent data.
+constexpr std::uint32_t kReadable = EPOLLIN | EPOLLPRI | EPOLLRDHUP | kHungUp;
 }  // namespace
 
 ReadNode::~ReadNode() noexcept {
@@ -76,29 +81,49 @@ void ReadNode::taken() {
   stream_ = nullptr;
 }
 
-Stream::Stream(Loop::Impl& loop, Socket socket)
-    : loop_(loop),
-      socket_(std::move(socket)),
-      self_(std::make_shared<Stream*>(this)),
-      out_(loop.write_blocks) {}
+Stream::Stream(Loop::Impl& loop, kj::AutoCloseFd socket)
+    : loop_(loop), socket_(kj::mv(socket)), out_(loop.write_blocks) {
+  loop_.poller().add(fd(), *this);
+}
 
 Stream::~Stream() noexcept {
-  *self_ = nullptr;
   if (meter() != nullptr) meter_->close();
   if (tls_ != nullptr) shutdown_ = true;  // sends close_notify, unless output is cut short
   if ((shutdown_ || !out_.empty()) && write_error_ == nullptr && !waiting_writable_) flush();
-  if (reading_ || dirty_ || lingering_) loop_.forget(*this);
+  if (scheduled_ || dirty_ || lingering_) loop_.forget(*this);
   if (reader_ != nullptr) {
     if (!reader_->ready()) reader_->fail(KJ_EXCEPTION(DISCONNECTED, "the stream was destroyed"));
     reader_->detach();
   }
   if (in_ != nullptr) drop_buffer();
-  asio::error_code ignored;
-  socket_.close(ignored);
+  loop_.poller().remove(fd());
 }
 
-int Stream::fd() const {
-  return const_cast<Socket&>(socket_).native_handle();
+void Stream::on_events(std::uint32_t events) {
+  events_ |= events;
+  if ((events & kHungUp) != 0) {
+    events_ |= EPOLLOUT;  // a write reports the error
+    KJ_IF_MAYBE (disconnect, disconnect_) (*disconnect)->fulfill();
+  }
+  schedule_transfer();
+}
+
+// Without a pending read, the data stays in the kernel.
+bool Stream::can_read() const {
+  return (events_ & kReadable) != 0 && reader_ != nullptr && !reader_->ready();
+}
+
+void Stream::schedule_transfer() {
+  const bool has_work = can_read() || (waiting_writable_ && (events_ & EPOLLOUT) != 0);
+  if (has_work && !std::exchange(scheduled_, true)) loop_.mark_ready(*this);
+}
+
+void Stream::transfer() {
+  scheduled_ = false;
+  if ((events_ & EPOLLOUT) != 0 && std::exchange(waiting_writable_, false)) flush();
+  if (!can_read()) return;
+  if (tls_ != nullptr && tls_->established()) return receive_encrypted(*reader_);
+  receive_into(*reader_);
 }
 
 // ---------------------------------------------------------------------------------------------
@@ -136,7 +161,7 @@ void Stream::continue_reader(ReadNode& reader) {
   if (take_buffered(reader)) return reader.finish(false);
   if (end_of_file_) return reader.finish(true);
   KJ_IF_MAYBE (error, read_error_) return reader.fail(kj::cp(*error));
-  wait_readable();
+  schedule_transfer();
 }
 
 // Returns true if the read is satisfied.
@@ -170,7 +195,8 @@ void Stream::consume(std::size_t bytes) {
 }
 
 void Stream::drop_buffer() {
-  loop_.read_blocks.give_back(std::move(in_));
+  if (in_end_ > kCopiedInputBytesMax) loop_.read_blocks.give_back(std::move(in_));
+  in_ = nullptr;
   in_begin_ = in_end_ = 0;
   update_meter();
 }
@@ -187,41 +213,29 @@ void Stream::put_back(const std::byte* data, std::size_t bytes) {
   returned_.insert(returned_.begin(), data, data + bytes);
 }
 
-void Stream::wait_readable() {
-  if (waiting_readable_) return;
-  waiting_readable_ = true;
-  reading_ = true;
-  loop_.mark_reading(*this);
-}
-
-void Stream::await_readable() {
-  reading_ = false;
-  socket_.async_wait(Socket::wait_read, [self = self_](const asio::error_code&) {
-    if (*self == nullptr) return;
-    (*self)->waiting_readable_ = false;
-    (*self)->receive();
-  });
-}
-
-void Stream::receive() {
-  // No read is pending: leave the data in the kernel until one is.
-  if (reader_ == nullptr || reader_->ready()) return;
-  if (tls_ != nullptr && tls_->established()) return receive_encrypted(*reader_);
-  receive_into(*reader_);
+// As readv(), but EINTR is retried.
+ssize_t Stream::receive(std::span<iovec> pieces) {
+  ssize_t got;
+  do {
+    got = pieces.size() == 1 ? ::recv(fd(), pieces[0].iov_base, pieces[0].iov_len, 0)
+                             : ::readv(fd(), pieces.data(), static_cast<int>(pieces.size()));
+  } while (got < 0 && errno == EINTR);
+  std::size_t room = 0;
+  for (const iovec& piece : pieces) room += piece.iov_len;
+  if (got < 0 && errno == EAGAIN) events_ &= ~kReadable;
+  if (std::cmp_less(got, room)) events_ &= ~EPOLLIN;
+  return got;
 }
 
 void Stream::receive_into(ReadNode& reader) {
   BlockPool::Block block = loop_.read_blocks.take();
   std::array<iovec, 2> pieces;
-  int count = 0;
+  std::size_t count = 0;
   const std::size_t direct = reader.into_buffer() ? reader.free_bytes() : 0;
   if (direct > 0) pieces[count++] = {reader.free_space(), direct};
   pieces[count++] = {block.get(), read_ahead_bytes()};
 
-  ssize_t got;
-  do {
-    got = ::readv(fd(), pieces.data(), count);
-  } while (got < 0 && errno == EINTR);
+  const ssize_t got = receive(std::span(pieces).first(count));
   const int error = errno;
 
   const std::size_t bytes = got > 0 ? static_cast<std::size_t>(got) : 0;
@@ -229,13 +243,13 @@ void Stream::receive_into(ReadNode& reader) {
   keep(std::move(block), bytes - std::min(bytes, direct));
   if (got > 0) {
     if (reader.satisfied() || !reader.into_buffer()) return reader.finish(false);
-    return wait_readable();
+    return schedule_transfer();
   }
   if (got == 0) {
     end_of_file_ = true;
     return reader.finish(true);
   }
-  if (error == EAGAIN || error == EWOULDBLOCK) return wait_readable();
+  if (error == EAGAIN || error == EWOULDBLOCK) return schedule_transfer();
   read_error_ = system_error("read", error);
   reader.fail(system_error("read", error));
 }
@@ -253,7 +267,13 @@ void Stream::keep(BlockPool::Block block, std::size_t bytes) {
     returned_.insert(returned_.end(), block.get(), block.get() + bytes);
     return loop_.read_blocks.give_back(std::move(block));
   }
-  in_ = std::move(block);
+  if (bytes > kCopiedInputBytesMax) {
+    in_ = std::move(block);
+  } else {
+    in_ = std::make_unique_for_overwrite<std::byte[]>(bytes);
+    std::memcpy(in_.get(), block.get(), bytes);
+    loop_.read_blocks.give_back(std::move(block));
+  }
   in_begin_ = 0;
   in_end_ = bytes;
   update_meter();
@@ -366,7 +386,8 @@ void Stream::flush() {
   if (unsent_bytes() == 0) {
     finish_shutdown();
   } else if (write_error_ == nullptr) {
-    wait_writable();
+    waiting_writable_ = true;
+    schedule_transfer();
   }
 }
 
@@ -378,7 +399,10 @@ void Stream::send_queue(WriteQueue& queue) {
     for (const iovec& piece : pieces) offered += piece.iov_len;
     const std::size_t sent = send(pieces);
     queue.consume(sent);
-    if (sent < offered) return;
+    if (sent < offered) {
+      events_ &= ~EPOLLOUT;
+      return;
+    }
   }
 }
 
@@ -397,31 +421,6 @@ std::size_t Stream::send(std::span<iovec> pieces) {
   }
   sent_bytes_ += static_cast<std::size_t>(sent);
   return static_cast<std::size_t>(sent);
-}
-
-void Stream::wait_writable() {
-  if (waiting_writable_) return;
-  waiting_writable_ = true;
-  if (!write_side_.has_value()) open_write_side();
-  Socket& socket = write_side_.has_value() ? *write_side_ : socket_;
-  socket.async_wait(Socket::wait_write, [self = self_](const asio::error_code&) {
-    if (*self == nullptr) return;
-    (*self)->waiting_writable_ = false;
-    (*self)->flush();
-    if (!(*self)->waiting_writable_) (*self)->write_side_.reset();
-  });
-}
-
-// If this fails (no descriptors left), wait_writable() uses socket_ instead.
-void Stream::open_write_side() {
-  const int copy = ::fcntl(fd(), F_DUPFD_CLOEXEC, 0);
-  if (copy < 0) return;
-  asio::error_code error;
-  write_side_.emplace(loop_.io());
-  write_side_->assign(asio::generic::stream_protocol(0, 0), copy, error);
-  if (!error) return;
-  ::close(copy);
-  write_side_.reset();
 }
 
 void Stream::fail_write(const kj::Exception& why) {
@@ -473,25 +472,14 @@ bool Stream::has_peer_closed() const {
   return ::poll(&poll, 1, 0) > 0;
 }
 
-// Asio's wait_error also fires for urgent data.
-bool Stream::hung_up() const {
-  pollfd poll{fd(), 0, 0};
-  return ::poll(&poll, 1, 0) > 0 && (poll.revents & (POLLERR | POLLHUP)) != 0;
-}
-
 kj::Promise<void> Stream::whenWriteDisconnected() {
-  if (write_error_ != nullptr) return kj::READY_NOW;
+  if (write_error_ != nullptr || (events_ & kHungUp) != 0) return kj::READY_NOW;
   KJ_IF_MAYBE (disconnected, disconnected_) return disconnected->addBranch();
   auto paf = kj::newPromiseAndFulfiller<void>();
   disconnect_ = kj::mv(paf.fulfiller);
   auto forked = paf.promise.fork();
   auto branch = forked.addBranch();
   disconnected_ = kj::mv(forked);
-  // Both directions closed, or reset.
-  socket_.async_wait(Socket::wait_error, [self = self_](const asio::error_code&) {
-    if (*self == nullptr || !(*self)->hung_up()) return;
-    KJ_IF_MAYBE (disconnect, (*self)->disconnect_) (*disconnect)->fulfill();
-  });
   return branch;
 }
 

@@ -1,25 +1,25 @@
 // One connected socket as a kj::AsyncIoStream; network.h has the contract. Owned by the caller of
 // connect() or accept(); must not outlive its Loop. Loop thread only.
 //
-// Asio only reports readiness. The system calls are made here, on a non-blocking socket, so a
-// pending Asio operation never holds a buffer that might be freed. Reading is demand-driven: the
-// socket is not read while buffered data suffices, which applies backpressure to the peer.
+// The loop only reports readiness (poller.h). The system calls are made here, so no pending
+// operation holds a buffer that might be freed. Reading is demand-driven: the socket is not read
+// while buffered data suffices, which applies backpressure to the peer.
 #pragma once
 
 #include <kj/async-io.h>
 #include <kj/exception.h>
+#include <kj/io.h>
 #include <sys/uio.h>
 
-#include <asio/generic/stream_protocol.hpp>
+#include <cstdint>
 #include <map>
 #include <memory>
-#include <optional>
 #include <span>
 #include <vector>
 
-#include "schema/rpc/loop_impl.h"
 #include "schema/rpc/net/buffers.h"
 #include "schema/rpc/net/meter.h"
+#include "schema/rpc/net/network.h"
 #include "schema/rpc/tls/tls_session.h"
 
 namespace coord::rpc {
@@ -29,10 +29,8 @@ struct ReadTarget;
 
 class Stream final : public kj::AsyncIoStream {
  public:
-  using Socket = asio::generic::stream_protocol::socket;
-
   // The socket is connected and non-blocking.
-  Stream(Loop::Impl& loop, Socket socket);
+  Stream(Loop::Impl& loop, kj::AutoCloseFd socket);
   ~Stream() noexcept;
   Stream(const Stream&) = delete;
 
@@ -92,8 +90,10 @@ class Stream final : public kj::AsyncIoStream {
   std::size_t unsent_bytes() const { return out_.size() + (tls_ ? tls_->output().size() : 0); }
   std::uint64_t sent_bytes() const { return sent_bytes_; }
 
-  // Called by the loop before it waits.
-  void await_readable();
+  // Called by the poller, with epoll's flags.
+  void on_events(std::uint32_t events);
+  // Called by the loop at the start of a turn: makes the system calls that had to wait.
+  void transfer();
   // Called by the loop at the end of a turn.
   void flush_turn();
   // Called by the loop when non-urgent output has waited long enough.
@@ -102,7 +102,7 @@ class Stream final : public kj::AsyncIoStream {
  private:
   friend class ReadNode;
 
-  int fd() const;
+  int fd() const { return socket_.get(); }
   kj::Maybe<kj::Exception> cannot_write() const;
   std::size_t send_at_once(kj::ArrayPtr<const kj::ArrayPtr<const kj::byte>> pieces);
   void need_flush();
@@ -112,7 +112,6 @@ class Stream final : public kj::AsyncIoStream {
   void fail_write(const kj::Exception& why);
   void release_writers();
   void finish_shutdown();
-  bool hung_up() const;
   void update_meter(std::size_t just_sent = 0);
 
   template <class T>
@@ -120,10 +119,9 @@ class Stream final : public kj::AsyncIoStream {
   void start_reader(ReadNode& reader);
   void continue_reader(ReadNode& reader);
   bool take_buffered(ReadNode& reader);
-  void wait_readable();
-  void wait_writable();
-  void open_write_side();
-  void receive();
+  bool can_read() const;
+  void schedule_transfer();
+  ssize_t receive(std::span<iovec> pieces);
   void receive_into(ReadNode& reader);
   std::size_t read_ahead_bytes();
   void keep(BlockPool::Block block, std::size_t bytes);
@@ -135,15 +133,17 @@ class Stream final : public kj::AsyncIoStream {
   void send_encrypted();
 
   Loop::Impl& loop_;
-  Socket socket_;
-  // Asio's handlers hold and check this: null once the stream is destroyed.
-  std::shared_ptr<Stream*> self_;
+  kj::AutoCloseFd socket_;
+  // The events since the last short read or write: epoll reports each only once.
+  std::uint32_t events_ = 0;
+  bool scheduled_ = false;  // the loop will call transfer()
   // Null without TLS. It lies between the socket and the buffers below, which hold plain text.
   std::unique_ptr<TlsSession> tls_;
   kj::Own<Meter> meter_;
 
   // Read side. Bytes [in_begin_, in_end_) of in_ are received but not consumed; in_ is held only
-  // while there are any.
+  // while there are any. Little input is copied out of the pool's block, so that all streams read
+  // into the same one.
   BlockPool::Block in_;
   std::size_t in_begin_ = 0;
   std::size_t in_end_ = 0;
@@ -151,9 +151,7 @@ class Stream final : public kj::AsyncIoStream {
   // is short. They are read first.
   std::vector<std::byte> returned_;
   std::size_t returned_begin_ = 0;
-  ReadNode* reader_ = nullptr;     // the pending read, until its result is taken
-  bool waiting_readable_ = false;  // registered with Asio, or will be at the end of the turn
-  bool reading_ = false;           // the loop will call await_readable()
+  ReadNode* reader_ = nullptr;  // the pending read, until its result is taken
   bool end_of_file_ = false;
   kj::Maybe<kj::Exception> read_error_;
 
@@ -163,10 +161,7 @@ class Stream final : public kj::AsyncIoStream {
   bool dirty_ = false;             // the loop will call flush_turn()
   bool lingering_ = false;         // the loop will call flush_overdue()
   bool waiting_writable_ = false;  // the kernel's buffer is full
-  // A duplicate descriptor, used while waiting for writability. Once Asio has waited for that on a
-  // descriptor, every later wait for reading on it wakes spuriously because it is writable.
-  std::optional<Socket> write_side_;
-  bool shutdown_ = false;  // no further writes are allowed
+  bool shutdown_ = false;          // no further writes are allowed
   kj::Maybe<kj::Exception> write_error_;
   // Waiters for the queue to shrink, keyed by their threshold in bytes.
   std::multimap<std::size_t, kj::Own<kj::PromiseFulfiller<void>>> writers_;

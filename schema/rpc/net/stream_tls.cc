@@ -1,12 +1,12 @@
 // The parts of Stream that run only with TLS. Plain text waits in the usual queue until the end of
 // the turn, so a turn's messages share records as well as one system call.
 #include <kj/debug.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <cerrno>
 #include <utility>
 
+#include "schema/rpc/loop_impl.h"
 #include "schema/rpc/net/read_node.h"
 #include "schema/rpc/net/stream.h"
 
@@ -31,20 +31,17 @@ bool Stream::continue_handshake() {
   // yet, so its plain text is smaller than the block.
   if (in_ != nullptr) {
     const auto cipher = buffered();
-    BlockPool::Block block = std::move(in_);
+    const BlockPool::Block held = std::move(in_);
     in_begin_ = in_end_ = 0;
     decrypt(cipher);
-    loop_.read_blocks.give_back(std::move(block));
   }
   return true;
 }
 
 void Stream::receive_encrypted(ReadNode& reader) {
   BlockPool::Block cipher = loop_.read_blocks.take();
-  ssize_t got;
-  do {
-    got = ::read(fd(), cipher.get(), std::min(kCipherBytesMax, read_ahead_bytes()));
-  } while (got < 0 && errno == EINTR);
+  iovec room{cipher.get(), std::min(kCipherBytesMax, read_ahead_bytes())};
+  const ssize_t got = receive({&room, 1});
   if (got > 0) {
     decrypt({cipher.get(), static_cast<std::size_t>(got)});
   } else if (got == 0) {

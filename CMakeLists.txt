@@ -16,7 +16,8 @@ set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
 
 option(COORD_WERROR "Treat warnings as errors" OFF)
 option(COORD_TESTS "Build the tests" ON)
-option(COORD_UNITY "Compile twelve sources at a time: a full build takes less than half as long" ON)
+option(COORD_UNITY "Compile many sources at a time: a full build takes less than half as long" ON)
+set(COORD_UNITY_SOURCES 24 CACHE STRING "How many. A divisor of 24 rebuilds sooner, and no names collide")
 set(COORD_SANITIZE "" CACHE STRING "Sanitizers, as in -fsanitize=")
 
 if(NOT CMAKE_BUILD_TYPE)
@@ -24,7 +25,8 @@ if(NOT CMAKE_BUILD_TYPE)
 endif()
 # Our own CHECK is always on. The libraries' assert() is off in this build only: it triples the
 # comparisons of a tree lookup and makes each of them read the record.
-set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-O2 -g1 -DNDEBUG")
+# Packages are stripped, so line tables are made only on request: -DCMAKE_CXX_FLAGS=-g1.
+set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-O2 -DNDEBUG")
 set(CMAKE_CXX_FLAGS_DEBUG "-O0 -g1")
 set(CMAKE_CXX_FLAGS_DEV "-Og")
 
@@ -42,7 +44,7 @@ add_compile_options(-Wall -Wextra -Wpedantic)
 add_compile_options($<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
 if(COORD_UNITY)
   set(CMAKE_UNITY_BUILD ON)
-  set(CMAKE_UNITY_BUILD_BATCH_SIZE 12)
+  set(CMAKE_UNITY_BUILD_BATCH_SIZE ${COORD_UNITY_SOURCES})
   # g++ treats an anonymous namespace in an included source file as if it were in a header.
   add_compile_options($<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
 endif()

@@ -32,16 +32,24 @@ function(coord_uses_tasks target scope)
   endif()
 endfunction()
 
-# coord_library(NAME SOURCES a.cc ... DEPS lib ...): the static library of one subfolder.
+# coord_library(NAME SOURCES a.cc ... [COLD b.cc ...] DEPS lib ...): the static library of one subfolder.
 # Dependencies are public: what a library may use is decided by the lint test, not hidden here.
+# COLD: sources that no frequent request runs; see coord_optimize_little.
 function(coord_library name)
-  cmake_parse_arguments(arg "" "" "SOURCES;DEPS" ${ARGN})
+  cmake_parse_arguments(arg "" "" "SOURCES;COLD;DEPS" ${ARGN})
   if(arg_SOURCES)
     add_library(${name} STATIC ${arg_SOURCES})
     target_link_libraries(${name} PUBLIC ${arg_DEPS})
   else()
     add_library(${name} INTERFACE)
     target_link_libraries(${name} INTERFACE ${arg_DEPS})
+  endif()
+  if(arg_COLD)
+    add_library(${name}_cold OBJECT ${arg_COLD})
+    target_link_libraries(${name}_cold PRIVATE ${arg_DEPS})
+    target_compile_definitions(${name}_cold PRIVATE $<TARGET_PROPERTY:${name},COMPILE_DEFINITIONS>)
+    coord_optimize_little(${name}_cold)
+    target_sources(${name} PRIVATE $<TARGET_OBJECTS:${name}_cold>)
   endif()
 endfunction()
 
@@ -63,7 +71,7 @@ endfunction()
 # coord_optimize_little(TARGET...): for code that mostly waits. It compiles in about half the time.
 function(coord_optimize_little)
   if(CMAKE_BUILD_TYPE STREQUAL RelWithDebInfo)
-    set_property(TARGET ${ARGN} APPEND PROPERTY COMPILE_OPTIONS -Og -g0)
+    set_property(TARGET ${ARGN} APPEND PROPERTY COMPILE_OPTIONS -Og)
   endif()
 endfunction()
 

@@ -4,28 +4,18 @@ coord_library(
     activity/calls.cc
     activity/client_activity.cc
     activity/report.cc
-    auth_calls.cc
-    auth_commit.cc
     codec.cc
     context.cc
     drain.cc
-    first_admin.cc
     forward.cc
-    leadership_transfer.cc
     lease_calls.cc
     listing.cc
     lock_calls.cc
     login.cc
-    maintenance_calls.cc
-    membership_calls.cc
     peer_calls.cc
     reads.cc
-    reconfigure.cc
     selected_read.cc
     services.cc
-    setting_calls.cc
-    status_calls.cc
-    target_configuration.cc
     tree/hub.cc
     tree/reads.cc
     tree/sweeper.cc
@@ -34,4 +24,15 @@ coord_library(
     watch_permits.cc
     write_costs.cc
     writes.cc
+  COLD
+    auth_calls.cc
+    auth_commit.cc
+    first_admin.cc
+    leadership_transfer.cc
+    maintenance_calls.cc
+    membership_calls.cc
+    reconfigure.cc
+    setting_calls.cc
+    status_calls.cc
+    target_configuration.cc
   DEPS service_auth service_state service_watch service_replica raft_node schema schema_rpc)

@@ -2,8 +2,8 @@ find_package(CLI11 REQUIRED)
 
 coord_library(service_server
   SOURCES disk/checkpoints.cc disk/disk_policy.cc disk/disk_space.cc disk/state_snapshots.cc
-          disk/ballast.cc disk/full_follower.cc disk/scrubber.cc disk/storage.cc
-          client_port.cc logging.cc member.cc member_tls.cc monitoring.cc resource_limits.cc
+          disk/scrubber.cc disk/storage.cc client_port.cc member.cc
+  COLD    disk/ballast.cc disk/full_follower.cc logging.cc member_tls.cc monitoring.cc resource_limits.cc
           etcd_metrics.cc event_recorder.cc first_admin.cc server.cc tls_trial.cc
           tls_on_demand.cc zookeeper_monitoring.cc
           config/addresses.cc config/cluster_file.cc config/config.cc config/initial_cluster.cc
@@ -20,5 +20,12 @@ coord_library(service_server
 target_compile_definitions(service_server PRIVATE COORD_VERSION="${PROJECT_VERSION}")
 
 add_executable(coordd main.cc)
+coord_optimize_little(coordd)
+# The linker keeps the first copy of an inline function, so the optimized code comes first.
+foreach(library raft_core raft_node raft_storage raft_transport schema_rpc service_api service_auth service_etcd
+                service_frontend service_http service_replica service_state service_store service_watch
+                service_zookeeper)
+  target_sources(coordd PRIVATE $<TARGET_OBJECTS:${library}>)
+endforeach()
 coord_fast_malloc(coordd)
 target_link_libraries(coordd PRIVATE service_server)

@@ -11,6 +11,7 @@ set(common_headers
   <algorithm> <array> <atomic> <charconv> <chrono> <condition_variable> <coroutine> <deque> <filesystem>
   <fstream> <functional> <future> <list> <map> <memory> <mutex> <optional> <random> <set> <span> <sstream>
   <string> <thread> <unordered_map> <variant> <vector> <fmt/format.h> <fmt/ranges.h>
+  <raft/base/format_once.h>
   <kj/async-io.h> <kj/debug.h> <kj/timer.h> <capnp/message.h> <capnp/rpc-twoparty.h> <capnp/serialize.h>
   <schema/coord.capnp.h> <schema/log.capnp.h> <schema/peer.capnp.h> <schema/tree.capnp.h>)
 if(NOT COORD_COROUTINES_TAKE_THROWING_DESTRUCTORS)

@@ -6,20 +6,13 @@ coord_library(coord SOURCES
   convert.cc
   core.cc
   directory.cc
-  directory_cluster_check.cc
-  directory_discovery.cc
   directory_logins.cc
-  directory_redial.cc
   engine.cc
   handles.cc
   live_watch.cc
   locks.cc
-  logins.cc
-  perform/auth.cc
-  perform/cluster.cc
   perform/keys.cc
   perform/locks.cc
-  perform/membership.cc
   pipeline.cc
   reads.cc
   sessions.cc
@@ -28,6 +21,14 @@ coord_library(coord SOURCES
   watches.cc
   write_codec.cc
   writes.cc
+  COLD
+  directory_cluster_check.cc
+  directory_discovery.cc
+  directory_redial.cc
+  logins.cc
+  perform/auth.cc
+  perform/cluster.cc
+  perform/membership.cc
   DEPS schema schema_rpc raft_base Threads::Threads)
 add_library(coord::coord ALIAS coord)
 target_include_directories(coord PUBLIC $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/client/include>)
@@ -38,7 +39,7 @@ target_compile_definitions(coord PUBLIC ${COORD_ASIO_DEFINITIONS})
 include(CMakePackageConfigHelpers)
 include(GNUInstallDirs)
 
-add_library(coord_installed STATIC $<TARGET_OBJECTS:coord> $<TARGET_OBJECTS:schema>
+add_library(coord_installed STATIC $<TARGET_OBJECTS:coord> $<TARGET_OBJECTS:coord_cold> $<TARGET_OBJECTS:schema>
                                    $<TARGET_OBJECTS:schema_rpc> $<TARGET_OBJECTS:raft_base>)
 set_target_properties(coord_installed PROPERTIES
   OUTPUT_NAME coord EXPORT_NAME coord LINKER_LANGUAGE CXX

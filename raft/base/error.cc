@@ -6,6 +6,12 @@
 
 #include "raft/base/check.h"
 
+#include "raft/base/format_once.h"
+
+#ifdef COORD_FORMATTER
+COORD_FORMATTER;
+#endif
+
 namespace coord {
 
 std::string_view to_string(ErrorCode code) {

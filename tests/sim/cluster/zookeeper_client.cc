@@ -18,7 +18,7 @@ namespace zk = service::zookeeper;
 
 constexpr std::int32_t kSessionTimeoutMs = 4000;
 constexpr kj::Duration kHandshakeTimeout = kSessionTimeoutMs / 3 * kj::MILLISECONDS;
-constexpr kj::Duration kSilenceMax = kSessionTimeoutMs * 2 / 3 * kj::MILLISECONDS;
+constexpr kj::Duration kReplyTimeout = kSessionTimeoutMs * 2 / 3 * kj::MILLISECONDS;
 // How long a session must last after an answered request was sent: the silence after which clients
 // give up, less what a leader's fast clock takes from the timeout.
 constexpr Duration kSessionAssured = milliseconds(kSessionTimeoutMs * 58 / 100);
@@ -75,7 +75,7 @@ class ZooKeeperSession {
   }
 
   // Keeps the belief in an abandoned session for as long as it is justified.
-  kj::Promise<void> linger() { return host_.timer().afterDelay(kSilenceMax); }
+  kj::Promise<void> linger() { return host_.timer().afterDelay(kReplyTimeout); }
 
  private:
   // --- The connection ---
@@ -92,7 +92,7 @@ class ZooKeeperSession {
       // Leaves with requests in flight, which then race with the next connection's.
       if (rng_.chance(1, 40)) co_return;
       while (!calls_.empty()) {
-        auto receiving = host_.timer().timeoutAfter(kSilenceMax, receive().promise());
+        auto receiving = host_.timer().timeoutAfter(kReplyTimeout, receive().promise());
         const std::string packet = co_await kj::mv(receiving);
         on_packet(packet);
       }

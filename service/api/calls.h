@@ -27,14 +27,16 @@ rpc::Task<Status> await_level(Context& api, std::uint16_t level, std::string_vie
 
 // --- writes.cc, reads.cc -------------------------------------------------------------------------
 
-using WriteCall = capnp::CallContext<schema::Kv::WriteParams, schema::Kv::WriteResults>;
-using ReadCall = capnp::CallContext<schema::Kv::ReadParams, schema::Kv::ReadResults>;
+using WriteCall = CallRef<schema::Kv::WriteParams, schema::Kv::WriteResults>;
+using ReadCall = CallRef<schema::Kv::ReadParams, schema::Kv::ReadResults>;
 using HistoryCall = capnp::CallContext<schema::Kv::HistoryParams, schema::Kv::HistoryResults>;
 using RevisionAtCall =
     capnp::CallContext<schema::Kv::RevisionAtParams, schema::Kv::RevisionAtResults>;
 
 rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, CallerPtr caller);
-rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr caller);
+// `items` as in DirectRead.
+rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr caller,
+                           DirectRead::Items* items);
 rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call, CallerPtr caller);
 rpc::Task<void> serve_revision_at(Context& api, Flow&, RevisionAtCall call, CallerPtr caller);
 

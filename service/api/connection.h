@@ -16,8 +16,14 @@
 
 namespace coord::service {
 
-struct ApiConnection {
+struct ApiConnection final : DirectCalls {
   explicit ApiConnection(Context& context) : api(context) {}
+  ~ApiConnection() noexcept override {}
+
+  // In services.cc.
+  kj::Promise<void> send(DirectRead& call) override;
+  kj::Promise<void> send(DirectWrite& call) override;
+  kj::Promise<void> send(DirectTreeRead& call) override;
 
   Context& api;
   ClientPeer peer = {};

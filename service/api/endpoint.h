@@ -13,6 +13,7 @@
 
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
+#include "service/api/direct_calls.h"
 #include "service/api/profile.h"
 #include "service/api/tree/feed.h"
 #include "service/auth/secrets.h"
@@ -46,6 +47,8 @@ struct ClientPeer {
   std::shared_ptr<ClientLink> link = {};  // null: it is not listed
   // From Endpoint::open_tree. Only such a connection may read and write the tree.
   std::shared_ptr<TreeFeed> tree = {};
+  // If it is set, Endpoint::connect stores the connection's direct calls there.
+  std::shared_ptr<DirectCalls>* direct = nullptr;
 
   // For a connection that can carry several: the protocol of its current request.
   void set_protocol(std::string_view literal) const {

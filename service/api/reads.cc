@@ -148,6 +148,17 @@ class ReadBatch {
   std::size_t bytes() const { return bytes_; }
   bool full() const { return bytes_ >= bytes_max_; }
 
+  // Removes the items from the results.
+  DirectRead::Items take_items() {
+    DirectRead::Items items(results_.size());
+    for (std::size_t i = 0; i < items.size(); ++i) {
+      if (!results_[i].ok()) continue;
+      bytes_ -= bytes_of(*results_[i]);
+      items[i].swap(results_[i]->items);
+    }
+    return items;
+  }
+
  private:
   bool done() const { return results_.size() == reads_.size() && !unfinished_; }
 
@@ -329,7 +340,8 @@ std::size_t answer_history(const Context& api, HistoryCall& call) {
 
 }  // namespace
 
-rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr caller) {
+rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr caller,
+                           DirectRead::Items* items) {
   const auto params = call.getParams();
   const auto reads = params.getReads();
   if (Status status = api.validator.check_call_size(reads.size(), 0); !status.ok()) {
@@ -364,6 +376,7 @@ rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr ca
   if (status.ok()) status = api.gate.record(*caller, kReadMethod, authenticated);
   count_reads(api, caller, reads, status.ok() ? &*reading : nullptr);
   if (!status.ok()) co_return refuse(api, call, status.error());
+  if (items != nullptr) *items = reading->take_items();
   answer(api, call, *caller, *reading, got);
 }
 

@@ -68,28 +68,67 @@ kj::Promise<void> serve_admitted(ApiConnection& connection, AnyCall& call, const
   return serving.attach(kj::mv(timer)).attach(CallerPtr(caller));
 }
 
+// The barriers of several writes overlap, but the writes continue in the order of their arrival.
+rpc::Task<void> write_in_order(ApiConnection& connection, WriteCall call, CallerPtr caller,
+                               CallRule rule) {
+  Context& api = connection.api;
+  auto turn = connection.admission.lock();
+  auto admitting =
+      api.gate.admit_after_barrier(caller, rule, api.deadline(call.getParams().getDeadlineMs()));
+  const Status status = co_await std::move(admitting);
+  rpc::FifoMutex::Guard guard = co_await kj::mv(turn);
+  if (!status.ok()) {
+    api.activity->count_refused(caller, rule.operations);
+    co_return refuse(api, call, status.error());
+  }
+  auto writing = serve_write(api, connection.flow, call, caller);
+  guard.reset();
+  co_await std::move(writing);
+}
+
+kj::Promise<void> admit_write(ApiConnection& connection, WriteCall call) {
+  Context& api = connection.api;
+  const CallerPtr& caller = connection.caller;
+  // The log cannot check a login that has no token against a change of its password.
+  const CallRule rule =
+      user_rule("Kv.write", counted_writes(connection, call),
+                caller->password_hash.empty() ? RuleBarrier::kNone : RuleBarrier::kAlways);
+  const std::optional<Status> admitted = api.gate.admit(*caller, rule);
+  if (admitted && !admitted->ok()) {
+    TypedCall refused(call, &serve_write);
+    return turn_away(api, refused, caller, rule, admitted->error());
+  }
+  auto writing = admitted && !connection.admission.locked()
+                     ? serve_write(api, connection.flow, call, caller)
+                     : write_in_order(connection, call, caller, rule);
+  return track_call(api, rule, std::move(writing).promise());
+}
+
+kj::Promise<void> admit_read(ApiConnection& connection, ReadCall call, DirectRead::Items* items) {
+  const auto rule = user_rule("Kv.read", count_of([&] { return call.getParams().getReads(); }));
+  TypedCall typed(call, [items](Context& api, Flow& flow, ReadCall admitted, const CallerPtr& who) {
+    return serve_read(api, flow, admitted, who, items);
+  });
+  return pass_gate(connection, typed, rule, {.counted = false});
+}
+
+kj::Promise<void> admit_tree_read(ApiConnection& connection, TreeReadCall call) {
+  const auto rule = user_rule("Tree.read", count_of([&] { return call.getParams().getReads(); }));
+  TypedCall typed(call,
+                  [&connection](Context&, Flow&, TreeReadCall admitted, const CallerPtr& who) {
+                    return serve_tree_read(connection, admitted, who);
+                  });
+  return pass_gate(connection, typed, rule, {.counted = false});
+}
+
 class KvService final : public Service<schema::Kv> {
  public:
   using Service::Service;
   kj::Promise<void> write(WriteContext call) override {
-    const CallerPtr& caller = connection_->caller;
-    // The log cannot check a login that has no token against a change of its password.
-    const CallRule rule =
-        user_rule("Kv.write", counted_writes(*connection_, call),
-                  caller->password_hash.empty() ? RuleBarrier::kNone : RuleBarrier::kAlways);
-    const std::optional<Status> admitted = api().gate.admit(*caller, rule);
-    if (admitted && !admitted->ok()) {
-      TypedCall refused(call, &serve_write);
-      return turn_away(api(), refused, caller, rule, admitted->error());
-    }
-    auto writing = admitted && !connection_->admission.locked()
-                       ? serve_write(api(), connection_->flow, call, caller)
-                       : write_in_order(call, caller, rule);
-    return track_call(api(), rule, std::move(writing).promise());
+    return admit_write(*connection_, WriteCall(call));
   }
   kj::Promise<void> read(ReadContext call) override {
-    const auto rule = user_rule("Kv.read", count_of([&] { return call.getParams().getReads(); }));
-    return pass(call, rule, serve_read, {.counted = false});
+    return admit_read(*connection_, ReadCall(call), nullptr);
   }
   kj::Promise<void> history(HistoryContext call) override {
     return pass(call, user_rule("Kv.history"), serve_history,
@@ -103,34 +142,13 @@ class KvService final : public Service<schema::Kv> {
     return pass(call, user_rule("Kv.revisionAt"), serve_revision_at,
                 {.timed_as = Operation::kHistory, .for_peers = false});
   }
-
- private:
-  // The barriers of several writes overlap, but the writes continue in the order of their arrival.
-  rpc::Task<void> write_in_order(WriteContext call, CallerPtr caller, CallRule rule) {
-    auto turn = connection_->admission.lock();
-    auto admitting = api().gate.admit_after_barrier(
-        caller, rule, api().deadline(call.getParams().getDeadlineMs()));
-    const Status status = co_await std::move(admitting);
-    rpc::FifoMutex::Guard guard = co_await kj::mv(turn);
-    if (!status.ok()) {
-      api().activity->count_refused(caller, rule.operations);
-      co_return refuse(api(), call, status.error());
-    }
-    auto writing = serve_write(api(), connection_->flow, call, caller);
-    guard.reset();
-    co_await std::move(writing);
-  }
 };
 
 class TreeService final : public Service<schema::Tree> {
  public:
   using Service::Service;
   kj::Promise<void> read(ReadContext call) override {
-    const auto rule = user_rule("Tree.read", count_of([&] { return call.getParams().getReads(); }));
-    const auto serve = [this](Context&, Flow&, ReadContext admitted, const CallerPtr& who) {
-      return serve_tree_read(*connection_, admitted, who);
-    };
-    return pass(call, rule, serve, {.counted = false});
+    return admit_tree_read(*connection_, TreeReadCall(call));
   }
 };
 
@@ -205,12 +223,25 @@ kj::Promise<void> pass_gate(ApiConnection& connection, AnyCall& call, const Call
   return track_call(api, rule, admitting.then(std::move(resume)));
 }
 
+kj::Promise<void> ApiConnection::send(DirectRead& call) {
+  return admit_read(*this, ReadCall(call), call.items);
+}
+
+kj::Promise<void> ApiConnection::send(DirectWrite& call) {
+  return admit_write(*this, WriteCall(call));
+}
+
+kj::Promise<void> ApiConnection::send(DirectTreeRead& call) {
+  return admit_tree_read(*this, TreeReadCall(call));
+}
+
 kj::Own<schema::Kv::Server> kv_service(std::shared_ptr<ApiConnection> connection) {
   return kj::heap<KvService>(std::move(connection));
 }
 
 schema::Coord::Client Context::client_capability(ClientPeer peer) {
   auto connection = std::make_shared<ApiConnection>(*this);
+  if (auto* direct = std::exchange(peer.direct, nullptr)) *direct = connection;
   connection->flow.backlog = std::move(peer.backlog);
   connection->flow.room = std::move(peer.room);
   connection->peer = std::move(peer);

@@ -30,13 +30,15 @@ Status set_token(std::string_view token, schema::Credentials::Builder out) {
 // --- Login ---------------------------------------------------------------------------------------
 
 Login::Login(Context& context, const LoginPolicy& policy, schema::Coord::LoginResults::Reader reply,
-             std::string_view own_token, const service::ClientPeer& peer)
+             std::string_view own_token, const service::ClientPeer& peer,
+             std::shared_ptr<service::DirectCalls> direct)
     : context_(context),
       own_token_(own_token),
       renews_by_use_(has_own_token() || policy.renews_client_tokens),
       has_user_(reply.getLogin().getUser().size() > 0),
       needs_user_(is_anonymous(reply.getLogin())),
       services_(capnp::clone(reply.getServices())),
+      direct_(reply.getServices().hasKv() ? std::move(direct) : nullptr),
       batcher_(context, reply, peer.address) {
   schedule_renewal(reply.getLogin());
 }
@@ -152,9 +154,11 @@ Logins::Kept* Logins::look_up(std::string_view credentials) {
   return found == logins_.end() ? nullptr : &found->second;
 }
 
-Logins::LoginRequest Logins::login_request(std::string_view client_name, bool with_certificate) {
+Logins::LoginRequest Logins::login_request(std::string_view client_name, bool with_certificate,
+                                           std::shared_ptr<service::DirectCalls>* direct) {
   if (policy_.concurrent || !connection_) {
     service::ClientPeer peer = peer_;
+    peer.direct = &direct_;
     if (policy_.concurrent && !with_certificate) {
       peer.certificate_name.clear();
       peer.member_certificate = false;
@@ -162,7 +166,11 @@ Logins::LoginRequest Logins::login_request(std::string_view client_name, bool wi
     connection_ = context_.endpoint.connect(std::move(peer));
   }
   auto request = connection_->loginRequest(capnp::MessageSize{64, 0});
-  if (policy_.concurrent) connection_.reset();
+  if (direct != nullptr) *direct = direct_;
+  if (policy_.concurrent) {
+    connection_.reset();
+    direct_.reset();
+  }
   const std::string name(client_name.empty() ? policy_.client_name : client_name);
   request.initClient().setName(to_text(name));
   request.getClient().setAdministrative(administrative_);
@@ -184,7 +192,8 @@ rpc::Task<Result<LoginPtr>> Logins::attempt(service::Secret credentials, std::st
 
 rpc::Task<Result<LoginPtr>> Logins::send_login(std::string_view credentials,
                                                std::string_view client_name) {
-  auto request = login_request(client_name, credentials != kNoCredentials);
+  std::shared_ptr<service::DirectCalls> direct;
+  auto request = login_request(client_name, credentials != kNoCredentials, &direct);
   service::Secret own_token;
   Status readable;
   if (const Kept* kept = look_up(credentials);
@@ -210,7 +219,8 @@ rpc::Task<Result<LoginPtr>> Logins::send_login(std::string_view credentials,
 
   const std::string_view created = view(reply.getLogin().getToken());
   auto login = std::make_shared<Login>(context_, policy_, reply,
-                                       created.empty() ? own_token.view() : created, peer_);
+                                       created.empty() ? own_token.view() : created, peer_,
+                                       std::move(direct));
   if (policy_.concurrent) {
     // An anonymous client logs in for each request, so that its connection is admitted and counted
     // as soon as access control is disabled.

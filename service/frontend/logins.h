@@ -7,6 +7,7 @@
 
 #include <capnp/capability.h>
 #include <kj/async.h>
+#include <kj/debug.h>
 
 #include <cstddef>
 #include <cstdint>
@@ -47,10 +48,17 @@ class Login final : public std::enable_shared_from_this<Login> {
  public:
   // `own_token`: the one that a login with a password created, which the client does not know.
   Login(Context& context, const LoginPolicy& policy, schema::Coord::LoginResults::Reader reply,
-        std::string_view own_token, const service::ClientPeer& peer);
+        std::string_view own_token, const service::ClientPeer& peer,
+        std::shared_ptr<service::DirectCalls> direct);
   ~Login() noexcept;
 
   schema::Services::Reader services() const { return *services_; }
+  // As DirectCalls::send. The login must outlive the promise.
+  template <class Call>
+  kj::Promise<void> send(Call& call) {
+    if (direct_ == nullptr) return KJ_EXCEPTION(FAILED, "this login is only for administration");
+    return direct_->send(call);
+  }
   Batcher& batcher() { return batcher_; }
   // Both as of the login. The second: access control is on, so the services refuse this client.
   bool has_user() const { return has_user_; }
@@ -81,7 +89,8 @@ class Login final : public std::enable_shared_from_this<Login> {
   std::optional<Instant> renew_at_;  // none: there is no token to renew, or it has ended
   std::optional<Instant> stale_at_;  // from then on, new requests log in again
   milliseconds renewal_retry_{0};
-  kj::Own<schema::Services::Reader> services_;  // a copy: the reply's message has 8 KiB
+  kj::Own<schema::Services::Reader> services_;          // a copy: the reply's message has 8 KiB
+  const std::shared_ptr<service::DirectCalls> direct_;  // null if the services have no Kv
   Batcher batcher_;
 };
 using LoginPtr = std::shared_ptr<Login>;
@@ -141,7 +150,8 @@ class Logins {
   using Table = std::unordered_map<Key, Value, ByCredentials, ByCredentials>;
 
   Kept* look_up(std::string_view credentials);
-  LoginRequest login_request(std::string_view client_name, bool with_certificate);
+  LoginRequest login_request(std::string_view client_name, bool with_certificate,
+                             std::shared_ptr<service::DirectCalls>* direct = nullptr);
   rpc::Task<Result<LoginPtr>> attempt(service::Secret credentials, std::string client_name);
   rpc::Task<Result<LoginPtr>> send_login(std::string_view credentials,
                                          std::string_view client_name);
@@ -151,6 +161,7 @@ class Logins {
   const LoginPolicy& policy_;
   service::ClientPeer peer_;
   std::optional<schema::Coord::Client> connection_;  // unless logins are concurrent
+  std::shared_ptr<service::DirectCalls> direct_;     // of that connection
   // If they are: their shared place in the connection quotas, from the first login of a user.
   std::shared_ptr<void> slot_;
   std::uint64_t uses_ = 0;

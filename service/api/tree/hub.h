@@ -139,7 +139,7 @@ class TreeHub final {
 bool acl_admits(const Context& api, const Caller& caller, std::string_view acl,
                 std::uint32_t permissions);
 
-using TreeReadCall = capnp::CallContext<schema::Tree::ReadParams, schema::Tree::ReadResults>;
+using TreeReadCall = CallRef<schema::Tree::ReadParams, schema::Tree::ReadResults>;
 
 // In tree/reads.cc. The connection must be a client of the tree.
 rpc::Task<void> serve_tree_read(ApiConnection& connection, TreeReadCall call, CallerPtr caller);

@@ -1,10 +1,12 @@
 #include "service/frontend/batcher.h"
 
+#include <kj/debug.h>
+#include <kj/list.h>
+
 #include <algorithm>
 #include <cstdint>
 #include <type_traits>
 #include <utility>
-#include <vector>
 
 #include "schema/codec.h"
 #include "schema/limits.h"
@@ -34,11 +36,24 @@ template <class Operation, class OperationResult>
 class Batcher::Batch final {
  public:
   using Fill = std::function<void(typename Operation::Builder)>;
+  using Reply = Answer<OperationResult>;
 
-  Batch(Batcher& batcher, Freshness freshness)
-      : batcher_(batcher),
-        freshness_(freshness),
-        end_of_turn_(kj::evalLast([this] { send(); }).eagerlyEvaluate(nullptr)) {}
+  // Lives in the promise of an operation.
+  struct Entry {
+    Entry(kj::PromiseFulfiller<Reply>& fulfiller, std::shared_ptr<Batch> joined, Fill given)
+        : answer(fulfiller), batch(std::move(joined)), fill(std::move(given)) {
+      batch->entries_.add(*this);
+    }
+    ~Entry() { batch->entries_.remove(*this); }
+
+    kj::ListLink<Entry> link;
+    kj::PromiseFulfiller<Reply>& answer;
+    const std::shared_ptr<Batch> batch;
+    const Fill fill;
+    unsigned index = 0;  // in the call, once that is sent
+  };
+
+  Batch(Batcher& batcher, Freshness freshness) : batcher_(batcher), freshness_(freshness) {}
   ~Batch() noexcept {}
 
   bool has_room(Weight weight, std::optional<Instant> deadline) const {
@@ -46,101 +61,101 @@ class Batcher::Batch final {
     const std::size_t result_bytes = (weight_.values_returned + weight.values_returned) *
                                      (allowed.key_bytes_max + allowed.value_bytes_max);
     // Without a deadline the services' default applies, which may be earlier or later.
-    return !sent_ && !weight_.has_range && !weight.has_range &&
-           deadline.has_value() == deadline_.has_value() &&
-           entries_.size() < batcher_.operations_max(kBatchOperationsMax) &&
+    return !call_ && !weight_.has_range && !weight.has_range &&
+           deadline.has_value() == deadline_.has_value() && entries_.size() < operations_max_ &&
            weight_.request_bytes + weight.request_bytes <= kBatchBytesMax &&
            result_bytes <= kBatchResultBytesMax;
   }
 
-  kj::Promise<Answer<OperationResult>> add(Weight weight, std::optional<Instant> deadline,
-                                           Fill fill) {
+  void count(Weight weight, std::optional<Instant> deadline) {
     weight_.request_bytes += weight.request_bytes;
     weight_.values_returned += weight.values_returned;
     weight_.has_range = weight.has_range;
     deadline_ = std::max(deadline_, deadline);
-    auto pair = kj::newPromiseAndFulfiller<Answer<OperationResult>>();
-    entries_.push_back({std::move(fill), kj::mv(pair.fulfiller)});
-    return kj::mv(pair.promise);
+  }
+
+  void send_at_end_of_turn() {
+    operations_max_ = batcher_.operations_max(kBatchOperationsMax);
+    end_of_turn_ = kj::evalLast([this] { send(); }).eagerlyEvaluate(nullptr);
   }
 
   void send() {
-    if (std::exchange(sent_, true)) return;
-    std::erase_if(entries_, [](Entry& entry) { return !entry.answer->isWaiting(); });
-    call_ =
+    if (call_) return;
+    call_.emplace(weight_.request_bytes);
+    sending_ =
         kj::evalNow([this] {
-          return make_request().send().then([this](auto reply) { this->answer(kj::mv(reply)); });
-        }).eagerlyEvaluate([this](kj::Exception&& exception) { fail(call_broken(exception)); });
+          return begin_call();
+        }).then([this] {
+            answer();
+          }).eagerlyEvaluate([this](kj::Exception&& exception) { fail(call_broken(exception)); });
   }
 
  private:
-  struct Entry {
-    Fill fill;
-    kj::Own<kj::PromiseFulfiller<Answer<OperationResult>>> answer;
-  };
+  static constexpr bool kWrites = std::is_same_v<Operation, schema::Write>;
 
-  auto make_request() {
-    const capnp::MessageSize size{weight_.request_bytes / sizeof(capnp::word) + 16, 0};
-    const unsigned count = list_size(entries_.size());
-    if constexpr (std::is_same_v<Operation, schema::Write>) {
-      auto request = batcher_.kv_.writeRequest(size);
-      fill(request.initWrites(count));
-      request.setDeadlineMs(batcher_.context_.deadline_ms(deadline_));
-      return request;
+  kj::Promise<void> begin_call() {
+    KJ_REQUIRE(batcher_.calls_ != nullptr, "this login is only for administration");
+    auto params = call_->params();
+    if constexpr (kWrites) {
+      fill(params.initWrites(list_size(entries_.size())));
     } else {
-      auto request = batcher_.kv_.readRequest(size);
-      fill(request.initReads(count));
-      convert(freshness_, request.initConsistency());
-      request.setDeadlineMs(batcher_.context_.deadline_ms(deadline_));
-      return request;
+      fill(params.initReads(list_size(entries_.size())));
+      convert(freshness_, params.initConsistency());
     }
+    params.setDeadlineMs(batcher_.context_.deadline_ms(deadline_));
+    return batcher_.calls_->send(*call_);
   }
 
   void fill(typename capnp::List<Operation>::Builder operations) {
-    for (unsigned i = 0; i < operations.size(); ++i) entries_[i].fill(operations[i]);
+    unsigned next = 0;
+    for (Entry& entry : entries_) {
+      entry.index = next++;
+      entry.fill(operations[entry.index]);
+    }
   }
 
-  template <class Reply>
-  void answer(Reply received) {
-    if (received.hasFailure()) return fail(decode(received.getFailure()));
-    const auto reply = std::make_shared<Reply>(kj::mv(received));
-    const auto header = reply->getHeader();
+  void answer() {
+    const auto reply = call_->results();
+    if (reply.hasFailure()) return fail(decode(reply.getFailure()));
+    const auto header = reply.getHeader();
     if (header.getMemberId() != batcher_.member_id_) {
       std::uint64_t& unapplied = batcher_.context_.unapplied_revision;
       unapplied = std::max(unapplied, header.getRevision());
     }
-    const auto results = reply->getResults();
-    for (unsigned i = 0; i < entries_.size(); ++i) {
-      const auto result = results[i];
+    const auto results = reply.getResults();
+    for (Entry& entry : entries_) {
+      const auto result = results[entry.index];
       if (result.isFailure()) {
-        entries_[i].answer->fulfill({.error = decode(result.getFailure())});
+        entry.answer.fulfill({.error = decode(result.getFailure())});
       } else {
-        entries_[i].answer->fulfill({.header = header,
-                                     .member_id = batcher_.member_id_,
-                                     .result = result,
-                                     .message = reply});
+        entry.answer.fulfill({.header = header,
+                              .member_id = batcher_.member_id_,
+                              .result = result,
+                              .message = entry.batch});
       }
     }
   }
 
   void fail(const Error& error) {
-    for (Entry& entry : entries_) entry.answer->fulfill({.error = error});
+    for (Entry& entry : entries_) entry.answer.fulfill({.error = error});
   }
 
   Batcher& batcher_;
   const Freshness freshness_;
-  std::vector<Entry> entries_;
+  kj::List<Entry, &Entry::link> entries_;
+  std::size_t operations_max_ = 1;
   Weight weight_;
   std::optional<Instant> deadline_;
-  bool sent_ = false;
-  kj::Promise<void> end_of_turn_;
-  kj::Promise<void> call_ = nullptr;
+  // Set when the batch is sent.
+  std::optional<std::conditional_t<kWrites, service::DirectWrite, service::DirectRead>> call_;
+  kj::Promise<void> end_of_turn_ = nullptr;
+  kj::Promise<void> sending_ = nullptr;
 };
 
-Batcher::Batcher(Context& context, schema::Coord::LoginResults::Reader login,
-                 std::string_view address)
+Batcher::Batcher(Context& context, service::DirectCalls* calls,
+                 schema::Coord::LoginResults::Reader login, std::string_view address)
     : context_(context),
-      kv_(login.getServices().getKv()),
+      calls_(calls),
       member_id_(login.getHeader().getMemberId()),
       user_(view(login.getLogin().getUser())),
       address_(address) {}
@@ -164,22 +179,28 @@ std::size_t Batcher::operations_max(std::size_t most) const {
 }
 
 template <class SomeBatch>
-std::shared_ptr<SomeBatch> Batcher::batch_for(std::weak_ptr<SomeBatch>& newest, Freshness freshness,
-                                              Weight weight, std::optional<Instant> deadline) {
+kj::Promise<typename SomeBatch::Reply> Batcher::add(std::weak_ptr<SomeBatch>& newest,
+                                                    Freshness freshness, Weight weight,
+                                                    std::optional<Instant> deadline,
+                                                    typename SomeBatch::Fill fill) {
   std::shared_ptr<SomeBatch> batch = newest.lock();
-  if (batch && batch->has_room(weight, deadline)) return batch;
-  if (batch) batch->send();  // keeps the order of arrival
-  batch = std::make_shared<SomeBatch>(*this, freshness);
-  newest = batch;
-  return batch;
+  const bool alone = batch == nullptr;
+  if (alone || !batch->has_room(weight, deadline)) {
+    if (!alone) batch->send();  // keeps the order of arrival
+    newest = batch = std::make_shared<SomeBatch>(*this, freshness);
+    if (!alone) batch->send_at_end_of_turn();
+  }
+  batch->count(weight, deadline);
+  auto answer = kj::newAdaptedPromise<typename SomeBatch::Reply, typename SomeBatch::Entry>(
+      batch, std::move(fill));
+  if (alone) batch->send();
+  return answer;
 }
 
 kj::Promise<Answer<schema::WriteResult>> Batcher::write(Weight weight,
                                                         std::optional<Instant> deadline,
                                                         FillWrite fill) {
-  auto batch = batch_for(writes_, Freshness::kLinearizable, weight, deadline);
-  auto answer = batch->add(weight, deadline, std::move(fill));
-  return answer.attach(std::move(batch));
+  return add(writes_, Freshness::kLinearizable, weight, deadline, std::move(fill));
 }
 
 kj::Promise<Answer<schema::ReadResult>> Batcher::read(Freshness freshness,
@@ -187,9 +208,7 @@ kj::Promise<Answer<schema::ReadResult>> Batcher::read(Freshness freshness,
                                                       FillRead fill) {
   const Weight weight{.request_bytes = 128};  // only sizes the message: reads have no byte limit
   auto& newest = freshness == Freshness::kSerializable ? serializable_reads_ : linearizable_reads_;
-  auto batch = batch_for(newest, freshness, weight, deadline);
-  auto answer = batch->add(weight, deadline, std::move(fill));
-  return answer.attach(std::move(batch));
+  return add(newest, freshness, weight, deadline, std::move(fill));
 }
 
 void convert(Batcher::Freshness freshness, schema::Consistency::Builder out) {

@@ -1,7 +1,8 @@
 // Joins the writes of one login that arrive in one turn of the loop into one Kv.write call, and its
 // reads of single keys into one Kv.read call. Loop thread.
 //
-// A batch is sent when the loop has nothing else to do, or when the next operation does not fit, so
+// An operation is sent at once if the last of its kind has ended. Otherwise it joins a batch,
+// which is sent when the loop has nothing else to do, or when the next operation does not fit, so
 // nothing waits for a timer. Nothing joins a batch that has been sent: a read's barrier begins
 // after the read arrived. Each operation keeps its own outcome. A batch has the latest deadline of
 // its operations, and is cancelled when all of them are.
@@ -40,13 +41,14 @@ struct Weight {
 
 class Batcher final {
  public:
-  // An operation's `fill` runs before its promise resolves, and never after the promise is dropped.
+  // An operation's `fill` may run at once. It never runs after the promise is dropped.
   using FillWrite = std::function<void(schema::Write::Builder)>;
   using FillRead = std::function<void(schema::Read::Builder)>;
   enum class Freshness { kLinearizable, kSerializable };
 
-  // `address` is the client's HOST:PORT.
-  Batcher(Context& context, schema::Coord::LoginResults::Reader login, std::string_view address);
+  // `address` is the client's HOST:PORT. Without `calls`, every operation fails.
+  Batcher(Context& context, service::DirectCalls* calls, schema::Coord::LoginResults::Reader login,
+          std::string_view address);
   ~Batcher() noexcept {}
 
   std::uint64_t member_id() const { return member_id_; }
@@ -67,15 +69,16 @@ class Batcher final {
   using ReadBatch = Batch<schema::Read, schema::ReadResult>;
 
   template <class SomeBatch>
-  std::shared_ptr<SomeBatch> batch_for(std::weak_ptr<SomeBatch>& newest, Freshness freshness,
-                                       Weight weight, std::optional<Instant> deadline);
+  kj::Promise<typename SomeBatch::Reply> add(std::weak_ptr<SomeBatch>& newest, Freshness freshness,
+                                             Weight weight, std::optional<Instant> deadline,
+                                             typename SomeBatch::Fill fill);
 
   Context& context_;
-  schema::Kv::Client kv_;
+  service::DirectCalls* const calls_;
   const std::uint64_t member_id_;
   const std::string user_;
   const std::string address_;
-  // The newest batch of each kind. The promises of its operations own it.
+  // The newest batch of each kind. The promises and answers of its operations own it.
   std::weak_ptr<WriteBatch> writes_;
   std::weak_ptr<ReadBatch> linearizable_reads_;
   std::weak_ptr<ReadBatch> serializable_reads_;

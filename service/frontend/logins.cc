@@ -39,7 +39,7 @@ Login::Login(Context& context, const LoginPolicy& policy, schema::Coord::LoginRe
       needs_user_(is_anonymous(reply.getLogin())),
       services_(capnp::clone(reply.getServices())),
       direct_(reply.getServices().hasKv() ? std::move(direct) : nullptr),
-      batcher_(context, reply, peer.address) {
+      batcher_(context, direct_.get(), reply, peer.address) {
   schedule_renewal(reply.getLogin());
 }
 

@@ -19,7 +19,7 @@ class EtcdBatcher : public testing::Test {
   KvClient kv{cluster, cluster.follower()};
 };
 
-TEST_F(EtcdBatcher, Writes_ShareOneCallAndKeepTheirOutcomes) {
+TEST_F(EtcdBatcher, LaterWrites_ShareOneCallAndKeepTheirOutcomes) {
   const auto first = kv.start_put("a", "1");
   const auto refused = kv.start("Put", parse<pb::PutRequest>("key: 'b' lease: 7"));
   const auto last = kv.start("DeleteRange", parse<pb::DeleteRequest>("key: 'a' prev_kv: true"));
@@ -31,16 +31,18 @@ TEST_F(EtcdBatcher, Writes_ShareOneCallAndKeepTheirOutcomes) {
   EXPECT_EQ(deleted.header().member_id(), cluster.follower().id().value());
   ASSERT_EQ(deleted.prev_kvs_size(), 1);
   EXPECT_EQ(deleted.prev_kvs(0).value(), "1");
-  EXPECT_EQ(kv.seen.writes, Sizes{3});
+  EXPECT_EQ(kv.seen.writes, (Sizes{1, 2}));
 }
 
-TEST_F(EtcdBatcher, LoneWrite_IsSentBeforeTimePasses) {
+TEST_F(EtcdBatcher, LoneWrite_IsSentAtOnce_AndTheNextBeforeTimePasses) {
   const auto call = kv.start_put("a", "1");
+  const auto next = kv.start_put("b", "2");
   cluster.scope().poll();
-  EXPECT_EQ(kv.seen.writes, Sizes{1});
+  EXPECT_EQ(kv.seen.writes, (Sizes{1, 1}));
 }
 
 TEST_F(EtcdBatcher, SmallWrites_Succeed_WhenNeighboursAreLarge) {
+  const auto lone = kv.start_put("0", "0");
   Calls good;
   good.push_back(kv.start_put("a", "1"));
   const auto too_large = kv.start_put("b", std::string(2 * limits::kMiB, 'x'));
@@ -67,6 +69,7 @@ TEST_F(EtcdBatcher, Writes_AllGetTheirResults_WhenPreviousValuesAreLarge) {
 }
 
 TEST_F(EtcdBatcher, Write_IsNotDisturbed_WhenNeighboursAreCancelled) {
+  const auto lone = kv.start_put("0", "0");
   auto before_sending = kv.start_put("a", "1");
   auto after_sending = kv.start_put("b", "2");
   const auto kept = kv.start_put("c", "3");
@@ -74,11 +77,12 @@ TEST_F(EtcdBatcher, Write_IsNotDisturbed_WhenNeighboursAreCancelled) {
   cluster.scope().poll();
   after_sending = nullptr;
 
-  EXPECT_EQ(kv.response_of<pb::PutResponse>(kept).header().revision(), 3);
+  EXPECT_EQ(kv.response_of<pb::PutResponse>(kept).header().revision(), 4);
   EXPECT_EQ(keys_of(kv.range("key: 'a' range_end: 'z'")), "b c");
 }
 
 TEST_F(EtcdBatcher, Write_Succeeds_WhenNeighboursHaveShortDeadlines) {
+  const auto lone = kv.start_put("0", "0");
   const auto hasty = kv.start_put("a", "1", milliseconds(1));
   const auto patient = kv.start_put("b", "2", seconds(10));
   const auto hasty_too = kv.start_put("c", "3", milliseconds(1));
@@ -92,6 +96,7 @@ TEST_F(EtcdBatcher, Write_Succeeds_WhenNeighboursHaveShortDeadlines) {
 }
 
 TEST_F(EtcdBatcher, Writes_TimeOut_WhenTheirOutcomeIsUnknown) {
+  const auto lone = kv.start_put("0", "0");
   const auto first = kv.start_put("a", "1");
   const auto second = kv.start_put("b", "2");
   leader.lags = true;
@@ -101,14 +106,13 @@ TEST_F(EtcdBatcher, Writes_TimeOut_WhenTheirOutcomeIsUnknown) {
 
 TEST_F(EtcdBatcher, Reads_ShareACallOnlyWithTheSameTurnAndConsistency) {
   Calls calls;
-  calls.push_back(kv.start_range("key: 'a'"));
-  calls.push_back(kv.start_range("key: 'a'"));
+  for (int i = 0; i < 3; ++i) calls.push_back(kv.start_range("key: 'a'"));
   cluster.scope().poll();
   calls.push_back(kv.start_range("key: 'a'"));
   calls.push_back(kv.start_range("key: 'a' serializable: true"));
 
   for (const auto& call : calls) EXPECT_TRUE(call->finish().ok());
-  EXPECT_EQ(kv.seen.reads, (Sizes{2, 1, 1}));
+  EXPECT_EQ(kv.seen.reads, (Sizes{1, 2, 1, 1}));
 }
 
 TEST_F(EtcdBatcher, SerializableRead_SeesOwnWrite_UnlessTheMemberStaysBehind) {

@@ -6,60 +6,33 @@ namespace coord::service::etcd {
 
 namespace {
 
-class RecordingKv final : public rpc::CancellableServer<schema::Kv> {
+class RecordingCalls final : public DirectCalls {
  public:
-  RecordingKv(KvClient& client, schema::Kv::Client real) : client_(client), real_(kj::mv(real)) {}
+  RecordingCalls(KvClient& client, std::shared_ptr<DirectCalls> real)
+      : client_(client), real_(std::move(real)) {}
 
-  kj::Promise<void> write(WriteContext call) override {
-    const auto params = call.getParams();
-    client_.seen.writes.push_back(params.getWrites().size());
-    auto request = real_.writeRequest();
-    request.setWrites(params.getWrites());
-    request.setDeadlineMs(params.getDeadlineMs());
-    return request.send().then([call](auto reply) mutable { call.setResults(reply); });
+  kj::Promise<void> send(DirectWrite& call) override {
+    client_.seen.writes.push_back(call.params().getWrites().size());
+    return real_->send(call);
   }
-
-  kj::Promise<void> read(ReadContext call) override {
-    const auto params = call.getParams();
-    client_.seen.reads.push_back(params.getReads().size());
-    for (const auto one : params.getReads()) client_.seen.counts += one.getCountOnly();
-    return client_.before_read().then([this, call, params] {
-      auto request = real_.readRequest();
-      request.setReads(params.getReads());
-      request.setConsistency(params.getConsistency());
-      request.setDeadlineMs(params.getDeadlineMs());
-      return request.send().then([call = call](auto reply) mutable { call.setResults(reply); });
-    });
+  kj::Promise<void> send(DirectRead& call) override {
+    const auto reads = call.params().asReader().getReads();
+    client_.seen.reads.push_back(reads.size());
+    for (const auto one : reads) client_.seen.counts += one.getCountOnly();
+    return client_.before_read().then([this, &call] { return real_->send(call); });
   }
+  kj::Promise<void> send(DirectTreeRead& call) override { return real_->send(call); }
 
  private:
   KvClient& client_;
-  schema::Kv::Client real_;
-};
-
-class RecordingLogin final : public schema::Coord::Server {
- public:
-  RecordingLogin(KvClient& client, schema::Coord::Client real)
-      : client_(client), real_(kj::mv(real)) {}
-
-  kj::Promise<void> login(LoginContext call) override {
-    auto request = real_.loginRequest();
-    request.setClient(call.getParams().getClient());
-    return request.send().then([this, call](auto reply) mutable {
-      call.setResults(reply);
-      call.getResults().getServices().setKv(
-          kj::heap<RecordingKv>(client_, reply.getServices().getKv()));
-    });
-  }
-
- private:
-  KvClient& client_;
-  schema::Coord::Client real_;
+  const std::shared_ptr<DirectCalls> real_;
 };
 
 Endpoint recording(KvClient& client, Endpoint real) {
-  real.connect = [&client, connect = real.connect](ClientPeer peer) -> schema::Coord::Client {
-    return kj::heap<RecordingLogin>(client, connect(std::move(peer)));
+  real.connect = [&client, connect = real.connect](const ClientPeer& peer) {
+    auto bootstrap = connect(peer);
+    *peer.direct = std::make_shared<RecordingCalls>(client, *peer.direct);
+    return bootstrap;
   };
   return real;
 }

@@ -64,6 +64,8 @@ class Node::Impl {
     wants_output_ = true;
   }
 
+  ReadId read_batch() const { return barriers_.open_batch(); }
+
   Result<LogId> change_configuration(Configuration target) {
     wants_output_ = true;
     return result_of(core_.change_configuration(time(), std::move(target)));
@@ -419,6 +421,9 @@ void Node::read_barrier(std::function<void(Status)> done) {
 }
 void Node::read_index(std::function<void(Result<Index>)> done) {
   impl_->read_barrier(std::move(done));
+}
+ReadId Node::read_batch() const {
+  return impl_->read_batch();
 }
 
 CoreStatus Node::status() const {

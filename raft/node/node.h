@@ -136,6 +136,9 @@ class Node {
   void read_barrier(std::function<void(Status)> done);
   // The same, but also passes the read index to `done`.
   void read_index(std::function<void(Result<Index>)> done);
+  // Identifies the reads whose round has not been requested yet. While it stays the same, the
+  // answer to an earlier read_index() also holds for a read that arrives now.
+  ReadId read_batch() const;
 
   CoreStatus status() const;
   const NodeCounts& counts() const;

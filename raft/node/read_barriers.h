@@ -21,6 +21,8 @@ class ReadBarriers {
   // Assigns one ID to all reads added since the last call; nullopt if there are none. The leader's
   // confirmation round must start after the reads arrived, so no earlier than this call.
   std::optional<ReadId> close_batch();
+  // The ID that close_batch() will assign next.
+  ReadId open_batch() const { return last_id_.next(); }
   // Records the core's answer for one batch of reads.
   void answer(const ReadAnswer& answer);
   // The reads that can complete at `applied`, with their results. The caller runs the callbacks,

@@ -58,7 +58,8 @@ using DirectTreeRead = DirectCall<schema::Tree::ReadParams, schema::Tree::ReadRe
 
 // The calls of one connection, made as its current user. A call begins before send() returns, so it
 // overtakes the calls that were just sent through a capability. Dropping the promise cancels it.
-// The call and this object must outlive the promise, which rejects where the method's would.
+// The call, this object and the member's service must outlive the promise, which rejects where the
+// method's would.
 class DirectCalls {
  public:
   virtual ~DirectCalls() = default;
@@ -75,7 +76,6 @@ class CallRef final {
   explicit CallRef(capnp::CallContext<Params, Results> call) : remote_(call) {}
   explicit CallRef(DirectCall<Params, Results>& call) : direct_(&call) { call.response_.reset(); }
 
-  // NOLINTBEGIN(readability-identifier-naming)
   typename Params::Reader getParams() {
     return remote_ ? remote_->getParams() : direct_->params_.asReader();
   }
@@ -88,7 +88,6 @@ class CallRef final {
     }
     return direct_->results_;
   }
-  // NOLINTEND(readability-identifier-naming)
 
  private:
   std::optional<capnp::CallContext<Params, Results>> remote_;

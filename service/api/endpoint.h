@@ -1,5 +1,6 @@
 // All that a front end sees of the service. It translates its protocol into calls of the Cap'n
 // Proto services, in-process, so every protocol passes the same gate, validator and scheduler.
+// Reads and writes are plain calls (direct_calls.h).
 //
 // Loop thread.
 #pragma once

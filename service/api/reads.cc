@@ -101,7 +101,8 @@ std::size_t bytes_of(const RangeResult& range) {
 
 // Appends the slice `next` to the earlier slices of a read. Its count is already cumulative,
 // because the cursor carries it.
-void join(RangeResult& whole, RangeResult next) {
+void join(RangeResult& whole, RangeResult&& next) {
+  if (whole.items.empty()) whole.items.swap(next.items);
   whole.items.insert(whole.items.end(), std::make_move_iterator(next.items.begin()),
                      std::make_move_iterator(next.items.end()));
   whole.count = next.count;
@@ -272,7 +273,7 @@ void answer(Context& api, ReadCall& call, const Caller& caller, const ReadBatch&
   const auto& results = reading.results();
   const auto reads = call.getParams().getReads();
   auto out = call.getResults(
-      capnp::MessageSize{reading.bytes() / sizeof(capnp::word) + results.size() * 12 + 64, 0});
+      capnp::MessageSize{reading.bytes() / sizeof(capnp::word) + results.size() * 12 + 24, 0});
   api.fill(out.initHeader());
   encode_got(got, out.initGot());
   auto list = out.initResults(static_cast<unsigned>(results.size()));
@@ -307,6 +308,30 @@ Scheduler::Slice read_slice(Context& api, const Caller& caller,
   if (reading->full()) slice.done = false;
   if (!slice.done) reading.reset();
   return slice;
+}
+
+// What follows the barrier. Its frame is large, so it is a coroutine of its own: the waiting reads
+// do not hold one each, and those that finish at once reuse the same memory.
+rpc::Task<void> read_and_answer(Context& api, Flow& flow, ReadCall& call, const CallerPtr& caller,
+                                DirectRead::Items* items, const Got& got, Instant deadline,
+                                RequestTimer& timer) {
+  const auto reads = call.getParams().getReads();
+  std::optional<ReadBatch> reading;
+  Status authenticated;
+  timer.enter(Stage::kQueued);
+  auto slice = [&](Lane lane) {
+    timer.enter(Stage::kServing);
+    authenticated = api.gate.authenticate(*caller);
+    if (!authenticated.ok()) return Scheduler::Slice{.records = 1};
+    return read_slice(api, *caller, reads, lane, reading);
+  };
+  auto scheduled = api.scheduler.read(flow, Lane::kSmall, deadline, std::ref(slice));
+  Status status = co_await std::move(scheduled);
+  if (status.ok()) status = api.gate.record(*caller, kReadMethod, authenticated);
+  count_reads(api, caller, reads, status.ok() ? &*reading : nullptr);
+  if (!status.ok()) co_return refuse(api, call, status.error());
+  if (items != nullptr) *items = reading->take_items();
+  answer(api, call, *caller, *reading, got);
 }
 
 void encode(const KeyVersion& version, schema::KeyVersion::Builder out) {
@@ -362,22 +387,8 @@ rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr ca
     count_reads(api, caller, reads, nullptr);
     co_return refuse(api, call, status.error());
   }
-  std::optional<ReadBatch> reading;
-  Status authenticated;
-  timer.enter(Stage::kQueued);
-  auto slice = [&](Lane lane) {
-    timer.enter(Stage::kServing);
-    authenticated = api.gate.authenticate(*caller);
-    if (!authenticated.ok()) return Scheduler::Slice{.records = 1};
-    return read_slice(api, *caller, reads, lane, reading);
-  };
-  auto scheduled = api.scheduler.read(flow, Lane::kSmall, deadline, std::ref(slice));
-  status = co_await std::move(scheduled);
-  if (status.ok()) status = api.gate.record(*caller, kReadMethod, authenticated);
-  count_reads(api, caller, reads, status.ok() ? &*reading : nullptr);
-  if (!status.ok()) co_return refuse(api, call, status.error());
-  if (items != nullptr) *items = reading->take_items();
-  answer(api, call, *caller, *reading, got);
+  auto serving = read_and_answer(api, flow, call, caller, items, got, deadline, timer);
+  co_await std::move(serving);
 }
 
 rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call, CallerPtr caller) {

@@ -107,7 +107,8 @@ class TypedCall final : public AnyCall {
   Handler handler_;
 };
 
-// Serves the call if the gate admits it, and otherwise answers it. In services.cc.
+// Serves the call if the gate admits it, and otherwise answers it. A promise that goes to
+// Cap'n Proto must be wrapped by Context::calls. In services.cc.
 kj::Promise<void> pass_gate(ApiConnection& connection, AnyCall& call, const CallRule& rule,
                             PassOptions options);
 
@@ -122,7 +123,7 @@ class Service : public rpc::CancellableServer<Interface> {
   kj::Promise<void> pass(Call call, const CallRule& rule, Handler handler,
                          PassOptions options = {}) {
     TypedCall<Call, Handler> typed(call, std::move(handler));
-    return pass_gate(*connection_, typed, rule, options);
+    return api().calls.wrap(pass_gate(*connection_, typed, rule, options));
   }
   Context& api() const { return connection_->api; }
 

@@ -40,10 +40,10 @@ kj::Promise<void> turn_away(Context& api, AnyCall& call, const CallerPtr& caller
   return kj::READY_NOW;
 }
 
-// Lets a drain wait for the call, and the context cancel it.
+// Lets a drain wait for the call.
 kj::Promise<void> track_call(Context& api, const CallRule& rule, kj::Promise<void> serving) {
   if (rule.delays_drain) serving = serving.attach(api.drain.track_call());
-  return api.calls.wrap(kj::mv(serving));
+  return serving;
 }
 
 kj::Promise<void> serve_admitted(ApiConnection& connection, AnyCall& call, const CallerPtr& caller,
@@ -125,10 +125,10 @@ class KvService final : public Service<schema::Kv> {
  public:
   using Service::Service;
   kj::Promise<void> write(WriteContext call) override {
-    return admit_write(*connection_, WriteCall(call));
+    return api().calls.wrap(admit_write(*connection_, WriteCall(call)));
   }
   kj::Promise<void> read(ReadContext call) override {
-    return admit_read(*connection_, ReadCall(call), nullptr);
+    return api().calls.wrap(admit_read(*connection_, ReadCall(call), nullptr));
   }
   kj::Promise<void> history(HistoryContext call) override {
     return pass(call, user_rule("Kv.history"), serve_history,

@@ -1,7 +1,8 @@
 #include "service/replica/read_barrier.h"
 
+#include <kj/debug.h>
+
 #include <algorithm>
-#include <iterator>
 #include <utility>
 
 namespace coord::service {
@@ -33,32 +34,53 @@ ReadBarrier::ReadBarrier(raft::Node& node, LeaderTracker& leader, Clock clock,
       clock_(std::move(clock)),
       waiting_max_(waiting_max),
       is_readable_(std::move(is_readable)),
-      table_(std::make_shared<Table>()),
       sweeper_(clock_.timer, [this] { return sweep(); }) {}
 
-void ReadBarrier::Table::settle(std::uint64_t id, Result<Index> answer) {
-  const auto it = waiting.find(id);
-  if (it == waiting.end()) return;
-  it->second.answer->fulfill(std::move(answer));
-  waiting.erase(it);
+ReadBarrier::~ReadBarrier() noexcept {
+  for (Waiter& waiter : waiters_) {
+    waiters_.remove(waiter);
+    waiter.answer.reject(KJ_EXCEPTION(DISCONNECTED, "the member has stopped"));
+  }
 }
 
-kj::Promise<Result<Index>> ReadBarrier::request_index(Instant deadline) {
-  auto waiter = kj::newPromiseAndFulfiller<Result<Index>>();
-  const std::uint64_t id = ++table_->last;
-  table_->waiting.emplace(id, Waiting{kj::mv(waiter.fulfiller), deadline});
-  sweeper_.wake();
-  node_.read_index([weak = std::weak_ptr<Table>(table_), id](Result<Index> answer) {
-    if (const auto table = weak.lock()) table->settle(id, std::move(answer));
+ReadBarrier::Waiter::Waiter(kj::PromiseFulfiller<Result<Index>>& fulfiller, ReadBarrier& owner,
+                            Instant until)
+    : answer(fulfiller), barrier(owner), batch(owner.batch_), deadline(until) {
+  barrier.waiters_.add(*this);
+  barrier.sweeper_.wake();
+}
+
+ReadBarrier::Waiter::~Waiter() {
+  if (link.isLinked()) barrier.waiters_.remove(*this);
+}
+
+void ReadBarrier::Waiter::settle(Result<Index> result) {
+  barrier.waiters_.remove(*this);
+  answer.fulfill(std::move(result));
+}
+
+void ReadBarrier::begin_batch() {
+  batch_ = node_.read_batch();
+  batch_started_ = clock_.boot_clock();
+  node_.read_index([weak = std::weak_ptr(self_), batch = batch_](const Result<Index>& answer) {
+    if (const auto self = weak.lock()) (*self)->settle(batch, answer);
   });
-  return kj::mv(waiter.promise);
+}
+
+// KJ runs what an event makes ready before older events, so each of these reads goes on to its
+// response before the next one resumes.
+void ReadBarrier::settle(raft::ReadId batch, const Result<Index>& answer) {
+  for (Waiter& waiter : waiters_) {
+    if (waiter.batch > batch) return;
+    if (waiter.batch == batch) waiter.settle(answer);
+  }
 }
 
 rpc::Task<Status> ReadBarrier::wait(Instant deadline, Index* index) {
   for (;;) {
     if (shut_down_) co_return shutting_down();
-    if (table_->waiting.size() >= waiting_max_) {
-      co_return make_error(ErrorCode::kOverloaded, "{} reads are waiting", table_->waiting.size());
+    if (waiters_.size() >= waiting_max_) {
+      co_return make_error(ErrorCode::kOverloaded, "{} reads are waiting", waiters_.size());
     }
     if (node_.leader().is_zero()) {
       // The node would also wait for a leader, but without a timeout.
@@ -66,8 +88,11 @@ rpc::Task<Status> ReadBarrier::wait(Instant deadline, Index* index) {
       const Status known = co_await kj::mv(waiting);
       if (!known.ok()) co_return known;
     }
-    const Instant started = clock_.boot_clock();
-    Result<Index> answer = co_await request_index(deadline);
+    // Raft §6.4: a round that began before this read arrived proves nothing about it.
+    if (batch_ != node_.read_batch()) begin_batch();
+    const Instant started = batch_started_;
+    auto confirming = kj::newAdaptedPromise<Result<Index>, Waiter>(*this, deadline);
+    Result<Index> answer = co_await kj::mv(confirming);
     if (answer.ok() && !fresh_as_of_ && !is_readable_()) answer = not_confirmed();
     if (answer.ok()) {
       fresh_as_of_ = std::max(fresh_as_of_.value_or(started), started);
@@ -86,21 +111,15 @@ std::optional<milliseconds> ReadBarrier::staleness() const {
 
 bool ReadBarrier::sweep() {
   const Instant now = clock_.now();
-  auto& waiting = table_->waiting;
-  for (auto it = waiting.begin(); it != waiting.end();) {
-    const bool over = it->second.deadline <= now || !it->second.answer->isWaiting();
-    if (over) it->second.answer->fulfill(Result<Index>(not_confirmed()));
-    it = over ? waiting.erase(it) : std::next(it);
+  for (Waiter& waiter : waiters_) {
+    if (waiter.deadline <= now) waiter.settle(not_confirmed());
   }
-  return !waiting.empty();
+  return !waiters_.empty();
 }
 
 void ReadBarrier::shut_down() {
   shut_down_ = true;
-  for (auto& [id, waiting] : table_->waiting) {
-    waiting.answer->fulfill(Result<Index>(shutting_down()));
-  }
-  table_->waiting.clear();
+  for (Waiter& waiter : waiters_) waiter.settle(shutting_down());
 }
 
 }  // namespace coord::service

@@ -1,15 +1,15 @@
 // The barrier before a linearizable read: waits until this member has applied everything that the
 // read must see (ReadIndex, Raft §6.4). Retries across leader changes, until the deadline or until
-// quorum is considered lost.
+// quorum is considered lost. The reads of one turn share one request to the node.
 //
 // Loop thread.
 #pragma once
 
 #include <kj/async.h>
+#include <kj/list.h>
 
-#include <cstdint>
+#include <cstddef>
 #include <functional>
-#include <map>
 #include <memory>
 #include <optional>
 
@@ -25,6 +25,8 @@ class ReadBarrier {
   // No barrier succeeds before `is_readable` has returned true once.
   ReadBarrier(raft::Node& node, LeaderTracker& leader, Clock clock, std::size_t waiting_max,
               std::function<bool()> is_readable);
+  // Tasks that still wait fail with an exception.
+  ~ReadBarrier() noexcept;
   ReadBarrier(const ReadBarrier&) = delete;
   ReadBarrier& operator=(const ReadBarrier&) = delete;
 
@@ -37,23 +39,26 @@ class ReadBarrier {
   // receives them too.
   std::optional<milliseconds> staleness() const;
 
-  std::size_t waiting() const { return table_->waiting.size(); }
+  std::size_t waiting() const { return waiters_.size(); }
 
   void shut_down();
 
  private:
-  struct Waiting {
-    kj::Own<kj::PromiseFulfiller<Result<Index>>> answer;
-    Instant deadline;
-  };
-  // Shared with the node's callbacks, which may run after the waiter is gone.
-  struct Table {
-    std::map<std::uint64_t, Waiting> waiting;
-    std::uint64_t last = 0;
-    void settle(std::uint64_t id, Result<Index> answer);
+  // Lives in the promise of a read.
+  struct Waiter {
+    Waiter(kj::PromiseFulfiller<Result<Index>>& fulfiller, ReadBarrier& owner, Instant until);
+    ~Waiter();
+    void settle(Result<Index> result);
+
+    kj::ListLink<Waiter> link;
+    kj::PromiseFulfiller<Result<Index>>& answer;
+    ReadBarrier& barrier;
+    const raft::ReadId batch;
+    const Instant deadline;
   };
 
-  kj::Promise<Result<Index>> request_index(Instant deadline);
+  void begin_batch();
+  void settle(raft::ReadId batch, const Result<Index>& answer);
   bool sweep();
 
   raft::Node& node_;
@@ -62,8 +67,12 @@ class ReadBarrier {
   std::size_t waiting_max_;
   std::function<bool()> is_readable_;
   bool shut_down_ = false;
-  std::optional<Instant> fresh_as_of_;  // by the boot clock
-  std::shared_ptr<Table> table_;
+  std::optional<Instant> fresh_as_of_;       // by the boot clock
+  raft::ReadId batch_{};                     // the newest that has been requested from the node
+  Instant batch_started_{};                  // by the boot clock
+  kj::List<Waiter, &Waiter::link> waiters_;  // in order of arrival, and so of batch
+  // For the node's callbacks, which may run after this object is gone.
+  const std::shared_ptr<ReadBarrier*> self_ = std::make_shared<ReadBarrier*>(this);
   DeadlineSweeper sweeper_;
 };
 

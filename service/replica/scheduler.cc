@@ -54,6 +54,7 @@ rpc::Task<Status> Scheduler::read(Flow& flow, Lane lane, Instant deadline,
                                   std::function<Slice(Lane)> read) {
   bool at_once = lane == Lane::kSmall && is_idle(flow, Lane::kLarge);
   if (at_once) lane = Lane::kLarge;
+  if (lane == Lane::kSmall) at_once = is_idle(flow, lane);
   Place place;
   for (;;) {
     if (!std::exchange(at_once, false)) {

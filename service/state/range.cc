@@ -113,7 +113,7 @@ constexpr std::size_t kLargeValueSteps = 8;
 Result<PagePosition> start_of(const Keyspace& keys, const RangeQuery& query) {
   PagePosition start;
   start.revision = query.revision.is_zero() ? keys.revision() : query.revision;
-  start.key = query.range.begin;
+  if (query.range.kind != KeyRange::Kind::kSingle) start.key = query.range.begin;
   if (query.cursor.empty()) return start;
   auto decoded = decode_cursor(query.cursor);
   if (!decoded.ok()) return decoded;

@@ -1,5 +1,6 @@
 // All that a front end sees of the service. It translates its protocol into calls of the Cap'n
 // Proto services, in-process, so every protocol passes the same gate, validator and scheduler.
+// Reads and writes are plain calls (direct_calls.h).
 //
 // Loop thread.
 #pragma once
@@ -13,6 +14,7 @@
 
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
+#include "service/api/direct_calls.h"
 #include "service/api/profile.h"
 #include "service/api/tree/feed.h"
 #include "service/auth/secrets.h"
@@ -46,6 +48,8 @@ struct ClientPeer {
   std::shared_ptr<ClientLink> link = {};  // null: it is not listed
   // From Endpoint::open_tree. Only such a connection may read and write the tree.
   std::shared_ptr<TreeFeed> tree = {};
+  // If it is set, Endpoint::connect stores the connection's direct calls there.
+  std::shared_ptr<DirectCalls>* direct = nullptr;
 
   // For a connection that can carry several: the protocol of its current request.
   void set_protocol(std::string_view literal) const {

@@ -56,11 +56,17 @@ bool Checkpoint::fits_one_transaction() const {
   return overlay_.bytes() <= kBytesMax && overlay_.size() <= options_.records_max;
 }
 
-double Checkpoint::progress() const {
+Checkpoint::Progress Checkpoint::progress() const {
+  if (copied()) return {.of_bytes = 1, .of_steps = 1};
   // Journaled records are written twice.
   const auto done = static_cast<double>(journaled_bytes_ + copied_bytes_) / 2 +
                     static_cast<double>(appended_bytes_);
-  return copied() ? 1 : std::min(1.0, done / static_cast<double>(overlay_.bytes() + 1));
+  const auto all = static_cast<double>(overlay_.bytes() + 1);
+  // A record takes the same share of a transaction as this many bytes.
+  constexpr std::size_t kRecordWeight = kBytesMax / kRecordsMax;
+  return {.of_bytes = std::min(1.0, done / all),
+          .of_steps = (done + static_cast<double>(stored_records_ * kRecordWeight)) /
+                      (all + static_cast<double>(overlay_.size() * kRecordWeight))};
 }
 
 Result<bool> Checkpoint::step() {
@@ -100,14 +106,17 @@ Status Checkpoint::append_some() {
   const auto transaction = database_.write();
   StoredTablesWriter writer(*transaction);
   Position at = next_;
+  std::size_t records = 0;
   std::size_t bytes = 0;
   const bool all = visit_some(at, options_.records_max, is_appended,
                               [&](Table table, const Overlay::Record& record) {
                                 writer.put(table, record.key(), record.value());
+                                ++records;
                                 bytes += record.key_size + record.value_size;
                               });
   writer.commit();
   next_ = at;
+  stored_records_ += records;
   appended_bytes_ += bytes;
   if (!all) return Status::success();
   next_ = {};
@@ -161,6 +170,7 @@ Status Checkpoint::copy_some() {
   const auto transaction = database_.write();
   StoredTablesWriter writer(*transaction);
   Position at = next_;
+  std::size_t records = 0;
   std::size_t bytes = 0;
   for (const Table queue : kQueues) {
     if (!overlay_.front(queue).empty()) writer.set_front(queue, overlay_.front(queue));
@@ -172,6 +182,7 @@ Status Checkpoint::copy_some() {
                                 } else {
                                   writer.put(table, record.key(), record.value());
                                 }
+                                ++records;
                                 bytes += record.key_size + record.value_size;
                               });
   StoredPosition position = options_.base;
@@ -180,6 +191,7 @@ Status Checkpoint::copy_some() {
   writer.set_position(position);
   writer.commit();
   next_ = at;
+  stored_records_ += records;
   copied_bytes_ += bytes;
   if (!all) return Status::success();
   phase_ = Phase::kTrim;

@@ -62,8 +62,11 @@ class Checkpoint {
 
   // The state can be recovered without the log's entries up to the checkpoint's position.
   bool durable() const { return options_.journaled || copied(); }
-  // The fraction of the work that is done, from 0 to 1.
-  double progress() const;
+  struct Progress {
+    double of_bytes = 0;  // the fraction that is written, from 0 to 1
+    double of_steps = 0;  // an estimate; small records take many steps for few bytes
+  };
+  Progress progress() const;
 
  private:
   enum class Phase : std::uint8_t { kAppend, kJournal, kCopy, kTrim, kDone };
@@ -93,6 +96,7 @@ class Checkpoint {
   std::size_t appended_bytes_ = 0;
   std::size_t journaled_bytes_ = 0;
   std::size_t copied_bytes_ = 0;
+  std::size_t stored_records_ = 0;  // appended or copied
 };
 
 // A journal found at startup that must still be copied into the database.

@@ -143,7 +143,7 @@ class Store::Impl {
   bool has_room() const {
     if (frozen_ == nullptr) return true;
     if (stuck_) return active_->bytes() < kRoomOnFullDisk * options_.checkpoint_bytes;
-    const double part = kInitialRoom + (1 - kInitialRoom) * progress_;
+    const double part = kInitialRoom + (1 - kInitialRoom) * progress_.of_steps;
     return static_cast<double>(active_->bytes()) < part * static_cast<double>(checkpoint_bytes_);
   }
   bool storage_full() const { return storage_full_; }
@@ -154,7 +154,7 @@ class Store::Impl {
 
   std::uint64_t pending_bytes() const {
     const auto frozen = static_cast<double>(frozen_ != nullptr ? frozen_->bytes() : 0);
-    return active_->bytes() + static_cast<std::uint64_t>(frozen * (1 - progress_));
+    return active_->bytes() + static_cast<std::uint64_t>(frozen * (1 - progress_.of_bytes));
   }
 
   void reclaim(Database::Room room) {
@@ -309,7 +309,7 @@ class Store::Impl {
   }
 
   void begin_checkpoint(raft::LogId position, bool journaled) {
-    progress_ = 0;
+    progress_ = {};
     checkpoint_began_ = std::chrono::steady_clock::now();
     Checkpoint::Options options{.directory = options_.directory,
                                 .base = position_,
@@ -323,7 +323,7 @@ class Store::Impl {
   struct Step {
     Result<bool> done;
     bool durable;
-    double progress;
+    Checkpoint::Progress progress;
     Duration took;
   };
   void step() {
@@ -438,7 +438,7 @@ class Store::Impl {
 
   std::shared_ptr<Checkpoint> checkpoint_;
   std::function<void()> durable_;
-  double progress_ = 0;
+  Checkpoint::Progress progress_;
   bool storage_full_ = false;
   bool stuck_ = false;  // since the disk was found full, until a step succeeds
   std::atomic<std::uint64_t> failed_writes_ = 0;

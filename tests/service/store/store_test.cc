@@ -6,6 +6,7 @@
 
 #include <fstream>
 
+#include "service/store/checkpoint.h"
 #include "service/store/overlay.h"
 #include "tests/service/store/fixture.h"
 
@@ -120,6 +121,22 @@ TEST(Store, Room_GrowsWithTheProgressOfTheCheckpoint) {
   EXPECT_FALSE(f.store->has_room());
   f.finish();
   EXPECT_TRUE(f.store->has_room());
+}
+
+TEST(Store, Room_GrowsEvenly_WhenFewRecordsHaveMostOfTheBytes) {
+  Fixture f;
+  f.checkpoint_bytes = 1'000'000;
+  f.open();
+  for (std::size_t i = 0; i < 10 * Checkpoint::kRecordsMax; ++i) {
+    f.store->append(Table::kDeletes, fmt::format("{:06}", i), "");
+  }
+  f.store->put(kTable, "large", std::string(1'000'000, 'x'));
+  f.store->checkpoint({Term(1), Index(1)}, [] {});
+  f.store->put(kTable, "half", std::string(500'000, 'x'));
+  while (!f.store->has_room()) f.queue.run_one();
+  EXPECT_EQ(f.store->step_durations().count, 4u) << "a third of the steps";
+  EXPECT_GT(f.store->pending_bytes(), 3'500'000u) << "few bytes are written yet";
+  f.finish();
 }
 
 // erase_before() applies equally to records in the active overlay, the frozen one and the database.

@@ -60,6 +60,8 @@ class HostDisk {
   virtual std::optional<Error> write_refusal() = 0;
   // Whether the store can take more changes before its next checkpoint.
   virtual bool store_has_room() = 0;
+  // See Store::is_nearly_full().
+  virtual bool store_is_nearly_full() = 0;
   // The room on this member's disk; see FeatureLevels.
   virtual const SpaceStatus& space() = 0;
   // Opens a snapshot of the current state, or of a slightly later one.

@@ -1,5 +1,6 @@
 #include "service/replica/delete_finisher.h"
 
+#include <algorithm>
 #include <map>
 #include <utility>
 #include <variant>
@@ -68,6 +69,13 @@ rpc::Task<Result<CommandResults>> DeleteFinisher::commit_batch(Unfinished remova
                                                                Instant deadline) {
   const auto driving = driven_.insert(removal.number);
   KJ_DEFER(driven_.erase(driving));
+  // Batches outpace a checkpoint, and a full store stops every write. The wait is limited, because
+  // other writes may keep the store nearly full.
+  const Instant latest =
+      clock_.now() + std::min<Duration>(seconds(1), (deadline - clock_.now()) / 2);
+  while (store_is_nearly_full_() && clock_.now() < latest) {
+    co_await clock_.timer.afterDelay(5 * kj::MILLISECONDS);
+  }
   auto committing = commit(encode_continue_delete(removal, committer_.stamp()), deadline);
   co_return co_await kj::mv(committing);
 }

@@ -6,6 +6,7 @@
 // Loop thread.
 #pragma once
 
+#include <functional>
 #include <optional>
 #include <set>
 
@@ -29,12 +30,14 @@ class DeleteFinisher {
 
   // References must outlive this object.
   DeleteFinisher(const State& state, Committer& committer, Scheduler& scheduler,
-                 const FeatureLevels& levels, Clock clock)
+                 const FeatureLevels& levels, Clock clock,
+                 std::function<bool()> store_is_nearly_full)
       : state_(state),
         committer_(committer),
         scheduler_(scheduler),
         levels_(levels),
-        clock_(std::move(clock)) {}
+        clock_(std::move(clock)),
+        store_is_nearly_full_(std::move(store_is_nearly_full)) {}
   DeleteFinisher(const DeleteFinisher&) = delete;
   DeleteFinisher& operator=(const DeleteFinisher&) = delete;
 
@@ -60,6 +63,7 @@ class DeleteFinisher {
   Scheduler& scheduler_;
   const FeatureLevels& levels_;
   Clock clock_;
+  const std::function<bool()> store_is_nearly_full_;
   bool committing_ = false;
   std::multiset<std::uint64_t> driven_;  // the removals whose next batch is on its way
   // The size of the history at a recent time, since when the free space may not have been polled.

@@ -184,6 +184,7 @@ class Member final : private HostPeers, private HostDisk, private HostProcess {
   }
   std::optional<Error> write_refusal() override { return disk_policy_->refuse_writes(); }
   bool store_has_room() override { return store_->has_room(); }
+  bool store_is_nearly_full() override { return store_->is_nearly_full(); }
   const SpaceStatus& space() override { return space_.space_status(); }
   kj::Promise<OpenSnapshot> take_snapshot(SnapshotFormat format) override {
     return checkpoints_->take_snapshot(*snapshots_, format, environment_.timer);

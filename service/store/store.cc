@@ -23,6 +23,8 @@ namespace {
 // The fraction of the new overlay that may be filled when a checkpoint starts. The rest is released
 // as it progresses, so that writes which outpace the disk are throttled evenly.
 constexpr double kInitialRoom = 0.25;
+// The fraction of the overlay that large deletes leave to other writes: several of their batches.
+constexpr double kReservedRoom = kInitialRoom / 2;
 // The overlay's limit while the disk is full, in multiples of `checkpoint_bytes`.
 constexpr std::size_t kRoomOnFullDisk = 2;
 // Scans step over the overlay's erased records. A checkpoint is due once that has cost about 0.1 s.
@@ -140,10 +142,10 @@ class Store::Impl {
     return active_->bytes() >= checkpoint_bytes_ || skipped_ >= kSkippedMax;
   }
   void set_checkpoint_bytes(std::size_t bytes) { checkpoint_bytes_ = bytes; }
-  bool has_room() const {
+  bool has_room(double reserved = 0) const {
     if (frozen_ == nullptr) return true;
     if (stuck_) return active_->bytes() < kRoomOnFullDisk * options_.checkpoint_bytes;
-    const double part = kInitialRoom + (1 - kInitialRoom) * progress_.of_steps;
+    const double part = kInitialRoom + (1 - kInitialRoom) * progress_.of_steps - reserved;
     return static_cast<double>(active_->bytes()) < part * static_cast<double>(checkpoint_bytes_);
   }
   bool storage_full() const { return storage_full_; }
@@ -502,6 +504,9 @@ void Store::set_checkpoint_bytes(std::size_t bytes) {
 }
 bool Store::has_room() const {
   return impl_->has_room();
+}
+bool Store::is_nearly_full() const {
+  return impl_->has_room() && !impl_->has_room(kReservedRoom);
 }
 bool Store::storage_full() const {
   return impl_->storage_full();

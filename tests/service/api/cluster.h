@@ -77,6 +77,8 @@ class TestMember final : public raft::PeerLinks, HostPeers, HostDisk, HostProces
   bool lags = false;
   // If set, the member rejects writes with this error.
   std::optional<Error> refuse_writes;
+  // If set, its store is nearly full.
+  bool checkpoint_lags = false;
   // The room on its disk.
   SpaceStatus space_status;
   // The contents of the member's snapshot, and the time that writing it takes.
@@ -95,6 +97,7 @@ class TestMember final : public raft::PeerLinks, HostPeers, HostDisk, HostProces
   std::optional<std::map<std::string, std::string>> listed_members() override { return {}; }
   std::optional<Error> write_refusal() override { return refuse_writes; }
   bool store_has_room() override { return true; }
+  bool store_is_nearly_full() override { return checkpoint_lags; }
   const SpaceStatus& space() override { return space_status; }
   kj::Promise<OpenSnapshot> take_snapshot(SnapshotFormat) override;
   std::string why_no_snapshot() override { return {}; }

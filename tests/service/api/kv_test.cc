@@ -252,6 +252,24 @@ TEST(Write, LargeDelete_IsAnsweredAsAWhole) {
   EXPECT_EQ(value_of(cluster.wait(get(cluster.leader().kv(), "many/7"))), "-");
 }
 
+TEST(Write, LargeDelete_YieldsToOtherWrites_WhileTheStoreIsNearlyFull) {
+  TestCluster cluster(1);
+  put_many(cluster);
+  TestMember& leader = cluster.leader();
+  leader.checkpoint_lags = true;
+  const Revision before = leader.state().revision();
+  auto deleting = send_writes(leader.kv(), {fill_delete_many}, 30'000);
+  cluster.run(milliseconds(500));
+  EXPECT_FALSE(cluster.wait(put(leader.kv(), "a", "1")).hasFailure());
+  EXPECT_EQ(leader.state().revision() - before, 2u) << "the first batch, and the put";
+  cluster.run(seconds(1));
+  EXPECT_EQ(leader.state().revision() - before, 3u) << "the delete does not starve";
+  leader.checkpoint_lags = false;
+  cluster.run(milliseconds(200));
+  EXPECT_TRUE(leader.state().removals().empty());
+  EXPECT_FALSE(cluster.wait(kj::mv(deleting)).hasFailure());
+}
+
 // Both the client and its leader are gone.
 TEST(Write, LargeDelete_IsFinishedByTheNextLeader) {
   TestCluster cluster(3);

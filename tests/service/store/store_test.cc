@@ -111,9 +111,13 @@ TEST(Store, Room_GrowsWithTheProgressOfTheCheckpoint) {
   EXPECT_TRUE(f.store->checkpoint_due());
   EXPECT_TRUE(f.store->has_room()) << "no checkpoint is running";
   f.store->checkpoint({Term(1), Index(1)}, [] {});
+  fill_to(0.1);
+  EXPECT_FALSE(f.store->is_nearly_full());
   fill_to(0.2);
+  EXPECT_TRUE(f.store->is_nearly_full());
   EXPECT_TRUE(f.store->has_room());
   fill_to(0.3);
+  EXPECT_FALSE(f.store->is_nearly_full());
   EXPECT_FALSE(f.store->has_room());
   while (f.store->checkpointing() && !f.store->has_room()) f.queue.run_one();
   EXPECT_TRUE(f.store->checkpointing()) << "there is room before it has ended";

@@ -46,6 +46,7 @@ void WatchHub::Impl::on_changes(Revision revision, std::span<const Change> chang
   revision_ = revision;
   quorum_.on_changes(revision);
   if (!waiting_.empty() && waiting_.begin()->first <= revision) schedule();
+  if (rescanned_) return;
   if (watches_.empty()) {
     shared_.ring.reset(revision.next());
     shared_.offered = revision;
@@ -64,17 +65,26 @@ void WatchHub::Impl::on_changes(Revision revision, std::span<const Change> chang
 }
 
 void WatchHub::Impl::on_reloaded() {
-  for (auto& [id, entry] : watches_) {
+  revision_ = source_.revision();
+  quorum_.on_reloaded();
+  rescanned_ = WatchId();
+  schedule();
+}
+
+void WatchHub::Impl::rescan_some() {
+  for (auto at = watches_.upper_bound(*rescanned_); at != watches_.end(); ++at) {
+    if (!budget_.left()) return;
+    budget_.spend(kUpkeepCost, 0);
+    Entry& entry = at->second;
     entry.watcher.rescan();
     set_busy(entry, true);
     if (!entry.sending) enqueue(entry);
+    rescanned_ = at->first;
   }
-  // The ring lacks the changes that the snapshot covers.
-  revision_ = source_.revision();
-  quorum_.on_reloaded();
+  rescanned_.reset();
+  // The ring lacks the changes that the snapshot covers, and those since.
   shared_.ring.reset(revision_.next());
   shared_.offered = revision_;
-  schedule();
 }
 
 // Outside apply(), on_changes() has reported every change, so the source's revision is safe to use.
@@ -160,6 +170,11 @@ void WatchHub::Impl::run() {
   wake_waiting();
   remove_dropped();
   fail_lost();
+  if (rescanned_) rescan_some();
+  if (rescanned_) {
+    send_all();
+    return schedule();
+  }
   offer_all(budget_);
   while (!ready_.empty() && budget_.left()) {
     const auto next = std::move(ready_.front());

@@ -106,6 +106,7 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
  private:
   using Entry = WatchEntry;
 
+  void rescan_some();
   void sync_revision();
   std::uint64_t lag_of(const Entry& entry) const;
   void evict_oldest();
@@ -156,6 +157,9 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   std::set<WatchId> busy_;  // the watches that are not idle
   WatchId last_id_;
   WatchId last_checked_;  // by check_next_permits()
+  // After a snapshot: the last watch that was switched to scanning. Until all are, no events are
+  // offered or delivered, because `shared_.offered` is the position of the others.
+  std::optional<WatchId> rescanned_;
   // Watches with work to do and no batch in flight. Ids of removed watches are skipped.
   // A serial outlet stands here once for all of its watches.
   std::deque<std::variant<WatchId, WatchOutletPtr>> ready_;

@@ -731,6 +731,26 @@ TEST_F(WatchHubReloaded, LiveWatch_SeesTheSnapshotsChanges_Once) {
   EXPECT_THAT(revisions_of(b.received), ElementsAre(2, 4, 5));
 }
 
+TEST_F(WatchHubReloaded, ManyWatches_AreSwitchedOverSeveralTurns_AndMissNothingMeanwhile) {
+  for (int i = 0; i < 1200; ++i) h.watch({.intervals = {single("a")}});
+  h.run();
+  for (int snapshots = 0; snapshots < 2; ++snapshots) {
+    h.timer.advanceTo(h.timer.now() + 1 * kj::MILLISECONDS);
+    h.source.apply({{"a", "untold"}});
+    h.hub->on_reloaded();
+    h.scope.poll();
+    EXPECT_GT(h.hub->stats().behind, 0u);
+    EXPECT_LT(h.hub->stats().behind, 1200u);
+    h.put("a", "meanwhile");
+  }
+  h.run();
+  h.put("a", "afterwards");
+  h.run();
+  for (const auto& client : h.clients) {
+    ASSERT_THAT(revisions_of(client->received), ElementsAre(1, 2, 3, 4, 5));
+  }
+}
+
 TEST_F(WatchHubReloaded, WatchWithABatchInFlight_ContinuesAfterIt) {
   Client& c = h.watch({.intervals = {everything()}});
   h.run();

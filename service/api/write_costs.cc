@@ -5,6 +5,8 @@
 
 #include "raft/base/limits.h"
 #include "service/api/codec.h"
+#include "service/state/accesses.h"
+#include "service/state/limits.h"
 
 namespace coord::service {
 
@@ -87,6 +89,22 @@ std::size_t estimate_records(const State& state, schema::Write::Reader write, st
     records += found->value_bytes / limits::kKiB;
   }
   return records;
+}
+
+Status check_deletes_ahead(const State& state, std::span<const schema::Write::Reader> writes) {
+  if (state.removals().empty()) return Status::success();
+  std::vector<Access> accesses;
+  for (const auto write : writes) list_accesses(write, accesses);
+  std::size_t bytes = 0;
+  for (const Access& access : accesses) {
+    if (access.writes_one_key()) bytes += state.bytes_deleted_ahead(access.range.begin);
+    if (bytes <= limits::kWriteBytesMax) continue;
+    Error error = make_error(ErrorCode::kOverloaded,
+                             "a large delete has yet to reach the keys of this request; try again");
+    error.retry_after = milliseconds(100);
+    return error;
+  }
+  return Status::success();
 }
 
 }  // namespace coord::service

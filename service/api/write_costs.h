@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstddef>
+#include <span>
 
 #include "schema/coord.capnp.h"
 #include "service/state/state.h"
@@ -21,5 +22,10 @@ bool may_be_bulk(schema::Write::Reader write);
 // The number of records now in those ranges or that lease, counted up to about `max`. A value that
 // is kept counts as a record for each KiB.
 std::size_t estimate_records(const State& state, schema::Write::Reader write, std::size_t max);
+
+// Error: kOverloaded, while unfinished deletes would copy over limits::kWriteBytesMax to the
+// history ahead of these writes. Applying has no such limit. Throws kj::Exception on a malformed
+// write.
+Status check_deletes_ahead(const State& state, std::span<const schema::Write::Reader> writes);
 
 }  // namespace coord::service

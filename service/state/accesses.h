@@ -27,6 +27,10 @@ struct Access {
   bool elections = false;  // `range` names elections, not locks
   bool nodes = false;      // `range` is one path or a prefix of paths, and means their keys
   LeaseId lease{};         // zero: all leases, or one whose id the server chooses
+
+  bool writes_one_key() const {
+    return action == Action::kWriteKeys && !nodes && range.kind == KeyRange::Kind::kSingle;
+  }
 };
 
 // Appends what the write may access, in all branches of a transaction. Its session, if it has one,

@@ -177,20 +177,30 @@ WriteResult Removals::run_next_batch(const Unfinished& removal, Index at, std::u
   return result;
 }
 
+bool Removals::covers(const Removal& removal, std::string_view key, const KeyRecord& record) const {
+  if (!removal.lease.is_zero()) return removal.lease == record.lease;
+  return removal.range().contains(key) && record.modified.revision <= removal.as_of &&
+         (removal.token.is_zero() || locks_.check_guard(removal.guard, removal.token).ok());
+}
+
 const Removal* Removals::take_early(std::string_view key) {
   const auto record = key.empty() || is_reserved(key) ? std::nullopt : keys_.find(key);
   if (!record) return nullptr;
   for (auto& [number, removal] : removals_) {
-    if (!removal.lease.is_zero()) {
-      if (removal.lease == record->lease) return &removal;
-    } else if (removal.range().contains(key) && record->modified.revision <= removal.as_of &&
-               (removal.token.is_zero() || locks_.check_guard(removal.guard, removal.token).ok())) {
+    if (!covers(removal, key, *record)) continue;
+    if (removal.lease.is_zero()) {
       ++removal.deleted;
       save(number, removal);
-      return &removal;
     }
+    return &removal;
   }
   return nullptr;
+}
+
+std::size_t Removals::early_cost(std::string_view key) const {
+  const auto record = keys_.find(key);
+  const auto is_covered = [&](const auto& one) { return covers(one.second, key, *record); };
+  return record && std::ranges::any_of(removals_, is_covered) ? change_cost(key, *record) : 0;
 }
 
 bool Removals::has(LeaseId lease) const {

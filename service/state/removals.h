@@ -68,6 +68,8 @@ class Removals {
   // The removal that has yet to delete this key, if any. It counts the key as deleted, and the
   // caller must delete it.
   const Removal* take_early(std::string_view key);
+  // The change_cost() of that, or zero if no removal has yet to delete the key.
+  std::size_t early_cost(std::string_view key) const;
 
   // True if a removal of that lease's keys is in progress.
   bool has(LeaseId lease) const;
@@ -75,6 +77,7 @@ class Removals {
   const std::map<std::uint64_t, Removal>& all() const { return removals_; }
 
  private:
+  bool covers(const Removal& removal, std::string_view key, const KeyRecord& record) const;
   bool erase_range_batch(Removal& removal);
   bool erase_lease_batch(Removal& removal, std::uint64_t now_ms);
   std::size_t erase_keys(Removal& removal, std::size_t max);

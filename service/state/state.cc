@@ -486,6 +486,10 @@ std::vector<State::Removing> State::removals() const {
   return list;
 }
 
+std::size_t State::bytes_deleted_ahead(std::string_view key) const {
+  return level() >= kLargeStateLevel ? impl_->removals().early_cost(key) : 0;
+}
+
 std::optional<LockRecord> State::lock(const LockName& name) const {
   return impl_->locks().show(name);
 }

@@ -269,6 +269,8 @@ class State {
     Index last_batch;
   };
   std::vector<Removing> removals() const;
+  // The bytes that a write to the key adds to the history because one of them deletes it first.
+  std::size_t bytes_deleted_ahead(std::string_view key) const;
 
   std::optional<LockRecord> lock(const LockName& name) const;
   std::optional<LockRecord> lock_without_waiters(const LockName& name) const;

@@ -114,8 +114,7 @@ void State::Impl::delete_ahead(schema::Write::Reader write) {
   accesses_.clear();
   list_accesses(write, accesses_);
   for (const Access& access : accesses_) {
-    if (access.action != Access::Action::kWriteKeys || access.nodes) continue;
-    if (access.range.kind != KeyRange::Kind::kSingle) continue;
+    if (!access.writes_one_key()) continue;
     const Removal* removal = removals_.take_early(access.range.begin);
     if (removal == nullptr) continue;
     const std::string_view writer = std::exchange(origin_.author, removal->author);

@@ -270,6 +270,34 @@ TEST(Write, LargeDelete_YieldsToOtherWrites_WhileTheStoreIsNearlyFull) {
   EXPECT_FALSE(cluster.wait(kj::mv(deleting)).hasFailure());
 }
 
+// Values from below feature level 4 are inline, so deleting them copies them to the history.
+TEST(Write, AheadOfALargeDelete_IsRefused_WhileThatWouldCopyTooMuch) {
+  TestCluster cluster(3);
+  cluster.make_old(MemberId(2));
+  cluster.make_old(MemberId(3));
+  TestMember& leader = cluster.leader();
+  std::vector<commands::WriteFill> puts;
+  for (int i = 0; i < 20; ++i) {
+    const std::string key = fmt::format("many/{}", i);
+    cluster.wait(put(leader.kv(), key, std::string(limits::kMiB, 'v')));
+    puts.push_back(commands::put(key, "new"));
+  }
+  cluster.upgrade(MemberId(2));
+  cluster.upgrade(MemberId(3));
+  ASSERT_EQ(cluster.leader().state().level(), kFeatureLevel);
+  leader.checkpoint_lags = true;
+  auto deleting = send_writes(leader.kv(), {fill_delete_many}, 30'000);
+  cluster.run(milliseconds(100));
+  const auto refused = cluster.wait(send_writes(leader.kv(), puts));
+  EXPECT_EQ(code_of(refused.getFailure()), ErrorCode::kOverloaded);
+  EXPECT_EQ(refused.getFailure().getOutcome(), schema::Outcome::NOT_APPLIED);
+  EXPECT_FALSE(
+      cluster.wait(send_writes(leader.kv(), {puts.begin(), puts.begin() + 10})).hasFailure());
+  EXPECT_FALSE(cluster.wait(send_writes(leader.kv(), puts)).hasFailure()) << "ten are left";
+  leader.checkpoint_lags = false;
+  EXPECT_FALSE(cluster.wait(kj::mv(deleting)).hasFailure());
+}
+
 // Both the client and its leader are gone.
 TEST(Write, LargeDelete_IsFinishedByTheNextLeader) {
   TestCluster cluster(3);

@@ -59,24 +59,21 @@ void Applier::apply(std::span<const raft::Entry> entries) {
 }
 
 void Applier::apply_one(const raft::Entry& entry) {
-  const auto first = pending_.begin();
-  if (first == pending_.end() || entry.id.index < first->first.first) {
-    apply_to_state(entry, nullptr);
-    return;
-  }
   // Entries arrive without gaps, and each one resolves every proposal for its index.
-  CHECK_EQ(first->first.first, entry.id.index);
-  const auto ours = pending_.find(ProposalKey(entry.id.index, entry.id.term));
-  const bool wanted = ours != pending_.end() && ours->second.answer->isWaiting();
-  CommandResults results;
-  apply_to_state(entry, wanted ? &results : nullptr);
-  if (wanted) ours->second.answer->fulfill(Answer(std::move(results)));
-  if (ours != pending_.end()) pending_.erase(ours);
-  while (!pending_.empty() && pending_.begin()->first.first == entry.id.index) {
-    const auto lost = pending_.begin();
-    lost->second.answer->fulfill(Answer(overwritten({lost->first.second, lost->first.first})));
-    pending_.erase(lost);
+  if (!pending_.empty()) CHECK_LE(entry.id.index, pending_.front().id.index);
+  kj::Own<kj::PromiseFulfiller<Answer>> proposer;
+  for (; !pending_.empty() && pending_.front().id.index == entry.id.index; pending_.pop_front()) {
+    Pending& pending = pending_.front();
+    if (pending.id == entry.id) {
+      proposer = kj::mv(pending.answer);
+    } else {
+      pending.answer->fulfill(Answer(overwritten(pending.id)));
+    }
   }
+  if (proposer.get() == nullptr || !proposer->isWaiting()) return apply_to_state(entry, nullptr);
+  CommandResults results;
+  apply_to_state(entry, &results);
+  proposer->fulfill(Answer(std::move(results)));
 }
 
 void Applier::apply_to_state(const raft::Entry& entry, CommandResults* results) {
@@ -128,9 +125,10 @@ kj::Promise<Result<CommandResults>> Applier::commit(Bytes command, Instant deadl
 kj::Promise<Result<CommandResults>> Applier::settled(raft::LogId id, Instant deadline) {
   if (shut_down_) return Answer(shutting_down(Outcome::kUnknown));
   auto waiter = kj::newPromiseAndFulfiller<Answer>();
-  const auto [at, added] =
-      pending_.emplace(ProposalKey(id.index, id.term), Pending{kj::mv(waiter.fulfiller), deadline});
-  CHECK(added, "two proposals at {}", id);
+  auto place = pending_.end();
+  while (place != pending_.begin() && std::prev(place)->id.index > id.index) --place;
+  CHECK(place == pending_.begin() || std::prev(place)->id != id, "two proposals at {}", id);
+  pending_.insert(place, Pending{id, kj::mv(waiter.fulfiller), deadline});
   cluster_clock_.on_proposed(clock_.boot_clock(), id.index);
   sweeper_.wake();
   return kj::mv(waiter.promise);
@@ -164,11 +162,9 @@ kj::Promise<Status> Applier::applied(Index index, Instant deadline) {
 
 void Applier::on_reloaded() {
   const StatePosition position = state_.position();
-  while (!pending_.empty() && pending_.begin()->first.first <= position.applied.index) {
-    const auto passed = pending_.begin();
-    passed->second.answer->fulfill(
-        Answer(covered_by_snapshot({passed->first.second, passed->first.first})));
-    pending_.erase(passed);
+  while (!pending_.empty() && pending_.front().id.index <= position.applied.index) {
+    pending_.front().answer->fulfill(Answer(covered_by_snapshot(pending_.front().id)));
+    pending_.pop_front();
   }
   // Digests from before the snapshot do not describe the new state.
   digests_ = DigestHistory();
@@ -190,11 +186,11 @@ void Applier::wake_readers() {
 
 bool Applier::sweep() {
   const Instant now = clock_.now();
-  for (auto it = pending_.begin(); it != pending_.end();) {
-    const bool over = it->second.deadline <= now;
-    if (over) it->second.answer->fulfill(Answer(deadline_passed()));
-    it = over ? pending_.erase(it) : std::next(it);
-  }
+  std::erase_if(pending_, [now](Pending& pending) {
+    const bool over = pending.deadline <= now;
+    if (over) pending.answer->fulfill(Answer(deadline_passed()));
+    return over;
+  });
   for (auto it = readers_.begin(); it != readers_.end();) {
     const bool over = it->second.deadline <= now || !it->second.answer->isWaiting();
     if (over) it->second.answer->fulfill(Status(not_reached(it->first, state_.revision())));
@@ -210,7 +206,7 @@ bool Applier::sweep() {
 
 void Applier::shut_down() {
   shut_down_ = true;
-  for (auto& [id, pending] : pending_) {
+  for (Pending& pending : pending_) {
     pending.answer->fulfill(Answer(shutting_down(Outcome::kUnknown)));
   }
   pending_.clear();

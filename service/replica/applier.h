@@ -12,6 +12,7 @@
 #include <kj/timer.h>
 
 #include <cstdint>
+#include <deque>
 #include <functional>
 #include <map>
 #include <span>
@@ -74,6 +75,7 @@ class Applier final : public raft::StateMachine, public Committer {
 
  private:
   struct Pending {
+    raft::LogId id;
     kj::Own<kj::PromiseFulfiller<Result<CommandResults>>> answer;
     Instant deadline;
   };
@@ -81,9 +83,6 @@ class Applier final : public raft::StateMachine, public Committer {
     kj::Own<kj::PromiseFulfiller<Status>> answer;
     Instant deadline;
   };
-  // Ordered by index. One index can have pending proposals from several terms, if this member lost
-  // leadership, regained it, and proposed at that index again.
-  using ProposalKey = std::pair<Index, Term>;
 
   std::uint64_t read_cluster_clock();
   void apply_one(const raft::Entry& entry);
@@ -102,7 +101,9 @@ class Applier final : public raft::StateMachine, public Committer {
   std::function<void(const Bytes&)> observer_;
   std::function<bool()> busy_;
   std::uint32_t delete_bytes_max_ = 0;
-  std::map<ProposalKey, Pending> pending_;
+  // Ordered by index, and then by term. One index can have proposals from several terms, if this
+  // member lost leadership, regained it, and proposed at that index again.
+  std::deque<Pending> pending_;
   std::multimap<Revision, Waiting> readers_;
   std::multimap<Index, Waiting> index_readers_;
   bool shut_down_ = false;

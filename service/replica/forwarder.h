@@ -7,7 +7,6 @@
 #include <algorithm>
 #include <functional>
 #include <utility>
-#include <variant>
 
 #include "raft/base/backoff.h"
 #include "schema/rpc/task.h"
@@ -31,30 +30,38 @@ class Forwarder final {
   rpc::Task<Status> run_on_leader(
       Instant deadline, Forwarding forwarding, std::function<rpc::Task<Status>()> local,
       std::function<rpc::Task<Status>(schema::Forward::Client)> remote) {
+    const Job job{deadline, forwarding, std::move(local), std::move(remote)};
+    auto first = attempt(job);
+    const Status status = co_await std::move(first);
+    auto retrying = retry(job, status);
+    co_return co_await std::move(retrying);
+  }
+
+  // The two halves of run_on_leader(). A caller that awaits them itself saves a coroutine for each
+  // request in flight. The job must outlive the tasks.
+  struct Job {
+    Instant deadline;
+    Forwarding forwarding;
+    std::function<rpc::Task<Status>()> local;
+    std::function<rpc::Task<Status>(schema::Forward::Client)> remote;
+  };
+  rpc::Task<Status> attempt(const Job& job) {
+    if (leader_.is_local()) return job.local();
+    auto service = leader_.service();
+    if (service && job.forwarding == Forwarding::kAllowed) return job.remote(kj::mv(*service));
+    return attempt_when_reachable(job);
+  }
+  // `status` is that of the first attempt.
+  rpc::Task<Status> retry(const Job& job, Status status) {
     Backoff backoff(kBackoffMin, kBackoffMax);
-    for (;;) {
-      Status status;
-      if (leader_.is_local()) {
-        status = co_await local();
-      } else if (forwarding == Forwarding::kRefused) {
-        co_return not_leader_();
-      } else {
-        auto found = leader_.find(deadline);
-        auto location = co_await kj::mv(found);
-        if (!location) {
-          status = location.error();
-        } else if (std::holds_alternative<LeaderTracker::Local>(*location)) {
-          status = co_await local();
-        } else {
-          auto forwarded = remote(std::get<LeaderTracker::Remote>(*location).service);
-          status = co_await std::move(forwarded);
-        }
-      }
-      if (!may_retry(status) || forwarding == Forwarding::kRefused) co_return status;
-      if (clock_.now() >= deadline) co_return status;
-      auto pausing = pause(backoff, deadline);
+    while (may_retry(status) && job.forwarding == Forwarding::kAllowed &&
+           clock_.now() < job.deadline) {
+      auto pausing = pause(backoff, job.deadline);
       co_await kj::mv(pausing);
+      auto next = attempt(job);
+      status = co_await std::move(next);
     }
+    co_return status;
   }
 
  private:
@@ -65,6 +72,19 @@ class Forwarder final {
   static bool may_retry(const Status& status) {
     return !status.ok() && status.error().code == ErrorCode::kNotLeader &&
            status.error().outcome == Outcome::kNotApplied;
+  }
+
+  rpc::Task<Status> attempt_when_reachable(const Job& job) {
+    if (job.forwarding == Forwarding::kRefused) co_return not_leader_();
+    auto waiting = leader_.reachable(job.deadline);
+    const Status found = co_await kj::mv(waiting);
+    if (!found.ok()) co_return found;
+    // The leader disconnected in the turn in which it was found.
+    if (!leader_.is_local() && !leader_.service()) {
+      co_return make_error(ErrorCode::kNotLeader, "the leader changed during the request");
+    }
+    auto running = attempt(job);
+    co_return co_await std::move(running);
   }
 
   // Ends early, and resets the backoff, when leadership changes.

@@ -4,6 +4,7 @@
 
 #include <iterator>
 #include <utility>
+#include <variant>
 
 namespace coord::service {
 
@@ -85,18 +86,12 @@ kj::Promise<Status> LeaderTracker::known(Instant deadline) {
   return wait(false, deadline);
 }
 
-kj::Promise<Result<LeaderTracker::Location>> LeaderTracker::find(Instant deadline) {
-  if (is_local() && !shut_down_) return Result<Location>(Location(Local{}));
-  return wait(true, deadline).then([this](Status status) -> Result<Location> {
-    if (!status.ok()) return status.error();
-    if (is_local()) return Location(Local{});
-    const MemberId leader = deps_.node.leader();
-    KJ_IF_MAYBE (service, deps_.peer_service(leader)) {
-      return Location(Remote{leader, service->castAs<schema::Forward>()});
-    }
-    // The leader disconnected in the turn in which it was found.
-    return make_error(ErrorCode::kNotLeader, "the leader changed during the request");
-  });
+std::optional<schema::Forward::Client> LeaderTracker::service() {
+  const MemberId leader = deps_.node.leader();
+  if (shut_down_ || leader.is_zero() || leader == self_) return std::nullopt;
+  auto connected = deps_.peer_service(leader);
+  KJ_IF_MAYBE (capability, connected) return capability->castAs<schema::Forward>();
+  return std::nullopt;
 }
 
 void LeaderTracker::on_fact(const raft::Fact& fact) {

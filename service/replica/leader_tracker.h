@@ -12,7 +12,6 @@
 #include <list>
 #include <optional>
 #include <string>
-#include <variant>
 
 #include "raft/node/node.h"
 #include "schema/peer.capnp.h"
@@ -22,13 +21,6 @@ namespace coord::service {
 
 class LeaderTracker {
  public:
-  struct Local {};
-  struct Remote {
-    MemberId member;
-    schema::Forward::Client service;
-  };
-  using Location = std::variant<Local, Remote>;
-
   struct Dependencies {
     raft::Node& node;
     Clock clock;
@@ -44,9 +36,12 @@ class LeaderTracker {
   LeaderTracker(const LeaderTracker&) = delete;
   LeaderTracker& operator=(const LeaderTracker&) = delete;
 
-  // Errors: kNoQuorum, kOverloaded, kShuttingDown; never applied.
-  kj::Promise<Result<Location>> find(Instant deadline);
-  // Resolves as soon as a leader is known, reachable or not. Errors as for find().
+  // The leader's service, if another member leads and is connected.
+  std::optional<schema::Forward::Client> service();
+  // Resolves when there is that, or this member leads. Errors: kNoQuorum, kOverloaded,
+  // kShuttingDown; never applied.
+  kj::Promise<Status> reachable(Instant deadline) { return wait(true, deadline); }
+  // Resolves as soon as a leader is known, reachable or not. The same errors.
   kj::Promise<Status> known(Instant deadline);
 
   // Resolves at the next leadership event: a new leader, its confirmation, or a failed transfer.

@@ -33,5 +33,10 @@ coord_library(
     validate.cc
     watch_permits.cc
     write_costs.cc
-    writes.cc
+    writes/admit.cc
+    writes/answer.cc
+    writes/commit.cc
+    writes/forward.cc
+    writes/relay.cc
+    writes/serve.cc
   DEPS service_auth service_state service_watch service_replica raft_node schema schema_rpc)

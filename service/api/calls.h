@@ -25,7 +25,7 @@ namespace coord::service {
 rpc::Task<Status> await_level(Context& api, std::uint16_t level, std::string_view what,
                               Instant deadline);
 
-// --- writes.cc, reads.cc -------------------------------------------------------------------------
+// --- writes/serve.cc, reads.cc -------------------------------------------------------------------
 
 using WriteCall = CallRef<schema::Kv::WriteParams, schema::Kv::WriteResults>;
 using ReadCall = CallRef<schema::Kv::ReadParams, schema::Kv::ReadResults>;

@@ -21,6 +21,7 @@
 #include "service/api/endpoint.h"
 #include "service/api/host.h"
 #include "service/api/validate.h"
+#include "service/api/writes/relay.h"
 #include "service/auth/audit_log.h"
 #include "service/auth/gate.h"
 #include "service/auth/login_throttle.h"
@@ -149,6 +150,7 @@ struct Context {
   LeaderChanges leader_changes;
   LeaderTracker leader;
   Forwarder forwarder;
+  WriteRelay relay{*this};
   ReadBarrier barrier;
   Scheduler scheduler;
   LockWaiters locks;

@@ -113,24 +113,33 @@ void TestCluster::step() {
 }
 
 void TestCluster::exchange() {
+  const auto run_events = [this] {
+    scope_.poll();
+    for (const auto& member : members_) {
+      if (!member->api().relay.needs_flush()) continue;
+      member->api().relay.flush();
+      scope_.poll();
+    }
+  };
   timer_.advanceTo(timer_.now());  // for delays of zero
-  scope_.poll();
+  run_events();
   for (raft::Message& message : std::exchange(messages_, {})) {
     if (!linked(message.from, message.to) || muted_.contains(message.from)) continue;
     TestMember& to = member(message.to.value());
     to.receive(std::move(message));
   }
   for (const auto& member : members_) member->turn(now());
-  scope_.poll();
+  run_events();
   // Callbacks that ran in this turn may have given the nodes more work.
   for (const auto& member : members_) member->node().pump(now());
-  scope_.poll();
+  run_events();
 }
 
 Duration TestCluster::idle_for() {
   Instant next = messages_.empty() ? Instant::max() : now();
   for (const auto& member : members_) {
-    next = std::min(next, member->log().has_durable() ? now() : member->node().deadline());
+    const bool is_due = member->log().has_durable() || member->api().relay.needs_flush();
+    next = std::min(next, is_due ? now() : member->node().deadline());
   }
   next = std::min(next, from_kj(timer_.nextEvent().orDefault(to_kj(next))));
   return std::max(next, now()) - now();

@@ -1,0 +1,175 @@
+// Decides which writes of a call the leader proposes.
+#include <utility>
+
+#include "service/api/codec.h"
+#include "service/api/writes/steps.h"
+#include "service/state/access_control.h"
+#include "service/state/command_reader.h"
+
+namespace coord::service {
+
+namespace {
+
+// Whether a write uses more space than it frees. Sessions are exempt: a client needs one even to
+// delete, and it expires by itself.
+bool adds_data(schema::Txn::Reader txn);
+bool adds_data(capnp::List<schema::Operation>::Reader operations) {
+  for (const auto operation : operations) {
+    if (operation.isGet() || operation.isDelete()) continue;
+    if (!operation.isTxn() || adds_data(operation.getTxn())) return true;
+  }
+  return false;
+}
+bool adds_data(schema::Txn::Reader txn) {
+  return adds_data(txn.getThen()) || adds_data(txn.getElse());
+}
+bool adds_data(capnp::List<schema::TreeOperation>::Reader operations) {
+  using Kind = schema::TreeOperation::Kind;
+  for (const auto operation : operations) {
+    if (operation.getKind() != Kind::DELETE && operation.getKind() != Kind::CHECK) return true;
+  }
+  return false;
+}
+bool adds_data(schema::Write::Reader write) {
+  switch (write.which()) {
+    case schema::Write::PUT:
+    case schema::Write::COMPARE_AND_SWAP:
+    case schema::Write::LOCK_ACQUIRE:
+    case schema::Write::LOCK_ACQUIRE_WITH:
+    case schema::Write::PROCLAIM:
+      return true;
+    case schema::Write::TXN:
+      return adds_data(write.getTxn());
+    case schema::Write::TREE:
+      return adds_data(write.getTree());
+    case schema::Write::LEASE_GRANT:
+      return !write.getLeaseGrant().getSession();
+    case schema::Write::DELETE:
+    case schema::Write::LEASE_REVOKE:
+    case schema::Write::LOCK_RELEASE:
+    case schema::Write::LOCK_CANCEL:
+    case schema::Write::LOCK_BREAK:
+    case schema::Write::SESSION_ATTACH:
+      return false;
+  }
+  return true;
+}
+
+bool may_free_nodes(schema::Write::Reader write) {
+  if (!write.isTree()) return false;
+  for (const auto operation : write.getTree()) {
+    if (operation.getKind() != schema::TreeOperation::Kind::CREATE) return true;
+  }
+  return false;
+}
+
+bool deletes_too_much(const State& state, const SpaceStatus& space_status,
+                      schema::Write::Reader write) {
+  if (space_status.reason.empty() || state.level() >= kLargeStateLevel) return false;
+  if (!write.isDelete() || write.getDelete().getRange().isSingle()) return false;
+  const auto range = state.range(
+      {.range = decode(write.getDelete().getRange()), .bytes_max = space_status.delete_bytes_max});
+  return range.ok() && range->more;
+}
+
+// Rejects a write for which there is not enough disk space.
+Status check_space(const State& state, const SpaceStatus& space_status,
+                   schema::Write::Reader write) {
+  if (space_status.amount == SpaceStatus::Amount::kNone && adds_data(write)) {
+    return make_error(ErrorCode::kStorageFull,
+                      "{}; delete or compact something, or free space there", space_status.reason);
+  }
+  if (deletes_too_much(state, space_status, write)) {
+    return make_error(ErrorCode::kStorageFull,
+                      "{}; that is too little for such a large delete: delete it in parts",
+                      space_status.reason);
+  }
+  return Status::success();
+}
+
+// The retry of an applied write needs no room, and a refusal would misstate its outcome.
+Status check_room(Context& api, const SpaceStatus& space_status, schema::Write::Reader write,
+                  ValidatedWrites& validated) {
+  Status status = check_space(api.deps.state, space_status, write);
+  if (!api.deps.state.alarms().empty() && adds_data(write)) {
+    status = make_error(ErrorCode::kStorageFull, "{}", describe_alarms(api));
+  }
+  if (!validated.postponed.ok()) status = validated.postponed;
+  if (status.ok()) {
+    auto reserved = api.prefix_quotas.reserve(write);
+    if (!reserved) status = reserved.error();
+    if (!reserved && validated.may_free_nodes) {
+      Error error = make_error(ErrorCode::kOverloaded, "an earlier write may make room in a quota");
+      error.retry_after = milliseconds(1);
+      status = error;
+    }
+    if (reserved && *reserved) validated.reservations.push_back(std::move(*reserved));
+  }
+  if (!status.ok() &&
+      api.deps.state.was_answered(LeaseId(write.getSession()), Sequence(write.getSequence()))) {
+    return Status::success();
+  }
+  return status;
+}
+
+// Keeps a write that would be denied out of the log. As above, a retry is left to the session.
+Status check_rights(const Context& api, const WriteRequest& request, schema::Write::Reader write) {
+  Status status = api.gate.may_write(request.origin(), write);
+  if (!status.ok() &&
+      api.deps.state.was_answered(LeaseId(write.getSession()), Sequence(write.getSequence()))) {
+    return Status::success();
+  }
+  return status;
+}
+
+Status check_origin(schema::Origin::Reader origin, schema::Write::Reader write) {
+  if (origin.getTree() || !is_for_tree(write)) return Status::success();
+  return make_error(ErrorCode::kPermissionDenied, "this write is only for ZooKeeper's protocol");
+}
+
+}  // namespace
+
+Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request) {
+  const SpaceStatus& space_status = api.levels.space_status();
+  const RequestValidator& validator = request.origin().getTree()   ? api.tree_validator
+                                      : request.origin().getEtcd() ? api.etcd_validator
+                                                                   : api.validator;
+  try {
+    const auto params = request.params();
+    const auto writes = params.getWrites();
+    ValidatedWrites validated;
+    validated.bytes = params.totalSize().wordCount * sizeof(capnp::word);
+    if (Status status = validator.check_call_size(writes.size(), validated.bytes); !status.ok()) {
+      return status.error();
+    }
+    validated.valid.reserve(writes.size());
+    for (unsigned i = 0; i < writes.size(); ++i) {
+      Status status = check_origin(request.origin(), writes[i]);
+      if (status.ok()) status = validator.check(writes[i]);
+      if (status.ok() && api.deps.state.level() < kFeatureLevel) {
+        const NeededLevel needed = needed_level(writes[i]);
+        status = api.levels.require(needed.level, needed.what);
+      }
+      if (status.ok() && api.gate.enabled()) status = check_rights(api, request, writes[i]);
+      if (status.ok()) status = check_room(api, space_status, writes[i], validated);
+      if (!status.ok()) {
+        if (writes[i].isTree() && status.error().code == ErrorCode::kOverloaded) {
+          validated.postponed = status;
+        }
+        validated.refused.push_back({i, status.error()});
+      } else {
+        validated.valid.push_back(writes[i]);
+        validated.may_free_nodes = validated.may_free_nodes || may_free_nodes(writes[i]);
+      }
+    }
+    return validated;
+  } catch (const kj::Exception& exception) {
+    return malformed(exception);
+  }
+}
+
+bool only_deletes(schema::Write::Reader write) {
+  return write.isDelete() || (write.isTree() && !adds_data(write));
+}
+
+}  // namespace coord::service

@@ -1,0 +1,119 @@
+// The leader's response to a write call, and its records in the audit log.
+#include <string>
+#include <utility>
+#include <variant>
+
+#include "service/api/codec.h"
+#include "service/api/writes/steps.h"
+#include "service/state/access_control.h"
+#include "service/state/command_reader.h"
+#include "service/state/limits.h"
+#include "service/state/sessions.h"
+
+namespace coord::service {
+
+namespace {
+
+// Limit on all results in one response. Connections accept only slightly larger messages.
+constexpr std::size_t kAnswerBytesMax = 2 * limits::kConfigurableRequestBytesMax;
+
+Error too_large_to_answer() {
+  Error error =
+      make_error(ErrorCode::kRequestTooLarge,
+                 "this write was applied, but its result is omitted: the results of the call "
+                 "exceed {} bytes",
+                 kAnswerBytesMax);
+  error.outcome = Outcome::kApplied;
+  return error;
+}
+
+bool is_blocked(const WriteResult& result) {
+  if (const auto* error = std::get_if<Error>(&result.value)) {
+    return error->code == ErrorCode::kLockBusy;
+  }
+  const auto* acquired = std::get_if<LockAcquireResult>(&result.value);
+  return acquired != nullptr && std::holds_alternative<Queued>(acquired->standing);
+}
+
+// From the current state, so that sessions need not keep it with their replies.
+void add_blockers(const Context& api, schema::Origin::Reader origin, schema::Write::Reader write,
+                  schema::WriteResult::Builder out) {
+  // A retry gets the first reply, whatever it asks for now, and whatever rights its user has left.
+  if (!write.isLockAcquire() && !write.isLockAcquireWith()) return;
+  auto request = to_lock_request(write);
+  if (!request.ok()) return;
+  const Principal who{.user = view(origin.getUser()),
+                      .token_hash = view(origin.getTokenHash()),
+                      .now_ms = api.deps.clock.wall_ms()};
+  auto blockers = api.deps.state.lock_blockers(std::move(*request));
+  std::erase_if(blockers, [&](const LockRecord& lock) {
+    const Access access{.action = Access::Action::kReadLocks, .range = {.begin = lock.name.name}};
+    return !api.deps.state.access().check(who, access).ok();
+  });
+  encode(blockers, api.deps.state, out.initBlockedBy(list_size(blockers.size())));
+}
+
+// Records the refusals, here and by State::apply, and the locks that an administrator broke.
+void audit_writes(Context& api, const WriteRequest& request, const ValidatedWrites& validated,
+                  std::span<const WriteResult> applied) {
+  if (!api.gate.enabled()) return;
+  AuditRecord record{.event = AuditRecord::Event::kRefusal,
+                     .user = view(request.origin().getUser()),
+                     .address = view(request.origin().getAddress()),
+                     .what = "Kv.write"};
+  for (const auto& refused : validated.refused) {
+    if (is_refusal(refused.error)) api.gate.record_refusal(record, refused.error);
+  }
+  for (std::size_t i = 0; i < applied.size(); ++i) {
+    const Error* error = std::get_if<Error>(&applied[i].value);
+    if (error != nullptr && is_refusal(*error)) {
+      api.gate.record_refusal(record, *error);
+    } else if (validated.valid[i].isLockBreak()) {
+      const std::string what = "Kv.write lockBreak " + describe(validated.valid[i].getLockBreak());
+      api.audit.add({AuditRecord::Event::kAdministration, record.user, record.address, what},
+                    error == nullptr ? Status() : *error);
+    }
+  }
+}
+
+}  // namespace
+
+void answer_writes(Context& api, WriteRequest& request, const ValidatedWrites& validated,
+                   std::span<const WriteResult> applied) {
+  CHECK_EQ(applied.size(), validated.valid.size());
+  audit_writes(api, request, validated, applied);
+  const std::size_t total = validated.valid.size() + validated.refused.size();
+  auto out = request.call().getResults(answer_size(total));
+  api.fill(out.initHeader());
+  auto results = out.initResults(static_cast<unsigned>(total));
+  std::size_t next_applied = 0;
+  std::size_t next_refused = 0;
+  std::size_t bytes = 0;
+  std::size_t blocked = 0;
+  for (unsigned i = 0; i < total; ++i) {
+    const bool refused =
+        next_refused < validated.refused.size() && validated.refused[next_refused].position == i;
+    if (refused) {
+      results[i].setRevision(api.deps.state.revision().value());
+      api.fail(validated.refused[next_refused++].error, results[i].initFailure());
+      continue;
+    }
+    const WriteResult& result = applied[next_applied++];
+    const std::size_t size = weight(result);
+    if (bytes > 0 && bytes + size > kAnswerBytesMax && !result.failed()) {
+      results[i].setRevision(result.revision.value());
+      api.fail(too_large_to_answer(), results[i].initFailure());
+    } else {
+      bytes += size;
+      encode(result, results[i]);
+      if (is_blocked(result) && ++blocked <= kBlockedResultsMax) {
+        add_blockers(api, request.origin(), validated.valid[next_applied - 1], results[i]);
+      }
+      if (const auto* error = std::get_if<Error>(&result.value)) {
+        api.requests.count_error(error->code);
+      }
+    }
+  }
+}
+
+}  // namespace coord::service

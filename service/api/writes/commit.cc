@@ -1,0 +1,211 @@
+// Turns the valid writes of a call into log entries, and queues those that are expensive.
+#include <algorithm>
+#include <iterator>
+#include <optional>
+#include <span>
+#include <utility>
+#include <variant>
+#include <vector>
+
+#include "service/api/write_costs.h"
+#include "service/api/writes/steps.h"
+#include "service/replica/commands.h"
+#include "service/state/limits.h"
+
+namespace coord::service {
+
+namespace {
+
+using WriteSpan = std::span<const schema::Write::Reader>;
+
+constexpr std::size_t kLockWritesMax = limits::kWriteKeysMax / limits::kLockNamesMax;
+
+bool deletes_many(schema::Txn::Reader txn) {
+  for (const auto branch : {txn.getThen(), txn.getElse()}) {
+    for (const auto operation : branch) {
+      if (operation.isDelete() && !operation.getDelete().getRange().isSingle()) return true;
+      if (operation.isTxn() && deletes_many(operation.getTxn())) return true;
+    }
+  }
+  return false;
+}
+
+bool may_delete_many(schema::Write::Reader write) {
+  if (write.isTree()) return only_deletes(write);
+  if (write.isDelete()) return !write.getDelete().getRange().isSingle();
+  return write.isLeaseRevoke() || (write.isTxn() && deletes_many(write.getTxn()));
+}
+
+// Each of these changes as many keys as its request has names.
+bool may_change_many_locks(schema::Write::Reader write) {
+  return write.isLockAcquireWith() || write.isLockRelease() || write.isLockCancel() ||
+         write.isLockBreak();
+}
+
+// Gives each write that reads stored data an entry of its own, so that other requests can run in
+// between. Also starts another entry before the locks of one could change too many keys.
+std::vector<WriteSpan> to_entries(WriteSpan writes) {
+  std::vector<WriteSpan> entries;
+  std::size_t begun = 0;
+  std::size_t lock_writes = 0;
+  for (std::size_t i = 0; i < writes.size(); ++i) {
+    const bool is_full = may_change_many_locks(writes[i]) && ++lock_writes % kLockWritesMax == 0;
+    if (!is_full && !reads_stored_data(writes[i])) continue;
+    if (begun < i) entries.push_back(writes.subspan(begun, i - begun));
+    entries.push_back(writes.subspan(i, 1));
+    begun = i + 1;
+  }
+  if (begun < writes.size()) entries.push_back(writes.subspan(begun));
+  return entries;
+}
+
+Result<Bytes> to_command(Context& api, const WriteRequest& request, WriteSpan writes,
+                         std::size_t bytes_hint) {
+  try {
+    Stamp stamp = api.deps.applier.stamp();
+    stamp.origin = request.origin();
+    return encode_writes(writes, stamp, bytes_hint, [&api] {
+      return api.random.between(1, INT64_MAX);  // fits a client's signed 64-bit integer
+    });
+  } catch (const kj::Exception& exception) {
+    return malformed(exception);
+  }
+}
+
+// Marks the error of a partly applied call: its outcome is unknown.
+Error with_unknown_outcome(Error error) {
+  error.outcome = Outcome::kUnknown;
+  return error;
+}
+
+using Committing = std::vector<kj::Promise<Result<CommandResults>>>;
+
+// Sets `records` to what applying the entry will read, or to at least kBulkRecords.
+rpc::Task<Status> estimate(Context& api, Flow& flow, WriteSpan entry, Instant deadline,
+                           std::size_t& records) {
+  return api.scheduler.read(flow, Lane::kEstimates, deadline, [&api, entry, &records](Lane) {
+    for (const auto write : entry) {
+      if (records < kBulkRecords) records += estimate_records(api.deps.state, write, kBulkRecords);
+    }
+    return Scheduler::Slice{.records = records};
+  });
+}
+
+// Proposes the writes in order, and before the connection's later writes. An error applies to the
+// writes after those in `committing`.
+rpc::Task<Status> propose(Context& api, Flow& flow, const WriteRequest& request,
+                          const ValidatedWrites& validated, Committing& committing,
+                          Instant deadline) {
+  auto ordering = api.scheduler.order_writes(flow, deadline);
+  const auto in_order = co_await std::move(ordering);
+  if (!in_order) co_return in_order.error();
+  if (api.levels.space_status().deletes_wait &&
+      std::ranges::any_of(validated.valid, only_deletes)) {
+    auto waiting = api.finisher.wait_for_room(deadline);
+    const Status room = co_await std::move(waiting);
+    if (!room.ok()) co_return room;
+  }
+  const std::vector<WriteSpan> entries = to_entries(validated.valid);
+  std::vector<Bytes> commands;
+  for (const WriteSpan writes : entries) {
+    Result<Bytes> command =
+        to_command(api, request, writes, entries.size() == 1 ? validated.bytes : 0);
+    if (!command) co_return command.error();
+    commands.push_back(std::move(*command));
+  }
+  for (std::size_t i = 0; i < entries.size(); ++i) {
+    std::size_t records = 0;
+    // A first-release member relies on its forwarded writes being proposed immediately.
+    if (api.deps.state.level() >= 2 && std::ranges::any_of(entries[i], may_be_bulk)) {
+      auto estimating = estimate(api, flow, entries[i], deadline, records);
+      const Status estimated = co_await std::move(estimating);
+      if (!estimated.ok()) co_return estimated;
+    }
+    const bool needs_room = records >= DeleteFinisher::kManyKeys &&
+                            api.deps.applier.stamp().delete_bytes_max != 0 &&
+                            std::ranges::any_of(entries[i], may_delete_many);
+    if (records < kBulkRecords && !needs_room) {
+      committing.push_back(api.deps.applier.commit(std::move(commands[i]), deadline));
+      continue;
+    }
+    auto bulk = needs_room ? api.finisher.commit(std::move(commands[i]), deadline)
+                           : api.scheduler.commit_bulk(std::move(commands[i]), deadline);
+    auto applied = co_await std::move(bulk);
+    if (!applied) co_return applied.error();
+    committing.emplace_back(std::move(applied));
+  }
+  co_return Status::success();
+}
+
+// Whether propose() may make the writes wait, or split them into several entries.
+bool must_queue(const Context& api, const Flow* flow, WriteSpan writes) {
+  if (flow != nullptr && flow->writes.locked()) return true;
+  return api.levels.space_status().deletes_wait || writes.size() >= kLockWritesMax ||
+         std::ranges::any_of(writes, may_be_bulk);
+}
+
+rpc::Task<Result<CommandResults>> commit_queued(Context& api, Flow* flow, WriteRequest& request,
+                                                const ValidatedWrites& validated,
+                                                Instant deadline) {
+  std::optional<Flow> own_flow;
+  if (flow == nullptr) flow = &own_flow.emplace();
+  CommandResults results;
+  Committing committing;
+  request.timer().enter(Stage::kQueued);
+  auto proposing = propose(api, *flow, request, validated, committing, deadline);
+  const Status proposed = co_await std::move(proposing);
+  request.timer().enter(Stage::kCommitting);
+  std::optional<Error> failure;
+  if (!proposed.ok()) failure = proposed.error();
+  for (auto& promise : committing) {
+    auto applied = co_await kj::mv(promise);
+    if (applied && applied->failure) applied = *std::move(applied->failure);
+    if (applied && results.writes.empty()) {
+      results.writes = std::move(applied->writes);
+    } else if (applied) {
+      std::ranges::move(applied->writes, std::back_inserter(results.writes));
+    } else if (!failure || failure->outcome == Outcome::kNotApplied) {
+      failure = applied.error();
+    }
+  }
+  if (failure) co_return results.writes.empty() ? *failure : with_unknown_outcome(*failure);
+  co_return results;
+}
+
+}  // namespace
+
+kj::Promise<Result<CommandResults>> commit_writes(Context& api, Flow* flow, WriteRequest& request,
+                                                  const ValidatedWrites& validated,
+                                                  Instant deadline) {
+  if (must_queue(api, flow, validated.valid))
+    return commit_queued(api, flow, request, validated, deadline);
+  request.timer().enter(Stage::kCommitting);
+  Result<Bytes> command = to_command(api, request, validated.valid, validated.bytes);
+  if (!command) return Result<CommandResults>(command.error());
+  return api.deps.applier.commit(std::move(*command), deadline);
+}
+
+rpc::Task<Status> finish_delete(Context& api, const WriteRequest& request,
+                                schema::Write::Reader write, WriteResult& result,
+                                Instant deadline) {
+  while (const auto* removal = std::get_if<Unfinished>(&result.value)) {
+    auto committing = api.finisher.commit_batch(*removal, deadline);
+    auto next = co_await kj::mv(committing);
+    if (!next) co_return with_unknown_outcome(next.error());
+    result = std::move(next->writes.at(0));
+    const auto* error = std::get_if<Error>(&result.value);
+    if (error == nullptr || error->code != ErrorCode::kReplyDiscarded) continue;
+    if (write.getSession() == 0) continue;
+    // Another leader finished the delete. Resending the write fetches the session's cached result.
+    const WriteSpan again(&write, 1);
+    auto command = to_command(api, request, again, 0);
+    if (!command) co_return with_unknown_outcome(command.error());
+    auto asking = api.deps.applier.commit(std::move(*command), deadline);
+    next = co_await kj::mv(asking);
+    if (!next) co_return with_unknown_outcome(next.error());
+    result = std::move(next->writes.at(0));
+  }
+  co_return Status::success();
+}
+
+}  // namespace coord::service

@@ -1,0 +1,101 @@
+// A follower's part in a write call.
+#include <algorithm>
+#include <utility>
+
+#include "service/api/forward.h"
+#include "service/api/write_costs.h"
+#include "service/api/writes/relay.h"
+#include "service/api/writes/steps.h"
+
+namespace coord::service {
+
+namespace {
+
+// The other members can commit without this one. Unless its clients' large writes wait for it, it
+// falls further and further behind, and ends its watches for want of a read barrier.
+constexpr std::size_t kPacedWriteBytes = 64 * limits::kKiB;
+constexpr Duration kPacingMax = seconds(1);
+
+// An older leader would ignore the new fields of a write, or not name the cause. A newer one checks
+// the level itself.
+rpc::Task<Status> check_leader_level(Context& api, capnp::List<schema::Write>::Reader writes,
+                                     schema::Forward::Client leader, Instant deadline) {
+  NeededLevel needed;
+  try {
+    for (const auto write : writes) {
+      if (const NeededLevel one = needed_level(write); one.level > needed.level) needed = one;
+    }
+  } catch (const kj::Exception& exception) {
+    co_return malformed(exception);
+  }
+  if (needed.level <= api.deps.state.level()) co_return Status::success();
+  try {
+    auto sent = until<capnp::Response<schema::Forward::ConditionResults>>(
+        api, deadline, leader.conditionRequest().send());
+    const auto response = co_await kj::mv(sent);
+    if (response.getCondition().getLevel() >= needed.level) co_return Status::success();
+  } catch (const kj::Exception& exception) {
+    // The write has not been sent, so the forwarder may try again.
+    if (exception.getType() != kj::Exception::Type::UNIMPLEMENTED) co_return api.not_leader();
+  }
+  co_return make_error(ErrorCode::kUnsupported,
+                       "{} needs feature level {} on all members, and {} runs an older version",
+                       needed.what, needed.level, api.name_of(api.deps.node.leader()));
+}
+
+void copy_reply(const WriteRelay::Reply& reply, unsigned writes, WriteCall& call) {
+  const auto all = reply.response->getResults();
+  const bool is_whole = all.size() == writes;
+  auto out = call.getResults(is_whole ? reply.response->totalSize() : answer_size(writes));
+  out.setHeader(reply.response->getHeader());
+  if (is_whole) return out.setResults(all);
+  auto results = out.initResults(writes);
+  for (unsigned i = 0; i < writes; ++i) results.setWithCaveats(i, all[reply.first + i]);
+}
+
+}  // namespace
+
+rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
+                                const CallerPtr& caller, schema::Forward::Client leader,
+                                Instant deadline) {
+  request.timer().enter(Stage::kForwarded);
+  KJ_DEFER(request.timer().enter(Stage::kFindingLeader));
+  auto ordering = api.scheduler.order_writes(flow, deadline);
+  auto in_order = co_await std::move(ordering);
+  if (!in_order) co_return in_order.error();
+  WriteRelay::Call call{.caller = caller, .deadline = deadline};
+  bool may_queue = false;
+  try {
+    const auto params = request.params();
+    call.bytes = params.totalSize().wordCount * sizeof(capnp::word);
+    call.writes = params.getWrites();
+    for (const auto write : call.writes) may_queue = may_queue || may_be_bulk(write);
+  } catch (const kj::Exception& exception) {
+    co_return malformed(exception);
+  }
+  if (api.deps.state.level() < kFeatureLevel) {
+    auto checking = check_leader_level(api, call.writes, leader, deadline);
+    const Status supported = co_await std::move(checking);
+    if (!supported.ok()) co_return supported;
+  }
+  auto sent = api.relay.send(kj::mv(leader), call);
+  // Hold the order guard only if the leader may queue this call, where later ones would overtake.
+  if (!may_queue) in_order->reset();
+  const auto reply = co_await kj::mv(sent);
+  if (!reply) co_return reply.error();
+  try {
+    copy_reply(*reply, call.writes.size(), request.call());
+  } catch (const kj::Exception& exception) {
+    co_return rpc_failure(exception);
+  }
+  if (call.bytes > kPacedWriteBytes) {
+    in_order->reset();
+    const Instant now = api.deps.clock.now();
+    auto applying = api.deps.applier.reached(Revision(reply->response->getHeader().getRevision()),
+                                             now + std::min(kPacingMax, (deadline - now) / 2));
+    co_await applying.ignoreResult();
+  }
+  co_return Status::success();
+}
+
+}  // namespace coord::service

@@ -1,0 +1,159 @@
+// The Kv service's write call: validates the writes, then proposes them or forwards them to the
+// leader.
+#include <algorithm>
+#include <functional>
+#include <optional>
+#include <utility>
+#include <variant>
+
+#include "service/api/activity/client_activity.h"
+#include "service/api/writes/steps.h"
+#include "service/state/limits.h"
+
+namespace coord::service {
+
+namespace {
+
+// For a call of which nothing is proposed. Without a commit, only a barrier shows that no other
+// leader has granted the missing right.
+rpc::Task<Status> refuse_all(Context& api, WriteRequest& request,
+                             const ValidatedWrites& validated) {
+  if (std::ranges::any_of(validated.refused, is_refusal, &ValidatedWrites::Refused::error)) {
+    const Term term = api.deps.node.term();
+    auto catching_up = api.gate.catch_up();
+    const Status current = co_await kj::mv(catching_up);
+    if (api.deps.node.term() != term || !api.leader.is_local()) co_return api.not_leader();
+    if (!current.ok()) co_return current;
+  }
+  answer_writes(api, request, validated, {});
+  co_return Status::success();
+}
+
+// A malformed or oversized call is left to validation.
+bool has_lock_terms(WriteCall& call) {
+  bool found = false;
+  kj::runCatchingExceptions([&] {
+    const auto writes = call.getParams().getWrites();
+    if (writes.size() > limits::kCallOperationsMax) return;
+    for (const auto write : writes) found = found || write.isLockAcquireWith();
+  });
+  return found;
+}
+
+rpc::Task<Status> write_locally(Context& api, Flow* flow, WriteRequest& request, Instant deadline) {
+  const std::uint16_t level = api.deps.state.level();
+  if ((level < kEtcdLevel && request.origin().getEtcd()) ||
+      (level < kTreeLevel && request.origin().getTree()) ||
+      (level < kLockTermsLevel && has_lock_terms(request.call()))) {
+    // The cluster may be at that level, which a new leader has not applied yet.
+    auto barrier = api.barrier.wait(deadline);
+    const Status current = co_await std::move(barrier);
+    if (!current.ok()) co_return current;
+    if (!api.leader.is_local()) co_return api.not_leader();
+  }
+  const Result<ValidatedWrites> validated = validate_writes(api, request);
+  if (!validated) co_return validated.error();
+  if (validated->valid.empty()) {
+    auto refusing = refuse_all(api, request, *validated);
+    co_return co_await std::move(refusing);
+  }
+  if (auto refusal = api.deps.disk.write_refusal()) co_return std::move(*refusal);
+  if (api.levels.undecided()) {
+    auto deciding = api.levels.decided();
+    co_await std::move(deciding);
+  }
+  KJ_DEFER(request.timer().enter(Stage::kFindingLeader));
+  auto committing = commit_writes(api, flow, request, *validated, deadline);
+  auto applied = co_await kj::mv(committing);
+  if (!applied) co_return applied.error();
+  if (applied->failure) co_return *applied->failure;
+  std::vector<WriteResult>& results = applied->writes;
+  for (std::size_t i = 0; i < results.size(); ++i) {
+    if (!std::holds_alternative<Unfinished>(results[i].value)) continue;
+    auto finishing = finish_delete(api, request, validated->valid[i], results[i], deadline);
+    Status status = co_await std::move(finishing);
+    if (!status.ok()) co_return status;
+  }
+  answer_writes(api, request, *validated, results);
+  co_return Status::success();
+}
+
+std::optional<Operation> operation_of(schema::Write::Which kind) {
+  switch (kind) {
+    case schema::Write::PUT:
+      return Operation::kPut;
+    case schema::Write::DELETE:
+      return Operation::kDelete;
+    case schema::Write::COMPARE_AND_SWAP:
+      return Operation::kCompareAndSwap;
+    case schema::Write::TXN:
+      return Operation::kTxn;
+    case schema::Write::LEASE_GRANT:
+      return Operation::kLeaseGrant;
+    case schema::Write::LEASE_REVOKE:
+      return Operation::kLeaseRevoke;
+    case schema::Write::LOCK_ACQUIRE:
+    case schema::Write::LOCK_ACQUIRE_WITH:
+      return Operation::kLockAcquire;
+    case schema::Write::LOCK_RELEASE:
+    case schema::Write::LOCK_CANCEL:
+    case schema::Write::LOCK_BREAK:
+      return Operation::kLockRelease;
+    case schema::Write::PROCLAIM:
+      return Operation::kProclaim;
+    case schema::Write::TREE:
+      return Operation::kTxn;
+    case schema::Write::SESSION_ATTACH:
+      return Operation::kLeaseRenew;
+  }
+  return std::nullopt;
+}
+
+// Returns their number. A malformed or oversized call is left to validation.
+std::size_t add_operations(Context& api, WriteCall& call, const CallerPtr& caller,
+                           RequestTimer& timer) {
+  std::size_t count = 0;
+  kj::runCatchingExceptions([&] {
+    const auto writes = call.getParams().getWrites();
+    if (writes.size() > limits::kCallOperationsMax) return;
+    for (const auto write : writes) {
+      if (const auto operation = operation_of(write.which())) timer.add(*operation);
+      api.activity->count_write(caller, write, api.etcd_validator);
+    }
+    count = writes.size();
+  });
+  return count;
+}
+
+bool is_failure_to_commit(ErrorCode code) {
+  return code == ErrorCode::kNoQuorum || code == ErrorCode::kNotLeader ||
+         code == ErrorCode::kUnreachable || code == ErrorCode::kDeadlineExceeded ||
+         code == ErrorCode::kOverloaded;
+}
+
+}  // namespace
+
+rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, CallerPtr caller) {
+  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
+  const Forwarding forwarding = forwarding_for(*caller);
+  RequestTimer timer(api.requests, caller->author);
+  const bool from_client = caller->kind == Caller::Kind::kClient;
+  const std::size_t own_writes = from_client ? add_operations(api, call, caller, timer) : 0;
+  timer.enter(Stage::kFindingLeader);
+  WriteRequest request(call, from_client ? *caller->origin : call.getParams().getOrigin(), timer);
+  auto local = [&] { return write_locally(api, from_client ? &flow : nullptr, request, deadline); };
+  auto remote = [&](schema::Forward::Client leader) {
+    return forward_write(api, flow, request, caller, kj::mv(leader), deadline);
+  };
+  const Forwarder::Job job{deadline, forwarding, std::ref(local), std::ref(remote)};
+  auto attempt = api.forwarder.attempt(job);
+  Status status = co_await std::move(attempt);
+  if (status.ok()) co_return;
+  auto retrying = api.forwarder.retry(job, status);
+  status = co_await std::move(retrying);
+  if (status.ok()) co_return;
+  if (is_failure_to_commit(status.error().code)) api.requests.count_failed_writes(own_writes);
+  refuse(api, call, status.error());
+}
+
+}  // namespace coord::service

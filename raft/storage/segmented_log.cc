@@ -19,6 +19,9 @@ const Error* error_of(const Result<T>& result) {
 
 // The minimum segment size when the disk is full.
 constexpr std::uint64_t kSmallSegmentBytes = 64 * limits::kKiB;
+// With groups of this size, filling a spare with zeroes would double the bytes that the log writes,
+// and take about as many syncs as it makes cheaper.
+constexpr std::size_t kLargeGroupBytes = 128 * limits::kKiB;
 
 std::uint64_t blocks_for(std::uint64_t bytes) {
   return (bytes + kBlockBytes - 1) / kBlockBytes;
@@ -212,6 +215,7 @@ std::span<const Block> SegmentedLog::fill_blocks() {
 }
 
 void SegmentedLog::end_group() {
+  usual_group_bytes_ = (15 * usual_group_bytes_ + group_.size()) / 16;
   group_.clear();
   group_start_ = active().end();
   blocks_.front() = blocks_.back();
@@ -223,7 +227,9 @@ void SegmentedLog::end_group() {
 }
 
 void SegmentedLog::prepare_next() {
-  if (active().end() > active().file_bytes() / 2) spares_.prepare();
+  if (active().end() <= active().file_bytes() / 2) return;
+  using Contents = SpareSegments::Contents;
+  spares_.prepare(usual_group_bytes_ < kLargeGroupBytes ? Contents::kZeroes : Contents::kUnwritten);
 }
 
 Status SegmentedLog::begin_segment(std::size_t record_bytes) {

@@ -108,6 +108,7 @@ class SegmentedLog final : public Log {
   // The group being buffered; starts at group_start_ in the active segment.
   std::vector<std::byte> group_;
   std::uint64_t group_start_ = 0;
+  std::size_t usual_group_bytes_ = 0;  // a moving average
   // The blocks being written. Between writes, the block in which the next group starts, because
   // that block is rewritten with the group.
   std::vector<Block> blocks_;

@@ -62,7 +62,7 @@ Status SpareSegments::adopt(const std::vector<std::string>& names) {
   return {};
 }
 
-void SpareSegments::prepare() {
+void SpareSegments::prepare(Contents contents) {
   {
     const std::lock_guard lock(mutex_);
     if (making_ || given_up_ || !ready_.empty()) return;
@@ -70,18 +70,18 @@ void SpareSegments::prepare() {
   }
   if (maker_.joinable()) maker_.join();
   if (options_.in_background) {
-    maker_ = std::thread([this] { make(); });
+    maker_ = std::thread([this, contents] { make(contents); });
   } else {
-    make();
+    make(contents);
   }
 }
 
-void SpareSegments::make() {
+void SpareSegments::make(Contents contents) {
   const auto path = options_.directory / kUnfinishedName;
   Status status;
   {
     auto file = file_system_.open(path, FileSystem::Mode::kCreateNew);
-    status = file.ok() ? fill(**file) : Status(file.error());
+    status = file.ok() ? fill(**file, contents) : Status(file.error());
   }
   std::filesystem::path finished;
   {
@@ -98,8 +98,9 @@ void SpareSegments::make() {
   if (status.ok()) ready_.push_back(std::move(finished));
 }
 
-Status SpareSegments::fill(File& file) {
+Status SpareSegments::fill(File& file, Contents contents) {
   if (Status allocated = file.allocate(options_.file_bytes); !allocated.ok()) return allocated;
+  if (contents == Contents::kUnwritten) return file.sync();
   const std::vector<std::byte> zeroes(std::min<std::uint64_t>(kFillStepBytes, options_.file_bytes));
   for (std::uint64_t at = 0; at < options_.file_bytes; at += zeroes.size()) {
     if (stop_) return make_error(ErrorCode::kCancelled, "the log is closing");

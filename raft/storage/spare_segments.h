@@ -1,6 +1,6 @@
 // Preallocated files for the next segment, so that starting a segment does not stall the log.
 //
-// They are filled with zeroes, not just allocated: each synced write into unwritten space converts
+// For small writes they are filled with zeroes: each synced write into unwritten space converts
 // extents in the file system's journal, which costs about 50% more than overwriting. Segments that
 // were cut are recycled as they are; seeded checksums keep their old records from passing as valid.
 //
@@ -42,7 +42,8 @@ class SpareSegments {
 
   // Starts creating a spare, unless one is ready or in progress. After a failure, does nothing
   // until the next take().
-  void prepare();
+  enum class Contents { kZeroes, kUnwritten };
+  void prepare(Contents contents = Contents::kZeroes);
   // Gives a spare to the caller; nullopt if none is ready.
   std::optional<std::filesystem::path> take();
 
@@ -55,8 +56,8 @@ class SpareSegments {
  private:
   static constexpr std::size_t kSparesMax = 2;
 
-  void make();
-  Status fill(File& file);
+  void make(Contents contents);
+  Status fill(File& file, Contents contents);
   std::filesystem::path fresh_path();
 
   FileSystem& file_system_;

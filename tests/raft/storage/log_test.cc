@@ -41,6 +41,19 @@ TEST_F(LogTest, OneWrite_IsOneSync_HoweverManyBatches) {
   EXPECT_EQ(files_.operations() - before, 2u);  // a write and a sync
 }
 
+TEST_F(LogTest, LargeGroups_GetASpareThatIsNotFilled) {
+  options_.first_segment_bytes = options_.segment_bytes = 8 * limits::kMiB;
+  {
+    auto log = open();
+    const auto before = files_.operations();
+    write(*log, {append(entries(1, 1, 5, 900'000))});
+    EXPECT_EQ(log->disk_bytes(), 2 * options_.segment_bytes);
+    EXPECT_LT(files_.operations() - before, 32u);  // filling it takes 64
+    write(*log, {append(entries(1, 6, 10, 900'000))});
+  }
+  EXPECT_EQ(open()->recovered().last, at(1, 10));
+}
+
 TEST_F(LogTest, EmptyPayload_AndEveryType_SurviveReopening) {
   std::vector<Entry> list = entries(1, 1, 3);
   list[0].type = EntryType::kNoop;

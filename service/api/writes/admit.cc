@@ -2,6 +2,7 @@
 #include <utility>
 
 #include "service/api/codec.h"
+#include "service/api/write_costs.h"
 #include "service/api/writes/steps.h"
 #include "service/state/access_control.h"
 #include "service/state/command_reader.h"
@@ -161,6 +162,9 @@ Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request) {
         validated.valid.push_back(writes[i]);
         validated.may_free_nodes = validated.may_free_nodes || may_free_nodes(writes[i]);
       }
+    }
+    if (Status status = check_deletes_ahead(api.deps.state, validated.valid); !status.ok()) {
+      return status.error();
     }
     return validated;
   } catch (const kj::Exception& exception) {

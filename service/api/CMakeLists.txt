@@ -23,7 +23,12 @@ coord_library(
     validate.cc
     watch_permits.cc
     write_costs.cc
-    writes.cc
+    writes/admit.cc
+    writes/answer.cc
+    writes/commit.cc
+    writes/forward.cc
+    writes/relay.cc
+    writes/serve.cc
   COLD
     auth_calls.cc
     auth_commit.cc

@@ -23,6 +23,8 @@ namespace {
 // The fraction of the new overlay that may be filled when a checkpoint starts. The rest is released
 // as it progresses, so that writes which outpace the disk are throttled evenly.
 constexpr double kInitialRoom = 0.25;
+// The fraction of the overlay that large deletes leave to other writes: several of their batches.
+constexpr double kReservedRoom = kInitialRoom / 2;
 // The overlay's limit while the disk is full, in multiples of `checkpoint_bytes`.
 constexpr std::size_t kRoomOnFullDisk = 2;
 // Scans step over the overlay's erased records. A checkpoint is due once that has cost about 0.1 s.
@@ -140,10 +142,10 @@ class Store::Impl {
     return active_->bytes() >= checkpoint_bytes_ || skipped_ >= kSkippedMax;
   }
   void set_checkpoint_bytes(std::size_t bytes) { checkpoint_bytes_ = bytes; }
-  bool has_room() const {
+  bool has_room(double reserved = 0) const {
     if (frozen_ == nullptr) return true;
     if (stuck_) return active_->bytes() < kRoomOnFullDisk * options_.checkpoint_bytes;
-    const double part = kInitialRoom + (1 - kInitialRoom) * progress_;
+    const double part = kInitialRoom + (1 - kInitialRoom) * progress_.of_steps - reserved;
     return static_cast<double>(active_->bytes()) < part * static_cast<double>(checkpoint_bytes_);
   }
   bool storage_full() const { return storage_full_; }
@@ -154,7 +156,7 @@ class Store::Impl {
 
   std::uint64_t pending_bytes() const {
     const auto frozen = static_cast<double>(frozen_ != nullptr ? frozen_->bytes() : 0);
-    return active_->bytes() + static_cast<std::uint64_t>(frozen * (1 - progress_));
+    return active_->bytes() + static_cast<std::uint64_t>(frozen * (1 - progress_.of_bytes));
   }
 
   void reclaim(Database::Room room) {
@@ -309,7 +311,7 @@ class Store::Impl {
   }
 
   void begin_checkpoint(raft::LogId position, bool journaled) {
-    progress_ = 0;
+    progress_ = {};
     checkpoint_began_ = std::chrono::steady_clock::now();
     Checkpoint::Options options{.directory = options_.directory,
                                 .base = position_,
@@ -323,7 +325,7 @@ class Store::Impl {
   struct Step {
     Result<bool> done;
     bool durable;
-    double progress;
+    Checkpoint::Progress progress;
     Duration took;
   };
   void step() {
@@ -438,7 +440,7 @@ class Store::Impl {
 
   std::shared_ptr<Checkpoint> checkpoint_;
   std::function<void()> durable_;
-  double progress_ = 0;
+  Checkpoint::Progress progress_;
   bool storage_full_ = false;
   bool stuck_ = false;  // since the disk was found full, until a step succeeds
   std::atomic<std::uint64_t> failed_writes_ = 0;
@@ -502,6 +504,9 @@ void Store::set_checkpoint_bytes(std::size_t bytes) {
 }
 bool Store::has_room() const {
   return impl_->has_room();
+}
+bool Store::is_nearly_full() const {
+  return impl_->has_room() && !impl_->has_room(kReservedRoom);
 }
 bool Store::storage_full() const {
   return impl_->storage_full();

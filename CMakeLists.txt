@@ -17,7 +17,7 @@ set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
 option(COORD_WERROR "Treat warnings as errors" OFF)
 option(COORD_TESTS "Build the tests" ON)
 option(COORD_UNITY "Compile many sources at a time: a full build takes less than half as long" ON)
-set(COORD_UNITY_SOURCES 36 CACHE STRING "How many. A divisor of 36 rebuilds sooner, and no names collide")
+set(COORD_UNITY_SOURCES 36 CACHE STRING "Sources in a batch. Use a divisor of 36, or names may collide")
 set(COORD_SANITIZE "" CACHE STRING "Sanitizers, as in -fsanitize=")
 
 if(NOT CMAKE_BUILD_TYPE)

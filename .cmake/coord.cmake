@@ -34,7 +34,7 @@ endfunction()
 
 # coord_library(NAME SOURCES a.cc ... [COLD b.cc ...] DEPS lib ...): the static library of one subfolder.
 # Dependencies are public: what a library may use is decided by the lint test, not hidden here.
-# COLD: sources that no frequent request runs; see coord_optimize_little.
+# COLD: sources in which frequent requests spend almost no time; see coord_optimize_little.
 function(coord_library name)
   cmake_parse_arguments(arg "" "" "SOURCES;COLD;DEPS" ${ARGN})
   if(arg_SOURCES)

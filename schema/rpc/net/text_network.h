@@ -12,7 +12,8 @@
 
 namespace coord::rpc {
 
-// What an address does. Its clones share the functions.
+// What an address does. Its clones share the functions. The promise from `connect` may outlive
+// them, so it must not refer to their captures.
 struct Destination {
   std::string text;
   kj::Function<kj::Promise<kj::Own<kj::AsyncIoStream>>()> connect;

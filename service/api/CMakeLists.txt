@@ -26,6 +26,7 @@ coord_library(
     setting_calls.cc
     status_calls.cc
     target_configuration.cc
+    tree/held_reads.cc
     tree/hub.cc
     tree/reads.cc
     tree/sweeper.cc

@@ -30,6 +30,9 @@ class ServiceObserver : public StateObserver, public raft::NodeObserver {
   void on_node_events(Revision revision, std::span<const NodeEvent> events) override {
     api_->tree->on_node_events(revision, events);
   }
+  void before_tree_write(LeaseId session, Sequence sequence) override {
+    api_->tree->before_tree_write(session, sequence);
+  }
   void on_session_attached(LeaseId session, Sequence first) override {
     api_->tree->on_session_attached(session, first);
   }

@@ -144,14 +144,6 @@ class KvService final : public Service<schema::Kv> {
   }
 };
 
-class TreeService final : public Service<schema::Tree> {
- public:
-  using Service::Service;
-  kj::Promise<void> read(ReadContext call) override {
-    return admit_tree_read(*connection_, TreeReadCall(call));
-  }
-};
-
 class LoginService final : public Service<schema::Coord> {
  public:
   using Service::Service;
@@ -180,7 +172,6 @@ class LoginService final : public Service<schema::Coord> {
       services.setKv(kv_);
       services.setWatch(watch_);
       services.setLock(lock_);
-      if (connection_->peer.tree != nullptr) services.setTree(kj::heap<TreeService>(connection_));
     }
     services.setLease(lease_);  // a client's own watches and waits must not cost it its locks
     services.setCluster(cluster_);

@@ -70,6 +70,9 @@ class StateObserver {
   // Follows on_changes() if that revision has events of nodes. They are in the order of the
   // operations, and a node's own event precedes its parent's kChildrenChanged.
   virtual void on_node_events(Revision, std::span<const NodeEvent>) {}
+  // That write of the session runs next, and none with a lower sequence will. The observer may read
+  // the state, which shows all earlier writes.
+  virtual void before_tree_write(LeaseId, Sequence) {}
   // The session has moved to the connection whose first write has this sequence.
   virtual void on_session_attached(LeaseId, Sequence) {}
   virtual void on_lease_granted(LeaseId lease, milliseconds ttl) = 0;

@@ -75,6 +75,7 @@ WriteResult State::Impl::apply_in_session(schema::Write::Reader write,
                        "request {} of session {} arrived after a later one had been applied",
                        request.sequence, request.session)};
   }
+  if (write.isTree()) observer_.before_tree_write(request.session, request.sequence);
   WriteResult result = execute(write);
   if (foreign && !session->owner.empty() && !result.failed()) {
     sessions_.remember(request, withheld(result));

@@ -25,6 +25,8 @@ constexpr std::size_t kQueueKept = 16;
 constexpr std::size_t kSmallInputBytes = 512;
 // No call begins, and no event is encoded ahead of a reply, while more is unsent.
 constexpr std::size_t kOutputBytesMax = frontend::MemoryBudget::kSmallBytes;
+// Most replies fit, and then the output is allocated once.
+constexpr std::size_t kSmallOutputBytes = 512;
 
 }  // namespace
 
@@ -244,7 +246,7 @@ Conversation::Served Conversation::serve_next() {
     case Kind::kRead:
       return serve_reads(next_batch());
     case Kind::kSync:
-      return serve_syncs(next_batch());
+      return serve_syncs();
     case Kind::kAuth:
       return serve_auth();
     case Kind::kClose:
@@ -270,94 +272,170 @@ Conversation::Served Conversation::serve_next() {
   return answer_first(op == Op::kSasl ? Code::kAuthFailed : Code::kUnimplemented);
 }
 
-Conversation::Batch Conversation::next_batch() const {
-  const Request::Kind kind = queue_.front().request.kind;
-  std::size_t operations_max = queue_.size() == 1 ? 1 : session_.operations_max();
-  if (kind == Request::Kind::kRead) operations_max = std::min(operations_max, reads_max_);
-  Batch batch;
+// A batch has only the kinds that its first request's call can serve: a write's takes reads and
+// syncs along, and a read's takes syncs.
+std::size_t Conversation::next_batch() const {
+  using Kind = Request::Kind;
+  if (queue_.size() == 1) return 1;
+  const Kind first = queue_.front().request.kind;
+  std::size_t operations_max = session_.operations_max();
+  if (first == Kind::kRead) operations_max = std::min(operations_max, reads_max_);
+  const bool takes_reads = first == Kind::kWrite && shared_.memory.has_room();
+  std::size_t batch = 0;
   std::size_t operations = 0;
-  for (const Queued& next : queue_) {
+  std::size_t weight = 0;
+  for (std::size_t i = 0; i < queue_.size(); ++i) {
+    const Queued& next = queue_[i];
+    const Kind kind = next.request.kind;
     operations += std::max<std::size_t>(next.request.operations, 1);
-    const std::size_t weight = batch.weight + next.request.weight;
-    const bool fits = operations <= operations_max && weight <= kBatchWeightMax;
-    if (next.request.kind != kind || (batch.count > 0 && !fits)) break;
-    if (follows_ping(next) != follows_ping(queue_.front())) break;
-    batch = {.count = batch.count + 1, .weight = weight};
+    weight += next.request.weight;
+    if (i > 0 && (operations > operations_max || weight > kBatchWeightMax)) break;
+    const bool joins = kind == Kind::kSync ? next.position < synced_
+                                           : kind == first || (kind == Kind::kRead && takes_reads);
+    if (!joins || follows_ping(next) != follows_ping(queue_.front())) break;
+    if (kind == first) batch = i + 1;
   }
   return batch;
 }
 
-Conversation::Served Conversation::serve_writes(Batch batch) {
-  const Session::FillWrite fill = [this](std::size_t index, schema::Write::Builder write) {
-    translate(queued(index), write);
-  };
-  Called<schema::Kv::WriteResults> called;
-  co_await session_.write(batch.count, batch.weight, fill, called);
-  if (!called.status.ok()) {
-    if (session_.is_in_doubt(0)) co_return false;
-    co_return co_await refuse(batch, called.status.error());
+Conversation::Share Conversation::share_of(Request::Kind kind, std::size_t batch) const {
+  Share share;
+  for (std::size_t i = 0; i < batch; ++i) {
+    if (queue_[i].request.kind != kind) continue;
+    ++share.count;
+    share.weight += queue_[i].request.weight;
   }
-  const auto results = called.response->getResults();
-  Revision newest;
-  for (const auto result : results) newest = std::max(newest, Revision(result.getRevision()));
-  const bool prepared = co_await prepare_replies(newest);
-  if (!prepared) co_return false;
-
-  std::optional<Error> unanswered;
-  unsigned count = 0;
-  for (; count < results.size(); ++count) {
-    const auto result = results[count];
-    std::optional<Code> refusal;
-    if (result.isFailure()) {
-      Error error = decode(result.getFailure());
-      // A leader refuses a write before it has applied all earlier attempts.
-      if (!session_.is_in_doubt(count)) refusal = code_of(error);
-      if (!refusal) unanswered = std::move(error);
-      if (!refusal) break;
-    }
-    const Request request = queued(count);
-    Reply reply(output_, request, advance_to(Revision(result.getRevision())));
-    refusal ? reply.code(*refusal) : reply.written(result.getTree());
-  }
-  session_.acknowledge(count);
-  finish(count);
-  if (!unanswered) co_return true;
-  // The later writes were refused in the same way, and stay in the queue.
-  co_return co_await frontend::await_quota(shared_, *unanswered, Instant::max());
+  return share;
 }
 
-Conversation::Served Conversation::serve_reads(Batch batch) {
-  const Session::FillRead fill = [this](std::size_t index, schema::TreeRead::Builder read) {
-    translate(queued(index), info_.session, read);
-  };
-  Called<schema::Tree::ReadResults> called;
-  co_await session_.read(batch.count, batch.weight, fill, called);
+void Conversation::translate_reads(unsigned count, DirectTreeRead& call) const {
+  std::size_t next = 0;
+  for (auto read : call.params().initReads(count)) {
+    while (queue_[next].request.kind != Request::Kind::kRead) ++next;
+    translate(queued(next++), info_.session, read);
+  }
+}
+
+// Shortens the batch to the last write before which all reads are held. Null if it has no reads.
+std::unique_ptr<Conversation::Holding> Conversation::hold_reads(std::size_t& batch) {
+  const Share reads = share_of(Request::Kind::kRead, batch);
+  if (reads.count == 0) return nullptr;
+  std::vector<HeldReads::Place> places;
+  places.reserve(reads.count);
+  HeldReads::Place place{.next_write = session_.next_sequence()};
+  for (std::size_t i = 0; i < batch; ++i) {
+    const Request& request = queue_[i].request;
+    if (request.kind == Request::Kind::kRead) places.push_back(place);
+    if (request.kind != Request::Kind::kWrite) continue;
+    place = {.next_write = place.next_write.next(),
+             .operations = place.operations + request.operations,
+             .write_bytes_max = std::max(place.write_bytes_max, request.weight)};
+  }
+  auto holding = std::make_unique<Holding>(reads.weight);
+  translate_reads(reads.count, holding->call);
+  holding->reads = feed_->hold(holding->call.params().getReads().asReader(), std::move(places));
+  std::size_t excess = reads.count - (holding->reads == nullptr ? 0 : holding->reads->size());
+  while (excess > 0 || queue_[batch - 1].request.kind != Request::Kind::kWrite) {
+    if (queue_[--batch].request.kind == Request::Kind::kRead) --excess;
+  }
+  return holding;
+}
+
+Conversation::Served Conversation::serve_writes(std::size_t batch) {
+  // The reads stay held between the calls, because an earlier attempt may be applied at any time.
+  const std::unique_ptr<Holding> holding = hold_reads(batch);
+  while (true) {
+    const Share writes = share_of(Request::Kind::kWrite, batch);
+    Called<DirectWrite> called(writes.weight);
+    std::size_t next = 0;
+    for (auto write : called.params().initWrites(writes.count)) {
+      while (queue_[next].request.kind != Request::Kind::kWrite) ++next;
+      translate(queued(next++), write);
+    }
+    co_await session_.write(called);
+    if (!called.status.ok()) {
+      if (session_.is_in_doubt(0)) co_return false;
+      co_return co_await refuse(batch, called.status.error());
+    }
+    const auto results = called.results().getResults();
+    Revision newest;
+    for (const auto result : results) newest = std::max(newest, Revision(result.getRevision()));
+    const bool prepared = co_await prepare_replies(newest);
+    if (!prepared) co_return false;
+    const Status answered = answer_writes(results, holding.get(), batch);
+    if (answered.ok()) co_return true;
+    // The later writes were refused in the same way, and stay in the queue.
+    const bool waited = co_await frontend::await_quota(shared_, answered.error(), Instant::max());
+    if (!waited || !feed_->status().ok()) co_return false;
+    if (holding == nullptr) co_return true;
+  }
+}
+
+// Answers requests and takes them from the batch, up to a failure that the protocol cannot report.
+Status Conversation::answer_writes(capnp::List<schema::WriteResult>::Reader results,
+                                   Holding* holding, std::size_t& batch) {
+  Status status;
+  unsigned writes = 0;
+  std::size_t next = 0;
+  for (; next < batch; next = answer_syncs(next + 1, batch)) {
+    if (queue_[next].request.kind == Request::Kind::kRead) {
+      const auto read = holding->reads->take();
+      if (!read) return feed_->status();
+      answer_read(next, *read);
+      continue;
+    }
+    const auto result = results[writes];
+    const Request request = queued(next);
+    if (result.isFailure()) {
+      Error error = decode(result.getFailure());
+      const std::optional<Code> refusal = code_of(error);
+      // A leader refuses a write before it has applied all earlier attempts.
+      if (!refusal || session_.is_in_doubt(writes)) {
+        status = std::move(error);
+        break;
+      }
+      // A refusal's revision can be above those of the later reads, whose events must wait.
+      Reply(output_, request, advance_to({})).code(*refusal);
+    } else {
+      Reply(output_, request, advance_to(Revision(result.getRevision()))).written(result.getTree());
+    }
+    ++writes;
+  }
+  session_.acknowledge(writes);
+  finish(next);
+  batch -= next;
+  return status;
+}
+
+Conversation::Served Conversation::serve_reads(std::size_t batch) {
+  const Share reads = share_of(Request::Kind::kRead, batch);
+  Called<DirectTreeRead> called(reads.weight);
+  translate_reads(reads.count, called);
+  co_await session_.read(called);
   if (!called.status.ok()) co_return co_await refuse(batch, called.status.error());
   const bool prepared = co_await prepare_replies({});
   if (!prepared) co_return false;
-  const auto results = called.response->getResults();
-  for (unsigned i = 0; i < results.size(); ++i) {
-    const auto result = results[i];
-    const Request request = queued(i);
-    Reply(output_, request, advance_to(Revision(result.getRevision()))).read(result);
+  std::size_t next = 0;
+  for (const auto result : called.results().getResults()) {
+    answer_read(next, result);
+    next = answer_syncs(next + 1, batch);
   }
   // Unanswered reads count for the client's rate, and are translated again.
-  const std::size_t doubled = 2 * std::size_t{results.size()};
-  reads_max_ = results.size() < batch.count ? doubled : std::max(reads_max_, doubled);
-  finish(results.size());
+  reads_max_ = next < batch ? 2 * next : std::max(reads_max_, 2 * next + 1);
+  finish(next);
   co_return true;
 }
 
-Conversation::Served Conversation::serve_syncs(Batch batch) {
-  const Result<Revision> revision = co_await session_.sync();
-  if (!revision) co_return false;
-  const bool prepared = co_await prepare_replies(*revision);
-  if (!prepared) co_return false;
-  for (std::size_t i = 0; i < batch.count; ++i) {
-    const Request request = queued(i);
-    Reply(output_, request, advance_to(*revision)).synced();
+Conversation::Served Conversation::serve_syncs() {
+  if (queue_.front().position >= synced_) {
+    synced_ = parsed_;
+    const Result<Revision> revision = co_await session_.sync();
+    if (!revision) co_return false;
+    synced_revision_ = *revision;
   }
-  finish(batch.count);
+  const bool prepared = co_await prepare_replies(synced_revision_);
+  if (!prepared) co_return false;
+  finish(answer_syncs(0, next_batch()));
   co_return true;
 }
 
@@ -381,9 +459,9 @@ Conversation::Served Conversation::serve_close() {
 }
 
 // For a call that failed as a whole. Only a single request is certain to be the cause.
-Conversation::Served Conversation::refuse(Batch batch, Error error) {
+Conversation::Served Conversation::refuse(std::size_t batch, Error error) {
   const std::optional<Code> code = code_of(error);
-  if (!code || batch.count > 1) co_return false;
+  if (!code || batch > 1) co_return false;
   co_return co_await answer_first(*code);
 }
 
@@ -414,6 +492,7 @@ Conversation::Served Conversation::prepare_replies(Revision newest) {
     session_.touch(/*urgent=*/true);
     co_await changed_.wait();
   }
+  output_.reserve(kSmallOutputBytes);
   // Old C clients disconnect if a reply overtakes a ping.
   if (feed_->status().ok() && follows_ping(queue_.front())) queue_pongs();
   co_return feed_->status().ok();
@@ -434,6 +513,20 @@ std::int64_t Conversation::advance_to(Revision revision) {
   queue_events(revision);
   const auto zxid = static_cast<std::int64_t>(feed_->zxid_base() + revision.value());
   return info_.last_zxid = std::max(info_.last_zxid, zxid);
+}
+
+void Conversation::answer_read(std::size_t index, schema::TreeReadResult::Reader result) {
+  const Request request = queued(index);
+  Reply(output_, request, advance_to(Revision(result.getRevision()))).read(result);
+}
+
+// Answers the batch's consecutive syncs from `index` on, and returns the index after them.
+std::size_t Conversation::answer_syncs(std::size_t index, std::size_t batch) {
+  for (; index < batch && queue_[index].request.kind == Request::Kind::kSync; ++index) {
+    const Request request = queued(index);
+    Reply(output_, request, advance_to(synced_revision_)).synced();
+  }
+  return index;
 }
 
 // Call when the replies to the first `count` requests are encoded.

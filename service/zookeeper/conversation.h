@@ -46,9 +46,15 @@ class Conversation final {
     std::uint64_t position;  // of the body, in the stream
     frontend::RequestQueue::Turn turn;
   };
-  struct Batch {
-    std::size_t count = 0;  // the first requests of the queue
+  // The requests of one kind in a batch. A batch is a number of the first requests of the queue.
+  struct Share {
+    unsigned count = 0;
     std::size_t weight = 0;
+  };
+  struct Holding {
+    explicit Holding(std::size_t weight) : call(weight) {}
+    DirectTreeRead call;
+    std::unique_ptr<HeldReads> reads;  // null: none of the call's reads is held
   };
   // Whether the connection goes on.
   using Served = rpc::Task<bool>;
@@ -63,18 +69,25 @@ class Conversation final {
 
   rpc::Task<void> serve();
   Served serve_next();
-  Batch next_batch() const;
-  Served serve_writes(Batch batch);
-  Served serve_reads(Batch batch);
-  Served serve_syncs(Batch batch);
+  std::size_t next_batch() const;
+  Share share_of(Request::Kind kind, std::size_t batch) const;
+  void translate_reads(unsigned count, DirectTreeRead& call) const;
+  std::unique_ptr<Holding> hold_reads(std::size_t& batch);
+  Served serve_writes(std::size_t batch);
+  Status answer_writes(capnp::List<schema::WriteResult>::Reader results, Holding* holding,
+                       std::size_t& batch);
+  Served serve_reads(std::size_t batch);
+  Served serve_syncs();
   Served serve_auth();
   Served serve_close();
-  Served refuse(Batch batch, Error error);
+  Served refuse(std::size_t batch, Error error);
   Served answer_first(Code code);
 
   Served prepare_replies(Revision newest);
   void queue_events(Revision up_to, std::size_t bytes_max = SIZE_MAX);
   std::int64_t advance_to(Revision revision);
+  void answer_read(std::size_t index, schema::TreeReadResult::Reader result);
+  std::size_t answer_syncs(std::size_t index, std::size_t batch);
   void finish(std::size_t count);
   void answer_pings();
   void queue_pongs();
@@ -103,6 +116,9 @@ class Conversation final {
   Instant last_received_{};    // of a whole packet
   Instant batch_began_{};
   std::uint64_t first_ping_ = 0;  // where the oldest of `pings_` ends in the stream
+  // The last read barrier: `parsed_` when it began, and its revision. It serves all earlier syncs.
+  std::uint64_t synced_ = 0;
+  Revision synced_revision_;
 
   std::string output_;  // not yet handed to the connection
   std::size_t sending_bytes_ = 0;

@@ -61,7 +61,6 @@ struct Handshake {
 std::optional<Handshake> parse_handshake(std::string_view packet);
 
 struct Request {
-  // Consecutive writes, reads or syncs share a call.
   enum class Kind : std::uint8_t {
     kWrite,
     kRead,

@@ -1,5 +1,6 @@
 #include "service/zookeeper/session.h"
 
+#include <capnp/capability.h>
 #include <openssl/evp.h>
 
 #include <algorithm>
@@ -59,15 +60,17 @@ bool may_be_applied(const Status& status) {
   return !status.ok() && status.error().outcome != Outcome::kNotApplied;
 }
 
-capnp::MessageSize call_size(std::size_t bytes) {
-  return {bytes / sizeof(capnp::word) + 8, 0};
-}
+struct RenewalCall {
+  ~RenewalCall() noexcept {}
+  schema::Lease::RenewResults::Reader results() const { return *response; }
+  std::optional<capnp::Response<schema::Lease::RenewResults>> response;
+};
 
 // For a call with one write or renewal.
-template <class Results>
-Status only_result(const Called<Results>& called) {
+template <class Call>
+Status only_result(const Called<Call>& called) {
   if (!called.status.ok()) return called.status;
-  const auto result = called.response->getResults()[0];
+  const auto result = called.results().getResults()[0];
   return result.isFailure() ? Status(decode(result.getFailure())) : Status::success();
 }
 
@@ -85,28 +88,33 @@ Session::Session(Shared& shared, const ClientPeer& peer)
 
 // --- Calls ---------------------------------------------------------------------------------------
 
-template <class Results, class Attempt>
-rpc::Task<void> Session::call(Needs needs, Attempt& attempt, Called<Results>& out) {
+template <class Call>
+kj::Promise<void> Session::send(Called<Call>& called, std::uint32_t deadline_ms) {
+  called.params().setDeadlineMs(deadline_ms);
+  return login_->send(called);
+}
+
+template <class Call, class Attempt>
+rpc::Task<void> Session::call(Needs needs, Attempt attempt, Called<Call>& out) {
   // A long listing may take its time: pings are answered meanwhile.
   const Duration time_max = needs == Needs::kLeader ? patience() : timeout();
   Instant deadline = shared_.now() + time_max;
   bool doubted = false;
   for (Backoff backoff = kResendBackoff;;) {
-    out.response.reset();
-    kj::Promise<void> answered =
-        attempt(shared_.deadline_ms(deadline)).then([&out](capnp::Response<Results>&& response) {
-          out.response.emplace(kj::mv(response));
-        });
+    bool abandoned = false;
+    kj::Promise<void> answered = attempt(shared_.deadline_ms(deadline));
     // A call that was forwarded to a frozen leader would otherwise wait for its deadline.
-    if (needs == Needs::kLeader)
-      answered = answered.exclusiveJoin(shared_.endpoint.leader_changed());
+    if (needs == Needs::kLeader) {
+      answered = answered.exclusiveJoin(
+          shared_.endpoint.leader_changed().then([&abandoned] { abandoned = true; }));
+    }
     co_await kj::mv(answered);
     out.status = Status::success();
-    if (out.response && !out.response->hasFailure()) co_return;
+    if (!abandoned && !out.results().hasFailure()) co_return;
 
     Error error = make_error(ErrorCode::kNotLeader, "the leader has changed");
     error.outcome = Outcome::kUnknown;
-    if (out.response) error = decode(out.response->getFailure());
+    if (!abandoned) error = decode(out.results().getFailure());
     doubted = doubted || error.outcome != Outcome::kNotApplied;
     if (doubted) error.outcome = Outcome::kUnknown;
     out.status = error;
@@ -119,76 +127,58 @@ rpc::Task<void> Session::call(Needs needs, Attempt& attempt, Called<Results>& ou
       continue;
     }
     if (!is_transient(error.code) || shared_.now() >= deadline) co_return;
-    if (!out.response) continue;
+    if (abandoned) continue;
     frontend::Retry retry(shared_, backoff.next(), deadline);
     co_await retry.pause();
   }
 }
 
-rpc::Task<void> Session::write(std::size_t count, std::size_t bytes, const FillWrite& fill,
-                               Called<schema::Kv::WriteResults>& out) {
-  if (sequence_ + count > sequence_end_) {
-    out.status =
+rpc::Task<void> Session::write(Called<DirectWrite>& called) {
+  std::uint64_t end = sequence_;
+  for (auto write : called.params().getWrites()) {
+    write.setSession(granted_.session);
+    write.setSequence(end++);
+    write.setFirstOutstanding(sequence_);
+  }
+  if (end > sequence_end_) {
+    called.status =
         make_error(ErrorCode::kReplyDiscarded, "the connection has used all its sequences");
     co_return;
   }
   auto attempt = [&](std::uint32_t deadline_ms) {
-    if (may_be_applied(out.status)) {
-      doubted_end_ = std::max<std::uint64_t>(doubted_end_, sequence_ + count);
-    }
-    auto request = login_->services().getKv().writeRequest(call_size(bytes));
-    request.setDeadlineMs(deadline_ms);
-    auto writes = request.initWrites(list_size(count));
-    for (unsigned i = 0; i < count; ++i) {
-      auto write = writes[i];
-      write.setSession(granted_.session);
-      write.setSequence(sequence_ + i);
-      write.setFirstOutstanding(sequence_);
-      fill(i, write);
-    }
-    return request.send();
+    if (may_be_applied(called.status)) doubted_end_ = std::max(doubted_end_, end);
+    return send(called, deadline_ms);
   };
-  co_await call(Needs::kLeader, attempt, out);
+  auto calling = call(Needs::kLeader, attempt, called);
+  co_await std::move(calling);
 }
 
-rpc::Task<void> Session::read(std::size_t count, std::size_t bytes, const FillRead& fill,
-                              Called<schema::Tree::ReadResults>& out) {
-  auto attempt = [&](std::uint32_t deadline_ms) {
-    auto request = login_->services().getTree().readRequest(call_size(bytes));
-    request.setDeadlineMs(deadline_ms);
-    auto reads = request.initReads(list_size(count));
-    for (unsigned i = 0; i < count; ++i) fill(i, reads[i]);
-    return request.send();
-  };
-  co_await call(Needs::kThisMember, attempt, out);
+rpc::Task<void> Session::read(Called<DirectTreeRead>& called) {
+  auto attempt = [this, &called](std::uint32_t deadline_ms) { return send(called, deadline_ms); };
+  return call(Needs::kThisMember, attempt, called);
 }
 
 rpc::Task<Result<Revision>> Session::sync() {
-  auto attempt = [this](std::uint32_t deadline_ms) {
-    auto request = login_->services().getKv().readRequest(call_size(kSmallCallBytes));
-    request.setDeadlineMs(deadline_ms);
-    request.initConsistency().setLinearizable();
-    return request.send();
-  };
-  Called<schema::Kv::ReadResults> called;
-  co_await call(Needs::kLeader, attempt, called);
+  Called<DirectRead> called(kSmallCallBytes);
+  called.params().initConsistency().setLinearizable();
+  auto attempt = [&](std::uint32_t deadline_ms) { return send(called, deadline_ms); };
+  auto calling = call(Needs::kLeader, attempt, called);
+  co_await std::move(calling);
   if (!called.status.ok()) co_return called.status.error();
-  co_return Revision(called.response->getHeader().getRevision());
+  co_return Revision(called.results().getHeader().getRevision());
 }
 
 rpc::Task<Result<Revision>> Session::close() {
   closing_ = true;
   feed_->follow_session({}, {});
-  const FillWrite fill = [this](std::size_t, schema::Write::Builder write) {
-    write.setLeaseRevoke(granted_.session);
-  };
-  Called<schema::Kv::WriteResults> called;
-  co_await write(1, kSmallCallBytes, fill, called);
+  Called<DirectWrite> called(kSmallCallBytes);
+  called.params().initWrites(1)[0].setLeaseRevoke(granted_.session);
+  co_await write(called);
   if (!called.status.ok()) co_return called.status.error();
   // The session is gone for a resent revoke.
   const Status status = only_result(called);
   if (!status.ok() && status.error().code != ErrorCode::kSessionExpired) co_return status.error();
-  co_return Revision(called.response->getResults()[0].getRevision());
+  co_return Revision(called.results().getResults()[0].getRevision());
 }
 
 std::size_t Session::operations_max() const {
@@ -256,35 +246,34 @@ rpc::Task<Status> Session::check_password() {
 rpc::Task<Status> Session::establish() {
   const std::string hash = hash_of(EVP_sha256(), granted_.password);
   const std::uint64_t nonce = random_id(shared_.dependencies.random);
-  Called<schema::Kv::WriteResults> called;
+  Called<DirectWrite> called(kSmallCallBytes);
+  auto write = called.params().initWrites(1)[0];
+  if (is_new_) {
+    auto grant = write.initLeaseGrant();
+    grant.setId(granted_.session);
+    grant.setTtlMs(static_cast<std::uint64_t>(granted_.timeout_ms));
+    grant.setNonce(nonce);
+    grant.setSession(true);
+    grant.setName("zookeeper");
+    grant.setHost(to_text(host_));
+    grant.setPasswordHash(to_data(hash));
+  } else {
+    auto attach = write.initSessionAttach();
+    attach.setSession(granted_.session);
+    attach.setPasswordHash(to_data(hash));
+    attach.setAttachments(attachments_);
+  }
   auto attempt = [&](std::uint32_t deadline_ms) {
     // A repeated grant does not renew the lease.
     if (!may_be_applied(called.status)) renewed_at_ = boot_time();
-    auto request = login_->services().getKv().writeRequest(call_size(kSmallCallBytes));
-    request.setDeadlineMs(deadline_ms);
-    auto write = request.initWrites(1)[0];
-    if (is_new_) {
-      auto grant = write.initLeaseGrant();
-      grant.setId(granted_.session);
-      grant.setTtlMs(static_cast<std::uint64_t>(granted_.timeout_ms));
-      grant.setNonce(nonce);
-      grant.setSession(true);
-      grant.setName("zookeeper");
-      grant.setHost(to_text(host_));
-      grant.setPasswordHash(to_data(hash));
-    } else {
-      auto attach = write.initSessionAttach();
-      attach.setSession(granted_.session);
-      attach.setPasswordHash(to_data(hash));
-      attach.setAttachments(attachments_);
-    }
-    return request.send();
+    return send(called, deadline_ms);
   };
   feed_->follow_session({}, {});
-  co_await call(Needs::kLeader, attempt, called);
+  auto calling = call(Needs::kLeader, attempt, called);
+  co_await std::move(calling);
   if (Status status = only_result(called); !status.ok()) co_return status;
 
-  const auto result = called.response->getResults()[0];
+  const auto result = called.results().getResults()[0];
   if (!is_new_) sequence_ = result.getSessionAttach().getFirstSequence();
   sequence_end_ = ((sequence_ >> kAttachmentShift) + 1) << kAttachmentShift;
   feed_->follow_session(LeaseId(granted_.session), Sequence(sequence_));
@@ -388,14 +377,16 @@ rpc::Task<Status> Session::renew() {
   const bool urgent = std::exchange(urgent_, false) || timeout() < seconds(2);
   touched_ = false;
   Instant began;
+  Called<RenewalCall> called;
   auto attempt = [&](std::uint32_t) {
     began = boot_time();
-    auto request = login_->services().getLease().renewRequest(call_size(0));
+    auto request = login_->services().getLease().renewRequest(capnp::MessageSize{8, 0});
     request.initIds(1).set(0, granted_.session);
     request.setUrgent(urgent);
-    return request.send();
+    return request.send().then([&called](capnp::Response<schema::Lease::RenewResults>&& response) {
+      called.response.emplace(kj::mv(response));
+    });
   };
-  Called<schema::Lease::RenewResults> called;
   // This call has no deadline of its own.
   auto renewing = call(Needs::kLeader, attempt, called).promise();
   auto waiting = shared_.timer().timeoutAfter(to_kj(patience()), kj::mv(renewing));

@@ -6,8 +6,6 @@
 // is due later needs a renewal first, which a client gets only within T of its last packet.
 #pragma once
 
-#include <capnp/capability.h>
-
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
@@ -32,11 +30,11 @@ inline Error left_handshake() {
   return make_error(ErrorCode::kConnectionLost, "it left during its handshake");
 }
 
-// The result of a call, after its retries.
-template <class Results>
-struct Called {
+// A call, and its status after its retries. It has results if that is ok.
+template <class Call>
+struct Called : Call {
+  using Call::Call;
   Status status;
-  std::optional<capnp::Response<Results>> response;  // if the status is ok
 };
 
 class Session final {
@@ -59,18 +57,15 @@ class Session final {
   rpc::Task<Status> authenticate(std::string_view scheme, Secret credentials);
   const std::vector<Identity>& identities() const { return identities_; }
 
-  // `fill` sets the operation of each write, and runs again for each attempt. The writes keep their
-  // numbers until they are acknowledged, so the next call may repeat the last ones.
-  using FillWrite = std::function<void(std::size_t, schema::Write::Builder)>;
-  rpc::Task<void> write(std::size_t count, std::size_t bytes, const FillWrite& fill,
-                        Called<schema::Kv::WriteResults>& out);
+  // Numbers the writes and sends them. They keep their numbers until they are acknowledged, so the
+  // next call may repeat the last ones.
+  rpc::Task<void> write(Called<DirectWrite>& called);
+  Sequence next_sequence() const { return Sequence(sequence_); }
   // Whether an earlier attempt of the nth unacknowledged write may have been applied.
   bool is_in_doubt(std::size_t nth) const { return sequence_ + nth < doubted_end_; }
   void acknowledge(std::size_t writes) { sequence_ += writes; }
 
-  using FillRead = std::function<void(std::size_t, schema::TreeRead::Builder)>;
-  rpc::Task<void> read(std::size_t count, std::size_t bytes, const FillRead& fill,
-                       Called<schema::Tree::ReadResults>& out);
+  rpc::Task<void> read(Called<DirectTreeRead>& called);
   // Both return the revision that the reply must show.
   rpc::Task<Result<Revision>> sync();
   rpc::Task<Result<Revision>> close();
@@ -95,8 +90,10 @@ class Session final {
  private:
   // Sends `attempt(deadline_ms)` until it succeeds, fails for good, or the time is up.
   enum class Needs { kLeader, kThisMember };
-  template <class Results, class Attempt>
-  rpc::Task<void> call(Needs needs, Attempt& attempt, Called<Results>& out);
+  template <class Call, class Attempt>
+  rpc::Task<void> call(Needs needs, Attempt attempt, Called<Call>& out);
+  template <class Call>
+  kj::Promise<void> send(Called<Call>& called, std::uint32_t deadline_ms);
 
   rpc::Task<Status> check_member(std::int64_t last_zxid);
   rpc::Task<Status> check_password();

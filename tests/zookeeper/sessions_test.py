@@ -63,9 +63,37 @@ class Sessions(unittest.TestCase):
         client = self.start(3)
         leader = self.cluster.leader()
         client.ok(zk.create("/n"))
-        client.send(*[each for version in range(500) for each in (zk.set_data("/n", "", version), zk.exists("/n"))])
+        client.send(*[each for version in range(2000) for each in (zk.set_data("/n", "", version), zk.exists("/n"))])
         leader.kill()
-        self.assertEqual([client.reply().value.version for _ in range(1000)], [1 + i // 2 for i in range(1000)])
+        self.assertEqual([client.reply().value.version for _ in range(4000)], [1 + i // 2 for i in range(4000)])
+
+    def test_MixedPipeline_KeepsItsOrder_AndSharesEntries(self):
+        self.start(3)
+        for member in self.cluster.members:
+            client = self.enterContext(zk.Client(member.address))
+            top = client.ok(zk.create(f"/{member.name}"))
+            node, before = f"{top}/n", metric(member, "coord_applied_index")
+            values = [bytes([number]) * (5000 if number % 20 == 0 else 1) for number in range(100)]
+            client.send(*[each for value in values for each in (
+                zk.create(node, value), zk.get_data(node, watch=True), zk.sync(), zk.get_children(top),
+                zk.delete(node), zk.exists(node), zk.delete(node))])
+            for value in values:
+                _, data, _, children, event, *rest = [client.receive() for _ in range(8)]
+                self.assertEqual((data.value[0], children.value, event), (value, ["n"], zk.Event(zk.DELETED, node)))
+                self.assertEqual([reply.error for reply in rest], [0, zk.NO_NODE, zk.NO_NODE])
+            self.assertLess(metric(member, "coord_applied_index") - before, 100)
+
+    def test_MixedPipeline_KeepsItsOrder_AroundRefusalsAndLargeReads(self):
+        client = self.start(1, "--max-prefix-keys", "_coord/zk/q/=1")
+        client.pipeline([zk.create("/q", bytes(900_000)), zk.create("/q/a")])
+        writes = [zk.create("/q/b"), zk.delete("/q/a"), zk.create("/q/b"), zk.create("/q/c"), zk.delete("/q/b")]
+        client.send(*[each for write in writes for each in (write, zk.get_children("/q", watch=True))])
+        for names, error in (["a"], zk.QUOTA_EXCEEDED), ([], 0), (["b"], 0), (["b"], zk.QUOTA_EXCEEDED), ([], 0):
+            if not error:
+                self.assertEqual(client.receive(), zk.Event(zk.CHILDREN_CHANGED, "/q"))
+            self.assertEqual((client.receive().error, client.receive().value), (error, names))
+        replies = client.pipeline([zk.set_acl("/q", zk.OPEN), zk.get_data("/q")] * 12)
+        self.assertEqual([reply.value[1].aversion for reply in replies[1::2]], list(range(1, 13)))
 
     def test_Session_Moves_AndSurvivesALossOfTheQuorum(self):
         first = self.start(3)

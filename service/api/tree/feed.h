@@ -13,9 +13,11 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "raft/base/result.h"
 #include "raft/base/types.h"
+#include "schema/tree.capnp.h"
 #include "schema/tree.h"
 
 namespace coord::service {
@@ -26,6 +28,25 @@ struct TreeEvent {
   Type type = Type::kCreated;
   std::shared_ptr<const std::string> path;  // shared by the connections that get the event
   bool was_missed = false;  // while disconnected; `revision` is then later than the change
+};
+
+// Reads between the writes of a session. Each runs just before this member applies a later write
+// of the session, so the writes need not wait for it. Must not outlive its feed or the service.
+class HeldReads {
+ public:
+  struct Place {
+    Sequence next_write{};
+    // Of the writes in flight before it: their operations, and the size of the largest.
+    std::size_t operations = 0;
+    std::size_t write_bytes_max = 0;
+  };
+
+  virtual ~HeldReads() noexcept = default;
+
+  virtual std::size_t size() const = 0;
+  // The next result, or nothing if the feed has ended. Runs the read if no write has, so this
+  // member must have reached the revisions of the writes before it.
+  virtual std::optional<schema::TreeReadResult::Reader> take() = 0;
 };
 
 // Destroying a feed removes its watches. The services of its connection keep it alive.
@@ -48,8 +69,8 @@ class TreeFeed {
   virtual std::size_t bytes() const = 0;
   // An error once the feed has ended: events may be missing, and the connection must close.
   //   kNoQuorum, kShuttingDown, kCompacted (a snapshot replaced the state), kOverloaded (too many
-  //   events), kUnauthenticated (the login has ended), kQuotaExceeded (its watches cannot be
-  //   restored), and those of follow_session().
+  //   events or results), kUnauthenticated (the login has ended), kQuotaExceeded (its watches
+  //   cannot be restored), and those of follow_session().
   virtual const Status& status() const = 0;
 
   // The newest revision that this member has applied. Its events are queued.
@@ -58,6 +79,12 @@ class TreeFeed {
   virtual kj::Promise<Status> reached(Revision revision, Instant deadline) = 0;
   // zxid = revision + base. Changes only if the feed ends.
   virtual std::uint64_t zxid_base() const = 0;
+
+  // Holds the first of these reads for the session that the feed follows: as many as are cheap and
+  // need no barrier, and of those before one write either all or none. Null if it holds none. Call
+  // it before the writes are sent. `reads` must outlive the result.
+  virtual std::unique_ptr<HeldReads> hold(capnp::List<schema::TreeRead>::Reader reads,
+                                          std::vector<HeldReads::Place> places) = 0;
 
   // Adds an id for the ACLs of nodes. It counts for the calls from now on, and for all events.
   // False if the connection has too many ids, or the id is too long. A duplicate is ignored.

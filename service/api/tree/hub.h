@@ -48,6 +48,8 @@ class TreeConnection final : public TreeFeed {
   Revision revision() const override;
   kj::Promise<Status> reached(Revision revision, Instant deadline) override;
   std::uint64_t zxid_base() const override;
+  std::unique_ptr<HeldReads> hold(capnp::List<schema::TreeRead>::Reader reads,
+                                  std::vector<HeldReads::Place> places) override;
   bool add_id(std::string_view scheme, std::string_view id) override;
   kj::Promise<Status> catch_up() override;
   std::optional<SessionCheck> check_session(LeaseId session,
@@ -66,6 +68,7 @@ class TreeConnection final : public TreeFeed {
 
  private:
   friend class TreeHub;
+  class Held;  // in tree/held_reads.cc
 
   CallerPtr caller() const;  // null unless bound
   void check_login();
@@ -82,6 +85,7 @@ class TreeConnection final : public TreeFeed {
   std::function<void()> changed_;
   LeaseId session_;  // these two as in follow_session()
   Sequence first_;
+  Held* held_ = nullptr;       // the result of hold(), while it exists
   bool login_failed_ = false;  // at the last check
 };
 
@@ -98,6 +102,7 @@ class TreeHub final {
 
   // As in StateObserver.
   void on_node_events(Revision revision, std::span<const NodeEvent> events);
+  void before_tree_write(LeaseId session, Sequence sequence);
   void on_session_attached(LeaseId session, Sequence first);
   void on_lease_ended(LeaseId session);
   void end_all(const Error& reason);
@@ -131,6 +136,8 @@ class TreeHub final {
   std::map<std::pair<LeaseId, std::uint64_t>, TreeConnection*> by_session_;
   std::uint64_t last_number_ = 0;
   std::size_t queued_events_ = 0;  // in all feeds
+  std::size_t held_records_ = 0;   // the estimates of all HeldReads
+  std::size_t held_bytes_ = 0;     // their results
   const StateWatchSource source_;
   QuorumMonitor quorum_;  // last, because it calls the others
 };
@@ -139,9 +146,24 @@ class TreeHub final {
 bool acl_admits(const Context& api, const Caller& caller, std::string_view acl,
                 std::uint32_t permissions);
 
+// --- tree/reads.cc -------------------------------------------------------------------------------
+
+inline constexpr std::string_view kTreeReadMethod = "Tree.read";
+// Checking this much of an ACL costs as much as reading a record.
+inline constexpr std::size_t kAclBytesPerRecord = 64;
+
+// Whether the read could be refused for want of a right that this member has not applied yet.
+bool may_lack_right(const Gate& gate, const Caller& caller, schema::TreeRead::Reader read);
+
+// Runs one of the reads without the scheduler, and returns its cost in bytes.
+Result<std::size_t> read_at_once(Context& api, TreeConnection& feed, const CallerPtr& caller,
+                                 capnp::List<schema::TreeRead>::Reader reads,
+                                 capnp::List<schema::TreeReadResult>::Builder results,
+                                 unsigned index);
+
 using TreeReadCall = CallRef<schema::Tree::ReadParams, schema::Tree::ReadResults>;
 
-// In tree/reads.cc. The connection must be a client of the tree.
+// The connection must be a client of the tree.
 rpc::Task<void> serve_tree_read(ApiConnection& connection, TreeReadCall call, CallerPtr caller);
 
 }  // namespace coord::service

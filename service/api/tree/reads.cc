@@ -16,16 +16,12 @@ namespace coord::service {
 
 namespace {
 
-constexpr std::string_view kTreeReadMethod = "Tree.read";
-
 // Of one listing, and of one multi, which is read in one turn.
 constexpr std::size_t kNamesBytesMax = 64 * limits::kMiB;
 constexpr std::size_t kMultiBytesMax = 16 * limits::kMiB;
 constexpr std::size_t kBytesPerName = 16;  // in a response, beyond its text
 // After that many, a listing is read in one turn.
 constexpr int kListingRestartsMax = 2;
-// Checking this much of an ACL costs as much as reading a record.
-constexpr std::size_t kAclBytesPerRecord = 64;
 // The quotas on watches are for each member, and a failover brings those of other members here.
 constexpr std::uint64_t kRestoredQuotaFactor = 3;
 
@@ -61,13 +57,10 @@ Status check_rules(const Gate& gate, const Caller& caller, NodeRead read) {
   return Status::success();
 }
 
-// Whether the reads could be refused for want of a right that this member has not applied yet.
 bool may_lack_rights(const Gate& gate, const Caller& caller,
                      capnp::List<schema::TreeRead>::Reader reads) {
   for (const NodeRead read : reads) {
-    if (read.isSetWatches() || read.isEphemerals()) return true;
-    if (read.isMulti() && may_lack_rights(gate, caller, read.getMulti())) return true;
-    if (!check_rules(gate, caller, read).ok()) return true;
+    if (may_lack_right(gate, caller, read)) return true;
   }
   return false;
 }
@@ -79,6 +72,12 @@ class NodeReads {
             capnp::List<schema::TreeRead>::Reader reads,
             capnp::List<schema::TreeReadResult>::Builder results)
       : api_(api), feed_(feed), caller_(std::move(caller)), reads_(reads), results_(results) {}
+
+  // Skips all other reads.
+  void select(unsigned index) {
+    answered_ = index;
+    end_ = index + 1;
+  }
 
   Scheduler::Slice advance(Lane lane) {
     small_ = lane == Lane::kSmall;
@@ -119,7 +118,7 @@ class NodeReads {
   };
 
   bool done() const {
-    return answered_ == reads_.size() || !feed_.status().ok() ||
+    return answered_ == end_ || !feed_.status().ok() ||
            response_bytes_ >= api_.options.limits.response_bytes_max;
   }
   bool has_budget() const {
@@ -253,7 +252,7 @@ class NodeReads {
     return end_slice(complete, out);
   }
 
-  // The session has one call in flight, so its nodes can only become fewer meanwhile.
+  // No write of the session runs between the slices, so its nodes can only become fewer.
   Step list_ephemerals(LeaseId session, std::string_view prefix, NodeReadResult out) {
     constexpr std::size_t kKeysPerStep = 64;
     const State& state = api_.deps.state;
@@ -385,6 +384,7 @@ class NodeReads {
   const CallerPtr caller_;
   const capnp::List<schema::TreeRead>::Reader reads_;
   capnp::List<schema::TreeReadResult>::Builder results_;
+  unsigned end_ = reads_.size();
   unsigned answered_ = 0;
   std::size_t response_bytes_ = 0;  // of those
   std::size_t read_bytes_ = 0;      // of the next
@@ -405,6 +405,25 @@ Status check_current(Context& api, const TreeConnection& feed, const Caller& cal
 
 }  // namespace
 
+bool may_lack_right(const Gate& gate, const Caller& caller, NodeRead read) {
+  if (read.isMulti()) return may_lack_rights(gate, caller, read.getMulti());
+  return read.isSetWatches() || read.isEphemerals() || !check_rules(gate, caller, read).ok();
+}
+
+Result<std::size_t> read_at_once(Context& api, TreeConnection& feed, const CallerPtr& caller,
+                                 capnp::List<schema::TreeRead>::Reader reads,
+                                 capnp::List<schema::TreeReadResult>::Builder results,
+                                 unsigned index) {
+  if (Status current = check_current(api, feed, *caller); !current.ok()) return current.error();
+  NodeReads reading(api, feed, caller, reads, results);
+  reading.select(index);
+  for (std::size_t bytes = 0;;) {
+    const Scheduler::Slice slice = reading.advance(Lane::kLarge);
+    bytes += std::max(slice.bytes, slice.records * kBytesPerName);
+    if (slice.done) return bytes;
+  }
+}
+
 rpc::Task<void> serve_tree_read(ApiConnection& connection, TreeReadCall call, CallerPtr caller) {
   Context& api = connection.api;
   TreeConnection& feed = *TreeConnection::of(connection.peer);
@@ -422,7 +441,7 @@ rpc::Task<void> serve_tree_read(ApiConnection& connection, TreeReadCall call, Ca
   }
 
   constexpr std::size_t kWordsPerResult = 40;  // with a stat and 150 bytes of data
-  const capnp::MessageSize size{reads.size() * kWordsPerResult + 32, 0};
+  const capnp::MessageSize size{reads.size() * kWordsPerResult + 8, 0};
   auto out = call.getResults(size);
   NodeReads reading(api, feed, caller, reads, out.initResults(reads.size()));
   Status current;
@@ -442,7 +461,6 @@ rpc::Task<void> serve_tree_read(ApiConnection& connection, TreeReadCall call, Ca
     results.truncate(reading.answered());
     out.adoptResults(kj::mv(results));
   }
-  api.fill(out.initHeader());
   // Reads that have set their watches must be answered. The next call gets the error.
   if (!status.ok() && reading.answered() == 0) api.fail(status.error(), out.initFailure());
 }

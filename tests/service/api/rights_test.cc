@@ -113,8 +113,6 @@ class Rights : public testing::TestWithParam<Allowed> {
         {"Kv.listKeys", row<s::Kv::ListKeysParams>(
                             kWorker, [](auto p) { p.initQuery().setPrefix(bytes("app/")); })},
         {"Kv.revisionAt", row<s::Kv::RevisionAtParams>(kGuest, [](auto p) { p.setAgo(true); })},
-        // The rights of each of its reads: see tree_test.cc.
-        {"Tree.read", row<s::Tree::ReadParams>(kGuest, [](auto p) { p.initReads(1); })},
         {"Watch.watch", row<s::Watch::WatchParams>(kWorker,
                                                    [sink](auto p) {
                                                      commands::prefix("app/")(
@@ -202,7 +200,7 @@ class Rights : public testing::TestWithParam<Allowed> {
     };
     EXPECT_EQ(secured_.root.change(allow_backups), "ok");
     EXPECT_EQ(secured_.root.grant("saver", "saver"), "ok");
-    // As a client of the tree, which has all services.
+    // As a client of the tree, which may send all kinds of writes.
     TestMember& member = secured_.cluster.follower();
     TestClient client(secured_.cluster, member,
                       {.address = "client:1", .tree = member.api().endpoint().open_tree()});
@@ -232,7 +230,8 @@ TEST_P(Rights, EveryMethod_IsRefused_UnlessTheCallerHasTheRight) {
   }
   secured_.enable();
 
-  std::set<std::uint64_t> seen;
+  // Tree.read is only a direct call: see tree_test.cc.
+  std::set<std::uint64_t> seen = {capnp::typeId<schema::Tree>()};
   std::vector<capnp::InterfaceSchema> interfaces;
   find_interfaces(capnp::Schema::from<schema::Coord>(), seen, interfaces);
   auto rows = method_rows();

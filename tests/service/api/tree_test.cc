@@ -88,12 +88,19 @@ std::string text_of(schema::TreeReadResult::Reader result) {
   return text;
 }
 
+std::unique_ptr<DirectTreeRead> call_with(const std::vector<NodeGet>& reads) {
+  auto call = std::make_unique<DirectTreeRead>(0);
+  auto list = call->params().initReads(list_size(reads.size()));
+  for (unsigned i = 0; i < list.size(); ++i) reads[i](list[i]);
+  return call;
+}
+
 // One connection with a session.
 class NodeClient {
  public:
   NodeClient(TestCluster& cluster, TestMember& member, std::uint64_t id, std::string user = {})
       : feed(member.api().endpoint().open_tree()),
-        client(cluster, member, {.address = "client:1", .tree = feed}),
+        client(cluster, member, {.address = "client:1", .tree = feed, .direct = &direct}),
         session(id),
         cluster_(cluster) {
     EXPECT_EQ(user.empty() ? client.log_in() : client.log_in(TestClient::password(user)), "ok");
@@ -127,11 +134,19 @@ class NodeClient {
                               : error_name(result.getTree().getError());
   }
 
-  auto send(const std::vector<NodeGet>& reads) {
-    auto request = client.services().getTree().readRequest();
-    auto list = request.initReads(list_size(reads.size()));
-    for (unsigned i = 0; i < list.size(); ++i) reads[i](list[i]);
-    return request.send();
+  // The results of these two are valid until the next call of either.
+  kj::Promise<schema::Tree::ReadResults::Reader> send(const std::vector<NodeGet>& reads) {
+    call_ = call_with(reads);
+    return direct->send(*call_).then([this] { return call_->results(); });
+  }
+  // Holds `each` reads after each of the next writes.
+  std::unique_ptr<HeldReads> hold(const std::vector<NodeGet>& reads, std::size_t each = 1) {
+    call_ = call_with(reads);
+    std::vector<HeldReads::Place> places;
+    for (std::size_t i = 0; i < reads.size(); ++i) {
+      places.push_back({.next_write = Sequence(sequence_ + 2 + i / each)});
+    }
+    return feed->hold(call_->params().getReads().asReader(), places);
   }
   Texts read(const std::vector<NodeGet>& reads) {
     const auto response = cluster_.wait(send(reads));
@@ -154,12 +169,14 @@ class NodeClient {
   }
 
   std::shared_ptr<TreeFeed> feed;
+  std::shared_ptr<DirectCalls> direct;
   TestClient client;
   const std::uint64_t session;
 
  private:
   TestCluster& cluster_;
   std::uint64_t sequence_ = 0;
+  std::unique_ptr<DirectTreeRead> call_;
 };
 
 std::vector<NodeOp> many_nodes(const std::string& prefix, int count, NodeSpec spec = {}) {
@@ -244,6 +261,30 @@ TEST_F(TreeInSlices, Listing_WhileChildrenChange_ShowsOneRevision) {
   }
 }
 
+TEST_F(TreeApi, HeldReads_RunBetweenTheWritesOfOneEntry) {
+  for (NodeClient* one : {&writer_, &reader_}) {
+    const auto held = one->hold({watching(data_of("/a")), data_of("/a"), data_of("/a")});
+    one->client.write_all({one->numbered({make_node("/a", {.data = "1"})}),
+                           one->numbered({set_node("/a", "2")}), one->numbered({drop_node("/a")})});
+    cluster_.run(milliseconds(5));
+    for (const char* text : {"ok 1", "ok 2", "noNode"})
+      EXPECT_EQ(text_of(held->take().value()), text);
+    EXPECT_THAT(one->events(), ElementsAre("changed /a"));
+  }
+}
+
+TEST_F(TreeApi, HeldReads_AreLimitedByTheirCost_AndEndTheFeedFarBeyondIt) {
+  ASSERT_EQ(writer_.write({make_node("/a")}), "ok");
+  const std::vector<NodeGet> reads(100, data_of("/a"));
+  const auto held = reader_.hold(reads, 100);
+  ASSERT_EQ(writer_.write({set_node("/a", std::string(limits::kMiB, 'x'))}), "ok");
+  EXPECT_EQ(writer_.hold(reads)->size(), 3u);
+  EXPECT_EQ(writer_.hold(reads, 2)->size(), 2u);
+  EXPECT_EQ(writer_.hold(reads, 4), nullptr);
+  EXPECT_FALSE(held->take().has_value());
+  EXPECT_EQ(reader_.feed_verdict(), "overloaded");
+}
+
 // --- Watches -------------------------------------------------------------------------------------
 
 TEST_F(TreeApi, OneShotWatches_FireOnce_AndOneDeleteServesBoth) {
@@ -322,13 +363,16 @@ TEST_F(TreeApi, Watches_OfAClosedConnection_AreErasedInSlices) {
   const auto listed = follower_.api().endpoint().list_connection(peer);
   const auto link = std::static_pointer_cast<MeteredLink>(peer.link);
   {
+    std::shared_ptr<DirectCalls> direct;
+    peer.direct = &direct;
     TestClient client(cluster_, follower_, std::move(peer));
     ASSERT_EQ(client.log_in(), "ok");
     Texts paths;
     for (int i = 0; i < 10'000; ++i) paths.push_back("/" + std::to_string(i));
-    auto request = client.services().getTree().readRequest();
-    restoring(0, {}, paths, {})(request.initReads(1)[0]);
-    ASSERT_EQ(client.send(kj::mv(request)), "ok");
+    const auto call = call_with({restoring(0, {}, paths, {})});
+    ASSERT_EQ(
+        cluster_.wait(direct->send(*call).then([&] { return verdict_of_call(call->results()); })),
+        "ok");
     EXPECT_EQ(link->watches, 10'000u);
   }
   cluster_.run(milliseconds(15));
@@ -389,9 +433,6 @@ TEST_F(TreeApi, OtherClients_CannotWriteNodes_EvenWithAnOriginOfTheirOwn) {
       EXPECT_EQ(verdict_of(result.getFailure()), "permissionDenied");
     }
   }
-  TestClient other(cluster_, leader_);
-  ASSERT_EQ(other.log_in(), "ok");
-  EXPECT_FALSE(other.services().hasTree());
 }
 
 TEST_F(TreeApi, FullDisk_RefusesWhatAddsData_ButNotDeletes) {
@@ -554,6 +595,24 @@ TEST_F(TreeRights, Reads_NeedTheRight_WhetherOrNotTheNodeExists) {
       ElementsAre("ok", "noAuth", "noAuth", "noAuth", "ok", "ok (noAuth) (ok)", "noAuth", "ok"));
   EXPECT_EQ(worker_->write({set_node("/app")}), "permissionDenied");
   EXPECT_EQ(follower_.api().endpoint().tree_counts().watches, 0u);
+}
+
+TEST_F(TreeRights, Reads_NeedALogin) {
+  std::shared_ptr<DirectCalls> direct;
+  const TestClient stranger(
+      secured_.cluster, follower_,
+      {.address = "client:2", .tree = follower_.api().endpoint().open_tree(), .direct = &direct});
+  const auto call = call_with({stat_of("/app")});
+  auto reading = direct->send(*call).then([&] { return verdict_of_call(call->results()); });
+  EXPECT_EQ(secured_.cluster.wait(kj::mv(reading)), "unauthenticated");
+}
+
+TEST_F(TreeRights, HeldReads_NeedTheRight_WhenTheyAreHeldAndWhenTheyRun) {
+  ASSERT_THAT(worker_->read({data_of("/app")}), ElementsAre("ok"));
+  const auto held = worker_->hold({data_of("/app"), data_of("/hidden")});
+  EXPECT_EQ(held->size(), 1u);
+  ASSERT_EQ(secured_.root.revoke("worker", "app"), "ok");
+  EXPECT_EQ(text_of(held->take().value()), "noAuth");
 }
 
 TEST_F(TreeRights, Watches_ShowNothingOfHiddenNodes_NotEvenByEnding) {

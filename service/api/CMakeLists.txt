@@ -16,6 +16,7 @@ coord_library(
     reads.cc
     selected_read.cc
     services.cc
+    tree/held_reads.cc
     tree/hub.cc
     tree/reads.cc
     tree/sweeper.cc

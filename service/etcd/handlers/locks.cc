@@ -7,6 +7,7 @@
 
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers/handlers.h"
+#include "service/etcd/handlers/kv_operations.h"
 #include "service/etcd/handlers/locks_events.h"
 #include "service/etcd/handlers/locks_queue.h"
 
@@ -33,12 +34,16 @@ rpc::Task<CallStatus> take_lock(Call& call, const pb::LockRequest& request,
 
 rpc::Task<CallStatus> release_lock(Call& call, const pb::UnlockRequest& request,
                                    pb::Done& response) {
-  pb::TxnRequest txn;
-  txn.add_success()->mutable_request_delete_range()->set_key(request.key());
-  pb::TxnResponse deleted;
-  const CallStatus status = co_await run_txn(call, txn, deleted);
-  *response.mutable_header() = deleted.header();
-  co_return status;
+  const std::string& key = request.key();
+  if (key.empty()) co_return kEmptyKey;
+  auto writing = call.login->batcher().write({.request_bytes = kOperationBytes + key.size()},
+                                             call.deadline, [&key](schema::Write::Builder out) {
+                                               convert(Keys{key, {}}, out.initDelete().initRange());
+                                             });
+  const auto answer = co_await kj::mv(writing);
+  if (answer.error) co_return to_status(*answer.error);
+  convert(answer, *response.mutable_header());
+  co_return CallStatus();
 }
 
 // --- Elections -----------------------------------------------------------------------------------

@@ -4,11 +4,15 @@
 #include <kj/common.h>
 
 #include <array>
+#include <functional>
 #include <memory>
+#include <string_view>
 #include <utility>
 
+#include "schema/codec.h"
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers/handlers.h"
+#include "service/etcd/handlers/kv_operations.h"
 #include "service/etcd/handlers/locks_events.h"
 
 namespace coord::service::etcd {
@@ -29,8 +33,8 @@ bool is_temporary(const CallStatus& status) {
 class BackgroundCall final : public Call {
  public:
   // `unused` stands in for the connection's logins.
-  BackgroundCall(const Call& origin, Logins& unused) : Call(origin.shared, unused) {
-    login = origin.login;
+  BackgroundCall(Shared& server, LoginPtr user, Logins& unused) : Call(server, unused) {
+    login = std::move(user);
   }
   ~BackgroundCall() noexcept {}
 
@@ -46,29 +50,30 @@ class QueueEntry final {
  public:
   QueueEntry(const Call& origin, const Contender& contender, std::int64_t lease)
       : key(fmt::format("{}/{:x}", contender.name, lease)),
-        logins_(origin.shared, {}),
-        call_(origin, logins_),
-        entering_(enter(entering_txn(contender, lease)).promise().fork()) {}
+        shared_(origin.shared),
+        login_(origin.login),
+        entering_(enter(contender, lease).promise().fork()) {}
   ~QueueEntry() noexcept {}
 
   kj::Promise<CallStatus> entered() { return entering_.addBranch(); }
 
   static rpc::Task<void> withdraw(std::shared_ptr<QueueEntry> entry) {
     entry->abandoned_ = true;
-    std::size_t& pending = entry->call_.shared.withdrawals;
+    Logins unused(entry->shared_, {});
+    BackgroundCall call(entry->shared_, entry->login_, unused);
+    std::size_t& pending = call.shared.withdrawals;
     ++pending;
     const auto counted = kj::defer([&pending] { --pending; });
-    if (entry->moves) co_await entry->await_move();
+    if (entry->moves) co_await entry->await_move(call);
     const CallStatus entered = co_await entry->entered();
     if (!entered.ok()) co_return;
-    const LoginPtr login = entry->call_.login;
-    const auto renewing = login->keep_alive();
+    const auto renewing = call.login->keep_alive();
     // A key that was there before, and is the oldest, is a lock that its lease holds.
-    for (Retry retry(entry->call_.shared, kQueueBackoff);
+    for (Retry retry(call.shared, kQueueBackoff);
          entry->created != entry->header.revision() && !entry->waited;) {
       const pb::RangeRequest oldest = first_in_queue(entry->key.substr(0, entry->key.rfind('/')));
       pb::RangeResponse found;
-      const CallStatus status = co_await read_range(entry->call_, oldest, found);
+      const CallStatus status = co_await read_range(call, oldest, found);
       if (is_temporary(status)) {
         co_await retry.pause();
         continue;
@@ -83,9 +88,9 @@ class QueueEntry final {
     unchanged.set_mod_revision(entry->header.revision());
     txn.add_success()->mutable_request_delete_range()->set_key(entry->key);
     // The key would block the queue for as long as its lease is renewed, so do not give up.
-    for (Retry retry(entry->call_.shared, kQueueBackoff);;) {
+    for (Retry retry(call.shared, kQueueBackoff);;) {
       pb::TxnResponse response;
-      const CallStatus status = co_await run_txn(entry->call_, txn, response);
+      const CallStatus status = co_await run_txn(call, txn, response);
       if (!is_temporary(status)) co_return;
       co_await retry.pause();
     }
@@ -95,6 +100,8 @@ class QueueEntry final {
   // Set once the key is queued: the header of the put, and the key's create revision.
   pb::Header header;
   std::int64_t created = 0;
+  // The queue was empty before the put, so the key is the oldest.
+  bool alone = false;
   // An older key was seen.
   bool waited = false;
   // The client is expected at another member, with the same key.
@@ -102,16 +109,16 @@ class QueueEntry final {
 
  private:
   // Ends early once the key has changed, so that a member that stops waits no longer than needed.
-  rpc::Task<void> await_move() {
+  rpc::Task<void> await_move(Call& call) {
     pb::RangeRequest own;
     own.set_key(key);
     own.set_keys_only(true);
     own.set_serializable(true);
     const Backoff backoff(milliseconds(50), milliseconds(800));
-    for (Retry retry(call_.shared, backoff, call_.shared.now() + kMoveTime); !retry.expired();) {
+    for (Retry retry(call.shared, backoff, call.shared.now() + kMoveTime); !retry.expired();) {
       co_await retry.pause();
       pb::RangeResponse found;
-      const CallStatus status = co_await read_range(call_, own, found);
+      const CallStatus status = co_await read_range(call, own, found);
       if (!status.ok() || found.header().revision() < header.revision()) continue;
       if (found.kvs().empty() || found.kvs(0).mod_revision() != header.revision()) co_return;
     }
@@ -120,42 +127,67 @@ class QueueEntry final {
   // Unlike etcd, this also puts a key that exists. A client that lost its connection calls again,
   // and the new mod revision keeps the old call's withdraw() from deleting a lock that it now
   // holds.
-  pb::TxnRequest entering_txn(const Contender& contender, std::int64_t lease) const {
-    pb::TxnRequest txn;
-    require_created(key, 0, txn);
-    pb::PutRequest& put = *txn.add_success()->mutable_request_put();
-    put.set_key(key);
-    put.set_value(contender.value.value_or(""));
-    put.set_lease(lease);
-    pb::PutRequest& put_again = *txn.add_failure()->mutable_request_put();
-    put_again = put;
-    put_again.set_ignore_value(!contender.value);
-    txn.add_failure()->mutable_request_range()->set_key(key);
-    return txn;
+  void fill_entering(const Contender& contender, std::int64_t lease,
+                     schema::Txn::Builder txn) const {
+    const auto fill_put = [&](schema::Operation::Builder operation) {
+      auto put = operation.initPut();
+      put.setKey(to_data(key));
+      if (contender.value) put.setValue(to_data(*contender.value));
+      put.setLease(static_cast<std::uint64_t>(lease));
+      return put;
+    };
+    txn.setComparesFirst(true);
+    auto is_new = txn.initCompares(1)[0];
+    is_new.setKey(to_data(key));
+    is_new.setCreateRevision(0);
+    fill_put(txn.initElse(1)[0]).setKeepValue(!contender.value);
+    auto then = txn.initThen(peeks_ ? 2 : 1);
+    fill_put(then[then.size() - 1]);
+    if (!peeks_) return;
+    // Any one key: finding the oldest would make every member scan the whole queue.
+    auto get = then[0].initGet();
+    get.setLimit(1);
+    get.setKeysOnly(true);
+    auto queue = get.initRange();
+    queue.setBegin(to_data(std::string_view(key).substr(0, contender.name.size() + 1)));
+    queue.setPrefix();
   }
 
   // Repeats a put whose outcome is unknown, so that no orphaned key blocks the queue.
-  rpc::Task<CallStatus> enter(pb::TxnRequest txn) {
-    for (int attempt = 1;; ++attempt) {
-      pb::TxnResponse response;
-      const CallStatus status = co_await run_txn(call_, txn, response);
-      if (status.ok()) {
-        header = response.header();
-        created = response.succeeded()
-                      ? header.revision()
-                      : response.responses(1).response_range().kvs(0).create_revision();
-        co_return status;
+  rpc::Task<CallStatus> enter(Contender contender, std::int64_t lease) {
+    const std::size_t value_bytes = contender.value ? contender.value->size() : 0;
+    const Weight weight{.request_bytes = 4 * (kOperationBytes + key.size()) + 2 * value_bytes,
+                        .values_returned = 1};
+    const auto fill = [&](schema::Write::Builder out) {
+      fill_entering(contender, lease, out.initTxn());
+    };
+    for (int attempt = 1;;) {
+      auto writing = login_->batcher().write(weight, std::nullopt, std::cref(fill));
+      const auto answer = co_await kj::mv(writing);
+      if (!answer.error) {
+        convert(answer, header);
+        const auto txn = answer.result.getTxn();
+        created = txn.getSucceeded() ? header.revision()
+                                     : static_cast<std::int64_t>(txn.getMet().getCreateRevision());
+        alone = peeks_ && txn.getSucceeded() && txn.getResults()[0].getGet().getItems().size() == 0;
+        co_return CallStatus();
       }
+      // Tombstones from before feature level 4 can exceed what a transaction may scan.
+      if (answer.error->code == ErrorCode::kTooManyOperations && std::exchange(peeks_, false))
+        continue;
+      const CallStatus status = status_of_write(*answer.error, weight, shared_.options.limits);
       if (attempt > 1 && is_temporary(status) && status != CallStatus(kTimedOut))
         co_return kTimedOut;
       if (status != CallStatus(kTimedOut) || abandoned_ || attempt == kEnterAttemptsMax) {
         co_return status;
       }
+      ++attempt;
     }
   }
 
-  Logins logins_;
-  BackgroundCall call_;
+  Shared& shared_;
+  const LoginPtr login_;
+  bool peeks_ = true;  // the put also reads whether the queue is empty
   bool abandoned_ = false;
   kj::ForkedPromise<CallStatus> entering_;
 };
@@ -227,7 +259,8 @@ rpc::Task<CallStatus> contend(Call& call, const Contender& contender, pb::Campai
   });
   CallStatus status = co_await entry->entered();
   if (!status.ok()) co_return status;
-  for (Retry retry(call.shared, kQueueBackoff);;) {
+  *won.mutable_header() = entry->header;
+  for (Retry retry(call.shared, kQueueBackoff); !entry->alone;) {
     status = co_await wait_until_first(call, contender, *entry, *won.mutable_header());
     if (status.ok() && entry->waited) {
       status = co_await check_lease_alive(call, lease, contender.lost);

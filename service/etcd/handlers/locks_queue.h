@@ -22,9 +22,10 @@ struct Contender {
   KnownError lost;  // the status if the key is deleted, or its lease ends, while it waits
 };
 
-// Returns when the contender's key is the oldest. A lease that is in the queue keeps its place. If
-// the wait fails or the task is dropped, the key is removed in the background. As in etcd, it may
-// stay until the lease ends if the outcome of its put is unknown.
+// Returns when the contender's key is the oldest: after one write, if the queue was empty. A lease
+// that is in the queue keeps its place. If the wait fails or the task is dropped, the key is
+// removed in the background. As in etcd, it may stay until the lease ends if the outcome of its put
+// is unknown.
 rpc::Task<CallStatus> contend(Call& call, const Contender& contender, pb::CampaignResponse& won);
 
 // Reads the oldest key of the queue.

@@ -107,6 +107,22 @@ TEST_F(EtcdLocks, Lock_UsesEtcdsKeys_AndIsGrantedInOrder) {
   EXPECT_EQ(third->read<pb::LockResponse>().value().key(), "l/1");
 }
 
+TEST_F(EtcdLocks, FreeLock_CostsOneWriteEachWay_AndNoRead) {
+  const auto count = [&](Operation kind) { return follower.api().requests.latency(kind).count; };
+  const auto reads = count(Operation::kGet);
+  // A neighbour of the queue is not in it.
+  client.call<pb::Empty>("/etcdserverpb.KV/Put", parse<pb::PutRequest>("key: 'l0'"));
+  for (const int lease : {1, 2}) {
+    const pb::LockResponse held = lock(lease);
+    EXPECT_EQ(held.header().member_id(), follower.id().value());
+    unlock(held.key());
+  }
+  settle();
+  EXPECT_EQ(count(Operation::kTxn), 2u);
+  EXPECT_EQ(count(Operation::kDelete), 2u);
+  EXPECT_EQ(count(Operation::kGet), reads);
+}
+
 TEST_F(EtcdLocks, Lock_WaitsForAKeyThatAClientPutByItself) {
   client.call<pb::Empty>("/etcdserverpb.KV/Put", parse<pb::PutRequest>("key: 'l/zz'"));
   const CallPtr waiter = wait_for_lock(1);
@@ -239,7 +255,7 @@ TEST_F(EtcdLocks, Release_WakesOneWaiter_HoweverLongTheQueue) {
   settle();
   const auto requests = [&] {
     const RequestStats& stats = follower.api().requests;
-    return stats.latency(Operation::kGet).count + stats.latency(Operation::kTxn).count;
+    return stats.latency(Operation::kGet).count + stats.latency(Operation::kDelete).count;
   };
   const auto before = requests();
   unlock("l/1");

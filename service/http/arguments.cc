@@ -332,6 +332,8 @@ const Arguments::Argument* Arguments::take(std::string_view name) {
   if (arguments_.empty()) return nullptr;
   const auto found = std::ranges::find(arguments_, name, &Argument::name);
   if (found == arguments_.end()) {
+    constexpr std::size_t kUsualNames = 16;
+    asked_.reserve(kUsualNames);
     asked_.push_back(name);
     return nullptr;
   }

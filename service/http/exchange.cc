@@ -24,6 +24,7 @@ constexpr kj::Duration kReadTimeout = 10 * kj::SECONDS;
 // A body may take kReadTimeout, plus a second for each of these.
 constexpr std::size_t kBodyBytesPerSecondMin = 16 * limits::kKiB;
 
+constexpr std::string_view kContinueHead = "HTTP/1.1 100 Continue\r\n\r\n";
 constexpr std::string_view kMalformedChunks = "the body's chunks are malformed";
 constexpr std::string_view kBodyCutOff = "the request ends within its body";
 
@@ -73,7 +74,7 @@ rpc::Task<std::optional<Response>> Exchange::read_head() {
 
 rpc::Task<std::optional<Response>> Exchange::read_body(std::size_t bytes_max) {
   if (request.content_length() > bytes_max) co_return body_too_large(bytes_max);
-  co_await begin_body();
+  if (begin_body()) co_await connection.write(kContinueHead);
   kj::TimePoint start = timer().now();
   while (true) {
     if (!decode_body()) co_return bad_request(kMalformedChunks);
@@ -104,7 +105,7 @@ rpc::Task<std::optional<Response>> Exchange::read_body(std::size_t bytes_max) {
 }
 
 rpc::Task<std::optional<Response>> Exchange::read_body_part() {
-  if (!decoder_) co_await begin_body();
+  if (!decoder_ && begin_body()) co_await connection.write(kContinueHead);
   const std::size_t before = body.size();
   while (true) {
     if (!decode_body()) co_return bad_request(kMalformedChunks);
@@ -157,11 +158,9 @@ rpc::Task<void> Exchange::end() {
   ended_ = true;
 }
 
-rpc::Task<void> Exchange::begin_body() {
+bool Exchange::begin_body() {
   decoder_.emplace(request.is_chunked() ? std::nullopt : std::optional(request.content_length()));
-  if (request.lists(Header::kExpect, "100-continue") && !request.is_http_1_0()) {
-    co_await connection.write("HTTP/1.1 100 Continue\r\n\r\n");
-  }
+  return request.lists(Header::kExpect, "100-continue") && !request.is_http_1_0();
 }
 
 bool Exchange::decode_body() {

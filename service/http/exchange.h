@@ -96,7 +96,8 @@ class Exchange final {
   std::uint32_t deadline_ms = 0;  // for calls; 0: the services' default
 
  private:
-  rpc::Task<void> begin_body();
+  // Returns whether the client waits for 100 Continue.
+  bool begin_body();
   // Moves the input to `body`. False if it is malformed.
   bool decode_body();
   std::string start_response(const Response& response, std::optional<std::uint64_t> length);

@@ -71,6 +71,8 @@ Response::Response(schema::Failure::Reader failure, Repetition repetition)
     : Response(decode(failure), repetition) {}
 
 void Response::add_header(std::string_view name, std::string_view value) {
+  constexpr std::size_t kUsualBytes = 127;
+  headers.reserve(kUsualBytes);
   headers.append(name).append(": ").append(value).append("\r\n");
 }
 

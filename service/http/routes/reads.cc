@@ -27,8 +27,6 @@ constexpr std::size_t kJsonSliceBytes = 128 * limits::kKiB;
 constexpr std::size_t kLevelEntriesMax = 1000;
 constexpr std::size_t kLevelReadsMax = 256;
 
-using ReadReply = capnp::Response<schema::Kv::ReadResults>;
-
 struct ReadQuery {
   Range range;
   std::uint64_t revision = 0;
@@ -40,6 +38,9 @@ struct ReadQuery {
   schema::Consistency::Which consistency = schema::Consistency::LINEARIZABLE;
   std::uint64_t bound = 0;  // of the consistency: a revision, or milliseconds
 
+  std::size_t call_bytes() const {
+    return kCallStructBytes + range.begin.size() + range.end.size() + cursor.size();
+  }
   Values values() const { return keys_only ? Values::kOmitted : Values::kIncluded; }
 };
 
@@ -82,9 +83,8 @@ std::optional<Selection> read_selection(Arguments& arguments) {
   return given || !selection.in_key_order() ? std::optional(selection) : std::nullopt;
 }
 
-auto send_read(const Exchange& exchange, const ReadQuery& query) {
-  auto call = exchange.services().getKv().readRequest(
-      message_size(query.range.begin.size() + query.range.end.size() + query.cursor.size()));
+kj::Promise<void> send_read(const Exchange& exchange, const ReadQuery& query, DirectRead& direct) {
+  auto call = direct.params();
   call.setDeadlineMs(exchange.deadline_ms);
   auto consistency = call.initConsistency();
   if (query.consistency == schema::Consistency::LOCAL) {
@@ -102,10 +102,10 @@ auto send_read(const Exchange& exchange, const ReadQuery& query) {
   read.setKeysOnly(query.keys_only);
   read.setCountOnly(query.count_only);
   if (query.selection) encode(*query.selection, read.initSelection());
-  return call.send();
+  return exchange.login->send(direct);
 }
 
-Result<schema::RangeResult::Reader> range_of(const ReadReply& reply) {
+Result<schema::RangeResult::Reader> range_of(schema::Kv::ReadResults::Reader reply) {
   if (reply.hasFailure()) return decode(reply.getFailure());
   const auto result = reply.getResults()[0];
   if (result.isFailure()) return decode(result.getFailure());
@@ -287,8 +287,9 @@ class LevelPage {
 rpc::Task<Response> list_level(const Exchange& exchange, LevelPage& page) {
   if (!page.resume()) co_return bad_request("\"cursor\" is not from an earlier page");
   while (page.wants_more()) {
-    const auto reply = co_await send_read(exchange, page.next_read());
-    const auto range = range_of(reply);
+    DirectRead call(page.next_read().call_bytes());
+    co_await send_read(exchange, page.next_read(), call);
+    const auto range = range_of(call.results());
     // A client at its rate limit gets a short page, or it would never get any.
     if (!range && range.error().code == ErrorCode::kOverloaded && !page.is_empty()) break;
     if (!range) co_return range.error();
@@ -332,8 +333,9 @@ rpc::Task<Response> read_keys(Exchange& exchange) {
     Response response = co_await list_level(exchange, *page);
     co_return response;
   }
-  const auto reply = co_await send_read(exchange, query);
-  const auto range = range_of(reply);
+  DirectRead call(query.call_bytes());
+  co_await send_read(exchange, query, call);
+  const auto range = range_of(call.results());
   if (!range) co_return range.error();
   if (single && !query.count_only) {
     co_return key_response(exchange.request, query, conditions, *range);

@@ -183,9 +183,9 @@ rpc::Task<Response> send_untyped(
 
 SingleWrite::SingleWrite(Exchange& exchange, std::size_t bytes)
     : exchange_(exchange),
-      call_(exchange.services().getKv().writeRequest(message_size(bytes))),
-      write_(call_.initWrites(1)[0]) {
-  call_.setDeadlineMs(exchange.deadline_ms);
+      call_(kCallStructBytes + bytes),
+      write_(call_.params().initWrites(1)[0]) {
+  call_.params().setDeadlineMs(exchange.deadline_ms);
 }
 
 void SingleWrite::read_options() {
@@ -205,9 +205,9 @@ void SingleWrite::read_options() {
 rpc::Task<std::optional<Response>> SingleWrite::send(schema::WriteResult::Which expected) {
   const bool numbered = write_.getSession() != 0;
   const Repetition repetition = numbered ? Repetition::kSafe : Repetition::kUnsafe;
-  auto reply = co_await call_.send();
+  co_await exchange_.login->send(call_);
+  const auto reply = call_.results();
   if (reply.hasFailure()) co_return Response(reply.getFailure(), repetition);
-  reply_.emplace(kj::mv(reply));
   if (result().isFailure()) {
     co_return Response(error_of_write(result().getFailure(), numbered), repetition);
   }
@@ -220,8 +220,7 @@ Response reused_idempotency_key() {
 }
 
 capnp::MessageSize message_size(std::size_t bytes) {
-  constexpr std::size_t kStructWords = 48;
-  return {bytes / sizeof(capnp::word) + kStructWords, 0};
+  return {(kCallStructBytes + bytes) / sizeof(capnp::word), 0};
 }
 
 }  // namespace coord::service::http

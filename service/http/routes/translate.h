@@ -15,6 +15,7 @@
 #include "schema/coord.capnp.h"
 #include "schema/records_codec.h"
 #include "schema/records_json.h"
+#include "service/api/direct_calls.h"
 #include "service/http/exchange.h"
 #include "service/http/wire/syntax.h"
 
@@ -123,21 +124,23 @@ class SingleWrite final {
 
   // Returns the response if the write failed. Otherwise, result() is of the expected kind.
   rpc::Task<std::optional<Response>> send(schema::WriteResult::Which expected);
-  // Empty if the call failed as a whole.
+  // After send(). Empty if the call failed as a whole.
   schema::WriteResult::Reader result() const {
-    return reply_ ? reply_->getResults()[0] : schema::WriteResult::Reader();
+    const auto reply = call_.results();
+    return reply.hasFailure() ? schema::WriteResult::Reader() : reply.getResults()[0];
   }
 
  private:
   Exchange& exchange_;
-  capnp::Request<schema::Kv::WriteParams, schema::Kv::WriteResults> call_;
+  DirectWrite call_;
   schema::Write::Builder write_;
-  std::optional<capnp::Response<schema::Kv::WriteResults>> reply_;
 };
 
 // For a remembered result that does not fit the request.
 Response reused_idempotency_key();
 
+// About what a call's parameters take besides their keys and values.
+inline constexpr std::size_t kCallStructBytes = 256;
 // Without a size, each message of a call allocates and clears 8 KiB.
 capnp::MessageSize message_size(std::size_t bytes);
 

@@ -16,12 +16,13 @@ constexpr std::uint64_t kNoRevision = std::numeric_limits<std::uint64_t>::max();
 // Compares are joined by "and", while If-Match lists alternatives. This keeps only the alternative
 // that holds now. If the key changes before the write, the write fails, as it should.
 rpc::Task<Status> narrow(const Exchange& exchange, std::string_view key, EntityTags& tags) {
-  auto call = exchange.services().getKv().readRequest();
-  call.setDeadlineMs(exchange.deadline_ms);
-  auto read = call.initReads(1)[0];
+  DirectRead call(kCallStructBytes + key.size());
+  call.params().setDeadlineMs(exchange.deadline_ms);
+  auto read = call.params().initReads(1)[0];
   read.initRange().setBegin(to_data(key));
   read.setKeysOnly(true);
-  const auto reply = co_await call.send();
+  co_await exchange.login->send(call);
+  const auto reply = call.results();
   if (reply.hasFailure()) co_return decode(reply.getFailure());
   const auto result = reply.getResults()[0];
   if (result.isFailure()) co_return decode(result.getFailure());

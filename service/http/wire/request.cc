@@ -17,52 +17,45 @@ constexpr std::size_t kHeaderLinesMax = 100;
 constexpr std::size_t kChunkLineBytesMax = 1024;
 
 // In the order of Header.
-constexpr std::array kHeaderNames = {"Accept",
-                                     "Accept-Encoding",
-                                     "Accept-Language",
-                                     "Authorization",
-                                     "Connection",
-                                     "Content-Encoding",
-                                     "Content-Length",
-                                     "Content-Range",
-                                     "Coord-Cluster",
-                                     "Expect",
-                                     "Grpc-Metadata-Authorization",
-                                     "Grpc-Metadata-Hasleader",
-                                     "Grpc-Timeout",
-                                     "Grpc-Metadata-Token",
-                                     "Host",
-                                     "Idempotency-Key",
-                                     "If-Match",
-                                     "If-None-Match",
-                                     "Last-Event-ID",
-                                     "Origin",
-                                     "Referer",
-                                     "Sec-Fetch-Mode",
-                                     "Sec-Fetch-Site",
-                                     "Sec-WebSocket-Key",
-                                     "Sec-WebSocket-Version",
-                                     "Transfer-Encoding",
-                                     "Upgrade",
-                                     "User-Agent",
-                                     "X-Forwarded-Host"};
+constexpr auto kHeaderNames = std::to_array<std::string_view>({"Accept",
+                                                               "Accept-Encoding",
+                                                               "Accept-Language",
+                                                               "Authorization",
+                                                               "Connection",
+                                                               "Content-Encoding",
+                                                               "Content-Length",
+                                                               "Content-Range",
+                                                               "Coord-Cluster",
+                                                               "Expect",
+                                                               "Grpc-Metadata-Authorization",
+                                                               "Grpc-Metadata-Hasleader",
+                                                               "Grpc-Timeout",
+                                                               "Grpc-Metadata-Token",
+                                                               "Host",
+                                                               "Idempotency-Key",
+                                                               "If-Match",
+                                                               "If-None-Match",
+                                                               "Last-Event-ID",
+                                                               "Origin",
+                                                               "Referer",
+                                                               "Sec-Fetch-Mode",
+                                                               "Sec-Fetch-Site",
+                                                               "Sec-WebSocket-Key",
+                                                               "Sec-WebSocket-Version",
+                                                               "Transfer-Encoding",
+                                                               "Upgrade",
+                                                               "User-Agent",
+                                                               "X-Forwarded-Host"});
 static_assert(kHeaderNames.size() == static_cast<std::size_t>(Header::kXForwardedHost) + 1);
 
-struct KnownHeaders {
-  KnownHeaders() {
-    kj::HttpHeaderTable::Builder builder;
-    for (std::size_t i = 0; i < ids.size(); ++i) ids[i] = builder.add(kHeaderNames[i]);
-    table = builder.build();
+// Whether a byte ends a header's name (RFC 9110 §5.6.2). Bytes beyond ASCII are tolerated.
+constexpr auto kEndsName = [] {
+  std::array<bool, 256> ends = {};
+  for (const char c : std::string_view(" \t\"(),/:;<=>?@[\\]{}\x7f")) {
+    ends[static_cast<unsigned char>(c)] = true;
   }
-
-  std::array<kj::HttpHeaderId, kHeaderNames.size()> ids;
-  kj::Own<kj::HttpHeaderTable> table;
-};
-
-const KnownHeaders& known_headers() {
-  static const KnownHeaders known;
-  return known;
-}
+  return ends;
+}();
 
 // Removes the first line from `text`, and returns it without its LF or CRLF.
 std::string_view take_line(std::string_view& text) {
@@ -87,39 +80,29 @@ std::size_t head_size(std::string_view input, std::size_t searched) {
   return 0;
 }
 
-Request::Request() : headers_(*known_headers().table) {}
-
+// The head may have credentials.
 Request::~Request() noexcept {
-  if (header(Header::kAuthorization) || header(Header::kGrpcAuthorization) ||
-      header(Header::kGrpcToken)) {
-    OPENSSL_cleanse(head_.data(), head_.size());
-  }
+  OPENSSL_cleanse(head_.data(), head_.size());
 }
 
 std::optional<Response> Request::parse(std::string_view head) {
-  std::string_view lines = head;
-  if (auto refusal = check_request_line(take_line(lines))) return refusal;
-  if (auto refusal = check_header_lines(lines)) return refusal;
-
-  head.remove_suffix(head.ends_with("\r\n") ? 2 : 1);
-  head_.assign(head.begin(), head.end());
-  auto parsed = headers_.tryParseRequest({head_.data(), head_.size()});
-  if (parsed.is<kj::HttpHeaders::ProtocolError>()) {
-    return parsed.get<kj::HttpHeaders::ProtocolError>().statusCode == 501
-               ? bad_request("the method is unknown", 501)
-               : bad_request("the request's method or a header's name is malformed");
-  }
-  const auto& line = parsed.get<kj::HttpHeaders::Request>();
-  method_ = line.method;
-  if (auto refusal = read_target({line.url.begin(), line.url.size()})) return refusal;
+  head_ = head;
+  std::string_view lines = head_;
+  std::string_view line = take_line(lines);
+  if (auto refusal = check_request_line(line)) return refusal;
+  if (auto refusal = read_header_lines(lines)) return refusal;
+  const std::string name(take_until(line, ' '));
+  const kj::Maybe<Method> known = kj::tryParseHttpMethod(name.c_str());
+  if (known == nullptr) return bad_request("the method is unknown", 501);
+  method_ = known.orDefault(method_);
+  if (auto refusal = read_target(take_until(line, ' '))) return refusal;
   return read_framing();
 }
 
 std::optional<std::string_view> Request::header(Header name) const {
-  if ((empty_headers_ >> static_cast<unsigned>(name) & 1) != 0) return "";
-  const auto value = headers_.get(known_headers().ids[static_cast<std::size_t>(name)]);
-  KJ_IF_MAYBE (text, value) return trim({text->begin(), text->size()});
-  return std::nullopt;
+  const auto field = std::ranges::find(fields_, name, &Field::name);
+  if (field == fields_.end()) return std::nullopt;
+  return field->joined.empty() ? field->value : std::string_view(field->joined);
 }
 
 bool Request::lists(Header name, std::string_view item) const {
@@ -144,21 +127,39 @@ std::optional<Response> Request::check_request_line(std::string_view line) {
   return bad_request("this server speaks HTTP/1.1 and HTTP/1.0 only", 505);
 }
 
-std::optional<Response> Request::check_header_lines(std::string_view lines) {
+std::optional<Response> Request::read_header_lines(std::string_view lines) {
+  constexpr std::size_t kUsualFields = 6;
+  fields_.reserve(kUsualFields);
   for (std::size_t number = 2;; ++number) {
     const std::string_view line = take_line(lines);
     if (line.empty()) return std::nullopt;
     if (number > kHeaderLinesMax + 1) {
       return bad_request(fmt::format("the request has more than {} headers", kHeaderLinesMax), 431);
     }
-    const std::string_view name = line.substr(0, line.find_first_of(": \t"));
+    const auto ends_name = [](char c) { return kEndsName[static_cast<unsigned char>(c)]; };
+    const std::string_view name(line.begin(), std::ranges::find_if(line, ends_name));
     if (name.empty() || !line.substr(name.size()).starts_with(':') || has_control_character(line)) {
       return bad_request(fmt::format("line {} of the request is not NAME: VALUE", number));
     }
-    if (!trim(line.substr(name.size() + 1)).empty()) continue;
-    for (std::size_t i = 0; i < kHeaderNames.size(); ++i) {
-      if (equals_ignoring_case(name, kHeaderNames[i])) empty_headers_ |= 1u << i;
-    }
+    add_field(name, trim(line.substr(name.size() + 1)));
+  }
+}
+
+void Request::add_field(std::string_view name, std::string_view value) {
+  const auto known = std::ranges::find_if(kHeaderNames, [name](std::string_view each) {
+    return each.size() == name.size() && equals_ignoring_case(each, name);
+  });
+  if (known == kHeaderNames.end()) return;
+  const auto id = static_cast<Header>(known - kHeaderNames.begin());
+  const auto field = std::ranges::find(fields_, id, &Field::name);
+  if (field == fields_.end()) {
+    fields_.push_back({id, value});
+  } else if (value.empty() || field->value.empty()) {
+    // An empty Content-Length or If-Match is refused, and another one must not hide it.
+    *field = {id, ""};
+  } else {
+    if (field->joined.empty()) field->joined = field->value;
+    field->joined.append(", ").append(value);
   }
 }
 

@@ -1,7 +1,6 @@
 // The head of a request, and the framing of its body (RFC 9112). No I/O.
 //
-// kj-http parses the head. The checks that keep a proxy and this server from disagreeing about
-// where a request ends are made here, because its parser is lenient.
+// The parser is strict wherever a proxy and this server could disagree about where a request ends.
 #pragma once
 
 #include <kj/compat/http.h>
@@ -58,7 +57,7 @@ std::size_t head_size(std::string_view input, std::size_t searched);
 
 class Request final {
  public:
-  Request();
+  Request() = default;
   ~Request() noexcept;
   Request(const Request&) = delete;
   Request& operator=(const Request&) = delete;
@@ -83,17 +82,21 @@ class Request final {
   bool has_body() const { return chunked_ || content_length_ != 0; }
 
  private:
+  struct Field {
+    Header name;
+    std::string_view value;
+    std::string joined = {};  // replaces the value if the header is repeated
+  };
+
   std::optional<Response> check_request_line(std::string_view line);
-  std::optional<Response> check_header_lines(std::string_view lines);
+  std::optional<Response> read_header_lines(std::string_view lines);
+  void add_field(std::string_view name, std::string_view value);
   std::optional<Response> read_target(std::string_view target);
   std::optional<Response> read_framing();
   std::optional<Response> check_content() const;
 
-  std::vector<char> head_;  // the views below, and the headers, point into it
-  kj::HttpHeaders headers_;
-  // A bit for each Header that has an empty value, which kj-http reports as absent. An empty
-  // If-Match must not make a write unconditional.
-  std::uint32_t empty_headers_ = 0;
+  std::string head_;  // the views below point into it
+  std::vector<Field> fields_;
   Method method_ = Method::GET;
   std::string_view path_;
   std::string_view query_;

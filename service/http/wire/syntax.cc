@@ -35,7 +35,8 @@ bool has_zero_weight(std::string_view parameters) {
 }  // namespace
 
 std::optional<std::string> percent_decode(std::string_view text, Plus plus) {
-  if (text.find_first_of("%+") == std::string_view::npos) return std::string(text);
+  if (std::ranges::none_of(text, [](char c) { return c == '%' || c == '+'; }))
+    return std::string(text);
   const kj::DecodeUriOptions options(false, plus == Plus::kSpace);
   return decoded(kj::decodeBinaryUriComponent(as_chars(text), options));
 }

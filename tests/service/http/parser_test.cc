@@ -131,6 +131,20 @@ TEST(HttpRequest, Head_IsRefused_WhenItsFramingIsAmbiguous) {
   EXPECT_EQ(status_of_head("BREW / HTTP/1.0\r\n\r\n"), 501u);
 }
 
+TEST(HttpRequest, RepeatedHeaders_AreJoined_UnlessOneIsEmpty) {
+  Request request;
+  ASSERT_FALSE(request.parse(
+      "DELETE /a?b HTTP/1.1\r\nACCEPT: a\r\nhost:\th \r\nAccept: b\nOther: x\r\naccept: c\r\n"
+      "If-Match: 1\r\nIf-Match: 2\r\nIf-Match: \r\nIf-Match: 3\r\n\r\n"));
+  EXPECT_TRUE(request.method() == Method::DELETE);
+  EXPECT_EQ(request.host(), "h");
+  EXPECT_EQ(request.header(Header::kAccept), "a, b, c");
+  EXPECT_EQ(request.header(Header::kIfMatch), "");
+  EXPECT_FALSE(request.header(Header::kAcceptEncoding));
+  EXPECT_EQ(status_of_head("GET / HTTP/1.0\r\nA(b): c\r\n\r\n"), 400u);
+  EXPECT_EQ(status_of_head("GETS / HTTP/1.0\r\n\r\n"), 501u);
+}
+
 TEST(HttpRequest, AcceptedHead_HasAHostAndOneFraming) {
   const std::vector<std::string> pieces = {"\r\nHost: h",
                                            "\r\nContent-Length: 1",

@@ -52,30 +52,38 @@ bool continues_anonymously(const Method& method, const Call& call, const Error& 
          (method.kind == Method::Kind::kWatch && login_error.code == ErrorCode::kUnauthenticated);
 }
 
-rpc::Task<CallStatus> log_in_and_serve(const Method& method, Call& call) {
-  normalize_token(method, call.token);
-  call.login = call.logins.find(call.token);
-  if (!call.login) {
-    Status status = co_await log_in(call, call.token);
-    if (!status.ok() && continues_anonymously(method, call, status.error())) {
-      auto logging_in = log_in(call, std::string(Logins::kNoCredentials));
-      status = co_await std::move(logging_in);
-    }
-    if (!status.ok()) co_return not_started(method, call, to_status(status.error()));
+bool lacks_leader(const Call& call) {
+  return call.requires_leader && !call.shared.endpoint.has_leader();
+}
+
+bool lacks_level(const Method& method, const Call& call) {
+  return (method.kind == Method::Kind::kData || method.kind == Method::Kind::kWatch) &&
+         !call.shared.endpoint.check_level(kProfile).ok();
+}
+
+// Waits for the leader, the login and the feature level that the handler needs.
+rpc::Task<CallStatus> prepare_call(const Method& method, Call& call) {
+  if (lacks_leader(call)) {
+    // Followers forget a killed leader at once, which is just when its clients reconnect. etcd's Go
+    // client gives its watches up at kNoLeader, so an election gets time to finish.
+    const Instant until = call.shared.now() + seconds(1);
+    const bool elected = co_await frontend::await_leader(call.shared, until);
+    if (!elected) co_return kNoLeader;
   }
-  std::optional<rpc::Task<void>> renewing;
-  if (call.login->expires()) renewing.emplace(call.login->keep_alive());
-  const bool needs_level =
-      method.kind == Method::Kind::kData || method.kind == Method::Kind::kWatch;
-  if (needs_level && !call.shared.endpoint.check_level(kProfile).ok()) {
-    if (!call.shared.endpoint.has_leader()) {
-      const bool elected = co_await await_election(call, call.shared.now(), kLeaderTimeout);
-      if (!elected) co_return not_started(method, call, kNoLeader);
-    }
-    const Status status = co_await await_level(call.shared);
-    if (!status.ok()) co_return to_status(status.error());
+  Status status = co_await log_in(call, call.token);
+  if (!status.ok() && continues_anonymously(method, call, status.error())) {
+    auto logging_in = log_in(call, std::string(Logins::kNoCredentials));
+    status = co_await std::move(logging_in);
   }
-  co_return co_await method.handler(call);
+  if (!status.ok()) co_return not_started(method, call, to_status(status.error()));
+  if (!lacks_level(method, call)) co_return CallStatus();
+  if (!call.shared.endpoint.has_leader()) {
+    const bool elected = co_await await_election(call, call.shared.now(), kLeaderTimeout);
+    if (!elected) co_return not_started(method, call, kNoLeader);
+  }
+  status = co_await await_level(call.shared);
+  if (!status.ok()) co_return to_status(status.error());
+  co_return CallStatus();
 }
 
 }  // namespace
@@ -126,16 +134,18 @@ rpc::Task<bool> await_election(Call& call, Instant began, milliseconds timeout) 
 
 rpc::Task<CallStatus> serve(const Method& method, Call& call) {
   call.shared.was_called = true;
-  if (call.requires_leader && !call.shared.endpoint.has_leader()) {
-    // Followers forget a killed leader at once, which is just when its clients reconnect. etcd's Go
-    // client gives its watches up at kNoLeader, so an election gets time to finish.
-    const Instant until = call.shared.now() + seconds(1);
-    const bool elected = co_await frontend::await_leader(call.shared, until);
-    if (!elected) co_return kNoLeader;
-  }
+  normalize_token(method, call.token);
+  call.login = call.logins.find(call.token);
   CallStatus status;
   try {
-    status = co_await log_in_and_serve(method, call);
+    if (!call.login || lacks_leader(call) || lacks_level(method, call)) {
+      status = co_await prepare_call(method, call);
+    }
+    if (status.ok()) {
+      std::optional<rpc::Task<void>> renewing;
+      if (call.login->expires()) renewing.emplace(call.login->keep_alive());
+      status = co_await method.handler(call);
+    }
   } catch (const kj::Exception& exception) {
     // The services cancel their calls when the member stops. A write may have been applied.
     status = kTimedOut;

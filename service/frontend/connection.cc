@@ -27,6 +27,18 @@ kj::ArrayPtr<const kj::byte> as_piece(std::string_view bytes) {
 
 }  // namespace
 
+std::optional<kj::Promise<void>> start_write(
+    kj::AsyncIoStream& stream, rpc::Stream* socket,
+    kj::ArrayPtr<const kj::ArrayPtr<const kj::byte>> pieces, bool urgent) {
+  if (socket == nullptr) {
+    return pieces.size() == 1 ? stream.write(pieces[0].begin(), pieces[0].size())
+                              : stream.write(pieces);
+  }
+  KJ_IF_MAYBE (refused, socket->post(pieces, urgent)) return kj::Promise<void>(kj::mv(*refused));
+  if (socket->unsent_bytes() <= kUnsentBytesMax) return std::nullopt;
+  return socket->drained(kUnsentBytesMax);
+}
+
 Connection::Connection(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, MemoryBudget& budget)
     : stream_(kj::mv(stream)),
       socket_(dynamic_cast<rpc::Stream*>(stream_.get())),
@@ -78,10 +90,8 @@ rpc::Task<void> Connection::write(std::string_view head, std::string_view body) 
     const std::array pieces = {as_piece(head), as_piece(part)};
     const auto used = kj::arrayPtr(pieces.data(), 2).slice(head.empty(), part.empty() ? 1 : 2);
     write_deadline_ = timer_.now() + kWriteTimeout;
-    co_await stream_->write(used);
-    if (socket_ != nullptr && socket_->unsent_bytes() > kUnsentBytesMax) {
-      co_await drained(kUnsentBytesMax);
-    }
+    auto backlog = start_write(*stream_, socket_, used);
+    if (backlog) co_await kj::mv(*backlog);
     response_memory_.advance(part.size());
     head = {};
     body.remove_prefix(part.size());
@@ -98,7 +108,7 @@ void Connection::set_pending(std::size_t bytes) {
 
 rpc::Task<void> Connection::close() {
   write_deadline_ = timer_.now() + kWriteTimeout;
-  co_await drained(0);
+  if (socket_ != nullptr) co_await socket_->drained(0);
   write_deadline_.reset();
   stream_->shutdownWrite();
   const kj::TimePoint deadline = timer_.now() + kLinger;
@@ -141,11 +151,6 @@ rpc::Task<void> Connection::receive() {
   input_ended_ = true;
   arrived_.notify();
   ended_.notify();
-}
-
-kj::Promise<void> Connection::drained(std::size_t bytes_max) {
-  if (socket_ == nullptr) return kj::READY_NOW;
-  return socket_->drained(bytes_max);
 }
 
 }  // namespace coord::frontend

@@ -28,6 +28,14 @@ inline constexpr kj::Duration kWriteTimeout = 30 * kj::SECONDS;
 // A writer goes on once no more than this is unsent.
 inline constexpr std::size_t kUnsentBytesMax = 16 * limits::kKiB;
 
+// Writes the pieces, and returns what the writer must await before it writes more, if anything.
+// Awaiting even a resolved promise would put it behind all other connections, and out of the cache.
+// `socket` is the same stream, or null; then the pieces must outlive the promise. For `urgent`, see
+// rpc::Stream::post().
+std::optional<kj::Promise<void>> start_write(
+    kj::AsyncIoStream& stream, rpc::Stream* socket,
+    kj::ArrayPtr<const kj::ArrayPtr<const kj::byte>> pieces, bool urgent = true);
+
 // The open connections of one server. Calls their check_deadlines() once a second.
 template <class Open>
 class ConnectionSet final {
@@ -95,7 +103,6 @@ class Connection final {
 
  private:
   rpc::Task<void> receive();
-  kj::Promise<void> drained(std::size_t bytes_max);
 
   kj::Own<kj::AsyncIoStream> stream_;
   rpc::Stream* const socket_;  // the same stream, if it is one that queues its output

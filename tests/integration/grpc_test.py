@@ -136,6 +136,14 @@ class GrpcTest(unittest.TestCase):
             ended.input.read()  # until the member closes
         self.assertEqual(waiting.input.read(), b"")  # after the port's timeout
 
+    def test_UnaryResponse_IsOneDataFrame_AndALonePingIsAnswered(self) -> None:
+        client = self.connect()
+        for _ in range(3):
+            client.send(client.request(PUT, KEY))
+            self.assertEqual(next(client.frames(DATA))[1], client.stream)
+        client.send(frame(PING, 0, 0, b"12345678"))
+        self.assertEqual(next(client.frames(PING)), (ACK, 0, b"12345678"))
+
     def test_Floods_EndTheirConnection_ButPingsDoNot(self) -> None:
         bystander = self.connect()
         bystander.send(frame(PING, 0, 0, b"12345678") * 5000)

@@ -15,6 +15,8 @@ constexpr std::size_t kDrainedBytes = 32 * limits::kKiB;
 constexpr std::size_t kSmallRequestBytes = frontend::MemoryBudget::kUncountedBytes;
 // Clients limit the size of trailers, most of them to 8 KiB, and encoding may triple the text.
 constexpr std::size_t kStatusTextBytesMax = 2 * limits::kKiB;
+// A shorter timeout cannot wait for the connection to call arm_deadline().
+constexpr milliseconds kDeferredTimeoutMin{1500};
 
 constexpr Http2Session::Header kHttpOk{":status", "200"};
 constexpr Http2Session::Header kGrpcType{"content-type", "application/grpc"};
@@ -69,12 +71,18 @@ void GrpcCall::start(const CallStatus& refusal) {
   if (head_.timeout) {
     if (*head_.timeout == Duration::zero()) return end(kDeadlinePassed);
     deadline = shared.endpoint.clock.now() + *head_.timeout;
-    deadline_timer_ = shared.timer()
-                          .afterDelay(to_kj(*head_.timeout))
-                          .then([this] { cancel(kDeadlinePassed); })
-                          .eagerlyEvaluate(nullptr);
+    if (*head_.timeout < kDeferredTimeoutMin) arm_deadline();
   }
   handler_.emplace(run_handler());
+}
+
+void GrpcCall::arm_deadline() {
+  if (!deadline || !head_.timeout) return;
+  deadline_timer_ = shared.timer()
+                        .atTime(*started_ + to_kj(*head_.timeout))
+                        .then([this] { cancel(kDeadlinePassed); })
+                        .eagerlyEvaluate(nullptr);
+  head_.timeout.reset();
 }
 
 rpc::Task<void> GrpcCall::run_handler() {
@@ -238,13 +246,18 @@ void GrpcCall::send_joined(std::vector<std::string> parts, const Message& last) 
     return end(std::move(status));
   }
   account();
+  // A unary response waits for its status, so that nghttp2 frames both in one pass.
+  if (!is_unary()) offer_output();
+}
+
+void GrpcCall::offer_output() {
   if (std::exchange(responding_, true)) return session_.resume(stream_);
   session_.respond(stream_, *this, {kHttpOk, kGrpcType}, Http2Session::Body::kFollows);
 }
 
 kj::Promise<void> GrpcCall::drained() {
   if (status_) return kj::NEVER_DONE;
-  if (output_.size() <= kDrainedBytes) return kj::READY_NOW;
+  if (is_unary() || output_.size() <= kDrainedBytes) return kj::READY_NOW;
   return drained_.wait();
 }
 
@@ -283,7 +296,7 @@ void GrpcCall::end(CallStatus status) {
   count_end();
   input_.clear();
   release_message();
-  if (responding_) return session_.resume(stream_);
+  if (responding_ || output_.size() > 0) return offer_output();
   // Clients repeat a refused call by themselves, at another member.
   const bool repeatable = is_unary() || !handler_;
   if (repeatable && *status_ == CallStatus(kStopped)) return session_.refuse(stream_);

@@ -36,6 +36,8 @@ class GrpcCall final : public Call, public Http2Session::Request {
   bool has_head() const { return has_head_; }
   // Runs the handler, unless the request is refused: by `refusal`, or for a fault of its own.
   void start(const CallStatus& refusal);
+  // Call it within a second of start(). Most calls have ended by then, and never need a timer.
+  void arm_deadline();
 
   // These drop the handler, so no handler may be running.
   // Ends the call after the responses that are queued.
@@ -66,6 +68,7 @@ class GrpcCall final : public Call, public Http2Session::Request {
   CallStatus take_message(Message& request);
   void release_message();
   void finish_receiving();
+  void offer_output();
   void end(CallStatus status);
   void count_start();
   void count_end();

@@ -32,7 +32,10 @@ constexpr std::size_t kQueuedFramesMax = 512;
 
 // Just above the size from which rpc::Stream writes without a copy.
 constexpr std::size_t kBatchBytes = 65 * limits::kKiB;
-using frontend::kUnsentBytesMax;
+// nghttp2 sends no larger frame. A batch ends with the one that takes it past kBatchBytes.
+constexpr std::size_t kFrameHeadBytes = 9;
+constexpr std::size_t kFrameBytesMax = kFrameHeadBytes + 16 * limits::kKiB;
+constexpr std::size_t kSmallBatchBytes = 512;
 
 // Against "rapid reset" (CVE-2023-44487): 10,000 at once, then 1,000 a second. nghttp2's own limit
 // is off, because it reads the real clock, and counts the reset that ends each lease renewal of
@@ -50,6 +53,15 @@ constexpr PingData kClosingPing = {'c', 'l', 'o', 's', 'i', 'n', 'g'};
 
 std::string_view text_of(const std::uint8_t* data, std::size_t size) {
   return {reinterpret_cast<const char*>(data), size};
+}
+
+// gRPC's clients ping after each response, to estimate the bandwidth. Unless the acknowledgement
+// waits for the next response, each call takes two writes.
+bool is_one_ping_ack(std::string_view batch) {
+  constexpr std::size_t kType = 3;  // offsets in a frame (RFC 9113, 4.1)
+  constexpr std::size_t kFlags = 4;
+  return batch.size() == kFrameHeadBytes + sizeof(PingData) && batch[kType] == NGHTTP2_PING &&
+         batch[kFlags] == NGHTTP2_FLAG_ACK;
 }
 
 // Headers as nghttp2 takes them. It copies the text.
@@ -96,6 +108,7 @@ struct Http2Session::Callbacks {
   static int begin_headers(nghttp2_session* session, const nghttp2_frame* frame, void* user) {
     if (!begins_request(*frame)) return 0;
     Request& request = self(user).owner_.open(frame->hd.stream_id);
+    ++self(user).unanswered_;
     nghttp2_session_set_stream_user_data(session, frame->hd.stream_id, &request);
     return 0;
   }
@@ -152,9 +165,10 @@ struct Http2Session::Callbacks {
   }
 
   static int stream_closed(nghttp2_session* session, StreamId stream, std::uint32_t, void* user) {
-    const Request* request = request_of(session, stream);
+    Request* request = request_of(session, stream);
     if (request == nullptr) return 0;
     if (!request->answered_) self(user).count_abandoned_request();
+    self(user).set_answered(*request);
     self(user).owner_.close(stream);
     return 0;
   }
@@ -268,7 +282,11 @@ bool Http2Session::process(std::span<const std::byte> input) {
   const auto* bytes = reinterpret_cast<const std::uint8_t*>(input.data());
   if (nghttp2_session_mem_recv(session_.get(), bytes, input.size()) < 0) return false;
   owner_.after_input();
-  output_ready_.notify();
+  // The writer also ends a session that is over.
+  if (nghttp2_session_want_write(session_.get()) != 0 ||
+      nghttp2_session_want_read(session_.get()) == 0) {
+    output_ready_.notify();
+  }
   return true;
 }
 
@@ -277,23 +295,28 @@ rpc::Task<void> Http2Session::write_output() {
   bool idle = false;
   while (nghttp2_session_want_read(session) != 0 || nghttp2_session_want_write(session) != 0) {
     if (idle) {
+      all_answered_ = false;
       co_await output_ready_.wait();
-      auto others_done = kj::evalLast([] {});
-      co_await kj::mv(others_done);
+      if (!all_answered_) {
+        auto others_done = kj::evalLast([] {});
+        co_await kj::mv(others_done);
+      }
     }
     std::string batch;
     if (!collect_output(batch)) co_return;
     output_taken_.notify();
     idle = batch.empty();
     if (idle) continue;
-    writing_ = timer_.now();
-    co_await stream_->write(batch.data(), batch.size());
     const bool has_more = batch.size() >= kBatchBytes;
-    std::string().swap(batch);
-    if (socket_ != nullptr && socket_->unsent_bytes() > kUnsentBytesMax) {
-      co_await socket_->drained(kUnsentBytesMax);
+    const kj::ArrayPtr<const kj::byte> piece = kj::arrayPtr(batch.data(), batch.size()).asBytes();
+    auto backlog =
+        frontend::start_write(*stream_, socket_, kj::arrayPtr(&piece, 1), !is_one_ping_ack(batch));
+    if (socket_ != nullptr) std::string().swap(batch);
+    if (backlog) {
+      writing_ = timer_.now();
+      co_await kj::mv(*backlog);
+      writing_.reset();
     }
-    writing_.reset();
     if (has_more && !spend_turn(kBatchBytes)) co_await next_turn();
   }
   // Closing with unread input would reset the connection, and the last output could be lost.
@@ -307,8 +330,11 @@ bool Http2Session::collect_output(std::string& batch) {
     const std::uint8_t* data = nullptr;
     const ssize_t bytes = nghttp2_session_mem_send(session_.get(), &data);
     if (bytes <= 0) return bytes == 0;
-    if (batch.empty()) batch.reserve(kUnsentBytesMax);
-    batch += text_of(data, static_cast<std::size_t>(bytes));
+    const std::string_view frame = text_of(data, static_cast<std::size_t>(bytes));
+    if (const std::size_t size = batch.size() + frame.size(); size > batch.capacity()) {
+      batch.reserve(size < kFrameBytesMax ? size + kSmallBatchBytes : kBatchBytes + kFrameBytesMax);
+    }
+    batch += frame;
   }
   return true;
 }
@@ -328,7 +354,8 @@ kj::Promise<void> Http2Session::next_turn() {
 // Streams. nghttp2 ignores these calls for a stream that is closing.
 
 void Http2Session::respond(StreamId stream, Request& request, Headers headers, Body body) {
-  request.answered_ = true;
+  set_answered(request);
+  all_answered_ = unanswered_ == 0;
   nghttp2_data_provider provider{.source = {.ptr = &request},
                                  .read_callback = Callbacks::read_body};
   nghttp2_submit_response(session_.get(), stream, HeaderArray(headers).data(), headers.size(),
@@ -354,7 +381,7 @@ void Http2Session::allow_input(StreamId stream, Window window) {
 }
 
 void Http2Session::refuse(StreamId stream) {
-  if (Request* request = Callbacks::request_of(session_.get(), stream)) request->answered_ = true;
+  if (Request* request = Callbacks::request_of(session_.get(), stream)) set_answered(*request);
   nghttp2_submit_rst_stream(session_.get(), NGHTTP2_FLAG_NONE, stream, NGHTTP2_REFUSED_STREAM);
   output_ready_.notify();
 }
@@ -363,6 +390,10 @@ void Http2Session::refuse(StreamId stream) {
 void Http2Session::break_off(StreamId stream) {
   nghttp2_submit_rst_stream(session_.get(), NGHTTP2_FLAG_NONE, stream, NGHTTP2_INTERNAL_ERROR);
   output_ready_.notify();
+}
+
+void Http2Session::set_answered(Request& request) {
+  if (!std::exchange(request.answered_, true)) --unanswered_;
 }
 
 void Http2Session::count_abandoned_request() {

@@ -1,8 +1,9 @@
 // The server's side of one HTTP/2 connection: nghttp2 between a byte stream and the requests.
 //
 // It knows nothing of gRPC. Output is collected once the turn's other work is done, so many
-// responses leave in one write. A client that floods gets a share of each turn, and one that does
-// not read is no longer read from. All time comes from the timer. Loop thread.
+// responses leave in one write; but as soon as no request awaits a response, while the last is
+// still in the cache. A client that floods gets a share of each turn, and one that does not read is
+// no longer read from. All time comes from the timer. Loop thread.
 #pragma once
 
 #include <kj/async-io.h>
@@ -134,6 +135,7 @@ class Http2Session final {
   bool process(std::span<const std::byte> input);
   rpc::Task<void> write_output();
   bool collect_output(std::string& batch);
+  void set_answered(Request& request);
   void count_abandoned_request();
 
   kj::Own<kj::AsyncIoStream> stream_;
@@ -142,6 +144,8 @@ class Http2Session final {
   Owner& owner_;
   std::unique_ptr<nghttp2_session, Deleter> session_;
   Closing closing_ = Closing::kNo;
+  std::size_t unanswered_ = 0;  // open requests
+  bool all_answered_ = false;   // by a response since the writer began to wait
   rpc::Signal output_ready_;
   rpc::Signal output_taken_;
   rpc::Signal aborted_;

@@ -59,6 +59,10 @@ class GrpcConnection final : private Http2Session::Owner {
   void check_deadlines() {
     check_login();
     session_.check_deadlines();
+    for (auto at = calls_.upper_bound(std::exchange(last_armed_, last_started_));
+         at != calls_.end() && at->first <= last_started_; ++at) {
+      at->second.arm_deadline();
+    }
   }
 
  private:
@@ -108,6 +112,7 @@ class GrpcConnection final : private Http2Session::Owner {
   Http2Session session_;
   CallStatus refusal_;
   Http2Session::StreamId last_started_ = 0;
+  Http2Session::StreamId last_armed_ = 0;
   std::map<Http2Session::StreamId, GrpcCall> calls_;  // last, because they use the others
 };
 

@@ -258,6 +258,15 @@ TEST_F(GrpcServer, Call_Ends_WhenItsDeadlinePassesOrItsClientCancels) {
   EXPECT_EQ((server_.stats().ended[{kPut, Code::kCancelled}]), 1U);
 }
 
+TEST_F(GrpcServer, Calls_EndAtTheirDeadlines_WheneverTheyBeginBetweenTwoChecks) {
+  ASSERT_TRUE(put(client_, 1).ok());
+  for (const int ms : {900, 1500, 1600, 2300}) {
+    const auto late = client_.open(kPut, {{"grpc-timeout", std::to_string(ms) + "m"}});
+    EXPECT_NEAR(run_until([&] { return late->ended(); }) / milliseconds(1), ms, 3);
+    EXPECT_EQ(finish(*late).status.code, Code::kDeadlineExceeded);
+  }
+}
+
 TEST_F(GrpcServer, Stream_CarriesMoreThanItsWindows) {
   constexpr int kMessages = 5000;
   const auto stream = client_.open(kKeepAlive);

@@ -344,9 +344,10 @@ rpc::Task<Response> acquire_lock(Exchange& exchange) {
   if (!claim.election) read_names(exchange, claim);
   const milliseconds wait = arguments.duration("wait", kWaitMax).value_or(milliseconds(0));
   const bool keep_place = arguments.flag("keep_place");
-  std::optional<SingleWrite> call(std::in_place, exchange, exchange.body.size());
-  call->read_options();
-  auto acquire = init_acquire(arguments, claim, call->write());
+  std::optional<SingleWrite> until_queued;
+  SingleWrite& call = until_queued.emplace(exchange, exchange.body.size());
+  call.read_options();
+  auto acquire = init_acquire(arguments, claim, call.write());
   claim.write_name(acquire.initLock());
   acquire.setLease(claim.session);
   acquire.setWait(wait.count() > 0 || keep_place);
@@ -356,17 +357,17 @@ rpc::Task<Response> acquire_lock(Exchange& exchange) {
     acquire.setMode(schema::LockAcquire::Mode::SHARED);
   }
   if (Status status = arguments.finish(); !status.ok()) co_return status.error();
-  auto failure = co_await call->send(schema::WriteResult::LOCK_ACQUIRE);
-  claim.note_blockers(call->result().getBlockedBy());
-  if (failure && call->result().isFailure() &&
-      decode(call->result().getFailure()).code == ErrorCode::kLockBusy) {
+  auto failure = co_await call.send(schema::WriteResult::LOCK_ACQUIRE);
+  claim.note_blockers(call.result().getBlockedBy());
+  if (failure && call.result().isFailure() &&
+      decode(call.result().getFailure()).code == ErrorCode::kLockBusy) {
     co_return claim.busy(claim.why_blocked());
   }
   if (failure) co_return *std::move(failure);
 
-  claim.update(call->result().getLockAcquire(), call->result().getRevision());
+  claim.update(call.result().getLockAcquire(), call.result().getRevision());
   if (!claim.ahead) co_return claim.response();
-  call.reset();  // it has a copy of an election's value
+  until_queued.reset();  // it has a copy of an election's value
   exchange.drop_body();
   Response response = co_await wait_in_queue(exchange, claim, wait, keep_place);
   co_return response;

@@ -15,7 +15,7 @@
 #include "schema/coord.capnp.h"
 #include "schema/records_codec.h"
 #include "schema/records_json.h"
-#include "service/api/direct_calls.h"
+#include "service/api/endpoint.h"
 #include "service/http/exchange.h"
 #include "service/http/wire/syntax.h"
 

@@ -344,7 +344,8 @@ rpc::Task<Response> acquire_lock(Exchange& exchange) {
   if (!claim.election) read_names(exchange, claim);
   const milliseconds wait = arguments.duration("wait", kWaitMax).value_or(milliseconds(0));
   const bool keep_place = arguments.flag("keep_place");
-  SingleWrite call(exchange, exchange.body.size());
+  std::optional<SingleWrite> until_queued;
+  SingleWrite& call = until_queued.emplace(exchange, exchange.body.size());
   call.read_options();
   auto acquire = init_acquire(arguments, claim, call.write());
   claim.write_name(acquire.initLock());
@@ -366,6 +367,7 @@ rpc::Task<Response> acquire_lock(Exchange& exchange) {
 
   claim.update(call.result().getLockAcquire(), call.result().getRevision());
   if (!claim.ahead) co_return claim.response();
+  until_queued.reset();  // it has a copy of an election's value
   exchange.drop_body();
   Response response = co_await wait_in_queue(exchange, claim, wait, keep_place);
   co_return response;

@@ -94,7 +94,8 @@ Endpoint Context::endpoint() {
           .streams_must_end = [this] { return drain.streams_must_end(); },
           .list_connection = [this](ClientPeer& peer) { return activity->list(peer); },
           .open_tree = [this] { return tree->open(); },
-          .tree_counts = [this] { return tree->counts(); }};
+          .tree_counts = [this] { return tree->counts(); },
+          .shared_watches = [this](auto& shared) { return watches.shared_watches(shared); }};
 }
 
 void Context::set_limits(const RequestLimits& limits) {

@@ -18,6 +18,7 @@
 #include "service/auth/secrets.h"
 #include "service/replica/clock.h"
 #include "service/replica/request_limits.h"
+#include "service/watch/shared_watches.h"
 
 namespace coord::service {
 
@@ -84,6 +85,8 @@ struct Endpoint {
   // yet.
   std::function<std::shared_ptr<TreeFeed>()> open_tree = [] { return nullptr; };
   std::function<TreeCounts()> tree_counts = [] { return TreeCounts(); };
+  // For a capability that Watch.share has returned.
+  std::function<kj::Promise<SharedWatches*>(schema::Watch::Client&)> shared_watches = {};
 };
 
 }  // namespace coord::service

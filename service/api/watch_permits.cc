@@ -82,8 +82,7 @@ schema::Watch::Client make_watch_service(std::shared_ptr<ApiConnection> connecti
     return etcd ? api.limits_of_etcd.key_bytes_max + 1 : api.options.limits.key_bytes_max;
   };
   return hub.service(
-      [connection = std::move(connection)](
-          schema::WatchRequest::Reader request) -> kj::Promise<WatchHub::Admission> {
+      [connection = std::move(connection)](schema::WatchRequest::Reader request) {
         return admit_watch(connection->api, connection->caller, request.hasRanges());
       },
       options);

@@ -31,7 +31,7 @@ void RangeIndex::add(Watcher& watcher) {
   const KeyIntervals& keys = watcher.spec().keys;
   for (std::uint32_t i = 0; i < keys.size(); ++i) {
     if (keys[i].kind == KeyRange::Kind::kSingle) {
-      singles_.insert({hash_of(keys[i].begin), &watcher});
+      singles_.insert(Single{hash_of(keys[i].begin), &watcher});
     } else {
       add_below(root_, {&watcher, i, static_cast<std::uint32_t>(priorities_.next())});
     }
@@ -42,7 +42,7 @@ void RangeIndex::remove(Watcher& watcher) {
   const KeyIntervals& keys = watcher.spec().keys;
   for (std::uint32_t i = 0; i < keys.size(); ++i) {
     if (keys[i].kind == KeyRange::Kind::kSingle) {
-      singles_.erase({hash_of(keys[i].begin), &watcher});
+      singles_.erase(Single{hash_of(keys[i].begin), &watcher});
     } else {
       remove_below(root_, {&watcher, i});
     }
@@ -63,7 +63,7 @@ void RangeIndex::visit(std::string_view key, const std::function<void(Watcher&)>
 template <class Found>
 bool RangeIndex::find(std::string_view key, const Found& found) const {
   const std::size_t hash = hash_of(key);
-  for (auto single = singles_.lower_bound({hash, nullptr});
+  for (auto single = singles_.lower_bound(Single{hash, nullptr});
        single != singles_.end() && single->hash == hash; ++single) {
     if (single->watcher->spec().keys.contains(key) && found(*single->watcher)) return true;
   }

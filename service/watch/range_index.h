@@ -1,14 +1,15 @@
-// Finds the watches that match a changed key. Single keys are ordered by their hash, ranges are in
-// a balanced interval tree. A lookup costs O(log n) plus the number of matches. Each interval of a
-// watch is one small node, which reads the keys from the watch.
+// Finds the watches that match a changed key. Single keys are ordered by their hash in a B-tree,
+// ranges are in a balanced interval tree. A lookup costs O(log n) plus the number of matches. Each
+// interval of a watch is one small element, which reads the keys from the watch.
 //
 // Loop thread. Watches on the same range are visited in id order.
 #pragma once
 
+#include <absl/container/btree_set.h>
+
 #include <cstdint>
 #include <functional>
 #include <memory>
-#include <set>
 #include <string_view>
 #include <utility>
 
@@ -63,7 +64,7 @@ class RangeIndex {
 
   // Not a hash table: growing a large one would block the loop. A watcher whose keys have the same
   // hash is here once.
-  std::set<Single> singles_;
+  absl::btree_set<Single> singles_;
   std::unique_ptr<Node> root_;
   Prng priorities_;
 };

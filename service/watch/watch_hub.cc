@@ -359,9 +359,9 @@ Result<WatchId> WatchHub::Impl::add(WatchSpec spec, WatchOutletPtr outlet, std::
   }
   ++last_id_;
   Entry& entry = watches_
-                     .try_emplace(last_id_, last_id_, std::move(spec), shared_, newest,
-                                  std::move(outlet), number)
-                     .first->second;
+                     .try_emplace(watches_.end(), last_id_, last_id_, std::move(spec), shared_,
+                                  newest, std::move(outlet), number)
+                     ->second;
   if (known) entry.watcher.begin_with(*std::move(known), newest);
   index_.add(entry.watcher);
   entry.sent_at = timer_.now();
@@ -370,9 +370,11 @@ Result<WatchId> WatchHub::Impl::add(WatchSpec spec, WatchOutletPtr outlet, std::
     await_progress(entry, entry.sent_at + interval);
     arm_progress();
   }
-  set_busy(entry, true);
-  enqueue(entry);
-  schedule();
+  if (!entry.watcher.idle()) {
+    set_busy(entry, true);
+    enqueue(entry);
+    schedule();
+  }
   quorum_.start();
   return last_id_;
 }

@@ -26,8 +26,10 @@
 
 #include "schema/coord.capnp.h"
 #include "schema/limits.h"
+#include "schema/rpc/task.h"
 #include "service/watch/key_intervals.h"
 #include "service/watch/quorum_monitor.h"
+#include "service/watch/shared_watches.h"
 #include "service/watch/source.h"
 
 namespace coord::service {
@@ -97,8 +99,10 @@ class WatchHub {
   // The service to hand out to a client. `admit`, if set, may refuse each call; for share() it is
   // given a request without ranges. The permit is kept for as long as the watch exists.
   using Admission = Result<std::unique_ptr<WatchPermit>>;
-  using AdmitWatch = std::function<kj::Promise<Admission>(schema::WatchRequest::Reader)>;
+  using AdmitWatch = std::function<rpc::Task<Admission>(schema::WatchRequest::Reader)>;
   schema::Watch::Client service(AdmitWatch admit = {}, WatchServiceOptions options = {});
+  // `shared` must be what the share() of such a service has returned.
+  kj::Promise<SharedWatches*> shared_watches(schema::Watch::Client& shared);
 
   // Fails the current watches, over several turns.
   void interrupt(const Error& error);

@@ -1,6 +1,7 @@
 // WatchHub's implementation, shared by watch_hub.cc, watch_outlet.cc and watch_service.cc.
 #pragma once
 
+#include <capnp/capability.h>
 #include <kj/async.h>
 #include <kj/list.h>
 
@@ -88,6 +89,7 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
                           const WatchServiceOptions& service) const;
   Duration quorum_timeout() const { return options_.quorum_timeout; }
   QuorumMonitor& quorum() { return quorum_; }
+  capnp::CapabilityServerSet<schema::Watch>& shared_services() { return shared_services_; }
   // Whether the watch starts beyond this member's next revision, and so must wait.
   bool is_future(const WatchSpec& spec) const;
   kj::Promise<void> wait_for(Revision revision);
@@ -148,6 +150,7 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   kj::Timer& timer_;
   const FillHeader fill_header_;
   const WatchOptions options_;
+  capnp::CapabilityServerSet<schema::Watch> shared_services_;  // those that share() has returned
 
   Revision revision_;  // the newest revision seen
   WatchShared shared_;

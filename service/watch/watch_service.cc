@@ -1,6 +1,9 @@
 // The Watch capability, and the handle whose release cancels a watch.
+#include <algorithm>
 #include <utility>
+#include <vector>
 
+#include "raft/base/check.h"
 #include "service/watch/batch.h"
 #include "service/watch/watch_hub.h"
 #include "service/watch/watch_hub_impl.h"
@@ -11,6 +14,7 @@ namespace {
 
 // libcoord abandons an attempt to open a watch after two seconds, and would then miss the error.
 constexpr Duration kOpenTimeout = seconds(1);
+constexpr capnp::MessageSize kOpenedSize{24, 2};
 
 Error gone() {
   return make_error(ErrorCode::kShuttingDown, "this member is shutting down");
@@ -18,11 +22,14 @@ Error gone() {
 Error no_sink() {
   return make_error(ErrorCode::kInvalidArgument, "there is no sink");
 }
+rpc::Task<WatchHub::Admission> without_permit() {
+  co_return WatchHub::Admission(nullptr);
+}
 
 }  // namespace
 
 // Clients may hold these capabilities after the hub is destroyed.
-class WatchHub::Service final : public schema::Watch::Server {
+class WatchHub::Service final : public schema::Watch::Server, public SharedWatches {
  public:
   // `outlet` is shared by all watches opened through this service. Null: each has its own sink.
   Service(std::weak_ptr<Impl> hub, WatchOutletPtr outlet, AdmitWatch admit,
@@ -32,21 +39,35 @@ class WatchHub::Service final : public schema::Watch::Server {
         admit_(std::move(admit)),
         options_(options) {}
 
- protected:
-  kj::Promise<void> watch(WatchContext context) override {
-    if (hub_.expired()) return fail(context, gone());
-    return admit(context.getParams().getRequest())
-        .then([this, context](Admission admitted) mutable {
-          return open(context, std::move(admitted));
-        });
+  rpc::Task<std::vector<Result<Opened>>> open(Requests requests,
+                                              schema::Header::Builder header) override {
+    // All begin now, because an admission may need a barrier too.
+    std::vector<rpc::Task<Admission>> admitting;
+    for (const auto request : requests) admitting.push_back(admit(request));
+    std::vector<Result<WatchSpec>> specs;
+    specs.reserve(requests.size());
+    for (unsigned i = 0; i < requests.size(); ++i) {
+      Admission admitted = co_await std::move(admitting[i]);
+      specs.push_back(parse(requests[i], std::move(admitted)));
+    }
+    Result<Revision> now = Revision();
+    if (std::ranges::any_of(specs, &Result<WatchSpec>::ok)) now = co_await current_revision();
+    std::vector<Result<Opened>> opened;
+    opened.reserve(requests.size());
+    for (unsigned i = 0; i < requests.size(); ++i) {
+      opened.push_back(add(std::move(specs[i]), now, outlet_, requests[i].getNumber()));
+    }
+    if (const auto hub = hub_.lock()) hub->fill_header(header);
+    co_return opened;
   }
 
-  kj::Promise<void> share(ShareContext context) override {
-    if (hub_.expired()) return fail(context, gone());
-    return admit({}).then([this, context](const Admission& admitted) mutable {
-      return admitted.ok() ? add_outlet(context) : fail(context, admitted.error());
-    });
+  void cancel(std::uint64_t id) override {
+    if (const auto hub = hub_.lock()) hub->cancel(outlet_, WatchId(id));
   }
+
+ protected:
+  kj::Promise<void> watch(WatchContext context) override { return serve(context); }
+  kj::Promise<void> share(ShareContext context) override { return serve(context); }
 
  private:
   // Of one watch or, if the id is zero, of all watches of the outlet.
@@ -82,90 +103,97 @@ class WatchHub::Service final : public schema::Watch::Server {
     const std::weak_ptr<WatchOutlet> outlet_;
   };
 
-  struct Opening {
-    WatchOutletPtr outlet;
-    std::uint32_t number = 0;
-    std::optional<WatchSpec> spec = {};
-  };
-
-  kj::Promise<Admission> admit(schema::WatchRequest::Reader request) const {
-    if (!admit_) return Admission(nullptr);
-    return admit_(request);
-  }
-
-  kj::Promise<void> open(WatchContext& context, Admission admitted) {
-    const auto hub = hub_.lock();
-    if (hub == nullptr) return fail(context, gone());
-    auto params = context.getParams();
-    if (!admitted.ok()) return fail(context, admitted.error());
-    Opening opening{.outlet = outlet_, .number = params.getRequest().getNumber()};
-    if (opening.outlet == nullptr) {
-      if (!params.hasSink()) return fail(context, no_sink());
-      opening.outlet = std::make_shared<WatchOutlet>(params.getSink());
-    }
-    auto spec = hub->parse(params.getRequest(), options_);
-    if (!spec.ok()) return fail(context, spec.error());
-    opening.spec = *std::move(spec);
-    opening.spec->permit = *std::move(admitted);
+  rpc::Task<void> serve(WatchContext context) {
+    const auto params = context.getParams();
+    Admission admitted = co_await admit(params.getRequest());
+    if (admitted.ok() && outlet_ == nullptr && !params.hasSink()) admitted = no_sink();
+    Result<WatchSpec> spec = parse(params.getRequest(), std::move(admitted));
+    if (!spec.ok()) co_return fail(context, spec.error());
+    const WatchOutletPtr outlet =
+        outlet_ != nullptr ? outlet_ : std::make_shared<WatchOutlet>(params.getSink());
+    const std::uint32_t number = params.getRequest().getNumber();
     context.releaseParams();
-    const Duration timeout = options_.waits_for_leader ? hub->quorum_timeout() : kOpenTimeout;
-    return hub->quorum().current_revision(timeout).then(
-        [this, context, opening = std::move(opening)](Result<Revision> now) mutable {
-          return begin(context, std::move(opening), now);
-        });
+    const Result<Revision> now = co_await current_revision();
+    if (now.ok() && must_wait(*spec)) {
+      kj::Promise<void> reached = hub_.lock()->wait_for(spec->from.prev());
+      co_await kj::mv(reached);
+    }
+    const Result<Opened> opened = add(std::move(spec), now, outlet, number);
+    if (!opened.ok()) co_return fail(context, opened.error());
+    auto results = respond(context);
+    if (outlet->one_handle) {
+      results.setId(opened->id);
+    } else {
+      results.setHandle(kj::heap<Handle>(hub_, WatchId(opened->id), outlet));
+    }
+    results.setStartRevision(opened->start.value());
   }
 
-  kj::Promise<void> add_outlet(ShareContext& context) {
-    if (!context.getParams().hasSink()) return fail(context, no_sink());
+  rpc::Task<void> serve(ShareContext context) {
+    const schema::WatchRequest::Reader no_ranges;
+    const Admission admitted = co_await admit(no_ranges);
+    if (!admitted.ok()) co_return fail(context, admitted.error());
+    if (hub_.expired()) co_return fail(context, gone());
+    if (!context.getParams().hasSink()) co_return fail(context, no_sink());
     auto outlet = std::make_shared<WatchOutlet>(context.getParams().getSink());
     outlet->shared = true;
     outlet->serial = options_.serial;
     outlet->one_handle = context.getParams().getOneHandle();
-    auto results = context.getResults();
+    auto results = respond(context);
     if (outlet->one_handle) results.setHandle(kj::heap<Handle>(hub_, WatchId(), outlet));
+    results.setWatch(hub_.lock()->shared_services().add(
+        kj::heap<Service>(hub_, std::move(outlet), admit_, options_)));
+  }
+
+  // The steps of opening a watch, in order. The hub may be destroyed between any two.
+  rpc::Task<Admission> admit(schema::WatchRequest::Reader request) const {
+    return admit_ && !hub_.expired() ? admit_(request) : without_permit();
+  }
+
+  Result<WatchSpec> parse(schema::WatchRequest::Reader request, Admission admitted) const {
+    const auto hub = hub_.lock();
+    if (hub == nullptr) return gone();
+    if (!admitted.ok()) return admitted.error();
+    auto spec = hub->parse(request, options_);
+    if (spec.ok()) spec->permit = *std::move(admitted);
+    return spec;
+  }
+
+  kj::Promise<Result<Revision>> current_revision() const {
+    const auto hub = hub_.lock();
+    if (hub == nullptr) return Result<Revision>(gone());
+    const Duration timeout = options_.waits_for_leader ? hub->quorum_timeout() : kOpenTimeout;
+    return hub->quorum().current_revision(timeout);
+  }
+
+  bool must_wait(const WatchSpec& spec) const {
+    const auto hub = hub_.lock();
+    return hub != nullptr && !spec.from.is_zero() && !spec.awaits_start && hub->is_future(spec);
+  }
+
+  Result<Opened> add(Result<WatchSpec> spec, const Result<Revision>& now,
+                     const WatchOutletPtr& outlet, std::uint32_t number) const {
+    const auto hub = hub_.lock();
+    if (hub == nullptr) return gone();
+    if (!spec.ok()) return spec.error();
+    if (!now.ok()) return now.error();
+    if (spec->from.is_zero()) spec->from = now->next();
+    const Revision from = spec->from;
+    const auto id = hub->add(*std::move(spec), outlet, number);
+    if (!id.ok()) return id.error();
+    return Opened{.id = id->value(), .start = from};
+  }
+
+  template <class Params, class Results>
+  typename Results::Builder respond(capnp::CallContext<Params, Results>& context) const {
+    auto results = context.getResults(kOpenedSize);
     if (const auto hub = hub_.lock()) hub->fill_header(results.initHeader());
-    results.setWatch(kj::heap<Service>(hub_, std::move(outlet), admit_, options_));
-    return kj::READY_NOW;
-  }
-
-  kj::Promise<void> begin(WatchContext& context, Opening opening, const Result<Revision>& now) {
-    const auto hub = hub_.lock();
-    if (hub == nullptr) return fail(context, gone());
-    if (!now.ok()) return fail(context, now.error());
-    if (opening.spec->from.is_zero()) opening.spec->from = now->next();
-    if (opening.spec->awaits_start || !hub->is_future(*opening.spec)) {
-      return add(context, std::move(opening));
-    }
-
-    kj::Promise<void> reached = hub->wait_for(opening.spec->from.prev());
-    return reached.then([this, context, opening = std::move(opening)]() mutable {
-      return add(context, std::move(opening));
-    });
-  }
-
-  kj::Promise<void> add(WatchContext& context, Opening opening) {
-    const auto hub = hub_.lock();
-    if (hub == nullptr) return fail(context, gone());
-    const Revision from = opening.spec->from;
-    const auto id = hub->add(*std::move(opening.spec), opening.outlet, opening.number);
-    if (!id.ok()) return fail(context, id.error());
-    auto results = context.getResults();
-    hub->fill_header(results.initHeader());
-    if (opening.outlet->one_handle) {
-      results.setId(id->value());
-    } else {
-      results.setHandle(kj::heap<Handle>(hub_, *id, opening.outlet));
-    }
-    results.setStartRevision(from.value());
-    return kj::READY_NOW;
+    return results;
   }
 
   template <class Context>
-  kj::Promise<void> fail(Context& context, const Error& error) {
-    auto results = context.getResults();
-    if (const auto hub = hub_.lock()) hub->fill_header(results.initHeader());
-    encode_failure(error, results.initFailure());
-    return kj::READY_NOW;
+  void fail(Context& context, const Error& error) const {
+    encode_failure(error, respond(context).initFailure());
   }
 
   const std::weak_ptr<Impl> hub_;
@@ -176,6 +204,16 @@ class WatchHub::Service final : public schema::Watch::Server {
 
 schema::Watch::Client WatchHub::service(AdmitWatch admit, WatchServiceOptions options) {
   return kj::heap<Service>(impl_, nullptr, std::move(admit), options);
+}
+
+kj::Promise<SharedWatches*> WatchHub::shared_watches(schema::Watch::Client& shared) {
+  return impl_->shared_services().getLocalServer(shared).then(
+      [](kj::Maybe<schema::Watch::Server&> found) {
+        SharedWatches* watches = nullptr;
+        KJ_IF_MAYBE (server, found) watches = dynamic_cast<Service*>(server);
+        CHECK(watches != nullptr, "the capability is not from this hub's share()");
+        return watches;
+      });
 }
 
 }  // namespace coord::service

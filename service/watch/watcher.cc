@@ -60,8 +60,10 @@ Watcher::Watcher(WatchId id, WatchSpec spec, const WatchShared& shared, Revision
       shared_(shared),
       ring_from_(registered.next()),
       next_(spec_.from),
-      mode_(spec_.list ? Mode::kListing : Mode::kScanning),
-      work_(std::make_unique<Work>()) {}
+      mode_(spec_.list           ? Mode::kListing
+            : next_ > registered ? Mode::kLive
+                                 : Mode::kScanning),
+      work_(live() ? nullptr : std::make_unique<Work>()) {}
 
 Watcher::Work& Watcher::work() {
   if (work_ == nullptr) work_ = std::make_unique<Work>();

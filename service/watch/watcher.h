@@ -80,7 +80,7 @@ struct WatchShared {
 class Watcher {
  public:
   // `registered`: the newest revision when the watch was indexed. Up to that revision, the ring may
-  // lack changes that match only this watch.
+  // lack changes that match only this watch. A watch that starts after it is live at once.
   Watcher(WatchId id, WatchSpec spec, const WatchShared& shared, Revision registered);
   Watcher(const Watcher&) = delete;
   Watcher& operator=(const Watcher&) = delete;

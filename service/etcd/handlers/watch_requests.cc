@@ -1,7 +1,10 @@
 // The requests of a watch stream: reading them, and answering them in order.
+#include <capnp/message.h>
+
 #include <algorithm>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 #include "schema/codec.h"
 #include "schema/model.h"
@@ -80,13 +83,17 @@ rpc::Task<bool> await_admission(Call& call, Error error, Instant deadline) {
 }  // namespace
 
 rpc::Task<void> WatchStream::read_requests() {
-  for (std::size_t count = 1;; ++count) {
-    while (requests_.size() >= kWatchRequestsMax || request_bytes_ >= kWatchRequestBytesMax) {
-      co_await changed_.wait();
-    }
-    if (count % kWatchRequestsMax == 0) co_await call_.shared.timer().afterDelay(0 * kj::SECONDS);
+  for (std::size_t count = 0;; ++count) {
+    const bool full =
+        requests_.size() >= kWatchRequestsMax || request_bytes_ >= kWatchRequestBytesMax;
+    const bool ends_turn = count > 0 && count % kWatchRequestsMax == 0;
+    if (full || ends_turn) pass_on();
+    if (full) co_await has_room_.wait();
+    if (ends_turn) co_await call_.shared.timer().afterDelay(0 * kj::SECONDS);
     pb::WatchRequest request;
-    const bool received = co_await call_.receive(request);
+    auto receiving = call_.receive(request);
+    if (!receiving.done()) pass_on();
+    const bool received = co_await std::move(receiving);
     if (!received) break;
     if (request.has_create_request()) {
       std::optional<Error> failure;
@@ -99,6 +106,7 @@ rpc::Task<void> WatchStream::read_requests() {
     }
     changed_.notify();
   }
+  pass_on();
   half_closed_ = true;
   changed_.notify();
 }
@@ -111,8 +119,13 @@ rpc::Task<std::optional<Error>> WatchStream::attach() {
   output_.set_member(reply.getHeader());
   output_.advance(static_cast<std::int64_t>(reply.getHeader().getRevision()));
   if (reply.hasFailure()) co_return decode(reply.getFailure());
+  if (service_) co_return std::nullopt;
+  schema::Watch::Client service = reply.getWatch();
+  SharedWatches* const watches = co_await call_.shared.endpoint.shared_watches(service);
+  // The reader and the responder may both be here.
   if (!service_) {
-    service_ = reply.getWatch();
+    service_ = kj::mv(service);
+    shared_ = watches;
     handle_ = reply.getHandle();
   }
   co_return std::nullopt;
@@ -123,26 +136,47 @@ void WatchStream::open(CreateWatch create, std::optional<Error> failure) {
   do {
     ++last_number_;
   } while (watches_.contains(last_number_));
-  watches_[last_number_] = {.start = create.start_revision(),
-                            .wants_progress = create.progress_notify(),
-                            .may_fragment = create.fragment()};
-  request_bytes_ += create.ByteSizeLong();
-  Create pending{.number = last_number_, .request = std::move(create)};
+  watches_.emplace_hint(watches_.end(), last_number_,
+                        Watch{.start = create.start_revision(),
+                              .wants_progress = create.progress_notify(),
+                              .may_fragment = create.fragment()});
+  const std::size_t bytes = create.ByteSizeLong();
+  request_bytes_ += bytes;
+  Create& pending = std::get<Create>(requests_.emplace_back(
+      Create{.number = last_number_, .request = std::move(create), .bytes = bytes}));
   if (failure) {
     pending.reply = *std::move(failure);
   } else {
-    pending.reply = ask_service(pending);
+    unasked_.push_back(&pending);
   }
-  requests_.emplace_back(std::move(pending));
 }
 
-kj::Promise<WatchStream::Opened> WatchStream::ask_service(const Create& create) {
-  const std::size_t key_bytes = create.request.key().size() + create.request.range_end().size();
-  auto request = service_->watchRequest(capnp::MessageSize{32 + key_bytes / 8, 0});
-  auto out = request.initRequest();
-  fill_watch_request(create.request, out);
-  out.setNumber(create.number);
-  return request.send().then([](Opened&& reply) { return kj::mv(reply); });
+void WatchStream::pass_on() {
+  if (unasked_.empty()) return;
+  Create& first = *unasked_.front();
+  first.asking.emplace(ask_service(std::exchange(unasked_, {})));
+}
+
+rpc::Task<void> WatchStream::ask_service(std::vector<Create*> creates) {
+  constexpr std::size_t kStructWords = 12;  // the header, or a request without its keys
+  std::size_t words = kStructWords;
+  for (const Create* create : creates) words += kStructWords + create->bytes / sizeof(capnp::word);
+  capnp::MallocMessageBuilder message(static_cast<unsigned>(words));
+  auto header = message.initRoot<schema::Header>();
+  auto list = message.getOrphanage().newOrphan<capnp::List<schema::WatchRequest>>(
+      list_size(creates.size()));
+  auto requests = list.get();
+  for (unsigned i = 0; i < requests.size(); ++i) {
+    fill_watch_request(creates[i]->request, requests[i]);
+    requests[i].setNumber(creates[i]->number);
+  }
+  auto opening = shared_->open(requests.asReader(), header);
+  auto replies = co_await std::move(opening);
+  output_.set_member(header.asReader());
+  for (std::size_t i = 0; i < creates.size(); ++i) {
+    creates[i]->reply = std::move(replies[i]);
+    creates[i]->revision = header.getRevision();
+  }
 }
 
 rpc::Task<CallStatus> WatchStream::answer_requests() {
@@ -152,32 +186,32 @@ rpc::Task<CallStatus> WatchStream::answer_requests() {
       continue;
     }
     auto answering =
-        std::visit([this](auto& request) { return answer(std::move(request)); }, requests_.front());
+        std::visit([this](auto& request) { return answer(request); }, requests_.front());
     co_await std::move(answering);
     requests_.pop_front();
+    // Not sooner, or the reader would pass the requests on one by one.
+    if (requests_.size() <= kWatchRequestsMax / 2 && request_bytes_ <= kWatchRequestBytesMax / 2) {
+      has_room_.notify();
+    }
     changed_.notify();
   }
   co_return CallStatus();
 }
 
-rpc::Task<void> WatchStream::answer(Create create) {
-  std::optional<Opened> reply;
-  if (auto* opening = std::get_if<kj::Promise<Opened>>(&create.reply)) {
-    reply.emplace(co_await kj::mv(*opening));
-  }
+rpc::Task<void> WatchStream::answer(Create& create) {
+  if (create.asking) co_await std::move(*create.asking);
   const Instant give_up = call_.shared.now() + kBusyTimeout;
-  while (reply && reply->hasFailure()) {
-    auto waiting = await_admission(call_, decode(reply->getFailure()), give_up);
+  while (create.revision && !create.reply.ok()) {
+    auto waiting = await_admission(call_, create.reply.error(), give_up);
     const bool again = co_await std::move(waiting);
     if (!again) break;
-    reply.emplace(co_await ask_service(create));
+    auto asking = ask_service({&create});
+    co_await std::move(asking);
   }
-  request_bytes_ -= create.request.ByteSizeLong();
+  request_bytes_ -= create.bytes;
   co_await call_.drained();
   while (output_.fragmenting()) co_await changed_.wait();
-  if (ended_) co_return;
-  if (reply) co_return announce(create, *reply);
-  refuse(create.number, std::get<Error>(create.reply));
+  if (!ended_) announce(create);
 }
 
 rpc::Task<void> WatchStream::answer(Cancel cancel) {
@@ -202,18 +236,16 @@ rpc::Task<void> WatchStream::answer(Progress) {
   if (progress_owed_ == 1) request_progress();
 }
 
-void WatchStream::announce(const Create& create, schema::Watch::WatchResults::Reader reply) {
+void WatchStream::announce(const Create& create) {
+  const Error* const failure = create.reply.ok() ? nullptr : &create.reply.error();
   Watch& watch = watches_.at(create.number);
-  watch.service_id = reply.getId();
-  const bool from_now = watch.start == 0 && !reply.hasFailure();
+  if (!failure) watch.service_id = create.reply->id;
+  const bool from_now = watch.start == 0 && !failure;
   // A client resumes a watch "from now" at the revision of `created`, so the two must agree.
-  output_.set_member(reply.getHeader());
-  output_.advance(static_cast<std::int64_t>(from_now ? reply.getStartRevision() - 1
-                                                     : reply.getHeader().getRevision()));
+  output_.advance(static_cast<std::int64_t>(from_now ? create.reply->start.prev().value()
+                                                     : create.revision.value_or(0)));
   if (from_now) watch.start = output_.revision() + 1;
 
-  std::optional<Error> failure;
-  if (reply.hasFailure()) failure = decode(reply.getFailure());
   if (failure && failure->code != ErrorCode::kCompacted) return refuse(create.number, *failure);
   const std::int64_t chosen = create.request.watch_id();
   std::string defect(defect_of(create.request));
@@ -233,7 +265,7 @@ void WatchStream::announce(const Create& create, schema::Watch::WatchResults::Re
     return close(create.number);
   }
   watch.id = id;
-  announced_.emplace(id, create.number);
+  announced_.emplace_hint(announced_.end(), id, create.number);
   latest_start_ = std::max(latest_start_, watch.start);
   progress_outdated_ = true;
 }

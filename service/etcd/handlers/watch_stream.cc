@@ -182,11 +182,7 @@ WatchStream::Watch* WatchStream::find(Number number) {
 
 void WatchStream::close(Number number) {
   const auto found = watches_.find(number);
-  if (found->second.service_id != 0) {
-    auto request = handle_->cancelRequest(capnp::MessageSize{4, 0});
-    request.setId(found->second.service_id);
-    call_.shared.detach(request.send().ignoreResult());
-  }
+  if (found->second.service_id != 0) shared_->cancel(found->second.service_id);
   announced_.erase(found->second.id);
   watches_.erase(found);
   changed_.notify();

@@ -1,9 +1,9 @@
 // One call of Watch: its requests, its watches, and the sink that the Watch service delivers to.
 //
-// Three activities share it. The reader passes each create request on at once, so that many share a
-// read barrier. The responder answers the requests in their order, by which clients match them. The
-// sink turns batches into responses. The last two wait for the client to read, and the service
-// waits for the sink, so the events of a slow client stay in the history.
+// Three activities share it. The reader passes the create requests that have arrived on together,
+// so that they share a read barrier. The responder answers the requests in their order, by which
+// clients match them. The sink turns batches into responses. The last two wait for the client to
+// read, and the service waits for the sink, so the events of a slow client stay in the history.
 //
 // Loop thread.
 #pragma once
@@ -18,11 +18,13 @@
 #include <optional>
 #include <string>
 #include <variant>
+#include <vector>
 
-#include "raft/base/error.h"
+#include "raft/base/result.h"
 #include "schema/coord.capnp.h"
 #include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
+#include "service/api/endpoint.h"
 #include "service/etcd/call.h"
 #include "service/etcd/handlers/watch_output.h"
 
@@ -42,7 +44,6 @@ class WatchStream final {
   class Sink;
   // Identifies a watch to the service. Unlike ids, numbers are not soon reused.
   using Number = std::uint32_t;
-  using Opened = capnp::Response<schema::Watch::WatchResults>;
 
   struct Watch {
     std::int64_t id = kNoWatchId;  // set when `created` is sent
@@ -58,8 +59,12 @@ class WatchStream final {
   struct Create {
     Number number = 0;
     pb::WatchRequest::Create request = {};
+    std::size_t bytes = 0;  // of the request
+    // In the first of the requests that were passed on together. It sets the replies of all.
+    std::optional<rpc::Task<void>> asking = {};
     // The service's reply, or the error that kept the request from being sent.
-    std::variant<Error, kj::Promise<Opened>> reply = Error();
+    Result<SharedWatches::Opened> reply = Error();
+    std::optional<std::uint64_t> revision = {};  // the member's, if the service has replied
   };
   struct Cancel {
     std::int64_t id = 0;
@@ -72,12 +77,14 @@ class WatchStream final {
   // Asks the service for a shared sink, and notes the member's revision.
   rpc::Task<std::optional<Error>> attach();
   void open(pb::WatchRequest::Create create, std::optional<Error> failure);
-  kj::Promise<Opened> ask_service(const Create& create);
+  // The reader must call this before it waits: the responder expects that `unasked_` is empty.
+  void pass_on();
+  rpc::Task<void> ask_service(std::vector<Create*> creates);
   rpc::Task<CallStatus> answer_requests();
-  rpc::Task<void> answer(Create create);
+  rpc::Task<void> answer(Create& create);
   rpc::Task<void> answer(Cancel cancel);
   rpc::Task<void> answer(Progress);
-  void announce(const Create& create, schema::Watch::WatchResults::Reader reply);
+  void announce(const Create& create);
   void refuse(Number number, const Error& error);
 
   // Batches (watch_stream.cc).
@@ -103,8 +110,10 @@ class WatchStream final {
   schema::WatchSink::Client sink_capability_;
   std::optional<schema::Watch::Client> service_;       // delivers to the sink
   std::optional<schema::WatchHandle::Client> handle_;  // of all watches; set with service_
+  SharedWatches* shared_ = nullptr;                    // owned by service_
 
   std::deque<Request> requests_;
+  std::vector<Create*> unasked_;   // in requests_
   std::size_t request_bytes_ = 0;  // of the unanswered create requests
   std::size_t batch_bytes_ = 0;    // of the events that are being delivered
   bool half_closed_ = false;
@@ -119,7 +128,8 @@ class WatchStream final {
   // A watch was announced after that request, and the answer may not cover it.
   bool progress_outdated_ = false;
 
-  rpc::Broadcast changed_;  // wakes the three activities when one may be unblocked
+  rpc::Broadcast changed_;  // wakes the responder and the sink when one may be unblocked
+  rpc::Signal has_room_;    // wakes the reader
   kj::Own<kj::PromiseFulfiller<CallStatus>> end_;
   bool ended_ = false;
   // Last: these use everything above.

@@ -25,6 +25,7 @@ constexpr std::string_view kSuffix = ".values";
 // Emptying a file needs room for its live rest, which the disk's reserve must cover.
 constexpr std::uint64_t kFileBytesMax = std::uint64_t{256} << 20;
 constexpr std::size_t kWriteBytes = std::size_t{1} << 20;
+constexpr std::size_t kReadAheadBytesMax = std::size_t{64} << 10;
 constexpr std::size_t kPartBytes = 4000;  // fits one page of LMDB
 // One step of reclaim() visits and moves at most this much.
 constexpr std::size_t kStepRecords = 16 * 1024;
@@ -64,6 +65,45 @@ std::string part_key(std::string_view key, std::size_t offset) {
   return part;
 }
 
+// The bytes last read from a file, for one transaction. Scans of the table, the history, and keys
+// that were written together ask for consecutive values, so it reads ahead as far as such a run has
+// come. A value that is asked for again is read again.
+struct ValueWindow {
+  std::string buffer;
+  std::uint64_t file = 0;    // 0: there is no run
+  std::uint64_t run = 0;     // the offset at which the run began
+  std::uint64_t offset = 0;  // the end of its last value
+  std::string_view ahead;    // in `buffer`: the bytes from there on
+
+  // The result is short if the file is.
+  std::string_view read(raft::File& from, Place place) {
+    if (std::exchange(file, place.file) != place.file || place.offset < offset ||
+        place.offset > offset + ahead.size()) {
+      run = offset = place.offset;
+      ahead = {};
+    }
+    ahead.remove_prefix(place.offset - std::exchange(offset, place.offset));
+    if (ahead.size() < place.size) {
+      const std::size_t wanted = std::min<std::uint64_t>(offset - run, kReadAheadBytesMax);
+      // A bad sector must fail only the values in it.
+      if (wanted < 2 * place.size || !load(from, wanted).ok()) check(load(from, place.size));
+    }
+    const std::string_view value = ahead.substr(0, place.size);
+    ahead.remove_prefix(value.size());
+    offset += value.size();
+    return value;
+  }
+
+  Status load(raft::File& from, std::size_t bytes) {
+    ahead = {};
+    if (buffer.size() < bytes) buffer.resize(bytes);
+    const auto got = from.read_at(offset, std::as_writable_bytes(std::span(buffer).first(bytes)));
+    if (!got.ok()) return got.error();
+    ahead = {buffer.data(), *got};
+    return Status::success();
+  }
+};
+
 // The files as of one commit.
 struct FileSet {
   struct File {
@@ -94,9 +134,11 @@ struct FileSet {
   }
 
   std::string_view read(const ReadTransaction& inner, std::string_view key, Place place,
-                        std::string& buffer) const {
-    buffer.clear();
+                        ValueWindow& window) const {
     if (place.file == 0) {
+      window.file = 0;
+      std::string& buffer = window.buffer;
+      buffer.clear();
       while (buffer.size() < place.size) {
         const auto part = inner.get(Table::kValues, part_key(key, buffer.size()));
         if (!part || part->empty()) damaged("a part of a large value is missing");
@@ -108,12 +150,9 @@ struct FileSet {
     if (found == files.end() || place.size > kFileBytesMax) {
       damaged("a large value is in none of the value files");
     }
-    buffer.resize(place.size);
-    const auto into = std::as_writable_bytes(std::span(buffer));
-    if (checked(found->second.file->read_at(place.offset, into)) < place.size) {
-      damaged(path(place.file) + " is truncated");
-    }
-    return buffer;
+    const std::string_view value = window.read(*found->second.file, place);
+    if (value.size() < place.size) damaged(path(place.file) + " is truncated");
+    return value;
   }
 };
 using FileSetPtr = std::shared_ptr<const FileSet>;
@@ -208,21 +247,20 @@ class ValueFiles::ValueCursor final : public Cursor {
   bool valid() const override { return cursor_->valid(); }
   std::string_view key() const override { return cursor_->key().substr(1); }
   std::string_view value() const override {
-    if (!std::exchange(loaded_, true))
-      set_.read(inner_, key(), Place::of(cursor_->value()), value_);
-    return value_;
+    if (!value_) value_ = set_.read(inner_, key(), Place::of(cursor_->value()), window_);
+    return *value_;
   }
   void next() override {
     cursor_->next();
-    loaded_ = false;
+    value_.reset();
   }
 
  private:
   const ReadTransaction& inner_;
   const FileSet& set_;
   const std::unique_ptr<Cursor> cursor_;
-  mutable std::string value_;
-  mutable bool loaded_ = false;
+  mutable ValueWindow window_;
+  mutable std::optional<std::string_view> value_;
 };
 
 class ValueFiles::Read final : public ReadTransaction {
@@ -235,7 +273,7 @@ class ValueFiles::Read final : public ReadTransaction {
     if (table != Table::kValues) return inner_->get(table, key);
     const auto record = inner_->get(table, place_key(key));
     if (!record) return std::nullopt;
-    return set_->read(*inner_, key, Place::of(*record), value_);
+    return set_->read(*inner_, key, Place::of(*record), window_);
   }
   std::unique_ptr<Cursor> seek(Table table, std::string_view from) const override {
     if (table != Table::kValues) return inner_->seek(table, from);
@@ -254,6 +292,7 @@ class ValueFiles::Read final : public ReadTransaction {
   std::string property(std::string_view name) const override { return inner_->property(name); }
   std::vector<std::string> property_names() const override { return inner_->property_names(); }
   void renew() override {
+    window_.file = 0;  // it may have bytes of a write that failed, and was replaced
     do {
       set_ = database_.current();
       inner_->renew();
@@ -264,7 +303,7 @@ class ValueFiles::Read final : public ReadTransaction {
   ValueFiles& database_;
   FileSetPtr set_;
   const std::unique_ptr<ReadTransaction> inner_;
-  mutable std::string value_;
+  mutable ValueWindow window_;
 };
 
 class ValueFiles::Write final : public WriteTransaction {
@@ -544,13 +583,13 @@ void ValueFiles::move_values() {
   const auto at = inner->seek(Table::kValues, moving_from_);
   if (!at->valid()) damaged(set->name(*sparse_.begin()) + " has fewer values than recorded");
   Write write(*this);
-  std::string value;
+  ValueWindow window;
   std::size_t bytes = 0;
   for (std::size_t i = 0; at->valid() && i < kStepRecords && bytes < kStepBytes; at->next(), ++i) {
     const Place place = Place::of(at->value());
     if (!sparse_.contains(place.file)) continue;
     const std::string_view key = at->key().substr(1);
-    write.put(Table::kValues, key, set->read(*inner, key, place, value));
+    write.put(Table::kValues, key, set->read(*inner, key, place, window));
     bytes += place.size;
   }
   if (bytes > 0) write.commit();

@@ -20,6 +20,7 @@ class FaultFileSystem::Handle final : public File {
   }
   Result<std::size_t> read_at(std::uint64_t offset, std::span<std::byte> buffer) override {
     if (dead()) return stopped_error();
+    if (system_.reads) system_.reads->push_back(buffer.size());
     const auto& live = inode_->live;
     const std::size_t start = std::min<std::size_t>(offset, live.size());
     const std::size_t count = std::min(buffer.size(), live.size() - start);

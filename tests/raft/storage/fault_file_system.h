@@ -75,6 +75,8 @@ class FaultFileSystem final : public FileSystem {
   const std::vector<std::byte>& bytes(const Path& path) const { return names_.at(path)->live; }
   bool exists(const Path& path) const { return names_.contains(path); }
   std::uint64_t bytes_in_use() const;
+  // The sizes that File::read_at() was asked for, if this is set.
+  std::optional<std::vector<std::size_t>> reads;
   // Whether the range overlaps the last group of records written. No log can distinguish damage
   // there from a torn write.
   bool in_newest_group(const Path& path, std::uint64_t offset, std::uint64_t size) const;

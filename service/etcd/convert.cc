@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <utility>
 
 #include "schema/codec.h"
 #include "schema/model.h"
@@ -25,6 +26,15 @@ void convert(schema::KeyValue::Reader record, pb::KeyValue& out) {
   out.set_mod_revision(static_cast<std::int64_t>(record.getModRevision()));
   out.set_version(static_cast<std::int64_t>(record.getVersion()));
   out.set_lease(static_cast<std::int64_t>(record.getLease()));
+}
+
+void convert(KeyValue&& record, pb::KeyValue& out) {
+  out.set_key(std::move(record.key));
+  if (!record.value.empty()) out.set_value(std::move(record.value));
+  out.set_create_revision(static_cast<std::int64_t>(record.create_revision.value()));
+  out.set_mod_revision(static_cast<std::int64_t>(record.mod_revision.value()));
+  out.set_version(static_cast<std::int64_t>(record.version));
+  out.set_lease(static_cast<std::int64_t>(record.lease.value()));
 }
 
 bool Keys::skips_reserved() const {

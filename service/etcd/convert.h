@@ -4,12 +4,14 @@
 #include <string_view>
 
 #include "schema/coord.capnp.h"
+#include "schema/model.h"
 #include "service/etcd/etcd.pb.h"
 
 namespace coord::service::etcd {
 
 void convert(schema::Header::Reader header, pb::Header& out);
 void convert(schema::KeyValue::Reader record, pb::KeyValue& out);
+void convert(KeyValue&& record, pb::KeyValue& out);
 
 // The keys that a request selects. Holds views.
 struct Keys {

@@ -34,15 +34,6 @@ Batcher::Freshness freshness_of(const pb::RangeRequest& request) {
                                 : Batcher::Freshness::kLinearizable;
 }
 
-KeyValue to_key_value(schema::KeyValue::Reader record) {
-  return {.key = std::string(view(record.getKey())),
-          .value = std::string(view(record.getValue())),
-          .create_revision = Revision(record.getCreateRevision()),
-          .mod_revision = Revision(record.getModRevision()),
-          .version = record.getVersion(),
-          .lease = LeaseId(record.getLease())};
-}
-
 // Moves the first keys to the response. Returns whether any are left.
 bool move_page(Selector<KeyValue>& selected, const pb::RangeRequest& request,
                pb::RangeResponse& response) {
@@ -50,13 +41,8 @@ bool move_page(Selector<KeyValue>& selected, const pb::RangeRequest& request,
   for (std::size_t i = 0; i < Pages::kKeysMax && !selected.kept().empty(); ++i) {
     if (bytes_before - selected.bytes() >= limits::kResponseBytesMax) break;
     KeyValue item = selected.take_first();
-    pb::KeyValue& out = *response.add_kvs();
-    out.set_key(std::move(item.key));
-    if (!request.keys_only()) out.set_value(std::move(item.value));
-    out.set_create_revision(static_cast<std::int64_t>(item.create_revision.value()));
-    out.set_mod_revision(static_cast<std::int64_t>(item.mod_revision.value()));
-    out.set_version(static_cast<std::int64_t>(item.version));
-    out.set_lease(static_cast<std::int64_t>(item.lease.value()));
+    if (request.keys_only()) item.value.clear();
+    convert(std::move(item), *response.add_kvs());
   }
   return !selected.kept().empty();
 }
@@ -207,14 +193,14 @@ rpc::Task<CallStatus> RangeReader::read_in_key_order(const pb::RangeRequest& req
   for (;;) {
     CallStatus status = co_await pages.next(limit - returned.keys);
     if (!status.ok()) co_return status;
-    for (const auto item : pages.page().getItems()) {
-      const std::size_t bytes = item.getKey().size() + item.getValue().size() +
+    for (KeyValue& item : pages.take_items()) {
+      const std::size_t bytes = item.key.size() + item.value.size() +
                                 (options_.serializes ? kSerializedItemBytes : kItemObjectBytes);
       if (bytes > room && returned.keys > 0) {
         limit = returned.keys;
         break;
       }
-      convert(item, *response.add_kvs());
+      convert(std::move(item), *response.add_kvs());
       ++returned.keys;
       bytes_ += bytes;
       room -= std::min(room, bytes);
@@ -234,9 +220,9 @@ rpc::Task<CallStatus> RangeReader::read_in_key_order(const pb::RangeRequest& req
 // Counts the whole range.
 rpc::Task<CallStatus> RangeReader::count(const Keys& keys, Pages& pages, const Returned& returned,
                                          pb::RangeResponse& response) {
-  std::optional<std::uint64_t> total = pages.page().getCount();
+  std::optional<std::uint64_t> total = pages.page().count;
   if (!pages.done()) {
-    RememberedCounts::Scope scope{pages.page().getRevision(), keys.skips_reserved(),
+    RememberedCounts::Scope scope{pages.page().revision, keys.skips_reserved(),
                                   std::string(keys.range_end)};
     total = shared_.range_counts.count_from(scope, keys.key);
     if (!total) {
@@ -244,7 +230,7 @@ rpc::Task<CallStatus> RangeReader::count(const Keys& keys, Pages& pages, const R
       CallStatus status = make_room();
       if (status.ok()) status = co_await pages.count_rest();
       if (!status.ok()) co_return status;
-      total = pages.page().getCount();
+      total = pages.page().count;
     }
     shared_.range_counts.remember(std::move(scope), returned.last_key, *total - returned.keys);
   }
@@ -263,7 +249,7 @@ rpc::Task<CallStatus> RangeReader::read_selected(const pb::RangeRequest& request
     CallStatus status = make_room();
     if (status.ok()) status = co_await pages.next();
     if (!status.ok()) co_return status;
-    for (const auto item : pages.page().getItems()) selected.offer(to_key_value(item));
+    for (KeyValue& item : pages.take_items()) selected.offer(std::move(item));
     bytes_ = bytes_before + selected.bytes();
   }
   while (move_page(selected, request, response)) {
@@ -271,7 +257,7 @@ rpc::Task<CallStatus> RangeReader::read_selected(const pb::RangeRequest& request
     co_await shared_.timer().afterDelay(0 * kj::NANOSECONDS);  // the next turn
   }
   // Only now: the earlier parts must hold nothing but keys.
-  response.set_count(static_cast<std::int64_t>(pages.page().getCount()));
+  response.set_count(static_cast<std::int64_t>(pages.page().count));
   response.set_more(selected.more());
   co_return CallStatus();
 }

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "schema/codec.h"
+#include "service/api/direct_calls.h"
 
 namespace coord::service::etcd {
 
@@ -20,6 +21,16 @@ constexpr std::uint32_t kOwnWritesWaitMs = 500;
 constexpr KnownError kOvertakenByCompaction{
     Code::kUnavailable,
     "compactions keep overtaking this read: set a limit, or compact to older revisions"};
+
+Result<RangePage> to_page(schema::ReadResult::Reader result, std::vector<KeyValue> items) {
+  if (result.isFailure()) return decode(result.getFailure());
+  const auto range = result.getRange();
+  return RangePage{.items = std::move(items),
+                   .revision = range.getRevision(),
+                   .count = range.getCount(),
+                   .more = range.getMore(),
+                   .cursor = std::string(view(range.getCursor()))};
+}
 
 }  // namespace
 
@@ -43,10 +54,11 @@ void convert(const PageQuery& query, schema::Read::Builder out) {
 rpc::Task<void> await_own_writes(Call& call) {
   const std::uint64_t revision = call.shared.unapplied_revision;
   if (revision == 0) co_return;
-  auto request = call.services().getKv().readRequest(capnp::MessageSize{16, 0});
-  request.initConsistency().setAtLeast(revision);
-  request.setDeadlineMs(kOwnWritesWaitMs);
-  const auto reply = co_await request.send();
+  DirectRead read(0);
+  read.params().initConsistency().setAtLeast(revision);
+  read.params().setDeadlineMs(kOwnWritesWaitMs);
+  co_await call.login->send(read);
+  const auto reply = read.results();
   const bool waited =
       !reply.hasFailure() || decode(reply.getFailure()).code != ErrorCode::kOverloaded;
   if (waited && call.shared.unapplied_revision == revision) call.shared.unapplied_revision = 0;
@@ -54,12 +66,20 @@ rpc::Task<void> await_own_writes(Call& call) {
 
 rpc::Task<CallStatus> Snapshot::read(std::span<const PageQuery> queries, ReadReply& reply) {
   const Instant give_up = call_.shared.now() + kPagePauseMax;
+  constexpr std::size_t kQueryBytes = 256;
+  DirectRead::Items items;
+  DirectRead request(kQueryBytes * queries.size());
+  request.items = &items;
+  fill(queries, request.params());
   for (;;) {
-    auto sending = send(queries);
-    auto received = co_await kj::mv(sending);
+    request.params().setDeadlineMs(call_.deadline_ms());
+    co_await call_.login->send(request);
+    const auto received = request.results();
     if (!received.hasFailure()) {
       if (revision_ == 0) pin(queries, received);
-      reply = std::make_shared<ReadReply::element_type>(kj::mv(received));
+      for (unsigned i = 0; i < items.size(); ++i) {
+        reply.push_back(to_page(received.getResults()[i], std::move(items[i])));
+      }
       co_return CallStatus();
     }
     // A read that has begun slows down: it could never finish if it has more pages than the quota.
@@ -70,22 +90,17 @@ rpc::Task<CallStatus> Snapshot::read(std::span<const PageQuery> queries, ReadRep
   }
 }
 
-kj::Promise<capnp::Response<schema::Kv::ReadResults>> Snapshot::send(
-    std::span<const PageQuery> queries) {
-  auto request =
-      call_.services().getKv().readRequest(capnp::MessageSize{32 * queries.size() + 16, 0});
-  auto reads = request.initReads(list_size(queries.size()));
+void Snapshot::fill(std::span<const PageQuery> queries, schema::Kv::ReadParams::Builder out) const {
+  auto reads = out.initReads(list_size(queries.size()));
   for (unsigned i = 0; i < reads.size(); ++i) {
     convert(queries[i], reads[i]);
     if (queries[i].revision == 0) reads[i].setRevision(revision_);
   }
   if (revision_ == 0) {
-    convert(freshness_, request.initConsistency());
+    convert(freshness_, out.initConsistency());
   } else {
-    request.initConsistency().setLocal();
+    out.initConsistency().setLocal();
   }
-  request.setDeadlineMs(call_.deadline_ms());
-  return request.send();
 }
 
 void Snapshot::pin(std::span<const PageQuery> queries, schema::Kv::ReadResults::Reader reply) {
@@ -102,8 +117,7 @@ void Snapshot::pin(std::span<const PageQuery> queries, schema::Kv::ReadResults::
   revision_ = static_cast<std::uint64_t>(header_.revision());
 }
 
-CallStatus Snapshot::status_of(const PageQuery& query, schema::Failure::Reader failure) {
-  const Error error = decode(failure);
+CallStatus Snapshot::status_of(const PageQuery& query, const Error& error) {
   compacted_ = query.revision == 0 && error.code == ErrorCode::kCompacted;
   return to_status(error);
 }
@@ -118,16 +132,15 @@ bool Snapshot::restart_after(CallStatus& status) {
 rpc::Task<CallStatus> Pages::next(std::size_t keys_max) {
   query_.limit = static_cast<std::uint32_t>(std::min(keys_max, kKeysMax));
   // The previous page is not kept while this one waits for its turn.
-  const std::string cursor(view(std::exchange(page_, {}).getCursor()));
-  reply_ = nullptr;
+  const std::string cursor = std::exchange(page_, {}).cursor;
   PageQuery query = query_;
   query.cursor = cursor;
-  auto reading = snapshot_.read(std::span(&query, 1), reply_);
+  ReadReply reply;
+  auto reading = snapshot_.read(std::span(&query, 1), reply);
   const CallStatus status = co_await std::move(reading);
   if (!status.ok()) co_return status;
-  const auto result = reply_->getResults()[0];
-  if (result.isFailure()) co_return snapshot_.status_of(query, result.getFailure());
-  page_ = result.getRange();
+  if (!reply[0].ok()) co_return snapshot_.status_of(query, reply[0].error());
+  page_ = std::move(*reply[0]);
   co_return CallStatus();
 }
 

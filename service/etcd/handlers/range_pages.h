@@ -3,10 +3,14 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <memory>
 #include <span>
+#include <string>
 #include <string_view>
+#include <utility>
+#include <vector>
 
+#include "raft/base/result.h"
+#include "schema/model.h"
 #include "schema/rpc/task.h"
 #include "service/etcd/call.h"
 #include "service/etcd/convert.h"
@@ -32,7 +36,15 @@ void convert(const PageQuery& query, schema::Read::Builder out);
 // instead, but only briefly: such reads must work without a quorum.
 rpc::Task<void> await_own_writes(Call& call);
 
-using ReadReply = std::shared_ptr<capnp::Response<schema::Kv::ReadResults>>;
+// The result of a PageQuery. Its values are the state's own copies, to be moved into the response.
+struct RangePage {
+  std::vector<KeyValue> items = {};
+  std::uint64_t revision = 0;
+  std::uint64_t count = 0;  // with the earlier pages
+  bool more = true;
+  std::string cursor = {};
+};
+using ReadReply = std::vector<Result<RangePage>>;
 
 // The store at the revision that the first read finds. Nothing keeps that revision from being
 // compacted.
@@ -42,7 +54,7 @@ class Snapshot final {
 
   // One Kv.read. Pass each result that is a failure to status_of().
   rpc::Task<CallStatus> read(std::span<const PageQuery> queries, ReadReply& reply);
-  CallStatus status_of(const PageQuery& query, schema::Failure::Reader failure);
+  CallStatus status_of(const PageQuery& query, const Error& error);
 
   // If `status` says that the snapshot's own revision was compacted, forgets that revision and
   // returns true: the caller must begin again. After a few times it changes `status` instead.
@@ -53,7 +65,7 @@ class Snapshot final {
   const pb::Header& header() const { return header_; }
 
  private:
-  kj::Promise<capnp::Response<schema::Kv::ReadResults>> send(std::span<const PageQuery> queries);
+  void fill(std::span<const PageQuery> queries, schema::Kv::ReadParams::Builder out) const;
   void pin(std::span<const PageQuery> queries, schema::Kv::ReadResults::Reader reply);
 
   Call& call_;
@@ -77,15 +89,15 @@ class Pages final {
   // Passes over the remaining keys, and only counts them.
   rpc::Task<CallStatus> count_rest();
 
-  bool done() const { return reply_ != nullptr && !page_.getMore(); }
-  // The last page that was read, valid until the next. Its count includes the earlier pages.
-  schema::RangeResult::Reader page() const { return page_; }
+  bool done() const { return !page_.more; }
+  // The last page that was read, valid until the next.
+  const RangePage& page() const { return page_; }
+  std::vector<KeyValue> take_items() { return std::exchange(page_.items, {}); }
 
  private:
   Snapshot& snapshot_;
   PageQuery query_;
-  ReadReply reply_;
-  schema::RangeResult::Reader page_;  // in reply_
+  RangePage page_;
 };
 
 }  // namespace coord::service::etcd

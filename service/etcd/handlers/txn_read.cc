@@ -6,10 +6,10 @@
 #include <cstdint>
 #include <map>
 #include <span>
-#include <string_view>
+#include <utility>
 #include <vector>
 
-#include "schema/codec.h"
+#include "schema/model.h"
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers/kv_operations.h"
 #include "service/etcd/handlers/range.h"
@@ -31,24 +31,24 @@ Batcher::Freshness freshness_of_gets(const pb::TxnRequest& txn) {
   return serializable ? Batcher::Freshness::kSerializable : Batcher::Freshness::kLinearizable;
 }
 
-bool holds_for_key(const pb::Compare& compare, schema::KeyValue::Reader item) {
+bool holds_for_key(const pb::Compare& compare, const KeyValue& item) {
   if (compare.target() == pb::Compare::VALUE) {
-    return accepts(compare, view(item.getValue()) <=> std::string_view(compare.value()));
+    return accepts(compare, item.value <=> compare.value());
   }
   std::uint64_t number = 0;
-  if (compare.target() == pb::Compare::VERSION) number = item.getVersion();
-  if (compare.target() == pb::Compare::CREATE) number = item.getCreateRevision();
-  if (compare.target() == pb::Compare::MOD) number = item.getModRevision();
-  if (compare.target() == pb::Compare::LEASE) number = item.getLease();
+  if (compare.target() == pb::Compare::VERSION) number = item.version;
+  if (compare.target() == pb::Compare::CREATE) number = item.create_revision.value();
+  if (compare.target() == pb::Compare::MOD) number = item.mod_revision.value();
+  if (compare.target() == pb::Compare::LEASE) number = item.lease.value();
   return accepts(compare, static_cast<std::int64_t>(number) <=> number_operand(compare));
 }
 
 // Whether the compare holds for a page. Without any key, it compares zeros, but no value.
-bool holds_for_page(const pb::Compare& compare, schema::RangeResult::Reader page) {
-  if (page.getCount() == 0 && !page.getMore()) {
+bool holds_for_page(const pb::Compare& compare, const RangePage& page) {
+  if (page.count == 0 && !page.more) {
     return compare.target() != pb::Compare::VALUE && holds_for_key(compare, {});
   }
-  for (const auto item : page.getItems()) {
+  for (const KeyValue& item : page.items) {
     if (!holds_for_key(compare, item)) return false;
   }
   return true;
@@ -101,22 +101,26 @@ class ReadOnlyTxn {
     do {  // even without a query, for the revision
       const auto some =
           std::span(queries_).subspan(first, std::min(call_max, queries_.size() - first));
-      const CallStatus status = co_await snapshot_.read(some, replies_.emplace_back());
+      ReadReply reply;
+      const CallStatus status = co_await snapshot_.read(some, reply);
       if (!status.ok()) co_return status;
-      for (const auto result : replies_.back()->getResults()) {
+      std::size_t bytes = 0;
+      for (Result<RangePage>& result : reply) {
         const std::size_t i = first++;
-        if (result.isRange()) {
-          if (owners_[i] != nullptr) found_.emplace(owners_[i], result.getRange());
-        } else if (decode(result.getFailure()).code != ErrorCode::kOverloaded) {
-          co_return snapshot_.status_of(queries_[i], result.getFailure());
+        if (result.ok()) {
+          if (owners_[i] == nullptr) continue;
+          for (const KeyValue& item : result->items) {
+            bytes += sizeof item + item.key.size() + item.value.size();
+          }
+          found_.emplace(owners_[i], std::move(*result));
+        } else if (result.error().code != ErrorCode::kOverloaded) {
+          co_return snapshot_.status_of(queries_[i], result.error());
         }
         // Otherwise the read is allowed, but the response was full. It is repeated if it is needed.
       }
       const bool complete = found_.size() == queries_.size();
       if (complete && call_.shared.memory.has_room()) break;
-      // The reply is kept during further reads, and so is its copy in the response.
-      const std::size_t words = replies_.back()->totalSize().wordCount * (complete ? 1 : 2);
-      const CallStatus room = reader_.make_room(words * sizeof(capnp::word));
+      const CallStatus room = reader_.make_room(bytes);
       if (!room.ok()) co_return room;
     } while (first < queries_.size());
     co_return CallStatus();
@@ -164,7 +168,10 @@ class ReadOnlyTxn {
     set_revision(snapshot_.revision(), *response.mutable_header());
     if (query_of(request).revision > snapshot_.revision()) co_return kFutureRevision;
     if (const auto found = found_.find(&request); found != found_.end()) {
-      convert(found->second, response);
+      RangePage& page = found->second;
+      for (KeyValue& item : page.items) convert(std::move(item), *response.add_kvs());
+      response.set_count(static_cast<std::int64_t>(page.count));
+      response.set_more(page.more);
       co_return CallStatus();
     }
     CallStatus status = reader_.make_room();
@@ -177,8 +184,7 @@ class ReadOnlyTxn {
   RangeReader& reader_;
   std::vector<PageQuery> queries_;
   std::vector<const Message*> owners_;  // the compare or get that a query answers; null: a probe
-  std::vector<ReadReply> replies_;
-  std::map<const Message*, schema::RangeResult::Reader> found_;  // in replies_
+  std::map<const Message*, RangePage> found_;
 };
 
 }  // namespace

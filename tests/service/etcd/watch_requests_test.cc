@@ -167,6 +167,17 @@ TEST_F(EtcdWatchAtFollower, ManyCreates_ShareBarriers_AndAreAnnouncedBeforeTheir
   EXPECT_LT(cluster_.now() - start, milliseconds(100));
 }
 
+TEST_F(EtcdWatchAtFollower, CreatesThatArriveTogether_WaitAsOneRead) {
+  stream_.create("key: 'a'");
+  EXPECT_EQ(stream_.next(), "0@1 created");
+  cluster_.isolate(member_.id());
+  cluster_.scope().poll();
+  const std::size_t before = member_.api().barrier.waiting();
+  for (int i = 0; i < 100; ++i) stream_.create("key: 'a'");
+  cluster_.scope().poll();
+  EXPECT_EQ(member_.api().barrier.waiting(), before + 1);
+}
+
 TEST_F(EtcdWatchAtFollower, Created_StatesTheClustersRevision_WhenTheMemberLags) {
   cluster_.run(milliseconds(100));
   member_.lags = true;

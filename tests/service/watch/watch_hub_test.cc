@@ -1,5 +1,6 @@
 #include "service/watch/watch_hub.h"
 
+#include <capnp/message.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <kj/debug.h>
@@ -631,6 +632,46 @@ TEST_F(WatchesThatShare, Cancel_EndsNoWatchOfAnotherSink) {
   request.setId(2);
   request.send().wait(h.scope);
   EXPECT_EQ(h.hub->stats().watches, 2u);
+}
+
+TEST(WatchHub, WatchesOpenedTogether_ShareABarrier_AndFailAndEndIndividually) {
+  std::vector<std::string> received;
+  Harness h;
+  h.put("a", "1");
+  auto share = h.hub->service().shareRequest();
+  share.setSink(kj::heap<SharedSink>(received));
+  share.setOneHandle(true);
+  const auto shared = share.send().wait(h.scope);
+  auto service = shared.getWatch();
+  SharedWatches& watches = *h.hub->shared_watches(service).wait(h.scope);
+  auto single_request = service.watchRequest();
+  single_request.initRequest().initRanges(1)[0].setToEnd();
+  auto cancel = shared.getHandle().cancelRequest();
+  cancel.setId(single_request.send().wait(h.scope).getId());
+  cancel.send().wait(h.scope);
+
+  capnp::MallocMessageBuilder message;
+  auto header = message.initRoot<schema::Header>();
+  auto requests = message.getOrphanage().newOrphan<capnp::List<schema::WatchRequest>>(4);
+  for (unsigned i = 1; i < 4; ++i) {
+    requests.get()[i].initRanges(1)[0].setToEnd();
+    requests.get()[i].setNumber(i);
+    requests.get()[i].setAwaitStart(true);
+  }
+  int barriers = 0;
+  h.read_index = [&barriers, real = h.read_index](Duration timeout) {
+    ++barriers;
+    return real(timeout);
+  };
+  const auto opened = watches.open(requests.getReader(), header).wait(h.scope);
+  EXPECT_EQ(barriers, 1);
+  EXPECT_EQ(header.getMemberId(), 7u);
+  EXPECT_EQ(opened[0].error().code, ErrorCode::kInvalidArgument);
+  EXPECT_EQ(opened[1]->start, Revision(2));
+  watches.cancel(opened[2]->id);
+  h.put("a", "2");
+  h.run();
+  EXPECT_THAT(received, ElementsAre("1 3: a@2"));
 }
 
 TEST(WatchHub, SerialSinks_FinishTheirRevisions_BeforeManyOthersBegin) {

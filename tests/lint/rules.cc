@@ -196,9 +196,9 @@ bool is_ours(std::string_view header) {
 // node.
 bool is_endpoint(std::string_view path) {
   static const std::set<std::string_view> headers = {
-      "service/api/endpoint.h",          "service/api/direct_calls.h", "service/api/profile.h",
-      "service/api/tree/feed.h",         "service/auth/secrets.h",     "service/replica/clock.h",
-      "service/replica/request_limits.h"};
+      "service/api/endpoint.h",         "service/api/direct_calls.h",      "service/api/profile.h",
+      "service/watch/shared_watches.h", "service/api/tree/feed.h",         "service/auth/secrets.h",
+      "service/replica/clock.h",        "service/replica/request_limits.h"};
   return headers.contains(path);
 }
 

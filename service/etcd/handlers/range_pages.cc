@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "schema/codec.h"
-#include "service/api/direct_calls.h"
+#include "service/api/endpoint.h"
 
 namespace coord::service::etcd {
 

@@ -2,10 +2,7 @@
 
 import functools
 import json
-import math
 import os
-import re
-import statistics
 import subprocess
 import sys
 import time
@@ -13,27 +10,86 @@ from argparse import Namespace
 from typing import Any
 
 import coord
-from driver import Measurements, alternate, as_flags, build, new_cluster, run_load, say
-from harness import BIN, Cluster, Member
+from driver import Measurements, alternate, anonymous_mib, as_flags, build, load_command, new_cluster, run_load, say
+from harness import BIN, Cluster
 from results import Figures
+
+# The system that Coord is compared with, for each protocol.
+PEERS = {"native": "etcd", "etcd": "etcd", "http": "etcd", "zookeeper": "zookeeper"}
+
+
+def on_new_cluster(options: Namespace, system: str, protocol: str, load: str, connections: int) -> Figures:
+    flags: dict[str, Any] = {"warmup": f"{options.jvm_warmup * 1000:.0f}ms"} if system == "zookeeper" else {}
+    for _ in range(3):
+        with new_cluster(options, system) as cluster:
+            time.sleep(1)  # keeps the remaining startup work out of the measurement
+            figures = run_load(options, cluster, protocol, load, connections, **flags)
+        if figures["ops_s"]:
+            return figures
+        # A cluster that lost its leader may complete nothing; that is not a valid result.
+        say(f"Note: {system} completed no operation in {load}")
+    sys.exit("three attempts failed")
+
+
+def clients(options: Namespace) -> None:
+    """A connection for each client: Coord in each protocol, against etcd or ZooKeeper in its own."""
+    def measure(load: str, system: str) -> Measurements:
+        count = int(load.split("@")[1])
+        if system in peers:
+            figures = on_new_cluster(options, system, system, load, count)
+            yield from ((f"{each}/{load}", figures) for each in options.protocols if PEERS[each] == system)
+        else:
+            for each in options.protocols:
+                yield f"{each}/{load}", on_new_cluster(options, system, each, load, count)
+    peers = sorted({PEERS[each] for each in options.protocols})
+    build("load-bench", packages="zookeeper" in peers)
+    alternate(options, ["coord", *peers], *(functools.partial(measure, load) for load in options.loads))
+
+
+def crowd(options: Namespace) -> None:
+    """Coord with many clients, against Coord with a tenth of them."""
+    def measure(protocol: str, load: str, side: str) -> Measurements:
+        op, total = load.split("@")
+        count = int(total) if side == "all" else max(int(total) // 10, 1)
+        yield f"{protocol}/{load}", on_new_cluster(options, "coord", protocol, f"{op}@{count}", count)
+    build("load-bench")
+    alternate(options, ["all", "tenth"],
+              *(functools.partial(measure, each, load) for load in options.loads for each in options.protocols))
+
+
+def idle(options: Namespace) -> None:
+    """The leader's CPU time for clients that hold or await a lock. Then kills it, and fails if a lock is lost."""
+    def measure(protocol: str, system: str) -> Measurements:
+        with new_cluster(options, system) as cluster:
+            time.sleep(1)  # for the feature level to rise
+            leader = cluster.leader()
+            command = load_command(options, cluster, protocol, "idle", clients=options.clients)
+            with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
+                try:
+                    assert process.stdout
+                    before = process.stdout.readline()
+                    assert before, "load-bench idle failed"
+                    figures = json.loads(before) | {"peak_mib": anonymous_mib(cluster)}
+                    assert leader.request("GET", "/v1/status").json()["role"] == "leader", "the leader has changed"
+                    leader.kill()
+                    after = process.stdout.read()
+                    assert process.wait() == 0, "load-bench idle failed"
+                finally:
+                    process.kill()
+        yield protocol, figures | json.loads(after)
+    build("load-bench")
+    results = alternate(options, ["coord"], *(functools.partial(measure, each) for each in options.protocols))
+    if any(lost for each in options.protocols for lost in results.values(each, "coord", "lost")):
+        sys.exit("clients have lost their lock or their place")
 
 
 def compare(options: Namespace) -> None:
-    """Coord, etcd and ZooKeeper, each with its own client, and a new cluster for every measurement."""
+    """One busy client: libcoord, which batches its requests, against etcd and ZooKeeper."""
     def measure(load: str, system: str) -> Measurements:
         # The best number of connections, as measured on two cores.
-        clients = 8 if system == "zookeeper" and int(load.split("@")[1]) >= 64 else 1
-        for _ in range(3):
-            with new_cluster(options, system) as cluster:
-                time.sleep(1)  # keeps the remaining startup work out of the measurement
-                figures = run_load(options, cluster, system, load, clients, keys=options.keys)
-            if figures["ops_s"]:
-                yield load, figures
-                return
-            # A cluster that lost its leader may complete nothing; that is not a valid result.
-            say(f"Note: {system} completed no operation in {load}")
-        sys.exit("three attempts failed")
-    build("coord-bench", "etcd-bench", "zookeeper-bench", packages=True)
+        connections = 8 if system == "zookeeper" and int(load.split("@")[1]) >= 64 else 1
+        yield load, on_new_cluster(options, system, system if system in PEERS else "libcoord", load, connections)
+    build("coord-bench", "load-bench", packages=True)
     alternate(options, ["coord", "etcd", "zookeeper"], *(functools.partial(measure, load) for load in options.loads))
 
 
@@ -42,7 +98,7 @@ def old_new(options: Namespace) -> None:
     def measure(side: str) -> Measurements:
         with new_cluster(options, "coord", binaries=getattr(options, side)) as cluster:
             for load in options.loads:
-                yield load, run_load(options, cluster, "coord", load, keys=options.keys)
+                yield load, run_load(options, cluster, "libcoord", load)
     alternate(options, ["new", "old"], measure)
 
 
@@ -93,87 +149,9 @@ def security(options: Namespace) -> None:
         with cluster:
             flags |= use_access_control(cluster) if side == "access" else {}
             for load in options.loads:
-                yield load, run_load(options, cluster, "coord", load, keys=options.keys, **flags)
+                yield load, run_load(options, cluster, "libcoord", load, **flags)
     build("coord-bench")
     alternate(options, [options.what, "plain"], measure)
-
-
-def wrk(leader: Member, method: str, seconds: float) -> Figures:
-    script = leader.data.with_name("requests.lua")
-    # The same keys and values as the other load generators.
-    script.write_text("""local requests = {}
-function init(arguments)
-  local body = arguments[1] == "PUT" and string.rep("v", 256) or nil
-  for i = 1, 10000 do requests[i] = wrk.format(arguments[1], string.format("/v1/kv/bench/%010d", i - 1), nil, body) end
-end
-function request() return requests[math.random(#requests)] end""")
-    flags = as_flags(threads=1, connections=64, duration=math.ceil(seconds) or 1, script=script)
-    report = subprocess.check_output(["wrk", *flags, leader.url, "--", method], text=True)
-    assert not re.search("Non-2xx|Socket errors", report), report
-    return {"ops_s": float(report.split("Requests/sec:")[1].split()[0])}
-
-
-def http(options: Namespace) -> None:
-    """Coord's HTTP API from wrk on 64 connections, for whole seconds, against etcd's gRPC on one, which is its best."""
-    def measure(system: str) -> Measurements:
-        with new_cluster(options, system) as cluster:
-            if system == "etcd":
-                yield from ((load, run_load(options, cluster, "etcd", load)) for load in ("get@64", "put@64"))
-                return
-            run_load(options, cluster, "coord", "get@1", warmup=0, duration="50ms")  # creates the keys
-            leader = cluster.leader()
-            for op in "get", "put":
-                wrk(leader, op.upper(), options.warmup)
-                yield f"{op}@64", wrk(leader, op.upper(), options.duration)
-    build("coord-bench", "etcd-bench", packages=True)
-    alternate(options, ["coord", "etcd"], measure)
-
-
-def h2load(leader: Member, method: str, connections: int, streams: int, seconds: float) -> Figures:
-    def revision() -> int:
-        return int(leader.request("POST", "/v3/kv/range", {"key": "AA=="}).json()["header"]["revision"])
-    body, log = leader.data.with_name("request"), leader.data.with_name("latencies")
-    # A gRPC message: a flag, a length of four bytes, and the fields key and value.
-    fields = b"\x0a\x05bench" + (b"\x12\x80\x02" + b"0" * 256 if method == "Put" else b"")
-    body.write_bytes(b"\0" + len(fields).to_bytes(4, "big") + fields)
-    log.unlink(missing_ok=True)
-    before = revision()
-    flags = as_flags(clients=connections, max_concurrent_streams=streams, duration=f"{seconds * 1000:.0f}ms",
-                     log_file=log, data=body)
-    report = subprocess.check_output(["h2load", *flags, "-H", "content-type: application/grpc", "-H", "te: trailers",
-                                      f"{leader.url}/etcdserverpb.KV/{method}"], text=True)
-    found = re.search(r"([\d.]+) req/s.* (\d+) succeeded, 0 failed.*\((\d+)\) data", report, re.DOTALL)
-    # A gRPC error has HTTP status 200 too, but no message. A put's is at least 7 bytes, a get's 256.
-    assert found and int(found[3]) >= int(found[2]) * (7 if method == "Put" else 256), report
-    latencies = [int(line.split()[2]) for line in log.read_text().splitlines()]
-    assert method != "Put" or revision() - before >= len(latencies), "puts were not applied"
-    return {"ops_s": float(found[1]), "p50_us": statistics.median(latencies or [0])}
-
-
-def grpc(options: Namespace) -> None:
-    """Coord and etcd with the same gRPC requests from h2load: one at a time, and 32 on each of 8 connections."""
-    def measure(system: str) -> Measurements:
-        with new_cluster(options, system) as cluster:
-            leader = cluster.leader()
-            yield "put@1", h2load(leader, "Put", 1, 1, options.duration)
-            for load, method in ("get@256", "Range"), ("put@256", "Put"):
-                if options.warmup:
-                    h2load(leader, method, 8, 32, options.warmup)
-                yield load, h2load(leader, method, 8, 32, options.duration)
-    build(packages=True)
-    alternate(options, ["coord", "etcd"], measure)
-
-
-def zookeeper_clients(options: Namespace) -> None:
-    """Coord and ZooKeeper with the same requests from ZooKeeper's C client. Give the JVM --warmup 10s."""
-    def measure(system: str) -> Measurements:
-        sessions = 2 if system == "coord" else 8  # what suits each on two cores
-        with new_cluster(options, system) as cluster:
-            yield "put@256", run_load(options, cluster, "zookeeper", "put@256", sessions)
-            for load in "get-stale@256", "put@1":  # the writes have warmed up most of the code
-                yield load, run_load(options, cluster, "zookeeper", load, sessions, warmup="2s")
-    build("zookeeper-bench", packages=True)
-    alternate(options, ["coord", "zookeeper"], measure)
 
 
 def python_locks(options: Namespace) -> None:

@@ -147,7 +147,6 @@ int main(int argc, char** argv) {
                     {.program = "coord-bench",
                      .description = "Load for a Coord cluster",
                      .ops = {"put", "get", "get-stale", "mixed", "lock", "lock-contended", "watch"},
-                     .default_endpoint = "127.0.0.1:4701",
                      .security = true});
   print(options, measure(options));
 }

@@ -12,8 +12,8 @@ from argparse import Namespace
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from harness import BIN, ENVIRONMENT, ROOT, Cluster
-from reference import Etcd
+from harness import BIN, ENVIRONMENT, ROOT, Cluster, Member
+from reference import Etcd, EtcdMember
 from results import Figures, Results
 from tests.zookeeper.reference import ZooKeeper
 
@@ -22,7 +22,7 @@ say = functools.partial(print, file=sys.stderr)
 
 
 def build(*targets: str, packages: bool = False) -> None:
-    """With `packages`, also installs the other systems and their load generators."""
+    """With `packages`, also installs the other systems and their clients."""
     if "COORD_BIN" not in os.environ:
         section = ["--with", "compare"] if packages else []
         subprocess.run([str(ROOT / ".ci/setup"), *section, "release", "coordd", "coordctl", *targets], stdout=2,
@@ -33,16 +33,21 @@ def as_flags(**values: object) -> list[str]:
     return [f"--{name.replace('_', '-')}={value}" for name, value in values.items() if value is not None]
 
 
-def new_cluster(options: Namespace, system: str, *flags: str, binaries: Path = BIN) -> Cluster:
+def new_cluster(options: Namespace, system: str, *flags: str, binaries: Path | None = None) -> Cluster:
     """Three members, not yet started, with the system's defaults instead of those for tests."""
     if system == "etcd":
-        return Etcd(3, ["--log-level=error", *flags], options.dir)
+        etcd = Etcd(3, ["--log-level=error", *flags], options.dir)
+        for each in etcd.members:
+            assert isinstance(each, EtcdMember)
+            each.program = options.etcd
+        return etcd
     if system == "zookeeper":
         ensemble = ZooKeeper(3, ["forceSync=yes", "preAllocSize=65536", "extendedTypesEnabled=false"], [], options.dir)
         for server in ensemble.servers:
             server.jvm_flags = ["-Xmx1000m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
         return ensemble
     cluster = Cluster(3, [*flags, *options.coord_flag], options.dir)
+    binaries = binaries or (options.against if system == "other" else options.coord)
     if binaries != BIN:
         cluster.binaries, cluster.health = binaries, ["health"]  # it may be any release
     for member in cluster.members:
@@ -54,14 +59,30 @@ def anonymous_mib(cluster: Cluster) -> float:
     return max(member.process_figure("RssAnon") for member in cluster.members if member.running()) / 1024
 
 
-def run_load(options: Namespace, cluster: Cluster, generator: str, load: str, clients: int = 1,
+def leader_first(cluster: Cluster) -> list[Member]:
+    leader = cluster.leader()
+    return sorted(cluster.members, key=lambda member: member is not leader)
+
+
+def load_command(options: Namespace, cluster: Cluster, protocol: str, op: str, **flags: object) -> list[str]:
+    """The command line of load-bench or, for the protocol "libcoord", of the cluster's own coord-bench."""
+    flags = {"warmup": f"{options.warmup * 1000:.0f}ms", "duration": f"{options.duration * 1000:.0f}ms", **flags}
+    if protocol == "libcoord":
+        return [str(cluster.binaries / "coord-bench"), op, "--json", *as_flags(endpoints=cluster.endpoints, **flags)]
+    members = leader_first(cluster)
+    called = {"leader": members[:1], "follower": members[1:2], "all": members}[options.at]
+    flags |= {"endpoints": ",".join(member.address for member in called),
+              "processes": ",".join(str(member.process.pid) for member in members if member.process)}
+    return [str(BIN / "load-bench"), op, "--json", *as_flags(protocol=protocol, **flags)]
+
+
+def run_load(options: Namespace, cluster: Cluster, protocol: str, load: str, clients: int = 1,
              password: str = "", **flags: object) -> Figures:
-    """Runs OP@N from GENERATOR-bench. The clients share the N outstanding operations."""
+    """Runs OP@N. The clients share the N outstanding operations."""
     op, total = load.split("@")
     clients = min(options.connections or clients, int(total))
-    flags = {"warmup": f"{options.warmup * 1000:.0f}ms", "duration": f"{options.duration * 1000:.0f}ms", **flags}
-    command = [str(cluster.binaries / f"{generator}-bench"), op, "--json",
-               *as_flags(endpoints=cluster.endpoints, clients=clients, outstanding=int(total) // clients, **flags)]
+    command = load_command(options, cluster, protocol, op, clients=clients, outstanding=int(total) // clients,
+                           keys=options.keys, **flags)
     peak_mib = 0.0
     environment = ENVIRONMENT | {"COORDCTL_PASSWORD": password}
     with subprocess.Popen(command, stdout=subprocess.PIPE, env=environment) as process:
@@ -72,9 +93,9 @@ def run_load(options: Namespace, cluster: Cluster, generator: str, load: str, cl
                 peak_mib = max(peak_mib, anonymous_mib(cluster))
         finally:
             process.kill()
-    assert process.returncode == 0, f"{generator}-bench {op} failed"
+    assert process.returncode == 0, f"{protocol} {load} failed"
     figures = json.loads(output) | {"peak_mib": peak_mib}
-    return {name: figures[name] for name in ("clients", "ops_s", "p50_us", "p99_us", "max_us", "fails", "peak_mib")}
+    return {name: value for name, value in figures.items() if name not in ("op", "outstanding", "p999_us")}
 
 
 def note_other_load() -> None:
@@ -89,18 +110,22 @@ def note_other_load() -> None:
 def alternate(options: Namespace, sides: list[str], *parts: Callable[[str], Measurements]) -> Results:
     """In each run, the sides take turns at each of the `parts`. Prints the results, even after a failure, and exits
     if they miss a requirement."""
+    if options.against:
+        sides = ["coord", "other"]
     chosen = options.systems or sides
     if unknown := set(chosen) - set(sides):
         sys.exit(f"--systems: there is no {unknown.pop()}; choose from {','.join(sides)}")
     for load, side, *_ in (each.split(":") for each in options.require):
-        if not {sides[0], side} <= set(chosen) or ("loads" in options and load not in options.loads):
+        if not {sides[0], side} <= set(chosen) or ("loads" in options and load.split("/")[-1] not in options.loads):
             sys.exit(f"{load}:{side} is required, but not measured")
     options.dir.mkdir(parents=True, exist_ok=True)
     file_system = subprocess.check_output(["stat", "-f", "-c", "%T", options.dir], text=True).strip()
     say(f"Data: {options.dir} ({file_system}); {len(os.sched_getaffinity(0))} processors")
     if "coord" in chosen:
-        subprocess.run([BIN / "coordd", "--version"], stdout=2, check=True)
-    if "etcd" in chosen:
+        subprocess.run([options.coord / "coordd", "--version"], stdout=2, check=True)
+    if "etcd" in chosen and options.etcd:
+        subprocess.run([options.etcd, "--version"], stdout=2, check=True)
+    elif "etcd" in chosen:
         subprocess.check_output(ROOT / "tests/etcd/find-etcd")  # unpacks it if necessary, and prints its version
     if "zookeeper" in chosen:
         subprocess.run(["dpkg-query", "-W", "zookeeper"], stdout=2)

@@ -68,6 +68,9 @@ void print(const Options& options, const Measurement& measurement) {
     json.integer("outstanding", options.outstanding).number("ops_s", ops_s);
     json.integer("p50_us", percentile_us(0.50)).integer("p99_us", percentile_us(0.99));
     json.integer("p999_us", percentile_us(0.999)).integer("max_us", max_us);
+    for (const auto& [who, us] : measurement.cpu_us) {
+      json.literal(who + "_cpu_us", fmt::format("{:.2f}", us));
+    }
     fmt::print("{}\n", json.number("fails", measurement.fails).end_object().take());
     return;
   }
@@ -76,6 +79,9 @@ void print(const Options& options, const Measurement& measurement) {
   fmt::print("latency: p50 {} us, p99 {} us, p99.9 {} us, slowest {} us; {} failed\n",
              percentile_us(0.50), percentile_us(0.99), percentile_us(0.999), max_us,
              measurement.fails);
+  for (const auto& [who, us] : measurement.cpu_us) {
+    fmt::print("processor time of the {}: {:.1f} us for an operation\n", who, us);
+  }
 }
 
 }  // namespace coord::bench

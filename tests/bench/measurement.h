@@ -5,6 +5,9 @@
 #include <chrono>
 #include <cstddef>
 #include <cstdint>
+#include <string>
+#include <utility>
+#include <vector>
 
 #include "tests/bench/options.h"
 
@@ -76,6 +79,8 @@ class Meter final {
 struct Measurement {
   Histogram latencies;
   std::uint64_t fails = 0;
+  // Processor time for an operation, by who used it.
+  std::vector<std::pair<std::string, double>> cpu_us = {};
 };
 
 void print(const Options& options, const Measurement& measurement);

@@ -28,14 +28,13 @@ void add_duration(CLI::App& app, const std::string& name, std::chrono::milliseco
 
 Options parse_options(int argc, const char* const* argv, const OptionsFormat& format) {
   Options options;
-  options.endpoints = {format.default_endpoint};
   CLI::App app(format.description, format.program);
   app.add_option("OP", options.op, "The operation to repeat")
       ->required()
       ->check(CLI::IsMember(format.ops));
   app.add_option("--endpoints", options.endpoints, "HOST:PORT,...")->delimiter(',');
   app.add_option("--clients", options.clients, "Clients, each with a connection of its own")
-      ->check(CLI::Range(1, 1024))
+      ->check(CLI::Range(1, format.protocols.empty() ? 1024 : 1 << 20))
       ->capture_default_str();
   app.add_option("--outstanding", options.outstanding, "Outstanding operations per client")
       ->check(CLI::Range(1, 65536))
@@ -54,6 +53,14 @@ Options parse_options(int argc, const char* const* argv, const OptionsFormat& fo
     app.add_option("--tls-cert", options.tls_cert, "The client's certificate file");
     app.add_option("--tls-key", options.tls_key, "The key file of that certificate");
     app.add_option("--user", options.user, "Log in as this user, with COORDCTL_PASSWORD");
+  }
+  if (!format.protocols.empty()) {
+    app.add_option("--protocol", options.protocol, "The clients' protocol")
+        ->check(CLI::IsMember(format.protocols))
+        ->capture_default_str();
+    app.add_option("--processes", options.processes,
+                   "PID,... of the members, the leader first, to report their processor time")
+        ->delimiter(',');
   }
   try {
     app.parse(argc, argv);

@@ -11,7 +11,7 @@ namespace coord::bench {
 
 struct Options {
   std::string op;
-  std::vector<std::string> endpoints;
+  std::vector<std::string> endpoints = {"127.0.0.1:4701"};
   // Each client has its own connection and I/O.
   int clients = 1;
   // Outstanding operations per client.
@@ -27,14 +27,18 @@ struct Options {
   std::string tls_cert;
   std::string tls_key;
   std::string user;
+  // With OptionsFormat::protocols.
+  std::string protocol = "native";
+  std::vector<int> processes;
 };
 
 struct OptionsFormat {
   std::string program;
   std::string description;
   std::vector<std::string> ops;
-  std::string default_endpoint;
   bool security = false;  // the program has the flags for TLS and a user
+  std::vector<std::string> protocols =
+      {};  // empty: it uses libcoord, with a thread for each client
 };
 
 // Exits with code 2 on a usage error, and with 0 after --help.

@@ -8,6 +8,7 @@ Figures = dict[str, float]
 # For these, one bad run counts. All others are medians.
 SUMMARIES: dict[str, Callable[[list[float]], float]] = {
     "fails": sum, "lost": max, "leader_changed": max, "max_us": max, "peak_mib": max}
+COSTS = {"p50": "p50_us", "cpu": "members_cpu_us"}
 
 
 class Results:
@@ -49,12 +50,12 @@ class Results:
                 print(f"  {name:26}", *cells)
 
     def missed(self, requirements: list[str]) -> list[str]:
-        """A message for each LOAD:SIDE:RATIO[:p50] that is not met."""
+        """A message for each LOAD:SIDE:RATIO[:p50|:cpu] that is not met."""
         messages = []
         for requirement in requirements:
-            load, side, least, *latency = requirement.split(":")
+            load, side, least, *cost = requirement.split(":")
             first = self.sides[0]
-            ratio = self.ratio(load, "p50_us", side, first) if latency else self.ratio(load, "ops_s", first, side)
+            ratio = self.ratio(load, COSTS[cost[0]], side, first) if cost else self.ratio(load, "ops_s", first, side)
             if ratio is None or ratio < float(least):
                 messages.append(f"not reached: {requirement} (it is {ratio or 0:.2f})")
         return messages

@@ -31,6 +31,12 @@ class ResultsTest(unittest.TestCase):
         for missed in "put@1:etcd:10.01", "put@1:etcd:2.6:p50", "put@2:etcd:1", "put@1:zookeeper:1":
             self.assertEqual(len(self.results.missed([met[0], missed, met[1]])), 1, missed)
 
+    def test_RequirementOfProcessorTime_IsMet_ByTheCheaperSide(self):
+        self.results.add("http/get@9", "coord", {"members_cpu_us": 40})
+        self.results.add("http/get@9", "etcd", {"members_cpu_us": 160})
+        self.assertEqual(self.results.missed(["http/get@9:etcd:4:cpu", "http/get@9:etcd:5:cpu"]),
+                         ["not reached: http/get@9:etcd:5:cpu (it is 4.00)"])
+
 
 if __name__ == "__main__":
     unittest.main()

@@ -25,7 +25,7 @@ from results import Figures
 MIB = 1 << 20
 PENDING = re.compile(rb"^coord_checkpoint_pending_bytes (\d+)", re.MULTILINE)
 # Each group runs on a new cluster, in this order. Watches and leases get their own, so that memory is theirs alone.
-GROUPS = [["fill", "update", "list", "recover", "shrink"], ["watches"], ["leases"]]
+GROUPS = [["fill", "update", "list", "unpaged", "recover", "shrink", "delete"], ["watches"], ["leases"]]
 CLIENT_FLAGS = {"keys": 100_000, "value_bytes": 2048, "outstanding": 256, "updates": 100_000, "rate": 0,
                 "watches": 500_000, "leases": 500_000, "ttl": 60, "seconds": 0}
 # The first shows what the machine alone does. Those that start with a slash go over HTTP.
@@ -78,6 +78,12 @@ class Bench:
 
     def list(self) -> Figures:
         return self.load("list")
+
+    def unpaged(self) -> Figures:
+        return self.load("unpaged")
+
+    def delete(self) -> Figures:
+        return self.load("delete")
 
     def watches(self) -> Figures:
         return self.load("watches")
@@ -199,6 +205,8 @@ def scale(options: argparse.Namespace) -> None:
         with new_cluster(options, system, limit) as cluster:
             yield from ((name, getattr(Bench(cluster, options), name)()) for name in group if name in only)
     only = set(options.only)
+    if {"shrink", "delete"} <= only:
+        sys.exit("--only: shrink and delete each need all the keys")
     if only & set(GROUPS[0]):
         only.add("fill")
     build("scale-bench")

@@ -1,11 +1,14 @@
 #include "tests/bench/slot.h"
 
+#include <string_view>
+
 namespace coord::bench {
 
 Slot::Slot(const Place& place)
     : options_(place.options),
       meter_(place.meter),
       done_(place.done),
+      number_(place.number),
       prng_(place.number),
       value_(options_.value_bytes, 'v'),
       lock_name_(options_.op == "lock-contended" ? shared_lock_name()
@@ -18,12 +21,14 @@ void Slot::start() {
 }
 
 Action Slot::next_action() {
-  const std::string& op = options_.op;
+  const std::string_view op = options_.op;
   if (op == "get") return Action::kGet;
   if (op == "get-stale") return Action::kGetStale;
   if (op == "lock" || op == "lock-contended") return Action::kLockCycle;
   if (op == "watch") return Action::kStampedPut;
   if (op == "mixed" && !prng_.chance(1, 5)) return Action::kGet;
+  // Where responses keep the order of the requests, the slots take turns.
+  if (op == "alternate" && number_ % 2 == 1) return Action::kGetStale;
   return Action::kPut;
 }
 

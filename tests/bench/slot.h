@@ -63,6 +63,7 @@ class Slot {
   const Options& options_;
   Meter& meter_;
   std::latch& done_;
+  const std::uint64_t number_;
   Prng prng_;
   const std::string value_;
   const std::string lock_name_;

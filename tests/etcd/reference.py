@@ -20,10 +20,13 @@ def require(*programs: str) -> None:
 
 
 class EtcdMember(Member):
+    program: Path | None = None  # instead of the one that find-etcd finds
+
     def command(self) -> list[str | Path]:
-        require("etcd")
+        if not self.program:
+            require("etcd")
         peer_url = f"http://{self.peer_address}"
-        return ["etcd", "--name", self.name, "--data-dir", self.data, "--listen-client-urls", self.url,
+        return [self.program or "etcd", "--name", self.name, "--data-dir", self.data, "--listen-client-urls", self.url,
                 "--advertise-client-urls", self.url, "--listen-peer-urls", peer_url,
                 "--initial-advertise-peer-urls", peer_url, "--bcrypt-cost", "4"]
 

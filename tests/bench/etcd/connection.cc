@@ -1,19 +1,7 @@
 #include "tests/bench/etcd/connection.h"
 
-#include <netdb.h>
-#include <netinet/in.h>
-#include <netinet/tcp.h>
-#include <poll.h>
-#include <sys/socket.h>
-#include <unistd.h>
-
-#include <algorithm>
 #include <array>
-#include <cerrno>
 #include <cstdint>
-#include <cstdio>
-#include <cstdlib>
-#include <cstring>
 #include <utility>
 
 namespace coord::bench {
@@ -23,9 +11,6 @@ namespace {
 // Large enough that HTTP/2 flow control never blocks.
 constexpr std::int32_t kWindowBytes = 1 << 30;
 
-// Long enough for the compaction of millions of keys.
-constexpr std::chrono::minutes kSilenceMax{5};
-
 // The gRPC message prefix: a compression flag and the length.
 constexpr std::size_t kPrefixBytes = 5;
 
@@ -33,27 +18,6 @@ std::string prefix_of(std::size_t message_bytes) {
   std::string prefix(1, '\0');
   for (const int shift : {24, 16, 8, 0}) prefix += static_cast<char>(message_bytes >> shift);
   return prefix;
-}
-
-int connect_to(const std::string& endpoint) {
-  const std::size_t colon = endpoint.rfind(':');
-  if (colon == std::string::npos) fail(endpoint + " is not HOST:PORT");
-  addrinfo hints{};
-  hints.ai_socktype = SOCK_STREAM;
-  addrinfo* found = nullptr;
-  if (const int code = ::getaddrinfo(endpoint.substr(0, colon).c_str(),
-                                     endpoint.substr(colon + 1).c_str(), &hints, &found);
-      code != 0) {
-    fail(endpoint + ": " + ::gai_strerror(code));
-  }
-  const int socket = ::socket(found->ai_family, found->ai_socktype | SOCK_CLOEXEC, 0);
-  if (socket < 0 || ::connect(socket, found->ai_addr, found->ai_addrlen) != 0) {
-    fail("cannot connect to " + endpoint + ": " + std::strerror(errno));
-  }
-  ::freeaddrinfo(found);
-  const int on = 1;
-  ::setsockopt(socket, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
-  return socket;
 }
 
 nghttp2_nv header(std::string_view name, std::string_view value) {
@@ -78,21 +42,16 @@ class WaitingCall final : public Call {
 
 }  // namespace
 
-void fail(const std::string& message) {
-  std::fprintf(stderr, "%s: %s\n", program_invocation_short_name, message.c_str());
-  std::exit(1);
-}
-
 Message::Field require(std::string_view response, unsigned field) {
   const auto found = Message::find(response, field);
   if (!found) fail("a response lacks field " + std::to_string(field));
   return *found;
 }
 
-std::string find_leader(const std::vector<std::string>& endpoints) {
+std::string find_leader(Loop& loop, const std::vector<std::string>& endpoints) {
   for (const std::string& endpoint : endpoints) {
     const std::string status =
-        Connection(endpoint).call("/etcdserverpb.Maintenance/Status", std::string_view());
+        Connection(loop, endpoint).call("/etcdserverpb.Maintenance/Status", std::string_view());
     const std::string_view header = require(status, 1).bytes;
     // Protobuf omits a zero, which here means that there is no leader.
     const auto leader = Message::find(status, 4);
@@ -101,8 +60,7 @@ std::string find_leader(const std::vector<std::string>& endpoints) {
   fail("none of the endpoints is the leader's");
 }
 
-Connection::Connection(const std::string& endpoint)
-    : endpoint_(endpoint), socket_(connect_to(endpoint)) {
+Connection::Connection(Loop& loop, const std::string& endpoint) : Socket(loop, endpoint) {
   nghttp2_session_callbacks* callbacks = nullptr;
   check(nghttp2_session_callbacks_new(&callbacks));
   nghttp2_session_callbacks_set_on_header_callback(
@@ -144,12 +102,8 @@ Connection::Connection(const std::string& endpoint)
   check(nghttp2_session_set_local_window_size(session, NGHTTP2_FLAG_NONE, 0, kWindowBytes));
 }
 
-Connection::~Connection() {
-  ::close(socket_);
-}
-
 void Connection::check(int code) const {
-  if (code != 0) fail(endpoint_ + ": " + nghttp2_strerror(code));
+  if (code != 0) fail(endpoint() + ": " + nghttp2_strerror(code));
 }
 
 void Connection::begin(std::string_view method, std::string_view request, Call& call) {
@@ -167,6 +121,7 @@ void Connection::write(Stream& stream, std::string_view request) {
   // Fails harmlessly if nghttp2 is not waiting for data.
   if (stream.request_.empty()) nghttp2_session_resume_data(session_.get(), stream.stream_id_);
   stream.request_.append(prefix_of(request.size())).append(request);
+  flush_soon();
 }
 
 void Connection::deliver_messages(Call& call) {
@@ -189,8 +144,9 @@ void Connection::submit(std::string_view method, Call& call) {
   const std::array headers = {header(":method", "POST"),
                               header(":scheme", "http"),
                               header(":path", method),
-                              header(":authority", endpoint_),
+                              header(":authority", endpoint()),
                               header("content-type", "application/grpc"),
+                              header("user-agent", "coord-benchmarks"),
                               header("te", "trailers")};
   nghttp2_data_provider body{};
   body.source.ptr = &call;
@@ -210,58 +166,30 @@ void Connection::submit(std::string_view method, Call& call) {
   call.stream_id_ =
       nghttp2_submit_request(session_.get(), nullptr, headers.data(), headers.size(), &body, &call);
   if (call.stream_id_ < 0) check(call.stream_id_);
+  flush_soon();
 }
 
 std::string Connection::call(std::string_view method, std::string_view request) {
   WaitingCall call;
   begin(method, request, call);
-  while (!call.done) exchange({this});
+  while (!call.done) loop().turn();
   return std::move(call.response);
 }
 
-void Connection::exchange(const std::vector<Connection*>& connections,
-                          std::chrono::milliseconds wait) {
-  std::vector<pollfd> sockets;
-  for (Connection* connection : connections) {
-    connection->send();
-    const int events = connection->unsent_.empty() ? POLLIN : POLLIN | POLLOUT;
-    sockets.push_back({connection->socket_, static_cast<short>(events), 0});
-  }
-  const int ready = ::poll(sockets.data(), sockets.size(), static_cast<int>(wait.count()));
-  const auto now = std::chrono::steady_clock::now();
-  const auto is_silent = [&](Connection* each) { return now - each->received_at_ > kSilenceMax; };
-  if (ready == 0 && std::ranges::all_of(connections, is_silent)) fail("no answer for 5 minutes");
-  if (ready < 0 && errno != EINTR) fail(std::string("poll: ") + std::strerror(errno));
-  for (std::size_t i = 0; i < sockets.size(); ++i) {
-    if ((sockets[i].revents & ~POLLOUT) != 0) connections[i]->receive();
-  }
-}
-
-void Connection::send() {
+void Connection::produce() {
   const std::uint8_t* data = nullptr;
   ssize_t size = 0;
   while ((size = nghttp2_session_mem_send(session_.get(), &data)) > 0) {
-    unsent_.append(reinterpret_cast<const char*>(data), static_cast<std::size_t>(size));
+    output().append(reinterpret_cast<const char*>(data), static_cast<std::size_t>(size));
   }
   if (size < 0) check(static_cast<int>(size));
-  if (unsent_.empty()) return;
-  const ssize_t sent = ::send(socket_, unsent_.data(), unsent_.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
-  if (sent >= 0) {
-    unsent_.erase(0, static_cast<std::size_t>(sent));
-  } else if (errno != EAGAIN && errno != EINTR) {
-    fail("cannot send to " + endpoint_ + ": " + std::strerror(errno));
-  }
 }
 
-void Connection::receive() {
-  std::array<std::uint8_t, 256 * 1024> buffer;  // NOLINT: recv fills it
-  const ssize_t size = ::recv(socket_, buffer.data(), buffer.size(), MSG_DONTWAIT);
-  if (size < 0 && (errno == EAGAIN || errno == EINTR)) return;
-  if (size <= 0) fail("lost the connection to " + endpoint_);
-  received_at_ = std::chrono::steady_clock::now();
-  const ssize_t used =
-      nghttp2_session_mem_recv(session_.get(), buffer.data(), static_cast<std::size_t>(size));
+std::size_t Connection::consume(std::string_view input) {
+  const ssize_t used = nghttp2_session_mem_recv(
+      session_.get(), reinterpret_cast<const std::uint8_t*>(input.data()), input.size());
   if (used < 0) check(static_cast<int>(used));
+  return input.size();
 }
 
 }  // namespace coord::bench

@@ -6,7 +6,6 @@
 
 #include <nghttp2/nghttp2.h>
 
-#include <chrono>
 #include <cstddef>
 #include <cstdint>
 #include <functional>
@@ -16,15 +15,14 @@
 #include <vector>
 
 #include "tests/bench/etcd/message.h"
+#include "tests/bench/socket.h"
 
 namespace coord::bench {
-
-[[noreturn]] void fail(const std::string& message);
 
 // The first field with that number, which must exist.
 Message::Field require(std::string_view response, unsigned field);
 // Returns the leader's endpoint, which saves requests a forwarding hop.
-std::string find_leader(const std::vector<std::string>& endpoints);
+std::string find_leader(Loop& loop, const std::vector<std::string>& endpoints);
 
 // Holds one call at a time, and must outlive it.
 class Call {
@@ -60,14 +58,11 @@ class Stream final : public Call {
   void answered(bool, std::string_view) override { fail("a stream ended: " + failure()); }
 };
 
-class Connection final {
+class Connection final : public Socket {
  public:
-  explicit Connection(const std::string& endpoint);
-  ~Connection();
-  Connection(const Connection&) = delete;
-  Connection& operator=(const Connection&) = delete;
+  Connection(Loop& loop, const std::string& endpoint);
 
-  // The request is sent by the next exchange(). `method` is "/package.Service/Method".
+  // The request is sent by the loop. `method` is "/package.Service/Method".
   void begin(std::string_view method, std::string_view request, Call& call);
   // Makes a blocking call and returns the response.
   std::string call(std::string_view method, std::string_view request);
@@ -76,11 +71,6 @@ class Connection final {
             std::function<void(std::string_view)> on_message);
   void write(Stream& stream, std::string_view request);
 
-  // Sends pending requests, waits for data on any of the connections, and dispatches it to the
-  // calls, which may begin new ones. Waits for at most `wait`.
-  static void exchange(const std::vector<Connection*>& connections,
-                       std::chrono::milliseconds wait = std::chrono::seconds(1));
-
  private:
   struct DeleteSession {
     void operator()(nghttp2_session* session) const { nghttp2_session_del(session); }
@@ -88,15 +78,11 @@ class Connection final {
 
   void submit(std::string_view method, Call& call);
   static void deliver_messages(Call& call);
-  void send();
-  void receive();
+  void produce() override;
+  std::size_t consume(std::string_view input) override;
   void check(int code) const;
 
-  const std::string endpoint_;
-  const int socket_;
   std::unique_ptr<nghttp2_session, DeleteSession> session_;
-  std::string unsent_;
-  std::chrono::steady_clock::time_point received_at_ = std::chrono::steady_clock::now();
 };
 
 }  // namespace coord::bench

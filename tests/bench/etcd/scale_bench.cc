@@ -26,8 +26,9 @@ using std::chrono::seconds;
 using Figures = std::vector<std::pair<std::string, double>>;
 
 struct Plan {
+  Loop& loop;
   std::vector<std::string> endpoints = {"127.0.0.1:2379"};
-  std::string leader;
+  std::string leader = {};
   std::uint64_t keys = 100'000;
   std::size_t value_bytes = 2048;
   std::size_t outstanding = 256;
@@ -84,7 +85,7 @@ class Client final {
  public:
   using Handler = std::function<void(std::string_view response)>;
 
-  explicit Client(const Plan& plan) : unary_(plan.leader) {}
+  explicit Client(const Plan& plan) : loop_(plan.loop), unary_(plan.loop, plan.leader) {}
 
   std::size_t outstanding() const { return requests_.size() - idle_.size(); }
   void begin(std::string_view method, const Message& message, Handler handler) {
@@ -97,14 +98,14 @@ class Client final {
 
   // Streams are numbered from 0.
   void open(const std::string& endpoint, std::string_view method, Handler handler) {
-    polled_.push_back(&connections_.emplace_back(endpoint));
+    connections_.emplace_back(loop_, endpoint);
     connections_.back().open(method, streams_.emplace_back(), std::move(handler));
   }
   void write(std::size_t stream, const Message& message) {
     connections_[stream].write(streams_[stream], message.bytes());
   }
 
-  void exchange(milliseconds wait = seconds(1)) { Connection::exchange(polled_, wait); }
+  void exchange(milliseconds wait = seconds(1)) { loop_.turn(wait); }
   void drain() {
     while (outstanding() > 0) exchange();
   }
@@ -121,12 +122,12 @@ class Client final {
     Handler handler;
   };
 
+  Loop& loop_;
   std::deque<Request> requests_;
   std::vector<Request*> idle_;
   std::deque<Stream> streams_;
   Connection unary_;
   std::deque<Connection> connections_;
-  std::vector<Connection*> polled_ = {&unary_};
 };
 
 // Applies operation(0) to operation(count - 1) in transactions. Returns the last revision.
@@ -167,16 +168,46 @@ Figures thin(const Plan& plan) {
     return Message().add(3, range.bytes()).bytes();
   });
   const auto deleted = Clock::now();
-  Connection(plan.leader)
+  Connection(plan.loop, plan.leader)
       .call("/etcdserverpb.KV/Compact", Message().add(1, revision).add(2, 1).bytes());
   return {{"delete_s", in_s(deleted - begun)}, {"compact_s", in_s(Clock::now() - deleted)}};
+}
+
+// Deletes all keys in one request, while another client puts a key outside that range.
+Figures delete_all(const Plan& plan) {
+  Client writer(plan);
+  const auto slowest_put_ms = [&](const std::function<bool()>& goes_on) {
+    Clock::duration slowest{0};
+    while (goes_on()) {
+      const auto sent = Clock::now();
+      writer.begin("/etcdserverpb.KV/Put", Message().add(1, "bench-beside").add(2, "x"),
+                   [](std::string_view) {});
+      writer.drain();
+      slowest = std::max(slowest, Clock::now() - sent);
+    }
+    return 1000 * in_s(slowest);
+  };
+  const auto begun = Clock::now() + seconds(1);
+  const double before_ms = slowest_put_ms([&] { return Clock::now() < begun; });
+  Client deleter(plan);
+  auto ended = Clock::time_point::max();
+  deleter.begin("/etcdserverpb.KV/DeleteRange", key_range("bench/", key_name(plan.keys)),
+                [&](std::string_view response) {
+                  if (number_in(response, 2) != plan.keys) fail("the count does not match --keys");
+                  ended = Clock::now();
+                });
+  // The delete's checkpoint may follow its response.
+  const double beside_ms = slowest_put_ms([&] { return Clock::now() - seconds(3) < ended; });
+  return {{"delete_s", in_s(ended - begun)},
+          {"slowest_put_ms", beside_ms},
+          {"slowest_put_before_ms", before_ms}};
 }
 
 // --- Updates -------------------------------------------------------------------------------------
 
 std::vector<std::uint64_t> read_modify_revisions(const Plan& plan) {
   constexpr std::uint64_t kKeysPerRange = 2000;
-  Connection connection(plan.leader);
+  Connection connection(plan.loop, plan.leader);
   std::vector<std::uint64_t> revisions;
   for (std::uint64_t first = 0; first < plan.keys; first += kKeysPerRange) {
     const std::uint64_t end = std::min(first + kKeysPerRange, plan.keys);
@@ -287,7 +318,7 @@ Figures update(const Plan& plan) {
 // --- Lists and watches ---------------------------------------------------------------------------
 
 Figures list(const Plan& plan) {
-  Connection connection(plan.leader);
+  Connection connection(plan.loop, plan.leader);
   Histogram pages;
   std::string from = "bench/";
   std::uint64_t revision = 0;
@@ -309,6 +340,35 @@ Figures list(const Plan& plan) {
   return {{"whole_s", in_s(Clock::now() - begun)},
           {"p50_page_ms", 1000 * in_s(pages.percentile(0.5))},
           {"slowest_page_ms", 1000 * in_s(pages.max())}};
+}
+
+// Four clients read all keys without a limit, again and again.
+Figures unpaged(const Plan& plan) {
+  std::deque<Client> clients;
+  while (clients.size() < 4) clients.emplace_back(plan);
+  Histogram lists;
+  const auto check = [&](std::string_view response) {
+    std::uint64_t keys = 0;
+    for (; const auto kv = Message::take(response, 2); ++keys) {
+      if (require(kv->bytes, 5).bytes.size() != plan.value_bytes) fail("a value has a wrong size");
+    }
+    if (keys != plan.keys) fail(fmt::format("listed {} of {} keys", keys, plan.keys));
+  };
+  const auto begun = Clock::now();
+  const auto end = begun + seconds(plan.duration_s != 0 ? plan.duration_s : 5);
+  for (; Clock::now() < end; plan.loop.turn()) {
+    for (Client& client : clients) {
+      if (client.outstanding() > 0) continue;
+      client.begin(kRange, key_range("bench/", key_name(plan.keys)),
+                   [&, sent = Clock::now()](std::string_view response) {
+                     lists.record(Clock::now() - sent);
+                     check(response);
+                   });
+    }
+  }
+  for (Client& client : clients) client.drain();
+  const double mb = real(lists.count() * plan.keys * plan.value_bytes) / 1e6;
+  return {{"mb_per_s", mb / in_s(Clock::now() - begun)}, {"slowest_ms", 1000 * in_s(lists.max())}};
 }
 
 // One watch for each key, all at the leader. Then puts a sample of the keys.
@@ -352,14 +412,15 @@ Figures watches(const Plan& plan) {
   const auto end = Clock::now() + seconds(std::max(plan.duration_s, 1u));
   while (Clock::now() < end) client.exchange(milliseconds(100));
   if (fired != sample) fail(fmt::format("{} events for {} puts", fired, sample));
-  return {{"create_s", in_s(ready - begun)}};
+  return {{"create_s", in_s(ready - begun)},
+          {"watches_per_s", real(plan.watches) / in_s(ready - begun)}};
 }
 
 // --- Leases --------------------------------------------------------------------------------------
 
 std::uint64_t count_leased_keys(const Plan& plan) {
   const Message request = key_range("bench-lease/", "bench-lease0").add(9, 1);
-  return number_in(Connection(plan.leader).call(kRange, request.bytes()), 4);
+  return number_in(Connection(plan.loop, plan.leader).call(kRange, request.bytes()), 4);
 }
 
 // Grants leases with one key each, and renews each a third of its TTL after the last response, as
@@ -438,9 +499,10 @@ Figures leases(const Plan& plan) {
 int main(int argc, char** argv) {
   using namespace coord::bench;
   const std::map<std::string, Figures (*)(const Plan&)> workloads = {
-      {"fill", fill}, {"update", update},   {"list", list},
-      {"thin", thin}, {"watches", watches}, {"leases", leases}};
-  Plan plan;
+      {"fill", fill}, {"update", update},     {"list", list},       {"unpaged", unpaged},
+      {"thin", thin}, {"delete", delete_all}, {"watches", watches}, {"leases", leases}};
+  Loop loop;
+  Plan plan{loop};
   std::string workload;
   CLI::App app("Large workloads over etcd's protocol; see tests/bench/README.md", "scale-bench");
   app.option_defaults()->always_capture_default();
@@ -449,7 +511,7 @@ int main(int argc, char** argv) {
   };
   app.add_option("WORKLOAD", workload)->required()->check(CLI::IsMember(workloads));
   app.add_option("--endpoints", plan.endpoints, "HOST:PORT,...")->delimiter(',');
-  add_count("--keys", plan.keys, "Keys that fill writes, and update, list and thin expect");
+  add_count("--keys", plan.keys, "Keys that fill writes, and later workloads expect");
   add_count("--value-bytes", plan.value_bytes, "Size of a value")->check(CLI::Range(1, 1 << 20));
   add_count("--outstanding", plan.outstanding, "Outstanding updates or grants");
   add_count("--updates", plan.updates, "Number of updates; SIGTERM ends them early");
@@ -458,13 +520,14 @@ int main(int argc, char** argv) {
   add_count("--leases", plan.leases, "Number of leases");
   add_count("--ttl", plan.ttl_s, "TTL of the leases in seconds");
   app.add_option("--seconds", plan.duration_s,
-                 "Time limit for updates; time to hold the watches (1) or leases (7/6 of the TTL)");
+                 "Time limit for updates or unpaged (5); time to hold the watches (1) or leases "
+                 "(7/6 of the TTL)");
   try {
     app.parse(argc, argv);
   } catch (const CLI::ParseError& error) {
     return app.exit(error) == 0 ? 0 : 2;
   }
-  plan.leader = find_leader(plan.endpoints);
+  plan.leader = find_leader(loop, plan.endpoints);
   const Figures figures = workloads.at(workload)(plan);
   for (const char* before = "{"; const auto& [name, value] : figures) {
     fmt::print("{}\"{}\":{:.3f}", std::exchange(before, ","), name, value);

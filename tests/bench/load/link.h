@@ -1,0 +1,83 @@
+// Link: one connection of load-bench, which encodes requests in its protocol and checks the
+// responses. The loads above it are the same for all protocols.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <utility>
+
+#include "tests/bench/socket.h"
+
+namespace coord::bench {
+
+// How many clients connect and open their sessions at a time, so that no listen queue overflows.
+constexpr int kArrivalsMax = 256;
+
+enum class Verb : std::uint8_t {
+  kOpen,  // the session
+  kClose,
+  kCreate,  // a put of a key that may not exist
+  kPut,
+  kGet,
+  kGetStale,
+  kLock,  // may leave the session queued, without a token
+  kAwait,
+  kUnlock,
+  kRenew,    // native and HTTP only
+  kMembers,  // likewise
+};
+
+// A session or a lease, with at most one write outstanding, and its lock.
+struct Session {
+  std::chrono::seconds ttl{0};
+  std::string lock;  // empty: it reads and writes keys
+  std::uint64_t id = 0;
+  std::uint64_t sequence = 0;  // of its last write
+  std::uint64_t revision = 0;  // of its last put
+  std::uint64_t token = 0;     // from the last kLock or kAwait; 0: queued
+  std::string claim;           // the key or node that kUnlock deletes, in etcd and ZooKeeper
+};
+
+// It must outlive its response, and may be sent again from `done`.
+struct Request {
+  explicit Request(Session& in) : session(in) {}
+
+  void expect(bool condition, const char* otherwise) {
+    if (!condition && error.empty()) error = otherwise;
+  }
+  void wrote(std::uint64_t revision) {
+    expect(std::exchange(session.revision, revision) < revision, "a put got no new revision");
+  }
+
+  Session& session;
+  Verb verb{};
+  std::string key;  // for a waiter in ZooKeeper, the link sets it to the node ahead
+  std::chrono::milliseconds wait{2'000};  // of kAwait
+  std::string error;                      // empty: it succeeded, with the right response
+  std::function<void()> done;
+};
+
+class Link {
+ public:
+  virtual ~Link() = default;
+
+  void start(Request& request, Verb verb) {
+    request.verb = verb;
+    request.error.clear();
+    send(request);
+  }
+  virtual Socket& socket() = 0;
+
+ private:
+  virtual void send(Request& request) = 0;
+};
+
+// `value` is what every put writes and every get must find. It outlives the link.
+using Dial = std::unique_ptr<Link>(Loop& loop, const std::string& endpoint, std::string_view value);
+Dial dial_native, dial_etcd, dial_http, dial_zookeeper;
+
+}  // namespace coord::bench

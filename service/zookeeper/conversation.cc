@@ -146,7 +146,7 @@ void Conversation::queue_requests() {
     }
   }
   // Part of a large packet shows too that the client is alive.
-  if (!input.empty()) session_.touch(has_ping);
+  if (!input.empty()) session_.touch(has_ping && session_.until_renewal() > Duration::zero());
   if (!session_.is_established()) answer_pings();
   if (packets > 0) last_received_ = shared_.now();
   info_.traffic.packets_received += packets;

@@ -362,7 +362,7 @@ rpc::Task<void> Session::keep_alive(std::function<void()> renewed) {
   }
   while (true) {
     while (!touched_ || closing_) co_await renewal_wanted_.wait();
-    const Duration early = renewed_at_ + timeout() / 6 - boot_time();
+    const Duration early = until_renewal();
     if (!urgent_ && early > Duration::zero()) {
       auto waiting = renewal_wanted_.wait().exclusiveJoin(timer.afterDelay(to_kj(early)));
       co_await kj::mv(waiting);
@@ -399,7 +399,10 @@ rpc::Task<Status> Session::renew() {
   // This call has no deadline of its own.
   auto renewing = call(Needs::kLeader, attempt, called).promise();
   auto waiting = shared_.timer().timeoutAfter(to_kj(patience()), kj::mv(renewing));
+  // A reply or an event must not wait for the shared entry, so an urgent renewal replaces this one.
+  if (!urgent) waiting = waiting.exclusiveJoin(urged_.wait());
   co_await kj::mv(waiting);
+  if (!urgent && urgent_) co_return Status::success();
   const Status status = only_result(called);
   if (status.ok()) renewed_at_ = began;
   co_return status;
@@ -410,6 +413,7 @@ void Session::touch(bool urgent) {
   if (!touched_ || (urgent && !urgent_)) renewal_wanted_.notify();
   touched_ = true;
   urgent_ = urgent_ || urgent;
+  if (urgent) urged_.notify();
 }
 
 void Session::end_silence() {

@@ -84,6 +84,8 @@ class Session final {
   rpc::Task<void> keep_alive(std::function<void()> renewed);
   // Requests a renewal, which follows within T/6, or with `urgent` at once.
   void touch(bool urgent = false);
+  // Once this is over, any renewal begins at once, so that of a ping can share a log entry.
+  Duration until_renewal() const { return renewed_at_ + timeout() / 6 - boot_time(); }
   // Call around each wait for input. At other times, pings may lie unread behind requests.
   void begin_silence() { silent_since_ = std::min(silent_since_, shared_.now()); }
   void end_silence();
@@ -133,6 +135,7 @@ class Session final {
   bool urgent_ = false;
   Instant silent_since_ = Instant::max();
   rpc::Signal renewal_wanted_;
+  rpc::Signal urged_;
 };
 
 }  // namespace coord::service::zookeeper

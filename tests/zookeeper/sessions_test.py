@@ -49,6 +49,17 @@ class Sessions(unittest.TestCase):
         self.assertRaises(ConnectionError, client.receive)
         self.assertEqual(self.resume(client, self.member).timeout_ms, 0)
 
+    def test_PingOfAnIdleSession_WaitsForASharedEntry(self):
+        self.start(1)
+        client = self.connect(timeout_ms=12_000)
+
+        def waits():
+            time.sleep(2.1)
+            pinged = time.monotonic()
+            client.ok(zk.PING)
+            return time.monotonic() - pinged > 0.09
+        eventually("a ping waits", waits)
+
     def test_SilentWatcher_IsNotRenewed_ForALateEvent(self):
         writer = self.start(1)
         watcher = self.connect(timeout_ms=6000)

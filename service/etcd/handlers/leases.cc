@@ -73,6 +73,14 @@ constexpr milliseconds kTermCheckInterval{250};
 constexpr milliseconds kRenewalRetryPause{50};
 // After this long the stream ends, and the client continues on another member.
 constexpr seconds kRenewalTimeout{5};
+// A stream that continues after such a pause follows a timer, so its renewals can wait for a shared
+// log entry. Any other client may be blocked until the answer.
+constexpr milliseconds kTimerPauseMin{250};
+
+struct Renewals {
+  std::span<const std::uint64_t> ids;
+  bool urgent = false;
+};
 
 using RenewReply = capnp::Response<schema::Lease::RenewResults>;
 
@@ -89,15 +97,14 @@ rpc::Task<std::uint64_t> await_other_term(Call& call, std::uint64_t term) {
 // gone to a leader that has become silent, and the lease could expire before that call times out.
 // Within a term, copies would only add to the load of a slow leader. `ids` must outlive the
 // promise.
-kj::Promise<RenewReply> send_renewals(Call& call, std::span<const std::uint64_t> ids,
-                                      std::uint64_t term) {
+kj::Promise<RenewReply> send_renewals(Call& call, Renewals renewals, std::uint64_t term) {
   auto request = call.services().getLease().renewRequest();
-  request.setIds(kj::arrayPtr(ids.data(), ids.size()));
-  request.setUrgent(true);
+  request.setIds(kj::arrayPtr(renewals.ids.data(), renewals.ids.size()));
+  request.setUrgent(renewals.urgent);
   kj::Promise<RenewReply> reply = request.send();
   kj::Promise<std::uint64_t> elected = await_other_term(call, term);
-  return reply.exclusiveJoin(
-      elected.then([&call, ids](std::uint64_t next) { return send_renewals(call, ids, next); }));
+  return reply.exclusiveJoin(elected.then(
+      [&call, renewals](std::uint64_t next) { return send_renewals(call, renewals, next); }));
 }
 
 // Whether a change of leader explains the error. Repeating a renewal does no harm.
@@ -125,13 +132,14 @@ CallStatus answer_renewals(Call& call, std::span<const std::uint64_t> ids,
   return status;
 }
 
-rpc::Task<CallStatus> renew_leases(Call& call, std::span<const std::uint64_t> ids) {
+rpc::Task<CallStatus> renew_leases(Call& call, Renewals renewals) {
   // From before the renewal, so that no lease is reported alive at the revision that ended it.
   pb::LeaseResponse response;
   co_await local_header(call, *response.mutable_header());
   for (Retry retry(call.shared, kRenewalRetryPause, call.shared.now() + kRenewalTimeout);;) {
-    const auto reply = co_await send_renewals(call, ids, response.header().raft_term());
-    if (!reply.hasFailure()) co_return answer_renewals(call, ids, reply.getResults(), response);
+    const auto reply = co_await send_renewals(call, renewals, response.header().raft_term());
+    if (!reply.hasFailure())
+      co_return answer_renewals(call, renewals.ids, reply.getResults(), response);
     const Error error = decode(reply.getFailure());
     if (!is_failover(error) || retry.expired()) co_return to_status(error);
     co_await retry.pause();
@@ -162,14 +170,16 @@ rpc::Task<void> gather_renewals(Call& call, RenewalQueue& queue) {
 rpc::Task<CallStatus> keep_alive(Call& call) {
   RenewalQueue queue;
   const rpc::Task<void> gathering = gather_renewals(call, queue);
-  for (;;) {
+  for (Instant answered = Instant::max();;) {
     while (queue.ids.empty() && !queue.ended) co_await queue.filled.wait();
     if (queue.ids.empty()) co_return CallStatus();
     const std::vector<std::uint64_t> ids = std::exchange(queue.ids, {});
     queue.emptied.notify();
-    CallStatus status = co_await renew_leases(call, ids);
+    const Renewals renewals{.ids = ids, .urgent = call.shared.now() - kTimerPauseMin < answered};
+    CallStatus status = co_await renew_leases(call, renewals);
     if (!status.ok()) co_return status;
     co_await call.drained();
+    answered = call.shared.now();
   }
 }
 

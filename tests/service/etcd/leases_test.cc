@@ -205,6 +205,26 @@ TEST_F(EtcdLeases, KeepAlive_RenewsThousandsOfLeases_InAFewEntries) {
   EXPECT_LE(leader.node().applied().value() - before.value(), 4u);
 }
 
+TEST_F(EtcdLeases, KeepAlive_SharesAnEntry_OnlyWhenItsStreamFollowsATimer) {
+  grant(1, 600);
+  std::vector<decltype(client.open(kKeepAlive))> streams;
+  while (streams.size() < 8) {
+    streams.push_back(client.open(kKeepAlive));
+    for (int i = 0; i < 2; ++i) {
+      streams.back()->write(lease(1));
+      ASSERT_EQ(next(*streams.back(), milliseconds(50)), "1:600");
+    }
+  }
+  cluster.run(milliseconds(500));
+  const Index before = leader.node().applied();
+  for (const auto& stream : streams) {
+    stream->write(lease(1));
+    cluster.run(milliseconds(10));
+  }
+  for (const auto& stream : streams) EXPECT_EQ(next(*stream), "1:600");
+  EXPECT_LE(leader.node().applied().value() - before.value(), 2u) << "one renewal, and the clock";
+}
+
 TEST_F(EtcdLeases, KeepAlive_AnswersNoMore_WhileItsClientDoesNotRead) {
   grant(1, 60);
   const auto stream = client.open(kKeepAlive);

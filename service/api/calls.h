@@ -168,6 +168,9 @@ rpc::Task<void> read_if_allowed(Context& api, Flow& flow, Call call, const Calle
   if (!status.ok()) refuse(api, call, status.error());
 }
 
+// See Endpoint::is_queued. In lock_calls.cc.
+rpc::Task<bool> is_queued_acquire(Context& api, schema::Write::Reader acquire);
+
 // Returns the final slice of a read that has built its response.
 template <class Call>
 Scheduler::Slice answered(Call& call, std::size_t records) {

@@ -94,7 +94,15 @@ Endpoint Context::endpoint() {
           .streams_must_end = [this] { return drain.streams_must_end(); },
           .list_connection = [this](ClientPeer& peer) { return activity->list(peer); },
           .open_tree = [this] { return tree->open(); },
-          .tree_counts = [this] { return tree->counts(); }};
+          .tree_counts = [this] { return tree->counts(); },
+          .only_waits =
+              [this](LeaseId lease, Revision revision) {
+                return deps.state.revision() >= revision && deps.state.lease_only_waits(lease);
+              },
+          .is_queued =
+              [this](schema::Write::Reader acquire) {
+                return is_queued_acquire(*this, acquire).promise();
+              }};
 }
 
 void Context::set_limits(const RequestLimits& limits) {

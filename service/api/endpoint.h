@@ -84,6 +84,13 @@ struct Endpoint {
   // yet.
   std::function<std::shared_ptr<TreeFeed>()> open_tree = [] { return nullptr; };
   std::function<TreeCounts()> tree_counts = [] { return TreeCounts(); };
+  // These two check no rights: show their results only after a call that did.
+  // Whether the lease waits for a lock and holds none, at that revision or later. False if unknown.
+  std::function<bool(LeaseId, Revision)> only_waits = [](LeaseId, Revision) { return false; };
+  // Whether this acquire only repeats one that is queued, so that Lock.await can replace it.
+  std::function<kj::Promise<bool>(schema::Write::Reader)> is_queued = [](schema::Write::Reader) {
+    return kj::Promise<bool>(false);
+  };
 };
 
 }  // namespace coord::service

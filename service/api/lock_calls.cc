@@ -6,6 +6,7 @@
 
 #include "service/api/codec.h"
 #include "service/api/service.h"
+#include "service/state/command_reader.h"
 
 namespace coord::service {
 
@@ -18,6 +19,8 @@ using LockListCall = capnp::CallContext<schema::Lock::ListParams, schema::Lock::
 // Limits on one page: locks, and holders plus waiters. The lock that reaches a limit is included.
 constexpr std::size_t kLocksPerPage = 256;
 constexpr std::size_t kQueueEntriesPerPage = 4096;
+// Short, because without it the write follows, which has the request's whole timeout.
+constexpr std::uint32_t kRepeatBarrierMs = 250;
 
 Error lock_not_found(const LockName& name) {
   if (name.election) {
@@ -160,6 +163,22 @@ class LockService final : public Service<schema::Lock> {
 };
 
 }  // namespace
+
+rpc::Task<bool> is_queued_acquire(Context& api, schema::Write::Reader acquire) {
+  const auto request = to_lock_request(acquire);
+  if (!request.ok() || acquire.hasGuard()) co_return false;
+  const LeaseId session(acquire.getSession());
+  if (!session.is_zero() && session != request->lease) co_return false;
+  const auto is_queued = [&] {
+    return api.deps.state.lock_is_queued(*request) &&
+           !api.deps.state.was_answered(session, Sequence(acquire.getSequence()));
+  };
+  // A first request must not pay for the barrier.
+  if (!is_queued()) co_return false;
+  auto barrier = api.barrier.wait(api.deadline(kRepeatBarrierMs));
+  const Status current = co_await std::move(barrier);
+  co_return current.ok() && is_queued();
+}
 
 kj::Own<schema::Lock::Server> lock_service(std::shared_ptr<ApiConnection> connection) {
   return kj::heap<LockService>(std::move(connection));

@@ -502,6 +502,14 @@ std::vector<LockRecord> State::lock_blockers(LockRequest request) const {
   return impl_->locks().blockers(std::move(request));
 }
 
+bool State::lock_is_queued(const LockRequest& request) const {
+  return impl_->locks().is_queued(request);
+}
+
+bool State::lease_only_waits(LeaseId lease) const {
+  return impl_->locks().only_waits(lease);
+}
+
 std::size_t State::lock_names(const LockTerms& terms) const {
   return impl_->locks().count_names(terms);
 }

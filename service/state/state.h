@@ -276,6 +276,10 @@ class State {
   // The locks that keep the request from being granted, as `blockedBy` in schema/coord.capnp. If
   // the lease waits for the first name, the names and terms are those of its waiting request.
   std::vector<LockRecord> lock_blockers(LockRequest request) const;
+  // Whether exactly this request is in the queue, so that repeating it would change nothing.
+  bool lock_is_queued(const LockRequest& request) const;
+  // Whether the lease waits for a lock and holds none. False if it has more names than one request.
+  bool lease_only_waits(LeaseId lease) const;
   // How many names the request with these terms has.
   std::size_t lock_names(const LockTerms& terms) const;
   // The clock_ms() from which Command.advanceLocks has work to do, if there is any.

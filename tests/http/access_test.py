@@ -37,6 +37,7 @@ RULES = {
         ("get", "/{name}", (RIGHT, f"/v1/{kind}/own/led")),
         ("post", "/{name}", (RIGHT, f"/v1/{kind}/own/new?session={{own}}")),
         ("delete", "/{name}", (RIGHT, f"/v1/{kind}/own/led?session={{own}}"))]},
+    "post /v1/renew": [(LOGIN, "/v1/renew?ids={own}")],
     "post /v1/locks": [(RIGHT, "/v1/locks?session={own}", {"names": ["own/a", "own/b"]})],
     "put /v1/elections/{name}": [(RIGHT, "/v1/elections/own/led?session={own}&token={token}&value=x")],
     "get /v1/members": [(LOGIN, "/v1/members")],
@@ -142,6 +143,16 @@ class Routes(SecuredCluster):
         for operation, (target, *body) in ADMINISTRATION.items():
             self.check(operation.split()[0], RIGHT, target.format(peer=self.member.peer_address),
                        body[0] if body else None, self.root, owner)
+
+    def test_stranger_neither_renews_a_waiter_nor_learns_of_it(self):
+        owner, stranger = self.login("owner"), self.login("stranger")
+        holder, waiter = (self.call("POST", "/v1/sessions?ttl=10m", user=owner)["id"] for _ in range(2))
+        for session in holder, waiter:
+            self.member.request("POST", f"/v1/locks/own/queue?session={session}&keep_place", None, owner)
+        self.assertEqual(self.call("POST", f"/v1/renew?ids={waiter}", user=stranger)["renewed"], [])
+        refusal = self.member.request("POST", f"/v1/locks/own/queue?session={waiter}&keep_place&wait=20s", None,
+                                      stranger)
+        self.assertEqual((refusal.status, refusal.json()["outcome"]), (403, "notApplied"))
 
     def test_metrics_name_only_the_quota_prefixes_that_the_user_may_read(self):
         for user, prefix in ("owner", "own/"), ("stranger", "(hidden 1)"):

@@ -4,6 +4,7 @@ server serves, and every operation in that document must be used."""
 import asyncio
 import base64
 import concurrent.futures
+import itertools
 import json
 import re
 import signal
@@ -344,6 +345,37 @@ class Locks(Case):
             call("DELETE", f"/v1/sessions/{first}")
             self.assertGreater(call("GET", poll + "20s")["token"], token)
             call("DELETE", f"/v1/sessions/{second}")
+
+    def test_repeated_acquire_writes_nothing_unless_it_differs(self):
+        leader, holder, waiter = cluster.leader(), session("10m"), session("10m")
+        target = f"/v1/locks/again?session={waiter}&keep_place"
+        call("POST", f"/v1/locks/again?session={holder}")
+        call("POST", target, status=202)
+        for other in "mode=shared", "delay=1s", "permits=2", "guard=lock:none:1":
+            call("POST", f"{target}&wait=1s&{other}", status=409, member=leader)
+        numbers = itertools.count(1)
+
+        def leaves_its_number_unused():
+            key = {"Idempotency-Key": f"{waiter}/{next(numbers)}"}
+            return (leader.request("POST", target + "&wait=1s", None, key).status == 202
+                    and leader.request("PUT", "/v1/kv/again", "", key).status < 300)
+        eventually("a repetition is not written", leaves_its_number_unused)  # after a slow barrier it is
+
+    def test_renewal_of_many_reports_breaks_and_waiters(self):
+        holder, waiter, ended = session(), session(), session()
+        call("DELETE", f"/v1/sessions/{ended}")
+        token = call("POST", f"/v1/locks/many?session={holder}")["token"]
+        call("POST", f"/v1/locks/many?session={waiter}&keep_place", status=202)
+
+        def renew():
+            renewed = call("POST", "/v1/renew", {"ids": f"{holder},{ended},{waiter}"})["renewed"]
+            return [(each["id"], each["lost_at"] > token, "queued" in each) for each in renewed]
+        eventually("the follower knows", lambda: renew() == [(holder, False, False), (waiter, False, True)])
+        eventually("also alone", lambda: call("POST", f"/v1/sessions/{waiter}/renew").get("queued"))
+        call("DELETE", f"/v1/locks/many?break&token={token}")
+        self.assertEqual(renew(), [(holder, True, False), (waiter, False, False)])
+        for ids in "", "1,", "x", ",".join("1" * 257):
+            call("POST", "/v1/renew", {"ids": ids}, status=400)
 
     def test_request_for_another_cluster_takes_no_lock(self):
         own, target = call("GET", "/v1/members")["cluster"], f"/v1/locks/foreign?session={session()}"

@@ -1,8 +1,10 @@
 // Leases and sessions.
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <limits>
 #include <utility>
+#include <vector>
 
 #include "raft/base/ascii.h"
 #include "schema/codec.h"
@@ -17,6 +19,7 @@ namespace coord::service::http {
 namespace {
 
 constexpr milliseconds kSessionTtlDefault{10'000};
+constexpr std::size_t kRenewedIdsMax = 256;
 
 enum class LeaseKind { kLease, kSession };
 
@@ -30,6 +33,24 @@ std::uint64_t read_lease_id(Exchange& exchange) {
   return id.value_or(0);
 }
 
+std::vector<std::uint64_t> read_ids(Arguments& arguments) {
+  arguments.require("ids");
+  const auto text = arguments.text("ids");
+  std::vector<std::uint64_t> ids;
+  for (std::size_t begin = 0; text && begin <= text->size();) {
+    const std::size_t end = std::min(text->find(',', begin), text->size());
+    const auto id = parse_number(std::string_view(*text).substr(begin, end - begin));
+    if (!id || ids.size() == kRenewedIdsMax) {
+      arguments.reject("ids",
+                       fmt::format("must be 1 to {} ids, separated by commas", kRenewedIdsMax));
+      break;
+    }
+    ids.push_back(*id);
+    begin = end + 1;
+  }
+  return ids;
+}
+
 std::uint64_t read_ttl_ms(Arguments& arguments, LeaseKind kind) {
   const auto ttl = arguments.duration("ttl", milliseconds(limits::kLeaseTtlMsMax));
   const auto ttl_ms = arguments.number("ttl_ms");
@@ -41,6 +62,14 @@ std::uint64_t read_ttl_ms(Arguments& arguments, LeaseKind kind) {
 
 void write_ttl(JsonWriter& json, std::uint64_t id, std::uint64_t ttl_ms) {
   json.id("id", id).number("ttl_ms", ttl_ms).number("remaining_ms", ttl_ms);
+}
+
+// Spares a waiter the short polls by which it would notice that a grant has not reached it.
+void write_queued(JsonWriter& json, const Exchange& exchange, std::uint64_t id,
+                  schema::Header::Reader renewal) {
+  if (exchange.shared.endpoint.only_waits(LeaseId(id), Revision(renewal.getRevision()))) {
+    json.boolean("queued", true);
+  }
 }
 
 void write_lock_name(JsonWriter& json, schema::LockName::Reader lock) {
@@ -125,7 +154,30 @@ rpc::Task<Response> renew_lease(Exchange& exchange) {
   JsonWriter json;
   write_ttl(json.object(), id, result.getTtlMs());
   if (since) json.boolean("lost", result.getLostAt() > *since);
+  if (!since) write_queued(json, exchange, id, reply.getHeader());
   co_return json;
+}
+
+// Lists those that were renewed. For any other, renew_lease() gives the cause.
+rpc::Task<Response> renew_sessions(Exchange& exchange) {
+  const std::vector<std::uint64_t> ids = read_ids(*exchange.arguments);
+  auto call = exchange.services().getLease().renewRequest(message_size(8 * ids.size()));
+  call.setIds(kj::arrayPtr(ids.data(), ids.size()));
+  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
+  const auto reply = co_await call.send();
+  if (reply.hasFailure()) co_return Response(reply.getFailure(), Repetition::kSafe);
+  JsonWriter json;
+  json.object().array("renewed");
+  for (unsigned i = 0; i < ids.size(); ++i) {
+    const auto result = reply.getResults()[i];
+    if (result.isFailure()) continue;
+    exchange.login->renew_if_due();
+    write_ttl(json.object(), ids[i], result.getTtlMs());
+    json.number("lost_at", std::min(result.getLostAt(), reply.getHeader().getRevision()));
+    write_queued(json, exchange, ids[i], reply.getHeader());
+    json.end_object();
+  }
+  co_return json.end_array();
 }
 
 rpc::Task<Response> revoke_lease(Exchange& exchange) {
@@ -150,6 +202,7 @@ const RouteTable kLeaseRoutes = {
     {Method::POST, "/v1/leases/{id}/renew", with_timeout<renew_lease>, Route::Kind::kRescue},
     {Method::GET, "/v1/sessions", with_timeout<list_leases>},
     {Method::POST, "/v1/sessions", grant_lease},
+    {Method::POST, "/v1/renew", with_timeout<renew_sessions>, Route::Kind::kRescue},
     {Method::GET, "/v1/sessions/{id}", with_timeout<get_lease>},
     {Method::DELETE, "/v1/sessions/{id}", revoke_lease},
     {Method::POST, "/v1/sessions/{id}/renew", with_timeout<renew_lease>, Route::Kind::kRescue},

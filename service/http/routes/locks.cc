@@ -18,7 +18,9 @@ namespace coord::service::http {
 namespace {
 
 // One call of Lock.await. Each call checks the user's rights again.
-constexpr seconds kAwaitMax{10};
+constexpr seconds kAwaitMax{60};
+// A shorter wait may end before its read barrier does, and so cannot replace a repeated acquire.
+constexpr seconds kRepeatedWaitMin{1};
 constexpr milliseconds kAwaitRetryDelay{100};
 
 const char* name_of(schema::LockAcquire::Mode mode) {
@@ -257,6 +259,15 @@ rpc::Task<Response> wait_in_queue(Exchange& exchange, Claim& claim, milliseconds
 }
 
 // Continues a wait, without the log entry that another acquire would write.
+rpc::Task<Response> continue_wait(Exchange& exchange, Claim& claim, milliseconds wait) {
+  claim.ahead = 0;  // presumed, until a read sets the revision
+  Response response = co_await wait_in_queue(exchange, claim, wait, /*keep_place=*/true);
+  if (response.status == 202 && claim.revision == 0) {
+    co_return make_error(ErrorCode::kNoQuorum, "this member reached no leader during the wait");
+  }
+  co_return response;
+}
+
 rpc::Task<Response> await_claim(Exchange& exchange) {
   Arguments& arguments = *exchange.arguments;
   Claim claim = read_claim(exchange);
@@ -264,12 +275,8 @@ rpc::Task<Response> await_claim(Exchange& exchange) {
   const auto wait = arguments.duration("wait", kWaitMax);
   if (wait == milliseconds(0)) arguments.reject("wait", "must not be 0");
   if (Status status = arguments.finish(); !status.ok()) co_return status.error();
-  claim.ahead = 0;  // presumed, until a read sets the revision
-  Response response =
-      co_await wait_in_queue(exchange, claim, wait.value_or(kWaitMax), /*keep_place=*/true);
-  if (response.status == 202 && claim.revision == 0) {
-    co_return make_error(ErrorCode::kNoQuorum, "this member reached no leader during the wait");
-  }
+  const milliseconds length = wait.value_or(kWaitMax);
+  Response response = co_await continue_wait(exchange, claim, length);
   co_return response;
 }
 
@@ -356,6 +363,16 @@ rpc::Task<Response> acquire_lock(Exchange& exchange) {
     acquire.setMode(schema::LockAcquire::Mode::SHARED);
   }
   if (Status status = arguments.finish(); !status.ok()) co_return status.error();
+  if (keep_place && wait >= kRepeatedWaitMin) {
+    auto checking = exchange.shared.endpoint.is_queued(call.write().asReader());
+    const bool is_queued = co_await kj::mv(checking);
+    if (is_queued) {
+      // The body stays charged, because `call` keeps its copy.
+      Response response = co_await continue_wait(exchange, claim, wait);
+      // Otherwise the write is refused too, and does not reveal that the session is queued.
+      if (response.status != 401 && response.status != 403) co_return response;
+    }
+  }
   auto failure = co_await call.send(schema::WriteResult::LOCK_ACQUIRE);
   claim.note_blockers(call.result().getBlockedBy());
   if (failure && call.result().isFailure() &&

@@ -80,6 +80,24 @@ LockStanding Locks::standing(const LockName& name, LeaseId lease) const {
   return Queued{ahead};
 }
 
+bool Locks::is_queued(const LockRequest& request) const {
+  const LockName& name = request.names.front();
+  const auto claim = leases_.claim(request.lease, name);
+  if (!claim || claim->holds) return false;
+  const LockTerms terms = read_waiter(name, claim->number).terms;
+  return terms.mode == request.terms.mode && terms.take == request.terms.take &&
+         terms.delay_ms == request.terms.delay_ms && names_of(name, terms) == request.names &&
+         find(name)->permits == request.permits;
+}
+
+bool Locks::only_waits(LeaseId lease) const {
+  const std::size_t count = leases_.claim_count(lease);
+  if (count == 0 || count > limits::kLockNamesMax) return false;
+  return std::ranges::none_of(leases_.claims(lease), [&](const LockName& name) {
+    return leases_.claim(lease, name)->holds;
+  });
+}
+
 std::optional<std::uint64_t> Locks::due_ms() const {
   return due_.empty() ? std::nullopt : std::optional(due_.begin()->first);
 }

@@ -84,6 +84,8 @@ class Locks {
   std::optional<LockRecord> show_holders(const LockName& name) const;
   LockStanding standing(const LockName& name, LeaseId lease) const;
   std::vector<LockRecord> blockers(LockRequest request) const;
+  bool is_queued(const LockRequest& request) const;
+  bool only_waits(LeaseId lease) const;
   std::vector<LockRecord> list(bool elections, std::string_view prefix, std::string_view cursor,
                                std::size_t limit) const;
   const LockCounts& counts() const { return counts_; }

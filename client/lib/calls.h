@@ -111,6 +111,7 @@ class Calls final {
   rpc::Task<Status> retry(Call call, Send send);
   // Makes one attempt at that endpoint, without failover, and another if the token has expired.
   rpc::Task<Status> at_endpoint(std::string endpoint, Instant deadline, Send send);
+  rpc::Task<Status> attempt_once(Connection& connection, Instant deadline, const Send& send);
 
   // Calls retry() for each page of a listing. `send` updates the position from each answer.
   struct Position {
@@ -131,7 +132,6 @@ class Calls final {
  private:
   rpc::Task<Result<std::shared_ptr<Connection>>> to_endpoint(std::string endpoint,
                                                              Instant deadline);
-  rpc::Task<Status> attempt_once(Connection& connection, Instant deadline, const Send& send);
   Attempt attempt_at(Connection& connection, Instant deadline) const {
     return {directory_, connection, server_deadline_ms(deadline, environment_.clock())};
   }

@@ -26,7 +26,7 @@
 
 namespace coord::internal {
 
-class Connection final {
+class Connection final : public std::enable_shared_from_this<Connection> {
  public:
   // What the member reported about the cluster at login.
   struct LoginInfo {

@@ -10,12 +10,17 @@
 namespace coord::internal {
 namespace {
 
-// Length of a waiter's long poll: short enough to notice a hung member.
+// Length of a waiter's poll: short enough to notice a hung member.
 constexpr milliseconds kPoll{2'000};
 constexpr Duration kPollTimeout = milliseconds(2'500);
+// Up to this TTL, renewals notice a hung member soon enough, and a poll beside them can be longer.
+constexpr milliseconds kProvingTtlMax{30'000};
+constexpr milliseconds kProvenPollMax{60'000};
+// It lasts this multiple of the claim's age, so that the first reports of a wait are frequent.
+constexpr int kProvenPollPerAge = 4;
 // Most locks are released within this time, so monitoring them earlier would waste a request.
 constexpr Duration kMonitorDelay = milliseconds(100);
-// A holder's long poll lasts a quarter of the TTL, within these bounds.
+// A holder's poll lasts a quarter of the TTL, within these bounds.
 constexpr milliseconds kMonitorPollMin{250};
 constexpr milliseconds kMonitorPollMax{30'000};
 // Delay between attempts to enter a queue, leave it or release a lock, which may fail immediately.
@@ -28,6 +33,11 @@ constexpr Duration kFirstResponseWait = seconds(2);
 constexpr milliseconds kLockWaitMax = std::chrono::years(10);
 // With less than 1/kOverdueDivisor of its TTL left, a session has missed a renewal.
 constexpr int kOverdueDivisor = 3;
+
+Error expired(const LiveSession& session) {
+  if (session.refusal.has_value()) return *session.refusal;
+  return make_error(ErrorCode::kSessionExpired, "the session has expired or was closed");
+}
 
 struct PollResult {
   LockStatus status;
@@ -49,16 +59,50 @@ kj::Promise<Status> poll_lock(Connection& connection, PollResult& result, const 
   });
 }
 
+// The polls of one waiter or holder.
+struct LockPolls {
+  Calls& calls;
+  Sessions& sessions;
+  Environment& environment;
+  const LiveSession& session;
+  const LockName& lock;
+  LockToken held = {};
+  Instant until = Instant::max();
+  Instant began = environment.clock();
+  PollResult answer = {};
+
+  // Waits for `wait`, or longer on a connection that renewals prove alive.
+  rpc::Task<Status> next(milliseconds wait, Duration attempt_timeout, Duration timeout) {
+    Duration length =
+        std::min<Duration>(kProvenPollPerAge * (environment.clock() - began), kProvenPollMax);
+    const Send send = [&](Attempt attempt) {
+      const auto left =
+          std::chrono::ceil<milliseconds>(std::min(length, until - environment.clock()));
+      return poll_lock(attempt.connection, answer, lock, session.id, left, held);
+    };
+    if (const auto proven = sessions.proven();
+        proven != nullptr && length > wait && session.ttl <= kProvingTtlMax) {
+      auto doubted = sessions.while_proven(*proven, session).promise().then([] { return false; });
+      auto polling = calls.attempt_once(*proven, environment.clock() + length + timeout, send)
+                         .promise()
+                         .then([](const Status& status) { return status.ok(); })
+                         .exclusiveJoin(kj::mv(doubted));
+      const bool answered = co_await kj::mv(polling);
+      if (answered) co_return Status();
+      if (session.ended.load()) co_return expired(session);
+    }
+    length = wait;
+    auto polling = calls.retry(
+        {.deadline = environment.clock() + timeout, .attempt_timeout = attempt_timeout}, send);
+    co_return co_await std::move(polling);
+  }
+};
+
 bool proves_lost(const PollResult& answer, LockToken token) {
   // A member that has not yet applied the grant (the token is its revision) proves nothing.
   if (answer.revision.value() < token.value()) return false;
   const auto* granted = std::get_if<Granted>(&answer.status);
   return granted == nullptr || granted->token != token;
-}
-
-Error expired(const LiveSession& session) {
-  if (session.refusal.has_value()) return *session.refusal;
-  return make_error(ErrorCode::kSessionExpired, "the session has expired or was closed");
 }
 
 // The request found no member that could decide it. A session is renewed through these errors too.
@@ -260,7 +304,13 @@ rpc::Task<Result<LockStatus>> Locks::enter(Claim& claim, std::shared_ptr<LiveSes
 // Returns Queued if the wait is over.
 rpc::Task<Result<LockStatus>> Locks::await(Claim& claim, std::shared_ptr<LiveSession> session) {
   const Acquire& wanted = claim.wanted;
-  const Instant until = claim.until;
+  LockPolls polls{.calls = calls_,
+                  .sessions = sessions_,
+                  .environment = environment_,
+                  .session = *session,
+                  .lock = wanted.lock,
+                  .until = claim.until};
+  PollResult& answer = polls.answer;
   // The session may still be in the queue.
   const auto in_doubt = [](Error error) {
     if (!is_definitive(error.code)) error.outcome = Outcome::kUnknown;
@@ -270,14 +320,7 @@ rpc::Task<Result<LockStatus>> Locks::await(Claim& claim, std::shared_ptr<LiveSes
     const Instant now = environment_.clock();
     if (!session->alive(now)) co_return in_doubt(expired(*session));
     if (claim.is_over(now)) co_return LockStatus(Queued());
-    const milliseconds poll =
-        until - now < kPoll ? std::chrono::ceil<milliseconds>(until - now) : kPoll;
-    PollResult answer;
-    const Send send = [&](Attempt attempt) {
-      return poll_lock(attempt.connection, answer, wanted.lock, session->id, poll);
-    };
-    auto poll_once =
-        calls_.retry({.deadline = now + kPollTimeout * 2, .attempt_timeout = kPollTimeout}, send);
+    auto poll_once = polls.next(kPoll, kPollTimeout, kPollTimeout * 2);
     auto cancelled_wait = wanted.stop->when_requested().then([&answer] {
       answer.status = Queued();
       return Status();
@@ -369,17 +412,18 @@ rpc::Task<void> Locks::monitor_new_locks() {
 rpc::Task<void> Locks::monitor(std::shared_ptr<LiveLock> hold) {
   const milliseconds poll = std::clamp(hold->session->ttl / 4, kMonitorPollMin, kMonitorPollMax);
   const Duration attempt_timeout = poll + kAttemptTimeout;
-  PollResult answer;
-  const Send send = [&](Attempt attempt) {
-    return poll_lock(attempt.connection, answer, hold->lock, hold->session->id, poll, hold->token);
-  };
+  LockPolls polls{.calls = calls_,
+                  .sessions = sessions_,
+                  .environment = environment_,
+                  .session = *hold->session,
+                  .lock = hold->lock,
+                  .held = hold->token};
   while (!hold->gone.load()) {
     const Instant sent = environment_.clock();
-    auto polling = calls_.retry(
-        {.deadline = sent + attempt_timeout, .attempt_timeout = attempt_timeout}, send);
+    auto polling = polls.next(poll, attempt_timeout, attempt_timeout);
     const Status polled = co_await std::move(polling);
     if (hold->gone.load()) break;
-    if (polled.ok() && proves_lost(answer, hold->token)) {
+    if (polled.ok() && proves_lost(polls.answer, hold->token)) {
       lose_broken(*hold);
       break;
     }

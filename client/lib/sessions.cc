@@ -12,6 +12,8 @@ namespace {
 // Timeout of one attempt. A live leader responds or rejects sooner.
 constexpr Duration kSessionAttemptTimeout = seconds(2);
 constexpr Duration kRenewTimeoutMin = milliseconds(250);
+// Polls rely on renewals to notice a hung leader, so one that is this late starts the search.
+constexpr Duration kRenewLate = milliseconds(500);
 constexpr Duration kRevokeTimeout = seconds(1);
 // Length of one round of attempts to revoke a session in the background.
 constexpr Duration kRevokeRound = seconds(5);
@@ -313,16 +315,17 @@ rpc::Task<Status> Sessions::revoke(std::vector<LeaseId> leases, Instant deadline
 // ------------------------------------------------------------------------------------------------
 // Renewal and loss
 
-kj::Promise<Status> send_renewal(Attempt attempt, LeaseId id, milliseconds& ttl) {
+kj::Promise<Status> send_renewal(Attempt attempt, LeaseId id, milliseconds& ttl, MemberId* leader) {
   auto request = attempt.connection.lease().renewRequest();
   request.initIds(1).set(0, id.value());
-  return attempt.send_raw(kj::mv(request), [&ttl](auto answer) -> Status {
+  return attempt.send_raw(kj::mv(request), [&ttl, leader](auto answer) -> Status {
     if (answer.hasFailure()) return to_error(answer.getFailure());
     const auto results = answer.getResults();
     if (results.size() != 1)
       return make_error(ErrorCode::kInternal, "one renewal, {} results", results.size());
     if (results[0].isFailure()) return to_error(results[0].getFailure());
     ttl = milliseconds(results[0].getTtlMs());
+    if (leader != nullptr) *leader = MemberId(answer.getHeader().getMemberId());
     return {};
   });
 }
@@ -344,14 +347,23 @@ rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
     }
     Instant sent;
     milliseconds ttl{0};
+    MemberId leader;
+    std::shared_ptr<Connection> used;
     const Send send = [&](Attempt attempt) {
+      if (used != nullptr) set_proven(nullptr);
+      used = attempt.connection.shared_from_this();
       sent = environment_.clock();
-      return send_renewal(attempt, session->id, ttl);
+      auto suspect = [this, &directory = attempt.directory, &used, &session] {
+        if (used == proven() && !session->names.empty()) directory.suspect(used, Route::kLeader);
+      };
+      auto late = environment_.timer.afterDelay(to_kj(kRenewLate)).then(kj::mv(suspect));
+      return send_renewal(attempt, session->id, ttl, &leader).attach(late.eagerlyEvaluate(nullptr));
     };
     const Status renewed = co_await calls_.retry(
         {.deadline = session->valid_until(), .attempt_timeout = attempt_timeout, .urgent = true},
         send);
     if (session->ended.load()) co_return;
+    set_proven(renewed.ok() && leader == used->member() ? used : nullptr);
     if (renewed.ok()) {
       session->refusal.reset();
       extend(*session, sent);
@@ -376,6 +388,14 @@ rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
       pause = std::min(interval, kSessionRetryDelay);
     }
   }
+}
+
+void Sessions::set_proven(const std::shared_ptr<Connection>& connection) {
+  if (std::exchange(proven_, connection).lock() != connection) proof_changed_.notify();
+}
+
+rpc::Task<void> Sessions::while_proven(const Connection& connection, const LiveSession& session) {
+  while (proven().get() == &connection && !session.ended.load()) co_await proof_changed_.wait();
 }
 
 void Sessions::extend(LiveSession& session, Instant sent) {
@@ -493,6 +513,7 @@ void Sessions::end(LiveSession& session) {
     if (auto hold = weak.lock()) hold->lose();
   }
   session.stop.request_stop();
+  proof_changed_.notify();
 }
 
 void Sessions::taskFailed(kj::Exception&& exception) {

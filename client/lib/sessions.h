@@ -27,6 +27,7 @@
 #include "client/lib/environment.h"
 #include "coord/session.h"
 #include "coord/values.h"
+#include "schema/rpc/sync.h"
 
 namespace coord::internal {
 
@@ -118,6 +119,12 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   rpc::Task<void> close_all(Instant deadline);
   bool closed() const { return closed_; }
 
+  // The connection on which the leader itself acknowledged the last renewal. Null if that was
+  // forwarded, or if an attempt has failed since. A call that waits there needs no short timeout.
+  std::shared_ptr<Connection> proven() const { return proven_.lock(); }
+  // Returns when `connection` is no longer the proven one, or the session has ended.
+  rpc::Task<void> while_proven(const Connection& connection, const LiveSession& session);
+
  private:
   SessionOptions default_options() const { return {.ttl = options_.ttl, .name = options_.name}; }
   rpc::Task<void> open_default();
@@ -129,6 +136,7 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   rpc::Task<void> revoke_when_unused(std::shared_ptr<LiveSession> session,
                                      std::vector<std::shared_ptr<LiveLock>> locks);
   rpc::Task<void> acknowledge(std::shared_ptr<LiveSession> session);
+  void set_proven(const std::shared_ptr<Connection>& connection);
   void extend(LiveSession& session, Instant sent);
   void lose_if_expired(LiveSession& session);
   void end(LiveSession& session);
@@ -150,10 +158,13 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   // Extra sessions for concurrent requests for one lock, which a session cannot hold twice.
   std::vector<std::shared_ptr<LiveSession>> extra_;
   std::set<LeaseId> lost_;  // sessions whose revocation is delayed or unconfirmed
+  std::weak_ptr<Connection> proven_;
+  rpc::Broadcast proof_changed_;  // also when a session ends
   kj::TaskSet tasks_;
 };
 
-// One attempt to renew a lease, which stores its TTL.
-kj::Promise<Status> send_renewal(Attempt attempt, LeaseId id, milliseconds& ttl);
+// One attempt to renew a lease, which stores its TTL and the leader that renewed it.
+kj::Promise<Status> send_renewal(Attempt attempt, LeaseId id, milliseconds& ttl,
+                                 MemberId* leader = nullptr);
 
 }  // namespace coord::internal

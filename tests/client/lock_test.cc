@@ -572,6 +572,23 @@ TEST_F(OutageTest, Waiter_QueuesAgain_WhenItsSessionIsRevoked_AndWritesNothingWh
   EXPECT_TRUE(wait(waiter).ok());
 }
 
+TEST_F(OutageTest, HolderAndWaiter_PollRarely_AndStillLeaveAHungMember) {
+  Script& polls = cluster.on(capnp::typeId<schema::Lock::AwaitParams>());
+  const auto held = lock("other");
+  let_another_hold();
+  start_waiting();
+  pass(seconds(30));
+  EXPECT_LE(polls.calls, 10u);
+  // The next long polls get no response, and then neither do the renewals.
+  member(0).on(capnp::typeId<schema::Lock::AwaitParams>()).always = kStall;
+  pass(seconds(60));
+  member(0).stopped = true;
+  end_session(kOther);
+  break_lock(commands::lock("other"));
+  ASSERT_TRUE(pass_until([&] { return waiter.has_value() && !held->held(); }, seconds(6)));
+  EXPECT_TRUE(waiter->ok());
+}
+
 TEST_F(OutageTest, Grant_IsNotReturned_WhileTheRenewalIsOverdue) {
   let_another_hold();
   start_waiting();

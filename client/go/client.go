@@ -65,7 +65,8 @@ func New(config Config) (*Client, error) {
 	c.dialer = &dialer{client: c, lookUp: net.DefaultResolver.LookupHost, settings: settings, hosts: map[string]*host{}}
 	c.directory = newDirectory(c, endpoints)
 	c.login = newLogin(c, passwordFile)
-	c.pool = sessionPool{client: c, open: map[*session]struct{}{}, withdrawn: map[*session]claim{}}
+	c.pool = sessionPool{client: c, open: map[*session]struct{}{}, withdrawn: map[*session]claim{},
+		gathering: map[time.Duration]*renewalBatch{}}
 	// Without a Proxy: the variables HTTP_PROXY and the like are meant for the web, and coordctl
 	// ignores them too.
 	c.transport = &http.Transport{

@@ -115,6 +115,44 @@ func TestWaiter_OutlastsAnOutageInItsFirstRequest_AndThenOnlyReads(t *testing.T)
 	matches(t, <-result, nil)
 }
 
+func TestWaiter_PollsRarely_AndFindsAGrantThatItsPollHasMissed(t *testing.T) {
+	t.Parallel()
+	first := must(connect(t, coord.Config{TTL: time.Hour}).Lock(ctx, "quiet"))
+	proxy := startProxy(t, shared)
+	var long atomic.Int32
+	proxy.inject("wait=50000ms", counted(&long, silence))
+	client := connect(t, coord.Config{Endpoints: proxy.address, TTL: 6 * time.Second})
+	result := make(chan error, 1)
+	go func() { result <- failure(client.Lock(ctx, "quiet")) }()
+	eventually(t, "a poll is long", func() bool { return long.Load() > 0 })
+	matches(t, first.Release(), nil)
+	eventually(t, "it has the lock", func() bool { return len(result) > 0 })
+	matches(t, <-result, nil)
+}
+
+func TestManySessions_ShareRenewals_AndKeepTheirOwnOutcomes(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, shared)
+	client := connect(t, coord.Config{Endpoints: proxy.address, TTL: 12 * time.Second})
+	for i := 0; i < 16; i++ {
+		must(client.Lease(ctx, time.Hour))
+	}
+	kept, broken := must(client.Lock(ctx, "crowd/kept")), must(client.Lock(ctx, "crowd/broken"))
+	var alone atomic.Int32
+	proxy.inject("since=", counted(&alone, forwardIt))
+	revoked := must(client.Lease(ctx, 12*time.Second))
+	ask("DELETE", fmt.Sprint("locks/crowd/broken?break&token=", broken.Token()))
+	ask("DELETE", fmt.Sprint("sessions/", revoked.ID()))
+	eventually(t, "the losses are reported", func() bool { return !broken.Held() && !revoked.Held() })
+	matches(t, broken.Err(), coord.ErrLockNotHeld)
+	equal(t, []any{kept.Held(), alone.Load()}, []any{true, int32(0)})
+
+	proxy.inject("/v1/renew", refuse(404, "unknownRoute")) // an older member
+	ask("DELETE", fmt.Sprint("locks/crowd/kept?break&token=", kept.Token()))
+	eventually(t, "the break is reported", func() bool { return !kept.Held() })
+	matches(t, kept.Err(), coord.ErrLockNotHeld)
+}
+
 func TestWait_AtAHungMember_KeepsItsLimit(t *testing.T) {
 	t.Parallel()
 	proxy := startProxy(t, shared)

@@ -9,9 +9,6 @@ import (
 	"time"
 )
 
-// Timers do not count suspend, so this bounds how late a context ends after a resume.
-const expiryCheckInterval = 100 * time.Millisecond
-
 // A hold is what a Lock, a Leadership and a Lease share: a session, and a context that ends
 // with it.
 type hold struct {
@@ -46,12 +43,6 @@ func newHold(parent context.Context, s *session, wanted claim, token uint64) (*h
 		h.cancel()
 		return nil, err
 	}
-	s.client.spawn(func() {
-		left, _ := s.remaining()
-		for sleep(h.ctx, clamp(left, 0, expiryCheckInterval)) {
-			left, _ = s.remaining()
-		}
-	})
 	return h, nil
 }
 

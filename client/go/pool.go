@@ -14,13 +14,18 @@ import (
 	"time"
 )
 
+// Timers do not count suspend, so this bounds how late a context ends after a resume.
+const expiryCheckInterval = 100 * time.Millisecond
+
 type sessionPool struct {
 	client *Client
 
 	mu        sync.Mutex
-	open      map[*session]struct{} // those whose goroutine runs
-	idle      []*session            // the most recently used last
-	withdrawn map[*session]claim    // open sessions that are discarded, with the claim that each may have
+	open      map[*session]struct{}           // those whose goroutine runs
+	idle      []*session                      // the most recently used last
+	withdrawn map[*session]claim              // open sessions that are discarded, with the claim that each may have
+	gathering map[time.Duration]*renewalBatch // by TTL
+	watching  bool                            // watchDeadlines runs
 	closed    bool
 }
 
@@ -74,7 +79,27 @@ func (p *sessionPool) create(ctx context.Context, ttl time.Duration) (*session, 
 	}
 	p.open[s] = struct{}{}
 	c.spawn(func() { s.run(r.sent) })
+	if !p.watching {
+		p.watching = true
+		c.spawn(p.watchDeadlines)
+	}
 	return s, nil
+}
+
+// watchDeadlines ends the sessions that were not renewed in time. It runs while there are any.
+func (p *sessionPool) watchDeadlines() {
+	for pause, more := time.Duration(0), true; more && sleep(p.client.background, pause); {
+		pause = expiryCheckInterval
+		p.mu.Lock()
+		for s := range p.open {
+			if left, err := s.remaining(); err == nil && left < pause {
+				pause = left
+			}
+		}
+		more = len(p.open) > 0
+		p.watching = more
+		p.mu.Unlock()
+	}
 }
 
 // put takes back a session that holds nothing and waits for nothing.

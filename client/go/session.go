@@ -1,6 +1,6 @@
 package coord
 
-// A session: its renewal, loss and closing.
+// A session: its writes, loss and closing.
 
 import (
 	"context"
@@ -30,6 +30,7 @@ type session struct {
 
 	mu         sync.Mutex
 	validUntil time.Duration // by uptime
+	queuedAt   time.Duration // when a renewal last showed that the session only waits; or 0
 	err        *Error        // why it has ended; never reset
 	renewErr   *Error        // of the last renewal
 	hold       *hold         // what ends with it; cleared by a release in time
@@ -126,9 +127,9 @@ func (s *session) run(opened time.Duration) {
 		delete(c.pool.withdrawn, s)
 		close(s.finished)
 	}()
-	for due := opened + s.renewalInterval(); sleep(s.renewing, due-uptime()); {
+	for sent := opened; s.awaitDue(sent); {
 		c.pool.retire(s, s.ttl)
-		due = s.renew()
+		sent = s.renew(sent)
 	}
 	c.pool.retire(s, 0)
 
@@ -141,10 +142,6 @@ func (s *session) run(opened time.Duration) {
 		err = s.revoke()
 	}
 }
-
-// A member delays a renewal by up to a tenth of the TTL, and a broken lock must be reported within
-// a quarter.
-func (s *session) renewalInterval() time.Duration { return s.ttl / 8 }
 
 // Closing the session passes its lock on, so that waits until the holder has stopped. Some never
 // release a lost lock: awaitDiscard returns false once the session has expired.
@@ -176,47 +173,4 @@ func (s *session) call(method string) *Error {
 	ctx, cancel := context.WithTimeout(s.client.background, s.client.config.Timeout)
 	defer cancel()
 	return s.client.send(ctx, &request{method: method, path: fmt.Sprintf("sessions/%d", s.id), urgent: true}, nil)
-}
-
-// renew returns when the next renewal is due. Only the cluster's verdict on the session ends it
-// before its deadline.
-func (s *session) renew() time.Duration {
-	left, _ := s.remaining()
-	ctx, cancel := context.WithTimeout(s.renewing, left)
-	defer cancel()
-	s.mu.Lock()
-	held := s.hold
-	s.mu.Unlock()
-	r := &request{method: http.MethodPost, path: fmt.Sprintf("sessions/%d/renew", s.id), sent: uptime(),
-		limit: clamp(s.ttl/6, 250*time.Millisecond, 5*time.Second), urgent: true}
-	isLock := held != nil && held.token != 0
-	if isLock {
-		r.query = arguments{"since": held.confirmed}
-	}
-	var renewed struct{ Lost bool }
-	err := s.client.send(ctx, r, &renewed)
-	if isLock && err != nil && err.Code == ErrInvalidArgument { // a member of version 0.2
-		r.query, renewed.Lost = nil, true
-		err = s.client.send(ctx, r, nil)
-	}
-	if isLock && err == nil && renewed.Lost {
-		err = held.verify(ctx, r.limit)
-	}
-	switch {
-	case s.check() != nil: // a late response must not revive the session
-	case err == nil:
-		s.mu.Lock()
-		s.validUntil, s.renewErr = r.sent+s.validFor(), nil
-		s.mu.Unlock()
-	case err.Code == ErrLeaseNotFound || err.Code == ErrSessionExpired:
-		s.end(newError(ErrSessionExpired, "session %d has expired or was closed", s.id))
-	case err.isDenial():
-		s.end(newError(err.Code, "session %d could not be renewed: %s", s.id, err.Message))
-	default:
-		s.mu.Lock()
-		s.renewErr = err
-		s.mu.Unlock()
-		return uptime() + clamp(s.renewalInterval(), 0, retryPause)
-	}
-	return r.sent + s.renewalInterval()
 }

@@ -4,6 +4,7 @@ package coord
 
 import (
 	"context"
+	"errors"
 	"math"
 	"net/http"
 	"time"
@@ -12,6 +13,11 @@ import (
 const (
 	// The length of a long poll: short enough to notice a hung member.
 	lockPoll = 2 * time.Second
+	// Up to that TTL, renewals show soon enough that a grant was missed, and a poll can be longer.
+	confirmedPoll    = 50 * time.Second
+	confirmingTTLMax = 30 * time.Second
+	// Of a renewal, before such a poll no longer relies on it.
+	latenessMax = 500 * time.Millisecond
 	// How long after the limit of a wait its last response may arrive.
 	waitGrace = 500 * time.Millisecond
 )
@@ -87,7 +93,13 @@ func (w *waiter) await(ctx context.Context, s *session) (uint64, *Error) {
 	for hasPlace, mayRead := false, true; ; {
 		// A read costs the cluster no log entry. Older members refuse it.
 		reads := hasPlace && mayRead && w.left() > lockPoll && !w.client.directory.greets()
-		r := w.readRequest(s)
+		if reads {
+			if token := w.pollWhileConfirmed(polling, s); token != 0 {
+				return token, nil
+			}
+			reads = w.left() > lockPoll
+		}
+		r := w.readRequest(s, lockPoll)
 		if !reads {
 			r = w.acquireRequest(s, hasPlace)
 		}
@@ -131,10 +143,45 @@ func (w *waiter) poll(ctx context.Context, s *session, r *request) (uint64, *Err
 	return state.Token, nil
 }
 
+// pollWhileConfirmed waits for as long as renewals show that the session is still queued. If it
+// returns no token, a short poll follows, which also reports any error. A balancer may limit the
+// length of a request, so there all polls are short.
+func (w *waiter) pollWhileConfirmed(ctx context.Context, s *session) uint64 {
+	validity := s.ttl/4 + latenessMax
+	confirmed := func() time.Duration {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.queuedAt == 0 {
+			return 0
+		}
+		return s.queuedAt + validity - uptime()
+	}
+	for s.ttl <= confirmingTTLMax && confirmed() > 0 && w.left() > 2*lockPoll && !w.client.directory.mayBeBalanced() {
+		r := w.readRequest(s, clamp(w.left()-lockPoll, lockPoll, confirmedPoll))
+		polling, cancel := context.WithCancel(ctx)
+		w.client.spawn(func() {
+			defer cancel()
+			for confirmed() > 0 && sleep(polling, confirmed()) {
+			}
+		})
+		token, err := w.poll(polling, s, r)
+		cancel()
+		if err != nil && confirmed() <= 0 && r.target != nil {
+			// This has no effect if the member has served a renewal meanwhile.
+			silent := networkError(ErrDeadlineExceeded, r.target.address, errors.New("it did not respond in time"))
+			w.client.directory.fail(r.target, uptime()-validity, silent)
+		}
+		if token != 0 || err != nil {
+			return token
+		}
+	}
+	return 0
+}
+
 // left returns how much of the wait remains, or more than a poll if it has no limit.
 func (w *waiter) left() time.Duration {
 	if w.wait == nil {
-		return 2 * lockPoll
+		return 2 * confirmedPoll
 	}
 	return *w.wait - time.Since(w.began)
 }
@@ -161,9 +208,9 @@ func (w *waiter) failure(parent context.Context, err *Error) *Error {
 
 func hasEnded(err *Error) bool { return err.Code == ErrSessionExpired || err.Code == ErrLeaseNotFound }
 
-func (w *waiter) readRequest(s *session) *request {
-	r := w.request(http.MethodGet, arguments{"session": s.id, "wait": formatDuration(lockPoll)})
-	r.wait = lockPoll
+func (w *waiter) readRequest(s *session, wait time.Duration) *request {
+	r := w.request(http.MethodGet, arguments{"session": s.id, "wait": formatDuration(wait)})
+	r.wait = wait
 	return r
 }
 

@@ -189,6 +189,20 @@ while all(lock.held for lock in locks):
                 self.assertIsNotNone(proxy.lose_response_to)
             waiting.result().release()
 
+    def test_renewals_replace_the_checks_of_a_waiter(self):
+        proxy, client = self.behind_proxy(timeout=20)
+
+        def skips_a_check():
+            proxy.lose_response_to = b"GET /v1/sessions"
+            time.sleep(1.9)
+            return proxy.lose_response_to
+        with ThreadPoolExecutor(1) as pool:
+            with self.client.lock("unchecked", ttl=60):
+                waiting = pool.submit(client.lock("unchecked", ttl=6).acquire)
+                eventually("it is queued", lambda: waiters("unchecked"))
+                eventually("a renewal comes in time", skips_a_check)
+            waiting.result().release()
+
 
 class Runtimes(Test):
     def test_overdue_renewal_shortens_the_switch_interval_for_a_while(self):

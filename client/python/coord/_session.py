@@ -21,8 +21,10 @@ from ._values import Json, read_bytes, to_duration
 Key = tuple[str, bytes]  # "lock" or "election", and a name
 
 _VALID_PART = 5 / 6
-# A renewal also reports a broken lock, which must be noticed within a quarter of the TTL.
-_RENEWAL_PART = 1 / 8
+# A session is renewed after a quarter of its TTL. A broken lock must be reported within that time, so a holder renews
+# earlier by about this much.
+_NOTICE_TIME = 0.75
+_LATENESS = 0.25  # of a renewal, before a waiter no longer relies on it
 
 
 class Claim:
@@ -72,6 +74,7 @@ class Session:
         self.opening = spawn(self._open(deadline, lane))
         self._cluster, self._lanes = cluster, lanes
         self._writes = 0
+        self._checked_at = 0.0
         self._tasks: list[asyncio.Task[None]] = []
 
     @property
@@ -149,10 +152,11 @@ class Session:
         self._tasks = [spawn(self._keep_alive()), spawn(self._check_periodically())]
 
     async def _keep_alive(self) -> None:
+        earlier = min(max(_NOTICE_TIME, self.ttl / 14), self.ttl / 8)
         while self.alive():
-            await asyncio.sleep(self.renewed_at + self.ttl * _RENEWAL_PART - now())
+            await asyncio.sleep(self.renewed_at + self.ttl / 4 - earlier - now())
             if not self.has_holder():
-                await asyncio.sleep(self.renewed_at + 2 * self.ttl * _RENEWAL_PART - now())
+                await asyncio.sleep(self.renewed_at + self.ttl / 4 - now())
             try:
                 await self._renew(min((each.since for each in self.claims if each.active and each.since), default=None))
             except Error:
@@ -176,6 +180,8 @@ class Session:
             raise
         if renewed.get("id") != self.id:
             raise Error("unsupported", "the response to a renewal is not a member's")
+        if renewed.get("queued") and len(self.claims) == 1 and not self.abandoned:
+            self._checked_at = now() + _LATENESS  # a check would show the same
         if renewed.get("lost"):
             await self._verify_holders()
         assert call.sent_at is not None
@@ -199,7 +205,9 @@ class Session:
     async def _check_periodically(self) -> None:
         """Finds the grants that a silent poll has missed, and the abandoned claims that have arrived late."""
         while self.alive():
-            await asyncio.sleep(max(0.5, min(self.ttl / 4, 5.0)))
+            self._checked_at = now()
+            while (pause := self._checked_at + max(0.5, min(self.ttl / 4, 5.0)) - now()) > 0:
+                await asyncio.sleep(pause)
             polls = {claim.keys[0]: claim.waiting for claim in self.claims if claim.waiting}
             if not polls and not self.abandoned:
                 continue

@@ -22,7 +22,8 @@ struct ConnectionLimits {
 // For the log, the store, snapshots, outgoing connections (to peers, guests and probed addresses),
 // and one extra connection per port, which is accepted only to be closed.
 inline constexpr std::uint64_t kDescriptorReserve = 256;
-inline constexpr std::uint64_t kClientConnectionsMax = 10'000;
+// For 10,000 clients: over HTTP a waiter has two connections, and one more during a failover.
+inline constexpr std::uint64_t kClientConnectionsMax = 30'000;
 // Far more than any cluster has members, so that idle connections from non-members cannot lock
 // peers out until their handshakes time out.
 inline constexpr std::uint64_t kMemberConnectionsMax = 1024;

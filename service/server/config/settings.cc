@@ -318,7 +318,7 @@ std::vector<Setting> table() {
        .kind = Kind::kCount,
        .field = [](auto& c) -> Field { return &c.limits.clients.connections; },
        .help = "Maximum number of client connections to this member",
-       .default_help = "10000, or what the limit on open files allows",
+       .default_help = "30000, or what the limit on open files allows",
        .min = 1,
        .max = kUnbounded});
   add({.name = "max-client-connections",

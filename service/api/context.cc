@@ -96,7 +96,15 @@ Endpoint Context::endpoint() {
           .list_connection = [this](ClientPeer& peer) { return activity->list(peer); },
           .open_tree = [this] { return tree->open(); },
           .tree_counts = [this] { return tree->counts(); },
-          .shared_watches = [this](auto& shared) { return watches.shared_watches(shared); }};
+          .shared_watches = [this](auto& shared) { return watches.shared_watches(shared); },
+          .only_waits =
+              [this](LeaseId lease, Revision revision) {
+                return deps.state.revision() >= revision && deps.state.lease_only_waits(lease);
+              },
+          .is_queued =
+              [this](schema::Write::Reader acquire) {
+                return is_queued_acquire(*this, acquire).promise();
+              }};
 }
 
 void Context::set_limits(const RequestLimits& limits) {

@@ -9,12 +9,14 @@ import sys
 import time
 from pathlib import Path
 
+from nemeses import CLIENT_NEMESES
 from protocols import PROTOCOLS
 from world.sandbox import interrupt
 
 Runs = list[tuple[str, list[str]]]
 
-# By protocol. Every workload and every nemesis in less than ten minutes; for etcd, the main nemeses in four.
+MAIN_NEMESES = ["kill", "partition", "pause"]
+# By protocol. Every workload and every nemesis of members; for etcd, the main nemeses.
 SHORT: dict[str, Runs] = {
     "coord": [
         ("registers", ["kill", "partition", "power"]),
@@ -23,6 +25,7 @@ SHORT: dict[str, Runs] = {
         ("watch", ["partition", "kill", "transfer"]),
         ("lock", ["pause", "partition", "clock-jump"]),
         ("election", ["transfer", "one-way", "members"]),
+        ("group", MAIN_NEMESES),
         ("lease", ["kill", "outage", "clock-drift", "slow"]),
         ("exactly-once", ["kill", "full", "partition", "empty"]),
     ],
@@ -38,14 +41,21 @@ SHORT: dict[str, Runs] = {
 }
 
 
+def fits(workload: str, nemesis: str) -> bool:
+    """Older members have no groups, and only a group's judges allow for clients that stop."""
+    return nemesis != "upgrade" if workload == "group" else nemesis not in CLIENT_NEMESES
+
+
 def short(protocol: str) -> tuple[Runs, int]:
     """The runs, and the seconds of each."""
-    runs = SHORT.get(protocol) or [(workload, ["kill", "partition", "pause"]) for workload in PROTOCOLS[protocol]]
+    runs = SHORT.get(protocol) or [(workload, MAIN_NEMESES) for workload in PROTOCOLS[protocol]]
+    if "group" in PROTOCOLS[protocol]:
+        runs = [*runs, ("group", [*CLIENT_NEMESES, "partition"])]
     return runs, 50 if protocol == "coord" else 30
 
 
 def night(workloads: list[str], nemeses: list[str]) -> Runs:
-    return [(workload, [nemesis]) for nemesis in nemeses for workload in workloads]
+    return [(workload, [nemesis]) for nemesis in nemeses for workload in workloads if fits(workload, nemesis)]
 
 
 def run(runs: Runs, left_out: dict[str, str], seconds: int, output: Path, arguments: list[str]) -> int:

@@ -15,10 +15,10 @@ from world.sandbox import CannotTest
 HERE = Path(__file__).parent
 GOPATH = Path("/usr/share/gocode")  # where Debian installs Go libraries
 # What the clients in client/go and client/python must pass.
-CONTRACT = ["lock", "election", "watch", "exactly-once"]
+CONTRACT = ["lock", "election", "group", "watch", "exactly-once"]
 PROTOCOLS = {
     "coord": list(WORKLOADS),
-    "etcd": [name for name in WORKLOADS if name != "exactly-once"],  # its writes have no session
+    "etcd": [name for name in WORKLOADS if name not in ("exactly-once", "group")],  # it has no sessions or groups
     "zookeeper": ["registers", "set", "bank", "lock", "exactly-once"],
     "go": CONTRACT,
     "python": CONTRACT,
@@ -36,7 +36,7 @@ class Client:
         if self.protocol == "etcd":
             # etcd's client rotates over its endpoints, and would spend a partition waiting for unreachable ones.
             endpoints = next((member.address for member in cluster.members if member.name == node), endpoints)
-        return [*self.program, "--endpoints", endpoints, "--client", node, "--seed", str(seed), workload]
+        return [*self.program, "--endpoints", endpoints, "--seed", str(seed), workload]
 
 
 def prepare_client(protocol: str, binaries: Path, build: Path) -> Client:

@@ -16,6 +16,7 @@ from nemeses.nemesis import World
 from protocols import Client
 from schedule import Fault, Schedule
 from workloads import WORKLOADS
+from world.clients import Clients
 from world.disk import Disk
 from world.members import Cluster, Member
 from world.network import Network
@@ -59,29 +60,33 @@ class Trial:
 
     def run(self) -> Result:
         cluster, network = self.build()
-        world = World(cluster, network, self.rng, self.plan.binaries)
+        clients = Clients(lambda node, number: [
+            *network.on(node), *self.plan.client.command(self.plan.workload, node, cluster, self.plan.seed + number)
+        ], self.output)
+        world = World(cluster, network, self.rng, self.plan.binaries, clients)
         schedule = Schedule(world, self.plan.nemeses)
-        clients: dict[str, subprocess.Popen[bytes]] = {}
         begin = time.monotonic()
         try:
             if not cluster.wait_until_healthy(30):
                 raise RuntimeError("the cluster did not come up within 30 s; see the logs in " + str(self.output))
             begin = time.monotonic()
-            clients = self.start_clients(cluster, network)
+            for node in network.address:
+                clients.start(node)
             healed = self.inject_faults(schedule, begin + self.plan.seconds - QUIET)
-            self.settle(cluster, clients)
+            self.settle(cluster, clients.processes)
             self.compare_states(cluster, network)
             for member in cluster.members:
                 member.check_exit()
                 self.problems += map(Finding, member.unexpected_exits)
         finally:
-            for process in clients.values():
+            for process in clients.processes.values():
                 process.kill()
             for member in cluster.members:
                 member.kill()
                 member.wait()
         history = parse(line for file in sorted(self.output.glob("*.history"))
                         for line in open(file, encoding="utf-8"))
+        history.client_stops = clients.stops
         return self.judge(history, schedule.faults, begin, healed)
 
     def build(self) -> tuple[Cluster, Network]:
@@ -99,14 +104,6 @@ class Trial:
                 Jump.prepare(member)
             member.start()
         return cluster, network
-
-    def start_clients(self, cluster: Cluster, network: Network) -> dict[str, subprocess.Popen[bytes]]:
-        clients = {}
-        for number, node in enumerate(network.address, 1):
-            with open(self.output / f"{node}.history", "wb") as history:
-                command = self.plan.client.command(self.plan.workload, node, cluster, self.plan.seed + number)
-                clients[node] = subprocess.Popen([*network.on(node), *command], stdin=subprocess.PIPE, stdout=history)
-        return clients
 
     def inject_faults(self, schedule: Schedule, until: float) -> float:
         try:

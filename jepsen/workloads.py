@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Callable
 
-from judges import counters, holds, keys, leases, watches
+from judges import counters, groups, holds, keys, leases, watches
 from judges.history import Finding, History
 from judges.outcomes import judge_errors, require
 from nemeses.clocks import FASTEST
@@ -19,6 +19,7 @@ WORKLOADS: dict[str, list[Judge]] = {
     "lock": [keys.judge, holds.judge, judge_errors, require("lock", "guarded write", "release")],
     "election": [keys.judge, holds.judge, judge_errors,
                  require("lock", "guarded write", "release", "query of an elected leader", "observation of a leader")],
+    "group": [keys.judge, groups.judge, groups.judge_balance, judge_errors, require("join", "work", "guarded write")],
     "lease": [lambda history: leases.judge(history, FASTEST), judge_errors, require("put with a lease", "renew")],
     "exactly-once": [counters.judge, judge_errors, require("increment")],
 }

@@ -30,6 +30,7 @@ var workloads = map[string]workload{
 	"watch":        {regular: watchedWrites, last: readAll("w/"), first: watch},
 	"lock":         {regular: lock, last: readAll("l/")},
 	"election":     {regular: election, last: readAll("e/"), first: observe},
+	"group":        {regular: inGroup(5), last: readAll("g/"), first: inGroup(0)},
 }
 
 func connect(endpoints, name string) *client {

@@ -58,6 +58,8 @@ class History:
         self.operations = sorted(operations, key=lambda operation: operation.start)
         # From when to when there was certainly no quorum.
         self.outages: list[tuple[float, float]] = []
+        # Which client process did not run, from when to when, in order. A killed one never runs again.
+        self.client_stops: list[tuple[str, float, float]] = []
 
     def named(self, *names: str) -> Iterator[Operation]:
         return (operation for operation in self.operations if operation.name in names)

@@ -10,8 +10,9 @@ from nemeses.disks import Damage, Full, Power, Slow
 from nemeses.links import Loss, OneWay, Partition
 from nemeses.lost_disks import Empty
 from nemeses.nemesis import Nemesis
-from nemeses.processes import Kill, Outage, Pause, Upgrade
+from nemeses.processes import Kill, KillClients, Outage, Pause, PauseClients, Upgrade
 
+CLIENT_NEMESES: dict[str, Callable[[], Nemesis]] = {"kill-clients": KillClients, "pause-clients": PauseClients}
 NEMESES: dict[str, Callable[[], Nemesis]] = {
     "kill": Kill,
     "outage": Outage,
@@ -29,4 +30,5 @@ NEMESES: dict[str, Callable[[], Nemesis]] = {
     "members": Membership,
     "transfer": Transfer,
     "upgrade": Upgrade,
+    **CLIENT_NEMESES,
 }

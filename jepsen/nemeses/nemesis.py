@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from random import Random
 
+from world.clients import Clients
 from world.members import Cluster, Member
 from world.network import Network
 
@@ -17,6 +18,7 @@ class World:
     network: Network
     random: Random
     new_binaries: Path
+    clients: Clients
 
     def some(self, most: int | None = None) -> list[Member]:
         """Between one and `most` members: one, a majority, all."""

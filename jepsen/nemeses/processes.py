@@ -5,6 +5,7 @@ from __future__ import annotations
 import signal
 
 from nemeses.nemesis import Nemesis, World, names
+from world.clients import Clients
 from world.members import Member
 
 
@@ -58,6 +59,25 @@ class Pause(Nemesis):
     def undo(self, world: World) -> None:
         for member in world.cluster.members:
             member.signal(signal.SIGCONT)
+
+
+class PauseClients(Nemesis):
+    seconds_min = 4.0  # longer than their TTL
+    verb, stop = "paused", staticmethod(Clients.pause)
+
+    def inject(self, world: World) -> str:
+        victims = world.some(most=3)
+        for member in victims:
+            self.stop(world.clients, member.name)
+        return f"{self.verb} the clients on {names(victims)}"
+
+    def undo(self, world: World) -> None:
+        world.clients.resume()
+
+
+class KillClients(PauseClients):
+    seconds_min = 0.0
+    verb, stop = "killed", staticmethod(Clients.kill)
 
 
 class Upgrade(Nemesis):

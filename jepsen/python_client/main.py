@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import collections
 import contextlib
 import inspect
 import itertools
@@ -26,6 +27,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "client/python"))
 import coord  # noqa: E402
 
 Json = dict[str, Any]
+SHARDS = 40
 
 
 class History(HistoryWriter):
@@ -65,8 +67,10 @@ class Worker:
         self.client, self.history, self.plan = client, history, plan
         self.ttl = plan.ttl_ms / 1000
         self.random = random.Random(plan.seed * 1000 + number)
-        self.values = (f"{plan.client}-{number}-{count}" for count in itertools.count(1))
+        self.name = f"{plan.client}-{number}"
+        self.values = (f"{self.name}-{count}" for count in itertools.count(1))
         self.held_until = 0
+        self.shards: collections.deque[Any] = collections.deque(maxlen=4)  # the newest grants; some have ended
 
     async def rounds(self) -> AsyncIterator[None]:
         while not self.plan.over:
@@ -81,9 +85,9 @@ class Worker:
             answer.update(revision=page.revision, records={**records, **{item.key: record_of(item) for item in page}})
         return answer.get("revision")
 
-    async def write(self, key: str, guard: Any = None, delete: bool = False) -> None:
+    async def write(self, key: str, guard: Any = None, token: int = 0, delete: bool = False) -> None:
         value = None if delete else next(self.values)
-        async with self.history.record("write", put={key: value}, **{"guard": guard.token} if guard else {}) as answer:
+        async with self.history.record("write", put={key: value}, **{"guard": token} if guard else {}) as answer:
             result = await finished(self.client.delete(key, previous=True) if delete else
                                     self.client.put(key, value, guard=guard, previous=True))
             answer.update(revision=result.revision, succeeded=True,
@@ -174,13 +178,13 @@ class Worker:
     async def work_briefly(self, lock: Any, name: str) -> None:
         for _ in range(self.random.randint(1, 6)):
             if self.still_holds(lock):
-                await self.write(name, lock)
+                await self.write(name, lock, lock.token)
                 await asyncio.sleep(self.random.uniform(0, 0.04))
 
     async def use_briefly(self, name: str, value: str | None = None) -> None:
         lock = await self.use(self.work_briefly, name, value, wait=4)
         if lock and self.random.randrange(4) == 0:  # imitates a holder that does not know that it has lost the lock
-            await self.write(name, lock)
+            await self.write(name, lock, lock.token)
 
     async def lock(self) -> None:
         async for _ in self.rounds():
@@ -195,6 +199,49 @@ class Worker:
                 leader = await finished(self.client.leader("e/0"))
                 answer.update({"token": leader.token, "value": leader.text} if leader else {"token": None})
 
+    def begin_work(self, shard: Any) -> int:
+        self.shards.append(shard)
+        return self.history.begin("work", name=f"g/{shard.number}", token=shard.token, value=self.name)
+
+    def work_in_thread(self, shard: Any) -> None:
+        operation = self.begin_work(shard)
+        shard.stop.wait()
+        time.sleep(shard.token % 100 / 1000)  # the next owner must wait for this
+        self.history.succeed(operation)
+
+    async def work_in_task(self, shard: Any) -> None:
+        operation = self.begin_work(shard)
+        try:
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            await asyncio.sleep(shard.token % 100 / 1000)
+        finally:
+            self.history.succeed(operation)
+
+    async def settle(self, group: Any) -> None:
+        await asyncio.sleep(3)
+        routes = {key: group.owner_of(key).text for key in itertools.islice(self.values, 10)}
+        self.history.succeed(self.history.begin("settled", value=self.name, shards=SHARDS, routes=routes))
+        await asyncio.sleep(2)
+
+    async def group(self, leaves_per_mille: int = 5) -> None:
+        """As in ../client/groups.cc."""
+        group = await enter(contextlib.AsyncExitStack(), self.client.group("g"))
+        work = self.work_in_task if self.plan.asyncio else self.work_in_thread
+        again = True
+        while again:
+            again = False
+            async with self.history.record("join", value=self.name), contextlib.AsyncExitStack() as stack:
+                await enter(stack, self.client.join("g", self.name, shards=SHARDS, work=work, ttl=self.ttl))
+                async for _ in self.rounds():
+                    if self.shards:
+                        shard = self.random.choice(self.shards)
+                        await self.write(f"g/{shard.number}", shard.guard, shard.token)
+                    if again := self.random.randrange(1000) < leaves_per_mille:
+                        break
+                else:
+                    await self.settle(group)
+
 
 Task = Callable[[Worker], Any]
 # What the first worker does, what the others do, and the prefix that is read at the end.
@@ -203,6 +250,7 @@ WORKLOADS: dict[str, tuple[Task, Task, str]] = {
     "watch": (Worker.watch, Worker.watched_writes, "w/"),
     "lock": (Worker.lock, Worker.lock, "l/"),
     "election": (Worker.observe, Worker.election, "e/"),
+    "group": (lambda worker: worker.group(leaves_per_mille=0), Worker.group, "g/"),
 }
 
 

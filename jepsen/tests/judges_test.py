@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import copy
 import itertools
+import math
 import sys
 import unittest
 from pathlib import Path
@@ -14,7 +15,7 @@ sys.dont_write_bytecode = True
 ROOT = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "jepsen"), str(ROOT / "tests/support")]
 
-from judges import counters, holds, keys, leases, outcomes, watches  # noqa: E402
+from judges import counters, groups, holds, keys, leases, outcomes, watches  # noqa: E402
 from judges.history import Finding, History, Operation, parse  # noqa: E402
 from workloads import WORKLOADS  # noqa: E402
 
@@ -311,6 +312,69 @@ class Holds(Judged):
             op("leader", 2.3, 2.4, {"name": "k"}, {"token": 10, "value": "a"}), self.release(3, 4, 10, 2.5),
             self.grant(5, 6, 12, value="b"), op("leader", 6.1, 6.2, {"name": "k"}, {"token": 12, "value": "b"}),
             self.release(7, 8, 12, 6.5)], but=lambda operation, change: operation.name == "write")
+
+
+def work(start: float, end: float, token: int, shard: int = 0, worker: str = "a") -> Operation:
+    call = {"name": f"g/{shard}", "token": token, "value": worker}
+    return Operation(f"{worker}.{next(numbers)}", "work", call, start, end, OK if end < math.inf else "unknown")
+
+
+class Groups(Judged):
+    judge = staticmethod(groups.judge)
+
+    def test_one_run_at_a_time_for_each_shard(self) -> None:
+        self.accepts(work(1, 2, 10), work(1, 9, 10, shard=1), work(3, 4, 20))
+        self.rejects("still worked", work(1, 3.1, 10), work(3, 4, 20))
+        self.rejects("still worked", work(1, math.inf, 10), work(3, 4, 20))
+
+    def test_tokens_grow(self) -> None:
+        self.rejects("still worked", work(1, 2, 20), work(3, 4, 10))
+        self.rejects("was given to", work(1, 2, 10), work(3, 4, 10))
+
+    def test_only_its_own_pause_or_kill_excuses_a_worker(self) -> None:
+        def excused(end: float, *stops: tuple[str, float, float]) -> bool:
+            history = History([work(1, end, 10), work(5, 20, 20, worker="b")])
+            history.client_stops = list(stops)
+            return not groups.judge(history)
+        self.assertTrue(excused(7.5, ("a", 2, 7)))
+        self.assertTrue(excused(12.5, ("a", 2, 7), ("a", 7.2, 12)))
+        self.assertTrue(excused(math.inf, ("a", 2, math.inf)))
+        self.assertFalse(excused(8.5, ("a", 2, 7)))  # it went on after the pause
+        self.assertFalse(excused(7.5, ("a", 6, 7)))  # the overlap began before the pause
+        self.assertFalse(excused(7.5, ("b", 2, 7)))
+        self.assertFalse(excused(7.5, ("a.7", 2, 7)))  # another process on its node
+
+    def test_write_with_a_stale_token(self) -> None:
+        runs = work(1, 2, 10), work(1, 9, 10, shard=1), work(3, math.inf, 20)
+        self.accepts(*runs, put(1, 5, "x", 19, key="g/0", guard=10), put(4, 5, "y", 21, key="g/1", guard=10))
+        self.rejects("had been granted", *runs, put(1, 5, "x", 21, key="g/0", guard=10))
+
+    def test_worker_that_gives_up_in_a_fault(self) -> None:
+        self.rejects("gave up", Errors.failed("join", "noQuorum"))
+
+
+class Balance(Judged):
+    judge = staticmethod(groups.judge_balance)
+
+    @staticmethod
+    def end(owners: str, workers: str, **routes: str) -> list[Operation]:
+        """A letter for each shard, and one for each worker. The work on the shard "-" has ended."""
+        return [*(work(1, 2 if owner == "-" else 9, 10, shard, owner) for shard, owner in enumerate(owners)),
+                *(op("settled", 5, 5, {"value": each, "shards": len(owners), "routes": routes}) for each in workers)]
+
+    def test_counts(self) -> None:
+        self.accepts(*self.end("aba", "ab"))
+        self.accepts(*self.end("ab", "abc"))
+        self.rejects("differ by more", *self.end("abaa", "ab"))
+        self.rejects("differ by more", *self.end("aba", "abc"))
+        self.rejects("no worker stayed", *self.end("ab", ""))
+
+    def test_shard_without_an_owner(self) -> None:
+        self.rejects("nobody works on g/1", *self.end("a-b", "ab"), work(6, 9, 20, shard=1))
+
+    def test_routes(self) -> None:  # the CRC-32 of "a" is 0xe8b7be43
+        self.accepts(*self.end("wxyz", "wxyz", a="z"))
+        self.rejects("routes a to w", *self.end("wxyz", "wxyz", a="w"))
 
 
 class Leases(Judged):

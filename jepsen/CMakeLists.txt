@@ -1,4 +1,4 @@
-add_executable(jepsen-client client/main.cc client/history.cc client/worker.cc client/workloads.cc)
+add_executable(jepsen-client client/main.cc client/groups.cc client/history.cc client/worker.cc client/workloads.cc)
 target_link_libraries(jepsen-client PRIVATE coord)
 coord_optimize_little(jepsen-client)
 coord_tests_run(coordd coordctl)

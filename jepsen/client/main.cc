@@ -36,6 +36,7 @@ const std::map<std::string, Workload>& workloads() {
       {"watch", {watched_writes, read_all("w/"), watch}},
       {"lock", {lock, read_all("l/")}},
       {"election", {election, read_all("e/"), observe}},
+      {"group", {join_and_leave, read_all("g/"), stay_in_group}},
       {"lease", {lease}},
   };
   return all;

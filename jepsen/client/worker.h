@@ -81,4 +81,8 @@ void election(Worker& worker);
 void observe(Worker& worker);  // the leaders of that election
 void lease(Worker& worker);
 
+// Workloads on a group.
+void stay_in_group(Worker& worker);
+void join_and_leave(Worker& worker);
+
 }  // namespace coord::jepsen

@@ -3,6 +3,7 @@
 import functools
 import json
 import os
+import resource
 import subprocess
 import sys
 import time
@@ -118,6 +119,23 @@ def failover(options: Namespace) -> None:
     """How long writes stop when the leader is killed under load."""
     build("coord-failover")
     os.execl(program := BIN / "coord-failover", program, *as_flags(kills=options.kills), *["--json"] * options.json)
+
+
+def groups(options: Namespace) -> None:
+    """How long 4,096 shards on 200 workers take to settle after a join, a leave and a kill. Fails above 250 ms."""
+    def measure(system: str) -> Measurements:
+        with new_cluster(options, system) as cluster:
+            flags = as_flags(endpoints=cluster.endpoints, shards=options.shards, workers=options.workers,
+                             changes=options.changes, ttl_ms=options.ttl_ms)
+            yield "groups", json.loads(subprocess.check_output([str(BIN / "coord-groups"), *flags]))
+    build("coord-groups")
+    files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))  # each worker has several
+    results = alternate(options, ["coord"], measure)
+    bounds = dict(join_max_ms=250, leave_max_ms=250, kill_beyond_ttl_ms=250, interrupted=0, put_max_ms=50, fails=0)
+    if missed := [f"{name} is {worst} in one run, above {bound}" for name, bound in bounds.items()
+                  if (worst := max(results.values("groups", "coord", name))) > bound]:
+        sys.exit("\n".join(missed))
 
 
 def use_tls(cluster: Cluster) -> dict[str, Any]:

@@ -12,7 +12,7 @@ coord_library(sim_cluster
           cluster/operator.cc cluster/registers.cc cluster/run.cc cluster/simulation.cc
           cluster/swarm.cc cluster/transactions.cc cluster/truth.cc cluster/watchers.cc
           cluster/lost_disks.cc cluster/lock_terms.cc cluster/deployment.cc cluster/scenarios.cc
-          cluster/zookeeper_client.cc
+          cluster/zookeeper_client.cc cluster/groups.cc
   DEPS sim_core service_server coord memory_database test_grpc_client)
 
 add_executable(coord-sim coord_sim.cc)
@@ -39,11 +39,13 @@ if(COORD_SANITIZE)
   simulation_test(6_cluster_seeds_violate_nothing sim --cluster --seeds 6)
   simulation_test(11_scenarios_violate_nothing sim --scenario each --seeds 11)
   simulation_test(2_zookeeper_seeds_violate_nothing sim --scenario zookeeper --seeds 2)
+  simulation_test(2_group_seeds_violate_nothing sim --scenario groups --seeds 2)
 else()
   simulation_test(300_seeds_violate_nothing sim --first 2001 --seeds 300 --seconds 30)
   simulation_test(30_cluster_seeds_violate_nothing sim --cluster --first 201 --seeds 30)
   simulation_test(22_scenarios_violate_nothing sim --scenario each --seeds 22)
   simulation_test(15_zookeeper_seeds_violate_nothing sim --scenario zookeeper --seeds 15)
+  simulation_test(15_group_seeds_violate_nothing sim --scenario groups --seeds 15)
   simulation_test(blank_founders_listen_first sim --scenario founders-lost --seed 35)
   # Only these run enough seeds to require that every situation is reached.
   simulation_test(2000_seeds_violate_nothing "sim;slow;slow-seeds" --seeds 2000 --seconds 30)

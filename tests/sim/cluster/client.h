@@ -140,6 +140,8 @@ void check_accounts(ClientHost& host, Revision seen, Revision revision,
 std::vector<KeyValue> draw_transfer(ClientHost& host, const std::vector<KeyValue>& found);
 // Increments a counter, exactly once per request, and creates sequential keys.
 rpc::Task<void> use_counters(ClientHost& host, std::shared_ptr<Counted> counted);
+// A write guarded by a fencing token. The value starts with the token.
+rpc::Task<void> write_guarded(ClientHost& host, std::string key, Guard guard);
 // Acquires locks, leaderships and sessions, and makes guarded writes.
 rpc::Task<void> use_holds(ClientHost& host);
 

@@ -2,11 +2,6 @@
 
 namespace coord::sim::cluster {
 
-namespace {
-
-constexpr Duration kHold = milliseconds(150);
-
-// A write guarded by a fencing token. The value starts with the token.
 rpc::Task<void> write_guarded(ClientHost& host, std::string key, Guard guard) {
   Checker& checker = host.checker();
   const Revision seen = checker.seen();
@@ -26,6 +21,10 @@ rpc::Task<void> write_guarded(ClientHost& host, std::string key, Guard guard) {
     checker.wrote(value, seen, result->revision);
   }
 }
+
+namespace {
+
+constexpr Duration kHold = milliseconds(150);
 
 template <class Hold>
 rpc::Task<void> use_hold(ClientHost& host, std::string name, Hold hold) {

@@ -10,6 +10,7 @@
 #include "tests/sim/cluster/client.h"
 #include "tests/sim/cluster/deployment.h"
 #include "tests/sim/cluster/etcd_client.h"
+#include "tests/sim/cluster/groups.h"
 #include "tests/sim/cluster/leases.h"
 #include "tests/sim/cluster/lock_terms.h"
 #include "tests/sim/cluster/lost_disks.h"
@@ -101,6 +102,7 @@ class World {
     nemesis_.heal();
     const Revision when_healed = truth_.newest();
     expect_progress();
+    if (has_group()) group_.expect_balance();
     expect_agreement();
     checker_.finish();
     check_counter();
@@ -109,6 +111,7 @@ class World {
     expect_leases_to_end();
     expect_delays_to_end();
     if (swarm_.zookeeper) expect_ephemerals_to_end();
+    if (has_group()) group_.finish();
     clients_.clear();
     crashed_.clear();
     if (swarm_.lost_disks) lost_disks_.run();
@@ -160,6 +163,7 @@ class World {
 
   void add_client(Host host) {
     ClientHost& client = make_client(host);
+    for (int i = 0; i < 2 && swarm_.shards > 0; ++i) group_.add_worker(client);
     if (swarm_.etcd && host % 2 == 0) return begin_etcd_workloads(client);
     if (swarm_.zookeeper && host % 2 == 0) return begin_zookeeper_workloads(client);
     // Every client reads and writes registers; its other workloads depend on its number.
@@ -290,6 +294,12 @@ class World {
     }
   }
 
+  // A damaged member stays down, and the feature level cannot rise without it.
+  bool has_group() const {
+    return swarm_.shards > 0 && (truth_.level >= service::kGroupsLevel ||
+                                 std::ranges::none_of(members_, &Member::damage_found));
+  }
+
   void expect_agreement() {
     for (const auto& client : clients_) client->stop();
     const auto agree = [&] {
@@ -398,6 +408,7 @@ class World {
   std::vector<std::unique_ptr<Member>> members_;
   LostDisks lost_disks_{simulation_, network_};
   LeaseChecker lease_checker_{simulation_, truth_, members_};
+  GroupWorkload group_{simulation_, truth_, swarm_.shards};
   std::vector<std::unique_ptr<ClientHost>> clients_;
   // Powered off, so without a network. Kept because their coroutines still use their clocks.
   std::vector<std::unique_ptr<ClientHost>> crashed_;
@@ -430,7 +441,8 @@ RunResult result_of(Simulation& simulation, const Run& run_it) {
 }  // namespace
 
 RunResult run(const Plan& plan, std::size_t trace_lines) {
-  if (!plan.scenario.empty() && !draw_cluster_swarm(plan).zookeeper) {
+  const Swarm swarm = draw_cluster_swarm(plan);
+  if (!plan.scenario.empty() && !swarm.zookeeper && swarm.shards == 0) {
     const Directory directory;
     Simulation simulation(plan, trace_lines);
     Deployment deployment(simulation, directory.path());

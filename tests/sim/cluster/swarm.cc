@@ -46,6 +46,13 @@ Swarm draw_cluster_swarm(const Plan& plan) {
   swarm.zookeeper = plan.scenario == "zookeeper";
   swarm.etcd = plan.seed % 5 == 1 && !swarm.zookeeper;
   swarm.lost_disks = plan.seed % 2 == 0;
+  if (plan.scenario == "groups") {
+    // From fewer than there are workers to more than one entry grants.
+    constexpr std::array<std::uint32_t, 5> kShardCounts = {1, 7, 16, 41, 300};
+    swarm.shards = kShardCounts[rng.below(kShardCounts.size())];
+    swarm.client_crash_every = sometimes(60, seconds(3), seconds(8));
+    swarm.client_cut_every = sometimes(60, seconds(3), seconds(10));
+  }
   // The in-memory database copies itself for each checkpoint.
   if (swarm.large) swarm.checkpoint_bytes = 2 * limits::kMiB;
   if (plan.members) swarm.members = std::min(swarm.members, *plan.members);
@@ -60,7 +67,7 @@ std::string describe(const Swarm& swarm) {
   return fmt::format(
       "{} members, {} clients; network {} ms, disk {} ms, clock drift {} ppm; every s: partition "
       "{}, reset {}, crash {}, slow disk {}, transfer {}, membership change {}, suspend {}, client "
-      "cut {}, outage {}{}{}{}{}{}",
+      "cut {}, outage {}{}{}{}{}{}{}",
       swarm.members, swarm.clients, ms(swarm.delay_mean), ms(swarm.disk_mean), swarm.drift_max,
       ms(swarm.partition_every) / 1000, ms(swarm.reset_every) / 1000, ms(swarm.crash_every) / 1000,
       ms(swarm.slow_disk_every) / 1000, ms(swarm.transfer_every) / 1000,
@@ -68,7 +75,8 @@ std::string describe(const Swarm& swarm) {
       ms(swarm.client_cut_every) / 1000, ms(swarm.outage_every) / 1000,
       swarm.large ? "; large requests" : "", swarm.access ? "; access control" : "",
       swarm.lock_terms ? "; locks with terms" : "", swarm.etcd ? "; etcd clients" : "",
-      swarm.zookeeper ? "; ZooKeeper clients" : "");
+      swarm.zookeeper ? "; ZooKeeper clients" : "",
+      swarm.shards > 0 ? fmt::format("; {} shards", swarm.shards) : "");
 }
 
 }  // namespace coord::sim::cluster

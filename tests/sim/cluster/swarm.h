@@ -50,6 +50,8 @@ struct Swarm {
   bool etcd = false;
   // Every second client speaks ZooKeeper's protocol instead.
   bool zookeeper = false;
+  // If not zero, every client also runs two workers of a group with this many shards.
+  std::uint32_t shards = 0;
   // At the end, disks are emptied.
   bool lost_disks = false;
 };

@@ -36,7 +36,7 @@ class Client:
         if self.protocol == "etcd":
             # etcd's client rotates over its endpoints, and would spend a partition waiting for unreachable ones.
             endpoints = next((member.address for member in cluster.members if member.name == node), endpoints)
-        return [*self.program, "--endpoints", endpoints, "--seed", str(seed), workload]
+        return [*self.program, "--endpoints", endpoints, "--client", node, "--seed", str(seed), workload]
 
 
 def prepare_client(protocol: str, binaries: Path, build: Path) -> Client:

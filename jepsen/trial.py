@@ -60,8 +60,8 @@ class Trial:
 
     def run(self) -> Result:
         cluster, network = self.build()
-        clients = Clients(lambda node, number: [
-            *network.on(node), *self.plan.client.command(self.plan.workload, node, cluster, self.plan.seed + number)
+        clients = Clients(lambda node, name, number: [
+            *network.on(node), *self.plan.client.command(self.plan.workload, name, cluster, self.plan.seed + number)
         ], self.output)
         world = World(cluster, network, self.rng, self.plan.binaries, clients)
         schedule = Schedule(world, self.plan.nemeses)

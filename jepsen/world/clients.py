@@ -12,8 +12,8 @@ from typing import Callable
 
 
 class Clients:
-    def __init__(self, command: Callable[[str, int], list[str]], output: Path) -> None:
-        """`command` takes the node, and a number that no other process has."""
+    def __init__(self, command: Callable[[str, str, int], list[str]], output: Path) -> None:
+        """`command` takes the node, and a name and a number that no other process has."""
         self.command, self.output = command, output
         self.numbers = itertools.count(1)
         self.processes: dict[str, subprocess.Popen[bytes]] = {}  # by node
@@ -24,9 +24,8 @@ class Clients:
     def start(self, node: str) -> None:
         number = next(self.numbers)
         name = self.names[node] = f"{node}.{number}" if node in self.names else node
-        *program, workload = self.command(node, number)
         with open(self.output / f"{name}.history", "wb") as history:
-            self.processes[node] = subprocess.Popen([*program, "--client", name, workload], stdin=subprocess.PIPE,
+            self.processes[node] = subprocess.Popen(self.command(node, name, number), stdin=subprocess.PIPE,
                                                     stdout=history)
 
     def pause(self, node: str) -> None:

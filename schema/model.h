@@ -14,8 +14,8 @@
 namespace coord::service {
 
 // The newest command version (schema/log.capnp) that this program supports. The feature level in
-// force, State::level(), is raised to it once all members support it. Commands above the level in
-// force are not proposed.
+// force, State::level(), can be raised to it once all members support it. Commands above the level
+// in force are not proposed.
 //   1  the first release
 //   2  changes have a time, a clock and an author; time stamps never go back
 //   3  access control: users, roles, tokens, and owners of leases; etcd's fields: more kinds
@@ -24,7 +24,11 @@ namespace coord::service {
 //      tables of their own, and the limits of an entry count bytes; locks have permits, several
 //      names and delays, and leases record their losses; the first administrator; the backup
 //      right, the time of the last backup, and the cluster's settings; the tree of nodes
-inline constexpr std::uint16_t kFeatureLevel = 4;
+//   5  groups
+inline constexpr std::uint16_t kFeatureLevel = 5;
+// A cluster rises to this level by itself, and further only on request, so that an upgrade can be
+// taken back.
+inline constexpr std::uint16_t kAutomaticLevel = 4;
 inline constexpr std::uint16_t kAccessControlLevel = 3;
 inline constexpr std::uint16_t kEtcdLevel = 3;
 inline constexpr std::uint16_t kLeaseTimeLevel = 4;
@@ -34,6 +38,7 @@ inline constexpr std::uint16_t kFirstAdminLevel = 4;
 inline constexpr std::uint16_t kBackupLevel = 4;
 inline constexpr std::uint16_t kSettingsLevel = 4;
 inline constexpr std::uint16_t kTreeLevel = 4;
+inline constexpr std::uint16_t kGroupsLevel = 5;
 
 struct KeyValue {
   std::string key;

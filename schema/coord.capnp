@@ -678,6 +678,8 @@ struct MemberStatus {
   warnings @24 :List(Text);   # human-readable, e.g. that plain text is served beyond loopback
   draining @25 :Bool;
   load @26 :MemberLoad;       # not from an older member
+  oldestVersion @27 :Text;    # the oldest release that supports `level`; empty up to version 0.3
+  upgradeHeld @28 :Bool;      # see UpgradeStep
 }
 
 struct MemberLoad {
@@ -784,6 +786,19 @@ interface Maintenance {
            -> (header :Header, settings :List(SettingStatus), missing :List(MissingMember),
                failure :Failure);
   # The settings that changeSetting takes, as each member has them. Needs no quorum.
+
+  upgrade @10 (step :UpgradeStep, deadlineMs :UInt32)
+          -> (header :Header, level :UInt16, oldestVersion :Text, held :Bool,
+              unconfirmed :List(Text), failure :Failure);
+  # Every step may be repeated. Returns as Auth.change does, with MemberStatus's values after it.
+}
+
+enum UpgradeStep {
+  # From 5 on, the feature level rises when a write first needs it.
+  hold @0;                    # such writes fail with unsupported instead
+  undoHold @1;
+  finish @2;                  # raises the level now, and ends a hold. Errors: unsupported (a member
+                              # is too old), unreachable (a member does not answer)
 }
 
 struct SettingStatus {

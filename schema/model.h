@@ -40,6 +40,16 @@ inline constexpr std::uint16_t kSettingsLevel = 4;
 inline constexpr std::uint16_t kTreeLevel = 4;
 inline constexpr std::uint16_t kGroupsLevel = 5;
 
+// The first release that supports a level.
+constexpr const char* oldest_version(std::uint16_t level) {
+  static_assert(kFeatureLevel == 5, "add the new level's release");
+  return level >= 5 ? "0.4" : level == 4 ? "0.3" : level >= 2 ? "0.2" : "0.1";
+}
+
+// While the cluster has this setting, only an operator raises the level beyond kAutomaticLevel. It
+// is a setting because version 0.3 stores those under any name.
+inline constexpr const char* kUpgradeHoldSetting = "upgrade-hold";
+
 struct KeyValue {
   std::string key;
   std::string value;

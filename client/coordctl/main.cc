@@ -27,6 +27,24 @@ namespace coord::ctl {
 
 namespace {
 
+void add_upgrade(CLI::App& app, Action& action) {
+  CLI::App& command =
+      *app.add_subcommand("upgrade", "Keep or end the way back to the previous version");
+  command.require_subcommand(1);
+  command.fallthrough();
+  command.footer(
+      "After an upgrade, the previous version can run the cluster until a request first needs a\n"
+      "new feature. The column BACK-TO of status shows the oldest version that can.");
+  CLI::App& hold = *command.add_subcommand("hold", "Refuse requests that would end the way back");
+  const auto step = bind_argument<UpgradeStep>(hold, action, upgrade);
+  *step = UpgradeStep::kHold;
+  hold.add_flag_callback(
+      "--undo", [step] { *step = UpgradeStep::kUndoHold; }, "Allow them again");
+  CLI::App& finish =
+      *command.add_subcommand("finish", "Enable all new features; this cannot be undone");
+  *bind_argument<UpgradeStep>(finish, action, upgrade) = UpgradeStep::kFinish;
+}
+
 void add_cluster(CLI::App& app, Action& action) {
   CLI::App& show =
       *app.add_subcommand("status", "Show the role, log position and quotas of each member");
@@ -65,6 +83,7 @@ void add_cluster(CLI::App& app, Action& action) {
       ->type_name("NAME")
       ->check(not_empty);
   log.footer("  coordctl log-level debug --member n2");
+  add_upgrade(app, action);
   app.add_subcommand("version", "Print coordctl's version")->callback([&action] {
     action = version;
   });

@@ -253,6 +253,10 @@ Result<ClusterEvents> Client::cluster_events(ClusterEventsOptions options) {
   return internal::call(engine_, op::ListClusterEvents{options});
 }
 
+Result<UpgradeResult> Client::upgrade(UpgradeStep step, milliseconds timeout) {
+  return internal::call(engine_, op::Upgrade{step, timeout});
+}
+
 Result<std::string> Client::log_level(std::string endpoint, std::string level,
                                       milliseconds timeout) {
   return internal::call(engine_, op::LogLevel{std::move(endpoint), std::move(level), timeout});

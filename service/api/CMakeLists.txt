@@ -41,4 +41,5 @@ coord_library(
     setting_calls.cc
     status_calls.cc
     target_configuration.cc
+    upgrade_calls.cc
   DEPS service_auth service_state service_watch service_replica raft_node schema schema_rpc)

@@ -21,7 +21,8 @@
 namespace coord::service {
 
 // Fails with kUnsupported if the cluster does not reach the feature level within a few seconds, as
-// a new or just upgraded one does. `what` is the subject of the message. In context.cc.
+// a new or just upgraded one does up to kAutomaticLevel. `what` is the subject of the message. In
+// context.cc.
 rpc::Task<Status> await_level(Context& api, std::uint16_t level, std::string_view what,
                               Instant deadline);
 
@@ -83,6 +84,15 @@ using SettingsCall =
 
 rpc::Task<void> serve_change_setting(Context& api, Flow&, ChangeSettingCall call, CallerPtr caller);
 rpc::Task<void> serve_settings(Context& api, Flow&, SettingsCall call, CallerPtr caller);
+
+// --- upgrade_calls.cc ----------------------------------------------------------------------------
+
+using UpgradeCall =
+    capnp::CallContext<schema::Maintenance::UpgradeParams, schema::Maintenance::UpgradeResults>;
+
+// Raises the cluster to a level above kAutomaticLevel: see FeatureLevels::raise(). On the leader.
+rpc::Task<Status> request_level(Context& api, LevelRequest request, Instant deadline);
+rpc::Task<void> serve_upgrade(Context& api, Flow&, UpgradeCall call, CallerPtr caller);
 
 // --- membership_calls.cc, leadership_transfer.cc -------------------------------------------------
 

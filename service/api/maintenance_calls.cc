@@ -350,6 +350,9 @@ class MaintenanceService final : public Service<schema::Maintenance> {
   kj::Promise<void> settings(SettingsContext call) override {
     return pass(call, user_rule("Maintenance.settings", kFree), serve_settings);
   }
+  kj::Promise<void> upgrade(UpgradeContext call) override {
+    return pass(call, admin_rule("Maintenance.upgrade"), serve_upgrade);
+  }
 
  private:
   // These calls work without a quorum, unless that could admit a revoked administrator.

@@ -235,6 +235,8 @@ void encode_status(const Context& api, schema::MemberStatus::Builder status) {
   status.setDigest(state.position().digest);
   status.setLevel(state.level());
   status.setLevelKnown(kFeatureLevel);
+  status.setOldestVersion(oldest_version(state.level()));
+  status.setUpgradeHeld(api.levels.is_held());
   status.setDraining(api.drain.is_draining());
   status.setLevelWaitsFor(to_text(api.levels.behind()));
   status.setVersion(to_text(api.options.version));

@@ -334,7 +334,7 @@ Result<RestoreResult> restore_member(const BackupSource& backup, const RestoreOp
     if (Status synced = sync_directory(directory); !synced.ok()) return shown(synced.error());
   }
   // Written last, because coordd refuses a directory that has no identity.
-  Status written = replace_file(anchor->path() / "identity", to_text(identity));
+  Status written = replace_file(anchor->path() / "identity", to_text(identity, summary->level));
   if (!written.ok()) return shown(written.error());
   const bool jumps = !summary->imported || summary->imported->jumps;
   return RestoreResult{

@@ -5,6 +5,7 @@
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <algorithm>
 #include <array>
 #include <cerrno>
 #include <cstdio>
@@ -15,6 +16,7 @@
 #include "raft/base/hash.h"
 #include "raft/storage/file_in_use.h"
 #include "raft/storage/files.h"
+#include "schema/model.h"
 #include "service/directory/member_files.h"
 
 namespace coord::service {
@@ -23,7 +25,12 @@ namespace fs = std::filesystem;
 
 namespace {
 
+// The identity's format number up to kAutomaticLevel. Each further level adds one.
 constexpr int kFormatVersion = 6;
+constexpr int identity_format(std::uint16_t level) {
+  return kFormatVersion + std::max(0, level - kAutomaticLevel);
+}
+
 // snapshot/ needs no anchor: nothing in it outlives a start.
 constexpr std::array kAnchored = {"log", "state"};
 
@@ -94,11 +101,11 @@ bool blames_short_state_file(std::string_view why) {
 
 }  // namespace
 
-std::string to_text(const Identity& identity) {
+std::string to_text(const Identity& identity, std::uint16_t level) {
   std::string text =
       fmt::format("coord-data {}\ncluster {:016x}\nmember {:016x}\nname {}\nincarnation {:016x}\n",
-                  kFormatVersion, identity.cluster.value(), identity.member.value(), identity.name,
-                  identity.incarnation.value());
+                  identity_format(level), identity.cluster.value(), identity.member.value(),
+                  identity.name, identity.incarnation.value());
   for (const auto& [id, member] : identity.initial) {
     text += fmt::format("initial {:016x} {} {}\n", id.value(), member.name, member.peer_address);
   }
@@ -117,10 +124,11 @@ Result<Identity> parse_identity(const std::string& text) {
   if (!in || magic != "coord-data") {
     return make_error(ErrorCode::kCorrupt, "not a member identity file");
   }
-  if (version != kFormatVersion) {
+  if (version < kFormatVersion || version > identity_format(kFeatureLevel)) {
     return make_error(ErrorCode::kUnsupported,
-                      "it has format {}, but this version of coordd supports {}", version,
-                      kFormatVersion);
+                      "it has format {}, but this version of coordd supports {} to {}: run the "
+                      "version that wrote it",
+                      version, kFormatVersion, identity_format(kFeatureLevel));
   }
   in >> cluster >> std::hex >> cluster_id >> member >> member_id >> name >> identity.name >>
       incarnation >> incarnation_id;
@@ -133,7 +141,8 @@ Result<Identity> parse_identity(const std::string& text) {
     in >> id >> initial_name >> peer_address;
     identity.add_initial(MemberId(id), initial_name, peer_address);
   }
-  if (to_text(identity) != text) {
+  const auto level = static_cast<std::uint16_t>(kAutomaticLevel + version - kFormatVersion);
+  if (to_text(identity, level) != text) {
     return make_error(ErrorCode::kCorrupt, "checksum mismatch: the file is corrupt or was edited");
   }
   return identity;
@@ -279,6 +288,16 @@ Status DataDirectory::mark_participated() {
   Status marked = replace_file(root_.path() / "begun", "this member has a log\n");
   has_participated_ = marked.ok();
   return marked;
+}
+
+Status DataDirectory::mark_level(std::uint16_t level) const {
+  const fs::path file = root_.path() / "identity";
+  const auto text = read_file(file);
+  if (!text) return text.error();
+  const auto identity = parse_identity(text->value_or(""));
+  if (!identity) return identity.error();
+  const std::string marked = to_text(*identity, level);
+  return marked == *text ? Status::success() : replace_file(file, marked);
 }
 
 // A crash at any point leaves either the old identity, with no vote and no entries, or the new one.

@@ -1,6 +1,6 @@
 // A member's data directory: its layout, lock, identity and marker files.
 //
-//   identity   origin, member id, name, incarnation and initial members; written once
+//   identity   origin, member id, name, incarnation and initial members; see also mark_level()
 //   founding   the vote and the cluster id of the first start (first_start.h)
 //   lock       held by the process that uses the directory, as is the directory itself
 //   met        the peers' incarnations (incarnations.h)
@@ -22,6 +22,7 @@
 // --initial-cluster may contain on later starts, see initial_cluster.h.
 #pragma once
 
+#include <cstdint>
 #include <filesystem>
 #include <functional>
 #include <map>
@@ -79,8 +80,9 @@ struct RebuildPlan {
   std::vector<std::string> others;  // client addresses
 };
 
-// Encode and decode the identity file. Errors: kCorrupt, kUnsupported.
-std::string to_text(const Identity& identity);
+// Encode and decode the identity file. Errors: kCorrupt, kUnsupported. The feature level of the
+// data decides the file's format number.
+std::string to_text(const Identity& identity, std::uint16_t level = 1);
 Result<Identity> parse_identity(const std::string& text);
 
 // Holds the directory's lock for its lifetime.
@@ -126,6 +128,9 @@ class DataDirectory {
   // This member has been allowed to take part in consensus (the marker `begun`).
   bool has_participated() const { return has_participated_; }
   [[nodiscard]] Status mark_participated();
+  // Gives the identity the format number of this feature level. An older coordd reads that first,
+  // and so refuses the directory before it repairs the log, or takes new records for damage.
+  [[nodiscard]] Status mark_level(std::uint16_t level) const;
   const FoundingRecord& founding() const { return founding_; }
   [[nodiscard]] Status set_founding(const FoundingRecord& record);
   // Replaces the identity with one of another cluster, and deletes log and state. Used when the

@@ -37,7 +37,7 @@ SpaceStatus decode(schema::MemberCondition::Reader condition) {
 
 Status FeatureLevels::require(std::uint16_t level, std::string_view what) const {
   if (deps_.state.level() >= level) return Status::success();
-  const std::string who = behind();
+  const std::string who = describe(Blockers::kOldOrSilent, level);
   return make_error(ErrorCode::kUnsupported,
                     "{} needs feature level {} on all members, and the cluster is at level {}{}{}",
                     what, level, deps_.state.level(), who.empty() ? "" : ": ", who);
@@ -48,12 +48,19 @@ std::uint16_t FeatureLevels::needed() const {
 }
 
 std::string FeatureLevels::behind() const {
+  // A cluster may stay at kAutomaticLevel for good, so an outage there is no sign of an upgrade.
+  const bool is_rising = deps_.state.level() < kAutomaticLevel;
+  return describe(is_rising ? Blockers::kOldOrSilent : Blockers::kOld, kFeatureLevel);
+}
+
+std::string FeatureLevels::describe(Blockers blockers, std::uint16_t level) const {
   std::string text;
-  if (!running_ || deps_.state.level() >= kFeatureLevel) return text;
+  if (!running_ || deps_.state.level() >= level) return text;
   const raft::CoreStatus core = deps_.node.status();
   for (const MemberId member : core.configuration.members()) {
     const auto known = known_.find(member);
-    if (member == core.self || (known != known_.end() && known->second >= kFeatureLevel)) continue;
+    if (member == core.self || (known != known_.end() && known->second >= level)) continue;
+    if (known == known_.end() && blockers == Blockers::kOld) continue;
     if (!text.empty()) text += ", ";
     if (known == known_.end()) {
       text += fmt::format("{} does not answer", deps_.name_of(member));
@@ -81,7 +88,7 @@ Status FeatureLevels::may_receive_snapshot(MemberId member) const {
 }
 
 bool FeatureLevels::undecided() const {
-  return deps_.state.revision().is_zero() && deps_.state.level() < kFeatureLevel && !waited_;
+  return deps_.state.revision().is_zero() && deps_.state.level() < kAutomaticLevel && !waited_;
 }
 
 rpc::Task<void> FeatureLevels::decided() {
@@ -120,34 +127,81 @@ rpc::Task<void> FeatureLevels::run() {
     const Duration pause = backoff.next();
     // Yield first: run() is started from within the node's leadership callback.
     co_await deps_.clock.timer.afterDelay(to_kj(milliseconds(1)));
-    kj::Vector<kj::Promise<void>> answers;
-    const raft::CoreStatus core = deps_.node.status();
-    for (const MemberId member : core.configuration.members()) {
-      if (member != core.self) answers.add(poll(member));
-    }
-    co_await kj::joinPromises(answers.releaseAsArray());
+    co_await poll_all();
     update_majority_space_status();
     if (deps_.succession != nullptr) deps_.succession->follow_priority();
-    if (deps_.state.level() < kFeatureLevel && deps_.node.confirmed_leader()) {
-      auto raising = raise_level();
+    if (deps_.state.level() < kAutomaticLevel && deps_.node.confirmed_leader()) {
+      auto raising = raise_automatically();
       co_await std::move(raising);
     }
     co_await deps_.clock.timer.afterDelay(
-        to_kj(deps_.state.level() < kFeatureLevel ? pause : Duration(kPollBackoffMax)));
+        to_kj(deps_.state.level() < kAutomaticLevel ? pause : Duration(kPollBackoffMax)));
   }
 }
 
-rpc::Task<void> FeatureLevels::raise_level() {
+rpc::Task<void> FeatureLevels::raise_automatically() {
   // Use the current configuration: a member may have joined during the poll.
   const auto known = lowest_supported_level();
   if (known && *known > deps_.state.level()) {
-    raising_to_ = *known;
-    auto raising = deps_.committer.commit(encode_raise_level(*known, deps_.committer.stamp()),
-                                          deps_.clock.now() + kCommitTime);
+    auto raising = commit_level(std::min(*known, kAutomaticLevel), deps_.clock.now() + kCommitTime);
     static_cast<void>(co_await kj::mv(raising));  // retried after the next poll
   } else if (known) {
     waited_ = true;
   }
+}
+
+rpc::Task<Result<bool>> FeatureLevels::raise(LevelRequest request, Instant deadline) {
+  if (deps_.state.level() >= request.level) co_return false;
+  if (const Status allowed = check_hold(request); !allowed.ok()) co_return allowed.error();
+  // A member may have gone back to the old version since the last poll.
+  const Term term = deps_.node.term();
+  co_await poll_all();
+  if (deps_.node.term() != term || !running_) {
+    co_return make_error(ErrorCode::kNotLeader, "the leader changed during the request");
+  }
+  if (deps_.state.level() >= request.level) co_return false;
+  if (const Status allowed = check_hold(request); !allowed.ok()) co_return allowed.error();
+  if (lowest_supported_level().value_or(0) < request.level) {
+    Error error = require(request.level, request.what).error();
+    // Clients wait for the end of an outage, but not for an upgrade.
+    if (describe(Blockers::kOld, request.level).empty()) {
+      error.code = ErrorCode::kUnreachable;
+      error.cause = ErrorCause::kPeerUnreachable;
+    }
+    co_return error;
+  }
+  const bool is_first = raising_to_ < request.level;
+  auto committing = commit_level(request.level, deadline);
+  const auto applied = co_await kj::mv(committing);
+  if (!applied) co_return applied.error();
+  co_return is_first;
+}
+
+kj::Promise<Result<CommandResults>> FeatureLevels::commit_level(std::uint16_t level,
+                                                                Instant deadline) {
+  raising_to_ = std::max(raising_to_, level);
+  return deps_.committer.commit(encode_raise_level(level, deps_.committer.stamp()), deadline);
+}
+
+Status FeatureLevels::check_hold(const LevelRequest& request) const {
+  if (request.overrides_hold || (!is_held() && pending_holds_ == 0)) return Status::success();
+  return make_error(ErrorCode::kUnsupported,
+                    "{} needs feature level {}, and the upgrade is held: `coordctl upgrade finish` "
+                    "enables it, and ends the way back to version {}",
+                    request.what, request.level, oldest_version(deps_.state.level()));
+}
+
+rpc::Task<Status> FeatureLevels::set_held(bool held, Instant deadline) {
+  std::optional<std::string> value;
+  if (held) value = "on";
+  pending_holds_ += held ? 1 : 0;
+  KJ_DEFER(pending_holds_ -= held ? 1 : 0);
+  auto committing = deps_.committer.commit(
+      encode_setting(kUpgradeHoldSetting, value, deps_.committer.stamp()), deadline);
+  const auto applied = co_await kj::mv(committing);
+  if (!applied) co_return applied.error();
+  if (applied->failure) co_return *applied->failure;
+  co_return Status::success();
 }
 
 const SpaceStatus& FeatureLevels::space_status() const {
@@ -190,6 +244,15 @@ void FeatureLevels::update_majority_space_status() {
   if (majority.amount < SpaceStatus::Amount::kEnough)
     majority.delete_bytes_max = SpaceStatus::kDeleteBytesMin;
   majority_space_status_ = std::move(majority);
+}
+
+kj::Promise<void> FeatureLevels::poll_all() {
+  kj::Vector<kj::Promise<void>> answers;
+  const raft::CoreStatus core = deps_.node.status();
+  for (const MemberId member : core.configuration.members()) {
+    if (member != core.self) answers.add(poll(member));
+  }
+  return kj::joinPromises(answers.releaseAsArray());
 }
 
 kj::Promise<void> FeatureLevels::poll(MemberId member) {

@@ -1,7 +1,8 @@
 // The leader's poll of each member's supported feature level and free disk space.
 //
 // The leader raises the cluster's feature level (schema/model.h) to the highest one that all
-// members support. An unresponsive member blocks the raise.
+// members support: up to kAutomaticLevel by itself, and further on request. An unresponsive member
+// blocks the raise.
 //
 // Writes need room on the disks of the leader and of a majority.
 //
@@ -43,6 +44,12 @@ struct SpaceStatus {
   static constexpr std::uint64_t kDeleteBytesMin = 2 * limits::kResponseBytesMax;
 };
 
+struct LevelRequest {
+  std::uint16_t level = 1;
+  std::string_view what = {};  // the subject of messages
+  bool overrides_hold = false;
+};
+
 class FeatureLevels {
  public:
   struct Dependencies {
@@ -70,6 +77,14 @@ class FeatureLevels {
   // Describes the members that block raising the level. Empty if none do, or if not the leader.
   std::string behind() const;
 
+  // Raises the level unless it is active. Returns true to the first of concurrent requests. Fails
+  // with kUnsupported if the upgrade is held or a member is too old, with kUnreachable if one does
+  // not answer, and as Committer::commit(). Leader only, after a read barrier in this term.
+  rpc::Task<Result<bool>> raise(LevelRequest request, Instant deadline);
+  // Commits or removes kUpgradeHoldSetting. Leader only.
+  rpc::Task<Status> set_held(bool held, Instant deadline);
+  bool is_held() const { return deps_.state.settings().contains(kUpgradeHoldSetting); }
+
   // Fails with kUnsupported if the member is too old for the current snapshot format, or has not
   // reported its level yet. Leader only.
   Status may_receive_snapshot(MemberId member) const;
@@ -89,7 +104,12 @@ class FeatureLevels {
 
  private:
   rpc::Task<void> run();
-  rpc::Task<void> raise_level();
+  rpc::Task<void> raise_automatically();
+  kj::Promise<Result<CommandResults>> commit_level(std::uint16_t level, Instant deadline);
+  Status check_hold(const LevelRequest& request) const;
+  enum class Blockers : std::uint8_t { kOld, kOldOrSilent };
+  std::string describe(Blockers blockers, std::uint16_t level) const;
+  kj::Promise<void> poll_all();
   kj::Promise<void> poll(MemberId member);
   void update_majority_space_status();
   void mark_unresponsive(MemberId member);
@@ -104,6 +124,8 @@ class FeatureLevels {
   std::map<MemberId, SpaceStatus> space_statuses_;
   SpaceStatus majority_space_status_;
   std::uint16_t raising_to_ = 0;
+  // Holds that are proposed and not applied. A raise must not follow them into the log.
+  unsigned pending_holds_ = 0;
   bool waited_ = false;
   std::optional<rpc::Task<void>> running_;
 };

@@ -158,6 +158,7 @@ void Member::build_consensus(MemberParts& parts) {
   applier_->attach(*node_);
   checkpoints_ = std::make_unique<CheckpointScheduler>(
       *state_, *store_, *node_, CheckpointOptions{.bytes = budget_.checkpoint_bytes});
+  applier_->after_apply([this] { membership_.follow_level(); });
   applier_->after_apply([this] { checkpoints_->poll(environment_.now()); });
   applier_->wait_while([this] { return !store_->has_room(); });
 }
@@ -582,6 +583,7 @@ rpc::Task<void> Member::run_periodic_tasks() {
     co_await environment_.timer.afterDelay(kPeriodicInterval.count() * kj::MILLISECONDS);
     monitoring_->record_turn(environment_.longest_turn());
     follow_settings();  // after a snapshot, which no entry may follow
+    membership_.follow_level();
     disk_policy_->poll();
     snapshots_->poll();
     full_follower_->poll(environment_.now());

@@ -56,17 +56,13 @@ class Life:
         """Starts a new or a restored cluster, which must have these keys."""
         self.machines.start(self.machines.members, dice)
         self.machines.wait_until_ready(self.machines.members)
-        wait_for("the newest feature level", self._has_all_features)
+        wait_for("feature level 4", lambda: self.client.get("status")["feature_level"] >= 4)
         self.cluster_id = self.client.get("status")["cluster"]
         self.client.open_session()
         self.model = Model(keys, self.client.revision())
         self.keys = Work(self.client, self.model, self.settings, self.use, self.data_bytes_max)
         self.watch = Watch(self.machines.addresses, self.model.revision)
         self.leases.grant(LONG_TTL, renew=False)
-
-    def _has_all_features(self) -> bool:
-        status = self.client.get("status")
-        return bool(status["feature_level"] == status["feature_level_known"])
 
     def change_use(self, dice: Random) -> None:
         self.keys.use = self.use = dice.choices(USES, [use.weight for use in USES])[0]

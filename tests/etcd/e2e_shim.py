@@ -17,10 +17,10 @@ def is_ready(address: str) -> bool:
     try:
         urlopen(f"http://{address}/readyz", timeout=5).close()
         with urlopen(f"http://{address}/metrics", timeout=5) as response:
-            levels = re.findall(rb"^coord_feature_level(?:_supported)? (\d+)", response.read(), re.MULTILINE)
+            levels = re.findall(rb"^coord_feature_level (\d+)", response.read(), re.MULTILINE)
     except OSError:
         return False
-    return len(levels) == 2 and levels[0] == levels[1]
+    return any(int(level) >= 4 for level in levels)
 
 
 def main() -> None:

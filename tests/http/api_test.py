@@ -450,6 +450,11 @@ class Operations(Case):
         call("PUT", "/v1/log-level?level=loud", status=400)
         call("PUT", "/v1/log-level?level=info")
 
+    def test_upgrade(self):
+        self.assertTrue(call("POST", "/v1/upgrade/hold")["upgrade_held"])
+        self.assertFalse(call("DELETE", "/v1/upgrade/hold")["upgrade_held"])
+        self.assertEqual(call("POST", "/v1/upgrade/finish")["oldest_version"], "0.4")
+
     def test_events(self):
         self.assertIn("leader", [event["kind"] for event in call("GET", "/v1/events?since=1h")["events"]])
         self.assertTrue(call("GET", "/v1/events?limit=1")["more"])

@@ -47,7 +47,7 @@ const std::vector<Row>& table() {
         "service/store/lmdb_length.h"},
        {"lmdb", "absl", "fmt"}},
       {"service/directory",
-       {"raft/base", "schema/rpc/net/socket_address.h", "service/state/results.h",
+       {"raft/base", "schema/model.h", "schema/rpc/net/socket_address.h", "service/state/results.h",
         "raft/storage/files.h", "raft/storage/file_in_use.h"},
        {"fmt", "posix"}},
       // Works on files and directories, without a running member.

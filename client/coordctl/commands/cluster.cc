@@ -1,4 +1,4 @@
-// The commands status, health, log-level, compact and version.
+// The commands status, health, log-level, upgrade, compact and version.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -38,6 +38,8 @@ JsonWriter json_of_member(const MemberStatus& status) {
   json.number("disk_free_bytes", status.disk_free_bytes);
   json.number("disk_reserve_bytes", status.disk_reserve_bytes);
   json.boolean("draining", status.draining);
+  json.optional_text("oldest_version", status.oldest_version);
+  json.boolean("upgrade_held", status.upgrade_held);
   json.objects("quotas", status.quotas, write_quota).array("warnings");
   for (const std::string& warning : status.warnings) json.bytes(JsonWriter::kItem, warning);
   return json.end_array();
@@ -75,13 +77,16 @@ TableRow row_of(const std::vector<MemberInfo>& members, const MemberStatus& stat
           fmt::to_string(status.commit_index),
           fmt::to_string(status.applied_index),
           fmt::to_string(status.revision),
-          escape(status.version)};
+          escape(status.version),
+          (status.oldest_version.empty() ? "-" : escape(status.oldest_version)) +
+              (status.upgrade_held ? ",held" : "")};
 }
 
 TableRow row_of(const MemberInfo& member, const Error& error) {
   return {display_name(member),
           escape(member.client_address),
           std::string(role_of(error)),
+          "-",
           "-",
           "-",
           "-",
@@ -245,8 +250,8 @@ ExitCode status(Context& context, const StatusArguments& arguments) {
   const StatusReplies answers = query_statuses(context.client(), found->header.cluster,
                                                addresses_of(members, context.globals().endpoints));
   const Result<MembersProgress> progress = query_leader(context);
-  std::vector<TableRow> rows = {
-      {"NAME", "ENDPOINT", "ROLE", "TERM", "LEADER", "COMMIT", "APPLIED", "REVISION", "VERSION"}};
+  std::vector<TableRow> rows = {{"NAME", "ENDPOINT", "ROLE", "TERM", "LEADER", "COMMIT", "APPLIED",
+                                 "REVISION", "VERSION", "BACK-TO"}};
   for (const MemberInfo& member : members) {
     const auto status = answers.statuses.find(member.id);
     const bool answered = status != answers.statuses.end();
@@ -407,6 +412,29 @@ ExitCode log_level(Context& context, const LogLevelArguments& arguments) {
     }
   }
   return code;
+}
+
+ExitCode upgrade(Context& context, UpgradeStep step) {
+  const Printer& out = context.out();
+  const Result<UpgradeResult> done = context.client().upgrade(step);
+  if (!done) {
+    Error error = done.error();
+    if (error.code == ErrorCode::kUnsupported) {
+      error.message += step == UpgradeStep::kFinish
+                           ? "; upgrade all members first"
+                           : "; an upgraded member must lead: coordctl leader transfer NAME";
+    }
+    return out.fail(error);
+  }
+  JsonWriter json = json_object().number("feature_level", done->feature_level);
+  json.bytes("oldest_version", done->oldest_version).boolean("upgrade_held", done->held);
+  out.result(json.texts("unconfirmed", done->unconfirmed),
+             fmt::format("{} feature level {}: the oldest version that can run this cluster is {}",
+                         done->held ? "held at" : "at", done->feature_level,
+                         escape(done->oldest_version)));
+  for (const std::string& member : done->unconfirmed)
+    out.note(escape(member) + " has not confirmed, and follows when it catches up");
+  return ExitCode::kOk;
 }
 
 ExitCode compact(Context& context, Revision revision) {

@@ -364,6 +364,9 @@ class Client {
                  std::forward<Token>(token));
   }
 
+  // Keeps or ends the way back to the previous version. kUnsupported if the leader is too old.
+  Result<UpgradeResult> upgrade(UpgradeStep step, milliseconds timeout = {});
+
   // Sets the log level of the member at `endpoint` (of any member if that is empty) until it
   // restarts, and returns the level in effect. An empty `level` changes nothing.
   Result<std::string> log_level(std::string endpoint, std::string level, milliseconds timeout = {});

@@ -212,6 +212,11 @@ struct ListSettings {
   using Response = Result<SettingsResult>;
   milliseconds timeout;
 };
+struct Upgrade {
+  using Response = Result<UpgradeResult>;
+  UpgradeStep step;
+  milliseconds timeout;
+};
 struct LogLevel {
   using Response = Result<std::string>;
   std::string endpoint;

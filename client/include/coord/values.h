@@ -436,7 +436,7 @@ struct MemberStatus {
   Revision revision = {};
   Revision compact_revision = {};
   std::string version = {};
-  // The cluster's feature level: the highest that every member supports.
+  // The cluster's feature level, which every member supports.
   std::uint32_t feature_level = 1;
   std::string feature_level_waits_for = {};  // leader only: older or unreachable members
   milliseconds uptime{0};
@@ -453,6 +453,19 @@ struct MemberStatus {
   std::vector<QuotaStatus> quotas = {};
   std::vector<std::string> warnings = {};  // e.g. that plain text is served beyond loopback
   bool draining = false;                   // see Client::drain_member()
+  std::string oldest_version = {};  // that can run the cluster; empty from a member up to 0.3
+  bool upgrade_held = false;
+};
+enum class UpgradeStep : std::uint8_t {
+  kHold,  // requests that need a new feature level fail with kUnsupported, instead of raising it
+  kUndoHold,
+  kFinish,  // raises the level now, and ends a hold; needs all members
+};
+struct UpgradeResult {
+  std::uint32_t feature_level = 1;
+  std::string oldest_version = {};  // that can run the cluster
+  bool held = false;
+  std::vector<std::string> unconfirmed = {};  // members that may not have applied the step yet
 };
 struct HealthResult {
   bool healthy = false;

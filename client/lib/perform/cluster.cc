@@ -157,6 +157,22 @@ rpc::Task<Status> perform(Core& core, op::ChangeSetting& op, SettingChanged& res
   });
 }
 
+rpc::Task<Status> perform(Core& core, op::Upgrade& op, UpgradeResult& result) {
+  const Call call{.deadline = core.deadline(op.timeout),
+                  .attempt_timeout = core.timeout_or_default(op.timeout) / 2,
+                  .changes = true};
+  return at_any_newer(core, call, [&](Attempt attempt) {
+    auto request = attempt.connection.maintenance().upgradeRequest();
+    request.setStep(op.step == UpgradeStep::kFinish ? schema::UpgradeStep::FINISH
+                    : op.step == UpgradeStep::kHold ? schema::UpgradeStep::HOLD
+                                                    : schema::UpgradeStep::UNDO_HOLD);
+    return attempt.send(kj::mv(request), [&](auto answer) {
+      result = {answer.getLevel(), to_string(answer.getOldestVersion()), answer.getHeld(),
+                to_strings(answer.getUnconfirmed())};
+    });
+  });
+}
+
 rpc::Task<Status> perform(Core& core, op::ListSettings& op, SettingsResult& result) {
   const Call call = core.long_call(op.timeout, {.route = Route::kAny});
   return at_any_newer(core, call, [&](Attempt attempt) {

@@ -15,6 +15,7 @@ namespace coord::internal {
   X(DefaultSession) X(CloseSession) X(AcquireLock) X(Campaign) X(Release) X(Proclaim) X(ShowLock) \
   X(ListLocks) X(Leader) X(ObserverNext) X(Members) X(EndpointStatus) X(Compact) X(RecordBackup) \
   X(ReadSnapshot) X(Health) X(LogLevel) X(GetActivity) X(CloseActivity) X(ListClusterEvents) \
+  X(Upgrade) \
   X(ChangeSetting) X(ListSettings) X(GetAuthStatus) X(Login) X(Logout) X(ChangeAuth) X(ListUsers) \
   X(ListRoles) X(ProbeMember) X(ChangeMembers) X(Progress) X(DrainMember) X(TransferLeadership)
 // clang-format on

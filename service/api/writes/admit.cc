@@ -123,6 +123,18 @@ Status check_rights(const Context& api, const WriteRequest& request, schema::Wri
   return status;
 }
 
+Status check_write_level(const Context& api, schema::Write::Reader write, const Status& raised,
+                         ValidatedWrites& validated) {
+  const std::uint16_t level = api.deps.state.level();
+  const NeededLevel needed = level < kFeatureLevel ? needed_level(write) : NeededLevel();
+  if (needed.level <= level) return Status::success();
+  if (needed.level > kAutomaticLevel) {
+    if (!raised.ok()) return raised;
+    validated.wanted_level = LevelRequest{.level = needed.level, .what = needed.what};
+  }
+  return api.levels.require(needed.level, needed.what);
+}
+
 Status check_origin(schema::Origin::Reader origin, schema::Write::Reader write) {
   if (origin.getTree() || !is_for_tree(write)) return Status::success();
   return make_error(ErrorCode::kPermissionDenied, "this write is only for ZooKeeper's protocol");
@@ -130,7 +142,7 @@ Status check_origin(schema::Origin::Reader origin, schema::Write::Reader write) 
 
 }  // namespace
 
-Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request) {
+Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request, const Status& raised) {
   const SpaceStatus& space_status = api.levels.space_status();
   const RequestValidator& validator = request.origin().getTree()   ? api.tree_validator
                                       : request.origin().getEtcd() ? api.etcd_validator
@@ -147,12 +159,10 @@ Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request) {
     for (unsigned i = 0; i < writes.size(); ++i) {
       Status status = check_origin(request.origin(), writes[i]);
       if (status.ok()) status = validator.check(writes[i]);
-      if (status.ok() && api.deps.state.level() < kFeatureLevel) {
-        const NeededLevel needed = needed_level(writes[i]);
-        status = api.levels.require(needed.level, needed.what);
-      }
       if (status.ok() && api.gate.enabled()) status = check_rights(api, request, writes[i]);
       if (status.ok()) status = check_room(api, space_status, writes[i], validated);
+      // Last, so that a write that is refused anyway does not end the way back from an upgrade.
+      if (status.ok()) status = check_write_level(api, writes[i], raised, validated);
       if (!status.ok()) {
         if (writes[i].isTree() && status.error().code == ErrorCode::kOverloaded) {
           validated.postponed = status;

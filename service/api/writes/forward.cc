@@ -18,17 +18,8 @@ constexpr Duration kPacingMax = seconds(1);
 
 // An older leader would ignore the new fields of a write, or not name the cause. A newer one checks
 // the level itself.
-rpc::Task<Status> check_leader_level(Context& api, capnp::List<schema::Write>::Reader writes,
+rpc::Task<Status> check_leader_level(Context& api, NeededLevel needed,
                                      schema::Forward::Client leader, Instant deadline) {
-  NeededLevel needed;
-  try {
-    for (const auto write : writes) {
-      if (const NeededLevel one = needed_level(write); one.level > needed.level) needed = one;
-    }
-  } catch (const kj::Exception& exception) {
-    co_return malformed(exception);
-  }
-  if (needed.level <= api.deps.state.level()) co_return Status::success();
   try {
     auto sent = until<capnp::Response<schema::Forward::ConditionResults>>(
         api, deadline, leader.conditionRequest().send());
@@ -65,18 +56,25 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
   if (!in_order) co_return in_order.error();
   WriteRelay::Call call{.caller = caller, .deadline = deadline};
   bool may_queue = false;
+  const std::uint16_t level = api.deps.state.level();
+  NeededLevel needed;
   try {
     const auto params = request.params();
     call.bytes = params.totalSize().wordCount * sizeof(capnp::word);
     call.writes = params.getWrites();
-    for (const auto write : call.writes) may_queue = may_queue || may_be_bulk(write);
+    for (const auto write : call.writes) {
+      may_queue = may_queue || may_be_bulk(write);
+      if (level == kFeatureLevel) continue;
+      if (const NeededLevel one = needed_level(write); one.level > needed.level) needed = one;
+    }
   } catch (const kj::Exception& exception) {
     co_return malformed(exception);
   }
-  if (api.deps.state.level() < kFeatureLevel) {
-    auto checking = check_leader_level(api, call.writes, leader, deadline);
+  if (needed.level > level) {
+    auto checking = check_leader_level(api, needed, leader, deadline);
     const Status supported = co_await std::move(checking);
     if (!supported.ok()) co_return supported;
+    may_queue = may_queue || needed.level > kAutomaticLevel;
   }
   auto sent = api.relay.send(kj::mv(leader), call);
   // Hold the order guard only if the leader may queue this call, where later ones would overtake.

@@ -40,6 +40,20 @@ bool has_lock_terms(WriteCall& call) {
   return found;
 }
 
+// A hold, or a member that blocks the level, fails only the writes that need it.
+rpc::Task<Result<ValidatedWrites>> raise_and_validate(Context& api, WriteRequest& request,
+                                                      LevelRequest wanted, Instant deadline) {
+  auto raising = request_level(api, wanted, deadline);
+  const Status raised = co_await std::move(raising);
+  if (raised.ok() || raised.error().code == ErrorCode::kUnsupported ||
+      raised.error().code == ErrorCode::kUnreachable) {
+    co_return validate_writes(api, request, raised);
+  }
+  Error error = raised.error();
+  error.outcome = Outcome::kNotApplied;  // of the writes, whatever becomes of the level
+  co_return error;
+}
+
 rpc::Task<Status> write_locally(Context& api, Flow* flow, WriteRequest& request, Instant deadline) {
   const std::uint16_t level = api.deps.state.level();
   if ((level < kEtcdLevel && request.origin().getEtcd()) ||
@@ -51,7 +65,20 @@ rpc::Task<Status> write_locally(Context& api, Flow* flow, WriteRequest& request,
     if (!current.ok()) co_return current;
     if (!api.leader.is_local()) co_return api.not_leader();
   }
-  const Result<ValidatedWrites> validated = validate_writes(api, request);
+  Result<ValidatedWrites> validated = validate_writes(api, request);
+  std::optional<rpc::FifoMutex::Guard> in_order;
+  if (validated && validated->wanted_level) {
+    validated->reservations.clear();
+    if (flow != nullptr) {
+      // The connection's later writes must not overtake. commit_writes() must not wait again.
+      auto ordering = api.scheduler.order_writes(*std::exchange(flow, nullptr), deadline);
+      auto guard = co_await std::move(ordering);
+      if (!guard) co_return guard.error();
+      in_order.emplace(std::move(*guard));
+    }
+    auto raising = raise_and_validate(api, request, *validated->wanted_level, deadline);
+    validated = co_await std::move(raising);
+  }
   if (!validated) co_return validated.error();
   if (validated->valid.empty()) {
     auto refusing = refuse_all(api, request, *validated);

@@ -7,6 +7,7 @@
 
 #include <cstddef>
 #include <memory>
+#include <optional>
 #include <span>
 #include <utility>
 #include <vector>
@@ -56,12 +57,16 @@ struct ValidatedWrites {
   // A write to the tree must be sent again. The later ones wait too, or the state would refuse it.
   Status postponed;
   bool may_free_nodes = false;  // one of the valid writes may make room in a quota on the tree
+  // Set if a write is refused only for lack of a level that rises on request.
+  std::optional<LevelRequest> wanted_level;
 };
 
 // --- admit.cc ------------------------------------------------------------------------------------
 
-// Checks each write's form, feature level, rights, quotas and disk space. On the leader.
-Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request);
+// Checks each write's form, feature level, rights, quotas and disk space. On the leader. `raised`
+// is the result of the request for an earlier validation's `wanted_level`.
+Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request,
+                                        const Status& raised = {});
 bool only_deletes(schema::Write::Reader write);
 
 // --- commit.cc -----------------------------------------------------------------------------------

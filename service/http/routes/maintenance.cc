@@ -125,6 +125,18 @@ rpc::Task<Response> serve_log_level(Exchange& exchange) {
   });
 }
 
+template <schema::UpgradeStep Step>
+rpc::Task<Response> take_upgrade_step(Exchange& exchange) {
+  auto call = exchange.services().getMaintenance().upgradeRequest();
+  call.setStep(Step);
+  return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
+    json.number("feature_level", std::uint64_t{reply.getLevel()});
+    json.text("oldest_version", view(reply.getOldestVersion()));
+    json.boolean("upgrade_held", reply.getHeld());
+    json.texts("unconfirmed", to_strings(reply.getUnconfirmed()));
+  });
+}
+
 rpc::Task<Response> get_liveness(Exchange& exchange) {
   const bool verbose = exchange.arguments->flag("verbose");
   read_exclusions(*exchange.arguments);
@@ -165,6 +177,9 @@ const RouteTable kMaintenanceRoutes = {
     {Method::POST, "/v1/compact", compact_history},
     {Method::GET, "/v1/snapshot", get_snapshot},
     {Method::POST, "/v1/snapshot", get_snapshot, Route::Kind::kForm},
+    {Method::POST, "/v1/upgrade/hold", take_upgrade_step<schema::UpgradeStep::HOLD>},
+    {Method::DELETE, "/v1/upgrade/hold", take_upgrade_step<schema::UpgradeStep::UNDO_HOLD>},
+    {Method::POST, "/v1/upgrade/finish", take_upgrade_step<schema::UpgradeStep::FINISH>},
     {Method::GET, "/v1/log-level", serve_log_level},
     {Method::PUT, "/v1/log-level", serve_log_level},
     {Method::GET, "/livez", get_liveness, Route::Kind::kHealth},

@@ -182,6 +182,8 @@ Response status_response(schema::Header::Reader header, schema::MemberStatus::Re
   json.number("feature_level", std::max<std::uint64_t>(status.getLevel(), 1));
   json.number("feature_level_known", std::max<std::uint64_t>(status.getLevelKnown(), 1));
   json.optional_text("feature_level_waits_for", view(status.getLevelWaitsFor()));
+  json.optional_text("oldest_version", view(status.getOldestVersion()));
+  json.boolean("upgrade_held", status.getUpgradeHeld());
   json.text("endpoint", view(info.getClientAddress())).text("peer", view(info.getPeerAddress()));
   json.number("uptime_ms", status.getUptimeMs()).number("log_bytes", status.getLogBytes());
   json.number("state_bytes", status.getStateBytes()).number("leases", status.getLeases());

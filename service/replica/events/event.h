@@ -23,6 +23,7 @@ inline constexpr const char* kDisk = "disk";
 inline constexpr const char* kCertificate = "certificate";
 inline constexpr const char* kAlarm = "alarm";
 inline constexpr const char* kSetting = "setting";
+inline constexpr const char* kUpgrade = "upgrade";
 }  // namespace event_kind
 
 // Why a leadership ended. Of two members' accounts the later enumerator wins: up to kExit they are

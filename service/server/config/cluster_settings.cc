@@ -6,6 +6,7 @@
 #include "raft/base/ascii.h"
 #include "raft/base/printable.h"
 #include "raft/base/text.h"
+#include "schema/model.h"
 #include "service/api/codec.h"
 #include "service/server/config/settings_file.h"
 #include "service/server/resource_limits.h"
@@ -56,6 +57,7 @@ std::string too_few_descriptors(std::uint64_t connections) {
 ServerConfig with_cluster_settings(ServerConfig own, const StoredSettings& stored) {
   own.warnings.clear();
   for (const auto& [name, text] : stored) {
+    if (name == kUpgradeHoldSetting) continue;
     if (const auto value = read_stored(name, text)) {
       assign_setting(*find_setting(name), *value, own);
     } else {

@@ -20,6 +20,7 @@
 #include "service/server/membership/first_start.h"
 #include "service/server/membership/problem_log.h"
 #include "service/server/membership/roster.h"
+#include "service/state/restored.h"
 
 namespace coord::service {
 
@@ -220,7 +221,7 @@ class Applicant::Impl {
         co_return;
       }
       origin =
-          hash64(fmt::format("{} {} {} {}", origin, backup_, file.restore_attempt, kFeatureLevel));
+          hash64(fmt::format("{} {} {} {}", origin, backup_, file.restore_attempt, kRestoreLevel));
     }
     facts_.founds = file.members.size() == 1 ? random_id<ClusterId>()
                                              : ClusterId(std::max<std::uint64_t>(origin, 1));

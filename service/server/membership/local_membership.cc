@@ -18,6 +18,7 @@ namespace coord::service {
 
 namespace {
 constexpr kj::Duration kClaimLogInterval = 10 * kj::MINUTES;
+constexpr kj::Duration kMarkRetryInterval = 10 * kj::SECONDS;
 constexpr kj::Duration kSurveyPauseMin = 10 * kj::MILLISECONDS;
 constexpr kj::Duration kSurveyPauseMax = 500 * kj::MILLISECONDS;
 // In the markers of every version, before the index.
@@ -61,6 +62,7 @@ raft::FoundingStatus LocalMembership::founding_status() const {
 }
 
 void LocalMembership::begin(const raft::Configuration& configuration) {
+  follow_level();
   apply_configuration(configuration);
   if (!first_start_) {
     start_participating();
@@ -151,6 +153,22 @@ void LocalMembership::on_fact(const raft::Fact& fact) {
                     "member, {}, has from {} (or earlier) to {}",
                     kHasLostEntries, identity_.name, contradicted->theirs.index,
                     contradicted->committed.index));
+  }
+}
+
+// Blocks the loop once for each level, so that the mark precedes this member's confirmation of it.
+// A failure is not fatal: the disk may be full, and the old version stops at the level too.
+void LocalMembership::follow_level() {
+  const std::uint16_t level = state_.level();
+  if (level <= marked_level_) return;
+  if (mark_failed_at_ && timer_.now() - *mark_failed_at_ < kMarkRetryInterval) return;
+  if (const Status marked = data_.mark_level(level); marked.ok()) {
+    marked_level_ = level;
+    spdlog::info("feature level {}: the data needs version {} or later", level,
+                 oldest_version(level));
+  } else if (!std::exchange(mark_failed_at_, timer_.now())) {
+    spdlog::warn("cannot record feature level {} in the identity file yet: {}", level,
+                 marked.error().message);
   }
 }
 

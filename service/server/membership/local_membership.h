@@ -8,6 +8,7 @@
 #include <kj/async.h>
 #include <kj/timer.h>
 
+#include <cstdint>
 #include <functional>
 #include <map>
 #include <optional>
@@ -74,6 +75,8 @@ class LocalMembership {
   // Sets the configuration at startup. Later changes arrive through on_fact().
   void begin(const raft::Configuration& configuration);
   void on_fact(const raft::Fact& fact);
+  // Closes the data directory to the versions that lack the state's feature level.
+  void follow_level();
   // The state differs from that of a majority. Marks the directory, and calls `failed`.
   void outvoted(const Error& error);
   // Ends the surveys. Must be called before the transport is destroyed.
@@ -132,6 +135,8 @@ class LocalMembership {
   bool has_logged_missing_ = true;
   kj::TimePoint progress_at_;
   std::optional<kj::TimePoint> claim_logged_at_;
+  std::uint16_t marked_level_ = kAutomaticLevel;  // see DataDirectory::mark_level()
+  std::optional<kj::TimePoint> mark_failed_at_;
   bool stopping_ = false;
   kj::Own<kj::PromiseFulfiller<Status>> marked_;  // fulfilled once the marker file is written
   kj::Promise<void> stop_task_;

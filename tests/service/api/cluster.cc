@@ -154,7 +154,7 @@ TestMember& TestCluster::leader() {
     for (const auto& member : members_) {
       if (!member->node().confirmed_leader() || isolated_.contains(member->id())) continue;
       const bool level_stays = !old_.empty() || !isolated_.empty();
-      if (level_stays || member->state().level() == kFeatureLevel) return *member;
+      if (level_stays || member->state().level() >= kAutomaticLevel) return *member;
     }
     step();
   }

@@ -144,8 +144,8 @@ class TestCluster {
   ~TestCluster() noexcept;
 
   TestMember& member(std::size_t number) { return *members_.at(number - 1); }
-  // Waits for a confirmed leader and, unless a member is old or isolated, for the newest feature
-  // level. The first write then gets revision 2.
+  // Waits for a confirmed leader and, unless a member is old or isolated, for kAutomaticLevel.
+  // The first write then gets revision 2.
   TestMember& leader();
   TestMember& follower();
 

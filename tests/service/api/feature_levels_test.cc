@@ -25,14 +25,14 @@ class Levels : public testing::Test {
   TestCluster cluster_{3};
 };
 
-TEST_F(Levels, NewCluster_ReachesTheNewestLevel_BeforeItsFirstWrite) {
+TEST_F(Levels, NewCluster_ReachesTheAutomaticLevel_BeforeItsFirstWrite) {
   // Write as soon as there is a leader.
   while (cluster_.member(1).node().leader().is_zero()) cluster_.step();
   EXPECT_EQ(revision_of_a_write(cluster_.member(1)), 2u);
   cluster_.run(milliseconds(200));
-  for (std::size_t member = 1; member <= 3; ++member) EXPECT_EQ(level(member), kFeatureLevel);
+  for (std::size_t member = 1; member <= 3; ++member) EXPECT_EQ(level(member), kAutomaticLevel);
   const auto answer = status(cluster_.leader());
-  EXPECT_EQ(answer.getStatus().getLevel(), kFeatureLevel);
+  EXPECT_EQ(answer.getStatus().getLevel(), kAutomaticLevel);
   EXPECT_EQ(answer.getStatus().getLevelKnown(), kFeatureLevel);
   EXPECT_EQ(answer.getStatus().getLevelWaitsFor(), "");
 }
@@ -52,7 +52,7 @@ TEST_F(Levels, OldMember_BlocksTheRaise_AndIsNamed_UntilUpgraded) {
             "n3 supports only level 1, and cannot be sent a snapshot before its upgrade");
   cluster_.upgrade(MemberId(3));
   cluster_.run(seconds(3));
-  for (std::size_t member = 1; member <= 3; ++member) EXPECT_EQ(level(member), kFeatureLevel);
+  for (std::size_t member = 1; member <= 3; ++member) EXPECT_EQ(level(member), kAutomaticLevel);
   EXPECT_EQ(revision_of_a_write(leader), 2u) << "an old cluster's revisions continue";
 }
 
@@ -67,7 +67,7 @@ TEST_F(Levels, UnresponsiveMember_BlocksTheRaise_AndDelaysTheFirstWriteByASecond
   EXPECT_EQ(leader.state().level(), 1);
   cluster_.heal();
   cluster_.run(seconds(3));
-  EXPECT_EQ(leader.state().level(), kFeatureLevel);
+  EXPECT_EQ(leader.state().level(), kAutomaticLevel);
 }
 
 // The leader's first commit may need that follower, and the follower may need a snapshot first.
@@ -87,7 +87,7 @@ TEST_F(Levels, LeaderAtLevel1_MaySendASnapshot_BeforeItsFirstCommit) {
 
 TEST_F(Levels, OlderNewMember_IsRejected_NamingBothVersions) {
   TestMember& leader = cluster_.leader();
-  ASSERT_EQ(leader.state().level(), kFeatureLevel);
+  ASSERT_EQ(leader.state().level(), kAutomaticLevel);
   TestMember& late = cluster_.add_waiting();
   const auto add = [&] {
     auto request = leader.membership().changeRequest();
@@ -103,7 +103,7 @@ TEST_F(Levels, OlderNewMember_IsRejected_NamingBothVersions) {
   EXPECT_THAT(refused.getFailure().getMessage().cStr(),
               HasSubstr("runs version test, which supports feature level 1, and this cluster is at "
                         "level " +
-                        std::to_string(kFeatureLevel) + ": start it with version this-one"));
+                        std::to_string(kAutomaticLevel) + ": start it with version this-one"));
   cluster_.upgrade(late.id());
   EXPECT_FALSE(add().hasFailure());
 }
@@ -152,6 +152,100 @@ TEST_F(Levels, History_IsReadableByKeyAndByTime_OnceAllMembersSupportIt) {
   ASSERT_EQ(rest.getVersions().size(), 1u);
   EXPECT_EQ(rest.getVersions()[0].getTimeMs(), 0u) << "made at level 1";
   EXPECT_EQ(rest.getCursor().size(), 0u);
+}
+
+class LevelOnRequest : public Levels {
+ protected:
+  static constexpr std::uint64_t kWorker = 7;
+
+  LevelOnRequest() {
+    const auto grant = [](schema::Write::Builder out) { fill_grant(out, kWorker, 600'000); };
+    cluster_.wait(send_writes(cluster_.leader().kv(), {grant}));
+  }
+  // A join, and a put in the same call.
+  static auto send_join(TestMember& member, std::uint32_t shards = 2) {
+    const auto join = [shards](schema::Write::Builder out) {
+      auto group = out.initGroup();
+      group.setName(bytes("g"));
+      group.setLease(kWorker);
+      group.initJoin().setShards(shards);
+    };
+    return send_writes(member.kv(), {join, commands::put("k", "v")});
+  }
+  static auto send_step(TestMember& member, schema::UpgradeStep step) {
+    auto request = member.maintenance().upgradeRequest();
+    request.setStep(step);
+    return request.send();
+  }
+  void expect_refused(capnp::RemotePromise<schema::Kv::WriteResults> join, ErrorCode code,
+                      const char* text) {
+    const auto answer = cluster_.wait(kj::mv(join));
+    ASSERT_EQ(answer.getResults().size(), 2u);
+    ASSERT_TRUE(answer.getResults()[0].isFailure());
+    const auto failure = answer.getResults()[0].getFailure();
+    EXPECT_EQ(static_cast<ErrorCode>(failure.getCode()), code);
+    EXPECT_THAT(failure.getMessage().cStr(), HasSubstr(text));
+    EXPECT_TRUE(answer.getResults()[1].isPut());
+    cluster_.run(seconds(3));
+    EXPECT_EQ(cluster_.leader().state().level(), kAutomaticLevel);
+  }
+  void expect_raised_in_order(TestMember& member) {
+    auto joining = send_join(member);
+    const std::uint64_t later = revision_of_a_write(member);
+    const auto joined = cluster_.wait(kj::mv(joining));
+    ASSERT_EQ(joined.getResults().size(), 2u);
+    EXPECT_TRUE(joined.getResults()[0].isGroup());
+    EXPECT_LT(joined.getResults()[1].getRevision(), later);
+    EXPECT_EQ(status(cluster_.leader()).getStatus().getOldestVersion(), "0.4");
+  }
+};
+
+TEST_F(LevelOnRequest, Rises_AtTheFirstValidJoin) {
+  expect_refused(send_join(cluster_.leader(), 5000), ErrorCode::kInvalidArgument, "shards");
+  expect_raised_in_order(cluster_.leader());
+}
+
+TEST_F(LevelOnRequest, MemberThatHasJustGoneBack_BlocksIt) {
+  cluster_.make_old(cluster_.follower().id());
+  expect_refused(send_join(cluster_.leader()), ErrorCode::kUnsupported, "supports only level");
+  EXPECT_TRUE(
+      cluster_.wait(send_step(cluster_.leader(), schema::UpgradeStep::FINISH)).hasFailure());
+}
+
+TEST_F(LevelOnRequest, SilentMember_BlocksIt_UntilItReturns) {
+  cluster_.isolate(cluster_.follower().id());
+  expect_refused(send_join(cluster_.follower()), ErrorCode::kUnreachable, "does not answer");
+  EXPECT_EQ(status(cluster_.leader()).getStatus().getLevelWaitsFor(), "");
+  cluster_.heal();
+  cluster_.run(seconds(3));
+  expect_raised_in_order(cluster_.follower());
+}
+
+TEST_F(LevelOnRequest, Hold_BlocksIt_WhileStillUncommitted) {
+  TestMember& leader = cluster_.leader();
+  const auto hold_logs = [&](bool held) {
+    for (std::size_t member = 1; member <= 3; ++member) cluster_.member(member).log().held = held;
+  };
+  hold_logs(true);
+  auto holding = send_step(leader, schema::UpgradeStep::HOLD);
+  cluster_.run(milliseconds(20));
+  auto joining = send_join(leader);
+  cluster_.run(milliseconds(20));
+  hold_logs(false);
+  EXPECT_TRUE(cluster_.wait(kj::mv(holding)).getHeld());
+  expect_refused(kj::mv(joining), ErrorCode::kUnsupported, "the upgrade is held");
+}
+
+TEST_F(LevelOnRequest, Hold_OutlastsItsLeader_UntilFinish) {
+  EXPECT_TRUE(cluster_.wait(send_step(cluster_.follower(), schema::UpgradeStep::HOLD)).getHeld());
+  cluster_.isolate(cluster_.leader().id());
+  expect_refused(send_join(cluster_.leader()), ErrorCode::kUnsupported, "the upgrade is held");
+  cluster_.heal();
+  cluster_.run(seconds(3));
+  const auto done = cluster_.wait(send_step(cluster_.follower(), schema::UpgradeStep::FINISH));
+  EXPECT_EQ(done.getLevel(), kFeatureLevel);
+  EXPECT_FALSE(done.getHeld());
+  for (std::size_t member = 1; member <= 3; ++member) EXPECT_EQ(level(member), kFeatureLevel);
 }
 
 // The replicated clock continues from where the previous leader left it.

@@ -284,7 +284,7 @@ TEST(Write, AheadOfALargeDelete_IsRefused_WhileThatWouldCopyTooMuch) {
   }
   cluster.upgrade(MemberId(2));
   cluster.upgrade(MemberId(3));
-  ASSERT_EQ(cluster.leader().state().level(), kFeatureLevel);
+  ASSERT_EQ(cluster.leader().state().level(), kAutomaticLevel);
   leader.checkpoint_lags = true;
   auto deleting = send_writes(leader.kv(), {fill_delete_many}, 30'000);
   cluster.run(milliseconds(100));

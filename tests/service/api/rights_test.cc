@@ -147,6 +147,8 @@ class Rights : public testing::TestWithParam<Allowed> {
         {"Maintenance.recordBackup", {kBackup}},
         {"Maintenance.changeSetting", {kRoot}},
         {"Maintenance.settings", {kGuest}},
+        {"Maintenance.upgrade", row<s::Maintenance::UpgradeParams>(
+                                    kRoot, [](auto p) { p.setStep(s::UpgradeStep::FINISH); })},
         {"Maintenance.logLevel", row<s::Maintenance::LogLevelParams>(
                                      kRoot, [](auto) {}, "unsupported")},
         {"Maintenance.alarms",

@@ -1,0 +1,77 @@
+"""`coordctl upgrade`, and the level that rises on request. tests/releases/upgrade also runs the previous version."""
+
+import json
+import shutil
+import unittest
+
+from harness import Cluster, eventually
+
+
+def data_format(member):
+    return int((member.data / "identity").read_text().split()[1])
+
+
+class WayBack(unittest.TestCase):
+    def setUp(self):
+        self.cluster = self.enterContext(Cluster(1))
+        self.ctl, self.member = self.cluster.coordctl, self.cluster.members[0]
+        self.cluster.ctl_flags = ["--timeout", "30s"]
+        self.ctl("put", "k", "v")
+
+    def status(self):
+        status = json.loads(self.ctl("-o", "json", "status").stdout)
+        return status["feature_level"], status["oldest_version"], status["upgrade_held"], data_format(self.member)
+
+    def join(self, headers=None):
+        session = self.member.request("POST", "/v1/sessions?ttl=1m", headers=headers).json()["id"]
+        return self.member.request("POST", f"/v1/groups/g?session={session}&shards=2", headers=headers)
+
+    def restart(self):
+        self.member.kill()
+        self.cluster.start()
+        self.ctl("get", "k")
+
+    def test_a_hold_lasts_until_it_is_undone(self):
+        self.assertIn("held at feature level 4", self.ctl("upgrade", "hold").stdout)
+        self.restart()
+        self.assertIn(b"the upgrade is held", self.join().body)
+        shown = self.ctl("status")
+        self.assertIn("0.3,held", shown.stdout)
+        self.assertNotIn("upgrade-hold", shown.stderr)
+        self.ctl("upgrade", "hold", "--undo")
+        self.assertEqual(self.member.request("GET", "/v1/groups").status, 200)
+        self.assertEqual(self.status(), (4, "0.3", False, 6))
+        self.assertLess(self.join().status, 300)
+        self.assertEqual(self.status(), (5, "0.4", False, 7))
+        self.assertIn("raised the feature level to 5", self.ctl("events").stdout)
+
+    def test_a_user_without_the_right_does_not_raise_the_level(self):
+        for user in "root", "guest":
+            self.member.request("POST", "/v1/users", {"name": user, "password": "a long secret"})
+        self.ctl("user", "grant", "root", "admin")
+
+        def login(user):
+            token = self.member.request("POST", "/v1/login", {"user": user, "password": "a long secret"}).json()["token"]
+            return {"Authorization": f"Bearer {token}"}
+        self.assertEqual(self.member.request("PUT", "/v1/auth", {"enabled": True}, login("root")).status, 200)
+        self.assertEqual((self.join(login("guest")).status, data_format(self.member)), (403, 6))
+
+    def test_finish_ends_a_hold_and_marks_a_restored_directory_too(self):
+        self.ctl("upgrade", "hold")
+        for _ in range(2):
+            self.assertIn("can run this cluster is 0.4", self.ctl("upgrade", "finish").stdout)
+        eventually("it is audited", lambda: "step = finish" in (self.member.data / "audit.log").read_text())
+        self.restart()
+        self.assertEqual(self.status(), (5, "0.4", False, 7))
+        backup = str(self.cluster.directory / "backup")
+        self.ctl("snapshot", "save", backup)
+        self.member.kill()
+        shutil.rmtree(self.member.data)
+        self.ctl("snapshot", "restore", backup, "--data-dir", str(self.member.data), "--name", "n1",
+                 "--initial-cluster", self.cluster.member_list)
+        self.assertEqual(data_format(self.member), 7)
+        self.restart()
+
+
+if __name__ == "__main__":
+    unittest.main()

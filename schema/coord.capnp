@@ -66,6 +66,12 @@ struct Guard {
   # The write applies only while `token` is the fencing token of a current holder of the lock.
   lock @0 :LockName;
   token @1 :UInt64;
+  shard @2 :ShardName;        # from level 5 on, instead of `lock`
+}
+
+struct ShardName {
+  group @0 :Data;
+  number @1 :UInt32;
 }
 
 struct LockName {
@@ -98,6 +104,7 @@ struct Write {
     # Atomic, in one revision; operations see the effects of earlier ones. Needs a session, and fails
     # with replyDiscarded if a write of it with a higher sequence has been applied.
     sessionAttach @17 :Nodes.SessionAttach;
+    group @18 :GroupWrite;    # from level 5 on
   }
 }
 
@@ -283,6 +290,37 @@ struct Proclaim {
   value @3 :Data;
 }
 
+struct GroupWrite {
+  name @0 :Data;              # groups have their own namespace
+  lease @1 :UInt64;           # the worker, usually a session; unused by `breakShard`
+  union {
+    join @2 :Join;
+    release @3 :List(Shard);  # skips those that the worker does not own with that token
+    leave @4 :Void;
+    # All of the worker's shards are wanted back, and it is gone once it has released them. Succeeds
+    # if the lease is no worker.
+    breakShard @5 :Break;
+  }
+  struct Join {
+    # A worker may repeat it. Fails with lockModeMismatch if the group has another number of shards.
+    shards @0 :UInt32;        # at most 4,096
+    value @1 :Data;           # what the worker publishes, such as its address
+    delayMs @2 :UInt32;       # for each of its shards, as in LockAcquireWith
+  }
+  struct Break {
+    # As LockBreak.
+    number @0 :UInt32;
+    token @1 :UInt64;
+    skipDelay @2 :Bool;
+  }
+}
+
+struct Shard {
+  number @0 :UInt32;          # from 0
+  token @1 :UInt64;           # the fencing token; shards that were granted together can share one
+  wanted @2 :Bool;            # its owner must stop the work and release it; unused in a release
+}
+
 struct WriteResult {
   revision @0 :UInt64;        # of this write if it changed something, else of the state it saw
   union {
@@ -300,6 +338,7 @@ struct WriteResult {
     lockBreak @12 :Void;
     tree @14 :Nodes.TreeResult;
     sessionAttach @15 :Nodes.SessionAttachResult;
+    group @16 :Void;
   }
   blockedBy @13 :List(LockInfo);
   # For an acquire that is queued or failed with lockBusy: up to 4 of its locks that are in the way,
@@ -629,6 +668,49 @@ interface Lock {
 # `_coord/lock/NAME` (one "TOKEN LEASE" line per holder; the 32 oldest, if there are more) and
 # `_coord/election/NAME` (the published value), which exist only while there is a holder. Keys under
 # `_coord/` are read-only.
+
+# ---------------------------------------------------------------------------------------------
+# Groups: waiting and inspection. The writes are in GroupWrite.
+
+struct Assignment {
+  joined @0 :Bool;            # false: the lease is no worker of the group, or has ended
+  shards @1 :List(Shard);     # all that it owns, by number
+  version @2 :UInt64;         # identifies this content, at any member. Not ordered, and never 0
+}
+
+struct GroupWorker {
+  holder @0 :LockHolder;      # its lease, name, host, pid, user and delayMs
+  value @1 :Data;
+  leaving @2 :Bool;
+}
+struct ShardInfo {
+  lease @0 :UInt64;           # of its owner; 0: none
+  token @1 :UInt64;           # during a delay, that of the former owner
+  wanted @2 :Bool;
+  wantedMs @3 :UInt64;        # for how long it has been wanted back
+  delayMs @4 :UInt32;         # what is left of its delay
+}
+struct GroupInfo {
+  name @0 :Data;
+  shardCount @1 :UInt32;
+  workerCount @2 :UInt32;
+  moving @3 :UInt32;          # shards that are wanted back
+  unowned @4 :UInt32;
+  # Not in a list:
+  workers @5 :List(GroupWorker);  # by lease
+  shards @6 :List(ShardInfo);     # indexed by number
+}
+
+interface Group {
+  await @0 (name :Data, lease :UInt64, version :UInt64, deadlineMs :UInt32)
+        -> (header :Header, assignment :Assignment, failure :Failure);
+  # Returns the lease's assignment as soon as it does not have `version`, and otherwise at the
+  # deadline. It reflects every write that was acknowledged before the call.
+  show @1 (name :Data) -> (header :Header, info :GroupInfo, failure :Failure);
+  # Fails with lockNotFound for a group without a worker or a delay.
+  list @2 (prefix :Data, cursor :Data)
+       -> (header :Header, groups :List(GroupInfo), more :Bool, cursor :Data, failure :Failure);
+}
 
 # ---------------------------------------------------------------------------------------------
 # The cluster
@@ -1082,4 +1164,5 @@ struct Services {
   watchesAreShared @7 :Bool;  # `watch` supports share()
   auth @8 :Auth;              # absent on a member from before feature level 3
   tree @9 :Tree;              # only for the front end of ZooKeeper's protocol
+  group @10 :Group;           # absent on a member from before feature level 5
 }

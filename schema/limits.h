@@ -41,6 +41,11 @@ inline constexpr std::uint64_t kLeaseTtlMsMax = 10ull * 365 * 24 * 3600 * 1000; 
 inline constexpr std::size_t kLockNamesMax = 64;
 inline constexpr std::uint32_t kLockDelayMsMax = 3600 * 1000;
 
+// For one group. Also enforced on apply.
+inline constexpr std::uint32_t kGroupShardsMax = 4096;
+inline constexpr std::size_t kGroupWorkersMax = 1024;
+inline constexpr std::size_t kWorkerValueBytesMax = 1 * kKiB;  // all values fit in one response
+
 // For the tree of nodes. Also enforced on apply. With its prefix, a node's key fits
 // kConfigurableKeyBytesMax.
 inline constexpr std::size_t kTreeOperationsMax = 10'000;  // in one write

@@ -137,6 +137,19 @@ inline constexpr std::string_view kReservedEnd = "_coord0";  // the first key af
 inline constexpr std::string_view kLockMirrorPrefix = "_coord/lock/";
 inline constexpr std::string_view kElectionMirrorPrefix = "_coord/election/";
 
+// The mirror keys of a group start with group_mirror_prefix(), which no other group shares:
+//   shards        the number of shards, in decimal
+//   worker/LEASE  the worker's value; the key names the lease
+//   owner/NUMBER  the owner's lease, in decimal; the key names it too, and its create revision is
+//                 the token
+// In a large change, an owner's key can outlast the hold by some log entries. One whose lease has
+// no worker's key, or whose number is out of range, means that there is no owner.
+inline constexpr std::string_view kGroupMirrorPrefix = "_coord/group/";
+inline constexpr std::string_view kGroupNameEnd = "/@";  // no name of a group contains it
+inline std::string group_mirror_prefix(std::string_view name) {
+  return std::string(kGroupMirrorPrefix).append(name).append(kGroupNameEnd);
+}
+
 inline bool is_reserved(std::string_view key) {
   return key.starts_with(kReservedPrefix);
 }

@@ -115,6 +115,7 @@ struct LockCancelResult {
 struct LockReleaseResult {};
 struct LockBreakResult {};
 struct ProclaimResult {};
+struct GroupResult {};
 
 // A large delete has run its first batch and is listed in State::removals(). Never sent to clients.
 struct Unfinished {
@@ -161,7 +162,8 @@ struct WriteResult {
   Revision revision;
   std::variant<Error, PutResult, DeleteResult, CompareAndSwapResult, TxnResult, LeaseGrantResult,
                LeaseRevokeResult, LockAcquireResult, LockReleaseResult, LockCancelResult,
-               ProclaimResult, LockBreakResult, Unfinished, TreeResult, SessionAttachResult>
+               ProclaimResult, LockBreakResult, Unfinished, TreeResult, SessionAttachResult,
+               GroupResult>
       value;
 
   bool failed() const { return std::holds_alternative<Error>(value); }

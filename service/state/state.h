@@ -24,6 +24,7 @@
 namespace coord::service {
 
 class AccessControl;
+class Groups;
 class Nodes;
 struct KeyRecord;
 struct LeaseTime;
@@ -80,6 +81,8 @@ class StateObserver {
   virtual void on_lease_ended(LeaseId lease) = 0;
   // The lease was granted that lock, or no longer holds it or waits for it.
   virtual void on_lock_changed(const LockName& name, LeaseId lease) = 0;
+  // The lease has joined or left that group, or one of its shards was granted, wanted back or lost.
+  virtual void on_assignment_changed(std::string_view /*group*/, LeaseId) {}
   virtual void on_member_published(const MemberRecord& member) = 0;
   virtual void on_compacted(Revision oldest_kept) = 0;
   // Called only by reload(): a snapshot from another member has replaced the state. The changes in
@@ -293,6 +296,9 @@ class State {
   std::vector<LockRecord> locks(bool elections, std::string_view prefix, std::string_view cursor,
                                 std::size_t limit) const;
   LockCounts lock_counts() const;  // constant time
+
+  // See groups/groups.h. The reference is valid until reload().
+  const Groups& groups() const;
 
   // See access_control.h. The reference is valid until reload().
   const AccessControl& access() const;

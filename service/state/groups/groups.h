@@ -1,0 +1,130 @@
+// Groups: workers that share a fixed number of shards (feature level 5). A worker is a claim of its
+// lease. A shard is held on the terms of an exclusive lock, but is not stored as one: a lock takes
+// a revision and four records for each grant, and a worker can lose thousands of shards at once.
+//
+// - A write only adds or removes a worker, or ends holds. A token is invalid from then on.
+// - advance() does the rest, once at the end of the command: it asks for shards back, grants the
+//   free ones, and updates their mirror keys (schema/model.h). Its grants in one group share a
+//   revision, which is their token. Beyond limits::kGroupStepsMax, Command.advanceLocks continues.
+// - A group exists while it has a worker or a delay. Its records stay until its mirror keys are
+//   gone.
+//
+// All groups are in memory, and in Table::kLocks (group_records.cc). An Error means that nothing
+// changed.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <optional>
+#include <set>
+#include <span>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "raft/base/result.h"
+#include "schema/coord.capnp.h"
+#include "service/state/groups/assignment.h"
+#include "service/state/locks/locks.h"
+
+namespace coord::service {
+
+struct GroupRecord {
+  std::string name;
+  std::uint32_t shard_count = 0;
+  WorkerRecords workers;
+  // The shards. Further slots remain from a larger group of this name that still had mirror keys.
+  std::vector<ShardRecord> slots;
+  std::optional<std::uint64_t> due_ms;  // the cluster clock from which advance() has work here
+
+  std::span<const ShardRecord> shards() const { return std::span(slots).first(shard_count); }
+  bool exists() const;
+};
+
+// Sums over one or more groups.
+struct GroupCounts {
+  std::size_t groups = 0;
+  std::size_t workers = 0;
+  std::size_t shards = 0;
+  std::size_t moving = 0;  // wanted back
+  std::size_t unowned = 0;
+  std::optional<std::uint64_t> oldest_wanted_at_ms;
+
+  void add(const GroupRecord& group);
+};
+
+// Errors: kEmptyKey, kInvalidArgument, kValueTooLarge.
+Status validate_group_write(schema::GroupWrite::Reader write);
+
+class Groups {
+ public:
+  // `origin` is kept up to date by its owner.
+  Groups(TableWriter& writer, Keyspace& keys, LeaseTable& leases, StateObserver& observer,
+         const Origin& origin)
+      : writer_(writer), keys_(keys), leases_(leases), observer_(observer), origin_(origin) {
+    load();
+  }
+
+  // Errors: those of validate_group_write(). A join: kLeaseNotFound, kLockModeMismatch,
+  // kTooManyOperations. A break: kLockNotFound, kStaleToken.
+  Status write(schema::GroupWrite::Reader write);
+  // Removes a lease that has ended from its groups, or from as many as fit in this command.
+  void drop(LeaseId lease, Locks::Delay delay);
+  // Calls advance() if the command has changed a group.
+  void end_command();
+  // Command.advanceLocks. May leave some of the work that is due to the next call.
+  void advance();
+
+  // Errors: kStaleToken, unless the shard's current owner has that token.
+  Status check_guard(std::string_view name, std::uint32_t number, LockToken token) const;
+
+  // Null if the group does not exist. Pointers are valid until the state changes.
+  const GroupRecord* find(std::string_view name) const;
+  // Those whose name starts with `prefix`, after `cursor`, at most `limit`.
+  std::vector<const GroupRecord*> list(std::string_view prefix, std::string_view cursor,
+                                       std::size_t limit) const;
+  // What the worker has published.
+  std::string value_of(std::string_view name, LeaseId worker) const;
+  GroupCounts counts() const;  // visits every shard
+  std::optional<std::uint64_t> due_ms() const;
+
+ private:
+  Status check_join(std::string_view name, LeaseId lease,
+                    schema::GroupWrite::Join::Reader join) const;
+  Status join(std::string_view name, LeaseId lease, schema::GroupWrite::Join::Reader join);
+  void release(GroupRecord& group, LeaseId lease, capnp::List<schema::Shard>::Reader shards);
+  void leave(GroupRecord& group, LeaseId lease);
+  Status break_hold(GroupRecord& group, schema::GroupWrite::Break::Reader request);
+  void end_hold(GroupRecord& group, std::uint32_t number, Locks::Delay delay);
+  void finish_write(GroupRecord& group, LeaseId lease);
+  std::size_t move_shards(GroupRecord& group, std::size_t changes_max);
+  std::optional<std::uint64_t> next_due_ms(const GroupRecord& group) const;
+  void publish(std::string_view key, std::string_view value, LeaseId lease);
+  void unpublish(std::string_view key);
+
+  // group_records.cc
+  void load();
+  ShardRecord& change(GroupRecord& group, std::uint32_t number);
+  // Writes the group's own record, and the shards that were passed to change().
+  void save(GroupRecord& group, std::optional<std::uint64_t> due_ms);
+  void save_worker(const GroupRecord& group, LeaseId lease);
+  void erase_worker(GroupRecord& group, LeaseId lease);
+  void erase(const GroupRecord& group);
+
+  TableWriter& writer_;
+  Keyspace& keys_;
+  LeaseTable& leases_;
+  StateObserver& observer_;
+  const Origin& origin_;
+  std::map<std::string, GroupRecord, std::less<>> groups_;
+  std::set<std::pair<std::uint64_t, std::string>> due_;  // GroupRecord::due_ms, where there is one
+  std::size_t slot_count_ = 0;                           // of all groups
+  std::set<std::uint32_t> changed_pages_;                // empty between operations
+  // Of the current command.
+  bool written_ = false;
+  std::size_t dropped_ = 0;  // workers and shards
+};
+
+}  // namespace coord::service

@@ -57,6 +57,11 @@ import { allowed, contains, isPrefix, isSingle, prefixRange } from "./rights.js"
  * @typedef {{name: JsonBytes, mode?: string, permits?: number, value?: JsonBytes, holders: Holder[],
  *   waiters: Holder[], delayed: Holder[]}} Lock
  * @typedef {{name: JsonBytes, election: boolean}} LockName
+ * @typedef {Process & {session: string, value: JsonBytes, leaving: boolean}} Worker
+ * @typedef {{number: number, session: string | null, token: number | null, wanted: boolean, wanted_ms: number,
+ *   delay_ms: number}} Shard
+ * @typedef {{name: JsonBytes, shard_count: number, worker_count: number, moving: number, unowned: number,
+ *   workers?: Worker[], shards?: Shard[]}} Group
  * @typedef {Process & {id: string, ttl_ms: number, remaining_ms: number, session: boolean, attached_keys: number,
  *   held: LockName[], waiting: LockName[], granted: string | null, owner: string | null,
  *   keys?: JsonBytes[]}} Lease
@@ -69,7 +74,7 @@ import { allowed, contains, isPrefix, isSingle, prefixRange } from "./rights.js"
  * @typedef {{right: string, deny: boolean, key?: JsonBytes, prefix?: boolean, from?: JsonBytes,
  *   end?: JsonBytes}} Rule
  * @typedef {{name: string, rules: Rule[]}} Role
- * @typedef {{locks: Lock, elections: Lock, leases: Lease, users: User, roles: Role}} Listed
+ * @typedef {{locks: Lock, elections: Lock, groups: Group, leases: Lease, users: User, roles: Role}} Listed
  */
 
 // Keys go in the query, because browsers remove "." and ".." from paths.
@@ -224,15 +229,29 @@ export async function list(kind, query, signal) {
 }
 
 /**
- * @param {"locks" | "elections"} kind @param {Range} range a prefix or one name
- * @param {string | null} cursor @param {AbortSignal} signal @returns {Promise<{items: Lock[], cursor: string | null}>}
+ * @template {"locks" | "elections" | "groups"} K
+ * @param {K} kind @param {Bytes} name @param {AbortSignal} signal @returns {Promise<Listed[K] | null>}
  */
-export async function listLocks(kind, range, cursor, signal) {
-  if (!isSingle(range)) return list(kind, { prefix: range.from, cursor }, signal);
+export function getNamed(kind, name, signal) {
   /** @param {unknown} error */
-  const none = (error) => (error instanceof ApiError && error.status === 404 ? [] : Promise.reject(error));
-  return { items: await get(`/v1/${kind}/`, signal, { name: range.from }).then((lock) => [lock], none), cursor: null };
+  const none = (error) => (error instanceof ApiError && error.status === 404 ? null : Promise.reject(error));
+  return get(`/v1/${kind}/`, signal, { name }).catch(none);
 }
+
+/**
+ * @template {"locks" | "elections" | "groups"} K
+ * @param {K} kind @param {Range} range a prefix or one name @param {string | null} cursor @param {AbortSignal} signal
+ * @returns {Promise<{items: Listed[K][], cursor: string | null}>}
+ */
+export async function listNamed(kind, range, cursor, signal) {
+  if (!isSingle(range)) return list(kind, { prefix: range.from, cursor }, signal);
+  const item = await getNamed(kind, range.from, signal);
+  return { items: item ? [item] : [], cursor: null };
+}
+
+/** @param {Bytes} name @param {Shard} shard its token spares any later owner */
+export const breakShard = (name, { number, token }) =>
+  requestText("DELETE", "/v1/groups/", { query: { name, shard: number, token, break: true } });
 
 /** @param {"locks" | "elections"} kind @param {Bytes} name @param {number} token spares any later holder */
 export const breakLock = (kind, name, token) =>

@@ -1,6 +1,6 @@
 // The locks view: locks and elections with their holders, fencing tokens and queues.
 
-import { breakLock, listLocks } from "./api.js";
+import { breakLock, listNamed } from "./api.js";
 import { fromJson } from "./bytes.js";
 import { badge, button, card, empty, h, muted, name, pageHeader, table, text, update } from "./dom.js";
 import { count, duration, plural, timestamp } from "./format.js";
@@ -27,7 +27,7 @@ function section(kind, prefix, signal) {
   /** @param {import("./rights.js").Range} range */
   const isListable = (range) => isPrefix(range) || isSingle(range);
   const listable = () => allowed("lock", prefix).filter(isListable);
-  const pages = new Pages(chained(listable, kLocksMin, (range, cursor) => listLocks(kind, range, cursor, signal)));
+  const pages = new Pages(chained(listable, kLocksMin, (range, cursor) => listNamed(kind, range, cursor, signal)));
   /**
    * How many holders and waiters are shown, by name.
    * @type {Map<string, number>}

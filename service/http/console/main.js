@@ -8,6 +8,7 @@ import { clusterView } from "./cluster.js";
 import { badge, button, byId, empty, fill, h, text, toast, update } from "./dom.js";
 import { drafts } from "./editor.js";
 import { eventsView } from "./events.js";
+import { groupsView } from "./groups.js";
 import { keysView } from "./keys.js";
 import { locksView } from "./locks.js";
 import { hasLeader, health, startMonitor } from "./monitor.js";
@@ -143,6 +144,7 @@ function showViews(login) {
     { id: "cluster", label: "Cluster", view: clusterView },
     { id: "keys", label: "Keys", view: keysView },
     { id: "locks", label: "Locks", view: locksView },
+    { id: "groups", label: "Groups", view: groupsView },
     { id: "sessions", label: "Sessions", view: sessionsView },
     { id: "clients", label: "Clients", view: clientsView },
     { id: "events", label: "Events", view: eventsView },

@@ -182,17 +182,6 @@ schema::LockAcquire::Builder init_acquire(Arguments& arguments, const Claim& cla
   return terms.initAcquire();
 }
 
-// Sends a write whose only result is its revision.
-rpc::Task<Response> send_for_revision(Exchange& exchange, SingleWrite& call,
-                                      schema::WriteResult::Which expected) {
-  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
-  auto failure = co_await call.send(expected);
-  if (failure) co_return *std::move(failure);
-  JsonWriter json;
-  const std::uint64_t revision = call.result().getRevision();
-  co_return at_revision(json.object().number("revision", revision), revision);
-}
-
 // Returns the error response, if any.
 rpc::Task<std::optional<Response>> leave_queue(SingleWrite& call, Claim& claim) {
   auto cancel = call.write().initLockCancel();

@@ -15,15 +15,28 @@ namespace coord::service::http {
 
 namespace {
 
-// "lock:NAME:TOKEN" or "election:NAME:TOKEN". The name may contain colons.
+// Removes ":NUMBER" from the end of `text`.
+std::optional<std::uint64_t> take_last_number(std::string_view& text) {
+  const std::size_t colon = text.rfind(':');
+  if (colon == std::string_view::npos) return std::nullopt;
+  return parse_number(std::exchange(text, text.substr(0, colon)).substr(colon + 1));
+}
+
+// "lock:NAME:TOKEN", "election:NAME:TOKEN" or "shard:NAME:NUMBER:TOKEN". The name may contain
+// colons.
 bool parse_guard(std::string_view text, schema::Guard::Builder out) {
   const std::string_view kind = take_until(text, ':');
-  const std::size_t colon = text.rfind(':');
-  if ((kind != "lock" && kind != "election") || colon == std::string_view::npos) return false;
-  auto lock = out.initLock();
-  lock.setElection(kind == "election");
-  lock.setName(to_data(text.substr(0, colon)));
-  out.setToken(parse_number(text.substr(colon + 1)).value_or(0));
+  out.setToken(take_last_number(text).value_or(0));
+  if (kind == "shard") {
+    const auto number = take_last_number(text);
+    if (!number || *number > std::numeric_limits<std::uint32_t>::max()) return false;
+    out.initShard().setGroup(to_data(text));
+    out.getShard().setNumber(static_cast<std::uint32_t>(*number));
+  } else {
+    if (kind != "lock" && kind != "election") return false;
+    out.initLock().setName(to_data(text));
+    out.getLock().setElection(kind == "election");
+  }
   return out.getToken() != 0;
 }
 
@@ -198,7 +211,8 @@ void SingleWrite::read_options() {
   }
   const auto guard = arguments.bytes("guard");
   if (guard && !parse_guard(*guard, write_.initGuard())) {
-    arguments.reject("guard", "must be lock:NAME:TOKEN or election:NAME:TOKEN");
+    arguments.reject("guard",
+                     "must be lock:NAME:TOKEN, election:NAME:TOKEN or shard:GROUP:NUMBER:TOKEN");
   }
 }
 
@@ -213,6 +227,16 @@ rpc::Task<std::optional<Response>> SingleWrite::send(schema::WriteResult::Which 
   }
   if (result().which() != expected) co_return reused_idempotency_key();
   co_return std::nullopt;
+}
+
+rpc::Task<Response> send_for_revision(Exchange& exchange, SingleWrite& call,
+                                      schema::WriteResult::Which expected) {
+  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
+  auto failure = co_await call.send(expected);
+  if (failure) co_return *std::move(failure);
+  JsonWriter json;
+  const std::uint64_t revision = call.result().getRevision();
+  co_return at_revision(json.object().number("revision", revision), revision);
 }
 
 Response reused_idempotency_key() {

@@ -136,6 +136,10 @@ class SingleWrite final {
   schema::Write::Builder write_;
 };
 
+// Finishes the arguments, and sends a write whose only result is its revision.
+rpc::Task<Response> send_for_revision(Exchange& exchange, SingleWrite& call,
+                                      schema::WriteResult::Which expected);
+
 // For a remembered result that does not fit the request.
 Response reused_idempotency_key();
 

@@ -1,0 +1,120 @@
+// The groups view: all groups, and for one of them who owns which shards, and which are moving.
+
+import { breakShard, getNamed, listNamed } from "./api.js";
+import { fromJson } from "./bytes.js";
+import { badge, button, card, empty, h, muted, name, pageHeader, table, twoLines, update } from "./dom.js";
+import { count, duration, plural } from "./format.js";
+import { allowed, isAdmin, isPrefix, isSingle } from "./rights.js";
+import { processLink } from "./sessions.js";
+import { preview } from "./value.js";
+import { Pages, act, chained, filterForm, href, refreshing } from "./view.js";
+
+/** @typedef {import("./api.js").Group} Group */
+/** @typedef {import("./api.js").Shard} Shard */
+
+const kGroupsMin = 50;
+const kMovesShown = 20;
+
+/** @type {import("./view.js").View} */
+export function groupsView({ group, prefix = "" }, signal) {
+  return { element: group ? detail(group, signal) : overview(prefix, signal) };
+}
+
+/** @param {Group} group */
+function condition({ moving, unowned }) {
+  const badges = [
+    moving > 0 && badge("warn", `${count(moving)} moving`),
+    unowned > 0 && badge("bad", `${count(unowned)} without an owner`),
+    moving + unowned === 0 && badge("good", "Settled"),
+  ];
+  return h("span", "row", ...badges);
+}
+
+/** @param {string} prefix @param {AbortSignal} signal */
+function overview(prefix, signal) {
+  const body = h("div");
+  const listable = () => allowed("lock", prefix).filter((range) => isPrefix(range) || isSingle(range));
+  const pages = new Pages(chained(listable, kGroupsMin, (range, cursor) => listNamed("groups", range, cursor, signal)));
+  /** @param {string} group */
+  const link = (group) => h("a", { href: href("groups", { group }) }, name(group));
+  const load = async () => {
+    const groups = await pages.load();
+    const scope = isAdmin() ? prefix && "with this prefix" : "among the prefixes and names that you may lock";
+    const rows = table(groups, (group) => fromJson(group.name), [
+      { label: "Name", cell: (group) => link(fromJson(group.name)) },
+      { label: "State", cell: condition },
+      { label: "Workers", class: "number", cell: (group) => count(group.worker_count) },
+      { label: "Shards", class: "number", cell: (group) => count(group.shard_count) },
+    ]);
+    update(body, groups.length > 0 ? rows : empty("No group has a worker", scope), pages.footer(now));
+  };
+  const { problem, now } = refreshing(signal, load, { body });
+  const header = pageHeader("Groups", filterForm("groups", { prefix }, { prefix: "Name prefix" }));
+  return h("div", "stack", header, problem, h("section", "card", body));
+}
+
+/** @param {string} id @param {AbortSignal} signal */
+function detail(id, signal) {
+  const body = h("div", "stack");
+  const load = async () => {
+    const group = await getNamed("groups", id, signal);
+    if (!group) return update(body, empty("This group has no worker", name(id)));
+    const size = muted(`${plural(group.shard_count, "shard")}, ${plural(group.worker_count, "worker")}`);
+    update(body, h("div", "row", h("h2", "", name(id)), size, condition(group)), moves(group, now), owners(group));
+  };
+  const { problem, now } = refreshing(signal, load, { body });
+  return h("div", "stack group", pageHeader("Group", h("a", { href: href("groups") }, "All groups")), problem, body);
+}
+
+/** @param {Shard} shard */
+function tile({ number, token, wanted }) {
+  const title = `Token ${token}${wanted ? ", wanted back" : ""}`;
+  return h("li", { class: wanted && "wanted", title }, String(number));
+}
+
+/** @param {Group} group */
+function owners({ workers = [], shards = [] }) {
+  const tiles = new Map(workers.map(({ session }) => [session, h("ul", "shards")]));
+  for (const shard of shards) tiles.get(shard.session ?? "")?.append(tile(shard));
+  /** @type {import("./dom.js").Column<import("./api.js").Worker>[]} */
+  const columns = [
+    { label: "Worker", cell: (row) => twoLines(processLink(row, row.session), row.leaving && badge("warn", "Leaving")) },
+    { label: "Value", cell: (row) => preview(fromJson(row.value)) },
+  ];
+  if (shards.length > 0) columns.push({ label: "Shards", class: "wide", cell: (row) => tiles.get(row.session) });
+  return workers.length > 0 && card("Workers", table(workers, (row) => row.session, columns));
+}
+
+/**
+ * The shards that are wanted back, longest first, and then those without an owner.
+ * @param {Group} group @param {() => void} refresh
+ */
+function moves({ name: id, workers = [], shards = [] }, refresh) {
+  /** @param {Shard} shard */
+  const owner = (shard) => {
+    const worker = workers.find(({ session }) => session === shard.session);
+    return worker ? processLink(worker, worker.session) : muted("none");
+  };
+  /** @param {Shard} shard */
+  const state = ({ wanted, wanted_ms, delay_ms }) => {
+    if (wanted) return badge("warn", `Wanted back for ${duration(wanted_ms)}`);
+    return badge("bad", delay_ms > 0 ? `Lost; delay ends in ${duration(delay_ms)}` : "Waits for a worker");
+  };
+  /** @param {Shard} shard */
+  const askToBreak = (shard) => {
+    const run = () => breakShard(fromJson(id), shard).then(() => "Broken");
+    const advice = "It moves at once, or after its delay. The owner may go on working until it notices.";
+    return act(`Break shard ${shard.number}?`, "Break", run, owner(shard), h("p", "muted", advice)).then(refresh);
+  };
+  /** @param {Shard} shard */
+  const breaker = (shard) => isAdmin() && shard.wanted && button("Break", () => askToBreak(shard), "quiet danger");
+  const all = shards.filter(({ wanted, session }) => wanted || !session).sort((a, b) => b.wanted_ms - a.wanted_ms);
+  const rows = table(all.slice(0, kMovesShown), (shard) => String(shard.number), [
+    { label: "Shard", cell: (shard) => h("span", "mono", String(shard.number)) },
+    { label: "Owner", cell: owner },
+    { label: "State", cell: state },
+    { label: "Action", class: "action", cell: breaker },
+  ]);
+  const more = all.length > kMovesShown && h("footer", "muted", `${count(all.length - kMovesShown)} not shown`);
+  return all.length > 0 && card("Moving", rows, more);
+}

@@ -1,0 +1,177 @@
+// Groups.
+#include <algorithm>
+#include <limits>
+#include <string>
+#include <string_view>
+#include <utility>
+
+#include "raft/base/text.h"
+#include "schema/codec.h"
+#include "schema/limits.h"
+#include "service/http/routes/routes.h"
+#include "service/http/routes/translate.h"
+
+namespace coord::service::http {
+
+namespace {
+
+void write_group_counts(JsonWriter& json, schema::GroupInfo::Reader group) {
+  json.bytes("name", view(group.getName())).number("shard_count", group.getShardCount());
+  json.number("worker_count", group.getWorkerCount());
+  json.number("moving", group.getMoving()).number("unowned", group.getUnowned());
+}
+
+void write_group_worker(JsonWriter& json, schema::GroupWorker::Reader worker) {
+  const auto holder = worker.getHolder();
+  json.id("session", holder.getLease()).bytes("value", view(worker.getValue()));
+  json.boolean("leaving", worker.getLeaving()).bytes("name", view(holder.getName()));
+  json.bytes("host", view(holder.getHost())).number("pid", holder.getPid());
+  json.optional_text("user", view(holder.getUser())).number("delay_ms", holder.getDelayMs());
+}
+
+void write_group(JsonWriter& json, schema::GroupInfo::Reader group) {
+  write_group_counts(json, group);
+  json.objects("workers", group.getWorkers(), write_group_worker).array("shards");
+  std::uint64_t number = 0;
+  for (const auto shard : group.getShards()) {
+    json.object().number("number", number++).optional_id("session", shard.getLease());
+    json.optional_number("token", shard.getToken()).boolean("wanted", shard.getWanted());
+    json.number("wanted_ms", shard.getWantedMs()).number("delay_ms", shard.getDelayMs());
+    json.end_object();
+  }
+  json.end_array();
+}
+
+void write_owned_shard(JsonWriter& json, schema::Shard::Reader shard) {
+  json.number("number", shard.getNumber()).number("token", shard.getToken());
+  json.boolean("wanted", shard.getWanted());
+}
+
+std::uint64_t read_worker(Arguments& arguments) {
+  arguments.require("session");
+  return arguments.positive("session").value_or(0);
+}
+
+// The service checks the limit, so that all protocols report it alike.
+std::uint32_t read_shard_number(Arguments& arguments, std::string_view name) {
+  arguments.require(name);
+  const auto number = arguments.number(name, std::numeric_limits<std::uint32_t>::max());
+  return static_cast<std::uint32_t>(number.value_or(0));
+}
+
+void read_join(Arguments& arguments, schema::GroupWrite::Builder write) {
+  write.setLease(read_worker(arguments));
+  auto join = write.initJoin();
+  join.setShards(read_shard_number(arguments, "shards"));
+  join.setValue(to_data(arguments.bytes("value").value_or("")));
+  const auto delay = arguments.duration("delay", milliseconds(limits::kLockDelayMsMax));
+  join.setDelayMs(static_cast<std::uint32_t>(delay.value_or(milliseconds(0)).count()));
+}
+
+// One string, because a body may have fewer JSON values than a worker has shards.
+bool parse_released(std::string_view text, schema::GroupWrite::Builder write) {
+  const std::size_t count = static_cast<std::size_t>(std::ranges::count(text, ',')) + 1;
+  if (count > limits::kGroupShardsMax) return false;
+  for (auto shard : write.initRelease(list_size(count))) {
+    std::string_view pair = take_until(text, ',');
+    const auto number = parse_number(take_until(pair, ':'));
+    shard.setToken(parse_number(pair).value_or(0));
+    if (!number || *number >= limits::kGroupShardsMax || shard.getToken() == 0) return false;
+    shard.setNumber(static_cast<std::uint32_t>(*number));
+  }
+  return true;
+}
+
+void read_release(Arguments& arguments, schema::GroupWrite::Builder write) {
+  write.setLease(read_worker(arguments));
+  arguments.require("release");
+  if (const auto text = arguments.text("release"); text && !parse_released(*text, write)) {
+    arguments.reject("release", fmt::format("must be 1 to {} of NUMBER:TOKEN, separated by commas",
+                                            limits::kGroupShardsMax));
+  }
+}
+
+void read_leave_or_break(Arguments& arguments, schema::GroupWrite::Builder write) {
+  if (!arguments.flag("break")) {
+    write.setLease(read_worker(arguments));
+    return write.setLeave();
+  }
+  auto hold = write.initBreakShard();
+  hold.setNumber(read_shard_number(arguments, "shard"));
+  hold.setSkipDelay(arguments.flag("skip_delay"));
+  if (!hold.getSkipDelay()) arguments.require("token");
+  hold.setToken(arguments.positive("token").value_or(0));
+}
+
+template <void kRead(Arguments&, schema::GroupWrite::Builder)>
+rpc::Task<Response> change_group(Exchange& exchange) {
+  SingleWrite call(exchange, exchange.body.size());
+  call.read_options();
+  auto write = call.write().initGroup();
+  write.setName(to_data(read_subject(exchange, "name")));
+  kRead(*exchange.arguments, write);
+  Response response = co_await send_for_revision(exchange, call, schema::WriteResult::GROUP);
+  co_return response;
+}
+
+rpc::Task<Response> await_assignment(Exchange& exchange) {
+  Arguments& arguments = *exchange.arguments;
+  const std::string name = read_subject(exchange, "name");
+  auto call = exchange.services().getGroup().awaitRequest(message_size(name.size()));
+  call.setName(to_data(name));
+  call.setLease(read_worker(arguments));
+  const std::uint64_t version = arguments.number("version").value_or(0);
+  const milliseconds wait = arguments.duration("wait", kWaitMax).value_or(milliseconds(0));
+  if (wait.count() > 0) call.setVersion(version);
+  call.setDeadlineMs(static_cast<std::uint32_t>(wait.count()));
+  if (Status status = arguments.finish(); !status.ok()) co_return status.error();
+
+  const auto renewing = exchange.login->keep_alive();
+  auto gone = exchange.connection.when_input_ends().then([] {
+    return Response(make_error(ErrorCode::kCancelled, "the client has closed the connection"));
+  });
+  auto answered = call.send().then([](capnp::Response<schema::Group::AwaitResults>&& reply) {
+    if (reply.hasFailure()) return Response(reply.getFailure());
+    const auto assignment = reply.getAssignment();
+    const std::uint64_t revision = reply.getHeader().getRevision();
+    JsonWriter json;
+    json.object().boolean("joined", assignment.getJoined()).id("version", assignment.getVersion());
+    json.objects("shards", assignment.getShards(), write_owned_shard);
+    return at_revision(json.number("revision", revision), revision);
+  });
+  Response response = co_await answered.exclusiveJoin(kj::mv(gone));
+  co_return response;
+}
+
+rpc::Task<Response> get_group(Exchange& exchange) {
+  if (exchange.arguments->has("session")) return await_assignment(exchange);
+  auto call = exchange.services().getGroup().showRequest();
+  call.setName(to_data(read_subject(exchange, "name")));
+  return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
+    write_group(json, reply.getInfo());
+    return at_revision(json, reply.getHeader().getRevision());
+  });
+}
+
+rpc::Task<Response> list_groups(Exchange& exchange) {
+  auto call = exchange.services().getGroup().listRequest();
+  call.setPrefix(to_data(exchange.arguments->bytes("prefix").value_or("")));
+  call.setCursor(to_data(read_cursor(*exchange.arguments)));
+  return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
+    json.objects("groups", reply.getGroups(), write_group_counts);
+    write_cursor(json, view(reply.getCursor()));
+    return at_revision(json, reply.getHeader().getRevision());
+  });
+}
+
+}  // namespace
+
+const RouteTable kGroupRoutes = {
+    {Method::GET, "/v1/groups", with_timeout<list_groups>},
+    {Method::GET, "/v1/groups/{name}", with_timeout<get_group>},
+    {Method::POST, "/v1/groups/{name}", change_group<read_join>},
+    {Method::PUT, "/v1/groups/{name}", change_group<read_release>},
+    {Method::DELETE, "/v1/groups/{name}", change_group<read_leave_or_break>},
+};
+
+}  // namespace coord::service::http

@@ -302,9 +302,10 @@ struct GroupWrite {
     breakShard @5 :Break;
   }
   struct Join {
-    # A worker may repeat it. Fails with lockModeMismatch if the group has another number of shards.
+    # A repetition publishes its value. Fails with lockModeMismatch if the group has another number
+    # of shards, or if the worker has another delay or is leaving.
     shards @0 :UInt32;        # at most 4,096
-    value @1 :Data;           # what the worker publishes, such as its address
+    value @1 :Data;           # what the worker publishes, such as its address; at most 1 KiB
     delayMs @2 :UInt32;       # for each of its shards, as in LockAcquireWith
   }
   struct Break {
@@ -936,7 +937,7 @@ struct Activity {
   watches @19 :UInt64;        # of a connection
   lag @20 :UInt64;            # of a watch: revisions that it has yet to examine
 
-  enum Kind { key @0; prefix @1; range @2; lock @3; election @4; }
+  enum Kind { key @0; prefix @1; range @2; lock @3; election @4; group @5; }
   struct Rates {
     # Per second, over the last 5 to 10 s. Those of `top` are estimates.
     requests @0 :Float32;     # includes the next three
@@ -1041,7 +1042,7 @@ interface Membership {
 enum Right {
   read @0;                    # keys: read, compare, watch, history
   write @1;                   # keys: put, delete
-  lock @2;                    # names of locks and elections: acquire, campaign, inspect
+  lock @2;                    # names of locks, elections and groups: claim, guard, inspect
   admin @3;                   # everything, whatever other rules say; has no range
   backup @4;                  # Maintenance.snapshot and recordBackup; has no range. From level 4 on
 }
@@ -1141,7 +1142,7 @@ struct ClientInfo {
   host @2 :Text;
   pid @3 :UInt32;
   administrative @4 :Bool;    # beyond a quota on connections, the login succeeds without the
-                              # services kv, watch and lock. A member may ignore it
+                              # services kv, watch, lock and group. A member may ignore it
 }
 
 interface Coord {

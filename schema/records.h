@@ -21,7 +21,7 @@ struct Activity {
   std::string name = {};  // of the program
   std::uint32_t pid = 0;
   std::string protocol = {};
-  std::string kind = {};  // "key", "prefix", "range", "lock" or "election"
+  std::string kind = {};  // "key", "prefix", "range", "lock", "election" or "group"
   std::string key = {};   // cut to 256 bytes
   std::uint32_t key_bytes = 0;
   std::string end = {};

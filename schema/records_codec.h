@@ -39,7 +39,7 @@ inline ClusterEvent to_cluster_event(schema::ClusterEvent::Reader in) {
 }
 
 inline Activity to_activity(schema::Activity::Reader row) {
-  constexpr std::array kKinds = {"key", "prefix", "range", "lock", "election"};
+  constexpr std::array kKinds = {"key", "prefix", "range", "lock", "election", "group"};
   const auto kind = static_cast<std::size_t>(row.getKind());
   const auto rates = row.getRates();
   return {.id = to_string(row.getId()),

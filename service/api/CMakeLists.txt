@@ -8,6 +8,7 @@ coord_library(
     context.cc
     drain.cc
     forward.cc
+    group_calls.cc
     lease_calls.cc
     listing.cc
     lock_calls.cc

@@ -82,19 +82,13 @@ std::uint32_t delay_left_ms(const LockHolder& holder, const State& state) {
 void encode_holders(const std::vector<LockHolder>& holders, const State& state,
                     capnp::List<schema::LockHolder>::Builder out) {
   for (unsigned i = 0; i < holders.size(); ++i) {
-    out[i].setLease(holders[i].lease.value());
+    coord::service::encode(holders[i].lease, state, out[i]);
     out[i].setToken(holders[i].token.value());
     out[i].setSinceMs(holders[i].since_ms);
     out[i].setMode(encode_mode(holders[i].terms.mode));
     out[i].setTake(holders[i].terms.take);
     out[i].setNames(list_size(state.lock_names(holders[i].terms)));
     out[i].setDelayMs(delay_left_ms(holders[i], state));
-    const auto lease = state.lease_without_locks(holders[i].lease);
-    if (!lease) continue;
-    out[i].setName(to_text(lease->name));
-    out[i].setHost(to_text(lease->host));
-    out[i].setUser(to_text(lease->owner));
-    out[i].setPid(lease->pid);
   }
 }
 
@@ -171,6 +165,7 @@ void encode(const WriteResult& result, schema::WriteResult::Builder out) {
           [&](const LockCancelResult& lock) { encode(lock.standing, out.initLockCancel()); },
           [&](const ProclaimResult&) { out.setProclaim(); },
           [&](const LockBreakResult&) { out.setLockBreak(); },
+          [&](const GroupResult&) { out.setGroup(); },
           [&](const TreeResult& tree) { encode(tree, out.initTree()); },
           [&](const SessionAttachResult& attached) {
             auto session = out.initSessionAttach();
@@ -215,6 +210,16 @@ void encode(const LeaseRecord& lease, milliseconds remaining, schema::LeaseInfo:
   encode_names(lease.awaited, out.initWaitsFor(list_size(lease.awaited.size())));
   out.setGrantedAtMs(lease.granted_at_ms);
   if (!lease.owner.empty()) out.setOwner(to_text(lease.owner));
+}
+
+void encode(LeaseId holder, const State& state, schema::LockHolder::Builder out) {
+  out.setLease(holder.value());
+  const auto lease = state.lease_without_locks(holder);
+  if (!lease) return;
+  out.setName(to_text(lease->name));
+  out.setHost(to_text(lease->host));
+  out.setUser(to_text(lease->owner));
+  out.setPid(lease->pid);
 }
 
 void encode(const LockRecord& lock, const State& state, schema::LockInfo::Builder out) {

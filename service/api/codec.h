@@ -29,6 +29,7 @@ void encode(const MemberRecord& member, schema::MemberInfo::Builder out);
 void encode(const std::vector<std::string>& texts, capnp::List<capnp::Text>::Builder out);
 void encode(const LeaseRecord& lease, milliseconds remaining, schema::LeaseInfo::Builder out);
 // Reads the details of each holder's lease from `state`.
+void encode(LeaseId holder, const State& state, schema::LockHolder::Builder out);
 void encode(const LockRecord& lock, const State& state, schema::LockInfo::Builder out);
 void encode(const std::vector<LockRecord>& locks, const State& state,
             capnp::List<schema::LockInfo>::Builder out);

@@ -113,13 +113,13 @@ rpc::Task<void> serve_lock_await(Context& api, Flow&, LockAwaitCall call, Caller
   if (status.ok()) status = check_await(api, *caller, params);
   if (!status.ok()) co_return refuse(api, call, status.error());
   auto waiting = api.locks.wait(name, lease, LockToken(params.getHeldToken()), deadline);
-  const auto standing = co_await kj::mv(waiting);
-  if (!standing) co_return refuse(api, call, standing.error());
-  status = check_await(api, *caller, params);
+  status = co_await kj::mv(waiting);
+  if (status.ok()) status = check_await(api, *caller, params);
   if (!status.ok()) co_return refuse(api, call, status.error());
   auto out = respond(api, call);
-  encode(*standing, out.initResult());
-  if (!std::holds_alternative<Queued>(*standing)) co_return;
+  const LockStanding standing = api.deps.state.lock_standing(name, lease);
+  encode(standing, out.initResult());
+  if (!std::holds_alternative<Queued>(standing)) co_return;
   auto blockers = api.deps.state.lock_blockers({.names = {name}, .lease = lease});
   std::erase_if(blockers, [&](const LockRecord& lock) {
     return !api.gate.may_lock(*caller, {.begin = lock.name.name}, lock.name.election).ok();

@@ -5,6 +5,8 @@
 #pragma once
 
 #include <span>
+#include <string>
+#include <string_view>
 
 #include "service/api/context.h"
 #include "service/api/tree/hub.h"
@@ -37,7 +39,10 @@ class ServiceObserver : public StateObserver, public raft::NodeObserver {
     api_->tree->on_session_attached(session, first);
   }
   void on_lock_changed(const LockName& name, LeaseId lease) override {
-    api_->locks.on_lock_changed(name, lease);
+    api_->locks.on_changed(name, lease);
+  }
+  void on_assignment_changed(std::string_view group, LeaseId lease) override {
+    api_->locks.on_changed(std::string(group), lease);
   }
   void on_member_published(const MemberRecord&) override {}
   void on_compacted(Revision oldest_kept) override { api_->compactor.on_compacted(oldest_kept); }

@@ -133,6 +133,7 @@ class Service : public rpc::CancellableServer<Interface> {
 kj::Own<schema::Kv::Server> kv_service(std::shared_ptr<ApiConnection> connection);
 kj::Own<schema::Lease::Server> lease_service(std::shared_ptr<ApiConnection> connection);
 kj::Own<schema::Lock::Server> lock_service(std::shared_ptr<ApiConnection> connection);
+kj::Own<schema::Group::Server> group_service(std::shared_ptr<ApiConnection> connection);
 kj::Own<schema::Cluster::Server> cluster_service(std::shared_ptr<ApiConnection> connection);
 kj::Own<schema::Maintenance::Server> maintenance_service(std::shared_ptr<ApiConnection> connection);
 kj::Own<schema::Membership::Server> membership_service(std::shared_ptr<ApiConnection> connection);

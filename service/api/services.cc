@@ -172,6 +172,7 @@ class LoginService final : public Service<schema::Coord> {
       services.setKv(kv_);
       services.setWatch(watch_);
       services.setLock(lock_);
+      services.setGroup(group_);
     }
     services.setLease(lease_);  // a client's own watches and waits must not cost it its locks
     services.setCluster(cluster_);
@@ -186,6 +187,7 @@ class LoginService final : public Service<schema::Coord> {
   schema::Kv::Client kv_ = kv_service(connection_);
   schema::Lease::Client lease_ = lease_service(connection_);
   schema::Lock::Client lock_ = lock_service(connection_);
+  schema::Group::Client group_ = group_service(connection_);
   schema::Cluster::Client cluster_ = cluster_service(connection_);
   schema::Maintenance::Client maintenance_ = maintenance_service(connection_);
   schema::Membership::Client membership_ = membership_service(connection_);

@@ -9,6 +9,7 @@
 #include "service/api/codec.h"
 #include "service/api/profile.h"
 #include "service/state/command_reader.h"
+#include "service/state/groups/groups.h"
 
 namespace coord::service {
 
@@ -58,6 +59,7 @@ bool is_for_tree(schema::Write::Reader write) {
 }
 
 NeededLevel needed_level(schema::Write::Reader write) {
+  if (write.isGroup() || write.getGuard().hasShard()) return {kGroupsLevel, "a group"};
   if (is_for_tree(write)) return {kTreeLevel, "ZooKeeper's protocol"};
   if (write.isLockAcquireWith()) {
     return {kLockTermsLevel, "a lock with permits, several names or a delay"};
@@ -157,6 +159,19 @@ Status RequestValidator::check_lock(schema::LockName::Reader lock) const {
   return check_name(name, lock.getElection() ? "election's name" : "lock's name");
 }
 
+Status RequestValidator::check_group_name(std::string_view name) const {
+  if (name.empty()) return make_error(ErrorCode::kEmptyKey, "the name of the group is empty");
+  return check_name(name, "group's name");
+}
+
+Status RequestValidator::check_guard(schema::Guard::Reader guard) const {
+  if (!guard.hasShard()) return check_lock(guard.getLock());
+  if (guard.hasLock()) {
+    return make_error(ErrorCode::kInvalidArgument, "a guard names a lock or a shard, not both");
+  }
+  return check_group_name(view(guard.getShard().getGroup()));
+}
+
 Status RequestValidator::check(schema::Read::Reader read) const {
   RETURN_IF_FAILED(check_range(read.getRange()));
   if (!to_selection(read.getSelection())) return unknown_operation();
@@ -169,7 +184,7 @@ Status RequestValidator::check(schema::Read::Reader read) const {
 
 Status RequestValidator::check(schema::Write::Reader write) const {
   RETURN_IF_FAILED(check_numbers(write));
-  if (write.hasGuard()) RETURN_IF_FAILED(check_lock(write.getGuard().getLock()));
+  if (write.hasGuard()) RETURN_IF_FAILED(check_guard(write.getGuard()));
   return check_body(write);
 }
 
@@ -231,6 +246,9 @@ Status RequestValidator::check_body(schema::Write::Reader write) const {
       RETURN_IF_FAILED(check_name(name, "election's name"));
       return check_value(view(proclaim.getValue()));
     }
+    case schema::Write::GROUP:
+      RETURN_IF_FAILED(check_group_name(view(write.getGroup().getName())));
+      return validate_group_write(write.getGroup());
     case schema::Write::TREE:
       return check_tree(write);
     case schema::Write::SESSION_ATTACH:

@@ -37,6 +37,7 @@ class RequestValidator {
   [[nodiscard]] Status check(schema::Read::Reader read) const;
   [[nodiscard]] Status check_range(schema::KeyRange::Reader range) const;
   [[nodiscard]] Status check_lock(schema::LockName::Reader lock) const;
+  [[nodiscard]] Status check_group_name(std::string_view name) const;
   // Checks a call's number of operations and its size.
   [[nodiscard]] Status check_call_size(std::size_t operations, std::size_t bytes) const;
 
@@ -47,6 +48,7 @@ class RequestValidator {
     std::size_t longest_lists = 0;  // summed over the transactions around it
   };
 
+  Status check_guard(schema::Guard::Reader guard) const;
   Status check_body(schema::Write::Reader write) const;
   Status check_put(std::string_view key, std::string_view value) const;
   Status check_key(std::string_view key, std::size_t bytes_max) const;

@@ -149,6 +149,10 @@ Status Gate::may_lock(const Caller& caller, const KeyRange& names, bool election
                {.action = Access::Action::kReadLocks, .range = names, .elections = elections});
 }
 
+Status Gate::may_join(const Caller& caller, const KeyRange& groups) const {
+  return check(caller, {.action = Access::Action::kReadLocks, .range = groups, .groups = true});
+}
+
 Status Gate::may_use(const Caller& caller, LeaseId lease) const {
   return check(caller, {.action = Access::Action::kUseLease, .lease = lease});
 }

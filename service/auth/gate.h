@@ -117,6 +117,7 @@ class Gate final {
   Status may_read(const Caller& caller, const KeyRange& keys) const;
   Status may_read_node(const Caller& caller, std::string_view path, NodeScope scope = {}) const;
   Status may_lock(const Caller& caller, const KeyRange& names, bool elections) const;
+  Status may_join(const Caller& caller, const KeyRange& groups) const;
   Status may_use(const Caller& caller, LeaseId lease) const;
   // Also fails if the lease holds a lock that its owner may no longer hold.
   Status may_renew(const Caller& caller, LeaseId lease) const;

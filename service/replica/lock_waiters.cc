@@ -15,10 +15,10 @@ bool settled(const LockStanding& standing, LockToken held) {
 
 class LockWaiters::Waiting {
  public:
-  Waiting(kj::PromiseFulfiller<Result<LockStanding>>& answer, LockWaiters& all, Key key,
-          LockToken held, Instant deadline)
+  Waiting(kj::PromiseFulfiller<Status>& answer, LockWaiters& all, Key key,
+          std::function<bool()> is_over, Instant deadline)
       : answer_(answer),
-        held_(held),
+        is_over_(std::move(is_over)),
         all_(&all),
         key_(all.waiting_.emplace(std::move(key), this)),
         deadline_(all.deadlines_.emplace(deadline, this)) {}
@@ -30,8 +30,8 @@ class LockWaiters::Waiting {
  private:
   friend LockWaiters;
 
-  kj::PromiseFulfiller<Result<LockStanding>>& answer_;
-  const LockToken held_;
+  kj::PromiseFulfiller<Status>& answer_;
+  const std::function<bool()> is_over_;
   LockWaiters* all_;  // null once answered
   std::multimap<Key, Waiting*>::iterator key_;
   std::multimap<Instant, Waiting*>::iterator deadline_;
@@ -47,23 +47,30 @@ LockWaiters::~LockWaiters() {
   shut_down();
 }
 
-kj::Promise<Result<LockStanding>> LockWaiters::wait(const LockName& name, LeaseId lease,
-                                                    LockToken held, Instant deadline) {
-  if (shut_down_) return Result<LockStanding>(shutting_down());
-  const LockStanding standing = state_.lock_standing(name, lease);
-  if (settled(standing, held) || deadline <= clock_.now()) return Result<LockStanding>(standing);
+kj::Promise<Status> LockWaiters::wait(const LockName& name, LeaseId lease, LockToken held,
+                                      Instant deadline) {
   // Holders fall back to polling; they must not crowd out the waiters.
-  if (!held.is_zero() && waiting_.size() >= waiting_max_ / 2) return Result<LockStanding>(standing);
-  if (waiting_.size() >= waiting_max_) {
-    return Result<LockStanding>(
-        make_error(ErrorCode::kOverloaded, "{} requests are waiting for locks", waiting_.size()));
-  }
-  sweeper_.wake();
-  return kj::newAdaptedPromise<Result<LockStanding>, Waiting>(*this, Key(name, lease), held,
-                                                              deadline);
+  if (!held.is_zero() && waiting_.size() >= waiting_max_ / 2) deadline = clock_.now();
+  auto is_over = [this, name, lease, held] {
+    return settled(state_.lock_standing(name, lease), held);
+  };
+  return wait_until(name, lease, std::move(is_over), deadline);
 }
 
-void LockWaiters::answer(Waiting& waiting, Result<LockStanding> answer) {
+kj::Promise<Status> LockWaiters::wait_until(Subject subject, LeaseId lease,
+                                            std::function<bool()> is_over, Instant deadline) {
+  if (shut_down_) return Status(shutting_down());
+  if (is_over() || deadline <= clock_.now()) return Status::success();
+  if (waiting_.size() >= waiting_max_) {
+    return Status(make_error(ErrorCode::kOverloaded, "{} requests are waiting for locks or shards",
+                             waiting_.size()));
+  }
+  sweeper_.wake();
+  return kj::newAdaptedPromise<Status, Waiting>(*this, Key(std::move(subject), lease),
+                                                std::move(is_over), deadline);
+}
+
+void LockWaiters::answer(Waiting& waiting, Status answer) {
   forget(waiting);
   waiting.answer_.fulfill(kj::mv(answer));
 }
@@ -74,17 +81,16 @@ void LockWaiters::forget(Waiting& waiting) {
   deadlines_.erase(waiting.deadline_);
 }
 
-void LockWaiters::on_lock_changed(const LockName& name, LeaseId lease) {
-  Key key(name, lease);
+void LockWaiters::on_changed(Subject subject, LeaseId lease) {
+  Key key(std::move(subject), lease);
   if (waiting_.contains(key)) changed_.insert(std::move(key));
 }
 
 void LockWaiters::after_apply() {
   for (const Key& key : std::exchange(changed_, {})) {
-    const LockStanding standing = state_.lock_standing(key.first, key.second);
     for (auto [at, end] = waiting_.equal_range(key); at != end;) {
       Waiting& waiting = *(at++)->second;
-      if (settled(standing, waiting.held_)) answer(waiting, Result<LockStanding>(standing));
+      if (waiting.is_over_()) answer(waiting, Status::success());
     }
   }
 }
@@ -97,15 +103,13 @@ void LockWaiters::on_reloaded() {
 bool LockWaiters::sweep() {
   const Instant now = clock_.now();
   while (!deadlines_.empty() && deadlines_.begin()->first <= now) {
-    Waiting& waiting = *deadlines_.begin()->second;
-    const Key& key = waiting.key_->first;
-    answer(waiting, Result<LockStanding>(state_.lock_standing(key.first, key.second)));
+    answer(*deadlines_.begin()->second, Status::success());
   }
   return !waiting_.empty();
 }
 
 void LockWaiters::interrupt(const Error& error) {
-  while (!waiting_.empty()) answer(*waiting_.begin()->second, Result<LockStanding>(error));
+  while (!waiting_.empty()) answer(*waiting_.begin()->second, Status(error));
 }
 
 void LockWaiters::shut_down() {

@@ -1,14 +1,18 @@
 // Requests that wait for a lock. Each completes when its lease acquires the lock or leaves the
-// queue, or at its deadline. A holder can also wait until it loses the lock.
+// queue, or at its deadline. A holder can also wait until it loses the lock, and a group's worker
+// until its shards change.
 //
 // Loop thread.
 #pragma once
 
 #include <kj/async.h>
 
+#include <functional>
 #include <map>
 #include <set>
+#include <string>
 #include <utility>
+#include <variant>
 
 #include "service/replica/clock.h"
 #include "service/state/state.h"
@@ -17,21 +21,25 @@ namespace coord::service {
 
 class LockWaiters {
  public:
+  using Subject = std::variant<LockName, std::string>;  // a lock, or the name of a group
+
   LockWaiters(const State& state, Clock clock, std::size_t waiting_max);
   ~LockWaiters();
   LockWaiters(const LockWaiters&) = delete;
   LockWaiters& operator=(const LockWaiters&) = delete;
 
-  // Resolves with the lease's standing: granted, absent, or still queued at the deadline. While the
+  // Resolves when the lease is granted the lock or is not queued, or at the deadline. While the
   // lease holds the lock with token `held`, the call keeps waiting, if there is capacity.
   // Errors: kOverloaded, kShuttingDown. Dropping the promise cancels the wait.
-  kj::Promise<Result<LockStanding>> wait(const LockName& name, LeaseId lease, LockToken held,
-                                         Instant deadline);
+  kj::Promise<Status> wait(const LockName& name, LeaseId lease, LockToken held, Instant deadline);
+  // The same for any condition, which is checked now and after each change of the lease's claim.
+  kj::Promise<Status> wait_until(Subject subject, LeaseId lease, std::function<bool()> is_over,
+                                 Instant deadline);
 
   std::size_t waiting() const { return waiting_.size(); }
 
   // Called during apply(); see StateObserver.
-  void on_lock_changed(const LockName& name, LeaseId lease);
+  void on_changed(Subject subject, LeaseId lease);
   // Rechecks all waiters, because any lock may have changed.
   void on_reloaded();
   // Called when the state may be read again.
@@ -41,10 +49,10 @@ class LockWaiters {
   void shut_down();
 
  private:
-  using Key = std::pair<LockName, LeaseId>;
+  using Key = std::pair<Subject, LeaseId>;
   class Waiting;  // lives in the promise
 
-  void answer(Waiting& waiting, Result<LockStanding> answer);
+  void answer(Waiting& waiting, Status answer);
   void forget(Waiting& waiting);
   bool sweep();
 

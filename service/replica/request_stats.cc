@@ -12,7 +12,7 @@ namespace {
 constexpr std::array<std::string_view, kOperations> kOperationNames = {
     "get",          "history",      "put",          "delete",      "compare_and_swap",
     "txn",          "lease_grant",  "lease_revoke", "lease_renew", "lease_read",
-    "lock_acquire", "lock_release", "proclaim",     "lock_read"};
+    "lock_acquire", "lock_release", "proclaim",     "lock_read",   "group"};
 constexpr std::array<std::string_view, kStages> kStageNames = {
     "serving", "finding the leader", "at the leader", "queued", "committing", "read barrier"};
 

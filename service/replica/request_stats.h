@@ -31,8 +31,9 @@ enum class Operation : std::uint8_t {
   kLockRelease,  // also cancel and break
   kProclaim,
   kLockRead,
+  kGroup,  // all but the wait for an assignment
 };
-inline constexpr std::size_t kOperations = static_cast<std::size_t>(Operation::kLockRead) + 1;
+inline constexpr std::size_t kOperations = static_cast<std::size_t>(Operation::kGroup) + 1;
 // "get", "compare_and_swap"
 std::string_view to_string(Operation operation);
 

@@ -4,6 +4,7 @@
 
 #include <spdlog/spdlog.h>
 
+#include <algorithm>
 #include <array>
 #include <cstddef>
 #include <cstdint>
@@ -22,6 +23,7 @@
 #include "service/server/etcd_metrics.h"
 #include "service/server/zookeeper_monitoring.h"
 #include "service/state/access_control.h"
+#include "service/state/groups/groups.h"
 
 namespace coord::service {
 
@@ -233,6 +235,19 @@ void add_security(Exposition& out, const Context& api, const MemberTls& tls) {
               "Audit records lost to a full queue or a failed write.", api.audit.dropped());
 }
 
+void add_groups(Exposition& out, const State& state) {
+  const GroupCounts counts = state.groups().counts();
+  out.gauge("coord_groups", "Groups that have a worker or a delay.", counts.groups);
+  out.gauge("coord_group_workers", "Workers of all groups.", counts.workers);
+  out.gauge("coord_shards", "Shards of all groups.", counts.shards);
+  out.gauge("coord_shards_moving", "Shards that are wanted back from their owner.", counts.moving);
+  out.gauge("coord_shards_unowned", "Shards without an owner.", counts.unowned);
+  const std::uint64_t now_ms = state.clock_ms();
+  out.gauge("coord_shard_handover_max_seconds",
+            "The longest time for which a shard has been wanted back and not released.",
+            (now_ms - std::min(counts.oldest_wanted_at_ms.value_or(now_ms), now_ms)) / 1000);
+}
+
 void add_state(Exposition& out, const State& state, KeyCounter& keys) {
   if (const auto count = keys.count()) {
     out.gauge("coord_keys", "Keys, without the reserved ones. Absent while they are being counted.",
@@ -248,6 +263,7 @@ void add_state(Exposition& out, const State& state, KeyCounter& keys) {
   out.gauge("coord_elections", "Elections that have a leader.", locks.elections);
   out.gauge("coord_election_waiters", "Candidates that are queued in an election.",
             locks.election_waiters);
+  add_groups(out, state);
   out.gauge("coord_history_bytes", "Size of the changes that are not compacted.",
             state.history_bytes());
   if (state.level() < kBackupLevel) return;

@@ -30,6 +30,7 @@ void keep_subjects(std::vector<Access>& all) {
 
 schema::Activity::Kind kind_of(const Access& access) {
   using Kind = schema::Activity::Kind;
+  if (access.groups) return Kind::GROUP;
   if (access.action == Access::Action::kUseLocks)
     return access.elections ? Kind::ELECTION : Kind::LOCK;
   if (access.range.kind == KeyRange::Kind::kSingle) return Kind::KEY;

@@ -43,6 +43,8 @@ bool adds_data(schema::Write::Reader write) {
       return adds_data(write.getTxn());
     case schema::Write::TREE:
       return adds_data(write.getTree());
+    case schema::Write::GROUP:
+      return write.getGroup().isJoin();
     case schema::Write::LEASE_GRANT:
       return !write.getLeaseGrant().getSession();
     case schema::Write::DELETE:

@@ -53,7 +53,14 @@ void add_blockers(const Context& api, schema::Origin::Reader origin, schema::Wri
   encode(blockers, api.deps.state, out.initBlockedBy(list_size(blockers.size())));
 }
 
-// Records the refusals, here and by State::apply, and the locks that an administrator broke.
+// Empty unless the write breaks a lock or a shard.
+std::string describe_break(schema::Write::Reader write) {
+  if (write.isLockBreak()) return "Kv.write lockBreak " + describe(write.getLockBreak());
+  if (!write.isGroup() || !write.getGroup().isBreakShard()) return {};
+  return "Kv.write group " + describe(write.getGroup());
+}
+
+// Records the refusals, here and by State::apply, and what an administrator broke.
 void audit_writes(Context& api, const WriteRequest& request, const ValidatedWrites& validated,
                   std::span<const WriteResult> applied) {
   if (!api.gate.enabled()) return;
@@ -68,8 +75,7 @@ void audit_writes(Context& api, const WriteRequest& request, const ValidatedWrit
     const Error* error = std::get_if<Error>(&applied[i].value);
     if (error != nullptr && is_refusal(*error)) {
       api.gate.record_refusal(record, *error);
-    } else if (validated.valid[i].isLockBreak()) {
-      const std::string what = "Kv.write lockBreak " + describe(validated.valid[i].getLockBreak());
+    } else if (const std::string what = describe_break(validated.valid[i]); !what.empty()) {
       api.audit.add({AuditRecord::Event::kAdministration, record.user, record.address, what},
                     error == nullptr ? Status() : *error);
     }

@@ -36,10 +36,10 @@ bool may_delete_many(schema::Write::Reader write) {
   return write.isLeaseRevoke() || (write.isTxn() && deletes_many(write.getTxn()));
 }
 
-// Each of these changes as many keys as its request has names.
+// Each of these changes as many keys as its request has names, or visits a worker's shards.
 bool may_change_many_locks(schema::Write::Reader write) {
   return write.isLockAcquireWith() || write.isLockRelease() || write.isLockCancel() ||
-         write.isLockBreak();
+         write.isLockBreak() || write.isGroup();
 }
 
 // Gives each write that reads stored data an entry of its own, so that other requests can run in

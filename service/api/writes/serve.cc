@@ -101,6 +101,8 @@ std::optional<Operation> operation_of(schema::Write::Which kind) {
       return Operation::kLockRelease;
     case schema::Write::PROCLAIM:
       return Operation::kProclaim;
+    case schema::Write::GROUP:
+      return Operation::kGroup;
     case schema::Write::TREE:
       return Operation::kTxn;
     case schema::Write::SESSION_ATTACH:

@@ -38,8 +38,8 @@ function subjectOf({ kind, key: start, key_bytes, end: bound, ranges = 1 }) {
   if (kind === "range" && bound !== undefined) {
     return h("span", "", describeRange({ from: key, end: bound === null ? null : fromJson(bound) }, "keys"), ...rest);
   }
-  const isLock = kind === "lock" || kind === "election";
-  const target = href(isLock ? "locks" : "keys", kind === "key" && !isCut ? { key } : { prefix: key });
+  const view = kind === "group" ? "groups" : kind === "lock" || kind === "election" ? "locks" : "keys";
+  const target = href(view, kind === "key" && !isCut ? { key } : { prefix: key });
   const label = kind !== "key" && key !== "" && muted(kind === "range" ? "keys from " : `${kind} `);
   return h("span", "", label, h("a", { href: target }, key ? name(key) : "all keys"), ...rest);
 }

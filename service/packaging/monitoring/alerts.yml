@@ -167,6 +167,16 @@ groups:
           summary: "{{ $labels.instance }} has dropped audit records"
           description: Check the disk of its audit log.
 
+  - name: coord-groups
+    rules:
+      - alert: CoordHandOverLingers
+        expr: max by (job) (coord_shard_handover_max_seconds) > 300
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: a shard has been wanted back for {{ $value | humanizeDuration }}"
+          description: A worker does not stop its work. Find it with `coordctl group list` and `coordctl group show`.
+
   - name: coord-backups
     rules:
       # For daily backups. The newest value counts, because a member may be behind.

@@ -150,6 +150,17 @@ tests:
           - {value: 1, labels: '{alertname="CoordLoginsFail",job="bad"}'}
           - {value: 1, labels: '{alertname="CoordAuditRecordsDropped",instance="bad"}'}
 
+  - name: groups
+    interval: 1m
+    input_series:
+      - {series: 'coord_shard_handover_max_seconds{job="good",instance="a"}', values: 0+60x4 0+60x5}
+      - {series: 'coord_shard_handover_max_seconds{job="bad",instance="a"}', values: 0+60x10}
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {value: 1, labels: '{alertname="CoordHandOverLingers",job="bad"}'}
+
   - name: backups
     interval: 5m
     input_series:

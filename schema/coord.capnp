@@ -66,6 +66,12 @@ struct Guard {
   # The write applies only while `token` is the fencing token of a current holder of the lock.
   lock @0 :LockName;
   token @1 :UInt64;
+  shard @2 :ShardName;        # from level 5 on, instead of `lock`
+}
+
+struct ShardName {
+  group @0 :Data;
+  number @1 :UInt32;
 }
 
 struct LockName {
@@ -98,6 +104,7 @@ struct Write {
     # Atomic, in one revision; operations see the effects of earlier ones. Needs a session, and fails
     # with replyDiscarded if a write of it with a higher sequence has been applied.
     sessionAttach @17 :Nodes.SessionAttach;
+    group @18 :GroupWrite;    # from level 5 on
   }
 }
 
@@ -283,6 +290,38 @@ struct Proclaim {
   value @3 :Data;
 }
 
+struct GroupWrite {
+  name @0 :Data;              # groups have their own namespace
+  lease @1 :UInt64;           # the worker, usually a session; unused by `breakShard`
+  union {
+    join @2 :Join;
+    release @3 :List(Shard);  # skips those that the worker does not own with that token
+    leave @4 :Void;
+    # All of the worker's shards are wanted back, and it is gone once it has released them. Succeeds
+    # if the lease is no worker.
+    breakShard @5 :Break;
+  }
+  struct Join {
+    # A repetition publishes its value. Fails with lockModeMismatch if the group has another number
+    # of shards, or if the worker has another delay or is leaving.
+    shards @0 :UInt32;        # at most 4,096
+    value @1 :Data;           # what the worker publishes, such as its address; at most 1 KiB
+    delayMs @2 :UInt32;       # for each of its shards, as in LockAcquireWith
+  }
+  struct Break {
+    # As LockBreak.
+    number @0 :UInt32;
+    token @1 :UInt64;
+    skipDelay @2 :Bool;
+  }
+}
+
+struct Shard {
+  number @0 :UInt32;          # from 0
+  token @1 :UInt64;           # the fencing token; shards that were granted together can share one
+  wanted @2 :Bool;            # its owner must stop the work and release it; unused in a release
+}
+
 struct WriteResult {
   revision @0 :UInt64;        # of this write if it changed something, else of the state it saw
   union {
@@ -300,6 +339,7 @@ struct WriteResult {
     lockBreak @12 :Void;
     tree @14 :Nodes.TreeResult;
     sessionAttach @15 :Nodes.SessionAttachResult;
+    group @16 :Void;
   }
   blockedBy @13 :List(LockInfo);
   # For an acquire that is queued or failed with lockBusy: up to 4 of its locks that are in the way,
@@ -631,6 +671,49 @@ interface Lock {
 # `_coord/` are read-only.
 
 # ---------------------------------------------------------------------------------------------
+# Groups: waiting and inspection. The writes are in GroupWrite.
+
+struct Assignment {
+  joined @0 :Bool;            # false: the lease is no worker of the group, or has ended
+  shards @1 :List(Shard);     # all that it owns, by number
+  version @2 :UInt64;         # identifies this content, at any member. Not ordered, and never 0
+}
+
+struct GroupWorker {
+  holder @0 :LockHolder;      # its lease, name, host, pid, user and delayMs
+  value @1 :Data;
+  leaving @2 :Bool;
+}
+struct ShardInfo {
+  lease @0 :UInt64;           # of its owner; 0: none
+  token @1 :UInt64;           # during a delay, that of the former owner
+  wanted @2 :Bool;
+  wantedMs @3 :UInt64;        # for how long it has been wanted back
+  delayMs @4 :UInt32;         # what is left of its delay
+}
+struct GroupInfo {
+  name @0 :Data;
+  shardCount @1 :UInt32;
+  workerCount @2 :UInt32;
+  moving @3 :UInt32;          # shards that are wanted back
+  unowned @4 :UInt32;
+  # Not in a list:
+  workers @5 :List(GroupWorker);  # by lease
+  shards @6 :List(ShardInfo);     # indexed by number
+}
+
+interface Group {
+  await @0 (name :Data, lease :UInt64, version :UInt64, deadlineMs :UInt32)
+        -> (header :Header, assignment :Assignment, failure :Failure);
+  # Returns the lease's assignment as soon as it does not have `version`, and otherwise at the
+  # deadline. It reflects every write that was acknowledged before the call.
+  show @1 (name :Data) -> (header :Header, info :GroupInfo, failure :Failure);
+  # Fails with lockNotFound for a group without a worker or a delay.
+  list @2 (prefix :Data, cursor :Data)
+       -> (header :Header, groups :List(GroupInfo), more :Bool, cursor :Data, failure :Failure);
+}
+
+# ---------------------------------------------------------------------------------------------
 # The cluster
 
 enum Role { follower @0; precandidate @1; candidate @2; leader @3; learner @4; }
@@ -678,6 +761,8 @@ struct MemberStatus {
   warnings @24 :List(Text);   # human-readable, e.g. that plain text is served beyond loopback
   draining @25 :Bool;
   load @26 :MemberLoad;       # not from an older member
+  oldestVersion @27 :Text;    # the oldest release that supports `level`; empty up to version 0.3
+  upgradeHeld @28 :Bool;      # see UpgradeStep
 }
 
 struct MemberLoad {
@@ -784,6 +869,19 @@ interface Maintenance {
            -> (header :Header, settings :List(SettingStatus), missing :List(MissingMember),
                failure :Failure);
   # The settings that changeSetting takes, as each member has them. Needs no quorum.
+
+  upgrade @10 (step :UpgradeStep, deadlineMs :UInt32)
+          -> (header :Header, level :UInt16, oldestVersion :Text, held :Bool,
+              unconfirmed :List(Text), failure :Failure);
+  # Every step may be repeated. Returns as Auth.change does, with MemberStatus's values after it.
+}
+
+enum UpgradeStep {
+  # From 5 on, the feature level rises when a write first needs it.
+  hold @0;                    # such writes fail with unsupported instead
+  undoHold @1;
+  finish @2;                  # raises the level now, and ends a hold. Errors: unsupported (a member
+                              # is too old), unreachable (a member does not answer)
 }
 
 struct SettingStatus {
@@ -854,7 +952,7 @@ struct Activity {
   watches @19 :UInt64;        # of a connection
   lag @20 :UInt64;            # of a watch: revisions that it has yet to examine
 
-  enum Kind { key @0; prefix @1; range @2; lock @3; election @4; }
+  enum Kind { key @0; prefix @1; range @2; lock @3; election @4; group @5; }
   struct Rates {
     # Per second, over the last 5 to 10 s. Those of `top` are estimates.
     requests @0 :Float32;     # includes the next three
@@ -959,7 +1057,7 @@ interface Membership {
 enum Right {
   read @0;                    # keys: read, compare, watch, history
   write @1;                   # keys: put, delete
-  lock @2;                    # names of locks and elections: acquire, campaign, inspect
+  lock @2;                    # names of locks, elections and groups: claim, guard, inspect
   admin @3;                   # everything, whatever other rules say; has no range
   backup @4;                  # Maintenance.snapshot and recordBackup; has no range. From level 4 on
 }
@@ -1059,7 +1157,7 @@ struct ClientInfo {
   host @2 :Text;
   pid @3 :UInt32;
   administrative @4 :Bool;    # beyond a quota on connections, the login succeeds without the
-                              # services kv, watch and lock. A member may ignore it
+                              # services kv, watch, lock and group. A member may ignore it
 }
 
 interface Coord {
@@ -1082,4 +1180,5 @@ struct Services {
   watchesAreShared @7 :Bool;  # `watch` supports share()
   auth @8 :Auth;              # absent on a member from before feature level 3
   tree @9 :Tree;              # only for the front end of ZooKeeper's protocol
+  group @10 :Group;           # absent on a member from before feature level 5
 }

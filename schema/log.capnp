@@ -23,7 +23,8 @@ struct Command {
     auth @13 :AuthCommand;    # from level 3 on
     alarms @14 :AlarmChange;  # from level 3 on
     advanceLocks @16 :Void;   # from level 4 on: ends the delays that are over by `clockMs`, and
-                              # makes the grants that did not fit in an earlier entry
+                              # makes the grants that did not fit in an earlier entry; from level 5
+                              # on also in groups
     recordBackup @17 :Void;   # from level 4 on: a backup was completed at `stampMs`
     setting @18 :SettingChange;  # from level 4 on
     sweepNodes @19 :Void;     # from level 4 on: deletes a batch of the containers and nodes with a

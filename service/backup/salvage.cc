@@ -187,10 +187,12 @@ class Salvage {
       losses_.emplace_back("the replies that sessions keep for retries");
     }
     if (!lacks_leases && !is_damaged(Table::kLocks) && !is_damaged(Table::kLeaseKeys)) return;
-    losses_.emplace_back("all holders and waiters of locks and elections");
+    losses_.emplace_back(
+        "all holders and waiters of locks and elections, and the workers of groups");
     clear(Table::kLocks);
     clear(Table::kKeys, kLockMirrorPrefix);
     clear(Table::kKeys, kElectionMirrorPrefix);
+    clear(Table::kKeys, kGroupMirrorPrefix);
     filter(Table::kLeaseKeys, {}, [](Text key, Text) { return attaches_key(key); });
   }
 

@@ -29,7 +29,7 @@ Error not_owner(const UserRecord& user, LeaseId lease) {
                     lease, printable(user.name));
 }
 
-// `noun` is what the range consists of: key, lock or election.
+// `noun` is what the range consists of: key, lock, election or group.
 std::string describe_range(const KeyRange& range, std::string_view noun) {
   switch (range.kind) {
     case KeyRange::Kind::kSingle:
@@ -50,7 +50,10 @@ std::string describe_range(const KeyRange& range, std::string_view noun) {
 // Names a rule that denies, because no further right would help against it.
 Error lacks_right(const Accounts& accounts, const UserRecord& user, Right right,
                   const Access& access) {
-  const char* noun = right != Right::kLock ? "key" : access.elections ? "election" : "lock";
+  const char* noun = right != Right::kLock ? "key"
+                     : access.elections    ? "election"
+                     : access.groups       ? "group"
+                                           : "lock";
   Error error =
       make_error(ErrorCode::kPermissionDenied, "user {} lacks the {} right on {}",
                  printable(user.name), to_string(right), describe_range(access.range, noun));
@@ -170,6 +173,9 @@ Status AccessControl::check_access(const User& user, const Access& access) const
   };
   switch (access.action) {
     case Access::Action::kReadKeys:
+      // Not within a write, which members from before groups must decide in the same way.
+      if (!access.in_write && allows_group_mirror(user.roles, access.range))
+        return Status::success();
       return require(Right::kRead);
     case Access::Action::kWriteKeys:
       return require(Right::kWrite);
@@ -228,21 +234,23 @@ Status AccessControl::check_renewal(const Principal& who, LeaseId id) const {
 // lease has.
 Status AccessControl::check_claims(const User& owner, LeaseId lease) const {
   std::size_t unseen = leases_.claim_count(lease);
-  for (const bool election : {false, true}) {
-    LockName from{.election = election, .name = {}};
+  for (const HoldingKind kind : {HoldingKind::kLock, HoldingKind::kElection, HoldingKind::kGroup}) {
+    std::string_view from;
     while (unseen > 0) {
-      const auto name = leases_.next_claim(lease, from);
+      const auto name = leases_.next_claim(lease, kind, from);
       if (!name) break;
       --unseen;
       const auto end = allowed_until(owner.roles, Right::kLock, *name);
       if (!end) {
         Error error = lacks_right(accounts_, owner.record, Right::kLock,
-                                  {.range = {.begin = *name}, .elections = election});
+                                  {.range = {.begin = *name},
+                                   .elections = kind == HoldingKind::kElection,
+                                   .groups = kind == HoldingKind::kGroup});
         error.message += fmt::format("; lease {} holds or awaits it", lease);
         return error;
       }
       if (end->empty()) break;
-      from.name = *end;
+      from = *end;
     }
   }
   return Status::success();

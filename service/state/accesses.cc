@@ -16,7 +16,7 @@ class WriteAccesses {
       add_lease(request.getLease());
     };
     add_lease(write.getSession());
-    if (write.hasGuard()) add_lock(Action::kUseLocks, write.getGuard().getLock());
+    if (write.hasGuard()) add(write.getGuard());
     switch (write.which()) {
       case schema::Write::PUT:
         return add(write.getPut());
@@ -54,6 +54,10 @@ class WriteAccesses {
         return;
       case schema::Write::SESSION_ATTACH:
         return;  // attaching compares the owner itself, so that its errors reveal nothing
+      case schema::Write::GROUP:
+        add_group(write.getGroup().isBreakShard() ? Action::kAdminister : Action::kUseLocks,
+                  write.getGroup().getName());
+        return add_lease(write.getGroup().getLease());
     }
     add_unknown();
   }
@@ -63,6 +67,11 @@ class WriteAccesses {
 
   static KeyRange single(capnp::Data::Reader key) {
     return {.kind = KeyRange::Kind::kSingle, .begin = to_view(key)};
+  }
+
+  void add(schema::Guard::Reader guard) {
+    if (names_shard(guard)) return add_group(Action::kUseLocks, guard.getShard().getGroup());
+    add_lock(Action::kUseLocks, guard.getLock());
   }
 
   void add(schema::Txn::Reader txn) {
@@ -134,7 +143,7 @@ class WriteAccesses {
   }
 
   void add_keys(Action action, const KeyRange& range) {
-    accesses_.push_back({.action = action, .range = range});
+    accesses_.push_back({.action = action, .range = range, .in_write = true});
   }
 
   void add_keys(Action action, schema::KeyRange::Reader range) {
@@ -145,6 +154,10 @@ class WriteAccesses {
   void add_lock(Action action, schema::LockName::Reader lock) {
     accesses_.push_back(
         {.action = action, .range = single(lock.getName()), .elections = lock.getElection()});
+  }
+
+  void add_group(Action action, capnp::Data::Reader name) {
+    accesses_.push_back({.action = action, .range = single(name), .groups = true});
   }
 
   void add_lease(std::uint64_t lease) {

@@ -25,6 +25,8 @@ struct Access {
   Action action = Action::kInspect;
   KeyRange range{};        // of keys, or of the names of locks
   bool elections = false;  // `range` names elections, not locks
+  bool groups = false;     // or groups
+  bool in_write = false;   // `range` has keys that a write names
   bool nodes = false;      // `range` is one path or a prefix of paths, and means their keys
   LeaseId lease{};         // zero: all leases, or one whose id the server chooses
 

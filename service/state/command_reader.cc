@@ -72,11 +72,7 @@ Status add_terms(schema::LockAcquireWith::Reader with, LockRequest& request) {
                       "the request takes {} permits, but the lock has only {}", request.terms.take,
                       request.permits);
   }
-  if (request.terms.delay_ms > limits::kLockDelayMsMax) {
-    return make_error(ErrorCode::kInvalidArgument, "the delay is {} ms, at most {} are allowed",
-                      request.terms.delay_ms, limits::kLockDelayMsMax);
-  }
-  return Status::success();
+  return validate_delay(request.terms.delay_ms);
 }
 
 Status add_names(capnp::List<capnp::Data>::Reader others, std::vector<LockName>& names) {
@@ -129,6 +125,12 @@ Result<LockRequest> to_lock_request(schema::Write::Reader write) {
   if (status.ok()) status = add_names(write.getLockAcquireWith().getOthers(), request.names);
   if (!status.ok()) return status.error();
   return request;
+}
+
+Status validate_delay(std::uint32_t delay_ms) {
+  if (delay_ms <= limits::kLockDelayMsMax) return Status::success();
+  return make_error(ErrorCode::kInvalidArgument, "the delay is {} ms, at most {} are allowed",
+                    delay_ms, limits::kLockDelayMsMax);
 }
 
 Error unsupported(std::string_view what) {

@@ -46,6 +46,12 @@ Result<LockName> to_lock_name(schema::LockName::Reader name);
 // For a lockAcquire or lockAcquireWith. Errors: kEmptyKey, kTooManyOperations (too many names),
 // kInvalidArgument (terms that are out of range or do not go together).
 Result<LockRequest> to_lock_request(schema::Write::Reader write);
+// Of a lock or a shard. Errors: kInvalidArgument.
+Status validate_delay(std::uint32_t delay_ms);
+// A guard that has both names the lock, as it does for a member from before groups.
+inline bool names_shard(schema::Guard::Reader guard) {
+  return guard.hasShard() && !guard.hasLock();
+}
 
 Error unsupported(std::string_view what);
 

@@ -11,6 +11,7 @@
 #include "service/state/access_control.h"
 #include "service/state/alarms.h"
 #include "service/state/digest.h"
+#include "service/state/groups/groups.h"
 #include "service/state/keyspace.h"
 #include "service/state/lease_time.h"
 #include "service/state/leases.h"
@@ -43,6 +44,7 @@ class State::Impl {
   const LeaseTable& leases() const { return lease_table_; }
   const Sessions& sessions() const { return sessions_; }
   const Locks& locks() const { return locks_; }
+  const Groups& groups() const { return groups_; }
   const Nodes& nodes() const { return nodes_; }
   const Members& members() const { return members_; }
   const Alarms& alarms() const { return alarms_; }
@@ -108,6 +110,7 @@ class State::Impl {
   Keyspace keys_;
   Nodes nodes_;
   Locks locks_;
+  Groups groups_;
   Sessions sessions_;
   Removals removals_;
   Leases leases_;

@@ -111,7 +111,20 @@ std::optional<ClaimId> LeaseTable::claim(LeaseId id, const LockName& name) const
 }
 
 void LeaseTable::remove_claim(LeaseId id, const LockName& name) {
-  writer_.erase(Table::kLeaseKeys, claim_key(id, name));
+  erase_claim(id, claim_key(id, name));
+}
+
+void LeaseTable::add_group(LeaseId id, std::string_view name) {
+  count_claim(id);
+  writer_.put(Table::kLeaseKeys, holding_key(id, HoldingKind::kGroup, name), {});
+}
+
+void LeaseTable::remove_group(LeaseId id, std::string_view name) {
+  erase_claim(id, holding_key(id, HoldingKind::kGroup, name));
+}
+
+void LeaseTable::erase_claim(LeaseId id, std::string_view table_key) {
+  writer_.erase(Table::kLeaseKeys, table_key);
   const auto count = claim_counts_.find(id);
   if (--count->second.count == 0) claim_counts_.erase(count);
 }
@@ -131,8 +144,9 @@ void LeaseTable::set_claims_checked(LeaseId id, Index rules_version) const {
   if (count != claim_counts_.end()) count->second.checked_with = rules_version;
 }
 
-std::optional<std::string> LeaseTable::next_claim(LeaseId id, const LockName& from) const {
-  std::vector<std::string> names = holdings(id, kind_of(from), 1, from.name);
+std::optional<std::string> LeaseTable::next_claim(LeaseId id, HoldingKind kind,
+                                                  std::string_view from) const {
+  std::vector<std::string> names = holdings(id, kind, 1, from);
   if (names.empty()) return std::nullopt;
   return std::move(names.front());
 }

@@ -22,8 +22,8 @@ class Sessions;
 struct Origin;
 struct UserRecord;
 
-// The storage of leases: their records, their attached keys, and their claims on locks. A claim is
-// a hold or a position in a lock's queue.
+// The storage of leases: their records, their attached keys, and their claims. A claim is a hold of
+// a lock, a position in a lock's queue, or being a worker of a group.
 class LeaseTable {
  public:
   LeaseTable(TableWriter& writer, const Meta& meta) : writer_(writer), count_(meta.leases) {}
@@ -54,11 +54,14 @@ class LeaseTable {
   void remove_claim(LeaseId id, const LockName& name);
   std::optional<ClaimId> claim(LeaseId id, const LockName& name) const;
   std::vector<LockName> claims(LeaseId id, std::size_t max = SIZE_MAX) const;
-  // The first name from `from` on, in the same namespace, on which the lease has a claim.
-  std::optional<std::string> next_claim(LeaseId id, const LockName& from) const;
+  // The claims on groups, which claims() leaves out.
+  void add_group(LeaseId id, std::string_view name);
+  void remove_group(LeaseId id, std::string_view name);
+  // The first name of that kind from `from` on, on which the lease has a claim.
+  std::optional<std::string> next_claim(LeaseId id, HoldingKind kind, std::string_view from) const;
 
   // Counted in memory, because a seek past the lease's last claim would walk over all erased
-  // records of other leases that follow. Locks counts the existing claims when it loads.
+  // records of other leases that follow. Locks and Groups count their claims when they load.
   std::size_t claim_count(LeaseId id) const;
   void count_claim(LeaseId id) { ++claim_counts_[id].count; }
 
@@ -73,6 +76,7 @@ class LeaseTable {
     mutable Index checked_with{};
   };
 
+  void erase_claim(LeaseId id, std::string_view table_key);
   void count_attached(LeaseId id, int difference);
   std::vector<std::string> holdings(LeaseId id, HoldingKind kind, std::size_t max,
                                     std::string_view from) const;

@@ -15,6 +15,12 @@ inline constexpr std::size_t kLockWaitersMax = 16 * 1024;
 inline constexpr std::size_t kLockStepsMax = 2 * kLockHoldersMax;
 // Holders listed in a lock's mirror key. Each grant adds the whole list to the history.
 inline constexpr std::size_t kLockHoldersMirrored = 32;
+// The shards of all groups together. They are in memory, and one small write creates thousands.
+inline constexpr std::size_t kShardsMax = 64 * kGroupShardsMax;
+// Mirror keys that one command changes, or work of that size: to move shards, and to remove the
+// workers whose leases have ended.
+inline constexpr std::size_t kGroupStepsMax = 256;
+inline constexpr std::size_t kGroupDropStepsMax = 512;
 // Keys changed by one write, or by anything else that one entry does. Larger work continues in
 // later entries, or is rejected if it must be atomic. Not enforced below feature level 2.
 inline constexpr std::size_t kWriteKeysMax = 10'000;
@@ -69,6 +75,7 @@ inline constexpr std::size_t kBlockerClaimsListed = 5;
 
 static_assert(kUsersMax <= kWriteKeysMax);       // removing a role rewrites its users in one entry
 static_assert(kLockHoldersMax < kLockStepsMax);  // below level 4, no command continues a grant
+static_assert(kGroupWorkersMax * kWorkerValueBytesMax < kResponseBytesMax);
 static_assert(kTreeOperationsMax <= kWriteKeysMax);
 // A session keeps the results of the largest write to the tree, each of under 128 bytes.
 static_assert(128 * kTreeOperationsMax + 512 * kCallOperationsMax < kSessionReplyBytesMax);

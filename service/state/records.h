@@ -34,9 +34,9 @@
 //                                 the version is 2, and owner bytes, owner added at u64 follow; if
 //                                 timed: clock of the renewal u64 (ms); if flagged: lost at u64;
 //                                 with flag 8: password hash bytes
-//   kLeaseKeys lease u64, kind u8 (0: key, 1: lock, 2: election), name rest ->
-//                                 nothing for a key; otherwise the lease's claim, encoded like the
-//                                 end of a waiter's key in kLocks
+//   kLeaseKeys lease u64, kind u8 (0: key, 1: lock, 2: election, 3: group), name rest ->
+//                                 nothing for a key or group; otherwise the lease's claim, encoded
+//                                 like the end of a waiter's key in kLocks
 //   kLocks     space u8 (0: lock, 1: election), name rest ->
 //                                 version u8 (2), mode u8, revision u64, value bytes, holders u32
 //                                 times lease u64, token u64, since u64 (ms); with anything of
@@ -50,6 +50,7 @@
 //              space u8 (4), set u64 ->
 //                                 version u8, names u32 times name bytes
 //              terms are          take u32, delay u32 (ms), set u64
+//              space u8 (5 to 7)  see groups/group_records.cc
 //   kSessions  session u64        see sessions.h
 //   kMembers   member u64         version u8, name bytes, peer address bytes, client address
 //                                 bytes; with a URL the version is 2, and client URL bytes follow
@@ -318,7 +319,7 @@ ChangeId change_id(std::string_view table_key);
 std::string number_key(std::uint64_t number);
 std::uint64_t number_of_key(std::string_view table_key);
 
-enum class HoldingKind : std::uint8_t { kKey = 0, kLock = 1, kElection = 2 };
+enum class HoldingKind : std::uint8_t { kKey = 0, kLock = 1, kElection = 2, kGroup = 3 };
 std::string holding_key(LeaseId lease, HoldingKind kind, std::string_view name);
 // The part of the key after the lease and the kind.
 std::string_view holding_name(std::string_view table_key);
@@ -337,6 +338,7 @@ ClaimId claim_id(std::string_view suffix);
 // The first byte of claims_prefix() is at least this; that of lock_key() is less.
 inline constexpr char kFirstClaimSpace = 2;
 inline constexpr char kLockSetSpace = 4;
+inline constexpr char kGroupSpace = 5;  // and those above it
 inline std::string lock_set_key(std::uint64_t set) {
   return kLockSetSpace + number_key(set);
 }

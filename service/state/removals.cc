@@ -15,6 +15,7 @@ namespace {
 
 constexpr std::uint8_t kRemovalVersion = 1;
 constexpr std::uint8_t kExpiredRemovalVersion = 2;  // the same fields
+constexpr std::uint8_t kShardRemovalVersion = 3;    // and the shard
 constexpr std::string_view kRemovalPrefix = "removal ";
 // A removal's number is the entry's index, followed by this many bits for a counter.
 constexpr int kNumberBits = 16;
@@ -28,8 +29,9 @@ std::string removal_key(std::uint64_t number) {
 
 std::string encode(const Removal& removal) {
   std::string record;
+  const std::uint8_t version = removal.expired ? kExpiredRemovalVersion : kRemovalVersion;
   Encoder(record)
-      .u8(removal.expired ? kExpiredRemovalVersion : kRemovalVersion)
+      .u8(removal.shard ? kShardRemovalVersion : version)
       .u64(removal.lease.value())
       .u8(static_cast<std::uint8_t>(removal.kind))
       .bytes(removal.begin)
@@ -44,6 +46,7 @@ std::string encode(const Removal& removal) {
       .u64(removal.session.value())
       .u64(removal.sequence.value())
       .u64(removal.last_batch.value());
+  if (removal.shard) Encoder(record).u32(*removal.shard);
   return record;
 }
 
@@ -51,7 +54,7 @@ bool decode(std::string_view bytes, Removal& removal) {
   Decoder in(bytes);
   const std::uint8_t version = in.u8();
   removal.expired = version == kExpiredRemovalVersion;
-  if (version != kRemovalVersion && !removal.expired) return false;
+  if (version < kRemovalVersion || version > kShardRemovalVersion) return false;
   removal.lease = LeaseId(in.u64());
   removal.kind = static_cast<KeyRange::Kind>(in.u8());
   removal.begin = in.bytes();
@@ -66,6 +69,7 @@ bool decode(std::string_view bytes, Removal& removal) {
   removal.session = LeaseId(in.u64());
   removal.sequence = Sequence(in.u64());
   removal.last_batch = Index(in.u64());
+  if (version == kShardRemovalVersion) removal.shard = in.u32();
   return in.complete() && removal.kind <= KeyRange::Kind::kToEnd;
 }
 
@@ -85,13 +89,14 @@ Error stopped(Error error, std::uint64_t deleted) {
 
 }  // namespace
 
-Removals::Removals(const TreeWriter::Parts& tree, LeaseTable& leases, Locks& locks,
+Removals::Removals(const TreeWriter::Parts& tree, LeaseTable& leases, Locks& locks, Groups& groups,
                    Sessions& sessions)
     : tree_(tree),
       writer_(tree.tables),
       keys_(tree.keys),
       leases_(leases),
       locks_(locks),
+      groups_(groups),
       sessions_(sessions) {
   load();
 }
@@ -158,8 +163,7 @@ WriteResult Removals::run_next_batch(const Unfinished& removal, Index at, std::u
   next.last_batch = at;
   keys_.limit_bytes(kRemovalBatchBytes);
   WriteResult result;
-  const Status guarded =
-      next.token.is_zero() ? Status::success() : locks_.check_guard(next.guard, next.token);
+  const Status guarded = check_guard(next);
   if (!guarded.ok()) {
     result.value = stopped(guarded.error(), next.deleted);
   } else if (!(next.lease.is_zero() ? erase_range_batch(next) : erase_lease_batch(next, now_ms))) {
@@ -177,10 +181,16 @@ WriteResult Removals::run_next_batch(const Unfinished& removal, Index at, std::u
   return result;
 }
 
+Status Removals::check_guard(const Removal& removal) const {
+  if (removal.token.is_zero()) return Status::success();
+  if (removal.shard) return groups_.check_guard(removal.guard.name, *removal.shard, removal.token);
+  return locks_.check_guard(removal.guard, removal.token);
+}
+
 bool Removals::covers(const Removal& removal, std::string_view key, const KeyRecord& record) const {
   if (!removal.lease.is_zero()) return removal.lease == record.lease;
   return removal.range().contains(key) && record.modified.revision <= removal.as_of &&
-         (removal.token.is_zero() || locks_.check_guard(removal.guard, removal.token).ok());
+         check_guard(removal).ok();
 }
 
 const Removal* Removals::take_early(std::string_view key) {
@@ -271,6 +281,7 @@ void Removals::leave_locks(const Removal& removal, std::uint64_t now_ms) {
     if (keys_.changes_left() == 0) return;
     locks_.leave(name, removal.lease, delay, now_ms);
   }
+  groups_.drop(removal.lease, delay);
 }
 
 }  // namespace coord::service

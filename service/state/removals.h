@@ -17,6 +17,7 @@
 
 #include "raft/base/result.h"
 #include "service/state/digest.h"
+#include "service/state/groups/groups.h"
 #include "service/state/keyspace.h"
 #include "service/state/leases.h"
 #include "service/state/locks/locks.h"
@@ -39,6 +40,7 @@ struct Removal {
   // Every batch requires that this lock is still held with this token. Token zero: no guard.
   LockName guard{};
   LockToken token{};
+  std::optional<std::uint32_t> shard{};  // the guard is this shard of the group `guard.name`
   // The requester. The final result becomes the session's reply to this request.
   std::string author{};
   LeaseId session{};
@@ -50,7 +52,8 @@ struct Removal {
 
 class Removals {
  public:
-  Removals(const TreeWriter::Parts& tree, LeaseTable& leases, Locks& locks, Sessions& sessions);
+  Removals(const TreeWriter::Parts& tree, LeaseTable& leases, Locks& locks, Groups& groups,
+           Sessions& sessions);
 
   // Deletes the range, or its first batch. The caller fills in the range, the guard and the author.
   std::variant<DeleteResult, Unfinished> erase(Removal range, Index at);
@@ -77,6 +80,7 @@ class Removals {
   const std::map<std::uint64_t, Removal>& all() const { return removals_; }
 
  private:
+  Status check_guard(const Removal& removal) const;
   bool covers(const Removal& removal, std::string_view key, const KeyRecord& record) const;
   bool erase_range_batch(Removal& removal);
   bool erase_lease_batch(Removal& removal, std::uint64_t now_ms);
@@ -91,6 +95,7 @@ class Removals {
   Keyspace& keys_;
   LeaseTable& leases_;
   Locks& locks_;
+  Groups& groups_;
   Sessions& sessions_;
   std::map<std::uint64_t, Removal> removals_;  // also stored in the tables
 };

@@ -128,4 +128,13 @@ bool allows(RoleIndexes roles, Right right, const KeyRange& range) {
   return true;
 }
 
+bool allows_group_mirror(RoleIndexes roles, const KeyRange& range) {
+  if (!range.begin.starts_with(kGroupMirrorPrefix)) return false;
+  const std::string_view rest = range.begin.substr(kGroupMirrorPrefix.size());
+  const std::string_view name = rest.substr(0, rest.find(kGroupNameEnd));
+  const auto keys = to_interval(range);
+  return name != rest && keys && !ends_before(*prefix_end(group_mirror_prefix(name)), keys->end) &&
+         allowed_until(roles, Right::kLock, name);
+}
+
 }  // namespace coord::service

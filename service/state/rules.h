@@ -69,4 +69,7 @@ std::optional<std::string_view> allowed_until(RoleIndexes roles, Right right, st
 std::optional<std::string_view> first_denied(const RuleIndex& role, Right right,
                                              const RuleInterval& keys);
 
+// True if the range is within the mirror keys of one group, on which the roles have the lock right.
+bool allows_group_mirror(RoleIndexes roles, const KeyRange& range);
+
 }  // namespace coord::service

@@ -73,8 +73,9 @@ State::Impl::Impl(Tables& tables, StateObserver& observer, const Meta& meta)
       keys_(writer_, lease_table_, observer, origin_, meta),
       nodes_(keys_),
       locks_(writer_, keys_, lease_table_, observer, origin_),
+      groups_(writer_, keys_, lease_table_, observer, origin_),
       sessions_(tables, writer_, digest_, lease_table_),
-      removals_(tree_parts(), lease_table_, locks_, sessions_),
+      removals_(tree_parts(), lease_table_, locks_, groups_, sessions_),
       leases_(lease_table_, keys_, sessions_, removals_, observer, origin_, meta),
       members_(writer_, observer),
       alarms_(writer_),
@@ -133,6 +134,7 @@ void State::Impl::apply(const raft::Entry& entry, CommandResults* results) {
   origin_.author = {};
   principal_ = {};
   acl_ids_ = {};
+  groups_.end_command();
 }
 
 void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reader command,
@@ -188,6 +190,7 @@ void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reade
     case schema::Command::SETTING:
       return change_setting(command.getSetting(), results);
     case schema::Command::ADVANCE_LOCKS:
+      groups_.advance();
       return locks_.advance(now_ms_);
     case schema::Command::SWEEP_NODES:
       return TreeWriter(tree_parts()).sweep(command.getStampMs());
@@ -519,7 +522,9 @@ std::size_t State::lock_names(const LockTerms& terms) const {
 }
 
 std::optional<std::uint64_t> State::locks_due_ms() const {
-  return impl_->locks().due_ms();
+  const auto of_locks = impl_->locks().due_ms();
+  const auto of_groups = impl_->groups().due_ms();
+  return of_groups ? std::min(*of_groups, of_locks.value_or(UINT64_MAX)) : of_locks;
 }
 
 std::vector<LockRecord> State::locks(bool elections, std::string_view prefix,
@@ -529,6 +534,10 @@ std::vector<LockRecord> State::locks(bool elections, std::string_view prefix,
 
 LockCounts State::lock_counts() const {
   return impl_->locks().counts();
+}
+
+const Groups& State::groups() const {
+  return impl_->groups();
 }
 
 const AccessControl& State::access() const {

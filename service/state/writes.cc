@@ -126,7 +126,12 @@ void State::Impl::delete_ahead(schema::Write::Reader write) {
 }
 
 Result<Value> State::Impl::dispatch(schema::Write::Reader write) {
-  if (write.hasGuard()) {
+  if (write.hasGuard() && level() >= kGroupsLevel && names_shard(write.getGuard())) {
+    const auto shard = write.getGuard().getShard();
+    const Status owned = groups_.check_guard(to_view(shard.getGroup()), shard.getNumber(),
+                                             LockToken(write.getGuard().getToken()));
+    if (!owned.ok()) return owned.error();
+  } else if (write.hasGuard()) {
     const auto guard = write.getGuard();
     const auto lock = to_lock_name(guard.getLock());
     if (!lock.ok()) return lock.error();
@@ -169,6 +174,9 @@ Result<Value> State::Impl::dispatch(schema::Write::Reader write) {
     case schema::Write::SESSION_ATTACH:
       if (level() < kTreeLevel) break;
       return as_value(attach(write.getSessionAttach()));
+    case schema::Write::GROUP:
+      if (level() < kGroupsLevel) break;
+      return as_value(if_ok<GroupResult>(groups_.write(write.getGroup())));
   }
   return unsupported("kind of write");
 }
@@ -240,9 +248,13 @@ Result<Value> State::Impl::erase_range(schema::Write::Reader write) {
                   .begin = std::string(range->begin),
                   .end = std::string(range->end),
                   .author = std::string(origin_.author)};
-  if (write.hasGuard()) {
-    removal.guard = *to_lock_name(write.getGuard().getLock());
-    removal.token = LockToken(write.getGuard().getToken());
+  const auto guard = write.getGuard();
+  removal.token = LockToken(guard.getToken());
+  if (names_shard(guard)) {
+    removal.guard.name = to_view(guard.getShard().getGroup());
+    removal.shard = guard.getShard().getNumber();
+  } else if (write.hasGuard()) {
+    removal.guard = *to_lock_name(guard.getLock());
   }
   return std::visit([](auto result) { return Value(std::move(result)); },
                     removals_.erase(std::move(removal), applied_.index));

@@ -49,7 +49,8 @@ struct ShardMoves {
 // - A worker must give back what it keeps beyond its share. The larger shares go to workers that
 //   already fill them, so no balanced assignment is fewer moves away.
 // - A free shard goes to a worker that keeps the fewest, which never exceeds that worker's share.
-// Rendezvous hashing breaks the ties. The result is part of what a log entry means.
+// Rendezvous hashing picks the shards and that worker. The result is part of what a log entry
+// means.
 ShardMoves assign_shards(const WorkerRecords& workers, std::span<const ShardRecord> shards,
                          std::size_t grants_max);
 

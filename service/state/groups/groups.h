@@ -38,6 +38,7 @@ struct GroupRecord {
   // The shards. Further slots remain from a larger group of this name that still had mirror keys.
   std::vector<ShardRecord> slots;
   std::optional<std::uint64_t> due_ms;  // the cluster clock from which advance() has work here
+  std::set<std::size_t> unsaved_pages;  // of `slots`; empty between commands
 
   std::span<const ShardRecord> shards() const { return std::span(slots).first(shard_count); }
   bool exists() const;
@@ -72,7 +73,7 @@ class Groups {
   Status write(schema::GroupWrite::Reader write);
   // Removes a lease that has ended from its groups, or from as many as fit in this command.
   void drop(LeaseId lease, Locks::Delay delay);
-  // Calls advance() if the command has changed a group.
+  // Calls advance(), which also saves the records, if the command has changed a group.
   void end_command();
   // Command.advanceLocks. May leave some of the work that is due to the next call.
   void advance();
@@ -99,18 +100,21 @@ class Groups {
   Status break_hold(GroupRecord& group, schema::GroupWrite::Break::Reader request);
   void end_hold(GroupRecord& group, std::uint32_t number, Locks::Delay delay);
   void finish_write(GroupRecord& group, LeaseId lease);
+  void mark_due(GroupRecord& group);
+  void schedule(GroupRecord& group, std::optional<std::uint64_t> due_ms);
+  std::optional<std::uint64_t> end_delays(GroupRecord& group);
   std::size_t move_shards(GroupRecord& group, std::size_t changes_max);
-  std::optional<std::uint64_t> next_due_ms(const GroupRecord& group) const;
   void publish(std::string_view key, std::string_view value, LeaseId lease);
   void unpublish(std::string_view key);
 
   // group_records.cc
   void load();
+  bool load_record(std::string_view table_key, std::string_view bytes);
   ShardRecord& change(GroupRecord& group, std::uint32_t number);
   // Writes the group's own record, and the shards that were passed to change().
-  void save(GroupRecord& group, std::optional<std::uint64_t> due_ms);
+  void save(GroupRecord& group);
+  // Erases the record of a lease that is no worker.
   void save_worker(const GroupRecord& group, LeaseId lease);
-  void erase_worker(GroupRecord& group, LeaseId lease);
   void erase(const GroupRecord& group);
 
   TableWriter& writer_;
@@ -121,10 +125,9 @@ class Groups {
   std::map<std::string, GroupRecord, std::less<>> groups_;
   std::set<std::pair<std::uint64_t, std::string>> due_;  // GroupRecord::due_ms, where there is one
   std::size_t slot_count_ = 0;                           // of all groups
-  std::set<std::uint32_t> changed_pages_;                // empty between operations
   // Of the current command.
-  bool written_ = false;
-  std::size_t dropped_ = 0;  // workers and shards
+  std::set<std::string> unsaved_;  // names of groups
+  std::size_t drop_steps_ = 0;
 };
 
 }  // namespace coord::service

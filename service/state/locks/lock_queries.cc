@@ -93,9 +93,10 @@ bool Locks::is_queued(const LockRequest& request) const {
 bool Locks::only_waits(LeaseId lease) const {
   const std::size_t count = leases_.claim_count(lease);
   if (count == 0 || count > limits::kLockNamesMax) return false;
-  return std::ranges::none_of(leases_.claims(lease), [&](const LockName& name) {
-    return leases_.claim(lease, name)->holds;
-  });
+  const Names names = leases_.claims(lease);
+  if (names.size() < count) return false;  // it is a worker of a group
+  return std::ranges::none_of(
+      names, [&](const LockName& name) { return leases_.claim(lease, name)->holds; });
 }
 
 std::optional<std::uint64_t> Locks::due_ms() const {

@@ -44,7 +44,7 @@ bool is_exclusive(const StoredLock& lock) {
 
 void Locks::load() {
   const auto at = writer_.tables().seek(Table::kLocks, {});
-  for (; at->valid(); at->next()) {
+  for (; at->valid() && at->key().front() < kGroupSpace; at->next()) {
     if (at->key().front() < kFirstClaimSpace) {
       const auto lock = read_record<StoredLock>(Table::kLocks, at->key(), at->value());
       const LockName name = lock_of_key(at->key());
@@ -389,8 +389,7 @@ void Locks::remove_holder(const Names& names, LeaseId lease, Delay delay) {
     StoredLock& lock = change(name);
     const auto holder = std::ranges::find(lock.holders, lease, &LockHolder::lease);
     if (delay == Delay::kStart) {
-      // One more, because the clock is rounded down.
-      lock.delayed.emplace_back(*holder).until_ms = origin_.clock_ms + holder->terms.delay_ms + 1;
+      lock.delayed.emplace_back(*holder).until_ms = delay_end_ms(origin_, holder->terms.delay_ms);
     }
     lock.holders.erase(holder);
     lock.value.clear();

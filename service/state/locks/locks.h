@@ -50,6 +50,10 @@ class Locks {
  public:
   // Whether a hold that ends starts its delay, if it has one.
   enum class Delay : std::uint8_t { kSkip, kStart };
+  // The end of a delay that starts now. One more, because the clock is rounded down.
+  static std::uint64_t delay_end_ms(const Origin& now, std::uint32_t delay_ms) {
+    return now.clock_ms + delay_ms + 1;
+  }
 
   // `origin` is kept up to date by its owner.
   Locks(TableWriter& writer, Keyspace& keys, LeaseTable& leases, StateObserver& observer,

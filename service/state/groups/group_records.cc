@@ -1,0 +1,136 @@
+// The records of groups in Table::kLocks, in the notation of records.h:
+//
+//   space u8 (5), 0 u64, name rest ->      version u8, shards u32, slots u32, is due u8, due u64
+//   (ms) space u8 (6), lease u64, name rest ->  version u8, delay u32 (ms), leaving u8 space u8
+//   (7), page u64, name rest ->   version u8, slots u32 times owner u64, token u64, wanted at
+//                                          u64 (ms), until u64 (ms), wanted u8, mirrored u8
+//
+// A slot without a record is free. A worker's value is only in its mirror key.
+#include <algorithm>
+
+#include "service/state/encoding.h"
+#include "service/state/groups/groups.h"
+
+namespace coord::service {
+
+namespace {
+
+constexpr std::uint8_t kGroupRecordVersion = 1;
+constexpr char kWorkerSpace = kGroupSpace + 1;
+constexpr char kShardPageSpace = kGroupSpace + 2;
+// Pages keep the number of writes small when thousands of holds end at once.
+constexpr std::size_t kPageSlots = 32;
+
+std::string group_table_key(char space, std::uint64_t number, const GroupRecord& group) {
+  return space + number_key(number) + group.name;
+}
+
+std::string encode_shard_page(const GroupRecord& group, std::size_t page) {
+  const std::size_t count = std::min(kPageSlots, group.slots.size() - page * kPageSlots);
+  std::string record;
+  Encoder out(record);
+  out.u8(kGroupRecordVersion).u32(static_cast<std::uint32_t>(count));
+  for (const ShardRecord& shard : std::span(group.slots).subspan(page * kPageSlots, count)) {
+    out.u64(shard.owner.value()).u64(shard.token.value());
+    out.u64(shard.wanted_at_ms).u64(shard.until_ms).u8(shard.wanted).u8(shard.mirrored);
+  }
+  return record;
+}
+
+bool decode_shard_page(Decoder& in, std::size_t page, GroupRecord& group) {
+  const std::size_t end = page * kPageSlots + in.u32();
+  if (end > group.slots.size()) return false;
+  for (std::size_t number = page * kPageSlots; number < end; ++number) {
+    ShardRecord& shard = group.slots[number];
+    shard.owner = LeaseId(in.u64());
+    shard.token = LockToken(in.u64());
+    shard.wanted_at_ms = in.u64();
+    shard.until_ms = in.u64();
+    shard.wanted = in.u8() == 1;
+    shard.mirrored = in.u8() == 1;
+    if (shard.owner.is_zero()) continue;
+    const auto worker = group.workers.find(shard.owner);
+    if (worker == group.workers.end()) return false;
+    worker->second.shards.insert(static_cast<std::uint32_t>(number));
+    if (shard.wanted) ++worker->second.wanted;
+  }
+  return true;
+}
+
+}  // namespace
+
+void Groups::load() {
+  const auto at = writer_.tables().seek(Table::kLocks, std::string_view(&kGroupSpace, 1));
+  for (; at->valid(); at->next()) {
+    if (!load_record(at->key(), at->value())) unreadable_record(Table::kLocks, at->key());
+  }
+}
+
+bool Groups::load_record(std::string_view table_key, std::string_view bytes) {
+  KeyDecoder key(table_key);
+  const auto space = static_cast<char>(key.u8());
+  const std::uint64_t number = key.u64();
+  const std::string name(key.rest());
+  GroupRecord& group = groups_[name];
+  Decoder in(bytes);
+  if (in.u8() != kGroupRecordVersion) return false;
+  if (space == kGroupSpace) {
+    group.name = name;
+    group.shard_count = in.u32();
+    const std::uint32_t slots = in.u32();
+    if (slots < group.shard_count || slots > limits::kGroupShardsMax) return false;
+    group.slots.resize(slots);
+    slot_count_ += slots;
+    const bool is_due = in.u8() == 1;
+    const std::uint64_t due_ms = in.u64();
+    if (is_due) schedule(group, due_ms);
+  } else if (space == kWorkerSpace) {
+    WorkerRecord& worker = group.workers[LeaseId(number)];
+    worker.delay_ms = in.u32();
+    worker.leaving = in.u8() == 1;
+    leases_.count_claim(LeaseId(number));
+  } else if (space != kShardPageSpace || !decode_shard_page(in, number, group)) {
+    return false;
+  }
+  return in.complete() && !group.name.empty();
+}
+
+ShardRecord& Groups::change(GroupRecord& group, std::uint32_t number) {
+  group.unsaved_pages.insert(number / kPageSlots);
+  return group.slots[number];
+}
+
+void Groups::save(GroupRecord& group) {
+  std::string record;
+  Encoder(record)
+      .u8(kGroupRecordVersion)
+      .u32(group.shard_count)
+      .u32(static_cast<std::uint32_t>(group.slots.size()))
+      .u8(group.due_ms.has_value())
+      .u64(group.due_ms.value_or(0));
+  writer_.put(Table::kLocks, group_table_key(kGroupSpace, 0, group), record);
+  for (const std::size_t page : std::exchange(group.unsaved_pages, {})) {
+    writer_.put(Table::kLocks, group_table_key(kShardPageSpace, page, group),
+                encode_shard_page(group, page));
+  }
+}
+
+void Groups::save_worker(const GroupRecord& group, LeaseId lease) {
+  const std::string key = group_table_key(kWorkerSpace, lease.value(), group);
+  const auto worker = group.workers.find(lease);
+  if (worker == group.workers.end()) return writer_.erase(Table::kLocks, key);
+  std::string record;
+  Encoder(record).u8(kGroupRecordVersion).u32(worker->second.delay_ms).u8(worker->second.leaving);
+  writer_.put(Table::kLocks, key, record);
+}
+
+void Groups::erase(const GroupRecord& group) {
+  writer_.erase(Table::kLocks, group_table_key(kGroupSpace, 0, group));
+  for (std::size_t page = 0; page * kPageSlots < group.slots.size(); ++page) {
+    writer_.erase(Table::kLocks, group_table_key(kShardPageSpace, page, group));
+  }
+  slot_count_ -= group.slots.size();
+  groups_.erase(groups_.find(group.name));
+}
+
+}  // namespace coord::service

@@ -1,0 +1,374 @@
+#include "service/state/groups/groups.h"
+
+#include <algorithm>
+#include <deque>
+
+#include "raft/base/printable.h"
+#include "service/state/command_reader.h"
+#include "service/state/limits.h"
+
+namespace coord::service {
+
+namespace {
+
+// What takes about as long as a step, which is the change of one key. Part of what a log entry
+// means.
+constexpr std::size_t kShardsMarkedPerStep = 16;
+constexpr std::size_t kShardsScannedPerStep = 256;
+
+std::string shard_count_key(std::string_view group) {
+  return group_mirror_prefix(group) + "shards";
+}
+std::string worker_key(std::string_view group, LeaseId lease) {
+  return fmt::format("{}worker/{}", group_mirror_prefix(group), lease.value());
+}
+std::string shard_owner_key(std::string_view group, std::uint32_t number) {
+  return fmt::format("{}owner/{}", group_mirror_prefix(group), number);
+}
+
+bool is_held(const GroupRecord& group, std::uint32_t number, LockToken token) {
+  return number < group.shard_count && !group.slots[number].owner.is_zero() &&
+         group.slots[number].token == token;
+}
+
+bool has_stale_mirror(const ShardRecord& shard) {
+  return shard.mirrored && shard.owner.is_zero();
+}
+
+Error stale_shard_token(std::string_view group, std::uint32_t number, LockToken token) {
+  return make_error(ErrorCode::kStaleToken,
+                    "token {} does not belong to the current owner of shard {} of the group {}",
+                    token, number, printable(group));
+}
+
+}  // namespace
+
+Status validate_group_write(schema::GroupWrite::Reader write) {
+  const std::string_view name = to_view(write.getName());
+  if (name.empty())
+    return make_error(ErrorCode::kEmptyKey, "the name of a group must not be empty");
+  if (name.find(kGroupNameEnd) != std::string_view::npos) {
+    return make_error(ErrorCode::kInvalidArgument, "the name of a group must not contain {}",
+                      kGroupNameEnd);
+  }
+  const std::uint32_t shards = write.isJoin()      ? write.getJoin().getShards()
+                               : write.isRelease() ? write.getRelease().size()
+                                                   : 0;
+  if (shards > limits::kGroupShardsMax) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "the request has {} shards, at most {} are allowed", shards,
+                      limits::kGroupShardsMax);
+  }
+  if (!write.isJoin()) return Status::success();
+  if (write.getJoin().getValue().size() > limits::kWorkerValueBytesMax) {
+    return make_error(ErrorCode::kValueTooLarge,
+                      "the worker's value has {} bytes, at most {} are allowed",
+                      write.getJoin().getValue().size(), limits::kWorkerValueBytesMax);
+  }
+  return validate_delay(write.getJoin().getDelayMs());
+}
+
+// --- Writes --------------------------------------------------------------------------------------
+
+Status Groups::write(schema::GroupWrite::Reader write) {
+  if (Status status = validate_group_write(write); !status.ok()) return status;
+  const std::string_view name = to_view(write.getName());
+  const LeaseId lease(write.getLease());
+  const auto group = groups_.find(name);
+  const bool is_worker = group != groups_.end() && group->second.workers.contains(lease);
+  switch (write.which()) {
+    case schema::GroupWrite::JOIN:
+      return join(name, lease, write.getJoin());
+    case schema::GroupWrite::RELEASE:
+      if (is_worker) release(group->second, lease, write.getRelease());
+      return Status::success();
+    case schema::GroupWrite::LEAVE:
+      if (is_worker) leave(group->second, lease);
+      return Status::success();
+    case schema::GroupWrite::BREAK_SHARD:
+      if (find(name) != nullptr) return break_hold(group->second, write.getBreakShard());
+      return make_error(ErrorCode::kLockNotFound, "there is no group {}", printable(name));
+  }
+  return unsupported("write to a group");
+}
+
+Status Groups::check_join(std::string_view name, LeaseId lease,
+                          schema::GroupWrite::Join::Reader join) const {
+  if (!leases_.exists(lease)) return lease_not_found(lease);
+  const GroupRecord* group = find(name);
+  if (group == nullptr) {
+    const auto former = groups_.find(name);
+    const std::size_t others =
+        slot_count_ - (former == groups_.end() ? 0 : former->second.slots.size());
+    if (others + join.getShards() <= limits::kShardsMax) return Status::success();
+    return make_error(ErrorCode::kTooManyOperations,
+                      "the other groups have {} shards, and all groups together may have {}",
+                      others, limits::kShardsMax);
+  }
+  if (group->shard_count != join.getShards()) {
+    return make_error(ErrorCode::kLockModeMismatch,
+                      "the group {} has {} shards, and this request has {}: the number can change "
+                      "only when the group has no worker and no delay",
+                      printable(name), group->shard_count, join.getShards());
+  }
+  const auto worker = group->workers.find(lease);
+  if (worker == group->workers.end()) {
+    if (group->workers.size() < limits::kGroupWorkersMax) return Status::success();
+    return make_error(ErrorCode::kTooManyOperations,
+                      "the group {} already has {} workers, which is the limit", printable(name),
+                      group->workers.size());
+  }
+  const bool leaving = worker->second.leaving;
+  if (!leaving && worker->second.delay_ms == join.getDelayMs()) return Status::success();
+  return make_error(ErrorCode::kLockModeMismatch, "lease {} {} the group {}", lease,
+                    leaving ? "is still leaving" : "has another delay in", printable(name));
+}
+
+Status Groups::join(std::string_view name, LeaseId lease, schema::GroupWrite::Join::Reader join) {
+  if (Status status = check_join(name, lease, join); !status.ok()) return status;
+  GroupRecord& group = groups_[std::string(name)];
+  group.name = name;
+  group.shard_count = join.getShards();
+  if (group.slots.size() < group.shard_count) {
+    slot_count_ += group.shard_count - group.slots.size();
+    group.slots.resize(group.shard_count);
+  }
+  publish(shard_count_key(name), std::to_string(group.shard_count), LeaseId());
+  publish(worker_key(name, lease), to_view(join.getValue()), lease);
+  if (group.workers.emplace(lease, WorkerRecord{.delay_ms = join.getDelayMs()}).second) {
+    leases_.add_group(lease, name);
+    save_worker(group, lease);
+    finish_write(group, lease);
+  }
+  return Status::success();
+}
+
+void Groups::release(GroupRecord& group, LeaseId lease, capnp::List<schema::Shard>::Reader shards) {
+  for (const auto shard : shards) {
+    const std::uint32_t number = shard.getNumber();
+    if (is_held(group, number, LockToken(shard.getToken())) && group.slots[number].owner == lease) {
+      end_hold(group, number, Locks::Delay::kSkip);
+    }
+  }
+  finish_write(group, lease);
+}
+
+void Groups::leave(GroupRecord& group, LeaseId lease) {
+  group.workers.at(lease).leaving = true;
+  save_worker(group, lease);
+  finish_write(group, lease);
+}
+
+Status Groups::break_hold(GroupRecord& group, schema::GroupWrite::Break::Reader request) {
+  const std::uint32_t number = request.getNumber();
+  const LockToken token(request.getToken());
+  const ShardRecord shard = number < group.shard_count ? group.slots[number] : ShardRecord();
+  if (is_held(group, number, token)) {
+    // The mirror key goes at once, because the loss needs a revision.
+    leases_.note_loss(shard.owner, keys_.next_revision());
+    unpublish(shard_owner_key(group.name, number));
+    change(group, number).mirrored = false;
+    end_hold(group, number, request.getSkipDelay() ? Locks::Delay::kSkip : Locks::Delay::kStart);
+    finish_write(group, shard.owner);
+    return Status::success();
+  }
+  if (!request.getSkipDelay() || !shard.is_delayed() ||
+      (!token.is_zero() && token != shard.token)) {
+    return stale_shard_token(group.name, number, token);
+  }
+  change(group, number) = {.mirrored = shard.mirrored};
+  mark_due(group);
+  return Status::success();
+}
+
+void Groups::drop(LeaseId lease, Locks::Delay delay) {
+  std::optional<std::string> name = "";
+  while (leases_.claim_count(lease) > 0 && drop_steps_ < limits::kGroupDropStepsMax) {
+    name = leases_.next_claim(lease, HoldingKind::kGroup, *name);
+    if (!name) return;
+    GroupRecord& group = groups_.at(*name);
+    WorkerRecord& worker = group.workers.at(lease);
+    drop_steps_ += 1 + worker.shards.size() / kShardsMarkedPerStep;
+    while (!worker.shards.empty()) end_hold(group, *worker.shards.begin(), delay);
+    worker.leaving = true;
+    finish_write(group, lease);
+  }
+}
+
+void Groups::end_hold(GroupRecord& group, std::uint32_t number, Locks::Delay delay) {
+  ShardRecord& shard = change(group, number);
+  const ShardRecord held = std::exchange(shard, {.mirrored = shard.mirrored});
+  WorkerRecord& worker = group.workers.at(held.owner);
+  worker.shards.erase(number);
+  if (held.wanted) --worker.wanted;
+  if (delay == Locks::Delay::kSkip || worker.delay_ms == 0) return;
+  shard.token = held.token;
+  shard.until_ms = Locks::delay_end_ms(origin_, worker.delay_ms);
+}
+
+// Follows every change of a worker, and removes one that has finished leaving.
+void Groups::finish_write(GroupRecord& group, LeaseId lease) {
+  const WorkerRecord& worker = group.workers.at(lease);
+  if (worker.leaving && worker.shards.empty()) {
+    group.workers.erase(lease);
+    leases_.remove_group(lease, group.name);
+    save_worker(group, lease);
+    unpublish(worker_key(group.name, lease));
+  }
+  mark_due(group);
+  observer_.on_assignment_changed(group.name, lease);
+}
+
+void Groups::publish(std::string_view key, std::string_view value, LeaseId lease) {
+  if (const auto old = keys_.find(key); old && keys_.read(old->value) == value) return;
+  keys_.put(key, value, lease);
+  keys_.finish();
+}
+
+void Groups::unpublish(std::string_view key) {
+  keys_.erase(key);
+  keys_.finish();
+}
+
+// --- Moving shards -------------------------------------------------------------------------------
+
+// A group that is already due keeps its turn, so a busy one cannot fall behind for ever.
+void Groups::mark_due(GroupRecord& group) {
+  schedule(group, std::min(group.due_ms.value_or(UINT64_MAX), origin_.clock_ms));
+  unsaved_.insert(group.name);
+}
+
+void Groups::schedule(GroupRecord& group, std::optional<std::uint64_t> due_ms) {
+  if (group.due_ms) due_.erase({*group.due_ms, group.name});
+  group.due_ms = due_ms;
+  if (due_ms) due_.emplace(*due_ms, group.name);
+}
+
+void Groups::end_command() {
+  drop_steps_ = 0;
+  if (!unsaved_.empty()) advance();
+}
+
+void Groups::advance() {
+  std::size_t steps = 0;
+  while (steps < limits::kGroupStepsMax && due_ms() && *due_ms() <= origin_.clock_ms) {
+    GroupRecord& group = groups_.at(due_.begin()->second);
+    const std::optional<std::uint64_t> next_delay_ms = end_delays(group);
+    steps += move_shards(group, limits::kGroupStepsMax - steps);
+    schedule(group, steps == limits::kGroupStepsMax ? origin_.clock_ms : next_delay_ms);
+    steps += 1 + group.unsaved_pages.size() +
+             (group.slots.size() + group.workers.size()) / kShardsScannedPerStep;
+    unsaved_.insert(group.name);
+  }
+  for (const std::string& name : std::exchange(unsaved_, {})) {
+    GroupRecord& group = groups_.at(name);
+    if (group.due_ms || !group.workers.empty()) {
+      save(group);
+    } else {
+      unpublish(shard_count_key(name));
+      erase(group);
+    }
+  }
+}
+
+// Ends those that are over, and returns the end of the next one.
+std::optional<std::uint64_t> Groups::end_delays(GroupRecord& group) {
+  std::optional<std::uint64_t> next_ms;
+  for (std::uint32_t number = 0; number < group.shard_count; ++number) {
+    const ShardRecord& shard = group.slots[number];
+    if (shard.until_ms > origin_.clock_ms) {
+      next_ms = std::min(next_ms.value_or(UINT64_MAX), shard.until_ms);
+    } else if (shard.is_delayed()) {
+      change(group, number) = {.mirrored = shard.mirrored};
+    }
+  }
+  return next_ms;
+}
+
+// Returns the number of keys that it changed. With fewer than `changes_max`, no work is left.
+std::size_t Groups::move_shards(GroupRecord& group, std::size_t changes_max) {
+  const ShardMoves moves = assign_shards(group.workers, group.shards(), changes_max);
+  std::set<LeaseId> affected;
+  for (const std::uint32_t number : moves.wanted) {
+    ShardRecord& shard = change(group, number);
+    shard.wanted = true;
+    shard.wanted_at_ms = origin_.clock_ms;
+    ++group.workers.at(shard.owner).wanted;
+    affected.insert(shard.owner);
+  }
+  std::deque<std::string> keys;  // the keyspace has views of both until finish()
+  std::deque<std::string> values;
+  const LockToken token(keys_.next_revision().value());
+  for (const auto& [number, lease] : moves.granted) {
+    change(group, number) = {.owner = lease, .token = token, .mirrored = true};
+    group.workers.at(lease).shards.insert(number);
+    affected.insert(lease);
+    keys_.recreate(keys.emplace_back(shard_owner_key(group.name, number)),
+                   values.emplace_back(std::to_string(lease.value())), lease);
+  }
+  for (std::uint32_t number = 0; number < group.slots.size() && keys.size() < changes_max;
+       ++number) {
+    if (!has_stale_mirror(group.slots[number])) continue;
+    change(group, number).mirrored = false;
+    keys_.erase(keys.emplace_back(shard_owner_key(group.name, number)));
+  }
+  keys_.finish();
+  for (const LeaseId lease : affected) observer_.on_assignment_changed(group.name, lease);
+  return keys.size();
+}
+
+// --- Queries -------------------------------------------------------------------------------------
+
+bool GroupRecord::exists() const {
+  return !workers.empty() || std::ranges::any_of(slots, &ShardRecord::is_delayed);
+}
+
+void GroupCounts::add(const GroupRecord& group) {
+  ++groups;
+  workers += group.workers.size();
+  shards += group.shard_count;
+  for (const ShardRecord& shard : group.shards()) {
+    if (shard.owner.is_zero()) ++unowned;
+    if (!shard.wanted) continue;
+    ++moving;
+    oldest_wanted_at_ms = std::min(oldest_wanted_at_ms.value_or(UINT64_MAX), shard.wanted_at_ms);
+  }
+}
+
+Status Groups::check_guard(std::string_view name, std::uint32_t number, LockToken token) const {
+  const auto group = groups_.find(name);
+  if (group != groups_.end() && is_held(group->second, number, token)) return Status::success();
+  return stale_shard_token(name, number, token);
+}
+
+const GroupRecord* Groups::find(std::string_view name) const {
+  const auto group = groups_.find(name);
+  return group != groups_.end() && group->second.exists() ? &group->second : nullptr;
+}
+
+std::vector<const GroupRecord*> Groups::list(std::string_view prefix, std::string_view cursor,
+                                             std::size_t limit) const {
+  std::vector<const GroupRecord*> listed;
+  auto at = cursor < prefix ? groups_.lower_bound(prefix) : groups_.upper_bound(cursor);
+  for (; at != groups_.end() && at->first.starts_with(prefix) && listed.size() < limit; ++at) {
+    if (at->second.exists()) listed.push_back(&at->second);
+  }
+  return listed;
+}
+
+std::string Groups::value_of(std::string_view name, LeaseId worker) const {
+  const auto record = keys_.find(worker_key(name, worker));
+  return record ? std::string(keys_.read(record->value)) : std::string();
+}
+
+GroupCounts Groups::counts() const {
+  GroupCounts sums;
+  for (const GroupRecord* group : list({}, {}, SIZE_MAX)) sums.add(*group);
+  return sums;
+}
+
+std::optional<std::uint64_t> Groups::due_ms() const {
+  return due_.empty() ? std::nullopt : std::optional(due_.begin()->first);
+}
+
+}  // namespace coord::service

@@ -161,6 +161,23 @@ TEST_F(Backups, Restore_KeepsDelays_AndCountsAsALossForEveryLease) {
   EXPECT_EQ(machine.state().locks_due_ms(), 501u);
 }
 
+TEST_F(Backups, Restore_KeepsGroups_AndGrantsTheirShardsWithHigherTokens) {
+  m_.apply(raise_level(kGroupsLevel));
+  m_.write_all({grant(7), grant(8), join_group("g", 7, {.shards = 1})});
+  const WriteFill by_owner = shard_guarded("g", {0, m_.state().revision().value()}, put("k", "v"));
+  m_.write(join_group("g", 8, {.shards = 1}));
+  write_file();
+  m_.write(revoke(7));
+  Machine machine;
+  ASSERT_NO_FATAL_FAILURE(restore(file_, machine));
+  EXPECT_FALSE(machine.write(by_owner).failed());
+  machine.write(revoke(7));
+  const KeyValue owner =
+      machine.state().range({.range = key("_coord/group/g/@owner/0")})->items.at(0);
+  EXPECT_EQ(owner.value, "8");
+  EXPECT_GT(owner.create_revision.value(), m_.state().revision().value() + 1);
+}
+
 TEST_F(Backups, Restore_CreatesMembersOfOneNewCluster) {
   save();
   std::optional<ClusterId> cluster;

@@ -18,6 +18,14 @@ void fill_name(schema::LockName::Builder builder, const LockName& name) {
   builder.setElection(name.election);
 }
 
+schema::GroupWrite::Builder init_group(schema::Write::Builder builder, const std::string& name,
+                                       std::uint64_t lease) {
+  auto group = builder.initGroup();
+  group.setName(data(name));
+  group.setLease(lease);
+  return group;
+}
+
 void fill_put(schema::Put::Builder builder, const std::string& key, const std::string& value,
               const PutOptions& options) {
   builder.setKey(data(key));
@@ -186,6 +194,7 @@ WriteFill break_hold(LockName name, std::uint64_t token) {
 WriteFill skipping_delay(WriteFill break_hold) {
   return [break_hold = std::move(break_hold)](schema::Write::Builder builder) {
     break_hold(builder);
+    if (builder.isGroup()) return builder.getGroup().getBreakShard().setSkipDelay(true);
     builder.getLockBreak().setSkipDelay(true);
   };
 }
@@ -326,6 +335,48 @@ WriteFill guarded(LockName name, std::uint64_t token, WriteFill write) {
     guard.setToken(token);
     write(builder);
   };
+}
+
+WriteFill join_group(std::string group, std::uint64_t lease, WorkerOptions options) {
+  return [group = std::move(group), lease,
+          options = std::move(options)](schema::Write::Builder builder) {
+    auto join = init_group(builder, group, lease).initJoin();
+    join.setShards(options.shards);
+    join.setValue(data(options.value));
+    join.setDelayMs(options.delay_ms);
+  };
+}
+WriteFill leave_group(std::string group, std::uint64_t lease) {
+  return [group = std::move(group), lease](schema::Write::Builder builder) {
+    init_group(builder, group, lease).setLeave();
+  };
+}
+WriteFill release_shards(std::string group, std::uint64_t lease, std::vector<HeldShard> shards) {
+  return [group = std::move(group), lease,
+          shards = std::move(shards)](schema::Write::Builder builder) {
+    auto list = init_group(builder, group, lease).initRelease(static_cast<unsigned>(shards.size()));
+    for (unsigned i = 0; i < list.size(); ++i) {
+      list[i].setNumber(shards[i].number);
+      list[i].setToken(shards[i].token);
+    }
+  };
+}
+WriteFill break_shard(std::string group, HeldShard shard) {
+  return [group = std::move(group), shard](schema::Write::Builder builder) {
+    auto request = init_group(builder, group, 0).initBreakShard();
+    request.setNumber(shard.number);
+    request.setToken(shard.token);
+  };
+}
+WriteFill shard_guarded(std::string group, HeldShard shard, WriteFill write) {
+  return
+      [group = std::move(group), shard, write = std::move(write)](schema::Write::Builder builder) {
+        auto guard = builder.initGuard();
+        guard.initShard().setGroup(data(group));
+        guard.getShard().setNumber(shard.number);
+        guard.setToken(shard.token);
+        write(builder);
+      };
 }
 
 CommandFill writes(std::vector<WriteFill> writes) {

@@ -77,6 +77,21 @@ WriteFill skipping_delay(WriteFill break_hold);
 WriteFill proclaim(std::string election, std::uint64_t lease, std::uint64_t token,
                    std::string value);
 
+struct WorkerOptions {
+  std::uint32_t shards = 0;
+  std::string value = {};
+  std::uint32_t delay_ms = 0;
+};
+struct HeldShard {
+  std::uint32_t number = 0;
+  std::uint64_t token = 0;
+};
+WriteFill join_group(std::string group, std::uint64_t lease, WorkerOptions options);
+WriteFill leave_group(std::string group, std::uint64_t lease);
+WriteFill release_shards(std::string group, std::uint64_t lease, std::vector<HeldShard> shards);
+WriteFill break_shard(std::string group, HeldShard shard);
+WriteFill shard_guarded(std::string group, HeldShard shard, WriteFill write);
+
 struct TxnParts {
   std::vector<CompareFill> compares = {};
   std::vector<OperationFill> then = {};

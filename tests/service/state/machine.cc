@@ -37,6 +37,9 @@ void RecordingObserver::on_lock_changed(const LockName& name, LeaseId lease) {
   lines_.push_back(
       fmt::format("{} {} changed for {}", name.election ? "election" : "lock", name.name, lease));
 }
+void RecordingObserver::on_assignment_changed(std::string_view group, LeaseId lease) {
+  lines_.push_back(fmt::format("group {} changed for {}", group, lease));
+}
 void RecordingObserver::on_member_published(const MemberRecord& member) {
   lines_.push_back(fmt::format("member {} published", member.id));
 }

@@ -22,6 +22,7 @@ class RecordingObserver final : public StateObserver {
   void on_lease_renewed(LeaseId lease) override;
   void on_lease_ended(LeaseId lease) override;
   void on_lock_changed(const LockName& name, LeaseId lease) override;
+  void on_assignment_changed(std::string_view group, LeaseId lease) override;
   void on_member_published(const MemberRecord& member) override;
   void on_compacted(Revision oldest_kept) override;
   void on_reloaded() override;

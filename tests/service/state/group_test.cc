@@ -1,0 +1,337 @@
+// Groups in the state. assignment_property_test.cc covers which shards move.
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <string>
+#include <vector>
+
+#include "raft/base/prng.h"
+#include "service/state/groups/groups.h"
+#include "service/state/limits.h"
+#include "tests/service/state/access_fixture.h"
+#include "tests/service/state/machine.h"
+
+namespace coord::service {
+namespace {
+
+using namespace commands;  // NOLINT: the command builders of these tests
+
+class GroupTest : public ::testing::Test {
+ protected:
+  GroupTest() {
+    m.apply(raise_level(kGroupsLevel));
+    for (std::uint64_t id = 1; id <= 4; ++id) m.write(grant(id, {.session = true}));
+  }
+  const GroupRecord* group() { return m.state().groups().find("g"); }
+  GroupCounts counts() { return m.state().groups().counts(); }
+  HeldShard held(std::uint32_t number) { return {number, group()->shards()[number].token.value()}; }
+  // For each worker its lease, its shards and those wanted back: "1:4-2 2:0".
+  std::string who() {
+    if (group() == nullptr) return "none";
+    std::string text;
+    for (const auto& [lease, worker] : group()->workers) {
+      text += fmt::format("{}{}:{}", text.empty() ? "" : " ", lease, worker.shards.size());
+      if (worker.wanted > 0) text += fmt::format("-{}", worker.wanted);
+    }
+    return text;
+  }
+  std::vector<HeldShard> wanted_from(std::uint64_t lease) {
+    std::vector<HeldShard> wanted;
+    for (std::uint32_t number = 0; group() != nullptr && number < group()->shard_count; ++number) {
+      const ShardRecord& shard = group()->shards()[number];
+      if (shard.wanted && shard.owner == LeaseId(lease)) wanted.push_back(held(number));
+    }
+    return wanted;
+  }
+  WriteFill hand_over(std::uint64_t lease) {
+    return release_shards("g", lease, wanted_from(lease));
+  }
+  bool guards(HeldShard shard) {
+    return !m.write(shard_guarded("g", shard, put("k", "v"))).failed();
+  }
+  void advance_to(std::uint64_t clock_ms) {
+    m.set_clock(clock_ms);
+    m.apply(advance_locks());
+  }
+  // Applies the write and all that continues it. Returns the most records that one entry wrote.
+  std::size_t settle(const WriteFill& write) {
+    m.tables().take_steps();
+    EXPECT_FALSE(m.write(write).failed());
+    std::size_t most = m.tables().take_steps().writes;
+    for (int i = 0; i < 100 && m.state().locks_due_ms(); ++i) {
+      m.apply(advance_locks());
+      most = std::max(most, m.tables().take_steps().writes);
+    }
+    return most;
+  }
+  void expect_true_mirror() {
+    const auto keys = m.state().range({.range = with_prefix("_coord/group/g/@owner/")});
+    ASSERT_EQ(keys->items.size(), counts().shards - counts().unowned);
+    for (const KeyValue& item : keys->items) {
+      const ShardRecord& shard =
+          group()->slots.at(std::stoul(item.key.substr(item.key.rfind('/') + 1)));
+      EXPECT_EQ(item.lease, shard.owner);
+      EXPECT_EQ(item.value, std::to_string(shard.owner.value()));
+      EXPECT_EQ(item.create_revision.value(), shard.token.value());
+    }
+  }
+  void expect_nothing_left() {
+    EXPECT_EQ(m.read(with_prefix("_coord/")), "");
+    EXPECT_EQ(m.tables().size(Table::kLocks) + m.tables().size(Table::kLeaseKeys), 0u);
+    EXPECT_FALSE(m.state().locks_due_ms());
+  }
+
+  Machine m;
+};
+
+TEST(GroupLevel, BelowIt_WritesFailAsWithoutGroups) {
+  Machine m;
+  m.apply(raise_level(kGroupsLevel - 1));
+  m.write(grant(1));
+  EXPECT_EQ(error_of(m.write(join_group("g", 1, {.shards = 1}))), ErrorCode::kUnsupported);
+  EXPECT_EQ(error_of(m.write(shard_guarded("g", {0, 1}, put("k", "v")))), ErrorCode::kEmptyKey);
+  EXPECT_EQ(m.tables().size(Table::kLocks), 0u);
+}
+
+TEST_F(GroupTest, MirrorKeys_ShowCountWorkersAndOwners) {
+  m.write(join_group("g", 1, {.shards = 1, .value = "a"}));
+  m.write(join_group("g/registry", 2, {.value = "b"}));
+  EXPECT_EQ(m.read(with_prefix(group_mirror_prefix("g"))),
+            "_coord/group/g/@owner/0=1 _coord/group/g/@shards=1 _coord/group/g/@worker/1=a");
+  EXPECT_EQ(m.state().groups().list("g", "", 9).size(), 2u);
+  EXPECT_EQ(m.state().groups().list("g", "g", 9).at(0)->name, "g/registry");
+  m.write_all({revoke(1), leave_group("g/registry", 2)});
+  expect_nothing_left();
+}
+
+TEST_F(GroupTest, RepeatedJoin_OnlyPublishesANewValue) {
+  const WriteFill first = in_session(1, 1, join_group("g", 1, {.shards = 2, .value = "a"}));
+  m.write(first);
+  const Revision before = m.state().revision();
+  EXPECT_EQ(m.write(join_group("g", 1, {.shards = 2, .value = "a"})).revision, before);
+  m.write(join_group("g", 1, {.shards = 2, .value = "b"}));
+  m.restart();
+  expect<GroupResult>(m.write(first));
+  EXPECT_EQ(m.state().groups().value_of("g", LeaseId(1)), "b");
+  EXPECT_EQ(held(0).token, before.value());
+}
+
+TEST_F(GroupTest, RefusedJoin_ChangesNothing) {
+  m.write(join_group("g", 1, {.shards = 2}));
+  const auto before = m.tables().contents();
+  const auto refusal = [&](std::string name, std::uint64_t lease, WorkerOptions options) {
+    return error_of(m.write(join_group(std::move(name), lease, std::move(options))));
+  };
+  EXPECT_EQ(refusal("g", 2, {.shards = 3}), ErrorCode::kLockModeMismatch);
+  EXPECT_EQ(refusal("g", 1, {.shards = 2, .delay_ms = 1}), ErrorCode::kLockModeMismatch);
+  EXPECT_EQ(refusal("h", 9, {}), ErrorCode::kLeaseNotFound);
+  EXPECT_EQ(refusal("", 2, {}), ErrorCode::kEmptyKey);
+  EXPECT_EQ(refusal("g/@owner", 2, {}), ErrorCode::kInvalidArgument);
+  EXPECT_EQ(refusal("h", 2, {.shards = limits::kGroupShardsMax + 1}), ErrorCode::kInvalidArgument);
+  EXPECT_EQ(refusal("h", 2, {.delay_ms = limits::kLockDelayMsMax + 1}),
+            ErrorCode::kInvalidArgument);
+  EXPECT_EQ(refusal("h", 2, {.value = std::string(limits::kWorkerValueBytesMax + 1, 'v')}),
+            ErrorCode::kValueTooLarge);
+  EXPECT_TRUE(m.tables().contents() == before);
+}
+
+TEST_F(GroupTest, WorkersAndShards_AreLimited) {
+  std::vector<WriteFill> joins;
+  for (std::uint64_t id = 10; id < 10 + limits::kGroupWorkersMax; ++id) {
+    joins.insert(joins.end(), {grant(id), join_group("g", id, {})});
+  }
+  for (std::size_t i = 0; i < limits::kShardsMax / limits::kGroupShardsMax; ++i) {
+    joins.push_back(join_group(std::to_string(i), 1, {.shards = limits::kGroupShardsMax}));
+  }
+  EXPECT_TRUE(std::ranges::none_of(m.write_all(joins), &WriteResult::failed));
+  m.restart();
+  EXPECT_EQ(error_of(m.write(join_group("g", 1, {}))), ErrorCode::kTooManyOperations);
+  EXPECT_EQ(error_of(m.write(join_group("h", 1, {.shards = 1}))), ErrorCode::kTooManyOperations);
+  settle(revoke(1));
+  expect<GroupResult>(m.write(join_group("h", 2, {.shards = 1})));
+}
+
+TEST_F(GroupTest, Shard_MovesOnlyOnceItsOwnerReleasesIt) {
+  m.write(join_group("g", 1, {.shards = 4, .delay_ms = 500}));
+  m.set_clock(70);
+  m.observer().take();
+  m.write(join_group("g", 2, {.shards = 4}));
+  EXPECT_EQ(m.observer().take().back(), "group g changed for 1");
+  advance_to(1'000'000);
+  EXPECT_EQ(counts().oldest_wanted_at_ms, 70u);
+  const HeldShard old = wanted_from(1).at(0);
+  m.write(release_shards("g", 2, {old}));
+  m.write(release_shards("g", 1, {{old.number, old.token + 1}, {old.number, 0}, {4, old.token}}));
+  EXPECT_EQ(who(), "1:4-2 2:0");
+  EXPECT_TRUE(guards(old));
+  m.write(release_shards("g", 1, {old, old}));
+  EXPECT_EQ(m.observer().take().back(), "group g changed for 2");
+  EXPECT_EQ(who(), "1:3-1 2:1");
+  EXPECT_FALSE(guards(old));
+  EXPECT_GT(held(old.number).token, old.token);
+  EXPECT_TRUE(guards(held(old.number)));
+}
+
+TEST_F(GroupTest, LeavingWorker_GetsNothingNew_AndIsGoneAfterItsLastRelease) {
+  m.write_all({join_group("g", 1, {.shards = 4}), join_group("g", 2, {.shards = 4})});
+  m.write_all({leave_group("g", 1), revoke(2)});
+  EXPECT_EQ(error_of(m.write(join_group("g", 1, {.shards = 4}))), ErrorCode::kLockModeMismatch);
+  EXPECT_EQ(who(), "1:2-2");
+  m.write(hand_over(1));
+  expect<GroupResult>(m.write(leave_group("g", 1)));
+  expect_nothing_left();
+}
+
+TEST_F(GroupTest, Delay_FollowsAnExpiry_ButNotARevoke) {
+  m.write(join_group("g", 1, {.shards = 2, .delay_ms = 500}));
+  m.write_all({join_group("g", 2, {.shards = 2, .delay_ms = 500}), revoke(1)});
+  EXPECT_EQ(who(), "2:2");
+  const HeldShard old = held(0);
+  m.apply(expire({m.expiry(2)}));
+  EXPECT_FALSE(guards(old));
+  EXPECT_EQ(error_of(m.write(join_group("g", 3, {.shards = 1}))), ErrorCode::kLockModeMismatch);
+  m.write(join_group("g", 3, {.shards = 2}));
+  EXPECT_EQ(m.state().locks_due_ms(), 501u);
+  advance_to(500);
+  EXPECT_EQ(who(), "3:0");
+  advance_to(501);
+  EXPECT_EQ(who(), "3:2");
+}
+
+TEST_F(GroupTest, Break_EndsOneHold_AndCountsAsALoss) {
+  m.write(join_group("g", 1, {.shards = 2, .delay_ms = 500}));
+  const HeldShard old = held(0);
+  EXPECT_EQ(error_of(m.write(break_shard("h", old))), ErrorCode::kLockNotFound);
+  EXPECT_EQ(error_of(m.write(break_shard("g", {2, old.token}))), ErrorCode::kStaleToken);
+  EXPECT_EQ(error_of(m.write(skipping_delay(break_shard("g", {0, 0})))), ErrorCode::kStaleToken);
+  const Revision broken = m.write(break_shard("g", old)).revision;
+  EXPECT_EQ(m.state().lease(LeaseId(1))->lost_at, broken);
+  EXPECT_FALSE(guards(old));
+  EXPECT_TRUE(guards({1, old.token}));
+  EXPECT_EQ(error_of(m.write(break_shard("g", old))), ErrorCode::kStaleToken);
+  EXPECT_EQ(who(), "1:1");
+  m.write(skipping_delay(break_shard("g", old)));
+  EXPECT_EQ(who(), "1:2");
+  EXPECT_GT(held(0).token, broken.value());
+}
+
+TEST_F(GroupTest, Worker_DoesNotOnlyWait) {
+  m.write_all({acquire(lock("l"), 2), acquire(lock("l"), 1), join_group("g", 1, {})});
+  EXPECT_FALSE(m.state().lease_only_waits(LeaseId(1)));
+  m.write(leave_group("g", 1));
+  EXPECT_TRUE(m.state().lease_only_waits(LeaseId(1)));
+}
+
+TEST_F(GroupTest, LargeChanges_ContinueInSmallEntries) {
+  constexpr std::size_t kRecordsMax = 5 * limits::kGroupStepsMax;
+  EXPECT_LT(settle(join_group("g", 1, {.shards = 4096})), kRecordsMax);
+  EXPECT_LT(settle(join_group("g", 2, {.shards = 4096})), kRecordsMax);
+  EXPECT_LT(settle(hand_over(1)), kRecordsMax);
+  EXPECT_EQ(who(), "1:2048 2:2048");
+  const HeldShard last = held(4095);
+  m.write_all({revoke(1), revoke(2)});
+  EXPECT_FALSE(guards(last));
+  m.restart();
+  EXPECT_LT(settle(join_group("g", 3, {.shards = 5})), kRecordsMax) << "while old keys remain";
+  EXPECT_EQ(who(), "3:5");
+  expect_true_mirror();
+  m.write(revoke(3));
+  expect_nothing_left();
+}
+
+TEST_F(GroupTest, LeaseInManyGroups_LeavesThemInSeveralEntries) {
+  std::vector<WriteFill> joins;
+  for (std::size_t i = 0; i <= limits::kGroupDropStepsMax; ++i) {
+    joins.push_back(join_group(std::to_string(i), 1, {}));
+  }
+  m.write_all(joins);
+  const Unfinished removal = expect<Unfinished>(m.write(revoke(1)));
+  m.restart();
+  EXPECT_EQ(counts().workers, 1u);
+  expect<LeaseRevokeResult>(m.apply(next_batch(removal.number)).writes.at(0));
+  settle(put("k", "v"));
+  expect_nothing_left();
+}
+
+TEST_F(GroupTest, LargeDelete_Stops_WhenItsShardIsLost) {
+  m.write_all({join_group("g", 1, {.shards = 2}), put("a1", ""), put("a2", ""), put("a3", "")});
+  const auto delete_one_key = [&](const CommandFill& command) {
+    const auto limited = [&](schema::Command::Builder builder) {
+      command(builder);
+      builder.setDeleteBytesMax(1);
+    };
+    return m.apply(limited).writes.at(0);
+  };
+  const CommandFill start = writes({shard_guarded("g", held(1), erase(prefix("a")))});
+  const CommandFill next = next_batch(expect<Unfinished>(delete_one_key(start)).number);
+  m.restart();
+  m.write(break_shard("g", held(1)));
+  EXPECT_NE(expect<Error>(delete_one_key(next)).message.find("shard 1"), std::string::npos);
+  EXPECT_EQ(m.read(with_prefix("a")), "a2= a3=");
+}
+
+TEST_F(GroupTest, RandomCommands_GiveTheSameState_WithAndWithoutRestarts) {
+  constexpr std::uint32_t kShards = 37;  // more than one record holds
+  Prng prng(1);
+  Machine restarted;
+  restarted.become(m);
+  for (std::uint64_t i = 0; i < 400; ++i) {
+    const std::uint64_t lease = 1 + prng.below(4);
+    const WorkerOptions terms{.shards = kShards, .delay_ms = lease % 2 == 0 ? 0u : 5u};
+    const CommandFill joining = writes({grant(lease), join_group("g", lease, terms)});
+    std::vector<CommandFill> choices = {joining, joining, advance_locks(),
+                                        writes({hand_over(lease)}),
+                                        writes({leave_group("g", lease)})};
+    if (m.state().lease(LeaseId(lease))) choices.push_back(expire({m.expiry(lease)}));
+    if (group() != nullptr) choices.push_back(writes({break_shard("g", held(i % kShards))}));
+    const CommandFill& command = choices[prng.below(choices.size())];
+    m.set_clock(i);
+    restarted.set_clock(i);
+    restarted.restart();
+    ASSERT_EQ(show(m.apply(command)), show(restarted.apply(command))) << i;
+    ASSERT_EQ(m.state().position().digest, restarted.state().position().digest) << i;
+    expect_true_mirror();
+  }
+  m.write_all({revoke(1), revoke(2), revoke(3), revoke(4)});
+  advance_to(1000);
+  expect_nothing_left();
+}
+
+class GroupRights : public AccessFixture {
+ protected:
+  GroupRights() { administer({allow("ann", Right::kLock, single("g"))}); }
+};
+
+TEST_F(GroupRights, Worker_NeedsTheLockRight_AlsoToRenew) {
+  m_.apply(raise_level(kGroupsLevel));
+  write_as("ann", grant(1));
+  write_as("bob", grant(2));
+  EXPECT_EQ(expect<Error>(write_as("ann", join_group("h", 1, {}))).message,
+            R"(user "ann" lacks the lock right on the group "h")");
+  EXPECT_EQ(code(write_as("ann", leave_group("g", 2))), "permissionDenied");
+  EXPECT_EQ(code(write_as("ann", join_group("g", 1, {.shards = 1}))), "ok");
+  const HeldShard shard{0, m_.state().revision().value()};
+  EXPECT_EQ(code(write_as("ann", shard_guarded("g", shard, txn({})))), "ok");
+  EXPECT_EQ(code(write_as("bob", shard_guarded("g", shard, txn({})))), "permissionDenied");
+  EXPECT_EQ(code(write_as("ann", break_shard("g", shard))), "permissionDenied");
+  EXPECT_EQ(code(access().check_renewal({.user = "ann"}, LeaseId(1))), "ok");
+  administer({deny("ann", Right::kLock, single("g"))});
+  EXPECT_EQ(code(access().check_renewal({.user = "ann"}, LeaseId(1))), "permissionDenied");
+}
+
+TEST_F(GroupRights, LockRight_ReadsTheMirrorKeysOfThatGroup_ExceptInAWrite) {
+  const auto reads = [&](const KeyRange& range) {
+    const Access read{.action = Access::Action::kReadKeys, .range = range};
+    return access().check({.user = "ann"}, read).ok();
+  };
+  EXPECT_TRUE(reads(with_prefix("_coord/group/g/@")));
+  EXPECT_TRUE(reads(key("_coord/group/g/@shards")));
+  EXPECT_FALSE(reads(with_prefix("_coord/group/g")));
+  EXPECT_FALSE(reads(with_prefix("_coord/group/g/h/@")));
+  EXPECT_FALSE(reads({.kind = KeyRange::Kind::kToEnd, .begin = "_coord/group/g/@"}));
+  EXPECT_EQ(code(write_as("ann", txn({.then = {op_get(prefix("_coord/group/g/@"))}}))),
+            "permissionDenied");
+}
+
+}  // namespace
+}  // namespace coord::service

@@ -247,8 +247,7 @@ Status RequestValidator::check_body(schema::Write::Reader write) const {
       return check_value(view(proclaim.getValue()));
     }
     case schema::Write::GROUP:
-      RETURN_IF_FAILED(check_group_name(view(write.getGroup().getName())));
-      return validate_group_write(write.getGroup());
+      return check_group(write.getGroup());
     case schema::Write::TREE:
       return check_tree(write);
     case schema::Write::SESSION_ATTACH:
@@ -440,6 +439,17 @@ Status RequestValidator::check_acquire_with(schema::Write::Reader write) const {
   for (const LockName& name : request->names)
     RETURN_IF_FAILED(check_name(name.name, "lock's name"));
   return ok();
+}
+
+Status RequestValidator::check_group(schema::GroupWrite::Reader write) const {
+  if (write.which() > schema::GroupWrite::BREAK_SHARD) return unknown_operation();
+  RETURN_IF_FAILED(check_group_name(view(write.getName())));
+  if (write.isBreakShard()) {
+    write.getBreakShard();  // throws if its pointer is malformed
+  } else if (write.getLease() == 0) {
+    return make_error(ErrorCode::kInvalidArgument, "a worker of a group requires a lease");
+  }
+  return validate_group_write(write);
 }
 
 #undef RETURN_IF_FAILED

@@ -66,6 +66,7 @@ class RequestValidator {
   Status check_grant(schema::LeaseGrant::Reader grant) const;
   Status check_acquire(schema::LockAcquire::Reader acquire) const;
   Status check_acquire_with(schema::Write::Reader write) const;
+  Status check_group(schema::GroupWrite::Reader write) const;
   Status check_name(std::string_view name, std::string_view what) const;
   Status check_numbers(schema::Write::Reader write) const;
   // For keys that are only read, compared or deleted: any client may have written them.

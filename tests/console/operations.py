@@ -100,6 +100,32 @@ class JsonTest(ConsoleTest):
 
 
 class ActionsTest(ConsoleTest):
+    def test_Group_ShowsOwnersAndMoves_AndBreakEndsAHandOver(self):
+        group = "/v1/groups/?name=" + quote(b"indexers/\xff/../" + HOSTILE.encode())
+        workers = [session("indexer", f"index-{n}") for n in (1, 2)]
+        for worker in workers:
+            terms = {"session": worker, "shards": 3, "value": HOSTILE}
+            eventually("it joins", lambda: member.request("POST", group, terms).status == 200)
+        (moving,) = (str(shard["number"]) for shard in call("GET", group).json()["shards"] if shard["wanted"])
+        browser.click("Groups")
+        browser.find("td", "1 moving")
+        browser.inspect("groups")
+        browser.click("indexers/")
+        self.assertIn("index-1", browser.find("tr", "Wanted back for").text)
+        self.assertEqual(browser.texts(f'[data-id="{workers[0]}"] .shards li'), ["0", "1", "2"])
+        self.assertEqual(browser.texts(".shards .wanted"), [moving])
+        browser.inspect("group")
+
+        browser.click("Break")
+        browser.find("dialog", f"Break shard {moving}?")
+        confirm("Break")
+        browser.find(".badge", "Settled")
+        self.assertEqual(browser.texts(f'[data-id="{workers[1]}"] .shards li'), [moving])
+        for worker in workers:
+            call("DELETE", f"/v1/sessions/{worker}")
+        browser.refresh_now()
+        browser.find("main", "This group has no worker")
+
     def test_Break_HitsOnlyTheHolderThatWasShown_AndEndRevokesASession(self):
         name = b"act/\xff/../" + HOSTILE.encode()
         lock = f"/v1/locks/?name={quote(name)}"

@@ -40,6 +40,12 @@ RULES = {
     "post /v1/renew": [(LOGIN, "/v1/renew?ids={own}")],
     "post /v1/locks": [(RIGHT, "/v1/locks?session={own}", {"names": ["own/a", "own/b"]})],
     "put /v1/elections/{name}": [(RIGHT, "/v1/elections/own/led?session={own}&token={token}&value=x")],
+    "get /v1/groups": [(RIGHT, "/v1/groups?prefix=own/")],
+    "get /v1/groups/{name}": [(RIGHT, "/v1/groups/own/g"), (RIGHT, "/v1/groups/shared/g?session={own}"),
+                              (RIGHT, "/v1/kv/_coord/group/own/g/@?prefix")],
+    "post /v1/groups/{name}": [(RIGHT, "/v1/groups/own/new?session={own}&shards=1")],
+    "put /v1/groups/{name}": [(RIGHT, "/v1/groups/own/g?session={own}&release=0:1")],
+    "delete /v1/groups/{name}": [(RIGHT, "/v1/groups/own/g?session={own}")],
     "get /v1/members": [(LOGIN, "/v1/members")],
     "get /v1/members/{member}": [(LOGIN, "/v1/members/n1")],
     "get /v1/members/{member}/status": [(LOGIN, "/v1/members/n2/status")],
@@ -129,6 +135,8 @@ class Routes(SecuredCluster):
                          set(RULES) | set(ADMINISTRATION))
         owner, stranger = self.login("owner"), self.login("stranger")
         self.call("PUT", "/v1/kv/own/k", "v")
+        join = f"/v1/groups/own/g?shards=1&session={self.call('POST', '/v1/sessions?ttl=1h', user=owner)['id']}"
+        eventually("it joins", lambda: self.member.request("POST", join, None, owner).status == 200)
         for operation, cases in RULES.items():
             for who, target, *body in cases:
                 own = self.call("POST", "/v1/sessions?ttl=1m", user=owner)["id"]

@@ -433,6 +433,72 @@ class Locks(Case):
         self.assertEqual(call("GET", "/v1/elections")["elections"], [])
 
 
+class Groups(Case):
+    def join(self, path, **terms):
+        worker = session("10m")
+        self.addCleanup(call, "DELETE", f"/v1/sessions/{worker}")
+        # The first join needs an answer from every member.
+        eventually("it joins", lambda: call.member.request("POST", path, {"session": worker, **terms}).status == 200)
+        return worker
+
+    def release_wanted(self, path, worker):
+        wanted = [shard for shard in call("GET", f"{path}?session={worker}")["shards"] if shard["wanted"]]
+        call("PUT", path, {"session": worker, "release": ",".join("{number}:{token}".format(**s) for s in wanted)})
+
+    def test_shard_moves_when_it_is_released_and_its_guard_ends_then(self):
+        path = "/v1/groups/moves/a:1"
+        first, second = self.join(path, shards=2, value="one"), self.join(path, shards=2)
+        call("POST", f"{path}?session={second}&shards=2&value=two")
+        shown = call("GET", path)
+        self.assertEqual({each["session"]: each["value"] for each in shown["workers"]}, {first: "one", second: "two"})
+        self.assertEqual(call("GET", "/v1/groups?prefix=moves/")["groups"],
+                         [{"name": "moves/a:1", "shard_count": 2, "worker_count": 2, "moving": 1, "unowned": 0}])
+        (moving,) = (shard for shard in shown["shards"] if shard["wanted"])
+        guarded = "/v1/kv/offset?guard=shard:moves/a:1:{number}:{token}".format(**moving)
+        call("PUT", guarded, "1")
+
+        version = call("GET", f"{path}?session={second}")["version"]
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            waiting = pool.submit(call, "GET", f"{path}?session={second}&version={version}&wait=1m")
+            self.release_wanted(path, first)
+            (granted,) = waiting.result()["shards"]
+        self.assertEqual(granted["number"], moving["number"])
+        self.assertGreater(granted["token"], moving["token"])
+        self.assertEqual(call("PUT", guarded, "2", status=409)["code"], "staleToken")
+
+    def test_one_request_releases_the_largest_group(self):
+        path = "/v1/groups/largest"
+        worker = self.join(path, shards=4096)
+        eventually("all are owned", lambda: call("GET", "/v1/groups?prefix=largest")["groups"][0]["unowned"] == 0)
+        call("DELETE", f"{path}?session={worker}")
+        self.release_wanted(path, worker)
+        self.assertFalse(call("GET", f"{path}?session={worker}")["joined"])
+        self.assertEqual(call("GET", path, status=404)["code"], "lockNotFound")
+
+    def test_break_starts_a_delay_that_can_be_ended(self):
+        path = "/v1/groups/delayed"
+        worker = self.join(path, shards=1, delay="10m")
+        token = call("GET", path)["shards"][0]["token"]
+        call("DELETE", f"{path}?break&shard=0&token={token + 1}", status=409)
+        call("DELETE", f"{path}?break&shard=0&token={token}")
+        (shard,) = call("GET", path)["shards"]
+        self.assertEqual((shard["session"], shard["token"]), (None, token))
+        self.assertGreater(shard["delay_ms"], 300_000)
+        call("DELETE", f"{path}?break&shard=0&skip_delay")
+        self.assertEqual(call("GET", path)["shards"][0]["session"], worker)
+
+    def test_refusals_name_their_cause(self):
+        path = "/v1/groups/refusing"
+        own = f"session={self.join(path, shards=4)}"
+        for method, query, status, cause in [
+                ("POST", f"{own}&shards=5", 409, "has 4 shards"), ("POST", f"{own}&shards=4097", 400, "4096"),
+                ("POST", own, 400, "shards"), ("POST", f"{own}&shards=4&value={'v' * 1025}", 413, "1024"),
+                ("DELETE", "break&shard=0", 400, "token"), ("DELETE", f"{own}&shard=0", 400, "shard"),
+                ("DELETE", f"{own}&guard=shard:refusing:7", 400, "shard:GROUP:NUMBER:TOKEN"),
+                *(("PUT", f"{own}&release={text}", 400, "NUMBER:TOKEN") for text in ("1", "1:0", "1:2,", "4096:2"))]:
+            self.assertIn(cause, call(method, f"{path}?{query}", status=status)["message"])
+
+
 class Operations(Case):
     def test_pages(self):
         for target in ("/livez", "/readyz?verbose", "/metrics", "/v1/openapi.json"):

@@ -107,6 +107,23 @@ class HealthyCluster(unittest.TestCase):
         self.leader.request("DELETE", f"/v1/locks/a?session={waiter}")
         becomes(self.follower, "coord_locks", 0)
 
+    def test_HandOver_IsCountedAndTimed_WhileItLingers(self):
+        owner, newcomer = self.session(), self.session()
+        for worker in owner, newcomer:
+            eventually("it joins",
+                       lambda: self.leader.request("POST", f"/v1/groups/g?session={worker}&shards=6").status == 200)
+        becomes(self.follower, "coord_shards_moving", 3)
+        scrape = Scrape(self.follower)
+        self.assertEqual([scrape(f"coord_{name}") for name in ("groups", "group_workers", "shards", "shards_unowned")],
+                         [1, 2, 6, 0])
+
+        def lingers():
+            self.leader.request("POST", f"/v1/sessions/{owner}/renew")
+            return Scrape(self.follower)("coord_shard_handover_max_seconds") >= 1
+        eventually("the hand-over lingers", lingers)
+        self.leader.request("DELETE", f"/v1/sessions/{owner}")
+        becomes(self.follower, "coord_shard_handover_max_seconds", 0)
+
     def test_Watch_IsCountedWithItsConnection_UntilItCloses(self):
         with contextlib.closing(self.follower.connect()) as watching:
             watching.request("GET", "/v1/kv/watched", headers={"Accept": "text/event-stream"})

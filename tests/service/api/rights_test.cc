@@ -135,6 +135,15 @@ class Rights : public testing::TestWithParam<Allowed> {
         {"Lock.show", row<s::Lock::ShowParams>(kWorker, lock)},
         {"Lock.list",
          row<s::Lock::ListParams>(kWorker, [](auto p) { p.setPrefix(bytes("app/")); })},
+        {"Group.await", row<s::Group::AwaitParams>(kWorker,
+                                                   [](auto p) {
+                                                     p.setName(bytes("app/g"));
+                                                     p.setLease(kWorkersLease);
+                                                   })},
+        {"Group.show", row<s::Group::ShowParams>(
+                           kWorker, [](auto p) { p.setName(bytes("app/g")); }, "lockNotFound")},
+        {"Group.list",
+         row<s::Group::ListParams>(kWorker, [](auto p) { p.setPrefix(bytes("app/")); })},
         {"Cluster.members", {kGuest}},
         {"Cluster.status", {kGuest}},
         {"Cluster.statusOf",
@@ -270,6 +279,11 @@ TEST_P(Rights, EveryWrite_IsRefused_UnlessTheCallerHasTheRight) {
   const auto attach = [](schema::Write::Builder out) {
     out.initSessionAttach().initPasswordHash(kPasswordHashBytes);
   };
+  const auto join = [](schema::Write::Builder out) {
+    out.initGroup().setName(bytes("app/g"));
+    out.getGroup().setLease(8);
+    out.getGroup().initJoin();
+  };
   // The worker's lease is revoked on the way, so the later kinds find none.
   try_kinds(
       capnp::Schema::from<schema::Write>(),
@@ -286,6 +300,7 @@ TEST_P(Rights, EveryWrite_IsRefused_UnlessTheCallerHasTheRight) {
        {"lockCancel", {kWorker, c::cancel(c::lock("app/lock"), kWorkersLease)}},
        {"proclaim", {kWorker, c::proclaim("app/e", 8, 1, "v"), "lockNotHeld"}},
        {"lockBreak", {kRoot, c::break_hold(c::lock("app/l"), 1), "staleToken"}},
+       {"group", {kWorker, join}},
        {"tree", {kRoot, write_node, "sessionExpired"}},
        {"sessionAttach", {kGuest, attach, "sessionExpired"}}});
 }

@@ -291,6 +291,7 @@ struct Proclaim {
 }
 
 struct GroupWrite {
+  # The first join raises the cluster to level 5. Before that, the others fail with lockNotFound.
   name @0 :Data;              # groups have their own namespace
   lease @1 :UInt64;           # the worker, usually a session; unused by `breakShard`
   union {

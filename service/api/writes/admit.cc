@@ -130,6 +130,14 @@ Status check_write_level(const Context& api, schema::Write::Reader write, const 
   const std::uint16_t level = api.deps.state.level();
   const NeededLevel needed = level < kFeatureLevel ? needed_level(write) : NeededLevel();
   if (needed.level <= level) return Status::success();
+  const bool has_shard_guard = write.getGuard().hasShard();
+  if (has_shard_guard || (write.isGroup() && !write.getGroup().isJoin())) {
+    // This can have no effect, so it must not raise the level. A request for the current level only
+    // confirms that no other leader has raised it.
+    if (!validated.wanted_level) validated.wanted_level = LevelRequest{.level = level};
+    return make_error(has_shard_guard ? ErrorCode::kStaleToken : ErrorCode::kLockNotFound,
+                      "no worker has ever joined a group in this cluster");
+  }
   if (needed.level > kAutomaticLevel) {
     if (!raised.ok()) return raised;
     validated.wanted_level = LevelRequest{.level = needed.level, .what = needed.what};

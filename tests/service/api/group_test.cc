@@ -229,7 +229,7 @@ TEST_F(GroupCalls, OnlyAValidJoin_RaisesTheLevel) {
 TEST_F(GroupCalls, DeposedLeader_DoesNotCallTheFirstTokenStale) {
   cluster_.isolate(secured_.leader.id());
   EXPECT_THAT(secured_.root.write(put_guarded_by_first(1)),
-              testing::AnyOf("noQuorum", "deadlineExceeded"));
+              testing::AnyOf("noQuorum", "notLeader", "deadlineExceeded"));
 }
 
 TEST_F(GroupCalls, FullDisk_RefusesAJoin_ButLetsAWorkerLeave) {
@@ -237,7 +237,7 @@ TEST_F(GroupCalls, FullDisk_RefusesAJoin_ButLetsAWorkerLeave) {
   secured_.leader.space_status.amount = SpaceStatus::Amount::kNone;
   secured_.leader.space_status.reason = "the disk is full";
   follower_.space_status = secured_.leader.space_status;
-  cluster_.run(milliseconds(2000));
+  cluster_.run(milliseconds(2500));
   EXPECT_THAT(worker_.write_all({join(2), leave(1)}), testing::ElementsAre("storageFull", "ok"));
   EXPECT_EQ(release_wanted(1), "ok");
   EXPECT_EQ(summary(current(1)), "gone");

@@ -275,6 +275,16 @@ TEST(Audit, NamesLoginsRefusalsAndAdministration_ButNoSecrets) {
   auto compact = secured.root.services().getMaintenance().compactRequest();
   compact.setRevision(99);
   EXPECT_EQ(secured.root.send(kj::mv(compact)), "futureRevision");
+  const auto join = [](schema::Write::Builder out) {
+    out.initGroup().setName(bytes("g"));
+    out.getGroup().setLease(1);
+    out.getGroup().initJoin().setValue(bytes("secret address"));
+  };
+  const auto break_shard = [](schema::Write::Builder out) {
+    out.initGroup().setName(bytes("g"));
+    out.getGroup().initBreakShard().setNumber(3);
+  };
+  secured.root.write_all({commands::grant(1, {.ttl_ms = 60'000}), join, break_shard});
   const std::string log = test::file_text(path);
   std::filesystem::remove(path);
   for (
@@ -284,7 +294,7 @@ TEST(Audit, NamesLoginsRefusalsAndAdministration_ButNoSecrets) {
        R"("user":"root","address":"client:1","what":"password","outcome":"unauthenticated")",
        R"("user":"worker","address":"client:1","what":"Kv.write","outcome":"permissionDenied")",
        R"("user":"root","address":"client:1","what":"Maintenance.compact (revision = 99)",
-       R"("outcome":"futureRevision")"}) {
+       "breakShard = (number = 3", R"("outcome":"futureRevision")"}) {
     EXPECT_THAT(log, HasSubstr(line));
   }
   for (const char* secret : {"secret", "argon2", "coord_"}) {

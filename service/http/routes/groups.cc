@@ -5,7 +5,7 @@
 #include <string_view>
 #include <utility>
 
-#include "raft/base/text.h"
+#include "raft/base/ascii.h"
 #include "schema/codec.h"
 #include "schema/limits.h"
 #include "service/http/routes/routes.h"

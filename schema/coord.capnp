@@ -291,6 +291,7 @@ struct Proclaim {
 }
 
 struct GroupWrite {
+  # The first join raises the cluster to level 5. Before that, the others fail with lockNotFound.
   name @0 :Data;              # groups have their own namespace
   lease @1 :UInt64;           # the worker, usually a session; unused by `breakShard`
   union {
@@ -302,9 +303,10 @@ struct GroupWrite {
     breakShard @5 :Break;
   }
   struct Join {
-    # A worker may repeat it. Fails with lockModeMismatch if the group has another number of shards.
+    # A repetition publishes its value. Fails with lockModeMismatch if the group has another number
+    # of shards, or if the worker has another delay or is leaving.
     shards @0 :UInt32;        # at most 4,096
-    value @1 :Data;           # what the worker publishes, such as its address
+    value @1 :Data;           # what the worker publishes, such as its address; at most 1 KiB
     delayMs @2 :UInt32;       # for each of its shards, as in LockAcquireWith
   }
   struct Break {
@@ -760,6 +762,8 @@ struct MemberStatus {
   warnings @24 :List(Text);   # human-readable, e.g. that plain text is served beyond loopback
   draining @25 :Bool;
   load @26 :MemberLoad;       # not from an older member
+  oldestVersion @27 :Text;    # the oldest release that supports `level`; empty up to version 0.3
+  upgradeHeld @28 :Bool;      # see UpgradeStep
 }
 
 struct MemberLoad {
@@ -866,6 +870,19 @@ interface Maintenance {
            -> (header :Header, settings :List(SettingStatus), missing :List(MissingMember),
                failure :Failure);
   # The settings that changeSetting takes, as each member has them. Needs no quorum.
+
+  upgrade @10 (step :UpgradeStep, deadlineMs :UInt32)
+          -> (header :Header, level :UInt16, oldestVersion :Text, held :Bool,
+              unconfirmed :List(Text), failure :Failure);
+  # Every step may be repeated. Returns as Auth.change does, with MemberStatus's values after it.
+}
+
+enum UpgradeStep {
+  # From 5 on, the feature level rises when a write first needs it.
+  hold @0;                    # such writes fail with unsupported instead
+  undoHold @1;
+  finish @2;                  # raises the level now, and ends a hold. Errors: unsupported (a member
+                              # is too old), unreachable (a member does not answer)
 }
 
 struct SettingStatus {
@@ -936,7 +953,7 @@ struct Activity {
   watches @19 :UInt64;        # of a connection
   lag @20 :UInt64;            # of a watch: revisions that it has yet to examine
 
-  enum Kind { key @0; prefix @1; range @2; lock @3; election @4; }
+  enum Kind { key @0; prefix @1; range @2; lock @3; election @4; group @5; }
   struct Rates {
     # Per second, over the last 5 to 10 s. Those of `top` are estimates.
     requests @0 :Float32;     # includes the next three
@@ -1041,7 +1058,7 @@ interface Membership {
 enum Right {
   read @0;                    # keys: read, compare, watch, history
   write @1;                   # keys: put, delete
-  lock @2;                    # names of locks and elections: acquire, campaign, inspect
+  lock @2;                    # names of locks, elections and groups: claim, guard, inspect
   admin @3;                   # everything, whatever other rules say; has no range
   backup @4;                  # Maintenance.snapshot and recordBackup; has no range. From level 4 on
 }
@@ -1141,7 +1158,7 @@ struct ClientInfo {
   host @2 :Text;
   pid @3 :UInt32;
   administrative @4 :Bool;    # beyond a quota on connections, the login succeeds without the
-                              # services kv, watch and lock. A member may ignore it
+                              # services kv, watch, lock and group. A member may ignore it
 }
 
 interface Coord {

@@ -37,11 +37,13 @@
 #include "coord/activity.h"
 #include "coord/async.h"
 #include "coord/auth.h"
+#include "coord/group.h"
 #include "coord/lock.h"
 #include "coord/operations.h"
 #include "coord/session.h"
 #include "coord/txn.h"
 #include "coord/values.h"
+#include "coord/view.h"
 #include "coord/watch.h"
 
 namespace coord {
@@ -315,6 +317,52 @@ class Client {
   auto async_election_list(std::string prefix, milliseconds timeout, Token&& token) {
     return async(op::ListLocks{true, std::move(prefix), timeout}, std::forward<Token>(token));
   }
+
+  // ---- Services. lead(), join(), view() and group() wait through outages of any length, and fail
+  // only with an error that waiting cannot mend: see client/docs/library-services.md.
+
+  // Campaigns, runs `work` on this thread, and campaigns again after each loss. The work must end
+  // when the leadership's stop token is triggered. Resigns and returns after `options.stop`, or if
+  // the work succeeds while it leads. The work runs again if it returns the error of an outage. Any
+  // other error, or an exception, reaches the caller after the resignation.
+  Status lead(std::string election, std::string value, std::function<Status(Leadership&)> work,
+              LeadOptions options = {});
+
+  // Joins the group, publishes `value`, and runs `work` on a thread for each shard that it gets.
+  // Returns after `options.stop`, when all work has ended. Errors and exceptions are as for lead(),
+  // and stop all shards. If the work succeeds early, its shard stays with this worker.
+  Status join(std::string group, std::string value, std::function<Status(Shard&)> work,
+              JoinOptions options);
+  // The same without threads. `on_shard` runs on the I/O thread, and must not block or throw. It
+  // starts the work, which keeps the Shard until it has ended.
+  template <class Token>
+  auto async_join(std::string group, std::string value, std::function<void(Shard)> on_shard,
+                  JoinOptions options, Token&& token) {
+    return async(
+        op::Join{std::move(group), std::move(value), std::move(on_shard), std::move(options)},
+        std::forward<Token>(token));
+  }
+
+  // Both return when they have their first copy.
+  Result<View> view(std::string prefix, ViewOptions options = {});
+  template <class Token>
+  auto async_view(std::string prefix, ViewOptions options, Token&& token) {
+    return async(op::OpenView{std::move(prefix), std::move(options)}, std::forward<Token>(token));
+  }
+  Result<Group> group(std::string name, ViewOptions options = {});
+  template <class Token>
+  auto async_group(std::string name, ViewOptions options, Token&& token) {
+    return async(op::OpenGroup{std::move(name), std::move(options)}, std::forward<Token>(token));
+  }
+
+  // ---- Administration of groups
+
+  // kLockNotFound: the group has no worker and no running delay.
+  Result<GroupInfo> group_show(std::string name, milliseconds timeout = {});
+  Result<std::vector<GroupInfo>> group_list(std::string prefix = {}, milliseconds timeout = {});
+  // Takes a shard from the owner that has this token, as lock_break() does.
+  Status group_break(std::string name, std::uint32_t shard, LockToken token,
+                     BreakShardOptions options = {});
 
   // ---- The cluster
 

@@ -64,6 +64,13 @@ struct CampaignOptions {
   OptionValue<WaitCallback> on_wait = {};
 };
 
+struct LeadOptions {
+  // Ends Client::lead(). It also triggers the leadership's stop token, while held() stays true.
+  OptionValue<std::stop_token> stop = {};
+  milliseconds delay{0};
+  OptionValue<WaitCallback> on_wait = {};
+};
+
 class [[nodiscard]] Lock {
  public:
   // Holds nothing.

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -10,6 +11,7 @@
 
 #include "coord/activity.h"
 #include "coord/auth.h"
+#include "coord/group.h"
 #include "coord/lock.h"
 #include "coord/session.h"
 #include "coord/txn.h"
@@ -156,6 +158,46 @@ struct Leader {
   using Response = Result<LeaderInfo>;
   std::string election;
   milliseconds timeout;
+};
+
+struct Join {
+  using Response = Status;
+  std::string group;
+  std::string value;
+  std::function<void(Shard)> on_shard;
+  JoinOptions options;
+};
+struct ShowGroup {
+  using Response = Result<GroupInfo>;
+  std::string name;
+  milliseconds timeout;
+};
+struct ListGroups {
+  using Response = Result<std::vector<GroupInfo>>;
+  std::string prefix;
+  milliseconds timeout;
+};
+struct BreakShard {
+  using Response = Status;
+  std::string group;
+  std::uint32_t shard;
+  LockToken token;
+  BreakShardOptions options;
+};
+struct OpenGroup {
+  using Response = Result<Group>;
+  std::string name;
+  ViewOptions options;
+};
+struct OpenView {
+  using Response = Result<View>;
+  std::string prefix;
+  ViewOptions options;
+};
+struct ViewNext {
+  using Response = Result<ViewUpdate>;
+  std::shared_ptr<internal::ViewState> view;
+  std::optional<milliseconds> timeout;
 };
 
 struct WatchNext {
@@ -330,6 +372,7 @@ EnginePtr engine_of(const std::shared_ptr<SessionState>& state);
 EnginePtr engine_of(const std::shared_ptr<HoldState>& state);
 EnginePtr engine_of(const std::shared_ptr<WatchState>& state);
 EnginePtr engine_of(const std::shared_ptr<ObserverState>& state);
+EnginePtr engine_of(const std::shared_ptr<ViewState>& state);
 }  // namespace internal
 
 template <class Token>
@@ -355,6 +398,11 @@ auto Leadership::async_resign(Token&& token) {
 template <class Token>
 auto Watcher::async_next(Token&& token) {
   return internal::async(internal::engine_of(state_), op::WatchNext{state_, std::nullopt},
+                         std::forward<Token>(token));
+}
+template <class Token>
+auto View::async_next(Token&& token) {
+  return internal::async(internal::engine_of(state_), op::ViewNext{state_, std::nullopt},
                          std::forward<Token>(token));
 }
 template <class Token>

@@ -110,8 +110,8 @@ struct LockName {
 };
 
 // A fencing condition on a write. The write applies only while `token` is the lock holder's token,
-// and otherwise fails with kStaleToken. Get one from Lock::guard() or Leadership::guard(). Guard()
-// means no condition. A guard with a lock name but no token always fails.
+// and otherwise fails with kStaleToken. Get one from a Lock, Leadership or Shard, or fill in
+// another process's token. Guard() means no condition. A name without a token always fails.
 struct Guard {
   // The token of a guard that always fails, such as the guard of a Lock that holds nothing.
   static constexpr LockToken kInvalidToken = LockToken::max();
@@ -119,6 +119,7 @@ struct Guard {
 
   LockName lock;
   LockToken token = {};
+  std::optional<std::uint32_t> shard = {};  // if set, `lock.name` is that of a group
 };
 
 // Retry policy for a write whose response is lost.

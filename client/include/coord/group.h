@@ -1,0 +1,117 @@
+// Groups: workers that share a fixed number of shards, each of which has one owner at a time. A
+// shard is held and lost like a lock (lock.h). Client::join() makes a worker, and Client::group()
+// finds the owners.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <stop_token>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "coord/session.h"
+#include "coord/view.h"
+
+namespace coord {
+
+namespace internal {
+class ShardState;
+}
+
+struct JoinOptions {
+  // At most 4,096, and the same for all workers (kLockModeMismatch). Zero: a service registry.
+  std::uint32_t shards = 0;
+  milliseconds ttl{0};    // of the worker's own session; zero: ClientOptions::session_ttl
+  milliseconds delay{0};  // for each shard, as in LockOptions
+  OptionValue<std::stop_token> stop = {};  // makes the worker leave
+  // Gets the session each time that the cluster accepts the worker. Runs on the client's I/O
+  // thread, and must not block or throw.
+  OptionValue<std::function<void(LeaseId)>> on_joined = {};
+};
+
+// One grant of a shard. Destroying it declares that its work has ended. The shard is released when
+// that has happened and stop has been requested.
+class [[nodiscard]] Shard {
+ public:
+  // Holds nothing.
+  Shard() = default;
+  Shard(Shard&&) noexcept = default;
+  Shard& operator=(Shard&&) noexcept = default;
+
+  std::uint32_t number() const;
+  // The fencing token: greater than that of every earlier owner of this shard.
+  LockToken token() const;
+  Guard guard() const;
+  Session session() const;
+
+  // A shard that is wanted back is still held, so its work can save a last checkpoint.
+  bool held() const;
+  // Stop is requested when the shard is wanted back or lost, or the worker leaves.
+  std::stop_token stop_token() const;
+
+ private:
+  friend struct internal::Access;
+  std::shared_ptr<internal::ShardState> state_;
+};
+
+// The key's CRC-32 modulo `shards`, which must not be zero. All clients compute the same.
+std::uint32_t shard_of(std::string_view key, std::uint32_t shards);
+
+struct GroupWorker {
+  LeaseId session = {};
+  std::string value = {};
+};
+struct ShardOwner {
+  std::uint32_t shard = 0;
+  LockToken token = {};
+  LeaseId session = {};
+  std::string value = {};
+};
+
+// A local copy of a group's workers and owners. Thread-safe; its lookups send no request.
+class [[nodiscard]] Group {
+ public:
+  // kLockNotFound: the group is empty, or the key's shard has no owner at the moment.
+  Result<ShardOwner> owner_of(std::string_view key) const;
+  Result<std::vector<GroupWorker>> workers() const;
+  // For current(), next() and cancel().
+  View& view() { return view_; }
+
+ private:
+  friend struct internal::Access;
+  std::string name_;
+  View view_;
+};
+
+struct GroupInfo {
+  struct Worker {
+    LockHolder holder = {};  // its session, name, host, pid and delay
+    std::string value = {};
+    bool leaving = false;
+  };
+  struct Slot {
+    LeaseId session = {};  // zero: no owner
+    LockToken token = {};  // during a delay, that of the former owner
+    bool wanted = false;
+    milliseconds wanted_for{0};
+    milliseconds delay{0};  // what is left
+  };
+
+  std::string name = {};
+  std::uint32_t shard_count = 0;
+  std::uint32_t worker_count = 0;
+  std::uint32_t moving = 0;  // shards that are wanted back
+  std::uint32_t unowned = 0;
+  // Only from Client::group_show():
+  std::vector<Worker> workers = {};
+  std::vector<Slot> shards = {};  // by number
+};
+
+struct BreakShardOptions {
+  bool skip_delay = false;  // as Client::lock_break_now()
+  milliseconds timeout{0};
+};
+
+}  // namespace coord

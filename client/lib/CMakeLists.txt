@@ -8,6 +8,7 @@ coord_library(coord SOURCES
   directory.cc
   directory_logins.cc
   engine.cc
+  group.cc
   handles.cc
   live_watch.cc
   locks.cc
@@ -18,7 +19,10 @@ coord_library(coord SOURCES
   sessions.cc
   start.cc
   values.cc
+  view.cc
   watches.cc
+  work.cc
+  worker.cc
   write_codec.cc
   writes.cc
   COLD

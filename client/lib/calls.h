@@ -26,12 +26,25 @@ inline constexpr unsigned kOverloadedTriesElsewhere = 2;
 // Default timeout of one attempt, after which another member is tried.
 constexpr Duration kAttemptTimeout = seconds(1);
 
+// A longer wait has no limit, and could overflow the clock.
+inline constexpr milliseconds kWaitMax = std::chrono::years(10);
+
 // The same request may succeed later or at another member.
 bool is_transient(ErrorCode code);
 
 // No quorum could be reached, which may change without the application's help.
 inline bool is_outage(ErrorCode code) {
   return is_transient(code) || code == ErrorCode::kTls;
+}
+
+// The request found no member that could decide it. A session is renewed through these errors too.
+inline bool is_undecided(ErrorCode code) {
+  return is_outage(code) || code == ErrorCode::kUnauthenticated || code == ErrorCode::kWrongCluster;
+}
+
+// The delay before a loop (lead, join, view) tries again. It need not grow: each call backs off.
+inline Duration pause_after(const Error& error) {
+  return milliseconds(250) + std::min<Duration>(error.retry_after, seconds(10));
 }
 
 // Only the replicated state machine returns this error. Within a session it is the result of every

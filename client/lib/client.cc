@@ -212,6 +212,27 @@ Result<std::vector<LockInfo>> Client::election_list(std::string prefix, millisec
   return internal::call(engine_, op::ListLocks{true, std::move(prefix), timeout});
 }
 
+Result<View> Client::view(std::string prefix, ViewOptions options) {
+  return internal::call(engine_, op::OpenView{std::move(prefix), std::move(options)});
+}
+
+Result<Group> Client::group(std::string name, ViewOptions options) {
+  return internal::call(engine_, op::OpenGroup{std::move(name), std::move(options)});
+}
+
+Result<GroupInfo> Client::group_show(std::string name, milliseconds timeout) {
+  return internal::call(engine_, op::ShowGroup{std::move(name), timeout});
+}
+
+Result<std::vector<GroupInfo>> Client::group_list(std::string prefix, milliseconds timeout) {
+  return internal::call(engine_, op::ListGroups{std::move(prefix), timeout});
+}
+
+Status Client::group_break(std::string name, std::uint32_t shard, LockToken token,
+                           BreakShardOptions options) {
+  return internal::call(engine_, op::BreakShard{std::move(name), shard, token, options});
+}
+
 Result<MembersResult> Client::members(milliseconds timeout) {
   return internal::call(engine_, op::Members{timeout});
 }

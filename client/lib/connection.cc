@@ -55,6 +55,7 @@ void Connection::close() {
   watch_.reset();
   lease_.reset();
   lock_.reset();
+  group_.reset();
   cluster_.reset();
   maintenance_.reset();
   membership_.reset();
@@ -138,6 +139,8 @@ void Connection::adopt(schema::Services::Reader services) {
   membership_ = services.getMembership();
   auth_ = services.hasAuth() ? services.getAuth()
                              : schema::Auth::Client(KJ_EXCEPTION(UNIMPLEMENTED, "no logins"));
+  group_ = services.hasGroup() ? services.getGroup()
+                               : schema::Group::Client(KJ_EXCEPTION(UNIMPLEMENTED, "no groups"));
 }
 
 rpc::Task<Result<std::shared_ptr<Connection>>> Dialer::dial(std::string address,

@@ -106,6 +106,8 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   schema::Membership::Client& membership() { return *membership_; }
   // Calls fail as unimplemented on a member from before logins.
   schema::Auth::Client& auth() { return *auth_; }
+  // The same on a member from before groups.
+  schema::Group::Client& group() { return *group_; }
 
  private:
   void adopt(schema::Services::Reader services);
@@ -120,6 +122,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   std::optional<schema::Maintenance::Client> maintenance_;
   std::optional<schema::Membership::Client> membership_;
   std::optional<schema::Auth::Client> auth_;
+  std::optional<schema::Group::Client> group_;
   LoginInfo login_info_;
   std::uint64_t logins_ = 0;
 };

@@ -91,6 +91,27 @@ LockInfo to_lock_info(schema::LockInfo::Reader info) {
   return result;
 }
 
+GroupInfo to_group_info(schema::GroupInfo::Reader info) {
+  const auto to_worker = [](schema::GroupWorker::Reader worker) {
+    return GroupInfo::Worker{to_holder(worker.getHolder()), to_string(worker.getValue()),
+                             worker.getLeaving()};
+  };
+  const auto to_slot = [](schema::ShardInfo::Reader shard) {
+    return GroupInfo::Slot{.session = LeaseId(shard.getLease()),
+                           .token = LockToken(shard.getToken()),
+                           .wanted = shard.getWanted(),
+                           .wanted_for = milliseconds(shard.getWantedMs()),
+                           .delay = milliseconds(shard.getDelayMs())};
+  };
+  return {.name = to_string(info.getName()),
+          .shard_count = info.getShardCount(),
+          .worker_count = info.getWorkerCount(),
+          .moving = info.getMoving(),
+          .unowned = info.getUnowned(),
+          .workers = decode_all(info.getWorkers(), to_worker),
+          .shards = decode_all(info.getShards(), to_slot)};
+}
+
 LockStatus to_lock_status(schema::LockAcquireResult::Reader result,
                           capnp::List<schema::LockInfo>::Reader blocked_by) {
   switch (result.which()) {
@@ -222,6 +243,14 @@ void encode(schema::KeyRange::Builder target, const KeyRange& range) {
 void encode(schema::LockName::Builder target, const LockName& name) {
   target.setName(to_data(name.name));
   target.setElection(name.election);
+}
+
+void encode(schema::Guard::Builder target, const Guard& guard) {
+  target.setToken(guard.token.value());
+  if (!guard.shard.has_value()) return encode(target.initLock(), guard.lock);
+  auto shard = target.initShard();
+  shard.setGroup(to_data(guard.lock.name));
+  shard.setNumber(*guard.shard);
 }
 
 void encode(schema::Consistency::Builder target, const Consistency& consistency) {

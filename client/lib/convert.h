@@ -31,6 +31,7 @@ Error to_error(schema::WriteResult::Reader result);
 KeyValue to_key_value(schema::KeyValue::Reader record);
 ResponseHeader to_header(schema::Header::Reader header);
 LockInfo to_lock_info(schema::LockInfo::Reader info);
+GroupInfo to_group_info(schema::GroupInfo::Reader info);
 LockStatus to_lock_status(schema::LockAcquireResult::Reader result,
                           capnp::List<schema::LockInfo>::Reader blocked_by);
 KeyVersion to_key_version(schema::KeyVersion::Reader version);
@@ -44,6 +45,7 @@ Consistency to_consistency(schema::Consistency::Reader consistency);
 
 void encode(schema::KeyRange::Builder target, const KeyRange& range);
 void encode(schema::LockName::Builder target, const LockName& name);
+void encode(schema::Guard::Builder target, const Guard& guard);
 void encode(schema::Consistency::Builder target, const Consistency& consistency);
 
 }  // namespace coord::internal

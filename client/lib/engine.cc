@@ -71,6 +71,8 @@ EnginePtr Engine::start(ClientOptions options) {
   engine->generation_ = current_generation();
   engine->clock_ = rpc::Loop::boot_clock;
   engine->random_ = random_number;
+  engine->rereads_credentials_ =
+      !options.password_file.empty() || !options.token_updates_file.empty();
   SignalsBlocked blocked;
   // The thread keeps the engine alive until it exits.
   engine->thread_ = std::thread([engine, options = std::move(options)]() mutable {
@@ -173,6 +175,18 @@ void Engine::fetch() {
 
 bool Engine::on_io_thread() const {
   return std::this_thread::get_id() == io_thread_.load();
+}
+
+bool Engine::may_pass(ErrorCode code, bool accepted) {
+  using enum ErrorCode;
+  if (code == kTls || code == kUnsupported || code == kInternal) return accepted;
+  if (code == kUnauthenticated) return accepted && rereads_credentials_;
+  if (code == kCancelled) {
+    const std::lock_guard lock(mutex_);
+    return !stopped_;
+  }
+  return is_transient(code) || code == kSessionExpired || code == kLeaseNotFound ||
+         code == kLockCancelled || code == kStorageFull || code == kReplyDiscarded;
 }
 
 void Engine::stop() {

@@ -41,6 +41,9 @@ class Engine final : public std::enable_shared_from_this<Engine> {
   // The clock for session and lock expiry: monotonic, and it includes time in system suspend.
   Instant now() const { return clock_(); }
   std::uint64_t random() const { return random_(); }
+  // Whether a loop (lead, join, view) should wait for the error to pass. `accepted`: its request
+  // has succeeded before, so the client's settings are right.
+  bool may_pass(ErrorCode code, bool accepted);
   // Completes all operations and joins the thread. On that thread itself, returns immediately.
   void stop();
 
@@ -58,6 +61,7 @@ class Engine final : public std::enable_shared_from_this<Engine> {
   unsigned generation_ = 0;
   std::function<Instant()> clock_;
   std::function<std::uint64_t()> random_;
+  bool rereads_credentials_ = false;
 
   std::mutex mutex_;
   JobList inbox_;              // guarded by mutex_

@@ -32,6 +32,13 @@ void WatchState::cancel() {
   engine->submit(make_lambda_job([live = live](Core& core) { core.watches().cancel(*live); }));
 }
 
+Status check_may_block(const EnginePtr& engine) {
+  if (engine == nullptr || !engine->on_io_thread() || engine->forked()) return {};
+  return make_error(ErrorCode::kInvalidArgument,
+                    "a blocking call on the client's I/O thread would deadlock; use the "
+                    "asynchronous form in handlers and callbacks");
+}
+
 EnginePtr engine_of(const std::shared_ptr<SessionState>& state) {
   return state == nullptr ? nullptr : state->engine;
 }
@@ -49,7 +56,7 @@ namespace {
 
 const std::string kNoName;
 
-LockToken token_of(const std::shared_ptr<HoldState>& state) {
+LockToken token_of(const auto& state) {
   return state == nullptr ? LockToken() : state->live->token;
 }
 const std::string& name_of(const std::shared_ptr<HoldState>& state) {
@@ -60,10 +67,10 @@ Guard guard_of(const std::shared_ptr<HoldState>& state) {
   return {.lock = state->live->lock,
           .token = state->live->gone.load() ? Guard::kInvalidToken : state->live->token};
 }
-bool held(const std::shared_ptr<HoldState>& state) {
+bool held(const auto& state) {
   return state != nullptr && !state->engine->forked() && state->live->held(state->engine->now());
 }
-std::stop_token stop_token_of(const std::shared_ptr<HoldState>& state) {
+std::stop_token stop_token_of(const auto& state) {
   return state == nullptr ? std::stop_token() : state->live->stop.get_token();
 }
 
@@ -158,6 +165,29 @@ Status Leadership::proclaim(std::string value) {
 }
 Status Leadership::resign() {
   return internal::call(internal::engine_of(state_), op::Release{state_});
+}
+
+std::uint32_t Shard::number() const {
+  return state_ == nullptr ? 0 : state_->number;
+}
+LockToken Shard::token() const {
+  return internal::token_of(state_);
+}
+Guard Shard::guard() const {
+  if (state_ == nullptr) return internal::guard_of(nullptr);
+  const internal::LiveLock& live = *state_->live;
+  return {live.lock, live.gone.load() ? Guard::kInvalidToken : live.token, number()};
+}
+Session Shard::session() const {
+  if (state_ == nullptr) return {};
+  return internal::Access::session(
+      std::make_shared<internal::SessionState>(state_->engine, state_->live->session));
+}
+bool Shard::held() const {
+  return internal::held(state_);
+}
+std::stop_token Shard::stop_token() const {
+  return internal::stop_token_of(state_);
 }
 
 // ------------------------------------------------------------------------------------------------

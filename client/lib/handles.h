@@ -3,12 +3,14 @@
 #pragma once
 
 #include <condition_variable>
+#include <functional>
 #include <memory>
 #include <mutex>
 #include <optional>
 #include <utility>
 
 #include "client/lib/engine.h"
+#include "coord/group.h"
 #include "coord/lock.h"
 #include "coord/session.h"
 #include "coord/watch.h"
@@ -36,6 +38,25 @@ class HoldState final {
   const EnginePtr engine;
   const std::shared_ptr<LiveLock> live;
   const Session session;
+};
+
+class ShardState final {
+ public:
+  ShardState(EnginePtr engine, std::shared_ptr<LiveLock> live, std::uint32_t number,
+             std::function<void()> wake_worker)
+      : engine(std::move(engine)),
+        live(std::move(live)),
+        number(number),
+        wake_worker(std::move(wake_worker)) {}
+  ~ShardState() {
+    live->in_use.store(false);
+    wake_worker();
+  }
+
+  const EnginePtr engine;
+  const std::shared_ptr<LiveLock> live;
+  const std::uint32_t number;
+  const std::function<void()> wake_worker;
 };
 
 class WatchState final {
@@ -82,6 +103,11 @@ struct Access {
   static ElectionObserver observer(std::shared_ptr<ObserverState> state) {
     return ElectionObserver(std::move(state));
   }
+  static Shard shard(std::shared_ptr<ShardState> state) { return Shard(std::move(state)); }
+  static View view(std::shared_ptr<ViewState> state) { return View(std::move(state)); }
+  static Group group(std::string name) { return Group(std::move(name)); }
+  static const std::shared_ptr<ShardState>& state(const Shard& shard) { return shard.state_; }
+  static const std::shared_ptr<HoldState>& state(const Leadership& held) { return held.state_; }
   static const std::shared_ptr<SessionState>& state(const Session& session) {
     return session.state_;
   }
@@ -137,14 +163,13 @@ class Waiter {
   std::optional<Response> response_;
 };
 
+// Fails on the I/O thread.
+Status check_may_block(const EnginePtr& engine);
+
 // Runs a blocking operation: starts the asynchronous form and waits for its response.
 template <class Op>
 typename Op::Response call(const EnginePtr& engine, Op op) {
-  if (engine != nullptr && engine->on_io_thread() && !engine->forked()) {
-    return make_error(ErrorCode::kInvalidArgument,
-                      "a blocking call on the client's I/O thread would deadlock; use the "
-                      "asynchronous form in handlers and callbacks");
-  }
+  if (const Status status = check_may_block(engine); !status.ok()) return status.error();
   Waiter<typename Op::Response> waiter;
   start(engine, std::move(op), waiter.completion());
   return waiter.wait();

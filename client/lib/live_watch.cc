@@ -30,6 +30,7 @@ void LiveWatch::begin_generation() {
 }
 
 void LiveWatch::end_generation() {
+  report_current(false);
   for (auto& waiter : std::exchange(space_waiters_, {})) waiter->fulfill();
 }
 

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "client/lib/convert.h"
+#include "client/lib/long_poll.h"
 #include "client/lib/typed_request.h"
 #include "raft/base/printable.h"
 
@@ -13,11 +14,6 @@ namespace {
 // Length of a waiter's poll: short enough to notice a hung member.
 constexpr milliseconds kPoll{2'000};
 constexpr Duration kPollTimeout = milliseconds(2'500);
-// Up to this TTL, renewals notice a hung member soon enough, and a poll beside them can be longer.
-constexpr milliseconds kProvingTtlMax{30'000};
-constexpr milliseconds kProvenPollMax{60'000};
-// It lasts this multiple of the claim's age, so that the first reports of a wait are frequent.
-constexpr int kProvenPollPerAge = 4;
 // Most locks are released within this time, so monitoring them earlier would waste a request.
 constexpr Duration kMonitorDelay = milliseconds(100);
 // A holder's poll lasts a quarter of the TTL, within these bounds.
@@ -29,10 +25,6 @@ constexpr Duration kLockRetryDelay = milliseconds(100);
 constexpr Duration kLeaveWait = milliseconds(500);
 // Even the shortest wait allows this much for the first response.
 constexpr Duration kFirstResponseWait = seconds(2);
-// A longer wait has no limit, and could overflow the clock.
-constexpr milliseconds kLockWaitMax = std::chrono::years(10);
-// With less than 1/kOverdueDivisor of its TTL left, a session has missed a renewal.
-constexpr int kOverdueDivisor = 3;
 
 Error expired(const LiveSession& session) {
   if (session.refusal.has_value()) return *session.refusal;
@@ -59,55 +51,11 @@ kj::Promise<Status> poll_lock(Connection& connection, PollResult& result, const 
   });
 }
 
-// The polls of one waiter or holder.
-struct LockPolls {
-  Calls& calls;
-  Sessions& sessions;
-  Environment& environment;
-  const LiveSession& session;
-  const LockName& lock;
-  LockToken held = {};
-  Instant until = Instant::max();
-  Instant began = environment.clock();
-  PollResult answer = {};
-
-  // Waits for `wait`, or longer on a connection that renewals prove alive.
-  rpc::Task<Status> next(milliseconds wait, Duration attempt_timeout, Duration timeout) {
-    Duration length =
-        std::min<Duration>(kProvenPollPerAge * (environment.clock() - began), kProvenPollMax);
-    const Send send = [&](Attempt attempt) {
-      const auto left =
-          std::chrono::ceil<milliseconds>(std::min(length, until - environment.clock()));
-      return poll_lock(attempt.connection, answer, lock, session.id, left, held);
-    };
-    if (const auto proven = sessions.proven();
-        proven != nullptr && length > wait && session.ttl <= kProvingTtlMax) {
-      auto doubted = sessions.while_proven(*proven, session).promise().then([] { return false; });
-      auto polling = calls.attempt_once(*proven, environment.clock() + length + timeout, send)
-                         .promise()
-                         .then([](const Status& status) { return status.ok(); })
-                         .exclusiveJoin(kj::mv(doubted));
-      const bool answered = co_await kj::mv(polling);
-      if (answered) co_return Status();
-      if (session.ended.load()) co_return expired(session);
-    }
-    length = wait;
-    auto polling = calls.retry(
-        {.deadline = environment.clock() + timeout, .attempt_timeout = attempt_timeout}, send);
-    co_return co_await std::move(polling);
-  }
-};
-
 bool proves_lost(const PollResult& answer, LockToken token) {
   // A member that has not yet applied the grant (the token is its revision) proves nothing.
   if (answer.revision.value() < token.value()) return false;
   const auto* granted = std::get_if<Granted>(&answer.status);
   return granted == nullptr || granted->token != token;
-}
-
-// The request found no member that could decide it. A session is renewed through these errors too.
-bool is_undecided(ErrorCode code) {
-  return is_outage(code) || code == ErrorCode::kUnauthenticated || code == ErrorCode::kWrongCluster;
 }
 
 LockNames names_of(const LockName& lock, const LockTerms& terms) {
@@ -160,7 +108,7 @@ rpc::Task<Result<std::shared_ptr<LiveLock>>> Locks::acquire(Acquire wanted) {
   }
   const auto claim = std::make_shared<Claim>();
   claim->names = names_of(wanted.lock, wanted.terms);
-  if (wanted.wait.has_value() && *wanted.wait < kLockWaitMax)
+  if (wanted.wait.has_value() && *wanted.wait < kWaitMax)
     claim->until = environment_.clock() + *wanted.wait;
   claim->wanted = std::move(wanted);
   auto paf = kj::newPromiseAndFulfiller<Acquired>();
@@ -244,10 +192,8 @@ rpc::Task<Locks::Acquired> Locks::acquire_in_one_session(Claim& claim) {
     session->unreserve(names);
     co_return claim.failure();
   }
-  // At the end of an outage, the grant can arrive before the renewal. Work that started now might
-  // have to stop at once.
   while (status.ok() && session->alive(environment_.clock()) &&
-         session->valid_until() - environment_.clock() < session->ttl / kOverdueDivisor) {
+         !session->is_fresh(environment_.clock())) {
     co_await environment_.timer.afterDelay(to_kj(kLockRetryDelay));
   }
   if (status.ok() && session->alive(environment_.clock())) {
@@ -304,13 +250,16 @@ rpc::Task<Result<LockStatus>> Locks::enter(Claim& claim, std::shared_ptr<LiveSes
 // Returns Queued if the wait is over.
 rpc::Task<Result<LockStatus>> Locks::await(Claim& claim, std::shared_ptr<LiveSession> session) {
   const Acquire& wanted = claim.wanted;
-  LockPolls polls{.calls = calls_,
+  PollResult answer;
+  const auto send = [&](Attempt attempt, milliseconds wait) {
+    return poll_lock(attempt.connection, answer, wanted.lock, session->id, wait);
+  };
+  LongPolls polls{.calls = calls_,
                   .sessions = sessions_,
                   .environment = environment_,
                   .session = *session,
-                  .lock = wanted.lock,
+                  .poll = send,
                   .until = claim.until};
-  PollResult& answer = polls.answer;
   // The session may still be in the queue.
   const auto in_doubt = [](Error error) {
     if (!is_definitive(error.code)) error.outcome = Outcome::kUnknown;
@@ -412,18 +361,21 @@ rpc::Task<void> Locks::monitor_new_locks() {
 rpc::Task<void> Locks::monitor(std::shared_ptr<LiveLock> hold) {
   const milliseconds poll = std::clamp(hold->session->ttl / 4, kMonitorPollMin, kMonitorPollMax);
   const Duration attempt_timeout = poll + kAttemptTimeout;
-  LockPolls polls{.calls = calls_,
+  PollResult answer;
+  const auto send = [&](Attempt attempt, milliseconds wait) {
+    return poll_lock(attempt.connection, answer, hold->lock, hold->session->id, wait, hold->token);
+  };
+  LongPolls polls{.calls = calls_,
                   .sessions = sessions_,
                   .environment = environment_,
                   .session = *hold->session,
-                  .lock = hold->lock,
-                  .held = hold->token};
+                  .poll = send};
   while (!hold->gone.load()) {
     const Instant sent = environment_.clock();
     auto polling = polls.next(poll, attempt_timeout, attempt_timeout);
     const Status polled = co_await std::move(polling);
     if (hold->gone.load()) break;
-    if (polled.ok() && proves_lost(polls.answer, hold->token)) {
+    if (polled.ok() && proves_lost(answer, hold->token)) {
       lose_broken(*hold);
       break;
     }

@@ -279,6 +279,7 @@ rpc::Task<void> Sessions::close_all(Instant deadline) {
     leases.push_back(session->id);
     end(*session);
   }
+  std::erase_if(leases, [this](LeaseId id) { return working.contains(id); });
   if (leases.empty()) co_return;
   (void)co_await revoke(std::move(leases), deadline);
 }

@@ -62,6 +62,9 @@ class LiveSession final {
   Instant valid_until() const {
     return Instant(Duration(valid_until_ns.load(std::memory_order_acquire)));
   }
+  // Alive, and no renewal is overdue. At the end of an outage, a grant can arrive before the
+  // renewal. Work that started then might have to stop at once.
+  bool is_fresh(Instant now) const { return alive(now) && valid_until() - now >= ttl / 3; }
 
   // Sequence numbers start at 1. All below first_outstanding() have been answered.
   Sequence take_sequence();
@@ -118,6 +121,8 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   // Revokes all open and lost sessions. Called when the client closes.
   rpc::Task<void> close_all(Instant deadline);
   bool closed() const { return closed_; }
+  // The sessions of workers. close_all() leaves them to expire, because their work may still run.
+  std::set<LeaseId> working;
 
   // The connection on which the leader itself acknowledged the last renewal. Null if that was
   // forwarded, or if an attempt has failed since. A call that waits there needs no short timeout.

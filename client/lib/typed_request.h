@@ -40,11 +40,11 @@ milliseconds timeout_of(const Op& op) {
 // Rejects the guard of a Lock that holds nothing. The client must check this, because a server
 // treats a zero token as no guard.
 inline std::optional<Error> check_guard(const Guard& guard) {
-  const bool none = guard.lock == LockName() && guard.token.is_zero();
+  const bool none = guard.lock == LockName() && guard.token.is_zero() && !guard.shard.has_value();
   if (none || (!guard.token.is_zero() && guard.token != Guard::kInvalidToken)) return std::nullopt;
   return make_error(ErrorCode::kStaleToken,
-                    "the guard does not belong to a held lock{}: its Lock or Leadership was empty, "
-                    "moved from, released or lost",
+                    "the guard does not belong to a held lock{}: its Lock, Leadership or Shard was "
+                    "empty, moved from, released or lost",
                     guard.lock.name.empty() ? "" : fmt::format(" ({:?})", guard.lock.name));
 }
 
@@ -87,10 +87,7 @@ class TypedWrite final : public WriteRequest {
     internal::encode(target, op_);
     if constexpr (requires { op_.options.guard; }) {
       const Guard& guard = op_.options.guard.get();
-      if (guard.token.is_zero()) return;
-      auto condition = target.initGuard();
-      internal::encode(condition.initLock(), guard.lock);
-      condition.setToken(guard.token.value());
+      if (!guard.token.is_zero()) internal::encode(target.initGuard(), guard);
     }
   }
   void answer(schema::WriteResult::Reader result) override {

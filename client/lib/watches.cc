@@ -48,6 +48,7 @@ struct Watches::Subscription {
   // The watch has moved on. Late batches must be ignored, or they would be counted together with
   // those of the new subscription.
   bool left = false;
+  std::optional<Revision> behind = {};  // the member's revision at the first batch
 
   void take(schema::WatchBatch::Reader batch) {
     if (left) return;
@@ -69,9 +70,10 @@ struct Watches::Subscription {
         break;
       case schema::WatchBatch::FAILURE:
         failure = to_error(batch.getFailure());
-        over->fulfill();
-        break;
+        return over->fulfill();
     }
+    if (!behind.has_value()) behind = Revision(batch.getHeader().getRevision());
+    if (watch->next_revision() > *behind) watch->report_current(true);
   }
   void hold(bool held) {
     KJ_IF_MAYBE (known, handle) {

@@ -9,6 +9,7 @@
 #include <kj/async.h>
 
 #include <deque>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <vector>
@@ -56,6 +57,11 @@ class LiveWatch final {
   // Ends the watch. The consumer receives the error after any buffered updates.
   void end(Error error);
   bool ended() const { return error_.has_value(); }
+  // Optional. Gets true while a subscription has caught up with its member, and false at its end.
+  std::function<void(bool)> on_current;
+  void report_current(bool current) {
+    if (on_current && !ended()) on_current(current);
+  }
 
   // Backpressure: full() when the buffer exceeds its limit; wait_for_space() resolves at half the
   // limit.

@@ -308,6 +308,36 @@ void encode(schema::Write::Builder target, const ProclaimWrite& op) {
   proclaim.setValue(to_data(op.value));
 }
 
+void encode(schema::Write::Builder target, const op::BreakShard& op) {
+  auto group = target.initGroup();
+  group.setName(to_data(op.group));
+  auto broken = group.initBreakShard();
+  broken.setNumber(op.shard);
+  broken.setToken(op.token.value());
+  broken.setSkipDelay(op.options.skip_delay);
+}
+
+void encode(schema::Write::Builder target, const GroupWrite& op) {
+  auto group = target.initGroup();
+  group.setName(to_data(op.group));
+  group.setLease(op.lease.value());
+  if (const auto* terms = std::get_if<GroupWrite::Join>(&op.what)) {
+    auto join = group.initJoin();
+    join.setShards(terms->shards);
+    join.setValue(to_data(terms->value));
+    join.setDelayMs(
+        static_cast<std::uint32_t>(std::min<std::int64_t>(terms->delay.count(), UINT32_MAX)));
+  } else if (const auto* shards = std::get_if<GroupWrite::Release>(&op.what)) {
+    auto release = group.initRelease(static_cast<unsigned>(shards->size()));
+    for (unsigned i = 0; i < release.size(); ++i) {
+      release[i].setNumber((*shards)[i].first);
+      release[i].setToken((*shards)[i].second.value());
+    }
+  } else {
+    group.setLeave();
+  }
+}
+
 std::size_t bytes_of(const op::Put& op) {
   return kWriteOverhead + op.key.size() + op.value.size() + op.options.guard->lock.name.size();
 }
@@ -345,6 +375,15 @@ std::size_t bytes_of(const ReleaseWrite& op) {
 }
 std::size_t bytes_of(const ProclaimWrite& op) {
   return kWriteOverhead + op.election.size() + op.value.size();
+}
+std::size_t bytes_of(const op::BreakShard& op) {
+  return kWriteOverhead + op.group.size();
+}
+std::size_t bytes_of(const GroupWrite& op) {
+  const auto* terms = std::get_if<GroupWrite::Join>(&op.what);
+  const auto* shards = std::get_if<GroupWrite::Release>(&op.what);
+  return kWriteOverhead + op.group.size() + (terms == nullptr ? 0 : terms->value.size()) +
+         (shards == nullptr ? 0 : shards->size() * 2 * sizeof(capnp::word));
 }
 
 Result<PutResult> decode(schema::WriteResult::Reader result, const op::Put&) {
@@ -392,6 +431,12 @@ Status decode(schema::WriteResult::Reader result, const ReleaseWrite&) {
 }
 Status decode(schema::WriteResult::Reader result, const ProclaimWrite&) {
   return done(result, schema::WriteResult::PROCLAIM);
+}
+Status decode(schema::WriteResult::Reader result, const op::BreakShard&) {
+  return done(result, schema::WriteResult::GROUP);
+}
+Status decode(schema::WriteResult::Reader result, const GroupWrite&) {
+  return done(result, schema::WriteResult::GROUP);
 }
 
 Result<LockStatus> decode(schema::WriteResult::Reader result, const AcquireWrite&) {

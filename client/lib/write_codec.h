@@ -7,6 +7,8 @@
 #include <cstddef>
 #include <cstdint>
 #include <string>
+#include <utility>
+#include <variant>
 #include <vector>
 
 #include "client/lib/convert.h"
@@ -52,6 +54,20 @@ struct ProclaimWrite {
   LockToken token;
   std::string value;
 };
+struct GroupWrite {
+  using Response = Status;
+  struct Join {
+    std::uint32_t shards;
+    std::string value;
+    milliseconds delay;
+  };
+  using Release = std::vector<std::pair<std::uint32_t, LockToken>>;  // numbers and tokens
+  struct Leave {};
+  using What = std::variant<Join, Release, Leave>;
+  std::string group;
+  LeaseId lease;
+  What what;
+};
 
 void encode(schema::Write::Builder target, const op::Put& op);
 void encode(schema::Write::Builder target, const op::Delete& op);
@@ -64,6 +80,8 @@ void encode(schema::Write::Builder target, const AcquireWrite& op);
 void encode(schema::Write::Builder target, const CancelWrite& op);
 void encode(schema::Write::Builder target, const ReleaseWrite& op);
 void encode(schema::Write::Builder target, const ProclaimWrite& op);
+void encode(schema::Write::Builder target, const op::BreakShard& op);
+void encode(schema::Write::Builder target, const GroupWrite& op);
 
 std::size_t bytes_of(const op::Put& op);
 std::size_t bytes_of(const op::Delete& op);
@@ -76,6 +94,8 @@ std::size_t bytes_of(const AcquireWrite& op);
 std::size_t bytes_of(const CancelWrite& op);
 std::size_t bytes_of(const ReleaseWrite& op);
 std::size_t bytes_of(const ProclaimWrite& op);
+std::size_t bytes_of(const op::BreakShard& op);
+std::size_t bytes_of(const GroupWrite& op);
 
 // The second argument only selects the overload.
 Result<PutResult> decode(schema::WriteResult::Reader result, const op::Put&);
@@ -89,5 +109,7 @@ Result<LockStatus> decode(schema::WriteResult::Reader result, const AcquireWrite
 Result<LockStatus> decode(schema::WriteResult::Reader result, const CancelWrite&);
 Status decode(schema::WriteResult::Reader result, const ReleaseWrite&);
 Status decode(schema::WriteResult::Reader result, const ProclaimWrite&);
+Status decode(schema::WriteResult::Reader result, const op::BreakShard&);
+Status decode(schema::WriteResult::Reader result, const GroupWrite&);
 
 }  // namespace coord::internal

@@ -6,8 +6,8 @@
 //
 // A Client owns one I/O thread and is thread-safe. Operations have two forms: blocking, which
 // returns a Result, and asynchronous, which takes an Asio completion token (asio::use_future,
-// asio::use_awaitable, a callback void(Result<T>)). Administration of members and users, and next()
-// with a timeout, have only the blocking form.
+// asio::use_awaitable, a callback void(Result<T>)). Administration of members, users and groups,
+// lead(), and next() with a timeout have only the blocking form.
 //
 //   auto put = co_await client.async_put("greeting", "hello", asio::use_awaitable);
 //

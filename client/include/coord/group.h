@@ -9,6 +9,7 @@
 #include <stop_token>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "coord/session.h"
@@ -53,6 +54,7 @@ class [[nodiscard]] Shard {
 
  private:
   friend struct internal::Access;
+  explicit Shard(std::shared_ptr<internal::ShardState> state) : state_(std::move(state)) {}
   std::shared_ptr<internal::ShardState> state_;
 };
 
@@ -73,6 +75,8 @@ struct ShardOwner {
 // A local copy of a group's workers and owners. Thread-safe; its lookups send no request.
 class [[nodiscard]] Group {
  public:
+  Group() = default;
+
   // kLockNotFound: the group is empty, or the key's shard has no owner at the moment.
   Result<ShardOwner> owner_of(std::string_view key) const;
   Result<std::vector<GroupWorker>> workers() const;
@@ -81,6 +85,7 @@ class [[nodiscard]] Group {
 
  private:
   friend struct internal::Access;
+  explicit Group(std::string name) : name_(std::move(name)) {}
   std::string name_;
   View view_;
 };

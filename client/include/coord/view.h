@@ -10,6 +10,7 @@
 #include <optional>
 #include <stop_token>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "coord/watch.h"
@@ -75,6 +76,7 @@ class [[nodiscard]] View {
 
  private:
   friend struct internal::Access;
+  explicit View(std::shared_ptr<internal::ViewState> state) : state_(std::move(state)) {}
   std::shared_ptr<internal::ViewState> state_;
 };
 

@@ -1,0 +1,194 @@
+// Client::lead() and Client::join(), which run the caller's work outside the I/O thread.
+#include <condition_variable>
+#include <exception>
+#include <list>
+#include <mutex>
+#include <stop_token>
+#include <thread>
+#include <utility>
+#include <vector>
+
+#include "client/lib/handles.h"
+#include "coord/client.h"
+
+namespace coord {
+namespace internal {
+namespace {
+
+void sleep_after(const Error& error, const std::stop_token& stop) {
+  std::mutex mutex;
+  std::unique_lock lock(mutex);
+  std::condition_variable_any().wait_for(lock, stop, pause_after(error), [] { return false; });
+}
+
+bool reports_loss(ErrorCode code) {
+  return code == ErrorCode::kStaleToken || code == ErrorCode::kLockNotHeld;
+}
+
+// Runs the work of one grant, and again while an outage interrupts it. Returns its error, unless
+// that is due to an outage or to the end of the grant.
+Status run_work(const EnginePtr& engine, LiveLock& hold, const Guard& guard,
+                const std::function<Status()>& work) {
+  const auto is_over = [&] { return hold.stop.stop_requested() || !hold.held(engine->now()); };
+  while (!is_over()) {
+    const Status status = work();
+    if (status.ok()) break;
+    const ErrorCode code = status.error().code;
+    if (reports_loss(code)) {
+      // The work can notice a break first. If its own guard holds, the error concerns another one.
+      if (!is_over() && call(engine, op::Transact{Txn(), {.guard = guard}}).ok()) return status;
+      hold.stop.request_stop();
+    } else if (engine->may_pass(code, /*accepted=*/true)) {
+      sleep_after(status.error(), hold.stop.get_token());
+    } else {
+      return status;
+    }
+  }
+  return {};
+}
+
+// Runs the work and resigns. Returns whether the work was interrupted by a loss or by `stop`.
+Result<bool> lead_once(Leadership leadership, const std::function<Status(Leadership&)>& work,
+                       const std::stop_token& stop) {
+  const std::shared_ptr<HoldState> state = Access::state(leadership);
+  LiveLock& hold = *state->live;
+  const std::stop_callback forward(stop, [&hold] { hold.stop.request_stop(); });
+  const auto resign = [&state] { return call(state->engine, op::Release{state}); };
+  Status status;
+  try {
+    status = run_work(state->engine, hold, leadership.guard(), [&] { return work(leadership); });
+  } catch (...) {
+    (void)resign();
+    throw;
+  }
+  const bool stopped = hold.stop.stop_requested();
+  // The work may have resigned itself.
+  const Status resigned = hold.in_use.load() ? resign() : Status();
+  if (!status.ok()) return status.error();
+  return stopped || (!resigned.ok() && (is_definitive(resigned.error().code) ||
+                                        resigned.error().code == ErrorCode::kSessionExpired));
+}
+
+// The threads of one Client::join(). The caller's thread starts and joins them, so they inherit its
+// signal mask and never delay a renewal.
+class ShardThreads final {
+ public:
+  explicit ShardThreads(std::function<Status(Shard&)> work) : work_(std::move(work)) {}
+
+  Status run(const EnginePtr& engine, op::Join op) {
+    const std::stop_callback forward(op.options.stop.get(), [this] { leave_.request_stop(); });
+    op.options.stop = leave_.get_token();
+    if (work_) {
+      op.on_shard = [this](Shard shard) { update([&] { granted_.push_back(std::move(shard)); }); };
+    }
+    async(engine, std::move(op),
+          [this](const Status& status) { update([&] { ended_ = status; }); });
+    while (start_and_join_threads()) {
+    }
+    if (exception_) std::rethrow_exception(exception_);
+    return failure_.ok() ? *ended_ : failure_;
+  }
+
+ private:
+  using Threads = std::list<std::jthread>;
+
+  // Returns false when the worker and all threads have ended.
+  bool start_and_join_threads() {
+    std::unique_lock lock(mutex_);
+    const auto is_over = [this] { return ended_.has_value() && threads_.empty(); };
+    changed_.wait(lock, [&] { return is_over() || !granted_.empty() || !finished_.empty(); });
+    if (is_over()) return false;
+    std::vector<Shard> granted = std::exchange(granted_, {});
+    const std::vector<Threads::iterator> finished = std::exchange(finished_, {});
+    lock.unlock();
+    for (const Threads::iterator thread : finished) threads_.erase(thread);
+    for (Shard& shard : granted) {
+      const auto thread = threads_.emplace(threads_.end());
+      try {
+        *thread = std::jthread([this, thread, own = std::move(shard)]() mutable {
+          work_on(std::move(own));
+          update([&] { finished_.push_back(thread); });
+        });
+      } catch (...) {
+        threads_.erase(thread);
+        fail({}, std::current_exception());
+      }
+    }
+    return true;
+  }
+
+  void work_on(Shard shard) {
+    const std::shared_ptr<ShardState> state = Access::state(shard);
+    try {
+      const Status status =
+          run_work(state->engine, *state->live, shard.guard(), [&] { return work_(shard); });
+      if (!status.ok()) fail(status, nullptr);
+    } catch (...) {
+      fail({}, std::current_exception());
+    }
+  }
+
+  void fail(const Status& failure, const std::exception_ptr& exception) {
+    update([&] {
+      if (!failure_.ok() || exception_) return;
+      failure_ = failure;
+      exception_ = exception;
+    });
+    leave_.request_stop();
+  }
+
+  // Notifies under the mutex, because this object may be destroyed right after the unlock.
+  void update(const std::function<void()>& change) {
+    const std::lock_guard lock(mutex_);
+    change();
+    changed_.notify_one();
+  }
+
+  const std::function<Status(Shard&)> work_;
+  std::stop_source leave_;
+  Threads threads_;  // the caller's thread only
+
+  std::mutex mutex_;  // guards the rest
+  std::condition_variable changed_;
+  std::vector<Shard> granted_;               // without a thread yet
+  std::vector<Threads::iterator> finished_;  // not joined yet
+  std::optional<Status> ended_;              // the worker's result
+  // The first failure of any work is in one of these.
+  Status failure_;
+  std::exception_ptr exception_;
+};
+
+}  // namespace
+}  // namespace internal
+
+Status Client::lead(std::string election, std::string value,
+                    std::function<Status(Leadership&)> work, LeadOptions options) {
+  const internal::EnginePtr engine = engine_;
+  const std::stop_token stop = options.stop.get();
+  const op::Campaign request{std::move(election),
+                             std::move(value),
+                             {.stop = stop, .delay = options.delay, .on_wait = options.on_wait}};
+  for (bool accepted = false; !stop.stop_requested();) {
+    Result<Leadership> elected = internal::call(engine, request);
+    if (elected.ok()) {
+      accepted = true;
+      const Result<bool> interrupted = internal::lead_once(std::move(elected).value(), work, stop);
+      if (!interrupted.ok()) return interrupted.error();
+      if (!*interrupted) break;
+    } else if (engine != nullptr && engine->may_pass(elected.error().code, accepted)) {
+      internal::sleep_after(elected.error(), stop);
+    } else {
+      return elected.error();
+    }
+  }
+  return {};
+}
+
+Status Client::join(std::string group, std::string value, std::function<Status(Shard&)> work,
+                    JoinOptions options) {
+  if (Status status = internal::check_may_block(engine_); !status.ok()) return status;
+  return internal::ShardThreads(std::move(work))
+      .run(engine_, {std::move(group), std::move(value), nullptr, std::move(options)});
+}
+
+}  // namespace coord

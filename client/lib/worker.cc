@@ -1,0 +1,266 @@
+// The worker of a group: joins, follows its assignment, starts and stops the work of its shards,
+// and joins again after a lost session. It has no assignment logic and no threads. I/O thread.
+#include <algorithm>
+#include <map>
+#include <stop_token>
+#include <utility>
+
+#include "client/lib/long_poll.h"
+#include "client/lib/perform/perform.h"
+#include "client/lib/typed_request.h"
+#include "client/lib/wakeup.h"
+
+namespace coord::internal {
+namespace {
+
+// A poll lasts a quarter of the TTL, within these bounds.
+constexpr milliseconds kAssignmentPollMin{250};
+constexpr milliseconds kAssignmentPollMax{2'000};
+// Delay after a call that failed, and between checks of an overdue session.
+constexpr Duration kWorkerRetryDelay = milliseconds(100);
+
+// A worker during one session.
+class SessionWorker final {
+ public:
+  // Sets `accepted` when the cluster has accepted the worker.
+  SessionWorker(Core& core, const op::Join& op, std::shared_ptr<LiveSession> session,
+                Wakeup& wakeup, bool& accepted)
+      : core_(core), op_(op), session_(std::move(session)), wakeup_(wakeup), accepted_(accepted) {}
+
+  // Returns when the worker has left, failed or lost its session, and all its work has ended.
+  rpc::Task<Status> run() {
+    // To its session the worker is one lock, so a lost session is not revoked under running work.
+    const std::shared_ptr<LiveLock> whole = make_hold(LockToken());
+    session_->locks.emplace(whole->token, whole);
+    session_->names = whole->names;
+    core_.sessions().working.insert(session_->id);
+    const std::function<void()> lose_all = [this] {
+      for (auto& [number, hold] : holds_) hold->lose();
+      wakeup_.notify();
+    };
+    const std::stop_callback on_loss(session_->stop.get_token(), lose_all);
+    const auto following = follow();
+    const auto releasing = send_releases();
+    for (reconcile(); !is_over(); reconcile()) {
+      const Instant until = session_->is_fresh(now()) ? Instant::max() : now() + kWorkerRetryDelay;
+      co_await wakeup_.wait(until);
+    }
+    if (core_.sessions().closed()) co_return client_closed();
+    core_.sessions().working.erase(session_->id);
+    whole->in_use.store(false);
+    if (failure_.ok() && session_->ended.load() && session_->refusal) co_return *session_->refusal;
+    co_return failure_;
+  }
+
+ private:
+  struct Assigned {
+    LockToken token;
+    bool wanted = false;
+  };
+  struct Assignment {
+    bool joined = false;
+    std::uint64_t version = 0;
+    std::map<std::uint32_t, Assigned> shards = {};
+  };
+
+  Instant now() const { return core_.environment().clock(); }
+  bool is_leaving() const { return op_.options.stop->stop_requested() || !failure_.ok(); }
+  bool is_over() const {
+    const auto works = [](const auto& each) { return each.second->in_use.load(); };
+    return core_.sessions().closed() ||
+           ((is_leaving() || session_->ended.load()) && std::ranges::none_of(holds_, works));
+  }
+
+  // Brings the holds in line with the assignment.
+  void reconcile() {
+    for (auto each = holds_.begin(); each != holds_.end();) {
+      LiveLock& hold = *each->second;
+      const auto assigned = assignment_.shards.find(each->first);
+      const bool ours =
+          assigned != assignment_.shards.end() && assigned->second.token == hold.token;
+      if (!ours) hold.lose();
+      each = ours || hold.in_use.load() ? std::next(each) : holds_.erase(each);
+    }
+    for (const auto& [number, assigned] : assignment_.shards) {
+      const bool must_stop = assigned.wanted || is_leaving();
+      if (!holds_.contains(number)) {
+        if (!must_stop && !session_->is_fresh(now())) continue;
+        const auto& added = holds_[number] = make_hold(assigned.token);
+        added->in_use.store(!must_stop);
+        if (!must_stop) start_work(number, added);
+      }
+      LiveLock& hold = *holds_.at(number);
+      if (must_stop) hold.stop.request_stop();
+      if (hold.stop.stop_requested() && !hold.in_use.load() && !hold.gone.exchange(true)) {
+        releases_.emplace_back(number, hold.token);
+      }
+    }
+    has_writes_.notify();
+  }
+
+  std::shared_ptr<LiveLock> make_hold(LockToken token) const {
+    return std::make_shared<LiveLock>(session_, LockName{.name = op_.group},
+                                      LockTerms{.delay = op_.options.delay}, token);
+  }
+
+  void start_work(std::uint32_t number, const std::shared_ptr<LiveLock>& hold) {
+    try {
+      op_.on_shard(Access::shard(
+          std::make_shared<ShardState>(core_.engine(), hold, number, wakeup_.notifier())));
+    } catch (...) {
+      abort_on_exception("the callback for the shards of " + op_.group);
+    }
+  }
+
+  // Joins, and then keeps one poll in flight, so that assignments arrive in order.
+  rpc::Task<void> follow() {
+    GroupWrite::Join terms{op_.options.shards, op_.value, op_.options.delay};
+    auto joining = write(std::move(terms));
+    const Status joined = co_await kj::mv(joining);
+    if (!joined.ok()) co_return fail(joined);
+    on_accepted();
+    const milliseconds wait = std::clamp(session_->ttl / 4, kAssignmentPollMin, kAssignmentPollMax);
+    LongPolls polls{.calls = core_.calls(),
+                    .sessions = core_.sessions(),
+                    .environment = core_.environment(),
+                    .session = *session_,
+                    .poll = std::bind_front(&SessionWorker::poll, this)};
+    while (!session_->ended.load()) {
+      const std::uint64_t version = assignment_.version;
+      const Instant sent = now();
+      const Status polled =
+          co_await polls.next(wait, wait + kAttemptTimeout, 2 * (wait + kAttemptTimeout));
+      if (!polled.ok() && !is_retried(polled.error())) co_return fail(polled);
+      if (polled.ok() && !assignment_.joined) {
+        // Its session is over, unless it has left and released everything.
+        if (!left_) core_.sessions().lose(*session_, Sessions::Loss::kByServer);
+        co_return;
+      }
+      if (assignment_.version == version && now() < sent + kWorkerRetryDelay) co_await pause();
+    }
+  }
+
+  void on_accepted() noexcept {
+    accepted_ = true;
+    if (op_.options.on_joined.get()) op_.options.on_joined.get()(session_->id);
+  }
+
+  kj::Promise<Status> poll(Attempt attempt, milliseconds wait) {
+    auto request = attempt.connection.group().awaitRequest();
+    request.setName(to_data(op_.group));
+    request.setLease(session_->id.value());
+    request.setVersion(assignment_.version);
+    attempt.deadline_ms = static_cast<std::uint32_t>(wait.count());
+    return attempt.send(kj::mv(request), [this](auto answer) {
+      const schema::Assignment::Reader given = answer.getAssignment();
+      Assignment next{.joined = given.getJoined(), .version = given.getVersion()};
+      for (const auto shard : given.getShards()) {
+        next.shards[shard.getNumber()] = {LockToken(shard.getToken()), shard.getWanted()};
+      }
+      assignment_ = std::move(next);
+      wakeup_.notify();
+    });
+  }
+
+  // Leaves first, if it should: otherwise a released shard could come back.
+  rpc::Task<void> send_releases() {
+    while (!session_->ended.load()) {
+      if (is_leaving() && assignment_.joined && !std::exchange(left_, true)) {
+        auto leaving = write_until_answered(GroupWrite::Leave());
+        co_await std::move(leaving);
+      } else if (!releases_.empty()) {
+        auto releasing = write_until_answered(std::exchange(releases_, {}));
+        co_await std::move(releasing);
+      } else {
+        co_await has_writes_.wait();
+      }
+    }
+  }
+
+  rpc::Task<void> write_until_answered(GroupWrite::What what) {
+    while (!session_->ended.load()) {
+      auto writing = write(what);
+      const Status written = co_await kj::mv(writing);
+      if (written.ok() || is_definitive(written.error().code)) co_return;
+      if (!is_retried(written.error())) co_return fail(written);
+      co_await pause();
+    }
+  }
+
+  kj::Promise<Status> write(GroupWrite::What what) {
+    return core_.writes().write(GroupWrite{op_.group, session_->id, std::move(what)}, session_,
+                                milliseconds(0));
+  }
+  kj::Promise<void> pause() {
+    return core_.environment().timer.afterDelay(to_kj(kWorkerRetryDelay));
+  }
+  // As for a lock, only the cluster's verdict ends a hold before the session's deadline.
+  bool is_retried(const Error& error) const {
+    return is_undecided(error.code) || core_.engine()->may_pass(error.code, accepted_);
+  }
+  void fail(const Status& failure) {
+    if (failure_.ok()) failure_ = failure;
+    wakeup_.notify();
+  }
+
+  Core& core_;
+  const op::Join& op_;
+  const std::shared_ptr<LiveSession> session_;
+  Wakeup& wakeup_;
+  bool& accepted_;
+  Assignment assignment_;  // the latest
+  // By number. A hold stays until its work has ended and the assignment no longer has its token,
+  // so no grant starts twice, and none beside the work of an earlier one.
+  std::map<std::uint32_t, std::shared_ptr<LiveLock>> holds_;
+  GroupWrite::Release releases_;  // not sent yet
+  rpc::Signal has_writes_;
+  bool left_ = false;  // the request to leave has been sent
+  Status failure_;     // the first; the worker then leaves
+};
+
+rpc::Task<Status> work_in_new_session(Core& core, const op::Join& op, Wakeup& wakeup,
+                                      bool& accepted) {
+  SessionOptions options;
+  options.ttl = op.options.ttl.count() != 0 ? op.options.ttl : core.options().session_ttl;
+  std::optional<Result<std::shared_ptr<LiveSession>>> opened;
+  const auto take = [&](Result<std::shared_ptr<LiveSession>> result) {
+    opened = std::move(result);
+    wakeup.notify();
+  };
+  const auto opening = core.sessions()
+                           .open(options, core.deadline(milliseconds(0)))
+                           .promise()
+                           .then(take)
+                           .eagerlyEvaluate(nullptr);
+  while (!opened && !op.options.stop->stop_requested()) co_await wakeup.wait();
+  if (!opened) co_return Status();
+  if (!opened->ok()) co_return opened->error();
+  SessionWorker worker(core, op, **opened, wakeup, accepted);
+  const Status status = co_await worker.run();
+  // This releases the remaining shards, without their delay.
+  co_await core.close_quietly(**opened);
+  co_return status;
+}
+
+}  // namespace
+
+rpc::Task<Status> perform(Core& core, op::Join& op, NoValue&) {
+  if (op.options.delay.count() < 0 || (op.options.shards > 0 && !op.on_shard)) {
+    co_return make_error(
+        ErrorCode::kInvalidArgument,
+        "shards need a function for their work, and the delay must not be negative");
+  }
+  const auto wakeup = std::make_shared<Wakeup>(core);
+  const std::stop_callback on_stop(op.options.stop.get(), wakeup->notifier());
+  bool accepted = false;
+  while (!op.options.stop->stop_requested()) {
+    const Status status = co_await work_in_new_session(core, op, *wakeup, accepted);
+    if (core.sessions().closed()) co_return client_closed();
+    if (status.ok()) continue;
+    if (!core.engine()->may_pass(status.error().code, accepted)) co_return status;
+    co_await wakeup->wait(core.environment().clock() + pause_after(status.error()));
+  }
+  co_return Status();
+}
+
+}  // namespace coord::internal

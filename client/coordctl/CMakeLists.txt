@@ -16,7 +16,7 @@ add_executable(coordctl
   io/folder.cc io/backup_folder.cc io/backup_io.cc io/input_file.cc io/output_file.cc
   io/partial_file.cc context.cc
   commands/cluster.cc commands/config.cc commands/kv.cc commands/lease.cc commands/listing.cc
-  commands/lock_hold.cc
+  commands/lock_hold.cc commands/group_inspect.cc commands/group_join.cc
   commands/lock_inspect.cc commands/member_add.cc commands/members.cc commands/roles.cc
   commands/snapshot.cc commands/transfer.cc commands/tree.cc commands/txn.cc commands/users.cc
   commands/activity.cc commands/events.cc commands/watch.cc)

@@ -13,8 +13,8 @@
 namespace coord::internal {
 namespace {
 
-// A poll lasts a quarter of the TTL, within these bounds.
-constexpr milliseconds kAssignmentPollMin{250};
+// A poll lasts a quarter of the TTL, within these bounds. It also limits its read barrier.
+constexpr milliseconds kAssignmentPollMin{1'000};
 constexpr milliseconds kAssignmentPollMax{2'000};
 // Delay after a call that failed, and between checks of an overdue session.
 constexpr Duration kWorkerRetryDelay = milliseconds(100);

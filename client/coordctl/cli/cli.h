@@ -79,7 +79,7 @@ std::string no_password_in(const std::string& name);
 
 // cli_kv.cc: put, get, history, del, cas, txn, watch, ls, du, find, cp, mv, export, import.
 void add_keys(CLI::App& app, Action& action);
-// cli_locks.cc: lock, elect, lease, session.
+// cli_locks.cc: lock, elect, group, lease, session.
 void add_locks(CLI::App& app, Action& action, const Globals& globals);
 // cli_members.cc
 void add_member(CLI::App& app, Action& action);

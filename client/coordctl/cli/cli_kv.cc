@@ -5,6 +5,7 @@
 #include <array>
 #include <chrono>
 #include <cstdlib>
+#include <initializer_list>
 #include <memory>
 #include <string>
 
@@ -17,38 +18,58 @@ namespace coord::ctl {
 
 namespace {
 
-// Reads a variable that `lock` or `elect` has set for the program that it runs.
-std::string variable_of_holder(bool election, const char* what) {
-  const std::string name = fmt::format("COORD_{}_{}", election ? "ELECTION" : "LOCK", what);
-  if (const char* const value = std::getenv(name.c_str())) return value;
-  throw CLI::ValidationError("--guard",
-                             fmt::format("{} is not set: is this running under coordctl {}?", name,
-                                         election ? "elect" : "lock"));
+// Returns KIND:NAME:TOKEN or shard:GROUP:NUMBER:TOKEN from the variables that `lock`, `elect` or
+// `group join` has set for its program. Any other text than such a kind is returned as it is.
+std::string complete_guard(std::string text) {
+  const auto add = [&text](const char* command, std::initializer_list<const char*> names) {
+    for (const char* name : names) {
+      const char* const value = std::getenv(name);
+      if (value == nullptr) {
+        throw CLI::ValidationError(
+            "--guard",
+            fmt::format("{} is not set: is this running under coordctl {}?", name, command));
+      }
+      text.append(":").append(value);
+    }
+  };
+  if (text == "lock") add("lock", {"COORD_LOCK_NAME", "COORD_LOCK_TOKEN"});
+  if (text == "election") add("elect", {"COORD_ELECTION_NAME", "COORD_ELECTION_TOKEN"});
+  if (text == "shard")
+    add("group join", {"COORD_SHARD_GROUP", "COORD_SHARD_NUMBER", "COORD_SHARD_TOKEN"});
+  return text;
 }
 
-Guard read_guard(const std::string& text) {
-  const std::size_t first = text.find(':');
-  const std::size_t last = text.rfind(':');
-  const bool election = text.substr(0, first) == "election";
-  if ((!election && text.substr(0, first) != "lock") || (first == last && first != text.npos)) {
-    throw CLI::ValidationError("--guard", fmt::format("must be lock, election, lock:NAME:TOKEN or "
-                                                      "election:NAME:TOKEN, not {}",
-                                                      brief(text)));
+Guard read_guard(const std::string& given) {
+  std::string text = complete_guard(given);
+  const std::string kind = text.substr(0, text.find(':'));
+  const bool shard = kind == "shard";
+  if ((!shard && kind != "lock" && kind != "election") ||
+      std::ranges::count(text, ':') < (shard ? 3 : 2)) {
+    throw CLI::ValidationError(
+        "--guard", fmt::format("must be lock, election, shard, lock:NAME:TOKEN, "
+                               "election:NAME:TOKEN or shard:GROUP:NUMBER:TOKEN, not {}",
+                               brief(given)));
   }
-  const bool given = first != text.npos;
-  const std::string name =
-      given ? text.substr(first + 1, last - first - 1) : variable_of_holder(election, "NAME");
-  const std::string token = given ? text.substr(last + 1) : variable_of_holder(election, "TOKEN");
-  return {.lock = {.name = name, .election = election},
-          .token = LockToken(parse_option_number("--guard", token, 1))};
+  const auto take_last = [&text](std::uint64_t least) {
+    const std::size_t colon = text.rfind(':');
+    const std::uint64_t number = parse_option_number("--guard", text.substr(colon + 1), least);
+    text.resize(colon);
+    return number;
+  };
+  Guard guard;
+  guard.token = LockToken(take_last(1));
+  if (shard)
+    guard.shard = static_cast<std::uint32_t>(std::min<std::uint64_t>(take_last(0), UINT32_MAX));
+  guard.lock = {.name = text.substr(kind.size() + 1), .election = kind == "election"};
+  return guard;
 }
 
 void add_guard(CLI::App& command, Guard& target) {
   command
       .add_option_function<std::string>(
           "--guard", [&target](const std::string& text) { target = read_guard(text); },
-          "Write only if the enclosing `lock` or `election` is still held; else exit code 5")
-      ->type_name("lock|election");
+          "Write only if the enclosing lock, election or shard is still held; else exit code 5")
+      ->type_name("lock|election|shard");
 }
 
 void add_put(CLI::App& app, Action& action) {
@@ -75,8 +96,8 @@ void add_put(CLI::App& app, Action& action) {
   add_guard(command, arguments->guard);
   command.footer(
       "Prints the revision of the write. --guard takes the name and the fencing token from the\n"
-      "environment that lock and elect set. To pass them explicitly, use\n"
-      "--guard lock:NAME:TOKEN or --guard election:NAME:TOKEN.\n\n"
+      "environment that lock, elect and group join set. To pass them explicitly, use\n"
+      "--guard lock:NAME:TOKEN, election:NAME:TOKEN or shard:GROUP:NUMBER:TOKEN.\n\n"
       "  coordctl put greeting hello\n"
       "  coordctl put certificate --file certificate.der\n"
       "  coordctl put worker/7 busy --lease 4711\n"

@@ -1,4 +1,4 @@
-// Flags and help of lock, elect, lease and session.
+// Flags and help of lock, elect, group, lease and session.
 #include <unistd.h>
 
 #include <array>
@@ -9,6 +9,7 @@
 
 #include "client/coordctl/cli/cli.h"
 #include "client/coordctl/commands/commands.h"
+#include "schema/limits.h"
 
 namespace coord::ctl {
 
@@ -240,14 +241,24 @@ void add_elect(CLI::App& app, Action& action, const Globals& globals) {
   observe->type_name("NAME");
   add_hold_flags(command, line->flags, name, {leader, observe}, true);
   count->needs(observe);
+  command
+      .add_flag("--again", line->arguments.again,
+                "Wait through outages, and campaign again after each loss")
+      ->needs(name)
+      ->excludes("--wait")
+      ->excludes("--try")
+      ->excludes("--list");
   command.footer(
       "The command's environment has COORD_ELECTION_NAME, COORD_ELECTION_VALUE,\n"
       "COORD_ELECTION_TOKEN (the fencing token, which increases with every leader) and\n"
       "COORD_ELECTION_SESSION. Everything else works as for lock. --observe prints\n"
       "TOKEN<tab>VALUE, or - when the leader is gone and has no successor. --leader exits with\n"
       "code 3 if there is no leader.\n\n"
+      "With --again the command runs each time that this process is elected. coordctl exits\n"
+      "when the command exits while it leads, after a signal to terminate, or with an error that\n"
+      "waiting cannot mend.\n\n"
       "  coordctl elect scheduler -- ./schedule.sh\n"
-      "  coordctl elect scheduler 10.0.0.7:8080 -- ./schedule.sh\n"
+      "  coordctl elect scheduler 10.0.0.7:8080 --again -- ./schedule.sh\n"
       "  coordctl elect --leader scheduler");
   command.callback([&action, &globals, line, name, value] {
     ElectArguments& arguments = line->arguments;
@@ -267,6 +278,71 @@ void add_elect(CLI::App& app, Action& action, const Globals& globals) {
   });
 }
 
+void add_shard_number(CLI::App& command, const std::string& name, std::uint32_t& target,
+                      const std::string& help) {
+  const auto set = [name, &target](std::uint64_t number) {
+    if (number > limits::kGroupShardsMax) {
+      throw CLI::ValidationError(
+          name, fmt::format("a group has at most {} shards", limits::kGroupShardsMax));
+    }
+    target = static_cast<std::uint32_t>(number);
+  };
+  add_number(command, name, 0, set, help)->required();
+}
+
+void add_group_join(CLI::App& group, Action& action) {
+  CLI::App& join =
+      *group.add_subcommand("join", "Run a command for each shard that this process owns");
+  auto arguments = bind_arguments<JoinArguments>(join, action, group_join);
+  arguments->value = host_name();
+  join.add_option("NAME", arguments->name, "The group to join")->required();
+  join.add_option("VALUE", arguments->value,
+                  "The value to publish; - reads standard input; default: the host name");
+  add_program(join, "The command to run for each shard");
+  add_shard_number(join, "--shards", arguments->shards,
+                   "The number of shards, the same for all workers; 0 only publishes VALUE");
+  add_duration(join, "--ttl", arguments->ttl,
+               "How long the shards stay with a worker that has died; default: 10s");
+  add_duration(join, "--delay", arguments->delay,
+               "After an expiry or a break, admit no next owner for this long; at most 1h");
+  add_duration(join, "--grace", arguments->grace,
+               "Time from SIGTERM to SIGKILL, unless the TTL ends first; default: 5s");
+  join.footer(
+      "The command's environment has COORD_SHARD_GROUP, COORD_SHARD_NUMBER (from 0),\n"
+      "COORD_SHARD_COUNT, COORD_SHARD_TOKEN (the fencing token) and COORD_SHARD_SESSION.\n"
+      "`coordctl put KEY VALUE --guard shard` writes only while the shard is held.\n\n"
+      "When a shard is wanted back or lost, its command and all descendants get SIGTERM, and\n"
+      "then SIGKILL, from the same watchdog as under lock. The shard moves when they have ended.\n"
+      "coordctl waits through outages, joins again after a loss, and leaves on SIGINT or SIGTERM.\n"
+      "If a command exits by itself with 0, its shard stays here, idle. With any other code,\n"
+      "coordctl stops the other commands, leaves the group, and exits with that code.\n\n"
+      "  coordctl group join indexers 10.0.0.7:8080 --shards 64 -- ./index.sh\n"
+      "  coordctl group join frontends 10.0.0.7:8080 --shards 0");
+}
+
+void add_group(CLI::App& app, Action& action) {
+  CLI::App& group = *app.add_subcommand("group", "Share shards among processes, or inspect groups");
+  group.require_subcommand(1);
+  group.fallthrough();
+  add_group_join(group, action);
+  CLI::App& list = *group.add_subcommand("list", "List the groups");
+  list.add_option("PREFIX", *bind_arguments<std::string>(list, action, group_list),
+                  "Only the names with this prefix");
+  CLI::App& show = *group.add_subcommand("show", "Show who owns which shards, and what is moving");
+  show.add_option("NAME", *bind_arguments<std::string>(show, action, group_show), "The group")
+      ->required();
+  CLI::App& take =
+      *group.add_subcommand("break", "Take a shard from an owner that does not release it");
+  auto broken = bind_arguments<GroupBreakArguments>(take, action, group_break);
+  take.add_option("NAME", broken->name, "The group")->required();
+  add_shard_number(take, "SHARD", broken->shard, "The shard's number");
+  take.add_flag("--skip-delay", broken->skip_delay, "Also end the owner's --delay");
+  take.footer(
+      "The next owner may start before the old one notices.\n\n  coordctl group break indexers 17");
+  list.footer("  coordctl group list billing/");
+  for (CLI::App* command : {&group, &show}) command->footer("  coordctl group show indexers");
+}
+
 }  // namespace
 
 void add_locks(CLI::App& app, Action& action, const Globals& globals) {
@@ -274,6 +350,7 @@ void add_locks(CLI::App& app, Action& action, const Globals& globals) {
   add_session(app, action);
   add_lock(app, action, globals);
   add_elect(app, action, globals);
+  add_group(app, action);
 }
 
 }  // namespace coord::ctl

@@ -47,6 +47,7 @@ constexpr auto kCommands = std::to_array<Suggestion>({
     {"unlock", "lease revoke SESSION"},
     {"locks", "lock --list"},
     {"leases", "lease list"},
+    {"groups", "group list"},
     {"sessions", "session list"},
     {"members", "member list"},
     {"nodes", "member list"},

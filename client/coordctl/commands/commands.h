@@ -174,6 +174,7 @@ struct ElectArguments {
   milliseconds ttl{10'000};
   std::optional<milliseconds> wait;
   std::vector<std::string> command;
+  bool again = false;
 };
 ExitCode elect(Context& context, const ElectArguments& arguments);
 struct ObserveArguments {
@@ -182,6 +183,24 @@ struct ObserveArguments {
 };
 ExitCode elect_observe(Context& context, const ObserveArguments& arguments);
 ExitCode elect_leader(Context& context, const std::string& name);
+
+struct JoinArguments {
+  std::string name;
+  std::string value;
+  std::uint32_t shards = 0;
+  milliseconds ttl{10'000};
+  milliseconds delay{0};
+  milliseconds grace{5'000};
+};
+ExitCode group_join(Context& context, const JoinArguments& arguments);
+ExitCode group_list(Context& context, const std::string& prefix);
+ExitCode group_show(Context& context, const std::string& name);
+struct GroupBreakArguments {
+  std::string name;
+  std::uint32_t shard = 0;
+  bool skip_delay = false;
+};
+ExitCode group_break(Context& context, const GroupBreakArguments& arguments);
 
 // Print the holders and waiters of locks or of elections.
 ExitCode lock_list(Context& context, const LockName& prefix);

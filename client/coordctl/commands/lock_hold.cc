@@ -7,11 +7,14 @@
 #include <chrono>
 #include <csignal>
 #include <cstdio>
+#include <functional>
+#include <future>
 #include <memory>
 #include <mutex>
 #include <optional>
 #include <stop_token>
 #include <string>
+#include <thread>
 #include <utility>
 
 #include "client/coordctl/commands/commands.h"
@@ -53,6 +56,7 @@ class PendingResult {
     };
   }
   std::stop_token stop_token() const { return stop_.get_token(); }
+  void cancel() { stop_.request_stop(); }
   void set(Result<T> result) {
     {
       const std::lock_guard lock(mutex_);
@@ -69,7 +73,10 @@ class PendingResult {
       std::string blockers;
       {
         const std::lock_guard lock(mutex_);
-        if (result_) return std::move(result_);
+        if (result_) {
+          blockers_.clear();
+          return std::exchange(result_, std::nullopt);
+        }
         blockers = blockers_;
       }
       const auto until_due = std::chrono::ceil<milliseconds>(due - Clock::now());
@@ -81,7 +88,7 @@ class PendingResult {
       const auto timeout = blockers != printed ? std::optional(until_due) : std::nullopt;
       if (!wait_for_event(context_, signals_, timeout)) break;
     }
-    stop_.request_stop();
+    cancel();
     return std::nullopt;
   }
 
@@ -102,6 +109,8 @@ struct Holding {
   std::string text;       // the same line as text
   std::vector<std::pair<std::string, std::string>> environment;
   Session session;
+  // Called if coordctl must exit even if the hold was lost at the same time.
+  std::function<void()> on_exit = [] {};
 };
 
 // Why the last renewal of an ended session was refused, in parentheses; empty if it was not.
@@ -133,6 +142,7 @@ ExitCode hold_until_signal(Context& context, SignalWaiter& signals, const Holdin
   const std::stop_callback on_loss(token, [&signals] { signals.wake(); });
   while (!token.stop_requested()) {
     if (wait_for_event(context, signals)) continue;
+    holding.on_exit();
     if (!signals.reader_is_gone()) return ExitCode::kOk;
     return context.out().fail(
         ExitCode::kNotHeld, "noReader",
@@ -143,15 +153,14 @@ ExitCode hold_until_signal(Context& context, SignalWaiter& signals, const Holdin
 
 ExitCode hold_while_running(Context& context, SignalWaiter& signals, const Holding& holding,
                             const std::stop_token& token, const std::vector<std::string>& command) {
-  // Long enough for most commands to clean up, short enough to tolerate a late renewal.
-  const milliseconds notice = std::min(holding.session.ttl() / 5, milliseconds(5'000));
   const Result<ChildResult> child =
       run_child(signals, {.command = command,
                           .environment = context.child_environment(holding.environment),
                           .lost = token,
                           .remaining = [&holding] { return holding.session.remaining(); },
-                          .notice = notice,
+                          .notice = notice_for(holding.session.ttl()),
                           .warn = [&context](std::string_view text) { context.out().note(text); }});
+  if (!child || (child->signal != 0 && child->signal != SIGHUP)) holding.on_exit();
   if (!child) return context.out().fail(child.error());
   if (!child->failure.empty()) {
     constexpr int kNoSuchCommand = 127;
@@ -259,6 +268,54 @@ Holding holding_of(const ElectArguments& arguments, const std::string& value,
   };
 }
 
+// Client::lead() runs on another thread, and lends each leadership to this one, which has the
+// signals.
+ExitCode elect_again(Context& context, SignalWaiter& signals, const ElectArguments& arguments,
+                     const std::string& value) {
+  struct Loan {
+    Leadership* leadership = nullptr;  // null: lead() has returned
+    std::promise<void> returned = {};  // by its destruction
+  };
+  PendingResult<Loan> pending(context, signals);
+  Client& client = context.client(arguments.ttl);
+  const auto lend = [&pending](Leadership& leadership) {
+    Loan loan{.leadership = &leadership};
+    const std::future<void> returned = loan.returned.get_future();
+    pending.set(std::move(loan));
+    returned.wait();
+    return Status();
+  };
+  std::jthread leading([&] {
+    const Status led = client.lead(
+        arguments.name, value, lend,
+        {.stop = pending.stop_token(), .delay = arguments.delay, .on_wait = pending.on_wait()});
+    pending.set(led ? Result<Loan>(Loan()) : Result<Loan>(led.error()));
+  });
+  ExitCode code = ExitCode::kOk;
+  bool was_interrupted = false;  // as a standby
+  bool exits = false;            // as the leader
+  while (true) {
+    const std::optional<Result<Loan>> loan = pending.wait();
+    if (!loan) {
+      was_interrupted = !exits;
+      signals.watch_reader(-1);  // or each wait would return at once
+      continue;
+    }
+    if (!*loan) return context.out().fail(loan->error());
+    const Leadership* const leadership = (*loan)->leadership;
+    if (leadership == nullptr) break;
+    if (was_interrupted) continue;
+    Holding holding = holding_of(arguments, value, *leadership);
+    holding.on_exit = [&exits] { exits = true; };
+    code = hold(context, signals, holding, leadership->stop_token(), arguments.command);
+    if (exits) pending.cancel();
+  }
+  leading.join();
+  return was_interrupted
+             ? interrupted(context, signals, "the leadership of " + brief(arguments.name))
+             : code;
+}
+
 }  // namespace
 
 ExitCode lock(Context& context, const LockArguments& arguments) {
@@ -291,6 +348,7 @@ ExitCode elect(Context& context, const ElectArguments& arguments) {
   if (!value) return context.out().fail(value.error());
   SignalWaiter signals(SignalWaiter::Signals::kAll);
   if (arguments.command.empty()) exit_when_reader_is_gone(signals);
+  if (arguments.again) return elect_again(context, signals, arguments, *value);
   PendingResult<Leadership> pending(context, signals);
   Client& client = context.client(arguments.ttl);
   client.async_campaign(arguments.name, *value,

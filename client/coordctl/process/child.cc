@@ -1,5 +1,6 @@
 #include "client/coordctl/process/child.h"
 
+#include <fcntl.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
@@ -59,6 +60,17 @@ std::vector<std::string> environment_with(
   return variables;
 }
 
+int shell_exit_code(int wait_status) {
+  return WIFSIGNALED(wait_status) ? 128 + WTERMSIG(wait_status) : WEXITSTATUS(wait_status);
+}
+
+Error watchdog_killed() {
+  return make_error(ErrorCode::kInternal,
+                    "the command was terminated, because its watchdog process was killed");
+}
+
+}  // namespace
+
 // Computes when the command must get SIGTERM and SIGKILL.
 class Deadlines {
  public:
@@ -104,6 +116,7 @@ class ForkedChild {
     }
     const auto exec = [&] {
       ::close(channel[0]);
+      if (!options.has_input) ::dup2(::open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO);
       exec_command(signals, channel[1], command.get(), environment.get());
     };
     auto watchdog = Watchdog::start(exec, schedule, options.grace);
@@ -124,6 +137,17 @@ class ForkedChild {
 
   pid_t pid() const { return pid_; }
   Watchdog& watchdog() const { return *watchdog_; }
+  // Starts the command, unless it is already due for SIGTERM. Sets `lost` and `failure`.
+  ChildResult start_in_time(Deadlines& deadlines) {
+    if (deadlines.schedule().term_at <= Watchdog::now()) {
+      abandon();
+      return {.lost = true};
+    }
+    const int error = start();
+    return {.failure = error != 0 ? std::strerror(error) : ""};
+  }
+
+ private:
   // Returns the errno of a failed exec(), or 0.
   int start() {
     const char go = 1;
@@ -141,7 +165,6 @@ class ForkedChild {
     ::close(channel_);
   }
 
- private:
   ForkedChild(std::unique_ptr<Watchdog> watchdog, pid_t pid, int channel)
       : watchdog_(std::move(watchdog)), pid_(pid), channel_(channel) {}
 
@@ -166,6 +189,8 @@ class ForkedChild {
   int channel_;
 };
 
+namespace {
+
 // Supervises the running command and its descendants, until the watchdog has exited.
 class RunningChild {
  public:
@@ -180,26 +205,18 @@ class RunningChild {
         terminal_(pid_) {}
 
   Result<ChildResult> run() {
-    ChildResult result;
-    const bool too_late = deadlines_.schedule().term_at <= Watchdog::now();
-    if (too_late) {
-      process_.abandon();
-    } else if (const int error = process_.start(); error != 0) {
-      result.failure = std::strerror(error);
-    }
+    ChildResult result = process_.start_in_time(deadlines_);
     supervise();
     if (!report_.wait_status || (watchdog_status_ != 0 && !daemons_may_stay_)) {
       terminate_without_watchdog();
-      return make_error(ErrorCode::kInternal,
-                        "the command was terminated, because its watchdog process was killed");
+      return watchdog_killed();
     }
     if (daemons_may_stay_ && ::kill(-pid_, 0) == 0 && options_.warn) {
       options_.warn("the command has exited, but processes that it started are still running");
     }
-    const int status = *report_.wait_status;
-    result.exit_code = WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
+    result.exit_code = shell_exit_code(*report_.wait_status);
     result.signal = termination_signal_;
-    result.lost = too_late || is_lost();
+    result.lost = result.lost || is_lost();
     return result;
   }
 
@@ -352,6 +369,103 @@ Result<ChildResult> run_child(SignalWaiter& signals, const ChildOptions& options
   Result<ForkedChild> process = ForkedChild::make(signals, options, deadlines.schedule());
   if (!process) return process.error();
   return RunningChild(signals, options, deadlines, *process).run();
+}
+
+milliseconds notice_for(milliseconds ttl) {
+  return std::min(ttl / 5, milliseconds(5'000));
+}
+
+struct Children::Child {
+  Child(SignalWaiter& signals, ChildOptions given, Done when_done)
+      : options(std::move(given)),
+        done(std::move(when_done)),
+        process(ForkedChild::make(signals, options, schedule)),
+        on_loss(options.lost, [&signals] { signals.wake(); }) {}
+
+  // Takes the watchdog's report, and passes it the new deadlines.
+  void update() {
+    const Watchdog::Report report = process->watchdog().take_report();
+    if (report.wait_status && !std::exchange(exited, true)) {
+      result.exit_code = shell_exit_code(*report.wait_status);
+      result.lost = result.lost || report.terminated || options.lost.stop_requested();
+      deadlines.start_grace();
+    }
+    Watchdog::Schedule next = deadlines.schedule();
+    if (exited || options.lost.stop_requested()) next.term_at = 0;
+    // Each change wakes the watchdog.
+    if (next.term_at != schedule.term_at || next.kill_at != schedule.kill_at) {
+      schedule = next;
+      process->watchdog().set(next);
+    }
+  }
+
+  const ChildOptions options;
+  const Done done;
+  Deadlines deadlines{options};
+  Watchdog::Schedule schedule = deadlines.schedule();  // the one that the watchdog has
+  Result<ForkedChild> process;
+  const std::stop_callback<std::function<void()>> on_loss;
+  ChildResult result;
+  bool exited = false;  // the command itself
+};
+
+Children::Children(SignalWaiter& signals) : signals_(signals) {
+  ::prctl(PR_SET_CHILD_SUBREAPER, 1);
+}
+
+Children::~Children() = default;
+
+void Children::start(ChildOptions options, Done done) {
+  Child& child = children_.emplace_back(signals_, std::move(options), std::move(done));
+  if (child.process) {
+    child.result = child.process->start_in_time(child.deadlines);
+  } else {
+    child.done(child.process.error());
+    children_.pop_back();
+  }
+}
+
+void Children::supervise() {
+  int status = 0;
+  for (pid_t pid = 0; (pid = ::waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0;) {
+    const auto child = std::ranges::find_if(
+        children_, [pid](const Child& each) { return each.process->watchdog().pid() == pid; });
+    if (child == children_.end()) continue;
+    if (WIFSTOPPED(status)) {
+      ::kill(pid, SIGCONT);
+      continue;
+    }
+    if (status != 0) return kill_all();
+    child->update();
+    child->done(child->result);
+    children_.erase(child);
+  }
+  for (Child& child : children_) child.update();
+}
+
+// This process has inherited the descendants of a watchdog, and cannot distinguish them from
+// others.
+void Children::kill_all() {
+  constexpr useconds_t kPollMicroseconds = 20'000;
+  // The groups first, which needs no /proc.
+  for (const Child& child : children_) ::kill(-child.process->pid(), SIGKILL);
+  const ProcessTree all(::getpid(), children_.front().process->pid());
+  for (pid_t pid = 0; (pid = ::waitpid(-1, nullptr, WNOHANG)) > 0 || (pid == 0 && all.kill());) {
+    if (pid == 0) ::usleep(kPollMicroseconds);
+  }
+  for (const Child& child : children_) child.done(watchdog_killed());
+  children_.clear();
+}
+
+std::optional<milliseconds> Children::poll_timeout() const {
+  if (children_.empty()) return std::nullopt;
+  return std::max(children_.front().options.notice / 2, milliseconds(20));
+}
+
+void Children::signal_commands(int signal) const {
+  for (const Child& child : children_) {
+    if (!child.exited) ::kill(child.process->pid(), signal);
+  }
 }
 
 }  // namespace coord::ctl

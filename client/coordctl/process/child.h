@@ -2,6 +2,8 @@
 #pragma once
 
 #include <functional>
+#include <list>
+#include <optional>
 #include <stop_token>
 #include <string>
 #include <string_view>
@@ -28,7 +30,12 @@ struct ChildOptions {
   milliseconds notice{0};
   // Receives warnings about processes that keep running when they should not. Optional.
   std::function<void(std::string_view)> warn = {};
+  bool has_input = true;  // false: its standard input is /dev/null
 };
+
+// ChildOptions::notice for a session: long enough for most commands to clean up, short enough to
+// tolerate a late renewal.
+milliseconds notice_for(milliseconds ttl);
 
 struct ChildResult {
   bool lost = false;
@@ -59,5 +66,31 @@ struct ChildResult {
 // The command is not started if it is already due for SIGTERM. Reaps every child of this process,
 // assuming that all belong to the command.
 Result<ChildResult> run_child(SignalWaiter& signals, const ChildOptions& options);
+
+// Runs many commands at once, each under a watchdog and with the deadlines of run_child(). They
+// never get the terminal, and no descendant outlives its command by more than the grace. If a
+// watchdog is killed, all commands are killed and fail. Reaps every child of this process.
+class Children final {
+ public:
+  using Done = std::function<void(const Result<ChildResult>&)>;
+
+  explicit Children(SignalWaiter& signals);
+  ~Children();
+
+  // `done` is called once, when the command and all its descendants have ended.
+  void start(ChildOptions options, Done done);
+  // Call it after each SignalWaiter::wait(), which must last at most poll_timeout().
+  void supervise();
+  std::optional<milliseconds> poll_timeout() const;
+  void signal_commands(int signal) const;
+
+ private:
+  struct Child;
+
+  void kill_all();
+
+  SignalWaiter& signals_;
+  std::list<Child> children_;
+};
 
 }  // namespace coord::ctl

@@ -1,0 +1,153 @@
+// group join: a worker that runs a command for each of its shards.
+#include <fmt/format.h>
+
+#include <csignal>
+#include <deque>
+#include <functional>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <stop_token>
+#include <utility>
+
+#include "client/coordctl/commands/commands.h"
+#include "client/coordctl/io/text.h"
+#include "client/coordctl/process/child.h"
+
+namespace coord::ctl {
+
+namespace {
+
+// Main thread, except for post().
+class CommandWorker final {
+ public:
+  CommandWorker(Context& context, const JoinArguments& arguments)
+      : context_(context), arguments_(arguments) {}
+
+  ExitCode run(std::string value) {
+    const auto on_shard = [this](Shard shard) {
+      post([this, shared = std::make_shared<Shard>(std::move(shard))] { start(shared); });
+    };
+    const auto on_joined = [this](LeaseId session) { post([this, session] { report(session); }); };
+    context_.client(arguments_.ttl)
+        .async_join(arguments_.name, std::move(value), on_shard,
+                    {.shards = arguments_.shards,
+                     .delay = arguments_.delay,
+                     .stop = leave_.get_token(),
+                     .on_joined = on_joined},
+                    [this](const Status& status) { post([this, status] { ended_ = status; }); });
+    while (!ended_) {
+      handle(signals_.wait(children_.poll_timeout()));
+      children_.supervise();
+      // One at a time: starting thousands of commands must not hold up the watchdogs' deadlines.
+      if (const std::function<void()> event = take_event()) event();
+    }
+    return ended_->ok() ? code_ : context_.out().fail(ended_->error());
+  }
+
+ private:
+  // Wakes under the mutex, because this object may be destroyed right after the unlock.
+  void post(std::function<void()> event) {
+    const std::lock_guard lock(mutex_);
+    events_.push_back(std::move(event));
+    signals_.wake();
+  }
+  std::function<void()> take_event() {
+    const std::lock_guard lock(mutex_);
+    if (events_.empty()) return {};
+    std::function<void()> event = std::move(events_.front());
+    events_.pop_front();
+    signals_.wake();
+    return event;
+  }
+
+  void handle(int signal) {
+    if (is_stop_signal(signal)) {
+      signals_.stop_process();
+    } else if (is_termination_signal(signal) && !signals_.is_reload(signal)) {
+      leave_.request_stop();
+    } else if (signal != 0) {
+      children_.signal_commands(signal);
+    }
+  }
+
+  void report(LeaseId session) const {
+    if (!context_.globals().program.empty()) return;
+    context_.out().result(json_object().bytes("name", arguments_.name).number("session", session),
+                          fmt::format("{}\tsession {}", escape(arguments_.name), session));
+  }
+
+  void start(const std::shared_ptr<Shard>& shard) {
+    if (shard->stop_token().stop_requested() || leave_.stop_requested()) return;
+    // Only once: all commands must be lent the same token to find its successors.
+    if (environment_.empty()) {
+      environment_ =
+          context_.child_environment({{"COORD_SHARD_GROUP", arguments_.name},
+                                      {"COORD_SHARD_COUNT", fmt::to_string(arguments_.shards)}});
+    }
+    const Session session = shard->session();
+    Context::Variables variables = environment_;
+    variables.emplace_back("COORD_SHARD_NUMBER", fmt::to_string(shard->number()));
+    variables.emplace_back("COORD_SHARD_TOKEN", fmt::to_string(shard->token()));
+    variables.emplace_back("COORD_SHARD_SESSION", fmt::to_string(session.id()));
+    children_.start({.command = context_.globals().program,
+                     .environment = std::move(variables),
+                     .lost = shard->stop_token(),
+                     .grace = arguments_.grace,
+                     .remaining = [session] { return session.remaining(); },
+                     .notice = notice_for(session.ttl()),
+                     .has_input = false},
+                    [this, shard](const Result<ChildResult>& child) { finish(*shard, child); });
+  }
+
+  void finish(const Shard& shard, const Result<ChildResult>& child) {
+    if (child && child->lost) {
+      // The watchdog acts before the session's deadline, so a renewal could still keep the shard.
+      if (!shard.stop_token().stop_requested()) (void)shard.session().abandon();
+      if (!shard.held()) {
+        context_.out().note(
+            fmt::format("shard {} was lost; its command was terminated", shard.number()));
+      }
+    } else if ((!child || child->exit_code != 0) && leave_.request_stop()) {
+      code_ = child ? report_failure(shard, *child) : context_.out().fail(child.error());
+    }
+  }
+
+  ExitCode report_failure(const Shard& shard, const ChildResult& child) const {
+    const auto code = static_cast<ExitCode>(child.exit_code);
+    if (!child.failure.empty()) {
+      return context_.out().fail(
+          code, "cannotRun",
+          fmt::format("cannot run {}: {}", context_.globals().program.front(), child.failure));
+    }
+    context_.out().note(fmt::format("the command of shard {} exited with {}; leaving the group",
+                                    shard.number(), child.exit_code));
+    return code;
+  }
+
+  Context& context_;
+  const JoinArguments& arguments_;
+  SignalWaiter signals_{SignalWaiter::Signals::kAll};
+  Children children_{signals_};
+  Context::Variables environment_;  // of all commands; empty until the first starts
+  std::stop_source leave_;
+  ExitCode code_ = ExitCode::kOk;  // of the failure that made the worker leave
+  std::optional<Status> ended_;    // the worker's result, once no command is left
+
+  std::mutex mutex_;
+  std::deque<std::function<void()>> events_;  // guarded by mutex_
+};
+
+}  // namespace
+
+ExitCode group_join(Context& context, const JoinArguments& arguments) {
+  if ((arguments.shards == 0) != context.globals().program.empty()) {
+    return context.out().usage(arguments.shards == 0 ? "with --shards 0 the command would never run"
+                                                     : "shards need a command: add -- COMMAND");
+  }
+  Result<std::string> value = value_of(arguments.value);
+  if (!value) return context.out().fail(value.error());
+  return CommandWorker(context, arguments).run(std::move(*value));
+}
+
+}  // namespace coord::ctl

@@ -1,4 +1,4 @@
-"""The client of the Coord coordination service: locks, elections, leases, keys, transactions and watches.
+"""The client of the Coord coordination service: locks, elections, groups, leases, keys, transactions and watches.
 
     with coord.Client("db1:4701,db2:4701,db3:4701") as client, client.lock("reports", ttl=10) as lock:
         while lock.held:
@@ -11,7 +11,12 @@ from . import txn
 from ._async_client import AsyncAcquirer, AsyncClient, AsyncLease, AsyncLock, AsyncWatch
 from ._client import Acquirer, Client, Lease, Lock, Watch
 from ._errors import Error, LockBusy, LockLost
-from ._values import Event, Item, Leader, Page, Result
+from ._groups import AsyncGroup, Group, Owner, Peer, shard_of
+from ._values import Claimant, Claims, Event, Item, Leader, Page, Result
+from ._views import AsyncView, Snapshot, Update, View
+from ._workers import AsyncLeadership, AsyncShard, AsyncWorker, Leadership, Shard, Worker
 
-__all__ = ["Acquirer", "AsyncAcquirer", "AsyncClient", "AsyncLease", "AsyncLock", "AsyncWatch", "Client", "Error",
-           "Event", "Item", "Leader", "Lease", "Lock", "LockBusy", "LockLost", "Page", "Result", "Watch", "txn"]
+__all__ = ["Acquirer", "AsyncAcquirer", "AsyncClient", "AsyncGroup", "AsyncLeadership", "AsyncLease", "AsyncLock",
+           "AsyncShard", "AsyncView", "AsyncWatch", "AsyncWorker", "Claimant", "Claims", "Client", "Error", "Event",
+           "Group", "Item", "Leader", "Leadership", "Lease", "Lock", "LockBusy", "LockLost", "Owner", "Page", "Peer",
+           "Result", "Shard", "Snapshot", "Update", "View", "Watch", "Worker", "shard_of", "txn"]

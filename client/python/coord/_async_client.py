@@ -9,13 +9,16 @@ from collections.abc import Awaitable, Callable, Coroutine
 from types import EllipsisType, FrameType
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from . import _holds, _operations, _watches
+from . import _holds, _operations, _service, _shards, _watches
 from ._core import Core
 from ._engine import BaseClient, Job
 from ._errors import Error
-from ._handles import BaseAcquirer, Handle, LeaseHandle, LockHandle, bind
-from ._threads import Signal
-from ._values import Data, Event, Leader
+from ._groups import AsyncGroup, mirror_of
+from ._handles import BaseAcquirer, Block, Handle, LeaseHandle, LockHandle, bind
+from ._threads import on_this_loop, until_set
+from ._values import Data, Event, Leader, to_bytes
+from ._views import AsyncView
+from ._workers import AsyncLeadership, AsyncShard, AsyncWorker
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -29,13 +32,13 @@ class _Handle(Handle):
         """Ends this use, from any task. Raises LockLost if it was lost."""
         with self._reporting_loss():
             job = self._start_release()
-            await _until(job.done)  # the release continues after a cancellation
+            await until_set(job.done)  # the release continues after a cancellation
             job.result()
 
     async def _acquire(self) -> None:
         self.lost = asyncio.Event()
-        self._block = _Block(self.lost)
-        self._hold.on_loss = _on_this_loop(self._block.interrupt)
+        self._block = Block(self.lost)
+        self._hold.on_loss = on_this_loop(self._block.interrupt)
         try:
             await _wait(self._start_acquire())
             if self._hold.loss is not None:
@@ -104,7 +107,7 @@ class AsyncWatch(_watches.Feed[T]):
         """Raises TimeoutError after `timeout`. The watch continues where it was, also after a cancellation."""
         async with asyncio.timeout(timeout):
             while signal := self._pending():
-                await _until(signal)
+                await until_set(signal)
         if self._closed:
             raise StopAsyncIteration
         return self._take()
@@ -117,33 +120,16 @@ class AsyncWatch(_watches.Feed[T]):
 
     async def __aenter__(self) -> "AsyncWatch[T]":
         while signal := self._pending(start_only=True):
-            await _until(signal)
+            await until_set(signal)
         return self
 
     async def __aexit__(self, *_: object) -> None:
         self.close()
 
 
-def _on_this_loop(function: Callable[[], None]) -> Callable[[], None]:
-    """Wraps the function so that any thread can have it called on the running event loop."""
-    loop = asyncio.get_running_loop()
-
-    def schedule() -> None:
-        with contextlib.suppress(RuntimeError):  # the loop was closed
-            loop.call_soon_threadsafe(function)
-    return schedule
-
-
-async def _until(signal: Signal) -> None:
-    event = asyncio.Event()
-    with signal.calling(_on_this_loop(event.set)):
-        if not signal.is_set():
-            await event.wait()
-
-
 async def _wait(job: Job[T]) -> T:
     try:
-        await _until(job.done)
+        await until_set(job.done)
     finally:
         job.cancel()
     return job.result()
@@ -171,6 +157,7 @@ class AsyncClient(BaseClient):
     lease_grant = _method(_operations.lease_grant)
     lease_renew = _method(_operations.lease_renew)
     lease_revoke = _method(_operations.lease_revoke)
+    claims = _method(_operations.claims)
     leader = _method(_operations.leader)
     proclaim = _method(_operations.proclaim)
 
@@ -195,35 +182,31 @@ class AsyncClient(BaseClient):
     def observe(self, election: Data) -> AsyncWatch[Leader | None]:
         return AsyncWatch(self._engines, _watches.leaders_of(election), None)
 
+    async def lead(self, name: Data, value: Data, work: Callable[[AsyncLeadership], Awaitable[object]], *,
+                   ttl: float = 10, delay: float = 0) -> None:
+        """Like Client.lead(). The work is a task, which a loss cancels. Cancel the call to resign."""
+        terms = _holds.for_election(name, value, ttl=ttl, wait=None, delay=delay)
+        async with AsyncWorker(self._engines, _service.Service(terms, _service.lead), work) as worker:
+            await worker.wait()
+
+    def join(self, name: Data, value: Data, *, shards: int = 0,
+             work: Callable[[AsyncShard], Awaitable[object]] | None = None, ttl: float = 10, delay: float = 0,
+             wait: float | None = None) -> AsyncWorker:
+        """Like Client.join(). Each shard's work is a task, which is cancelled when the shard is wanted back or lost."""
+        terms = _shards.for_group(name, value, shards=shards, work=work, ttl=ttl, delay=delay)
+        return AsyncWorker(self._engines, _service.Service(terms, _shards.serve), work, wait)
+
+    def view(self, prefix: Data, *, wait: float | None = None) -> AsyncView:
+        return AsyncView(self._engines, to_bytes(prefix), wait)
+
+    def group(self, name: Data, *, wait: float | None = None) -> AsyncGroup:
+        return AsyncGroup(self._engines, mirror_of(name), wait)
+
     async def close(self) -> None:
-        await _until(self._engines.close())
+        await until_set(self._engines.close())
 
     async def __aenter__(self) -> "AsyncClient":
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
-
-
-class _Block:
-    """Cancels the task once if it is within the block."""
-
-    def __init__(self, lost: asyncio.Event) -> None:
-        task = asyncio.current_task()
-        assert task is not None
-        self._task, self._lost = task, lost
-        self._inside = self._cancelled = False
-
-    def interrupt(self) -> None:
-        self._lost.set()
-        if self._inside and not self._cancelled:
-            self._cancelled = True
-            self._task.cancel()
-
-    def enter(self) -> None:
-        self._inside, self._cancellations = True, self._task.cancelling()
-
-    def leave(self) -> bool:
-        """Returns whether the block has cancelled the task, and nothing else has."""
-        self._inside = False
-        return self._cancelled and self._task.uncancel() <= self._cancellations

@@ -9,14 +9,17 @@ from collections.abc import Callable, Coroutine
 from types import EllipsisType
 from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
-from . import _holds, _operations, _watches
+from . import _holds, _operations, _service, _shards, _watches
 from ._core import Core
 from ._engine import BaseClient, Job
 from ._errors import Error
+from ._groups import Group, mirror_of
 from ._handles import BaseAcquirer, Handle, LeaseHandle, LockHandle, bind
 from ._tasks import now
 from ._threads import Signal
-from ._values import Data, Event, Leader
+from ._values import Data, Event, Leader, to_bytes
+from ._views import View
+from ._workers import Leadership, Shard, Worker
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -160,6 +163,7 @@ class Client(BaseClient):
     lease_grant = _method(_operations.lease_grant)
     lease_renew = _method(_operations.lease_renew)
     lease_revoke = _method(_operations.lease_revoke)
+    claims = _method(_operations.claims)
     leader = _method(_operations.leader)
     proclaim = _method(_operations.proclaim)
 
@@ -192,6 +196,35 @@ class Client(BaseClient):
     def observe(self, election: Data) -> Watch[Leader | None]:
         """The election's current leader, and then every change. None means that nobody leads."""
         return Watch(self._engines, _watches.leaders_of(election), None)._start()
+
+    def lead(self, name: Data, value: Data, work: Callable[[Leadership], object], *, ttl: float = 10, delay: float = 0,
+             until: threading.Event | None = None) -> None:
+        """Calls `work` in this thread whenever it leads the election, through losses and outages.
+
+        The work must return when its `stop` is set. The call resigns and ends when the work returns earlier or raises
+        an exception, or when `until` is set.
+        """
+        terms = _holds.for_election(name, value, ttl=ttl, wait=None, delay=delay)
+        Worker(self._engines, _service.Service(terms, _service.lead, until), work)._lead()
+
+    def join(self, name: Data, value: Data, *, shards: int = 0, work: Callable[[Shard], object] | None = None,
+             ttl: float = 10, delay: float = 0, wait: float | None = None,
+             until: threading.Event | None = None) -> Worker:
+        """Joins the group, and calls `work` in a thread for each shard that it gets, through losses and outages.
+
+        The work must return when its `stop` is set. The worker leaves at the end of its `with` block, when the work
+        raises an exception, or when `until` is set. Raises TimeoutError unless it has joined within `wait`.
+        """
+        terms = _shards.for_group(name, value, shards=shards, work=work, ttl=ttl, delay=delay)
+        return Worker(self._engines, _service.Service(terms, _shards.serve, until), work)._join(wait)
+
+    def view(self, prefix: Data, *, wait: float | None = None) -> View:
+        """A local copy of the prefix that stays current. Raises TimeoutError unless it has arrived within `wait`."""
+        return View(self._engines, to_bytes(prefix), wait)._start()
+
+    def group(self, name: Data, *, wait: float | None = None) -> Group:
+        """A view of the group's workers and of the owners of its shards."""
+        return Group(self._engines, mirror_of(name), wait)._start()
 
     def close(self) -> None:
         """Fails the outstanding operations. A lock whose block is still running is lost, and left to expire."""

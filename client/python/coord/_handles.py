@@ -1,5 +1,6 @@
 """The application's side of a hold: a handle for each use, and the reusable object that finds its caller's handle."""
 
+import asyncio
 import contextlib
 import weakref
 from collections.abc import Callable, Iterator
@@ -13,6 +14,7 @@ from ._core import Core
 from ._engine import Engines, Job
 from ._errors import Error
 from ._holds import Hold, Terms
+from ._values import to_text
 
 T = TypeVar("T")
 H = TypeVar("H", bound="Handle")
@@ -57,6 +59,11 @@ class LockHandle(Handle):
     def token(self) -> int:
         """The fencing token: greater than that of every earlier holder."""
         return self._hold.token
+
+    @property
+    def guard(self) -> str:
+        """Text that another process can pass as `guard`, such as "lock:NAME:TOKEN"."""
+        return f"{self._hold.kind}:{to_text(self._hold.names[0])}:{self.token}"
 
 
 class LeaseHandle(Handle):
@@ -134,6 +141,30 @@ class BaseAcquirer(Generic[H]):
             raise TypeError(f"this thread or task has not acquired the {self._terms}: use what `with ... as` or "
                             "acquire() gives")
         return own[-1]
+
+
+class Block:
+    """Cancels the task once if it is within the block."""
+
+    def __init__(self, lost: asyncio.Event) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        self._task, self._lost = task, lost
+        self._inside = self._cancelled = False
+
+    def interrupt(self) -> None:
+        self._lost.set()
+        if self._inside and not self._cancelled:
+            self._cancelled = True
+            self._task.cancel()
+
+    def enter(self) -> None:
+        self._inside, self._cancellations = True, self._task.cancelling()
+
+    def leave(self) -> bool:
+        """Returns whether the block has cancelled the task, and nothing else has."""
+        self._inside = False
+        return self._cancelled and self._task.uncancel() <= self._cancellations
 
 
 AnyLease = LeaseHandle | BaseAcquirer[Any] | int | None

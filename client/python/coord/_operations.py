@@ -8,8 +8,8 @@ from ._core import Core
 from ._errors import Error, LockLost, invalid
 from ._handles import AnyLease, BaseAcquirer, LeaseHandle, LockHandle, handle_of
 from ._http import Request, Response
-from ._values import (Data, Item, Json, Leader, Page, Result, read_bytes, read_item, read_result, to_bytes, to_duration,
-                      to_json)
+from ._values import (Claims, Data, Item, Json, Leader, Page, Result, read_bytes, read_claimant, read_item,
+                      read_result, to_bytes, to_duration, to_json)
 
 # The clients replace an acquirer by its caller's handle before an operation starts.
 Guard = LockHandle | BaseAcquirer[Any] | Data | None  # or "lock:NAME:TOKEN" from another process
@@ -113,6 +113,13 @@ async def lease_revoke(core: Core, lease: int) -> None:
     await core.write(Request("DELETE", f"leases/{lease:d}", {}))
 
 
+async def claims(core: Core, name: Data, *, election: bool = False) -> Claims:
+    """The holders and waiters of a lock, or the leader and the candidates of an election."""
+    shown = (await core.read(Request("GET", "elections/" if election else "locks/", {"name": to_bytes(name)}))).json
+    return Claims(*([read_claimant(each) for each in shown.get(kind, [])]
+                    for kind in ("holders", "waiters", "delayed")))
+
+
 async def leader(core: Core, election: Data) -> Leader | None:
     """The leader of the election, or None."""
     return read_leader(await core.read(Request("GET", "elections/", {"name": to_bytes(election)})))
@@ -145,8 +152,7 @@ def _id_of(lease: AnyLease) -> int | None:
 async def _write(core: Core, request: Request, guard: Guard) -> Result:
     hold = None
     if isinstance(guard, LockHandle):
-        hold = guard._hold
-        guard = b"%s:%s:%d" % (hold.kind.encode(), hold.names[0], hold.token)
+        hold, guard = guard._hold, guard.guard
     elif guard is not None and not isinstance(guard, (str, bytes)):
         raise TypeError(f"a guard must be what `with client.lock(...) as` gives, not {type(guard).__name__}")
     request.query = {**request.query, "guard": guard}

@@ -61,6 +61,10 @@ class Polls:
         group = self._group_for(subject, after)
         if not group.refused_until and (batch := await self._share(group, subject, after)):
             return batch
+        return await self.wait_alone(subject, after)
+
+    async def wait_alone(self, subject: Subject, after: int) -> Batch[Event]:
+        """Like wait(), with a poll of its own. A shared one does not report an outage."""
         async with self._turns:
             return await _poll(self._cluster, subject, after)
 

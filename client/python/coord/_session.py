@@ -9,7 +9,7 @@ import contextlib
 import math
 import os
 import socket
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 from ._cluster import Call, Cluster, Lane
 from ._errors import Error
@@ -28,7 +28,7 @@ _LATENESS = 0.25  # of a renewal, before a waiter no longer relies on it
 
 
 class Claim:
-    """A user of a session: a lock or a campaign, or without names a lease or a write."""
+    """A user of a session: a lock or a campaign, or without names a lease, a group's worker or a write."""
 
     def __init__(self, kind: str, names: Sequence[bytes], ttl: float) -> None:
         self.kind, self.names, self.ttl = kind, names, ttl
@@ -41,6 +41,7 @@ class Claim:
         self.active = False  # granted, and its work has not ended
         self.token = 0
         self.since = 0  # the revision at which it was last known to be held; 0 if it cannot be broken
+        self.verify: Callable[[], Awaitable[None]] | None = None  # looks for a break, if it is not a lock
 
     def lose(self, cause: Error) -> None:
         pass
@@ -118,15 +119,15 @@ class Session:
         """Ends every claim that the session has, or that is still in transit."""
         await asyncio.wait([self.opening])
         if self.id:
-            await self._call("DELETE", f"sessions/{self.id}", {})
+            await self.call("DELETE", f"sessions/{self.id}", {})
 
     async def withdraw(self, key: Key) -> None:
         """Ends the claim, whether it is queued or granted."""
         path, query = f"{key[0]}s/", dict[str, str | bytes](name=key[1], session=self.id)
-        if token := (await self._call("DELETE", path, {**query, "cancel": True})).json["token"]:
-            await self._call("DELETE", path, {**query, "token": token})
+        if token := (await self.call("DELETE", path, {**query, "cancel": True})).json["token"]:
+            await self.call("DELETE", path, {**query, "token": token})
 
-    async def _call(self, method: str, path: str, query: Query) -> Response:
+    async def call(self, method: str, path: str, query: Query) -> Response:
         lane = self._lanes.checks if method == "GET" else self._lanes.claims
         return await self._cluster.call(Call(Request(method, path, query), self._cluster.deadline(), eager=True), lane)
 
@@ -191,8 +192,10 @@ class Session:
     async def _verify_holders(self) -> None:
         """Until this succeeds, a renewal must not count: a member may serve renewals and nothing else."""
         async def verify(claim: Claim) -> None:
+            if claim.verify is not None:
+                return await claim.verify()
             # Several names are held and broken together, so one stands for all.
-            shown = await self._call("GET", claim.path, {"name": claim.names[0]})
+            shown = await self.call("GET", claim.path, {"name": claim.names[0]})
             if any(int(holder["token"]) == claim.token for holder in shown.json.get("holders", [])):
                 claim.since = max(claim.since, shown.revision)
             else:
@@ -212,7 +215,7 @@ class Session:
             if not polls and not self.abandoned:
                 continue
             with contextlib.suppress(Error):
-                shown = (await self._call("GET", f"sessions/{self.id}", {})).json
+                shown = (await self.call("GET", f"sessions/{self.id}", {})).json
                 held, waiting = _read_keys(shown.get("held", [])), _read_keys(shown.get("waiting", []))
                 for key in polls.keys() - waiting:
                     polls[key].cancel()

@@ -5,6 +5,7 @@ stop whenever another greenlet computes, and survive a fork. So it uses the unpa
 lock with the application.
 """
 
+import asyncio
 import contextlib
 import importlib
 import math
@@ -69,6 +70,26 @@ class Signal(threading.Event):
             yield
         finally:
             self._listeners.remove(listener)
+
+
+def on_this_loop(function: Callable[[], None]) -> Callable[[], None]:
+    """Wraps the function so that any thread can have it called on the running event loop."""
+    loop = asyncio.get_running_loop()
+
+    def schedule() -> None:
+        with contextlib.suppress(RuntimeError):  # the loop was closed
+            loop.call_soon_threadsafe(function)
+    return schedule
+
+
+async def until_set(*signals: Signal) -> None:
+    """Waits for the first of them."""
+    event = asyncio.Event()
+    with contextlib.ExitStack() as stack:
+        for signal in signals:
+            stack.enter_context(signal.calling(on_this_loop(event.set)))
+        if not any(signal.is_set() for signal in signals):
+            await event.wait()
 
 
 def _is_patched() -> bool:

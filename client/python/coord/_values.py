@@ -4,6 +4,7 @@ import base64
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any
 
 from ._errors import invalid
@@ -83,12 +84,40 @@ class Leader:
         return self.value.decode()
 
 
+@dataclass(frozen=True)
+class Claimant:
+    """A session that holds or awaits a lock."""
+
+    session: int
+    token: int  # 0 for a waiter
+    name: str  # of its client
+    host: str
+    pid: int
+    user: str  # empty without a login
+    since: datetime | None
+    shared: bool
+    take: int
+
+
+@dataclass(frozen=True)
+class Claims:
+    """The claims on a lock or an election."""
+
+    holders: Sequence[Claimant]
+    waiters: Sequence[Claimant]  # in the order of the queue
+    delayed: Sequence[Claimant]  # former holders whose delay has not ended
+
+
 def to_bytes(data: Data) -> bytes:
     if isinstance(data, str):
         return data.encode(errors="surrogateescape")
     if isinstance(data, (bytes, bytearray, memoryview)):
         return bytes(data)
     raise TypeError(f"keys, names and values must be str or bytes, not {type(data).__name__}")
+
+
+def to_text(data: Data) -> str:
+    return to_bytes(data).decode(errors="surrogateescape")
 
 
 def to_json(data: Data) -> str | Json:
@@ -120,6 +149,12 @@ def read_item(json: Json) -> Item:
 def read_event(json: Json) -> Event:
     previous = read_item(json["previous"]) if json.get("previous") else None
     return Event(**vars(read_item(json)), deleted=json["type"] == "delete", previous=previous)
+
+
+def read_claimant(json: Json) -> Claimant:
+    return Claimant(int(json["session"]), int(json["token"]), read_key(json["name"]), read_key(json["host"]),
+                    json["pid"], json.get("user") or "", json["since"] and datetime.fromisoformat(json["since"]),
+                    json.get("mode") == "shared", json.get("take", 1))
 
 
 def read_result(json: Json, revision: int) -> Result:

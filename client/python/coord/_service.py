@@ -1,0 +1,136 @@
+"""The loop of lead() and join(): the I/O thread obtains grants, and a worker runs the application's work for each.
+
+client/docs/services.md has the rules. Only closing the client cancels a loop. It then releases nothing, because the
+work may still be running.
+"""
+
+import asyncio
+import contextlib
+import threading
+from collections import deque
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from typing import Any
+
+from . import _holds
+from ._core import Core
+from ._errors import Error, LockLost
+from ._holds import Hold, Terms
+from ._retries import PASSING, Retries, pause_after
+from ._tasks import log, spawn
+from ._threads import Signal, until_set
+
+_UNTIL_INTERVAL = 0.05  # a threading.Event has no callbacks
+
+
+class Duty(Hold):
+    """A grant under which work runs."""
+
+    def __init__(self, terms: Terms) -> None:
+        super().__init__(terms)
+        self.stop, self.lost = Signal(), Signal()
+        self.done = Signal()  # its work has ended
+        self.on_loss = self._signal_loss
+
+    def may_run(self) -> bool:
+        return self.held() and not self.stop.is_set()
+
+    def excuses(self, failure: BaseException) -> bool:
+        """Whether the loop continues after the work has raised this."""
+        if isinstance(failure, BaseExceptionGroup):
+            return all(map(self.excuses, failure.exceptions))
+        code = failure.code if isinstance(failure, Error) else None
+        if code in PASSING - {"cancelled"}:
+            return True
+        return not self.may_run() and (code == "cancelled" or isinstance(failure, (LockLost, asyncio.CancelledError)))
+
+    def _signal_loss(self) -> None:
+        self.lost.set()
+        self.stop.set()
+
+
+# One term of a leader, or one session of a group's worker. It returns when all its work has ended.
+Round = Callable[[Core, "Service", Duty], Awaitable[None]]
+
+
+class Service:
+    """Its coroutines run on the I/O thread. Any thread may use the rest."""
+
+    def __init__(self, terms: Terms, each_round: Round, until: threading.Event | None = None) -> None:
+        self.retries = Retries(str(terms))
+        self.started = Signal()  # the cluster has accepted it, or it has ended
+        self.leaving = Signal()
+        self.changed = Signal()  # there are new duties
+        self.deserted = Signal()  # no work runs, and the worker takes no more duties
+        self.failure: BaseException | None = None  # the first
+        self._terms, self._round, self._until = terms, each_round, until
+        self._duties: deque[Duty] = deque()
+
+    def take_duties(self) -> Iterator[Duty]:
+        self.changed.clear()
+        while self._duties:
+            yield self._duties.popleft()
+
+    def work_failed(self, duty: Duty, failure: BaseException) -> float:
+        """Returns the pause before the work runs again, unless it is stopped."""
+        if not duty.excuses(failure):
+            self.fail(failure)
+        elif duty.may_run():
+            log.warning("the work for the %s will run again: %r", duty, failure)
+        return pause_after(failure)
+
+    def fail(self, failure: BaseException) -> None:
+        if self.failure is None:
+            self.failure = failure
+        self.leaving.set()
+
+    @contextlib.contextmanager
+    def catching(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception as failure:
+            self.fail(failure)
+
+    async def run(self, core: Core) -> None:
+        if self._until is not None:
+            spawn(self._leave_when_set(self._until))
+        while not self.leaving.is_set():
+            claim = Duty(self._terms)
+            with self.catching():
+                await self.unless_stopped(claim, self.retries.run(core, lambda: _holds.acquire(core, claim)))
+                if claim.active:
+                    await self._round(core, self, claim)
+            with contextlib.suppress(Error):  # then the release continues in the background
+                await _holds.release(core, claim)
+
+    async def unless_stopped(self, claim: Duty, step: Coroutine[Any, Any, object]) -> None:
+        """Cancels the step if the claim is lost, or the service is leaving."""
+        tasks = spawn(step), spawn(until_set(claim.stop, self.leaving))
+        try:
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
+        if not tasks[0].cancelled():
+            tasks[0].result()
+
+    async def perform(self, duty: Duty) -> None:
+        """Has the worker run the work, and waits for its end."""
+        with self.leaving.calling(duty.stop.set):
+            if duty.may_run() and not self.leaving.is_set():
+                self._duties.append(duty)
+                self.changed.set()
+                await until_set(duty.done, self.deserted)
+
+    async def _leave_when_set(self, event: threading.Event) -> None:
+        while not event.is_set() and not self.leaving.is_set():
+            await asyncio.sleep(_UNTIL_INTERVAL)
+        self.leaving.set()
+
+
+async def lead(_: Core, service: Service, leadership: Duty) -> None:
+    service.retries.accepted = True
+    service.started.set()
+    await service.perform(leadership)
+    if leadership.held():
+        service.leaving.set()

@@ -1,0 +1,250 @@
+"""The application's side of lead() and join(): running the work in threads or in tasks."""
+
+import asyncio
+import contextlib
+import contextvars
+import inspect
+import logging
+import os
+import threading
+import traceback
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from ._engine import Engines
+from ._handles import Block, LockHandle
+from ._service import Duty, Service
+from ._shards import ShardDuty
+from ._tasks import log
+from ._threads import Signal, on_this_loop, until_set
+
+
+class _Grant(LockHandle):
+    def __init__(self, duty: Duty) -> None:
+        self._hold = duty
+        self.stop: threading.Event = duty.stop
+        self.lost: threading.Event = duty.lost
+
+
+class _AsyncGrant(LockHandle):
+    def __init__(self, duty: Duty) -> None:
+        self._hold = duty
+        self.stop, self.lost = asyncio.Event(), asyncio.Event()
+
+
+class _Numbered(LockHandle):
+    _hold: ShardDuty
+
+    @property
+    def number(self) -> int:
+        """From 0."""
+        return self._hold.number
+
+
+class Leadership(_Grant):
+    """One term of lead(). `stop` is set when the work must end. Unless `lost` is set too, its guard still applies."""
+
+
+class Shard(_Numbered, _Grant):
+    """One grant of a shard. `stop` is set when the work must end. Unless `lost` is set too, its guard still applies."""
+
+
+class AsyncLeadership(_AsyncGrant):
+    """Like Leadership. The work is cancelled when `stop` is set, and again if a loss follows."""
+
+
+class AsyncShard(_Numbered, _AsyncGrant):
+    """Like Shard. The work is cancelled when `stop` is set, and again if a loss follows."""
+
+
+class Worker:
+    """This process's place in a group. The end of its `with` block calls leave() and wait()."""
+
+    def __init__(self, engines: Engines, service: Service, work: Callable[[Any], object] | None) -> None:
+        self._engines, self._service, self._work = engines, service, work
+        self._ended, self._pid = Signal(), os.getpid()
+        self._awaited = False  # a failure reaches the caller at once
+
+    def leave(self) -> None:
+        """Stops all work, and hands each shard over as its work ends. It does not wait, so the work may call it."""
+        self._service.leaving.set()
+
+    def wait(self, timeout: float | None = None) -> bool:
+        """Waits until the worker has left, and raises the exception that has ended it. False after `timeout`."""
+        self._awaited = True
+        if self._pid == os.getpid() and not self._ended.wait(timeout):
+            self._awaited = False
+            return False
+        if self._service.failure is not None:
+            raise self._service.failure
+        return True
+
+    def __enter__(self) -> "Worker":
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self._awaited = True
+        self.leave()
+        with contextlib.suppress(*([Exception] if kind else [])):
+            self.wait()
+
+    def _lead(self) -> None:
+        self._dispatch(lambda duty: self._perform(duty, Leadership(duty)))
+        self._ended.set()
+        self.wait()
+
+    def _join(self, wait: float | None) -> "Worker":
+        with contextlib.ExitStack() as on_failure:
+            _start_thread("coord worker", self._serve_shards)
+            on_failure.push(self)
+            if not self._service.started.wait(wait):
+                raise self._service.retries.timed_out()
+            if not self._service.retries.accepted:
+                self.wait()
+            on_failure.pop_all()
+        return self
+
+    def _serve_shards(self) -> None:
+        def start(duty: Duty) -> None:
+            shard = Shard(duty)
+            try:
+                threads[shard.number] = _start_thread(f"coord {duty}", lambda: self._perform(duty, shard))
+            except Exception as failure:  # such as the limit of threads
+                service.fail(failure)
+                duty.done.set()
+        service, threads = self._service, dict[int, threading.Thread]()
+        with service.catching():
+            self._dispatch(start)
+        for thread in threads.values():
+            thread.join()
+        # Nothing can interrupt the caller's block, which may last for months.
+        if service.failure is not None and service.retries.accepted and not self._awaited:
+            log.error("the %s has left after a failure", service.retries.subject, exc_info=service.failure)
+            if not logging.getLogger().handlers:
+                traceback.print_exception(service.failure)
+        self._ended.set()
+        service.started.set()
+
+    def _dispatch(self, start: Callable[[Duty], None]) -> None:
+        service = self._service
+        job = self._engines.submit(service.run)
+        try:
+            with job.done.calling(service.changed.set):
+                while not job.done.is_set():
+                    service.changed.wait()
+                    for duty in service.take_duties():
+                        start(duty)
+        finally:  # also after Ctrl-C in lead()
+            service.leaving.set()
+            service.deserted.set()
+            if self._pid == os.getpid():
+                job.done.wait()
+        with service.catching():
+            job.result()
+
+    def _perform(self, duty: Duty, grant: _Grant) -> None:
+        while self._work is not None and duty.may_run():
+            try:
+                if inspect.iscoroutine(result := self._work(grant)):
+                    result.close()
+                    raise TypeError("an async function as the work needs an AsyncClient")
+                break
+            except BaseException as failure:
+                if self._pid != os.getpid():  # such as the exit of a child that the work has forked
+                    raise
+                duty.stop.wait(self._service.work_failed(duty, failure))
+        duty.done.set()
+
+
+def _start_thread(name: str, function: Callable[[], None]) -> threading.Thread:
+    """Under gevent it is a greenlet, like the application's other threads."""
+    thread = threading.Thread(target=contextvars.copy_context().run, args=[function], name=name, daemon=True)
+    thread.start()
+    return thread
+
+
+class AsyncWorker:
+    """Like Worker, for one `async with` block. A failure cancels the block, which then raises it."""
+
+    def __init__(self, engines: Engines, service: Service, work: Callable[[Any], Awaitable[object]] | None,
+                 wait: float | None = None) -> None:
+        self._engines, self._service, self._work, self._wait = engines, service, work, wait
+        self._ended = Signal()
+        self._dispatching: asyncio.Task[None] | None = None
+
+    def leave(self) -> None:
+        self._service.leaving.set()
+
+    async def wait(self) -> None:
+        await until_set(self._ended)
+        if self._service.failure is not None:
+            raise self._service.failure
+
+    async def __aenter__(self) -> "AsyncWorker":
+        if self._dispatching is not None:
+            raise RuntimeError("a worker joins only once: call join() again")
+        self._block = Block(asyncio.Event())
+        self._dispatching = asyncio.create_task(self._dispatch())
+        async with contextlib.AsyncExitStack() as on_failure:
+            on_failure.push_async_exit(self)
+            try:
+                async with asyncio.timeout(self._wait):
+                    await until_set(self._service.started, self._ended)
+            except TimeoutError:
+                raise self._service.retries.timed_out() from None
+            if self._ended.is_set():
+                await self.wait()
+            on_failure.pop_all()
+        self._block.enter()
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        interrupted = self._block.leave() and kind is asyncio.CancelledError
+        self.leave()
+        await until_set(self._ended)  # leaving continues after another cancellation
+        if kind is None or interrupted:
+            await self.wait()
+
+    async def _dispatch(self) -> None:
+        service, tasks = self._service, set[asyncio.Task[None]]()
+        try:
+            with service.catching():
+                job = self._engines.submit(service.run)
+                while not job.done.is_set():
+                    await until_set(service.changed, job.done)
+                    for duty in service.take_duties():
+                        tasks.add(task := asyncio.create_task(self._perform(duty)))
+                        task.add_done_callback(tasks.discard)
+                job.result()
+        finally:  # also when asyncio.run() cancels all tasks
+            service.leaving.set()
+            if tasks:
+                await asyncio.wait(tasks)
+            service.deserted.set()
+            self._ended.set()
+            if service.failure is not None:
+                self._block.interrupt()
+
+    async def _perform(self, duty: Duty) -> None:
+        def interrupt() -> None:
+            # A loss sets both signals, and must cancel only once.
+            if not grant.stop.is_set() or grant.lost.is_set() != duty.lost.is_set():
+                grant.stop.set()
+                if duty.lost.is_set():
+                    grant.lost.set()
+                assert task is not None
+                task.cancel()
+        grant = AsyncShard(duty) if isinstance(duty, ShardDuty) else AsyncLeadership(duty)
+        task, listener = asyncio.current_task(), on_this_loop(interrupt)
+        with duty.stop.calling(listener), duty.lost.calling(listener), contextlib.suppress(asyncio.CancelledError):
+            while self._work is not None and duty.may_run():
+                try:
+                    await self._work(grant)
+                    break
+                except GeneratorExit:  # the event loop was closed
+                    raise
+                except BaseException as failure:
+                    pause = self._service.work_failed(duty, failure)
+                if duty.may_run():
+                    await asyncio.sleep(pause)
+        duty.done.set()

@@ -64,7 +64,7 @@ func (w *groupWorker) settle(group *coord.Group) {
 	for len(routes) < 10 {
 		key := w.unique()
 		owner, _ := group.OwnerOf(key)
-		routes[key] = string(owner.Value)
+		routes[key] = owner.Value
 	}
 	w.history.begin("settled", object{"value": w.name, "shards": groupShards, "routes": routes}).succeed(nil)
 	time.Sleep(2 * time.Second)

@@ -1,5 +1,6 @@
 #include "tests/sim/cluster/truth.h"
 
+#include "schema/model.h"
 #include "service/state/limits.h"
 
 namespace coord::sim::cluster {
@@ -31,7 +32,9 @@ void Truth::applied(std::uint64_t member, Revision revision,
   for (const Change& change : copies) {
     changed(change);
     keys_[change.key][revision] = change;
-    if (!change.deleted) values_.emplace(change.value, revision);
+    // A group's mirror keys hold numbers, which look like the values of clients.
+    if (change.deleted || change.key.starts_with(service::kGroupMirrorPrefix)) continue;
+    values_.emplace(change.value, revision);
   }
 }
 

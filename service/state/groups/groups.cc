@@ -232,7 +232,7 @@ void Groups::unpublish(std::string_view key) {
 
 // --- Moving shards -------------------------------------------------------------------------------
 
-// A group that is already due keeps its turn, so a busy one cannot fall behind for ever.
+// A group that is already due keeps its turn, so a busy one cannot starve.
 void Groups::mark_due(GroupRecord& group) {
   schedule(group, std::min(group.due_ms.value_or(UINT64_MAX), origin_.clock_ms));
   unsaved_.insert(group.name);

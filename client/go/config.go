@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"encoding/binary"
 	"fmt"
+	"log"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -39,6 +40,10 @@ type Config struct {
 
 	// Makes New read no variable.
 	IgnoreEnvironment bool
+
+	// Gets the errors that Lead, Join and View outlast, at most one in 10 s from each. The default is
+	// the standard logger.
+	ErrorLog *log.Logger
 }
 
 const byteOrderMark = "\ufeff"

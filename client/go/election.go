@@ -2,6 +2,7 @@ package coord
 
 import (
 	"context"
+	"errors"
 	"net/http"
 )
 
@@ -14,15 +15,57 @@ type Leader struct {
 	Token uint64
 }
 
+// Lead calls work whenever this caller leads the election. It waits through any outage, also at its
+// start. The work's context ends at a loss, and once the work has returned, Lead campaigns again.
+// The options are TTL and Delay.
+//
+// The work may return the error of its context or of a loss. After an *Error that waiting can mend,
+// such as ErrUnreachable, it is called again. Lead resigns and returns
+//   - any other error of the work or the cluster,
+//   - nil, if the work returns nil while it leads or after it has called Release,
+//   - an error that matches ctx.Err(), when ctx has ended and the work has returned.
+//
+// It also resigns if the work panics.
+func (c *Client) Lead(ctx context.Context, name, value string, work func(context.Context, *Leadership) error, options ...LockOption) error {
+	wanted := candidacy(name, value)
+	if err := wanted.applyForLoop(c, options); err != nil {
+		return err
+	}
+	l := c.newLoop(ctx, wanted.String())
+	defer l.stop()
+	finished := false
+	term := func() error {
+		leadership, err := c.Campaign(l.ctx, name, value, options...)
+		if err != nil {
+			return err
+		}
+		defer leadership.Release() // after a failure, the client keeps trying
+		l.accepted.Store(true)
+		working := leadership.Context()
+		finished = l.repeat(working, func() error { return work(working, leadership) }) &&
+			!errors.Is(leadership.Err(), ErrLockLost) && l.ctx.Err() == nil
+		return nil
+	}
+	for l.repeat(l.ctx, term) {
+		if finished {
+			return nil
+		}
+	}
+	return l.err(l.ctx)
+}
+
 // Campaign waits until this caller leads the election, and publishes the value. It works like Lock,
 // with the options Wait, TTL and Delay.
 func (c *Client) Campaign(ctx context.Context, name, value string, options ...LockOption) (*Leadership, error) {
-	wanted := claim{kind: "election", names: []string{name}, more: arguments{"value": blob(value)}}
-	lock, err := c.acquire(ctx, wanted, options)
+	lock, err := c.acquire(ctx, candidacy(name, value), options)
 	if err != nil {
 		return nil, err
 	}
 	return &Leadership{lock}, nil
+}
+
+func candidacy(name, value string) claim {
+	return claim{kind: "election", names: []string{name}, more: arguments{"value": blob(value)}}
 }
 
 // Proclaim replaces the published value.

@@ -40,7 +40,7 @@ func (e *Error) Is(target error) bool {
 // Unwrap returns ErrLockLost, the context's error, the network's error or nil.
 func (e *Error) Unwrap() error { return e.cause }
 
-// ErrLockLost matches every error that reports the loss of a lock, a leadership or a Lease.
+// ErrLockLost matches every error that reports the loss of a lock, a leadership, a shard or a Lease.
 // The error's Code gives the cause, or is ErrCancelled if the loss ended the context of a call.
 var ErrLockLost = errors.New("coord: the lock was lost")
 

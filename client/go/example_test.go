@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"testing"
 	"time"
 
 	"coord"
+	"coord/coordtest"
 )
 
 // run runs an example against the cluster in COORDCTL_ENDPOINTS.
@@ -74,4 +76,70 @@ func ExampleClient_Watch() {
 		return err
 	})
 	// Output: workers/7 10.0.0.7 false
+}
+
+func ExampleClient_View() {
+	run(func(ctx context.Context, client *coord.Client) error {
+		if _, err := client.Put(ctx, "config/mode", []byte("blue")); err != nil {
+			return err
+		}
+
+		view, err := client.View(ctx, "config/") // waits for the first copy
+		if err != nil {
+			return err
+		}
+		defer view.Close()
+		mode, err := view.Get("config/mode") // sends no request
+		fmt.Println(string(mode.Value))
+		return err
+	})
+	// Output: blue
+}
+
+func ExampleClient_Join() {
+	run(func(ctx context.Context, client *coord.Client) error {
+		ctx, leave := context.WithCancel(ctx) // in a service, from signal.NotifyContext
+		defer leave()
+		poll := func(context.Context, int) []byte { leave(); return nil }
+
+		err := client.Join(ctx, "indexers", "10.0.0.7:8080", 64, func(ctx context.Context, shard *coord.Shard) error {
+			for { // until ctx ends: the shard is wanted back, or lost
+				offset := poll(ctx, shard.Number())
+				if _, err := client.Put(ctx, fmt.Sprint("offsets/", shard.Number()), offset, coord.Guard(shard)); err != nil {
+					return err
+				}
+			}
+		})
+		fmt.Println("left:", errors.Is(err, context.Canceled))
+		return nil
+	})
+	// Output: left: true
+}
+
+func ExampleClient_Group() {
+	run(func(ctx context.Context, client *coord.Client) error {
+		group, err := client.Group(ctx, "indexers")
+		if err != nil {
+			return err
+		}
+		defer group.Close()
+		owner, err := group.OwnerOf("customer-17") // coord.ErrLockNotFound if there is none
+		fmt.Printf("%q %t\n", owner.Value, errors.Is(err, coord.ErrLockNotFound))
+		return nil
+	})
+	// Output: "" true
+}
+
+func TestExample_OfCoordtest(t *testing.T) {
+	t.Run("a broken lock fences its holder", func(t *testing.T) {
+		server := coordtest.Start(t)
+		client, err := coord.New(coord.Config{Endpoints: server.Endpoint, IgnoreEnvironment: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		lock := must(client.Lock(ctx, "reports"))
+		server.BreakLock("reports")
+		matches(t, failure(client.Put(ctx, "report/latest", nil, coord.Guard(lock))), coord.ErrLockLost)
+	})
 }

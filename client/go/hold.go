@@ -3,18 +3,17 @@ package coord
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"sync"
 	"time"
 )
 
-// A hold is what a Lock, a Leadership and a Lease share: a session, and a context that ends
-// with it.
+// A hold is what a Lock, a Leadership, a Lease and a worker share: a session, and a context that
+// ends with it.
 type hold struct {
 	session *session
 	claim   claim  // empty for a Lease
-	token   uint64 // 0 for a Lease
+	token   uint64 // 0 for a Lease or a worker
 	// The revision at which the lock was last seen held; only for the session's goroutine.
 	confirmed uint64
 
@@ -49,7 +48,7 @@ func newHold(parent context.Context, s *session, wanted claim, token uint64) (*h
 // Context returns the context for the work. It ends at a loss, at the release, and with the
 // context that was used to acquire it. After a loss, Err has the cause, and a call that fails
 // because this context has ended matches ErrLockLost.
-func (h *hold) Context() context.Context { return holdContext{h.ctx, h} }
+func (h *hold) Context() context.Context { return holdContext{h.ctx, h.session, h} }
 
 // Held reports whether Err is nil.
 func (h *hold) Held() bool { return h.Err() == nil }
@@ -75,16 +74,17 @@ func (h *hold) Err() error {
 // A holdContext checks the deadline whenever it is asked.
 type holdContext struct {
 	context.Context
-	hold *hold
+	session *session
+	hold    interface{ Err() error } // or a Shard
 }
 
 func (c holdContext) Done() <-chan struct{} {
-	c.hold.session.check()
+	c.session.check()
 	return c.Context.Done()
 }
 
 func (c holdContext) Err() error {
-	c.hold.session.check()
+	c.session.check()
 	return c.Context.Err()
 }
 
@@ -152,8 +152,4 @@ func (h *hold) verify(ctx context.Context, limit time.Duration) *Error {
 	}
 	h.broken()
 	return nil
-}
-
-func (h *hold) guard() string {
-	return fmt.Sprintf("%s:%s:%d", h.claim.kind, h.claim.names[0], h.token)
 }

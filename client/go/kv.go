@@ -135,7 +135,7 @@ func (c *Client) DeleteRange(ctx context.Context, keys Range, options ...Option)
 
 // write also reports to a lock that its guard was refused.
 func (c *Client) write(ctx context.Context, r *request, options []Option, result any) error {
-	var guard *hold
+	var guard Guardian
 	for _, option := range options {
 		if option.guard != nil && guard != nil {
 			return newError(ErrInvalidArgument, "a write takes one Guard: use LockAll for several names")

@@ -14,12 +14,12 @@ import (
 // covers every case: see Guard and Token.
 type Lock struct{ *hold }
 
-// A LockOption is an option of Lock, LockAll or Campaign.
+// A LockOption is an option of Lock, LockAll, Campaign, Lead or Join.
 type LockOption func(*claim)
 
-// A claim is a request for a lock or a leadership.
+// A claim is a request for a lock, a leadership or a place in a group.
 type claim struct {
-	kind  string // "lock" or "election"
+	kind  string // "lock", "election" or "group"
 	names []string
 	ttl   time.Duration
 	wait  *time.Duration // nil: as long as the context lasts
@@ -92,6 +92,36 @@ func (l *Lock) Release() error {
 	})
 }
 
+func (c *claim) apply(client *Client, options []LockOption) error {
+	c.ttl = client.config.TTL
+	for _, option := range options {
+		option(c)
+	}
+	if c.delay != 0 && c.delay < time.Millisecond {
+		return newError(ErrInvalidArgument, "Delay must be positive and needs a unit, as in 30 * time.Second")
+	}
+	return nil
+}
+
+func (c *claim) applyForLoop(client *Client, options []LockOption) error {
+	if err := c.apply(client, options); err != nil || c.wait == nil {
+		return err
+	}
+	return newError(ErrInvalidArgument, "Lead and Join take no Wait: they last as long as their context")
+}
+
+// terms returns the arguments with which a session makes the claim.
+func (c claim) terms(s *session) arguments {
+	fields := arguments{"session": s.id}
+	for name, value := range c.more {
+		fields[name] = value
+	}
+	if c.delay != 0 {
+		fields["delay"] = formatDuration(c.delay)
+	}
+	return fields
+}
+
 // request addresses the claim. Any of several names stands for all.
 func (c claim) request(method string, query arguments) *request {
 	query["name"] = c.names[0]
@@ -113,9 +143,4 @@ func (c claim) String() string {
 		quoted[i] = strconv.Quote(name)
 	}
 	return fmt.Sprintf("the %s %s", c.kind, strings.Join(quoted, ", "))
-}
-
-type lockResponse struct {
-	Value   blob
-	Holders []struct{ Token uint64 }
 }

@@ -1,6 +1,9 @@
 package coord
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // A Range is a set of keys.
 type Range struct {
@@ -54,16 +57,38 @@ func (r Range) deleteArguments() arguments {
 type Option struct {
 	name  string
 	value any
-	guard *hold
+	guard Guardian
 }
 
-// A Guardian is a *Lock or a *Leadership.
-type Guardian interface{ guardian() *hold }
+// A Guardian is a *Lock, a *Leadership, a *Shard, or the token of another process's.
+type Guardian interface {
+	guard() string
+	broken() // the guard was refused
+}
 
-func (l *Lock) guardian() *hold { return l.hold }
+func (l *Lock) guard() string { return grantName{l.claim.kind, l.claim.names[0], l.token}.guard() }
+
+// LockToken stands for the grant of a lock to another process, which has passed on its token.
+func LockToken(name string, token uint64) Guardian { return grantName{"lock", name, token} }
+
+// ElectionToken is LockToken for a leadership.
+func ElectionToken(name string, token uint64) Guardian { return grantName{"election", name, token} }
+
+// ShardToken is LockToken for a shard.
+func ShardToken(group string, shard int, token uint64) Guardian {
+	return grantName{"shard", fmt.Sprintf("%s:%d", group, shard), token}
+}
+
+type grantName struct {
+	kind, name string
+	token      uint64
+}
+
+func (g grantName) guard() string { return fmt.Sprintf("%s:%s:%d", g.kind, g.name, g.token) }
+func (grantName) broken()         {}
 
 // Guard makes a write fail with ErrStaleToken unless the lock is held in the step that applies it.
-func Guard(lock Guardian) Option { return Option{"guard", lock.guardian().guard(), lock.guardian()} }
+func Guard(lock Guardian) Option { return Option{"guard", lock.guard(), lock} }
 
 // WithLease attaches a key to a lease.
 func WithLease(id LeaseID) Option { return Option{name: "lease", value: id} }

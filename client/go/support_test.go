@@ -42,6 +42,7 @@ func TestMain(m *testing.M) {
 	var stop func()
 	shared, stop = launch()
 	defer stop()
+	os.Setenv("COORDD", program("coordd"))
 	os.Setenv("COORDCTL_ENDPOINTS", shared)
 	os.Setenv("COORDCTL_TIMEOUT", "20s") // the machine may be busy
 	m.Run()

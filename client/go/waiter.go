@@ -32,12 +32,8 @@ type waiter struct {
 }
 
 func (c *Client) acquire(parent context.Context, wanted claim, options []LockOption) (*Lock, error) {
-	wanted.ttl = c.config.TTL
-	for _, apply := range options {
-		apply(&wanted)
-	}
-	if wanted.delay != 0 && wanted.delay < time.Millisecond {
-		return nil, newError(ErrInvalidArgument, "Delay must be positive and needs a unit, as in 30 * time.Second")
+	if err := wanted.apply(c, options); err != nil {
+		return nil, err
 	}
 	ctx, unbind := c.bind(parent)
 	defer unbind()
@@ -217,13 +213,7 @@ func (w *waiter) readRequest(s *session, wait time.Duration) *request {
 // Until the waiter knows that it has a place, the request returns at once. The last one leaves the
 // queue when its wait ends.
 func (w *waiter) acquireRequest(s *session, hasPlace bool) *request {
-	fields := arguments{"session": s.id}
-	for name, value := range w.more {
-		fields[name] = value
-	}
-	if w.delay != 0 {
-		fields["delay"] = formatDuration(w.delay)
-	}
+	fields := w.terms(s)
 	r := &request{method: http.MethodPost, path: w.kind + "s/"}
 	if left := w.left(); hasPlace {
 		r.wait, fields["keep_place"] = clamp(left, time.Millisecond, lockPoll), left > lockPoll

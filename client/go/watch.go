@@ -36,12 +36,13 @@ type Event struct {
 // has no goroutine and no queue: a slow reader catches up from the cluster's history. One goroutine
 // at a time may call Next.
 type Watcher struct {
-	client   *Client
-	ctx      context.Context
-	cancel   context.CancelFunc
-	request  request
-	progress bool // the caller wants updates without events
-	relists  bool // after a compaction, instead of failing
+	client    *Client
+	ctx       context.Context
+	cancel    context.CancelFunc
+	request   request
+	progress  bool // the caller wants updates without events
+	relists   bool // after a compaction, instead of failing
+	oneStream bool // it fails instead of resuming after an outage
 
 	listing bool    // the list is not complete yet
 	listed  []Event // on the current stream
@@ -123,6 +124,9 @@ func (w *Watcher) next() (Update, error) {
 		}
 		if w.ctx.Err() == nil && err.Code != ErrUnauthenticated {
 			w.client.directory.fail(w.request.target, uptime(), err)
+			if w.oneStream {
+				return Update{}, err
+			}
 		}
 		sleep(w.ctx, err.retryAfter+backoffMin)
 	}

@@ -18,7 +18,7 @@ function(go_test name label commands)
                        ENVIRONMENT "COORD_BIN=${CMAKE_RUNTIME_OUTPUT_DIRECTORY};GOPROXY=off")
 endfunction()
 go_test(PassesItsTests integration "go test -race -count=1 -parallel=8 -timeout=4m .")
-go_test(HasNoFindings lint "! gofmt -l . | grep . && go vet . && go vet clock_other.go")
+go_test(HasNoFindings lint "! gofmt -l . | grep . && go vet ./... && go vet clock_other.go")
 
 add_subdirectory(coordctl)
 # g++ 12 wrongly reports a mismatched operator new for Asio's coroutine frames.

@@ -1,0 +1,242 @@
+package coord
+
+// A worker of a group. One goroutine follows its assignment, one sends its writes, and each shard
+// has one for its work.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"sync/atomic"
+)
+
+const releasesMax = 4096 // in one request: a member's limit
+
+// Join is a worker of a group until ctx ends, and publishes the value, such as its address. All
+// workers must name the same number of shards. With 0 the group is a registry, and work may be nil.
+// The options are TTL and Delay.
+//
+// It runs work in a goroutine for each shard that it gets. The work's context ends when the shard is
+// wanted back or lost, and with ctx. The shard is released when that context has ended and the work
+// has returned. Outages, losses and errors are treated as by Lead.
+//
+// Join returns after all work has ended and the worker has left, always with an error: that of
+// a work or the cluster, or one that matches ctx.Err(). If a work panics, Join panics at that point.
+func (c *Client) Join(ctx context.Context, name, value string, shards int, work func(context.Context, *Shard) error, options ...LockOption) error {
+	wanted := claim{kind: "group", names: []string{name}, more: arguments{"value": blob(value), "shards": shards}}
+	if err := wanted.applyForLoop(c, options); err != nil {
+		return err
+	}
+	if work == nil && shards != 0 {
+		return newError(ErrInvalidArgument, "a group with shards needs a work")
+	}
+	l := c.newLoop(ctx, wanted.String())
+	defer l.stop()
+	for {
+		w := &worker{loop: l, work: work, shards: map[int]*Shard{}, stopped: make(chan *Shard)}
+		if !l.repeat(l.ctx, func() error { return asError(w.join(wanted)) }) {
+			return l.err(l.ctx)
+		}
+		l.accepted.Store(true)
+		w.serve()
+	}
+}
+
+// A worker lasts for one session.
+type worker struct {
+	loop     *loop
+	work     func(context.Context, *Shard) error
+	hold     *hold       // its context ends when the worker is lost or must leave
+	stopped  chan *Shard // to be released
+	panicked atomic.Pointer[string]
+
+	mu sync.Mutex
+	// The latest grant of each number, also after its release: a response may still list it.
+	shards map[int]*Shard
+}
+
+type assignment struct {
+	Joined  bool
+	Version string
+	Shards  []struct {
+		Number int
+		Token  uint64
+		Wanted bool
+	}
+}
+
+func (w *worker) join(wanted claim) *Error {
+	c := w.loop.client
+	// Otherwise the worker of a lost session would keep a share, and shards would move twice.
+	c.pool.awaitWithdrawals(w.loop.ctx, wanted)
+	s, err := c.pool.borrow(w.loop.ctx, wanted.ttl)
+	if err != nil {
+		return err
+	}
+	if err = writeClaim(w.loop.ctx, s, wanted.request(http.MethodPost, arguments{}), wanted.terms(s)); err == nil {
+		w.hold, err = newHold(w.loop.ctx, s, wanted, 0)
+	}
+	if err != nil {
+		c.pool.withdraw(s, wanted)
+		if err.Code == "unknownRoute" {
+			return newError(ErrUnsupported, "a member is too old for groups: upgrade the cluster")
+		}
+	}
+	return err
+}
+
+func (w *worker) serve() {
+	// The requests go on while the worker leaves, so that each shard moves when its own work ends.
+	requests, cancel := context.WithCancel(w.hold.session.renewing)
+	go w.follow(requests)
+	go w.handOver(requests)
+	<-w.hold.ctx.Done()
+
+	w.mu.Lock()
+	var started []*Shard // a later grant starts no work, because its context has ended
+	for _, shard := range w.shards {
+		started = append(started, shard)
+	}
+	w.mu.Unlock()
+	for _, shard := range started {
+		<-shard.done
+	}
+	cancel()
+	(&Lease{w.hold}).Revoke() // releases the rest, and after a failure keeps trying
+	if report := w.panicked.Load(); report != nil {
+		panic(*report)
+	}
+}
+
+func (w *worker) follow(ctx context.Context) {
+	c, s := w.loop.client, w.hold.session
+	r := w.hold.claim.request(http.MethodGet, arguments{"session": s.id})
+	for {
+		var now assignment
+		if !w.loop.repeat(ctx, func() error {
+			ctx, cancel := context.WithTimeout(ctx, r.wait+c.config.Timeout)
+			defer cancel()
+			return asError(c.send(ctx, r, &now))
+		}) {
+			return
+		}
+		if w.assign(ctx, now); !now.Joined {
+			w.hold.cancel()
+			return
+		}
+		// A member that is cut off fails only the next poll. The wait must also cover its read barrier.
+		r.wait = clamp(s.ttl/4, attemptTimeout, lockPoll)
+		r.query["version"], r.query["wait"] = now.Version, formatDuration(r.wait)
+	}
+}
+
+func (w *worker) assign(ctx context.Context, now assignment) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	tokens := make(map[int]uint64, len(now.Shards))
+	for _, grant := range now.Shards {
+		tokens[grant.Number] = grant.Token
+	}
+	for number, shard := range w.shards {
+		if tokens[number] != shard.token {
+			shard.broken()
+		}
+	}
+	for _, grant := range now.Shards {
+		previous := w.shards[grant.Number]
+		shard := previous
+		if previous == nil || previous.token < grant.Token {
+			shard = &Shard{number: grant.Number, token: grant.Token, worker: w.hold, done: make(chan struct{})}
+			shard.ctx, shard.stop = context.WithCancel(w.hold.ctx)
+			w.shards[grant.Number] = shard
+		}
+		if grant.Wanted {
+			shard.stop()
+		}
+		if shard != previous {
+			go w.own(ctx, shard, previous)
+		}
+	}
+}
+
+// own runs the work of one grant, and passes the shard to handOver however that ends.
+func (w *worker) own(ctx context.Context, shard, previous *Shard) {
+	returned := false
+	defer func() {
+		if cause := recover(); cause != nil {
+			report := fmt.Sprintf("%v\n\nin the work for %s, %s", cause, shard, debug.Stack())
+			w.panicked.CompareAndSwap(nil, &report)
+		}
+		if !returned {
+			w.loop.fail(errors.New("coord: a work has ended its goroutine without returning"))
+		}
+		<-shard.ctx.Done()
+		held := shard.giveUp()
+		if close(shard.done); held {
+			select {
+			case w.stopped <- shard:
+			case <-ctx.Done():
+			}
+		}
+	}()
+	if previous != nil {
+		<-previous.done
+	}
+	if s := w.hold.session; s.awaitRenewal(shard.ctx) == nil {
+		working := holdContext{shard.ctx, s, shard}
+		w.loop.repeat(working, func() error { return w.work(working, shard) })
+	}
+	returned = true
+}
+
+// handOver releases the shards whose work has ended. A worker that leaves says so first, or they
+// would come back to it.
+func (w *worker) handOver(ctx context.Context) {
+	s := w.hold.session
+	write := func(method string, fields arguments) {
+		r := w.hold.claim.request(method, arguments{"session": s.id})
+		w.loop.repeat(ctx, func() error { return asError(writeClaim(ctx, s, r, fields)) })
+	}
+	for leaving := w.hold.ctx.Done(); ctx.Err() == nil; {
+		var first *Shard
+		select {
+		case first = <-w.stopped:
+		case <-leaving:
+		case <-ctx.Done():
+		}
+		if leaving != nil && w.hold.ctx.Err() != nil {
+			leaving = nil
+			write(http.MethodDelete, nil)
+		}
+		if first != nil {
+			write(http.MethodPut, arguments{"release": strings.Join(w.gather(first), ",")})
+		}
+	}
+}
+
+// gather returns "NUMBER:TOKEN" of the shard, and of others that have stopped by now.
+func (w *worker) gather(shard *Shard) (grants []string) {
+	for {
+		if grants = append(grants, fmt.Sprintf("%d:%d", shard.number, shard.token)); len(grants) == releasesMax {
+			return grants
+		}
+		select {
+		case shard = <-w.stopped:
+		default:
+			return grants
+		}
+	}
+}
+
+func writeClaim(ctx context.Context, s *session, r *request, body arguments) *Error {
+	ctx, cancel := context.WithTimeout(ctx, s.client.config.Timeout)
+	defer cancel()
+	if r.urgent = true; body != nil {
+		r.body = jsonBody(body)
+	}
+	return s.write(ctx, r, nil)
+}

@@ -39,7 +39,8 @@ func Start(t testing.TB) *Server {
 	t.Helper()
 	s := &Server{t: t}
 	s.Endpoint = s.reservePort()
-	s.flags = []string{"--data-dir", t.TempDir(), "--listen-client", s.Endpoint, "--listen-peer", s.reservePort(),
+	// At a fixed peer port, a new member would wait a second for an older cluster to dial it.
+	s.flags = []string{"--data-dir", t.TempDir(), "--listen-client", s.Endpoint, "--listen-peer", "127.0.0.1:0",
 		"--busy-poll-us", "0", "--storage-reserve", "0"}
 	t.Cleanup(s.Stop)
 	s.Resume()

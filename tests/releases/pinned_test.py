@@ -10,7 +10,11 @@ import stored
 from harness import BIN
 from releases import HERE, LEVELS, NEWEST, PINNED
 
-UNRELEASED = set()  # fields and enumerants that are newer than every release, as in "Command.sweepNodes"
+# Fields and enumerants that are newer than every release.
+UNRELEASED = {f"{struct}.{field}" for struct, fields in {
+    "Write": "group", "Guard": "shard", "ShardName": "group number", "Shard": "number token wanted",
+    "GroupWrite": "name lease join release leave breakShard", "GroupWrite.Join": "shards value delayMs",
+    "GroupWrite.Break": "number token skipDelay"}.items() for field in fields.split()}
 
 
 def unpacked(release, name):

@@ -57,7 +57,7 @@ struct ValidatedWrites {
   // A write to the tree must be sent again. The later ones wait too, or the state would refuse it.
   Status postponed;
   bool may_free_nodes = false;  // one of the valid writes may make room in a quota on the tree
-  // Set if a write is refused only for lack of a level that rises on request.
+  // Set if a write is refused only for lack of a level that rises on request, or may have risen.
   std::optional<LevelRequest> wanted_level;
 };
 

@@ -78,7 +78,7 @@ function owners({ workers = [], shards = [] }) {
   for (const shard of shards) tiles.get(shard.session ?? "")?.append(tile(shard));
   /** @type {import("./dom.js").Column<import("./api.js").Worker>[]} */
   const columns = [
-    { label: "Worker", cell: (row) => twoLines(processLink(row, row.session), row.leaving && badge("warn", "Leaving")) },
+    { label: "Worker", cell: (row) => twoLines(processLink(row, row.session), row.leaving && "leaving") },
     { label: "Value", cell: (row) => preview(fromJson(row.value)) },
   ];
   if (shards.length > 0) columns.push({ label: "Shards", class: "wide", cell: (row) => tiles.get(row.session) });

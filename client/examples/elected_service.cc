@@ -22,14 +22,15 @@ void say(const std::string& who, const std::string& what) {
 }
 
 // Runs until the leadership is lost or the process is asked to exit.
-void lead(coord::Leadership& leadership, const std::string& name, std::stop_token stop) {
-  for (int beat = 1; leadership.held(); ++beat) {
-    const std::string value = name + " heartbeat " + std::to_string(beat);
-    if (auto status = leadership.proclaim(value); !status.ok()) {
-      say(name, "cannot proclaim: " + status.error().message);
-    }
-    if (!coord::example::sleep_unless(stop, leadership.stop_token(), milliseconds(500))) return;
-  }
+coord::Status beat(coord::Leadership& leadership, const std::string& name) {
+  say(name, "leads, token " + std::to_string(leadership.token().value()));
+  int count = 0;
+  do {
+    const auto status = leadership.proclaim(name + " heartbeat " + std::to_string(++count));
+    if (!status.ok()) say(name, "cannot proclaim: " + status.error().message);
+  } while (coord::example::sleep_unless(leadership.stop_token(), {}, milliseconds(500)));
+  say(name, "leads no more");
+  return {};
 }
 
 }  // namespace
@@ -49,26 +50,12 @@ int main(int argc, char** argv) {
   options.name = name;
   options.session_ttl = milliseconds(ttl_ms);
   coord::example::StopOnSignal signals;
-  const std::stop_token stop = signals.token();
   coord::Client client(std::move(options));
 
-  while (!stop.stop_requested()) {
-    say(name, "campaigns");
-    auto leadership = client.campaign(election, name, {.stop = stop});
-    if (!leadership.ok()) {
-      if (stop.stop_requested()) break;
-      say(name, "not elected: " + leadership.error().message);
-      coord::example::sleep_unless(stop, {}, milliseconds(200));
-      continue;
-    }
-    say(name, "leads, token " + std::to_string(leadership->token().value()));
-    lead(*leadership, name, stop);
-    if (stop.stop_requested()) {
-      const auto status = leadership->resign();
-      say(name, status.ok() ? "resigned" : "could not resign: " + status.error().message);
-    } else {
-      say(name, "leads no more");
-    }
-  }
-  return 0;
+  say(name, "campaigns");
+  const coord::Status status = client.lead(
+      election, name, [&](coord::Leadership& leadership) { return beat(leadership, name); },
+      {.stop = signals.token()});
+  if (!status.ok()) say(name, "gives up: " + status.error().message);
+  return status.ok() ? 0 : 1;
 }

@@ -14,7 +14,7 @@ coord_test(integration_test
            SOURCES availability_test.cc backup_test.cc busy_poll_test.cc disks_test.cc
                    exactly_once_test.cc full_disk_test.cc hostile_test.cc identity_test.cc
                    large_requests_test.cc limits_test.cc lock_test.cc membership_test.cc
-                   partition_test.cc slow_disk_test.cc start_test.cc upgrade_test.cc
+                   partition_test.cc slow_disk_test.cc services_test.cc start_test.cc upgrade_test.cc
            DEPS integration_load LABELS integration
            TIMING ^BusyPoll ^LargeRequests ^SlowDisk Partition Membership.*Writes WithinASecond)
 add_dependencies(integration_test coordd coordctl coord-bench cas_counter slow_disk)

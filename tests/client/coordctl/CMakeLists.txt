@@ -9,6 +9,6 @@ add_dependencies(coordctl_threads_test coordctl)
 
 coord_test(coordctl_integration_test
            SOURCES backup_files_test.cc coordctl_test.cc degraded_test.cc locks_test.cc mistakes_test.cc
-                   security_test.cc transfer_test.cc
+                   groups_test.cc security_test.cc transfer_test.cc
            DEPS integration_load OpenSSL::Crypto LABELS integration)
 add_dependencies(coordctl_integration_test coordctl coordd)

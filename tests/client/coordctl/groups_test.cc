@@ -1,0 +1,110 @@
+// coordctl group, and elect --again.
+#include <signal.h>
+
+#include <string>
+
+#include "tests/client/coordctl/shell.h"
+
+namespace coord::test {
+namespace {
+
+class CoordctlServices : public ShellTest {
+ protected:
+  CoordctlServices() { serve(); }
+
+  Process start(const std::string& line) const {
+    return Process({"/bin/sh", "-c", script("exec coordctl " + line)},
+                   {.output_file = path("log")});
+  }
+  // Each command holds a file lock for its shard, and records if another still does.
+  Process join(const std::string& value, const std::string& flags,
+               const std::string& work = "exec sleep 1000") const {
+    return start("group join g " + value + " --shards 2 " + flags +
+                 " -- sh -c 'exec 9>lock$COORD_SHARD_NUMBER; flock -n 9 || echo >>overlap; " +
+                 "echo $PPID >watchdog; echo $COORD_SHARD_TOKEN >>" + value + "; " + work + "'");
+  }
+  bool reaches(const std::string& file, std::size_t count) const {
+    return eventually([&] { return lines(file_text(path(file))).size() >= count; });
+  }
+  void TearDown() override { EXPECT_FALSE(std::filesystem::exists(path("overlap"))); }
+
+  static constexpr Milliseconds kExitWait{30'000};
+};
+
+TEST_F(CoordctlServices, Workers_ShareShards_AndHandThemOverWhenOneLeaves) {
+  Process a = join("a", "--ttl 60s --grace 200ms", "trap \"\" TERM; sleep 1000");
+  ASSERT_TRUE(reaches("a", 2)) << file_text(path("log"));
+  Process b = join("b", "--ttl 60s");
+  ASSERT_TRUE(reaches("b", 1));
+  EXPECT_EQ(out("coordctl group list"), "g\t2 shards\t2 workers\t0 moving\t0 unowned\n");
+  EXPECT_THAT(out("coordctl group show g"),
+              ::testing::ContainsRegex("\"b\"  session .* shards [01]\n"));
+  EXPECT_THAT(out("coordctl group show g -o json"),
+              ::testing::HasSubstr("{\"number\":1,\"session\":"));
+  expect_error("coordctl group break g 2", 2, "has 2 shards");
+  EXPECT_NE(sh("coordctl group join g --shards 3 -- true").exit_code, 0);
+
+  a.signal(SIGTERM);
+  EXPECT_EQ(a.wait(kExitWait), 0);
+  ASSERT_TRUE(reaches("b", 2));
+  out("coordctl group break g 1");
+  ASSERT_TRUE(reaches("b", 3));
+  out("coordctl put k v --guard shard:g:1:$(tail -n 1 b)");
+  EXPECT_EQ(sh("coordctl put k v --guard shard:g:1:$(head -n 1 a)").exit_code, 5);
+}
+
+TEST_F(CoordctlServices, StoppedWorker_HasNoCommandLeft_WhenItsShardsMove_AndJoinsAgain) {
+  Process a = join("a", "--ttl 3s");
+  ASSERT_TRUE(reaches("a", 2));
+  a.signal(SIGSTOP);
+  Process b = join("b", "--ttl 60s");
+  ASSERT_TRUE(reaches("b", 2));
+  a.signal(SIGCONT);
+  EXPECT_TRUE(reaches("a", 3));
+}
+
+TEST_F(CoordctlServices, KilledWatchdog_EndsAllCommands_AndTheWorker) {
+  Process a = join("a", "--ttl 60s", "sleep 1000 & wait");
+  ASSERT_TRUE(reaches("a", 2));
+  out("kill -KILL $(head -n 1 watchdog)");
+  EXPECT_EQ(a.wait(kExitWait), 1);
+  out("flock -n lock0 true; flock -n lock1 true");
+}
+
+TEST_F(CoordctlServices, FailedCommand_EndsTheWorker_WithItsExitCode) {
+  expect_error(
+      "coordctl group join a:b --shards 2 -- sh -c 'test $COORD_SHARD_NUMBER = 1 || exec sleep "
+      "1000; "
+      "coordctl put k $COORD_SHARD_COUNT --guard shard; sleep 1000 & exit 42'",
+      42, "shard 1 exited with 42");
+  EXPECT_EQ(out("coordctl get k; coordctl group list"), "2\n");
+  expect_error("coordctl group join g --shards 2 -- ./missing", 127, "cannot run ./missing");
+  expect_error("coordctl group join g --shards 4097 -- true", 2, "at most 4096 shards");
+  expect_error("coordctl group join g --shards 2", 2, "need a command");
+  expect_error("coordctl group join g --shards 0 -- true", 2, "never run");
+  expect_error("coordctl put k v --guard shard", 2, "COORD_SHARD_GROUP is not set");
+  expect_error("coordctl put k v --guard shard:g:7", 2, "shard:GROUP:NUMBER:TOKEN");
+}
+
+TEST_F(CoordctlServices, ElectAgain_WaitsForTheCluster_AndLeadsAfterEachLoss) {
+  cluster_->kill_all();
+  Process leader = start(
+      "--timeout 1s elect e --again -- sh -c 'echo $COORD_ELECTION_TOKEN >>led; exec sleep 1000'");
+  EXPECT_EQ(leader.wait(Milliseconds(2'000)), std::nullopt);
+  cluster_->start_all();
+  ASSERT_TRUE(reaches("led", 1));
+  out("coordctl elect --break e");
+  ASSERT_TRUE(reaches("led", 2));
+
+  Process standby = start("elect e standby --again");
+  ASSERT_TRUE(
+      eventually([&] { return sh("coordctl elect --show e | grep waits").exit_code == 0; }));
+  standby.signal(SIGTERM);
+  EXPECT_EQ(standby.wait(kExitWait), 5);
+  leader.signal(SIGTERM);
+  EXPECT_EQ(leader.wait(kExitWait), 128 + SIGTERM);
+  EXPECT_EQ(sh("coordctl elect e --again -- sh -c 'exit 42'").exit_code, 42);
+}
+
+}  // namespace
+}  // namespace coord::test

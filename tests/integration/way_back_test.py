@@ -3,6 +3,7 @@
 import json
 import shutil
 import unittest
+from functools import partial
 
 from harness import Cluster, eventually
 
@@ -14,8 +15,7 @@ def data_format(member):
 class WayBack(unittest.TestCase):
     def setUp(self):
         self.cluster = self.enterContext(Cluster(1))
-        self.ctl, self.member = self.cluster.coordctl, self.cluster.members[0]
-        self.cluster.ctl_flags = ["--timeout", "30s"]
+        self.ctl, self.member = partial(self.cluster.coordctl, "--timeout", "30s"), self.cluster.members[0]
         self.ctl("put", "k", "v")
 
     def status(self):
@@ -47,11 +47,11 @@ class WayBack(unittest.TestCase):
 
     def test_a_user_without_the_right_does_not_raise_the_level(self):
         for user in "root", "guest":
-            self.member.request("POST", "/v1/users", {"name": user, "password": "a long secret"})
+            self.member.request("POST", "/v1/users", {"name": user, "password": "top secret"})
         self.ctl("user", "grant", "root", "admin")
 
         def login(user):
-            token = self.member.request("POST", "/v1/login", {"user": user, "password": "a long secret"}).json()["token"]
+            token = self.member.request("POST", "/v1/login", {"user": user, "password": "top secret"}).json()["token"]
             return {"Authorization": f"Bearer {token}"}
         self.assertEqual(self.member.request("PUT", "/v1/auth", {"enabled": True}, login("root")).status, 200)
         self.assertEqual((self.join(login("guest")).status, data_format(self.member)), (403, 6))

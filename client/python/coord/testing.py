@@ -40,10 +40,11 @@ class Server:
         self._process: subprocess.Popen[bytes] | None = None
         with contextlib.ExitStack() as stack:
             directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="coord-")))
-            self.endpoint, peer = (_reserve(stack.enter_context(socket.socket())) for _ in range(2))
+            self.endpoint = _reserve(stack.enter_context(socket.socket()))
             self._log = directory / "log"
+            # On a given peer port, a new member first listens for a second for a cluster that knows the address.
             self._command = [find_coordd(), f"--data-dir={directory / 'data'}", f"--listen-client={self.endpoint}",
-                             f"--listen-peer={peer}", *flags]
+                             "--listen-peer=127.0.0.1:0", *flags]
             stack.callback(self.stop)
             self.start()
             self._cleanup = stack.pop_all()

@@ -15,6 +15,7 @@ PROGRAM = """
 import coord, importlib.metadata, importlib.resources, sys
 assert coord.__file__.startswith(sys.prefix), coord.__file__
 assert (importlib.resources.files(coord) / "py.typed").is_file()
+assert importlib.metadata.entry_points(group="pytest11")["coord.testing"].load().coord_server
 with coord.Client() as client, client.campaign("installed", importlib.metadata.version("coord")):
     print(client.leader("installed").text)
 """

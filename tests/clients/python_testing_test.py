@@ -1,0 +1,74 @@
+"""coord.testing: the server for an application's own tests, and its pytest fixtures."""
+
+import importlib.util
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+from unittest import mock
+
+from harness import BIN, ENVIRONMENT, ROOT, skip
+from python_test import PACKAGE, coord
+
+from coord.testing import Server
+
+OWN_CLIENT = """
+def test_a_client_without_arguments_connects(coord_server, coord_client):
+    with coord.Client() as client:
+        client.put("k", "v")
+    assert coord_client.get("k").text == "v"
+"""
+
+
+def setUpModule():
+    os.environ.clear()
+    os.environ.update(ENVIRONMENT, COORDD=str(BIN / "coordd"))
+
+
+class Testing(unittest.TestCase):
+    def setUp(self):
+        self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.enterContext(mock.patch.object(tempfile, "tempdir", str(self.directory)))
+
+    def test_returns_with_its_data_and_leaves_nothing(self):
+        with mock.patch.dict(os.environ, COORDCTL_USER="ada", COORD_ELECTION_MS="wrong"), Server() as server:
+            client = server.client(timeout=30)
+            client.put("k", "v")
+            with server.outage():
+                self.assertRaises(coord.Error, server.client(timeout=0.1).get, "k")
+            self.assertEqual(client.get("k").text, "v")
+        self.assertEqual(list(self.directory.iterdir()), [])
+        self.assertRaises(ChildProcessError, os.waitpid, -1, os.WNOHANG)
+
+    def test_breaks_every_holder(self):
+        server = self.enterContext(Server())
+        client = server.client(timeout=30)
+        grants = [client.lock("l", shared=True, ttl=60).acquire() for _ in range(2)]
+        server.break_lock("l")
+        for grant in grants:
+            self.assertRaises(coord.LockLost, client.put, "k", "", guard=grant)
+        self.assertRaisesRegex(coord.Error, "nobody holds 'l'", server.break_lock, "l")
+
+    def test_failed_start_names_the_cause(self):
+        self.assertRaisesRegex(RuntimeError, "no-such-flag", Server, "--no-such-flag")
+        with mock.patch.dict(os.environ, COORDD="", PATH=str(self.directory)):
+            self.assertRaisesRegex(FileNotFoundError, "set COORDD", Server)
+        self.assertEqual(list(self.directory.iterdir()), [])
+
+    def test_fixtures_run_the_manuals_example(self):
+        if not importlib.util.find_spec("pytest"):
+            skip("needs pytest")
+        page = (ROOT / "client/docs/python-services.md").read_text()
+        (self.directory / "test_it.py").write_text(re.findall(r"```python\n(.*?)```", page, re.S)[-1] + OWN_CLIENT)
+        with Server() as other:
+            variables = {"PYTHONPATH": PACKAGE, "COORDCTL_ENDPOINTS": other.endpoint, "COORDCTL_USER": "ada"}
+            run = subprocess.run([sys.executable, "-B", "-m", "pytest", "-p", "coord.testing"], cwd=self.directory,
+                                 env=os.environ | variables, capture_output=True, text=True)
+        self.assertIn("2 passed", run.stdout, run.stderr)
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -157,10 +157,10 @@ class Case(unittest.TestCase):
         preferred = self.cluster.follower()
         preferred.stop()
         preferred.start(*preferred.flags, "--leader-priority", "1")
-        self.cluster.start()
         for other in set(self.cluster.members) - {preferred}:
             self.cluster.start()
             self.cluster.coordctl("leader", "transfer", other.name)
+            eventually("the new leader knows that all have caught up", self.cluster.healthy)
             other.stop()
             self.assertEqual(status(preferred)["role"], "leader")
         preferred.stop()

@@ -6,7 +6,6 @@
 #include <kj/debug.h>
 
 #include <algorithm>
-#include <array>
 #include <utility>
 
 #include "schema/rpc/framing.h"
@@ -161,44 +160,20 @@ bool is_finish(MessageStream::Segments segments) {
   return message.getRoot<capnp::rpc::Message>().isFinish();
 }
 
-// An array that is on the stack if it is small, else on the heap.
-template <class T>
-class SmallArray {
- public:
-  kj::ArrayPtr<T> of(std::size_t size) {
-    if (size <= usual_.size()) return kj::arrayPtr(usual_.data(), size);
-    large_ = kj::heapArray<T>(size);
-    return large_;
-  }
-
- private:
-  std::array<T, 16> usual_;
-  kj::Array<T> large_;
-};
-
-// The segment table: the segment count minus one, the sizes, and padding to a whole word.
-std::size_t table_entries(MessageStream::Segments segments) {
-  return (segments.size() / 2 + 1) * 2;
-}
-
-void fill_table(MessageStream::Segments segments, kj::ArrayPtr<std::uint32_t> table) {
-  std::uint32_t* entry = table.begin();
-  *entry++ = static_cast<std::uint32_t>(segments.size() - 1);
-  for (const auto& segment : segments) *entry++ = static_cast<std::uint32_t>(segment.size());
-  if (entry != table.end()) *entry = 0;
-}
-
 }  // namespace
 
 void MessageStream::write(Segments message) {
   if (ours_ == nullptr) return write_to_other(message);
-  SmallArray<std::uint32_t> table_room;
-  auto table = table_room.of(table_entries(message));
-  fill_table(message, table);
-  SmallArray<kj::ArrayPtr<const kj::byte>> pieces_room;
-  auto pieces = pieces_room.of(message.size() + 1);
+  // The segment table: the segment count minus one, the sizes, and padding to a whole word.
+  KJ_STACK_ARRAY(std::uint32_t, table, (message.size() / 2 + 1) * 2, 16, 16);
+  KJ_STACK_ARRAY(kj::ArrayPtr<const kj::byte>, pieces, message.size() + 1, 16, 16);
+  table.front() = static_cast<std::uint32_t>(message.size() - 1);
+  table.back() = 0;
   pieces[0] = table.asBytes();
-  for (std::size_t i = 0; i < message.size(); ++i) pieces[i + 1] = message[i].asBytes();
+  for (std::size_t i = 0; i < message.size(); ++i) {
+    table[i + 1] = static_cast<std::uint32_t>(message[i].size());
+    pieces[i + 1] = message[i].asBytes();
+  }
   // post() sends or copies the pieces before it returns.
   KJ_IF_MAYBE (refused, ours_->post(pieces, !is_finish(message))) {
     tasks_.add(kj::mv(*refused));

@@ -1,4 +1,4 @@
-"""Lists the tests that ctest skipped, wholly or in part, with their reasons."""
+"""Lists the tests that ctest skipped, wholly or in part, with their reasons, after the last lines of failed ones."""
 
 from __future__ import annotations
 
@@ -29,6 +29,8 @@ def main() -> None:
     parser.add_argument("report", type=Path, help="the file of ctest --output-junit")
     parser.add_argument("--allowed", type=Path, help="fail unless a pattern in this file matches each 'TEST: REASON'")
     options = parser.parse_args()
+    for case in ElementTree.parse(options.report).iterfind("testcase[@status='fail']"):
+        print(f"\n{case.attrib['name']} ended with:", *case.findtext("system-out", "").splitlines()[-25:], sep="\n  ")
     skips = [f"{name}: {reason}" for name, reason in skips_in(options.report)]
     if not skips:
         print("\nNo test was skipped.")

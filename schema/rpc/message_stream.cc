@@ -6,7 +6,10 @@
 #include <kj/debug.h>
 
 #include <algorithm>
+#include <array>
+#include <memory_resource>
 #include <utility>
+#include <vector>
 
 #include "schema/rpc/framing.h"
 #include "schema/rpc/sync.h"
@@ -164,18 +167,20 @@ bool is_finish(MessageStream::Segments segments) {
 
 void MessageStream::write(Segments message) {
   if (ours_ == nullptr) return write_to_other(message);
+  std::array<std::byte, 512> room;
+  std::pmr::monotonic_buffer_resource memory(room.data(), room.size());
   // The segment table: the segment count minus one, the sizes, and padding to a whole word.
-  KJ_STACK_ARRAY(std::uint32_t, table, (message.size() / 2 + 1) * 2, 16, 16);
-  KJ_STACK_ARRAY(kj::ArrayPtr<const kj::byte>, pieces, message.size() + 1, 16, 16);
-  table.front() = static_cast<std::uint32_t>(message.size() - 1);
-  table.back() = 0;
-  pieces[0] = table.asBytes();
+  std::pmr::vector<std::uint32_t> table((message.size() / 2 + 1) * 2, &memory);
+  std::pmr::vector<kj::ArrayPtr<const kj::byte>> pieces(message.size() + 1, &memory);
+  table[0] = static_cast<std::uint32_t>(message.size() - 1);
+  pieces[0] = kj::arrayPtr(table.data(), table.size()).asBytes();
   for (std::size_t i = 0; i < message.size(); ++i) {
     table[i + 1] = static_cast<std::uint32_t>(message[i].size());
     pieces[i + 1] = message[i].asBytes();
   }
   // post() sends or copies the pieces before it returns.
-  KJ_IF_MAYBE (refused, ours_->post(pieces, !is_finish(message))) {
+  KJ_IF_MAYBE (refused,
+               ours_->post(kj::arrayPtr(pieces.data(), pieces.size()), !is_finish(message))) {
     tasks_.add(kj::mv(*refused));
   } else if (blocked()) {
     start_stall_watch();

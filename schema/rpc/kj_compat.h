@@ -12,6 +12,7 @@
 
 #include <coroutine>
 #include <cstdint>
+#include <memory>
 #include <type_traits>
 
 #define COORD_CAPNP_1 (CAPNP_VERSION_MAJOR >= 1)
@@ -100,13 +101,19 @@ class Outcome {
  public:
   template <class... Value>
   void succeed(Value&&... value) {
-    result_.value.emplace(kj::fwd<Value>(value)...);
+    value_.emplace(kj::fwd<Value>(value)...);
   }
-  void fail(kj::Exception&& exception) { result_.exception = kj::mv(exception); }
-  void move_to(Node::Output& output) { output.as<kj::_::FixVoid<T>>() = kj::mv(result_); }
+  void fail(kj::Exception&& exception) {
+    exception_ = std::make_unique<kj::Exception>(kj::mv(exception));
+  }
+  void move_to(Node::Output& output) {
+    if (exception_ != nullptr) output.exception = kj::mv(*exception_);
+    KJ_IF_MAYBE (value, value_) output.as<kj::_::FixVoid<T>>().value.emplace(kj::mv(*value));
+  }
 
  private:
-  kj::_::ExceptionOr<kj::_::FixVoid<T>> result_;
+  std::unique_ptr<kj::Exception> exception_;  // inline, it would be half of a typical frame
+  kj::Maybe<kj::_::FixVoid<T>> value_;
 };
 
 // Returns the value of a ready node, or throws its exception. Destroys the node first, as .then()

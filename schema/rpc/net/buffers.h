@@ -6,7 +6,6 @@
 #include <algorithm>
 #include <cstddef>
 #include <cstring>
-#include <deque>
 #include <memory>
 #include <span>
 #include <utility>
@@ -89,11 +88,11 @@ class WriteQueue {
     size_ -= bytes;
     if (size_ == 0) return clear();
     head_ += bytes;
-    while (head_ >= pool_.block_bytes()) {
-      head_ -= pool_.block_bytes();
-      pool_.give_back(std::move(blocks_.front()));
-      blocks_.pop_front();
+    auto unsent = blocks_.begin();
+    for (; head_ >= pool_.block_bytes(); head_ -= pool_.block_bytes()) {
+      pool_.give_back(std::move(*unsent++));
     }
+    blocks_.erase(blocks_.begin(), unsent);
   }
 
   void clear() {
@@ -104,7 +103,7 @@ class WriteQueue {
 
  private:
   BlockPool& pool_;
-  std::deque<BlockPool::Block> blocks_;
+  std::vector<BlockPool::Block> blocks_;
   std::size_t head_ = 0;  // offset of the unsent bytes in the first block
   std::size_t tail_ = 0;  // offset of the free space in the last block
   std::size_t size_ = 0;

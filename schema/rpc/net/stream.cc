@@ -413,7 +413,9 @@ std::size_t Stream::send(std::span<iovec> pieces) {
   message.msg_iovlen = pieces.size();
   ssize_t sent;
   do {
-    sent = ::sendmsg(fd(), &message, MSG_NOSIGNAL | MSG_DONTWAIT);
+    constexpr int kFlags = MSG_NOSIGNAL | MSG_DONTWAIT;
+    sent = pieces.size() == 1 ? ::send(fd(), pieces[0].iov_base, pieces[0].iov_len, kFlags)
+                              : ::sendmsg(fd(), &message, kFlags);
   } while (sent < 0 && errno == EINTR);
   if (sent < 0) {
     if (errno != EAGAIN && errno != EWOULDBLOCK) fail_write(system_error("write", errno));

@@ -380,7 +380,10 @@ Status Conversation::answer_writes(capnp::List<schema::WriteResult>::Reader resu
   for (; next < batch; next = answer_syncs(next + 1, batch)) {
     if (queue_[next].request.kind == Request::Kind::kRead) {
       const auto read = holding->reads->take();
-      if (!read) return feed_->status();
+      if (!read) {
+        status = feed_->status();
+        break;
+      }
       answer_read(next, *read);
       continue;
     }

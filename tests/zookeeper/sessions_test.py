@@ -106,6 +106,23 @@ class Sessions(unittest.TestCase):
         replies = client.pipeline([zk.set_acl("/q", zk.OPEN), zk.get_data("/q")] * 12)
         self.assertEqual([reply.value[1].aversion for reply in replies[1::2]], list(range(1, 13)))
 
+    def test_MixedPipeline_IsAnsweredOrClosed_WhenItsReadsGrowBeforeARefusedWrite(self):
+        self.start(3, "--max-prefix-keys", "_coord/zk/q/=1").pipeline([zk.create("/q"), zk.create("/q/a")])
+        self.member = self.cluster.leader()
+        other, client = self.connect(), self.connect()
+        with contextlib.suppress(ConnectionError):  # but not TimeoutError
+            with contextlib.ExitStack() as frozen:
+                for member in self.cluster.members:
+                    if member is not self.member:
+                        member.signal(signal.SIGSTOP)
+                        frozen.callback(member.signal, signal.SIGCONT)
+                other.send(zk.set_data("/q", bytes(900_000)))
+                time.sleep(0.1)
+                client.send(zk.create("/x"), *[zk.get_data("/q")] * 80, zk.create("/q/b"))
+                time.sleep(0.1)
+            while client.pending:
+                client.reply()
+
     def test_Session_Moves_AndSurvivesALossOfTheQuorum(self):
         first = self.start(3)
         first.ok(zk.create("/e", flags=zk.EPHEMERAL))

@@ -5,9 +5,11 @@
 #include <algorithm>
 #include <memory>
 #include <optional>
+#include <string_view>
 #include <utility>
 #include <vector>
 
+#include "schema/limits.h"
 #include "service/api/service.h"
 #include "service/api/tree/hub.h"
 #include "service/state/tree/nodes.h"
@@ -24,17 +26,26 @@ constexpr std::size_t kListingMarginRecords = 64;
 // While the results of all connections exceed this, a feed that exceeds its estimate ends.
 constexpr std::size_t kAllHeldBytesMax = 64 * limits::kMiB;
 
+constexpr std::size_t records_of_name(std::size_t bytes) {
+  return 1 + std::min(bytes, limits::kNodePathBytesMax) / Scheduler::kBytesPerRecord;
+}
+
 // Assumes that each earlier write enlarges what the read returns. May stop counting above `max`.
 std::size_t estimate_read(const State& state, schema::TreeRead::Reader read,
                           const HeldReads::Place& place, std::size_t max) {
   std::size_t records = 1;
   if (read.isMulti()) {
-    for (const auto part : read.getMulti()) records += estimate_read(state, part, place, max);
+    for (const auto part : read.getMulti()) {
+      if (records > max) break;
+      records += estimate_read(state, part, place, max - records);
+    }
     return records;
   }
+  const std::size_t added = place.operations * records_of_name(place.write_bytes_max);
   if (read.isEphemerals()) {
     const auto lease = state.lease_without_locks(LeaseId(read.getEphemerals()));
-    return records + place.operations + (lease ? lease->attached_keys : 0);
+    const std::size_t names = lease ? lease->attached_keys : 0;
+    return records + added + names * records_of_name(limits::kNodePathBytesMax);
   }
   const std::string_view path = view(read.getPath());
   const NodeRecord node = state.nodes().find(path).value_or(NodeRecord());
@@ -46,7 +57,13 @@ std::size_t estimate_read(const State& state, schema::TreeRead::Reader read,
   if (!read.isChildren() && !read.isDescendants()) return records;
   Nodes::Descendants below{.count = node.children};
   if (read.isDescendants()) state.nodes().count_descendants(path, max, below);
-  return records + below.count + place.operations + kListingMarginRecords;
+  records += below.count + added + kListingMarginRecords;
+  if (read.isDescendants() || records > max) return records;
+  state.nodes().visit_children(path, {}, [&records, max](std::string_view name) {
+    records += name.size() / Scheduler::kBytesPerRecord;
+    return records <= max;
+  });
+  return records;
 }
 
 }  // namespace

@@ -285,6 +285,16 @@ TEST_F(TreeApi, HeldReads_AreLimitedByTheirCost_AndEndTheFeedFarBeyondIt) {
   EXPECT_EQ(reader_.feed_verdict(), "overloaded");
 }
 
+TEST_F(TreeApi, HeldListings_AreLimitedByTheBytesOfTheirNames) {
+  ASSERT_EQ(writer_.write({make_node("/a")}), "ok");
+  ASSERT_EQ(writer_.write(many_nodes("/a/" + std::string(4000, 'x'), 100, {.flags = 1})), "ok");
+  for (const NodeGet& listing : {children_of("/a"), ephemerals_of(1, "/")}) {
+    const auto held = writer_.hold(std::vector<NodeGet>(40, listing));
+    ASSERT_NE(held, nullptr);
+    EXPECT_LE(held->size(), 10u) << "each has 400 kB";
+  }
+}
+
 // --- Watches -------------------------------------------------------------------------------------
 
 TEST_F(TreeApi, OneShotWatches_FireOnce_AndOneDeleteServesBoth) {

@@ -16,7 +16,7 @@ constexpr Duration kPollTimeout = milliseconds(2'500);
 // Up to this TTL, renewals notice a hung member soon enough, and a poll beside them can be longer.
 constexpr milliseconds kProvingTtlMax{30'000};
 constexpr milliseconds kProvenPollMax{60'000};
-// It lasts this multiple of the claim's age, so that the first reports of a wait are frequent.
+// It lasts this multiple of the claim's age, so that a young claim relies least on renewals.
 constexpr int kProvenPollPerAge = 4;
 // Most locks are released within this time, so monitoring them earlier would waste a request.
 constexpr Duration kMonitorDelay = milliseconds(100);
@@ -68,13 +68,14 @@ struct LockPolls {
   const LockName& lock;
   LockToken held = {};
   Instant until = Instant::max();
+  Duration length_max = kProvenPollMax;
   Instant began = environment.clock();
   PollResult answer = {};
 
   // Waits for `wait`, or longer on a connection that renewals prove alive.
   rpc::Task<Status> next(milliseconds wait, Duration attempt_timeout, Duration timeout) {
     Duration length =
-        std::min<Duration>(kProvenPollPerAge * (environment.clock() - began), kProvenPollMax);
+        std::min<Duration>(kProvenPollPerAge * (environment.clock() - began), length_max);
     const Send send = [&](Attempt attempt) {
       const auto left =
           std::chrono::ceil<milliseconds>(std::min(length, until - environment.clock()));
@@ -310,6 +311,7 @@ rpc::Task<Result<LockStatus>> Locks::await(Claim& claim, std::shared_ptr<LiveSes
                   .session = *session,
                   .lock = wanted.lock,
                   .until = claim.until};
+  if (wanted.on_wait) polls.length_max = kPoll;  // the interval of a WaitCallback
   PollResult& answer = polls.answer;
   // The session may still be in the queue.
   const auto in_doubt = [](Error error) {

@@ -589,6 +589,14 @@ TEST_F(OutageTest, HolderAndWaiter_PollRarely_AndStillLeaveAHungMember) {
   EXPECT_TRUE(waiter->ok());
 }
 
+TEST_F(OutageTest, WaitCallback_KeepsItsInterval_DuringALongWait) {
+  const auto reports = std::make_shared<int>(0);
+  let_another_hold();
+  start_waiting({.on_wait = [reports](const std::string&) { ++*reports; }});
+  pass(seconds(30));
+  EXPECT_GE(*reports, 12);
+}
+
 TEST_F(OutageTest, Grant_IsNotReturned_WhileTheRenewalIsOverdue) {
   let_another_hold();
   start_waiting();

@@ -27,8 +27,8 @@ namespace internal {
 class HoldState;
 }
 
-// Gets a sentence that names the holders and the waiters ahead, when a request is queued and then
-// at intervals of 2 s to a minute. Runs on the client's I/O thread, and must not block or throw.
+// Gets a sentence that names the holders and the waiters ahead, when a request is queued and about
+// every 2 s while it waits. Runs on the client's I/O thread, and must not block or throw.
 using WaitCallback = std::function<void(const std::string&)>;
 
 struct LockOptions {

@@ -105,6 +105,19 @@ class Limits(unittest.TestCase):
             self.cluster.coordctl("put", "large", "-", stdin="w" * MIB)
         self.others_are_undisturbed(memory_max=400 * MIB)
 
+    def test_repeated_campaign_holds_no_memory_while_it_waits(self):
+        self.start()
+        for _ in range(2):
+            session = self.member.request("POST", "/v1/sessions?ttl=10m").json()["id"]
+            target = f"/v1/elections/e?session={session}&keep_place"
+            self.member.request("POST", target)
+        body = b'{"wait": "10m", "value": "%s"}' % (b"v" * 60_000)
+        waiting = self.open(b"POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s"
+                            % (target.encode(), len(body), body))
+        self.assertEqual(select.select([waiting], [], [], 0.5)[0], [])
+        eventually("its body is freed",
+                   lambda: b"\ncoord_client_memory_bytes 0\n" in self.member.request("GET", "/metrics").body)
+
     def test_quotas_say_what_was_exceeded_and_when_to_retry(self):
         self.start("--max-client-rate", "20", "--max-client-watches", "2", "--max-client-connections", "4")
 

@@ -9,6 +9,7 @@
 #include "schema/blockers.h"
 #include "schema/codec.h"
 #include "schema/limits.h"
+#include "service/frontend/memory_budget.h"
 #include "service/frontend/retry.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
@@ -364,11 +365,12 @@ rpc::Task<Response> acquire_lock(Exchange& exchange) {
     acquire.setMode(schema::LockAcquire::Mode::SHARED);
   }
   if (Status status = arguments.finish(); !status.ok()) co_return status.error();
-  if (keep_place && wait >= kRepeatedWaitMin) {
+  // A continued wait keeps its body, which must not take memory from other clients for that long.
+  const bool is_small = exchange.body.size() <= frontend::MemoryBudget::kUncountedBytes;
+  if (keep_place && wait >= kRepeatedWaitMin && is_small) {
     auto checking = exchange.shared.endpoint.is_queued(call.write().asReader());
     const bool is_queued = co_await kj::mv(checking);
     if (is_queued) {
-      // The body stays charged, because `call` keeps its copy.
       Response response = co_await continue_wait(exchange, claim, wait);
       // Otherwise the write is refused too, and does not reveal that the session is queued.
       if (response.status != 401 && response.status != 403) co_return response;

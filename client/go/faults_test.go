@@ -153,6 +153,44 @@ func TestManySessions_ShareRenewals_AndKeepTheirOwnOutcomes(t *testing.T) {
 	matches(t, kept.Err(), coord.ErrLockNotHeld)
 }
 
+func TestSharedRenewal_IsTooSmallToBeQueued(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, shared)
+	var sent, large atomic.Int64
+	proxy.inject("/v1/renew", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		if r.ContentLength > 1024 {
+			large.Add(1)
+		}
+		sent.Add(r.ContentLength)
+		forward.ServeHTTP(w, r)
+	})
+	client := connect(t, coord.Config{Endpoints: proxy.address})
+	for i := 0; i < 128; i++ {
+		go client.Lease(ctx, 12*time.Second) // together, so that they are due together
+	}
+	eventually(t, "most are renewed", func() bool { return sent.Load() > 2048 })
+	equal(t, large.Load(), int64(0))
+}
+
+func TestManySessions_RenewAlone_AtAnOlderMember(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, shared)
+	var renewed atomic.Pointer[string]
+	proxy.inject("", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		if path := r.URL.Path; strings.HasSuffix(path, "/renew") {
+			renewed.CompareAndSwap(nil, &path)
+		}
+		olderMember(w, r, forward)
+	})
+	client := connect(t, coord.Config{Endpoints: proxy.address})
+	for i := 0; i < 16; i++ {
+		must(client.Lease(ctx, time.Hour))
+	}
+	lease := must(client.Lease(ctx, 12*time.Second))
+	eventually(t, "it is renewed", func() bool { return renewed.Load() != nil })
+	equal(t, *renewed.Load(), fmt.Sprintf("/v1/sessions/%d/renew", lease.ID()))
+}
+
 func TestWait_AtAHungMember_KeepsItsLimit(t *testing.T) {
 	t.Parallel()
 	proxy := startProxy(t, shared)

@@ -17,7 +17,7 @@ const (
 	noticeTime = 750 * time.Millisecond
 
 	unsharedSessionsMax = 16
-	batchSessionsMax    = 256 // a member's limit
+	batchSessionsMax    = 32 // under 1 KiB: a member that is short of memory queues larger bodies
 	batchDelayMax       = 100 * time.Millisecond
 )
 
@@ -120,6 +120,9 @@ func (p *sessionPool) renewWithOthers(ctx context.Context, s *session) (renewed 
 }
 
 func (p *sessionPool) joinBatch(s *session) *renewalBatch {
+	if p.client.directory.greets() { // an older member would refuse it, and close the connection
+		return nil
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.open) <= unsharedSessionsMax {

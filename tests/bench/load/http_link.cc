@@ -78,7 +78,7 @@ class HttpLink final : public Link, private Socket {
         return plain(fmt::format("POST /v1/sessions/{}/renew", session.id) +
                      (session.token == 0 ? "" : fmt::format("?since={}", session.token)));
       case Verb::kMembers:
-        return plain("GET /v1/members");
+        return plain("GET /v1/members?progress=false");
     }
   }
 

@@ -25,7 +25,8 @@ constexpr auto kRenewalOfHttpHolder = 1'750ms;  // it has no poll to notice a br
 constexpr auto kNativePoll = 60'000ms;
 constexpr auto kHttpPoll = 50'000ms;
 constexpr auto kPollAfterFailure = 2'000ms;
-constexpr auto kMembersQuery = 30'000ms;  // every 10 s, at each of three members in turn
+constexpr auto kHttpMembersQuery = 10'000ms;
+constexpr auto kNativeMembersQuery = 30'000ms;  // every 10 s, at each of three members in turn
 constexpr auto kRetryDelay = 100ms;
 
 struct Idlers {
@@ -108,7 +109,7 @@ class Idler final {
     }
     if (failed) return send_at(Clock::now() + kRetryDelay, errand, verb);
     if (verb == Verb::kAwait) return send_at(Clock::now(), errand, verb);
-    if (verb == Verb::kMembers) return send_at(errand.sent + kMembersQuery, errand, verb);
+    if (verb == Verb::kMembers) return send_at(errand.sent + query_interval(), errand, verb);
     gap_ = longest_gap();
     confirmed_ = errand.sent;
     send_at(errand.sent + renewal_interval(), errand, verb);
@@ -123,13 +124,16 @@ class Idler final {
     ++all_.placed;
     all_.holders += first_token_ != 0 ? 1 : 0;
     send_at(confirmed_ + part_of(renewal_interval()), renewal_, Verb::kRenew);
-    if (!all_.http) send_at(confirmed_ + part_of(kMembersQuery), query_, Verb::kMembers);
+    send_at(confirmed_ + part_of(query_interval()), query_, Verb::kMembers);
     poll_.wait = part_of(poll_length());
     if (!is_http_holder()) send(poll_, Verb::kAwait);
   }
 
   bool is_http_holder() const { return all_.http && first_token_ != 0; }
   std::chrono::milliseconds poll_length() const { return all_.http ? kHttpPoll : kNativePoll; }
+  std::chrono::milliseconds query_interval() const {
+    return all_.http ? kHttpMembersQuery : kNativeMembersQuery;
+  }
   std::chrono::milliseconds renewal_interval() const {
     return is_http_holder() ? kRenewalOfHttpHolder : kRenewal;
   }

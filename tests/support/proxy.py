@@ -40,10 +40,11 @@ class Proxy:
                     for end in ends:
                         end.close()
                     continue
-                self.connections += ends
+                for end in ends:
+                    end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                self.connections += ends  # from here on, drop_connections() may close them
                 doomed = threading.Event()
                 for source, target in ends, ends[::-1]:
-                    target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                     threading.Thread(target=self.forward, args=[source, target, doomed, source is ends[0]],
                                      daemon=True).start()
 
@@ -77,8 +78,8 @@ class Proxy:
                 target.shutdown(socket.SHUT_WR)
 
     def drop_connections(self) -> None:
-        while self.connections:
-            with self.connections.pop() as connection, contextlib.suppress(OSError):
+        for _ in range(len(self.connections)):  # not those that clients open in response
+            with self.connections.pop(0) as connection, contextlib.suppress(OSError):
                 connection.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:

@@ -61,8 +61,9 @@ class Library:
 
     def __init__(self, name, command, environment, ttl):
         self.name, self.claims, self.closing = name, {}, False
+        # With a session, and so a share of the processors, of its own: all drivers are busy at the same moments.
         self.processes = [subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                                           text=True)]
+                                           text=True, start_new_session=True)]
         self.send(f"{ms(ttl)} {ms(TIMEOUT * ttl)}")
         self.reader = background(self.read)
 

@@ -148,7 +148,7 @@ class Coordctl:
 
 
 class Rival:
-    """The other side of each lock: plain HTTP requests, which only an outage affects. It never renews a session."""
+    """The other side of each lock: plain HTTP requests, which only an outage affects."""
 
     name = RIVAL
 
@@ -170,6 +170,10 @@ class Rival:
     def await_grant(self, claim):
         while not self.poll(claim, "20s"):
             pass
+
+    def renew_until(self, claim, event):
+        while not event.wait(claim.ttl / 4):
+            self.site.call("POST", f"/v1/sessions/{self.sessions[id(claim)]}/renew")
 
     def end(self, claim):
         claim.record("stopped")

@@ -4,6 +4,7 @@ import time
 
 from .clients import path_of
 from .history import Claim
+from .network import background
 
 DELAY = 0.7  # in TTLs; longer than judge.HANDOVER, so that a needless delay shows
 
@@ -26,9 +27,10 @@ def waiting(scene):
 
 
 def succeeding(scene):
-    """The holder is gone, and its session expires during the fault."""
+    """The holder is gone, and its session expires during the fault, however long the waiters take to queue."""
     scene.await_holders()
     holder = scene.ask_as_rival(ttl=scene.ttl / 2, delay=scene.delay / 2)
+    background(scene.stage.rival.renew_until, holder, scene.stage.faulty)
     for event in "stopped", "ended", "closed":
         holder.record(event)
     waiter = scene.queue()

@@ -71,9 +71,6 @@ class Directory(unittest.TestCase):
         for member in self.cluster.members:
             eventually(f"{member.name} has the value", lambda: VALUE in member.request("GET", f"/v1/kv/{key}").body)
 
-    def expect_log(self, member, text):
-        eventually(f"{member.name} logs '{text}'", lambda: text in member.log())
-
     def expect_exit(self, member, code, text):
         self.assertEqual(member.process.wait(30), code)
         self.assertIn(text, member.log().splitlines()[-1])
@@ -86,7 +83,7 @@ class Directory(unittest.TestCase):
             member.data.rename(aside(member.data))
             member.start()
         for member in members:
-            self.expect_log(member, "waiting on")
+            member.expect_log("waiting on")
         swap(members[0].data)
         swap(members[1].data)
         shutil.copytree(aside(members[2].data), members[2].data, dirs_exist_ok=True)
@@ -156,7 +153,7 @@ class Directory(unittest.TestCase):
     def test_Undo_OfDamage_IsNoticedByAWaitingMember(self):
         member, = self.found(1, True)
         undo = self.damage_while_running(member)
-        self.expect_log(member, "waiting on")
+        member.expect_log("waiting on")
         self.assertRegex(member.log(), "error .* waiting on")
         undo()
         self.expect_value()
@@ -165,9 +162,9 @@ class Directory(unittest.TestCase):
         member, = self.found(1, True)
         shutil.copytree(member.data, aside(member.data))
         self.damage_while_running(member)
-        self.expect_log(member, "waiting on")
+        member.expect_log("waiting on")
         member.data.rename(member.data.with_name("damaged"))
-        self.expect_log(member, "has changed")
+        member.expect_log("has changed")
         self.assertFalse(wait_until(member.data.exists, 4))
         aside(member.data).rename(member.data)
         self.expect_value()
@@ -177,7 +174,7 @@ class Directory(unittest.TestCase):
         self.edit("\nfound-before = 2020-01-01T00:00:00Z\n")
         member.data.rename(aside(member.data))
         member.start(*member.flags, "--rebuild")
-        self.expect_log(member, "waiting on")
+        member.expect_log("waiting on")
         swap(member.data)
         self.expect_value()
 
@@ -232,7 +229,7 @@ class Directory(unittest.TestCase):
         twin.start(*member.flags)
         shutil.rmtree(member.data)
         self.cluster.start()
-        self.expect_log(twin, "no other process runs as n3")
+        twin.expect_log("no other process runs as n3")
         self.assertFalse((twin.data / "identity").exists())
 
     def test_Place_IsNotFoundedFromACutFile(self):
@@ -240,12 +237,12 @@ class Directory(unittest.TestCase):
         backup = self.turn_into_backup()
         self.edit("")
         member.start()
-        self.expect_log(member, "may be half-written")
+        member.expect_log("may be half-written")
         self.edit(f"\nrestore-from = {backup}")
         self.expect_value()
         member.stop()
         member.start(*member.flags, "--check-config")
-        self.expect_log(member, f"#   restore-from = {backup}")
+        member.expect_log(f"#   restore-from = {backup}")
 
 
 if __name__ == "__main__":

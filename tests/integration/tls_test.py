@@ -49,9 +49,6 @@ class TlsTest(unittest.TestCase):
         self.assertNotEqual(done.returncode, 0)
         return done.stderr
 
-    def expect_log(self, member, text):
-        eventually(f"{member.name} logs '{text}'", lambda: text in member.log())
-
     def test_Port_AcceptsOnlyCurrentProtocolsAndCiphers(self):
         member, = self.start(1)
 
@@ -62,9 +59,9 @@ class TlsTest(unittest.TestCase):
         self.assertTrue(connects("-tls1_2"))
         for version in "-tls1", "-tls1_1":
             self.assertFalse(connects(version, "-cipher", "ALL:@SECLEVEL=0"))
-        self.expect_log(member, "only versions before TLS 1.2")
+        member.expect_log("only versions before TLS 1.2")
         self.assertFalse(connects("-tls1_2", "-cipher", "ALL:eNULL:!ECDHE+AESGCM:!ECDHE+CHACHA20:@SECLEVEL=0"))
-        self.expect_log(member, "no acceptable cipher")
+        member.expect_log("no acceptable cipher")
 
     def test_Clients_LearnWhyTheyAreRefused(self):
         member, = self.start(1, "--tls-client-certs", "required")
@@ -79,7 +76,7 @@ class TlsTest(unittest.TestCase):
         self.assertIn("'n1' was issued by an unknown authority", self.refusal("--tls-ca", f"{other}/ca.crt"))
         eve = "--tls-cert", f"{other}/eve.crt", "--tls-key", f"{other}/eve.key"
         self.assertIn("refused the certificate 'eve'", self.refusal("--tls-ca", self.ca, *eve))
-        self.expect_log(member, "the client's certificate 'eve' was issued by an unknown authority")
+        member.expect_log("the client's certificate 'eve' was issued by an unknown authority")
         self.assertEqual(member.log().count("the client uses plain text"), 1)
 
     def test_Certificates_AreExchangedUnderLoad_WithoutAFailure(self):
@@ -164,8 +161,8 @@ class TlsTest(unittest.TestCase):
                               (self.files("n2"), "'n2' belongs to another member")):
             third.flags = plain + flags
             third.start()
-            self.expect_log(first, reason)
-            self.expect_log(third, reason)
+            first.expect_log(reason)
+            third.expect_log(reason)
             third.kill()
         third.flags = plain + self.files("n3")
         self.cluster.ctl_flags = ["--tls-ca", self.ca]
@@ -179,7 +176,7 @@ class TlsTest(unittest.TestCase):
         joiner.flags = ["--join", members[0].address, *self.files("n4")]
         members.append(joiner)
         joiner.start()
-        self.expect_log(joiner, "serving clients")
+        joiner.expect_log("serving clients")
         self.cluster.coordctl("member", "add", "n4", "--peer", joiner.peer_address)
         self.cluster.start()
 
@@ -188,11 +185,11 @@ class TlsTest(unittest.TestCase):
         (lost.data / "audit.log.1").write_text("kept")
         lost.flags.append("--rebuild")
         lost.start()
-        self.expect_log(lost, "--rebuild also needs an administrator")
+        lost.expect_log("--rebuild also needs an administrator")
         lost.kill()
         self.cluster.coordctl("user", "add", lost.name, "--role", "admin", "--no-password")
         lost.start()
-        self.expect_log(lost, "rebuild complete")
+        lost.expect_log("rebuild complete")
         self.assertEqual((lost.data / "audit.log.1").read_text(), "kept")
 
     def test_PlainCluster_MovesToTls_ByTwoRollingRestarts(self):

@@ -146,6 +146,9 @@ class Member:
     def log(self) -> str:
         return self.log_file.read_text(errors="replace")
 
+    def expect_log(self, text: str) -> None:
+        eventually(f"{self.name} logs '{text}'", lambda: text in self.log())
+
     def process_figure(self, name: str, file: str = "status") -> int:
         """A number of /proc/PID/FILE. Memory is in KiB."""
         assert self.process

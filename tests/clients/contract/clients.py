@@ -61,8 +61,9 @@ class Library:
 
     def __init__(self, name, command, environment, ttl):
         self.name, self.claims, self.closing = name, {}, False
+        # With a session, and so a share of the processors, of its own: all drivers are busy at the same moments.
         self.processes = [subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                                           text=True)]
+                                           text=True, start_new_session=True)]
         self.send(f"{ms(ttl)} {ms(TIMEOUT * ttl)}")
         self.reader = background(self.read)
 
@@ -147,7 +148,7 @@ class Coordctl:
 
 
 class Rival:
-    """The other side of each lock: plain HTTP requests, which only an outage affects. It never renews a session."""
+    """The other side of each lock: plain HTTP requests, which only an outage affects."""
 
     name = RIVAL
 
@@ -169,6 +170,10 @@ class Rival:
     def await_grant(self, claim):
         while not self.poll(claim, "20s"):
             pass
+
+    def renew_until(self, claim, event):
+        while not event.wait(claim.ttl / 4):
+            self.site.call("POST", f"/v1/sessions/{self.sessions[id(claim)]}/renew")
 
     def end(self, claim):
         claim.record("stopped")

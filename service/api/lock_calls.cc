@@ -1,4 +1,4 @@
-// The Lock service: await, show and list. Acquire and release are writes (writes.cc).
+// The Lock service: await, show and list. Acquire and release are writes (writes/).
 // Each call waits for the read barrier, and so sees every write acknowledged before it.
 #include <string>
 #include <utility>

@@ -1,6 +1,6 @@
 // The head of a request, and the framing of its body (RFC 9112). No I/O.
 //
-// The parser is strict wherever a proxy and this server could disagree about where a request ends.
+// The parser is strict where a proxy and this server could disagree about where a request ends.
 #pragma once
 
 #include <kj/compat/http.h>

@@ -434,9 +434,9 @@ Conversation::Served Conversation::serve_syncs() {
     synced_ = parsed_;
     const Result<Revision> revision = co_await session_.sync();
     if (!revision) co_return false;
-    synced_revision_ = *revision;
+    floor_ = std::max(floor_, *revision);
   }
-  const bool prepared = co_await prepare_replies(synced_revision_);
+  const bool prepared = co_await prepare_replies(floor_);
   if (!prepared) co_return false;
   finish(answer_syncs(0, next_batch()));
   co_return true;
@@ -506,6 +506,7 @@ void Conversation::queue_events(Revision up_to, std::size_t bytes_max) {
   for (; unsent_bytes() <= bytes_max; ++count) {
     const std::optional<TreeEvent> event = feed_->take(up_to);
     if (!event) break;
+    floor_ = std::max(floor_, event->revision);
     encode_event(output_, *event, feed_->zxid_base());
   }
   if (count > 0) count_sent(count);
@@ -513,6 +514,7 @@ void Conversation::queue_events(Revision up_to, std::size_t bytes_max) {
 
 // Encodes the events that must precede a reply of this revision, and returns the reply's zxid.
 std::int64_t Conversation::advance_to(Revision revision) {
+  revision = std::max(revision, floor_);
   queue_events(revision);
   const auto zxid = static_cast<std::int64_t>(feed_->zxid_base() + revision.value());
   return info_.last_zxid = std::max(info_.last_zxid, zxid);
@@ -527,7 +529,7 @@ void Conversation::answer_read(std::size_t index, schema::TreeReadResult::Reader
 std::size_t Conversation::answer_syncs(std::size_t index, std::size_t batch) {
   for (; index < batch && queue_[index].request.kind == Request::Kind::kSync; ++index) {
     const Request request = queued(index);
-    Reply(output_, request, advance_to(synced_revision_)).synced();
+    Reply(output_, request, advance_to({})).synced();
   }
   return index;
 }

@@ -118,7 +118,7 @@ class Conversation final {
   std::uint64_t first_ping_ = 0;  // where the oldest of `pings_` ends in the stream
   // The last read barrier: `parsed_` when it began, and its revision. It serves all earlier syncs.
   std::uint64_t synced_ = 0;
-  Revision synced_revision_;
+  Revision floor_;  // of later replies: that of the newest sync or encoded event
 
   std::string output_;  // not yet handed to the connection
   std::size_t sending_bytes_ = 0;

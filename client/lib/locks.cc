@@ -260,6 +260,7 @@ rpc::Task<Result<LockStatus>> Locks::await(Claim& claim, std::shared_ptr<LiveSes
                   .session = *session,
                   .poll = send,
                   .until = claim.until};
+  if (wanted.on_wait) polls.length_max = kPoll;  // the interval of a WaitCallback
   // The session may still be in the queue.
   const auto in_doubt = [](Error error) {
     if (!is_definitive(error.code)) error.outcome = Outcome::kUnknown;

@@ -117,6 +117,18 @@ class Lead(Test):
                 await client.lead("e", "v", lambda _: 1 / 0, ttl=LONG)
             self.assertEqual((await client.leader("e"), asyncio.current_task().cancelling()), (None, 0))
 
+    def test_asyncio_cancellation_does_not_hide_a_failure_to_save(self):
+        @self.run_async
+        async def _(client):
+            async def work(_):
+                try:
+                    call.cancel()
+                    await asyncio.sleep(LONG)
+                finally:
+                    raise OSError
+            await asyncio.wait([call := asyncio.create_task(client.lead("e", "v", work, ttl=LONG))])
+            self.assertIsInstance(call.cancelled() or call.exception(), OSError)
+
 
 class View(Test):
     def test_reports_merged_differences_and_keeps_old_snapshots(self):
@@ -239,6 +251,11 @@ class Join(Test):
                 self.assertEqual(self.workers(), [])
         with self.join("b", self.idle, shards=3):  # a delay would keep the old number
             self.started()
+
+    def test_exit_does_not_hide_a_failure_to_save(self):
+        with self.assertRaises(ZeroDivisionError), self.join("a", lambda shard: (self.idle(shard), 1 / 0)):
+            self.started()
+            sys.exit()
 
     def test_registry_and_refusals(self):
         with self.client.join("g", "a", ttl=LONG), self.client.join("g", "b", ttl=LONG):

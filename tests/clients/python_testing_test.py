@@ -10,7 +10,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from harness import BIN, ENVIRONMENT, ROOT, skip
+from harness import BIN, ENVIRONMENT, ROOT, eventually, skip
 from python_test import PACKAGE, coord
 
 from coord.testing import Server
@@ -42,6 +42,17 @@ class Testing(unittest.TestCase):
             self.assertEqual(client.get("k").text, "v")
         self.assertEqual(list(self.directory.iterdir()), [])
         self.assertRaises(ChildProcessError, os.waitpid, -1, os.WNOHANG)
+
+    def test_ends_with_a_killed_test(self):
+        program = "import coord.testing; s = coord.testing.Server(); print(s._process.pid, flush=True); input()"
+        variables = {"PYTHONPATH": PACKAGE, "TMPDIR": str(self.directory)}
+        with subprocess.Popen([sys.executable, "-Bc", program], env=os.environ | variables, stdin=subprocess.PIPE,
+                              stdout=subprocess.PIPE) as test:
+            member = f"/proc/{int(test.stdout.readline())}/exe"  # a zombie has none
+            self.assertTrue(os.path.exists(member))
+            test.kill()
+        eventually("the member has ended", lambda: not os.path.exists(member))
+        self.assertEqual(list(self.directory.glob("*/log")), [])
 
     def test_breaks_every_holder(self):
         server = self.enterContext(Server())

@@ -82,11 +82,10 @@ class Worker:
     def __enter__(self) -> "Worker":
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+    def __exit__(self, *_: object) -> None:
         self._awaited = True
         self.leave()
-        with contextlib.suppress(*([Exception] if kind else [])):
-            self.wait()
+        self.wait()
 
     def _lead(self) -> None:
         self._dispatch(lambda duty: self._perform(duty, Leadership(duty)))
@@ -198,12 +197,10 @@ class AsyncWorker:
         self._block.enter()
         return self
 
-    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        interrupted = self._block.leave() and kind is asyncio.CancelledError
+    async def __aexit__(self, *_: object) -> None:
+        self._block.leave()
         self.leave()
-        await until_set(self._ended)  # leaving continues after another cancellation
-        if kind is None or interrupted:
-            await self.wait()
+        await self.wait()  # leaving continues after another cancellation
 
     async def _dispatch(self) -> None:
         service, tasks = self._service, set[asyncio.Task[None]]()

@@ -22,6 +22,8 @@ from ._settings import Credentials, Settings
 from ._values import Data, Json, to_bytes
 
 _TIMEOUT = 30.0  # of the start and of a break, on a busy machine
+# Cleans up if this process is killed. A parent-death signal would also fire when the thread that called start() ends.
+_WATCHDOG = 'read line; rm -rf "$0"; kill -KILL 0'
 
 
 def find_coordd() -> str:
@@ -45,6 +47,9 @@ class Server:
             # On a given peer port, a new member first listens for a second for a cluster that knows the address.
             self._command = [find_coordd(), f"--data-dir={directory / 'data'}", f"--listen-client={self.endpoint}",
                              "--listen-peer=127.0.0.1:0", *flags]
+            self._watchdog = stack.enter_context(subprocess.Popen(["/bin/sh", "-c", _WATCHDOG, directory],
+                                                                  stdin=subprocess.PIPE, process_group=0))
+            stack.callback(self._watchdog.kill)  # a forked child may keep its pipe open
             stack.callback(self.stop)
             self.start()
             self._cleanup = stack.pop_all()
@@ -66,7 +71,7 @@ class Server:
         self._break("groups/", group, number)
 
     def stop(self) -> None:
-        """Kills the member. Its data and its ports stay."""
+        """Kills the member. Its data and its endpoint stay."""
         if self._process is not None:
             self._process.kill()
             self._process.wait()
@@ -80,7 +85,7 @@ class Server:
         environment |= {"COORD_BUSY_POLL_US": "0", "COORD_STORAGE_RESERVE": "0"}  # flags override these
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(self._command, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                             env=environment)
+                                             env=environment, process_group=self._watchdog.pid)
         deadline = time.monotonic() + _TIMEOUT
         while not self._is_ready():
             if self._process.poll() is not None or time.monotonic() > deadline:

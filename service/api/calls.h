@@ -35,9 +35,9 @@ using RevisionAtCall =
     capnp::CallContext<schema::Kv::RevisionAtParams, schema::Kv::RevisionAtResults>;
 
 rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, CallerPtr caller);
-// `items` as in DirectRead.
+// `sink` as in DirectRead.
 rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr caller,
-                           DirectRead::Items* items);
+                           const DirectRead::Sink* sink);
 rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call, CallerPtr caller);
 rpc::Task<void> serve_revision_at(Context& api, Flow&, RevisionAtCall call, CallerPtr caller);
 

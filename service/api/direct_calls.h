@@ -11,11 +11,11 @@
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <optional>
-#include <vector>
 
 #include "schema/coord.capnp.h"
-#include "schema/model.h"
+#include "schema/item_view.h"
 
 namespace coord::service {
 
@@ -49,9 +49,10 @@ class DirectCall {
 
 struct DirectRead : DirectCall<schema::Kv::ReadParams, schema::Kv::ReadResults> {
   using DirectCall::DirectCall;
-  using Items = std::vector<std::vector<KeyValue>>;
-  // If the caller sets this, it receives the items of each read, and results() has none.
-  Items* items = nullptr;
+  // As ItemSink, with the index of the read. A read or call may fail after some of its items.
+  using Sink = std::function<void(std::size_t read, const ItemView&)>;
+  // If the caller sets this, it receives the items, and results() has none.
+  const Sink* sink = nullptr;
 };
 using DirectWrite = DirectCall<schema::Kv::WriteParams, schema::Kv::WriteResults>;
 using DirectTreeRead = DirectCall<schema::Tree::ReadParams, schema::Tree::ReadResults>;

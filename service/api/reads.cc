@@ -92,7 +92,7 @@ rpc::Task<Status> refresh_rules(Context& api, const Caller& caller,
 
 std::size_t bytes_of(const RangeResult& range) {
   constexpr std::size_t kRecordOverhead = 64;
-  std::size_t bytes = 0;
+  std::size_t bytes = range.sunk_bytes + range.sunk_items * kRecordOverhead;
   for (const KeyValue& item : range.items) {
     bytes += item.key.size() + item.value.size() + kRecordOverhead;
   }
@@ -105,6 +105,8 @@ void join(RangeResult& whole, RangeResult&& next) {
   if (whole.items.empty()) whole.items.swap(next.items);
   whole.items.insert(whole.items.end(), std::make_move_iterator(next.items.begin()),
                      std::make_move_iterator(next.items.end()));
+  whole.sunk_items += next.sunk_items;
+  whole.sunk_bytes += next.sunk_bytes;
   whole.count = next.count;
   whole.revision = next.revision;
   whole.more = next.more;
@@ -116,10 +118,12 @@ void join(RangeResult& whole, RangeResult&& next) {
 // turns of the loop.
 class ReadBatch {
  public:
-  ReadBatch(Context& api, const Caller& caller, capnp::List<schema::Read>::Reader reads, Lane lane)
+  ReadBatch(Context& api, const Caller& caller, capnp::List<schema::Read>::Reader reads, Lane lane,
+            const DirectRead::Sink* sink)
       : api_(api),
         caller_(caller),
         reads_(reads),
+        sink_(sink),
         small_(lane == Lane::kSmall),
         bytes_max_(std::min(api.options.limits.response_bytes_max,
                             small_ ? Scheduler::kSmallBytes : SIZE_MAX)),
@@ -149,15 +153,14 @@ class ReadBatch {
   std::size_t bytes() const { return bytes_; }
   bool full() const { return bytes_ >= bytes_max_; }
 
-  // Removes the items from the results.
-  DirectRead::Items take_items() {
-    DirectRead::Items items(results_.size());
-    for (std::size_t i = 0; i < items.size(); ++i) {
+  // Moves the items of small and selected reads to the sink, which already has all others.
+  void flush_to_sink() {
+    for (std::size_t i = 0; i < results_.size(); ++i) {
       if (!results_[i].ok()) continue;
       bytes_ -= bytes_of(*results_[i]);
-      items[i].swap(results_[i]->items);
+      for (const KeyValue& item : results_[i]->items) (*sink_)(i, ItemView::of(item));
+      results_[i]->items.clear();
     }
-    return items;
   }
 
  private:
@@ -234,7 +237,10 @@ class ReadBatch {
     const auto read = reads_[static_cast<unsigned>(results_.size() - 1)];
     RangeResult& whole = *results_.back();
     RangeQuery query = query_of(read);
-    if (query.limit != 0) query.limit -= whole.items.size();
+    if (query.limit != 0) query.limit -= whole.items.size() + whole.sunk_items;
+    const ItemSink sink = [this](const ItemView& item) { (*sink_)(results_.size() - 1, item); };
+    // A small read may be discarded, and start again as a large one.
+    if (sink_ != nullptr && !small_) query.sink = &sink;
     query.resume = whole.resume;
     query.bytes_max = bytes_max_ - bytes_;
     query.scan_max = records_max;
@@ -248,7 +254,8 @@ class ReadBatch {
     bytes_ += bytes_of(*slice);
     join(whole, std::move(*slice));
     cursor_ = whole.cursor;
-    const bool at_limit = read.getLimit() != 0 && whole.items.size() >= read.getLimit();
+    const bool at_limit =
+        read.getLimit() != 0 && whole.items.size() + whole.sunk_items >= read.getLimit();
     unfinished_ = whole.more && !at_limit && !full();
     if (!unfinished_) bytes_ += cursor_.size();
     return records;
@@ -257,6 +264,7 @@ class ReadBatch {
   Context& api_;
   const Caller& caller_;
   capnp::List<schema::Read>::Reader reads_;
+  const DirectRead::Sink* sink_;  // or null
   bool small_;
   std::size_t bytes_max_;
   std::size_t bytes_ = 0;
@@ -301,8 +309,8 @@ void count_reads(Context& api, const CallerPtr& caller, capnp::List<schema::Read
 // could be compacted while it waits.
 Scheduler::Slice read_slice(Context& api, const Caller& caller,
                             capnp::List<schema::Read>::Reader reads, Lane lane,
-                            std::optional<ReadBatch>& reading) {
-  if (!reading) reading.emplace(api, caller, reads, lane);
+                            const DirectRead::Sink* sink, std::optional<ReadBatch>& reading) {
+  if (!reading) reading.emplace(api, caller, reads, lane, sink);
   if (lane == Lane::kLarge) return reading->advance(api.options.limits.scan_keys_per_slice);
   Scheduler::Slice slice = reading->advance(Scheduler::kSmallRecords);
   if (reading->full()) slice.done = false;
@@ -313,7 +321,7 @@ Scheduler::Slice read_slice(Context& api, const Caller& caller,
 // What follows the barrier. Its frame is large, so it is a coroutine of its own: the waiting reads
 // do not hold one each, and those that finish at once reuse the same memory.
 rpc::Task<void> read_and_answer(Context& api, Flow& flow, ReadCall& call, const CallerPtr& caller,
-                                DirectRead::Items* items, const Got& got, Instant deadline,
+                                const DirectRead::Sink* sink, const Got& got, Instant deadline,
                                 RequestTimer& timer) {
   const auto reads = call.getParams().getReads();
   std::optional<ReadBatch> reading;
@@ -323,14 +331,14 @@ rpc::Task<void> read_and_answer(Context& api, Flow& flow, ReadCall& call, const 
     timer.enter(Stage::kServing);
     authenticated = api.gate.authenticate(*caller);
     if (!authenticated.ok()) return Scheduler::Slice{.records = 1};
-    return read_slice(api, *caller, reads, lane, reading);
+    return read_slice(api, *caller, reads, lane, sink, reading);
   };
   auto scheduled = api.scheduler.read(flow, Lane::kSmall, deadline, std::ref(slice));
   Status status = co_await std::move(scheduled);
   if (status.ok()) status = api.gate.record(*caller, kReadMethod, authenticated);
   count_reads(api, caller, reads, status.ok() ? &*reading : nullptr);
   if (!status.ok()) co_return refuse(api, call, status.error());
-  if (items != nullptr) *items = reading->take_items();
+  if (sink != nullptr) reading->flush_to_sink();
   answer(api, call, *caller, *reading, got);
 }
 
@@ -366,7 +374,7 @@ std::size_t answer_history(const Context& api, HistoryCall& call) {
 }  // namespace
 
 rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr caller,
-                           DirectRead::Items* items) {
+                           const DirectRead::Sink* sink) {
   const auto params = call.getParams();
   const auto reads = params.getReads();
   if (Status status = api.validator.check_call_size(reads.size(), 0); !status.ok()) {
@@ -387,7 +395,7 @@ rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr ca
     count_reads(api, caller, reads, nullptr);
     co_return refuse(api, call, status.error());
   }
-  auto serving = read_and_answer(api, flow, call, caller, items, got, deadline, timer);
+  auto serving = read_and_answer(api, flow, call, caller, sink, got, deadline, timer);
   co_await std::move(serving);
 }
 

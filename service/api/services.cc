@@ -104,10 +104,11 @@ kj::Promise<void> admit_write(ApiConnection& connection, WriteCall call) {
   return track_call(api, rule, std::move(writing).promise());
 }
 
-kj::Promise<void> admit_read(ApiConnection& connection, ReadCall call, DirectRead::Items* items) {
+kj::Promise<void> admit_read(ApiConnection& connection, ReadCall call,
+                             const DirectRead::Sink* sink) {
   const auto rule = user_rule("Kv.read", count_of([&] { return call.getParams().getReads(); }));
-  TypedCall typed(call, [items](Context& api, Flow& flow, ReadCall admitted, const CallerPtr& who) {
-    return serve_read(api, flow, admitted, who, items);
+  TypedCall typed(call, [sink](Context& api, Flow& flow, ReadCall admitted, const CallerPtr& who) {
+    return serve_read(api, flow, admitted, who, sink);
   });
   return pass_gate(connection, typed, rule, {.counted = false});
 }
@@ -217,7 +218,7 @@ kj::Promise<void> pass_gate(ApiConnection& connection, AnyCall& call, const Call
 }
 
 kj::Promise<void> ApiConnection::send(DirectRead& call) {
-  return admit_read(*this, ReadCall(call), call.items);
+  return admit_read(*this, ReadCall(call), call.sink);
 }
 
 kj::Promise<void> ApiConnection::send(DirectWrite& call) {

@@ -44,9 +44,9 @@ std::string_view Keyspace::read(const ValueRef& value) const {
   return *bytes;
 }
 
-KeyValue Keyspace::key_value(std::string_view key, const KeyRecord& record) const {
-  return {.key = std::string(key),
-          .value = std::string(read(record.value)),
+ItemView Keyspace::item(std::string_view key, const KeyRecord& record) const {
+  return {.key = key,
+          .value = read(record.value),
           .create_revision = record.create_revision,
           .mod_revision = record.modified.revision,
           .version = record.version,

@@ -27,6 +27,7 @@
 #include <string_view>
 #include <vector>
 
+#include "schema/item_view.h"
 #include "service/state/digest.h"
 #include "service/state/leases.h"
 #include "service/state/limits.h"
@@ -75,7 +76,10 @@ class Keyspace {
   }
   // The bytes of a value. Those of a reference are valid only until the next read().
   std::string_view read(const ValueRef& value) const;
-  KeyValue key_value(std::string_view key, const KeyRecord& record) const;
+  ItemView item(std::string_view key, const KeyRecord& record) const;  // calls read()
+  KeyValue key_value(std::string_view key, const KeyRecord& record) const {
+    return item(key, record).copy();
+  }
   // True if the large values that this revision's changes replaced can no longer be read.
   bool has_released(Revision revision) const;
 

@@ -76,7 +76,14 @@ bool Page::offer(std::string_view key, const KeyRecord& record) {
   }
   KeyRecord shown = record;
   if (options_.keys_only) shown.value = {};
-  result_.items.push_back(keys_.key_value(key, shown));
+  const ItemView item = keys_.item(key, shown);
+  if (options_.sink == nullptr) {
+    result_.items.push_back(item.copy());
+  } else {
+    (*options_.sink)(item);
+    ++result_.sunk_items;
+    result_.sunk_bytes += bytes;
+  }
   result_.value_bytes += record.value.size();
   if (!shown.value.is_inline()) ++large_values_;
   bytes_ += bytes;
@@ -85,8 +92,9 @@ bool Page::offer(std::string_view key, const KeyRecord& record) {
 }
 
 bool Page::fits(std::size_t bytes) const {
-  if (options_.limit != 0 && result_.items.size() >= options_.limit) return false;
-  if (result_.items.empty() && options_.at_least_one) return true;
+  const std::size_t items = result_.items.size() + result_.sunk_items;
+  if (options_.limit != 0 && items >= options_.limit) return false;
+  if (items == 0 && options_.at_least_one) return true;
   return bytes_ <= options_.bytes_max && bytes <= options_.bytes_max - bytes_;
 }
 
@@ -158,6 +166,7 @@ Result<RangeResult> read_range(const Keyspace& keys, const RangeQuery& query) {
       .limit = query.limit, .keys_only = query.keys_only, .count_only = query.count_only};
   options.at_least_one = query.at_least_one;
   options.visit = query.visit;
+  options.sink = query.sink;
   if (query.bytes_max != 0) options.bytes_max = query.bytes_max;
   Page page(keys, options, start->counted);
   PastSearch search{

@@ -9,6 +9,7 @@
 #include <string_view>
 
 #include "raft/base/result.h"
+#include "schema/item_view.h"
 #include "service/state/keyspace.h"
 #include "service/state/records.h"
 #include "service/state/results.h"
@@ -34,6 +35,7 @@ struct PageOptions {
   bool keys_only = false;
   bool count_only = false;            // counts everything, and needs no limits
   const KeyVisitor* visit = nullptr;  // as in RangeQuery
+  const ItemSink* sink = nullptr;     // likewise
 };
 
 // Builds one page of a range: the caller offers keys in order until the page is full.

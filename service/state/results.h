@@ -56,6 +56,8 @@ struct RangeResult {
   // Not zero if the scan stopped within the history of the key at the cursor. Pass it on as
   // RangeQuery::resume. Unlike the cursor it is not validated, so it must not reach clients.
   ChangeId resume{};
+  std::size_t sunk_items = 0;  // that went to a sink instead of `items`
+  std::size_t sunk_bytes = 0;  // of their keys and values
 };
 
 // The state of a key from `revision` on.

@@ -18,6 +18,7 @@
 #include "raft/base/limits.h"
 #include "raft/base/result.h"
 #include "raft/core/types.h"
+#include "schema/item_view.h"
 #include "service/state/results.h"
 #include "service/state/tables.h"
 
@@ -133,6 +134,7 @@ struct RangeQuery {
   ChangeId resume{};                  // from the same result as `cursor`
   bool at_least_one = true;           // even if the first key exceeds `bytes_max`
   const KeyVisitor* visit = nullptr;  // gets the keys instead of `items`; no value is read
+  const ItemSink* sink = nullptr;     // gets what `items` would hold
 };
 
 struct HistoryQuery {

@@ -34,15 +34,15 @@ Batcher::Freshness freshness_of(const pb::RangeRequest& request) {
                                 : Batcher::Freshness::kLinearizable;
 }
 
-// Moves the first keys to the response. Returns whether any are left.
+// Moves the first keys to the sink. Returns whether any are left.
 bool move_page(Selector<KeyValue>& selected, const pb::RangeRequest& request,
-               pb::RangeResponse& response) {
+               const ItemSink& sink) {
   const std::size_t bytes_before = selected.bytes();
   for (std::size_t i = 0; i < Pages::kKeysMax && !selected.kept().empty(); ++i) {
     if (bytes_before - selected.bytes() >= limits::kResponseBytesMax) break;
     KeyValue item = selected.take_first();
     if (request.keys_only()) item.value.clear();
-    convert(std::move(item), *response.add_kvs());
+    sink(ItemView::of(item));
   }
   return !selected.kept().empty();
 }
@@ -87,11 +87,7 @@ rpc::Task<CallStatus> read_pages(Call& call, const pb::RangeRequest& request,
   }
   *response.mutable_header() = snapshot.header();
   std::vector<std::string> parts = reader.release();
-  if (!parts.empty()) {
-    call.send_joined(std::move(parts), response);
-  } else if (sends) {
-    call.send(response);
-  }
+  if (sends) call.send_joined(std::move(parts), response);
   co_return CallStatus();
 }
 
@@ -181,7 +177,7 @@ std::vector<std::string> RangeReader::release() {
   bytes_ = 0;
   share_.hold(0);
   turn_ = nullptr;
-  return std::exchange(parts_, {});
+  return std::exchange(parts_, {}).finish();
 }
 
 rpc::Task<CallStatus> RangeReader::read_in_key_order(const pb::RangeRequest& request,
@@ -190,24 +186,21 @@ rpc::Task<CallStatus> RangeReader::read_in_key_order(const pb::RangeRequest& req
   std::size_t room = page_bytes_max(request);
   Pages pages(snapshot_, query_of(request));
   Returned returned;
+  const ItemSink sink = [&](const ItemView& item) {
+    const std::size_t bytes = item.key.size() + item.value.size() +
+                              (options_.serializes ? kSerializedItemBytes : kItemObjectBytes);
+    if (bytes > room && returned.keys > 0) limit = returned.keys;
+    if (returned.keys == limit) return;
+    add(item, response);
+    ++returned.keys;
+    returned.last_key = item.key;
+    bytes_ += bytes;
+    room -= std::min(room, bytes);
+  };
   for (;;) {
-    CallStatus status = co_await pages.next(limit - returned.keys);
+    CallStatus status = co_await pages.next(limit - returned.keys, &sink);
     if (!status.ok()) co_return status;
-    for (KeyValue& item : pages.take_items()) {
-      const std::size_t bytes = item.key.size() + item.value.size() +
-                                (options_.serializes ? kSerializedItemBytes : kItemObjectBytes);
-      if (bytes > room && returned.keys > 0) {
-        limit = returned.keys;
-        break;
-      }
-      convert(std::move(item), *response.add_kvs());
-      ++returned.keys;
-      bytes_ += bytes;
-      room -= std::min(room, bytes);
-    }
-    if (!response.kvs().empty()) returned.last_key = response.kvs().rbegin()->key();
     if (pages.done() || returned.keys == limit) break;
-    end_part(response);
     status = make_room();
     if (!status.ok()) co_return status;
   }
@@ -252,21 +245,18 @@ rpc::Task<CallStatus> RangeReader::read_selected(const pb::RangeRequest& request
     for (KeyValue& item : pages.take_items()) selected.offer(std::move(item));
     bytes_ = bytes_before + selected.bytes();
   }
-  while (move_page(selected, request, response)) {
-    end_part(response);
+  const ItemSink sink = [&](const ItemView& item) { add(item, response); };
+  while (move_page(selected, request, sink)) {
     co_await shared_.timer().afterDelay(0 * kj::NANOSECONDS);  // the next turn
   }
-  // Only now: the earlier parts must hold nothing but keys.
   response.set_count(static_cast<std::int64_t>(pages.page().count));
   response.set_more(selected.more());
   co_return CallStatus();
 }
 
-void RangeReader::end_part(pb::RangeResponse& response) {
-  if (!options_.serializes) return;
-  parts_.push_back(response.SerializeAsString());
-  // Not Clear(), after which each reused item would keep the largest value that it ever had.
-  response = pb::RangeResponse();
+void RangeReader::add(const ItemView& item, pb::RangeResponse& response) {
+  if (options_.serializes) return parts_.add(item);
+  convert(item.copy(), *response.add_kvs());
 }
 
 }  // namespace coord::service::etcd

@@ -5,9 +5,11 @@
 #include <string>
 #include <vector>
 
+#include "schema/item_view.h"
 #include "schema/rpc/task.h"
 #include "service/etcd/call.h"
 #include "service/etcd/handlers/range_pages.h"
+#include "service/etcd/handlers/range_parts.h"
 
 namespace coord::service::etcd {
 
@@ -26,7 +28,7 @@ enum class Delivery { kReturn, kSend };
 // `more`, and gets a shorter page.
 class RangeReader final {
  public:
-  // With `serializes`, all pages but the last become parts: see Call::send_joined().
+  // With `serializes`, the items go to the parts that release() returns, not to the response.
   struct Options {
     bool serializes;
   };
@@ -59,12 +61,12 @@ class RangeReader final {
   rpc::Task<CallStatus> count(const Keys& keys, Pages& pages, const Returned& returned,
                               pb::RangeResponse& response);
   rpc::Task<CallStatus> read_selected(const pb::RangeRequest& request, pb::RangeResponse& response);
-  void end_part(pb::RangeResponse& response);
+  void add(const ItemView& item, pb::RangeResponse& response);
 
   Shared& shared_;
   Snapshot& snapshot_;
   const Options options_;
-  std::vector<std::string> parts_;
+  RangeParts parts_;
   frontend::MemoryBudget::Share share_;
   rpc::FifoMutex::Guard turn_;
   std::size_t bytes_ = 0;  // of all responses so far

@@ -64,12 +64,19 @@ rpc::Task<void> await_own_writes(Call& call) {
   if (waited && call.shared.unapplied_revision == revision) call.shared.unapplied_revision = 0;
 }
 
-rpc::Task<CallStatus> Snapshot::read(std::span<const PageQuery> queries, ReadReply& reply) {
+rpc::Task<CallStatus> Snapshot::read(std::span<const PageQuery> queries, ReadReply& reply,
+                                     const ItemSink* sink) {
   const Instant give_up = call_.shared.now() + kPagePauseMax;
   constexpr std::size_t kQueryBytes = 256;
-  DirectRead::Items items;
+  std::vector<std::vector<KeyValue>> items(queries.size());
+  bool has_items = false;  // a repeated call would deliver them twice
+  const DirectRead::Sink receive = [&](std::size_t index, const ItemView& item) {
+    has_items = true;
+    if (sink != nullptr) return (*sink)(item);
+    items[index].push_back(item.copy());
+  };
   DirectRead request(kQueryBytes * queries.size());
-  request.items = &items;
+  request.sink = &receive;
   fill(queries, request.params());
   for (;;) {
     request.params().setDeadlineMs(call_.deadline_ms());
@@ -84,7 +91,7 @@ rpc::Task<CallStatus> Snapshot::read(std::span<const PageQuery> queries, ReadRep
     }
     // A read that has begun slows down: it could never finish if it has more pages than the quota.
     const Error error = decode(received.getFailure());
-    if (revision_ == 0) co_return to_status(error);
+    if (revision_ == 0 || has_items) co_return to_status(error);
     const bool again = co_await frontend::await_quota(call_.shared, error, give_up);
     if (!again) co_return to_status(error);
   }
@@ -129,14 +136,14 @@ bool Snapshot::restart_after(CallStatus& status) {
   return ++restarts_ <= kSnapshotRestartsMax;
 }
 
-rpc::Task<CallStatus> Pages::next(std::size_t keys_max) {
+rpc::Task<CallStatus> Pages::next(std::size_t keys_max, const ItemSink* sink) {
   query_.limit = static_cast<std::uint32_t>(std::min(keys_max, kKeysMax));
   // The previous page is not kept while this one waits for its turn.
   const std::string cursor = std::exchange(page_, {}).cursor;
   PageQuery query = query_;
   query.cursor = cursor;
   ReadReply reply;
-  auto reading = snapshot_.read(std::span(&query, 1), reply);
+  auto reading = snapshot_.read(std::span(&query, 1), reply, sink);
   const CallStatus status = co_await std::move(reading);
   if (!status.ok()) co_return status;
   if (!reply[0].ok()) co_return snapshot_.status_of(query, reply[0].error());

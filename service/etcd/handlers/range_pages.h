@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "raft/base/result.h"
+#include "schema/item_view.h"
 #include "schema/model.h"
 #include "schema/rpc/task.h"
 #include "service/etcd/call.h"
@@ -36,9 +37,9 @@ void convert(const PageQuery& query, schema::Read::Builder out);
 // instead, but only briefly: such reads must work without a quorum.
 rpc::Task<void> await_own_writes(Call& call);
 
-// The result of a PageQuery. Its values are the state's own copies, to be moved into the response.
+// The result of a PageQuery.
 struct RangePage {
-  std::vector<KeyValue> items = {};
+  std::vector<KeyValue> items = {};  // unless a sink got them
   std::uint64_t revision = 0;
   std::uint64_t count = 0;  // with the earlier pages
   bool more = true;
@@ -53,7 +54,8 @@ class Snapshot final {
   Snapshot(Call& call, Batcher::Freshness freshness) : call_(call), freshness_(freshness) {}
 
   // One Kv.read. Pass each result that is a failure to status_of().
-  rpc::Task<CallStatus> read(std::span<const PageQuery> queries, ReadReply& reply);
+  rpc::Task<CallStatus> read(std::span<const PageQuery> queries, ReadReply& reply,
+                             const ItemSink* sink = nullptr);
   CallStatus status_of(const PageQuery& query, const Error& error);
 
   // If `status` says that the snapshot's own revision was compacted, forgets that revision and
@@ -79,13 +81,13 @@ class Snapshot final {
 // The pages of one range, in key order.
 class Pages final {
  public:
-  // Converting this many keys takes well under a millisecond.
+  // Bounds the work of a caller that sorts or compares a whole page in one turn of the loop.
   static constexpr std::size_t kKeysMax = 1000;
 
   Pages(Snapshot& snapshot, const PageQuery& query) : snapshot_(snapshot), query_(query) {}
 
   // Reads the next page, of at most that many keys. It may be empty without being the last.
-  rpc::Task<CallStatus> next(std::size_t keys_max = kKeysMax);
+  rpc::Task<CallStatus> next(std::size_t keys_max = kKeysMax, const ItemSink* sink = nullptr);
   // Passes over the remaining keys, and only counts them.
   rpc::Task<CallStatus> count_rest();
 

@@ -1,10 +1,14 @@
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
+#include <cstdint>
 #include <memory>
 #include <string>
+#include <utility>
+#include <vector>
 
 #include "service/etcd/handlers/range_pages.h"
+#include "service/etcd/handlers/range_parts.h"
 #include "tests/service/etcd/kv_fixture.h"
 
 namespace coord::service::etcd {
@@ -231,6 +235,46 @@ TEST_F(EtcdRange, LargeValue_WaitsForRoom_ThoughItTakesOnePage) {
   EXPECT_EQ(keys_of(kv.response_of<pb::RangeResponse>(key)), "k");
   EXPECT_EQ(keys_of(kv.response_of<pb::RangeResponse>(range)), "k");
   EXPECT_EQ(keys_of(kv.response_of<pb::TxnResponse>(txn).responses(0).response_range()), "k");
+}
+
+TEST(EtcdRangeInSlices, ConcurrentRanges_HaveEachKeyOnce) {
+  TestCluster cluster(1, {.scan_keys_per_slice = 10});
+  KvClient kv(cluster, cluster.leader());
+  kv.put_many(300);
+  // The later ones begin as small reads, and only the last is one.
+  std::vector<std::pair<int, std::unique_ptr<TestCall>>> calls;
+  for (const int limit : {300, 295, 285, 25}) {
+    calls.emplace_back(limit,
+                       kv.start_range(fmt::format("key: 'k' range_end: 'l' limit: {}", limit)));
+  }
+  for (const auto& [limit, call] : calls) {
+    const auto response = kv.response_of<pb::RangeResponse>(call);
+    ASSERT_EQ(response.kvs_size(), limit);
+    for (int i = 0; i < limit; ++i) ASSERT_EQ(response.kvs(i).key(), kv.key(i));
+    EXPECT_EQ(response.count(), 300);
+  }
+}
+
+TEST(EtcdRangeParts, Parts_AreWhatProtobufWrites_AndWasteLittleMemory) {
+  RangeParts parts;
+  pb::RangeResponse expected;
+  for (const std::uint64_t n : {std::uint64_t{0}, std::uint64_t{127}, UINT64_MAX}) {
+    for (const std::size_t bytes : {0u, 1u, 127u, 128u, 2048u, 200'000u}) {
+      KeyValue item{"key", std::string(bytes, 'v'), Revision(n), Revision(2 * n),
+                    3 * n, LeaseId(4 * n)};
+      parts.add(ItemView::of(item));
+      convert(std::move(item), *expected.add_kvs());
+    }
+  }
+  std::string joined;
+  std::size_t capacity = 0;
+  for (const std::string& part : std::move(parts).finish()) {
+    EXPECT_TRUE(pb::RangeResponse().ParseFromString(part));
+    joined += part;
+    capacity += part.capacity();
+  }
+  EXPECT_TRUE(joined == expected.SerializeAsString());
+  EXPECT_LE(capacity, joined.size() + joined.size() / 8);
 }
 
 TEST(EtcdRangeAtAFollower, Compact_HasTakenEffectThere_WhenItReturns) {

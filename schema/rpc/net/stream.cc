@@ -100,6 +100,7 @@ Stream::~Stream() noexcept {
 }
 
 void Stream::on_events(std::uint32_t events) {
+  loop_.busy_poll.note_event(fd(), loop_.now());
   events_ |= events;
   if ((events & kHungUp) != 0) {
     events_ |= EPOLLOUT;  // a write reports the error

@@ -45,6 +45,26 @@ TEST_F(BusyPollTest, NeverPolls_WhenThereAreOnlyHeartbeats) {
   }
 }
 
+TEST_F(BusyPollTest, StopsPolling_WhenEachEventIsAnotherClients) {
+  wait({microseconds(100)}, 100);
+  for (int i = 0; i < 3000; ++i) {
+    const bool is_timer = i % 50 == 49;
+    if (!is_timer) poll_.note_event(i % 1000, kNow + i * kMost / 2);
+    poll_.note_wait(kMost / 2);
+    ASSERT_EQ(poll_.window(kNow), i == 0 ? kMost : Duration(0)) << "wait " << i;
+  }
+}
+
+TEST_F(BusyPollTest, Polls_ForABusyClientAmongIdleOnes) {
+  for (int i = 1; i < 1000; ++i) {
+    const Instant now = kNow + i * kMost / 4;
+    if (i % 2 == 0) poll_.note_event(0, now);
+    poll_.note_event(i, now);
+    poll_.note_wait(kMost / 4);
+  }
+  EXPECT_EQ(poll_.window(kNow), kMost);
+}
+
 TEST_F(BusyPollTest, PollsAgainSoon_AfterALongWait) {
   wait({microseconds(100)}, 100);
   wait({seconds(3600)});

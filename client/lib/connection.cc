@@ -51,6 +51,7 @@ Connection::~Connection() {
 }
 
 void Connection::close() {
+  last_renewal = nullptr;
   kv_.reset();
   watch_.reset();
   lease_.reset();

@@ -91,6 +91,9 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   bool draining = false;
   // Identifies the token of the last successful login, for Logins. Zero: none that it keeps.
   std::uint64_t token_number = 0;
+  // Dropping a response sends its Finish. This one is kept until the next renewal, with which the
+  // Finish then shares a packet: an idle client wakes the leader once for each, not twice.
+  kj::Maybe<capnp::Response<schema::Lease::RenewResults>> last_renewal;
   // The number of successful logins.
   std::uint64_t logins() const { return logins_; }
 

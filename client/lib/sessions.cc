@@ -319,7 +319,10 @@ rpc::Task<Status> Sessions::revoke(std::vector<LeaseId> leases, Instant deadline
 kj::Promise<Status> send_renewal(Attempt attempt, LeaseId id, milliseconds& ttl, MemberId* leader) {
   auto request = attempt.connection.lease().renewRequest();
   request.initIds(1).set(0, id.value());
-  return attempt.send_raw(kj::mv(request), [&ttl, leader](auto answer) -> Status {
+  attempt.connection.last_renewal = nullptr;
+  using Response = capnp::Response<schema::Lease::RenewResults>;
+  return request.send().then([attempt, &ttl, leader](Response&& answer) -> Status {
+    attempt.directory.answered(attempt.connection, answer.getHeader());
     if (answer.hasFailure()) return to_error(answer.getFailure());
     const auto results = answer.getResults();
     if (results.size() != 1)
@@ -327,6 +330,7 @@ kj::Promise<Status> send_renewal(Attempt attempt, LeaseId id, milliseconds& ttl,
     if (results[0].isFailure()) return to_error(results[0].getFailure());
     ttl = milliseconds(results[0].getTtlMs());
     if (leader != nullptr) *leader = MemberId(answer.getHeader().getMemberId());
+    if (!attempt.connection.closed()) attempt.connection.last_renewal = kj::mv(answer);
     return {};
   });
 }

@@ -55,6 +55,7 @@ class NativeLink final : public Link, private Socket {
 
   void send(Request& request) override {
     if (!logged_in_) return before_login_.push_back(&request);
+    if (request.verb == Verb::kRenew && last_renewal_ != 0) finish(std::exchange(last_renewal_, 0));
     auto place = std::ranges::find(questions_, nullptr);
     if (place == questions_.end()) place = questions_.emplace(place);
     *place = &request;
@@ -149,18 +150,26 @@ class NativeLink final : public Link, private Socket {
     return size * 8;
   }
 
+  void finish(std::uint32_t id) {
+    if (id >= kFirstRequest) questions_[id - kFirstRequest] = nullptr;
+    post([id](Outgoing message) {
+      message.initFinish().setQuestionId(id);
+      message.getFinish().setReleaseResultCaps(false);
+    });
+  }
+
   void returned(capnp::rpc::Return::Reader answer) {
     if (answer.isException()) fail(answer.getException().getReason().cStr());
     const std::uint32_t id = answer.getAnswerId();
-    post([id](Outgoing message) {
-      auto finish = message.initFinish();
-      finish.setQuestionId(id);
-      finish.setReleaseResultCaps(false);
-    });
     if (id == kLogin) import_services(answer.getResults());
-    if (id < kFirstRequest) return;
-    Request* request = std::exchange(questions_.at(id - kFirstRequest), nullptr);
+    if (id < kFirstRequest) return finish(id);
+    Request* request = questions_.at(id - kFirstRequest);
     if (request == nullptr) fail("a response without a request");
+    if (request->verb == Verb::kRenew) {
+      last_renewal_ = id;
+    } else {
+      finish(id);
+    }
     check(*request, answer.getResults().getContent());
     request->done();
   }
@@ -243,6 +252,7 @@ class NativeLink final : public Link, private Socket {
 
   const std::string_view value_;
   bool logged_in_ = false;
+  std::uint32_t last_renewal_ = 0;  // its Finish waits for the next renewal; 0: none
   std::array<std::uint32_t, kCluster + 1> services_{};  // import ids
   std::vector<Request*> questions_;                     // null: the id is free
   std::vector<Request*> before_login_;

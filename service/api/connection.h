@@ -24,6 +24,8 @@ struct ApiConnection final : DirectCalls {
   kj::Promise<void> send(DirectRead& call) override;
   kj::Promise<void> send(DirectWrite& call) override;
   kj::Promise<void> send(DirectTreeRead& call) override;
+  // In lease_calls.cc.
+  kj::Promise<void> send(DirectRenew& call) override;
 
   Context& api;
   ClientPeer peer = {};

@@ -54,6 +54,7 @@ struct DirectRead : DirectCall<schema::Kv::ReadParams, schema::Kv::ReadResults> 
   Items* items = nullptr;
 };
 using DirectWrite = DirectCall<schema::Kv::WriteParams, schema::Kv::WriteResults>;
+using DirectRenew = DirectCall<schema::Lease::RenewParams, schema::Lease::RenewResults>;
 using DirectTreeRead = DirectCall<schema::Tree::ReadParams, schema::Tree::ReadResults>;
 
 // The calls of one connection, made as its current user. A call begins before send() returns, so it
@@ -65,6 +66,7 @@ class DirectCalls {
   virtual ~DirectCalls() = default;
   virtual kj::Promise<void> send(DirectRead& call) = 0;
   virtual kj::Promise<void> send(DirectWrite& call) = 0;
+  virtual kj::Promise<void> send(DirectRenew& call) = 0;
   // Requires ClientPeer::tree.
   virtual kj::Promise<void> send(DirectTreeRead& call) = 0;
 };
@@ -87,6 +89,13 @@ class CallRef final {
       direct_->results_ = direct_->response_->template initRoot<Results>();
     }
     return direct_->results_;
+  }
+  void setResults(typename Results::Reader results) {
+    if (remote_) return remote_->setResults(results);
+    auto& response = direct_->response_.emplace(
+        DirectCall<Params, Results>::first_segment(results.totalSize().wordCount));
+    response.setRoot(results);
+    direct_->results_ = response.template getRoot<Results>();
   }
 
  private:

@@ -29,9 +29,9 @@ kj::Promise<T> until(Context& api, Instant deadline, kj::Promise<T> promise) {
 }
 
 // Sends `request`, and uses the peer's response as the response to `call`.
-template <class Params, class Results>
-rpc::Task<Status> forward_call(Context& api, capnp::CallContext<Params, Results> call,
-                               Instant deadline, capnp::Request<Params, Results> request) {
+template <class Call, class Params, class Results>
+rpc::Task<Status> forward_call(Context& api, Call call, Instant deadline,
+                               capnp::Request<Params, Results> request) {
   try {
     auto sent = until<capnp::Response<Results>>(api, deadline, request.send());
     const auto response = co_await kj::mv(sent);

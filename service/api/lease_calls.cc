@@ -18,7 +18,7 @@ namespace coord::service {
 
 namespace {
 
-using RenewCall = capnp::CallContext<schema::Lease::RenewParams, schema::Lease::RenewResults>;
+using RenewCall = CallRef<schema::Lease::RenewParams, schema::Lease::RenewResults>;
 using LeaseGetCall = capnp::CallContext<schema::Lease::GetParams, schema::Lease::GetResults>;
 using LeaseListCall = capnp::CallContext<schema::Lease::ListParams, schema::Lease::ListResults>;
 
@@ -338,13 +338,18 @@ rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call, C
   if (!status.ok()) refuse(api, call, status.error());
 }
 
+kj::Promise<void> admit_renew(ApiConnection& connection, RenewCall call) {
+  // A renewal names no user in the log, so it is decided here alone.
+  const auto rule = user_rule("Lease.renew", kFree, RuleBarrier::kAlways);
+  TypedCall typed(call, &serve_renew);
+  return pass_gate(connection, typed, rule, {.timed_as = Operation::kLeaseRenew});
+}
+
 class LeaseService final : public Service<schema::Lease> {
  public:
   using Service::Service;
   kj::Promise<void> renew(RenewContext call) override {
-    // A renewal names no user in the log, so it is decided here alone.
-    const auto rule = user_rule("Lease.renew", kFree, RuleBarrier::kAlways);
-    return pass(call, rule, serve_renew, {.timed_as = Operation::kLeaseRenew});
+    return api().calls.wrap(admit_renew(*connection_, RenewCall(call)));
   }
   kj::Promise<void> get(GetContext call) override {
     const auto rule = user_rule("Lease.get", 1, RuleBarrier::kAlways);
@@ -357,6 +362,10 @@ class LeaseService final : public Service<schema::Lease> {
 };
 
 }  // namespace
+
+kj::Promise<void> ApiConnection::send(DirectRenew& call) {
+  return admit_renew(*this, RenewCall(call));
+}
 
 kj::Own<schema::Lease::Server> lease_service(std::shared_ptr<ApiConnection> connection) {
   return kj::heap<LeaseService>(std::move(connection));

@@ -37,9 +37,10 @@ Login::Login(Context& context, const LoginPolicy& policy, schema::Coord::LoginRe
       renews_by_use_(has_own_token() || policy.renews_client_tokens),
       has_user_(reply.getLogin().getUser().size() > 0),
       needs_user_(is_anonymous(reply.getLogin())),
+      has_kv_(reply.getServices().hasKv()),
       services_(capnp::clone(reply.getServices())),
-      direct_(reply.getServices().hasKv() ? std::move(direct) : nullptr),
-      batcher_(context, direct_.get(), reply, peer.address) {
+      direct_(std::move(direct)),
+      batcher_(context, has_kv_ ? direct_.get() : nullptr, reply, peer.address) {
   schedule_renewal(reply.getLogin());
 }
 

@@ -56,9 +56,11 @@ class Login final : public std::enable_shared_from_this<Login> {
   // As DirectCalls::send. The login must outlive the promise.
   template <class Call>
   kj::Promise<void> send(Call& call) {
-    if (direct_ == nullptr) return KJ_EXCEPTION(FAILED, "this login is only for administration");
+    if (!has_kv_) return KJ_EXCEPTION(FAILED, "this login is only for administration");
     return direct_->send(call);
   }
+  // Also for a login that is only for administration.
+  kj::Promise<void> send(service::DirectRenew& call) { return direct_->send(call); }
   Batcher& batcher() { return batcher_; }
   // Both as of the login. The second: access control is on, so the services refuse this client.
   bool has_user() const { return has_user_; }
@@ -86,11 +88,12 @@ class Login final : public std::enable_shared_from_this<Login> {
   const bool renews_by_use_;
   const bool has_user_;
   const bool needs_user_;
+  const bool has_kv_;
   std::optional<Instant> renew_at_;  // none: there is no token to renew, or it has ended
   std::optional<Instant> stale_at_;  // from then on, new requests log in again
   milliseconds renewal_retry_{0};
-  kj::Own<schema::Services::Reader> services_;          // a copy: the reply's message has 8 KiB
-  const std::shared_ptr<service::DirectCalls> direct_;  // null if the services have no Kv
+  kj::Own<schema::Services::Reader> services_;  // a copy: the reply's message has 8 KiB
+  const std::shared_ptr<service::DirectCalls> direct_;
   Batcher batcher_;
 };
 using LoginPtr = std::shared_ptr<Login>;

@@ -143,9 +143,10 @@ rpc::Task<Response> renew_lease(Exchange& exchange) {
   const std::uint64_t id = read_lease_id(exchange);
   const auto since = exchange.arguments->number("since", limits::kRevisionMax);
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
-  auto call = exchange.services().getLease().renewRequest(message_size(0));
-  call.initIds(1).set(0, id);
-  const auto reply = co_await call.send();
+  DirectRenew call(sizeof(id));
+  call.params().initIds(1).set(0, id);
+  co_await exchange.login->send(call);
+  const auto reply = call.results();
   if (reply.hasFailure()) co_return Response(reply.getFailure(), Repetition::kSafe);
   const auto result = reply.getResults()[0];
   if (result.isFailure()) co_return Response(result.getFailure(), Repetition::kSafe);
@@ -161,10 +162,11 @@ rpc::Task<Response> renew_lease(Exchange& exchange) {
 // Lists those that were renewed. For any other, renew_lease() gives the cause.
 rpc::Task<Response> renew_sessions(Exchange& exchange) {
   const std::vector<std::uint64_t> ids = read_ids(*exchange.arguments);
-  auto call = exchange.services().getLease().renewRequest(message_size(8 * ids.size()));
-  call.setIds(kj::arrayPtr(ids.data(), ids.size()));
+  DirectRenew call(8 * ids.size());
+  call.params().setIds(kj::arrayPtr(ids.data(), ids.size()));
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
-  const auto reply = co_await call.send();
+  co_await exchange.login->send(call);
+  const auto reply = call.results();
   if (reply.hasFailure()) co_return Response(reply.getFailure(), Repetition::kSafe);
   JsonWriter json;
   json.object().array("renewed");

@@ -28,7 +28,7 @@ using ChangeCall =
 // Finishes the arguments, and returns the members that this one knows.
 rpc::Task<Result<MemberList>> fetch_members(Exchange& exchange) {
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
-  auto reply = co_await exchange.services().getCluster().membersRequest().send();
+  auto reply = co_await exchange.services().getCluster().membersRequest(message_size(0)).send();
   if (reply.hasFailure()) co_return decode(reply.getFailure());
   co_return kj::mv(reply);
 }

@@ -94,6 +94,22 @@ TEST_F(DirectCallsTest, UsersInOneTurn_KeepTheirOwnRightsAndAuthors) {
   }
 }
 
+TEST_F(DirectCallsTest, Renewal_NeedsTheRightToItsLease_AlsoWhenForwarded) {
+  ASSERT_EQ(secured.root.write(commands::grant(7, {.ttl_ms = 60'000})), "ok");
+  for (TestMember* member : {&secured.leader, &cluster.follower()}) {
+    const auto renew_as = [&](const std::string& name) {
+      const auto user = log_in(*member, name);
+      DirectRenew call(0);
+      call.params().initIds(1).set(0, 7);
+      auto sent = user->calls->send(call);
+      return finish(sent, call);
+    };
+    EXPECT_EQ(renew_as("root"), "ok");
+    EXPECT_EQ(renew_as("guest"), "permissionDenied");
+    EXPECT_EQ(renew_as(""), "unauthenticated");
+  }
+}
+
 TEST_F(DirectCallsTest, ReadsOfOneBarrier_KeepTheirOwnDeadlines_AndSurviveACancelledOne) {
   TestMember& member = cluster.follower();
   auto cancelled = log_in(member, "worker");

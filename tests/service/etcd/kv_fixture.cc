@@ -21,6 +21,7 @@ class RecordingCalls final : public DirectCalls {
     for (const auto one : reads) client_.seen.counts += one.getCountOnly();
     return client_.before_read().then([this, &call] { return real_->send(call); });
   }
+  kj::Promise<void> send(DirectRenew& call) override { return real_->send(call); }
   kj::Promise<void> send(DirectTreeRead& call) override { return real_->send(call); }
 
  private:

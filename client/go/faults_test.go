@@ -153,6 +153,22 @@ func TestManySessions_ShareRenewals_AndKeepTheirOwnOutcomes(t *testing.T) {
 	matches(t, kept.Err(), coord.ErrLockNotHeld)
 }
 
+func TestManySessions_RenewAlone_IfAProxyRefusesTheSharedRoute(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, shared)
+	var refused atomic.Int32
+	proxy.inject("/v1/renew", counted(&refused, errorPage(503)))
+	client := connect(t, coord.Config{Endpoints: proxy.address})
+	for i := 0; i < 16; i++ {
+		must(client.Lease(ctx, time.Hour))
+	}
+	lock := must(client.Lock(ctx, "filtered", coord.TTL(16*time.Second)))
+	ask("DELETE", fmt.Sprint("locks/filtered?break&token=", lock.Token())) // which only a renewal shows
+	receive(t, lock.Context().Done())
+	matches(t, lock.Err(), coord.ErrLockNotHeld)
+	equal(t, refused.Load() > 0, true)
+}
+
 func TestSharedRenewal_IsTooSmallToBeQueued(t *testing.T) {
 	t.Parallel()
 	proxy := startProxy(t, shared)

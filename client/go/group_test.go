@@ -21,7 +21,7 @@ type job struct {
 	finish chan struct{}
 }
 
-func join(t *testing.T, client *coord.Client, value string, shards int) (jobs chan job, leave func(), result <-chan error) {
+func join(t *testing.T, client *coord.Client, value string, shards int, options ...coord.LockOption) (jobs chan job, leave func(), result <-chan error) {
 	jobs = make(chan job, 16)
 	leave, result = background(t, func(ctx context.Context) error {
 		return client.Join(ctx, t.Name(), value, shards, func(ctx context.Context, shard *coord.Shard) error {
@@ -29,7 +29,7 @@ func join(t *testing.T, client *coord.Client, value string, shards int) (jobs ch
 			jobs <- started
 			<-started.finish
 			return ctx.Err()
-		}, coord.TTL(time.Hour))
+		}, append([]coord.LockOption{coord.TTL(time.Hour)}, options...)...)
 	})
 	return jobs, leave, result
 }
@@ -115,6 +115,21 @@ func TestJoin_AfterALoss_WaitsForTheOldWork(t *testing.T) {
 	close(receive(t, jobs).finish)
 	client.Close()
 	matches(t, receive(t, result), coord.ErrCancelled)
+}
+
+func TestJoin_WhosePollsHang_FindsABreakAtARenewal(t *testing.T) {
+	t.Parallel()
+	server := coordtest.Start(t)
+	proxy := startProxy(t, server.Endpoint)
+	client := connect(t, coord.Config{Endpoints: proxy.address, ErrorLog: quiet})
+	jobs, _, _ := join(t, client, "", 2, coord.TTL(16*time.Second))
+	broken, other := receive(t, jobs), receive(t, jobs)
+	proxy.inject("version=", silence)
+	proxy.CloseClientConnections()
+	server.BreakShard(t.Name(), broken.Number())
+	receive(t, broken.ctx.Done())
+	matches(t, broken.Err(), coord.ErrLockLost, coord.ErrLockNotHeld)
+	matches(t, other.ctx.Err(), nil)
 }
 
 func TestJoin_WhenAWorkFails_StopsTheOthers_AndFreesAll(t *testing.T) {

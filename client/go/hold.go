@@ -135,10 +135,13 @@ func (h *hold) broken() {
 	}
 }
 
-// verify asks whether the lock is still held. Until that is known, a renewal must not count.
+// verify asks whether the lock or each shard is still held. Until that is known, a renewal must not count.
 func (h *hold) verify(ctx context.Context, limit time.Duration) *Error {
 	r := h.claim.request(http.MethodGet, arguments{})
 	r.limit, r.urgent = limit, true
+	if h.claim.worker != nil {
+		return h.claim.worker.verify(ctx, h, r)
+	}
 	var shown lockResponse
 	err := h.session.client.send(ctx, r, &shown)
 	if err != nil && err.Code != ErrLockNotFound && err.Code != ErrNoLeaderElected {

@@ -60,9 +60,10 @@ type worker struct {
 }
 
 type assignment struct {
-	Joined  bool
-	Version string
-	Shards  []struct {
+	Joined   bool
+	Version  string
+	Revision uint64
+	Shards   []struct {
 		Number int
 		Token  uint64
 		Wanted bool
@@ -71,6 +72,7 @@ type assignment struct {
 
 func (w *worker) join(wanted claim) *Error {
 	c := w.loop.client
+	wanted.worker = w
 	// Otherwise the worker of a lost session would keep a share, and shards would move twice.
 	c.pool.awaitWithdrawals(w.loop.ctx, wanted)
 	s, err := c.pool.borrow(w.loop.ctx, wanted.ttl)
@@ -134,7 +136,19 @@ func (w *worker) follow(ctx context.Context) {
 	}
 }
 
-func (w *worker) assign(ctx context.Context, now assignment) {
+// verify finds a break while the polls hang or fail.
+func (w *worker) verify(ctx context.Context, h *hold, r *request) *Error {
+	r.query["session"] = h.session.id
+	var now assignment
+	err := w.loop.client.send(ctx, r, &now)
+	if err == nil {
+		w.loseUnlisted(now)
+		h.confirmed = now.Revision
+	}
+	return err
+}
+
+func (w *worker) loseUnlisted(now assignment) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	tokens := make(map[int]uint64, len(now.Shards))
@@ -142,10 +156,16 @@ func (w *worker) assign(ctx context.Context, now assignment) {
 		tokens[grant.Number] = grant.Token
 	}
 	for number, shard := range w.shards {
-		if tokens[number] != shard.token {
+		if tokens[number] != shard.token && shard.token <= now.Revision { // a poll can overtake verify
 			shard.broken()
 		}
 	}
+}
+
+func (w *worker) assign(ctx context.Context, now assignment) {
+	w.loseUnlisted(now)
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	for _, grant := range now.Shards {
 		previous := w.shards[grant.Number]
 		shard := previous

@@ -25,6 +25,8 @@ type claim struct {
 	wait  *time.Duration // nil: as long as the context lasts
 	delay time.Duration
 	more  arguments
+
+	worker *worker // of a group
 }
 
 // Wait limits the wait, after which the call fails with ErrLockBusy. With 0 it does not wait.

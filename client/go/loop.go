@@ -98,8 +98,11 @@ func (l *loop) fail(err error) {
 func (l *loop) err(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.failure == nil && ctx.Err() != nil {
-		return contextError(ctx, l.last)
+	switch {
+	case l.failure != nil || ctx.Err() == nil:
+		return l.failure
+	case l.accepted.Load(): // the last error may be days old
+		return contextError(ctx, nil)
 	}
-	return l.failure
+	return contextError(ctx, l.last)
 }

@@ -82,20 +82,20 @@ func (s *session) renew(last time.Duration) time.Duration {
 func (s *session) sendRenewal(ctx context.Context) (renewed renewal, err *Error) {
 	renewed, shared := s.client.pool.renewWithOthers(ctx, s)
 	held := s.holder()
-	isLock := held != nil && held.token != 0
+	breakable := held != nil && held.claim.kind != ""
 	r := renewalRequest(fmt.Sprintf("sessions/%d/renew", s.id), s.ttl)
 	if !shared {
-		if isLock {
+		if breakable {
 			r.query = arguments{"since": held.confirmed}
 		}
 		err = s.client.send(ctx, r, &renewed)
-		if isLock && err != nil && err.Code == ErrInvalidArgument { // a member of version 0.2
+		if breakable && err != nil && err.Code == ErrInvalidArgument { // a member of version 0.2
 			r.query, renewed.Lost = nil, true
 			err = s.client.send(ctx, r, nil)
 		}
 		renewed.sent = r.sent
 	}
-	if isLock && err == nil && (renewed.Lost || renewed.LostAt > held.confirmed) {
+	if breakable && err == nil && (renewed.Lost || renewed.LostAt > held.confirmed) {
 		err = held.verify(ctx, r.limit)
 	}
 	return renewed, err
@@ -107,7 +107,7 @@ func renewalRequest(path string, ttl time.Duration) *request {
 }
 
 // renewWithOthers returns false if the session needs a request of its own: there are few sessions,
-// the member is an older one, or the cause of a refusal is needed.
+// the member is an older one, a proxy refuses the route, or the cause of a refusal is needed.
 func (p *sessionPool) renewWithOthers(ctx context.Context, s *session) (renewed renewal, ok bool) {
 	if batch := p.joinBatch(s); batch != nil {
 		select {
@@ -149,7 +149,7 @@ func (p *sessionPool) sendBatch(batch *renewalBatch, ttl time.Duration) {
 	}
 	p.mu.Unlock()
 	r := renewalRequest("renew", ttl)
-	r.body = jsonBody(arguments{"ids": strings.Join(batch.ids, ",")})
+	r.body, r.optional = jsonBody(arguments{"ids": strings.Join(batch.ids, ",")}), true
 	var response struct{ Renewed []renewal }
 	if p.client.send(ctx, r, &response) == nil {
 		for _, each := range response.Renewed {

@@ -44,6 +44,8 @@ type request struct {
 	limit  time.Duration // instead of attemptTimeout
 	urgent bool          // a claim depends on it: see sendUrgently
 	spare  bool          // one attempt for each limit, which does not double
+	// The caller has another route, so a proxy's error page is final.
+	optional bool
 
 	// Of the last attempt.
 	target   *target
@@ -123,7 +125,7 @@ func (c *Client) sendUntil(ctx, attempts context.Context, r *request, result any
 		if err.Code == ErrSessionExpired || r.method == http.MethodGet {
 			err.Outcome = NotApplied
 		}
-		if !err.transient && err.cause == nil {
+		if (!err.transient && err.cause == nil) || (err.stranger && r.optional) {
 			if inDoubt && err.Outcome == NotApplied && !err.Code.isVerdict() {
 				err.Outcome = Unknown
 			}

@@ -147,6 +147,9 @@ func TestView_ReportsDifferences_AlsoAcrossACompaction(t *testing.T) {
 	proxy.inject("", nil)
 	expect(last, "v/gone= true>false", "v/new=3 true>true")
 	matches(t, failure(view.Get("v/gone")), coord.ErrNotFound)
+	expired, cancel := context.WithTimeout(ctx, 0)
+	defer cancel()
+	eventually(t, "a timeout blames no past error", func() bool { return errors.Is(failure(view.Next(expired)), coord.ErrDeadlineExceeded) })
 	view.Close()
 	matches(t, failure(view.Get("v/kept")), coord.ErrCancelled)
 }

@@ -136,7 +136,9 @@ func decode(address string, response *http.Response, result any) *Error {
 	case strings.Contains(string(body), "accepts only TLS"):
 		return newError(ErrTLS, "%s accepts only TLS: set Config.CAFile or COORDCTL_TLS_CA", address)
 	case isTransient(response.StatusCode) || response.StatusCode >= 500:
-		return networkError(ErrUnreachable, address, fmt.Errorf("a proxy answers %s", response.Status)).inDoubt()
+		page := networkError(ErrUnreachable, address, fmt.Errorf("a proxy answers %s", response.Status))
+		page.stranger = true
+		return page.inDoubt()
 	}
 	strange := newError(ErrUnsupported, "%s answers %s with %.100q: is it a member's client port?",
 		address, response.Status, body)

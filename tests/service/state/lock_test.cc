@@ -43,9 +43,9 @@ const LockName kLock = lock("l");
 const LockName kElection = election("e");
 
 // With leases 1 to 6.
-class Locks : public ::testing::Test {
+class LockState : public ::testing::Test {
  protected:
-  Locks() {
+  LockState() {
     for (std::uint64_t id = 1; id <= 6; ++id) m.write(grant(id));
     m.observer().take();
   }
@@ -58,7 +58,7 @@ class Locks : public ::testing::Test {
   Machine m;
 };
 
-TEST_F(Locks, FirstComeFirstServed) {
+TEST_F(LockState, FirstComeFirstServed) {
   EXPECT_EQ(acquired(take(1)), "granted 1");
   EXPECT_EQ(acquired(take(2)), "queued 0");
   EXPECT_EQ(acquired(take(3)), "queued 1");
@@ -72,7 +72,7 @@ TEST_F(Locks, FirstComeFirstServed) {
   EXPECT_EQ(m.tables().size(Table::kLeaseKeys), 0u);
 }
 
-TEST_F(Locks, MirrorKey_ExistsWhileTheLockIsHeld) {
+TEST_F(LockState, MirrorKey_ExistsWhileTheLockIsHeld) {
   take(1);
   take(2);
   EXPECT_EQ(m.get("_coord/lock/l"), "_coord/lock/l=1 1\n");
@@ -86,7 +86,7 @@ TEST_F(Locks, MirrorKey_ExistsWhileTheLockIsHeld) {
              "lock l changed for 2", "lock l changed for 2", "3: delete _coord/lock/l prev2"}));
 }
 
-TEST_F(Locks, SharedBehindAWaitingExclusive_Waits) {
+TEST_F(LockState, SharedBehindAWaitingExclusive_Waits) {
   EXPECT_EQ(acquired(share(1)), "granted 1");
   EXPECT_EQ(acquired(share(2)), "granted 2");
   EXPECT_EQ(acquired(take(3)), "queued 0");
@@ -104,7 +104,7 @@ TEST_F(Locks, SharedBehindAWaitingExclusive_Waits) {
   EXPECT_EQ(m.get("_coord/lock/l", Revision(5)), "_coord/lock/l=5 4\n");
 }
 
-TEST_F(Locks, Cancel_UnblocksLaterWaiters) {
+TEST_F(LockState, Cancel_UnblocksLaterWaiters) {
   share(1);
   take(2);
   share(3);
@@ -112,7 +112,7 @@ TEST_F(Locks, Cancel_UnblocksLaterWaiters) {
   EXPECT_EQ(who(m, kLock), "1@1 3@2 |");
 }
 
-TEST_F(Locks, Try_NeverQueues) {
+TEST_F(LockState, Try_NeverQueues) {
   take(1);
   EXPECT_EQ(error_of(m.write(acquire(kLock, 2, {.wait = false}))), ErrorCode::kLockBusy);
   EXPECT_EQ(who(m, kLock), "1@1 |");
@@ -122,7 +122,7 @@ TEST_F(Locks, Try_NeverQueues) {
   EXPECT_EQ(acquired(m.write(acquire(lock("other"), 3, {.wait = false}))), "granted 2");
 }
 
-TEST_F(Locks, Acquire_IsIdempotent) {
+TEST_F(LockState, Acquire_IsIdempotent) {
   take(1);
   take(2);
   take(3);
@@ -135,7 +135,7 @@ TEST_F(Locks, Acquire_IsIdempotent) {
   EXPECT_EQ(m.observer().take(), Lines{});
 }
 
-TEST_F(Locks, Release_RequiresTheHolderAndItsToken) {
+TEST_F(LockState, Release_RequiresTheHolderAndItsToken) {
   take(1);
   take(2);
   EXPECT_EQ(error_of(m.write(release(kLock, 1, 7))), ErrorCode::kStaleToken);
@@ -147,14 +147,14 @@ TEST_F(Locks, Release_RequiresTheHolderAndItsToken) {
   EXPECT_EQ(who(m, kLock), "2@2 |");
 }
 
-TEST_F(Locks, Cancel_KeepsAGrant) {
+TEST_F(LockState, Cancel_KeepsAGrant) {
   take(1);
   EXPECT_EQ(standing(expect<LockCancelResult>(m.write(cancel(kLock, 1))).standing), "granted 1");
   EXPECT_EQ(standing(expect<LockCancelResult>(m.write(cancel(kLock, 2))).standing), "absent");
   EXPECT_EQ(who(m, kLock), "1@1 |");
 }
 
-TEST_F(Locks, Break_RemovesTheHolderWithThatToken) {
+TEST_F(LockState, Break_RemovesTheHolderWithThatToken) {
   take(1);
   take(2);
   EXPECT_EQ(error_of(m.write(break_hold(kLock, 2))), ErrorCode::kStaleToken);
@@ -164,7 +164,7 @@ TEST_F(Locks, Break_RemovesTheHolderWithThatToken) {
   EXPECT_EQ(who(m, kLock), "2@2 |");
 }
 
-TEST_F(Locks, EndOfALease_DropsAllClaimsInOneEntry) {
+TEST_F(LockState, EndOfALease_DropsAllClaimsInOneEntry) {
   take(1);
   take(2);
   take(3);
@@ -178,13 +178,13 @@ TEST_F(Locks, EndOfALease_DropsAllClaimsInOneEntry) {
   EXPECT_EQ(m.read(with_prefix("_coord/")), "_coord/lock/l=6 3\n");
 }
 
-TEST_F(Locks, UnknownLease_IsRejected) {
+TEST_F(LockState, UnknownLease_IsRejected) {
   EXPECT_EQ(error_of(take(99)), ErrorCode::kLeaseNotFound);
   EXPECT_EQ(error_of(take(0)), ErrorCode::kLeaseNotFound);
   EXPECT_EQ(error_of(m.write(acquire(lock(""), 1))), ErrorCode::kEmptyKey);
 }
 
-TEST_F(Locks, Guard_LetsOnlyTheHolderWrite) {
+TEST_F(LockState, Guard_LetsOnlyTheHolderWrite) {
   EXPECT_EQ(error_of(m.write(guarded(kLock, 1, put("a", "x")))), ErrorCode::kStaleToken);
   EXPECT_EQ(error_of(m.write(guarded(kLock, 0, put("a", "x")))), ErrorCode::kStaleToken);
   take(1);
@@ -202,7 +202,7 @@ TEST_F(Locks, Guard_LetsOnlyTheHolderWrite) {
       << "elections have a separate namespace";
 }
 
-TEST_F(Locks, Tokens_IncreaseAcrossLocksAndRestarts) {
+TEST_F(LockState, Tokens_IncreaseAcrossLocksAndRestarts) {
   LockToken last;
   for (int i = 0; i < 5; ++i) {
     const LockToken token = token_of(take(1));
@@ -213,7 +213,7 @@ TEST_F(Locks, Tokens_IncreaseAcrossLocksAndRestarts) {
   }
 }
 
-TEST_F(Locks, Elections_PublishAValue) {
+TEST_F(LockState, Elections_PublishAValue) {
   EXPECT_EQ(acquired(m.write(acquire(kElection, 1, {.value = "one"}))), "granted 1");
   EXPECT_EQ(acquired(m.write(acquire(kElection, 2, {.value = "two"}))), "queued 0");
   EXPECT_EQ(m.get("_coord/election/e"), "_coord/election/e=one");
@@ -236,7 +236,7 @@ TEST_F(Locks, Elections_PublishAValue) {
   EXPECT_EQ(mirror->items.at(0).lease, LeaseId(2));
 }
 
-TEST_F(Locks, Lease_ListsItsHeldLocks) {
+TEST_F(LockState, Lease_ListsItsHeldLocks) {
   m.write_all(
       {acquire(kLock, 1), acquire(kElection, 1), acquire(lock("m"), 2), acquire(lock("m"), 1)});
   EXPECT_EQ(m.state().lease(LeaseId(1))->held, (std::vector<LockName>{kLock, kElection}));
@@ -244,7 +244,7 @@ TEST_F(Locks, Lease_ListsItsHeldLocks) {
   EXPECT_EQ(m.state().leases().at(1).held, std::vector<LockName>{lock("m")});
 }
 
-TEST_F(Locks, List_ResumesAfterItsCursor) {
+TEST_F(LockState, List_ResumesAfterItsCursor) {
   m.write_all({acquire(lock("a"), 1), acquire(lock("b1"), 1), acquire(lock("b2"), 1),
                acquire(lock("c"), 1), acquire(election("b"), 1)});
   const auto names = [&](bool elections, std::string prefix, std::string cursor,
@@ -264,7 +264,7 @@ TEST_F(Locks, List_ResumesAfterItsCursor) {
   EXPECT_EQ(names(true, "", "", 10), "b ");
 }
 
-TEST_F(Locks, Since_IsTheStampOfTheGrant) {
+TEST_F(LockState, Since_IsTheStampOfTheGrant) {
   m.set_now(100);
   take(1);
   take(2);

@@ -56,6 +56,13 @@ rpc::Task<Status> upgrade_locally(Context& api, UpgradeCall call, Instant deadli
   co_return status;
 }
 
+// Workers retry this error without end, and not all can log it. A repetition adds no event.
+void announce_blocked_level(EventLog& log, const Error& error) {
+  if (error.code != ErrorCode::kUnreachable) return;
+  if (!log.events().empty() && log.events().back().text == error.message) return;
+  log.announce({.kind = event_kind::kUpgrade, .text = error.message});
+}
+
 }  // namespace
 
 rpc::Task<Status> request_level(Context& api, LevelRequest request, Instant deadline) {
@@ -70,7 +77,10 @@ rpc::Task<Status> request_level(Context& api, LevelRequest request, Instant dead
   if (api.deps.node.term() != term || !api.leader.is_local()) co_return api.not_leader();
   auto raising = api.levels.raise(request, deadline);
   const Result<bool> was_first = co_await std::move(raising);
-  if (!was_first) co_return was_first.error();
+  if (!was_first) {
+    announce_blocked_level(api.events, was_first.error());
+    co_return was_first.error();
+  }
   if (*was_first) {
     api.events.announce(
         {.kind = event_kind::kUpgrade,

@@ -73,5 +73,21 @@ class WayBack(unittest.TestCase):
         self.restart()
 
 
+class MemberDown(unittest.TestCase):
+    def test_an_event_names_the_member_that_blocks_the_first_join(self):
+        cluster = self.enterContext(Cluster(3))
+        member, _, down = cluster.members
+        eventually("level 4 is in force", lambda: member.request("GET", "/v1/status").json()["feature_level"] == 4)
+        session = eventually("a session opens", lambda: member.request("POST", "/v1/sessions?ttl=1h").json().get("id"))
+        join = partial(member.request, "POST", f"/v1/groups/g?session={session}&shards=2")
+        down.kill()
+        for _ in range(20):
+            eventually("the join is refused", lambda: b"n3 does not answer" in join().body)
+        events = eventually("it is recorded", lambda: member.request("GET", "/v1/events").body.count(b"a group needs"))
+        self.assertLess(events, 20)
+        cluster.start()
+        eventually("the join succeeds", lambda: join().status < 300)
+
+
 if __name__ == "__main__":
     unittest.main()

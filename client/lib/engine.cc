@@ -186,7 +186,8 @@ bool Engine::may_pass(ErrorCode code, bool accepted) {
     return !stopped_;
   }
   return is_transient(code) || code == kSessionExpired || code == kLeaseNotFound ||
-         code == kLockCancelled || code == kStorageFull || code == kReplyDiscarded;
+         code == kLockCancelled || code == kStorageFull || code == kReplyDiscarded ||
+         code == kCompacted;
 }
 
 void Engine::stop() {

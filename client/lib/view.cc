@@ -58,10 +58,7 @@ class LiveView final {
       core.watches().cancel(*watch);
       if (view->error_ || core.sessions().closed()) break;
       const Error error = *std::exchange(view->broken_, std::nullopt);
-      if (error.code != ErrorCode::kCompacted &&
-          !core.engine()->may_pass(error.code, view->has_copy())) {
-        co_return view->end(error);
-      }
+      if (!core.engine()->may_pass(error.code, view->has_copy())) co_return view->end(error);
       co_await wakeup->wait(core.environment().clock() + pause_after(error));
     }
   }
@@ -206,8 +203,9 @@ rpc::Task<Status> perform(Core& core, op::OpenView& op, View& result) {
     if (op.options.stop->stop_requested()) {
       view->end(make_error(ErrorCode::kCancelled, "the wait for {:?} was cancelled", op.prefix));
     } else if (core.environment().clock() >= until) {
-      view->end(
-          make_error(ErrorCode::kDeadlineExceeded, "no member listed {:?} in time", op.prefix));
+      const std::string cause = core.calls().connect_error();
+      view->end(make_error(ErrorCode::kDeadlineExceeded, "no member listed {:?} in time{}{}",
+                           op.prefix, cause.empty() ? "" : ": ", cause));
     } else {
       co_await view->changed(until);
     }

@@ -38,7 +38,10 @@ Status run_work(const EnginePtr& engine, LiveLock& hold, const Guard& guard,
       // The work can notice a break first. If its own guard holds, the error concerns another one.
       if (!is_over() && call(engine, op::Transact{Txn(), {.guard = guard}}).ok()) return status;
       hold.stop.request_stop();
-    } else if (engine->may_pass(code, /*accepted=*/true)) {
+    } else if (code == ErrorCode::kCancelled && !is_over()) {
+      return status;
+    } else if (engine->may_pass(code, /*accepted=*/is_undecided(code))) {
+      // The grant proves the credentials, but kInternal and kUnsupported are the work's own.
       sleep_after(status.error(), hold.stop.get_token());
     } else {
       return status;

@@ -136,6 +136,13 @@ TEST_F(LongRunning, FailureOfALeader_ReachesTheCaller_AndFreesTheElection) {
     return client.put("k", "", {.guard = Guard{{"other"}, LockToken(1)}}).error();
   };
   EXPECT_EQ(client.lead("e", "", with_foreign_guard).error().code, ErrorCode::kStaleToken);
+  for (const auto code : {ErrorCode::kInternal, ErrorCode::kUnsupported, ErrorCode::kCancelled}) {
+    int runs = 0;
+    const auto failing_once = [&](Leadership&) {
+      return ++runs == 1 ? Status(make_error(code, "mine")) : Status();
+    };
+    EXPECT_FALSE(client.lead("e", "", failing_once).ok()) << to_string(code);
+  }
   EXPECT_EQ(client.lead("", "", throwing).error().code, ErrorCode::kEmptyKey);
 }
 

@@ -306,7 +306,7 @@ void add_group_join(CLI::App& group, Action& action) {
   add_duration(join, "--delay", arguments->delay,
                "After an expiry or a break, admit no next owner for this long; at most 1h");
   add_duration(join, "--grace", arguments->grace,
-               "Time from SIGTERM to SIGKILL, unless the TTL ends first; default: 5s");
+               "Time from SIGTERM to SIGKILL, which a loss can shorten; default: 5s");
   join.footer(
       "The command's environment has COORD_SHARD_GROUP, COORD_SHARD_NUMBER (from 0),\n"
       "COORD_SHARD_COUNT, COORD_SHARD_TOKEN (the fencing token) and COORD_SHARD_SESSION.\n"

@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "client/coordctl/commands/commands.h"
+#include "client/coordctl/commands/outage_note.h"
 #include "client/coordctl/io/text.h"
 #include "client/coordctl/process/child.h"
 
@@ -29,13 +30,14 @@ class CommandWorker final {
       post([this, shared = std::make_shared<Shard>(std::move(shard))] { start(shared); });
     };
     const auto on_joined = [this](LeaseId session) { post([this, session] { report(session); }); };
-    context_.client(arguments_.ttl)
-        .async_join(arguments_.name, std::move(value), on_shard,
-                    {.shards = arguments_.shards,
-                     .delay = arguments_.delay,
-                     .stop = leave_.get_token(),
-                     .on_joined = on_joined},
-                    [this](const Status& status) { post([this, status] { ended_ = status; }); });
+    Client& client = context_.client(arguments_.ttl);
+    note_outage_at_start(client, context_.out());
+    client.async_join(arguments_.name, std::move(value), on_shard,
+                      {.shards = arguments_.shards,
+                       .delay = arguments_.delay,
+                       .stop = leave_.get_token(),
+                       .on_joined = on_joined},
+                      [this](const Status& status) { post([this, status] { ended_ = status; }); });
     while (!ended_) {
       handle(signals_.wait(children_.poll_timeout()));
       children_.supervise();
@@ -90,11 +92,15 @@ class CommandWorker final {
     variables.emplace_back("COORD_SHARD_NUMBER", fmt::to_string(shard->number()));
     variables.emplace_back("COORD_SHARD_TOKEN", fmt::to_string(shard->token()));
     variables.emplace_back("COORD_SHARD_SESSION", fmt::to_string(session.id()));
+    // Renewals extend the time of a shard that is wanted back, but not that of a broken one.
+    const auto remaining = [shard, session] {
+      return shard->held() ? session.remaining() : milliseconds(0);
+    };
     children_.start({.command = context_.globals().program,
                      .environment = std::move(variables),
                      .lost = shard->stop_token(),
                      .grace = arguments_.grace,
-                     .remaining = [session] { return session.remaining(); },
+                     .remaining = remaining,
                      .notice = notice_for(session.ttl()),
                      .has_input = false},
                     [this, shard](const Result<ChildResult>& child) { finish(*shard, child); });

@@ -18,6 +18,7 @@
 #include <utility>
 
 #include "client/coordctl/commands/commands.h"
+#include "client/coordctl/commands/outage_note.h"
 #include "client/coordctl/io/console.h"
 #include "client/coordctl/io/text.h"
 #include "client/coordctl/process/child.h"
@@ -278,6 +279,7 @@ ExitCode elect_again(Context& context, SignalWaiter& signals, const ElectArgumen
   };
   PendingResult<Loan> pending(context, signals);
   Client& client = context.client(arguments.ttl);
+  note_outage_at_start(client, context.out());
   const auto lend = [&pending](Leadership& leadership) {
     Loan loan{.leadership = &leadership};
     const std::future<void> returned = loan.returned.get_future();

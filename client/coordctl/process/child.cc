@@ -391,7 +391,7 @@ struct Children::Child {
       deadlines.start_grace();
     }
     Watchdog::Schedule next = deadlines.schedule();
-    if (exited || options.lost.stop_requested()) next.term_at = 0;
+    if (exited || options.lost.stop_requested()) next.term_at = Watchdog::Schedule::kOnRequest;
     // Each change wakes the watchdog.
     if (next.term_at != schedule.term_at || next.kill_at != schedule.kill_at) {
       schedule = next;

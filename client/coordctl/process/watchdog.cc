@@ -151,7 +151,8 @@ class WatchdogProcess {
   void update_schedule() {
     if (channel_ < 0) return;
     const bool coordctl_lives = take_announcements(channel_);
-    const std::int64_t latest = memory_.terminated ? schedule_.kill_at : INT64_MAX;
+    const bool is_final = memory_.terminated && schedule_.term_at != Watchdog::Schedule::kOnRequest;
+    const std::int64_t latest = is_final ? schedule_.kill_at : INT64_MAX;
     schedule_ = {.term_at = memory_.term_at, .kill_at = std::min(latest, memory_.kill_at.load())};
     if (coordctl_lives) return;
     channel_ = -1;

@@ -26,6 +26,9 @@ class Watchdog final {
   // When to send SIGTERM and SIGKILL, in nanoseconds of CLOCK_BOOTTIME, which includes time in
   // suspend.
   struct Schedule {
+    // As term_at: now, and set() may still postpone SIGKILL.
+    static constexpr std::int64_t kOnRequest = 0;
+
     std::int64_t term_at = INT64_MAX;
     std::int64_t kill_at = INT64_MAX;
   };
@@ -42,7 +45,7 @@ class Watchdog final {
 
   // A child of this process. The caller must reap it.
   pid_t pid() const { return pid_; }
-  // Once SIGTERM has been sent, SIGKILL can only be brought forward.
+  // Once SIGTERM has been sent, SIGKILL can only be brought forward, except with kOnRequest.
   void set(Schedule schedule);
 
   struct Report {

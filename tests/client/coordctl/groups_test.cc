@@ -63,6 +63,19 @@ TEST_F(CoordctlServices, StoppedWorker_HasNoCommandLeft_WhenItsShardsMove_AndJoi
   EXPECT_TRUE(reaches("a", 3));
 }
 
+TEST_F(CoordctlServices, HandOver_GivesTheWholeGrace_EvenBeyondTheTtl) {
+  // On an overloaded machine the session can be lost, which rightly ends the grace.
+  EXPECT_TRUE(eventually([&] {
+    std::filesystem::remove(path("ready"));
+    Process a = join("a", "--ttl 4s --grace 60s",
+                     "trap \"sleep 4; echo >>saved; exit\" TERM; echo >>ready; "
+                     "while :; do sleep 1; done");
+    EXPECT_TRUE(reaches("ready", 2));
+    a.signal(SIGTERM);
+    return a.wait(kExitWait) == 0 && std::filesystem::exists(path("saved"));
+  }));
+}
+
 TEST_F(CoordctlServices, KilledWatchdog_EndsAllCommands_AndTheWorker) {
   Process a = join("a", "--ttl 60s", "sleep 1000 & wait");
   ASSERT_TRUE(reaches("a", 2));
@@ -90,7 +103,9 @@ TEST_F(CoordctlServices, ElectAgain_WaitsForTheCluster_AndLeadsAfterEachLoss) {
   cluster_->kill_all();
   Process leader = start(
       "--timeout 1s elect e --again -- sh -c 'echo $COORD_ELECTION_TOKEN >>led; exec sleep 1000'");
-  EXPECT_EQ(leader.wait(Milliseconds(2'000)), std::nullopt);
+  ASSERT_TRUE(reaches("log", 1));
+  EXPECT_THAT(file_text(path("log")), ::testing::HasSubstr("waiting for the cluster: "));
+  EXPECT_EQ(leader.wait(Milliseconds(1'000)), std::nullopt);
   cluster_->start_all();
   ASSERT_TRUE(reaches("led", 1));
   out("coordctl elect --break e");

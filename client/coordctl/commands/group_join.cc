@@ -114,9 +114,17 @@ class CommandWorker final {
         context_.out().note(
             fmt::format("shard {} was lost; its command was terminated", shard.number()));
       }
-    } else if ((!child || child->exit_code != 0) && leave_.request_stop()) {
+    } else if ((!child || has_failed(shard, *child)) && leave_.request_stop()) {
       code_ = child ? report_failure(shard, *child) : context_.out().fail(child.error());
     }
+  }
+
+  // A command can notice a break first, by a refused write. That must not end the worker.
+  bool has_failed(const Shard& shard, const ChildResult& child) const {
+    if (child.exit_code == 0 || leave_.stop_requested()) return false;
+    const Result<TxnResult> probe = context_.client().txn(
+        Txn(), {.guard = shard.guard(), .timeout = notice_for(shard.session().ttl())});
+    return probe || probe.error().code != ErrorCode::kStaleToken;
   }
 
   ExitCode report_failure(const Shard& shard, const ChildResult& child) const {

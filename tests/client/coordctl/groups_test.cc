@@ -76,6 +76,20 @@ TEST_F(CoordctlServices, HandOver_GivesTheWholeGrace_EvenBeyondTheTtl) {
   }));
 }
 
+TEST_F(CoordctlServices, CommandThatNoticesABreakFirst_DoesNotEndTheWorker) {
+  Process a = join("a", "--ttl 60s",
+                   "while coordctl put k v --guard shard || test $? != 5; do sleep 0.2; done; "
+                   "echo >>refused; exit 5");
+  ASSERT_TRUE(reaches("a", 2));
+  a.signal(SIGSTOP);
+  out("coordctl group break g 1");
+  ASSERT_TRUE(reaches("refused", 1));
+  a.signal(SIGCONT);
+  EXPECT_TRUE(reaches("a", 3)) << file_text(path("log"));
+  a.signal(SIGTERM);
+  EXPECT_EQ(a.wait(kExitWait), 0);
+}
+
 TEST_F(CoordctlServices, KilledWatchdog_EndsAllCommands_AndTheWorker) {
   Process a = join("a", "--ttl 60s", "sleep 1000 & wait");
   ASSERT_TRUE(reaches("a", 2));

@@ -11,11 +11,11 @@
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
+#include <functional>
 #include <optional>
-#include <vector>
 
 #include "schema/coord.capnp.h"
-#include "schema/model.h"
+#include "schema/item_view.h"
 
 namespace coord::service {
 
@@ -49,11 +49,13 @@ class DirectCall {
 
 struct DirectRead : DirectCall<schema::Kv::ReadParams, schema::Kv::ReadResults> {
   using DirectCall::DirectCall;
-  using Items = std::vector<std::vector<KeyValue>>;
-  // If the caller sets this, it receives the items of each read, and results() has none.
-  Items* items = nullptr;
+  // As ItemSink, with the index of the read. A read or call may fail after some of its items.
+  using Sink = std::function<void(std::size_t read, const ItemView&)>;
+  // If the caller sets this, it receives the items, and results() has none.
+  const Sink* sink = nullptr;
 };
 using DirectWrite = DirectCall<schema::Kv::WriteParams, schema::Kv::WriteResults>;
+using DirectRenew = DirectCall<schema::Lease::RenewParams, schema::Lease::RenewResults>;
 using DirectTreeRead = DirectCall<schema::Tree::ReadParams, schema::Tree::ReadResults>;
 
 // The calls of one connection, made as its current user. A call begins before send() returns, so it
@@ -65,6 +67,7 @@ class DirectCalls {
   virtual ~DirectCalls() = default;
   virtual kj::Promise<void> send(DirectRead& call) = 0;
   virtual kj::Promise<void> send(DirectWrite& call) = 0;
+  virtual kj::Promise<void> send(DirectRenew& call) = 0;
   // Requires ClientPeer::tree.
   virtual kj::Promise<void> send(DirectTreeRead& call) = 0;
 };
@@ -87,6 +90,13 @@ class CallRef final {
       direct_->results_ = direct_->response_->template initRoot<Results>();
     }
     return direct_->results_;
+  }
+  void setResults(typename Results::Reader results) {
+    if (remote_) return remote_->setResults(results);
+    auto& response = direct_->response_.emplace(
+        DirectCall<Params, Results>::first_segment(results.totalSize().wordCount));
+    response.setRoot(results);
+    direct_->results_ = response.template getRoot<Results>();
   }
 
  private:

@@ -44,7 +44,13 @@ class CommandWorker final {
       // One at a time: starting thousands of commands must not hold up the watchdogs' deadlines.
       if (const std::function<void()> event = take_event()) event();
     }
-    return ended_->ok() ? code_ : context_.out().fail(ended_->error());
+    if (ended_->ok()) return code_;
+    const Error& error = ended_->error();
+    if (error.code != ErrorCode::kValueTooLarge && error.code != ErrorCode::kTooManyOperations) {
+      return context_.out().fail(error);
+    }
+    // Without the usual advice: no setting raises the limits of a group.
+    return context_.out().fail(exit_code_of(error), to_string(error.code), error.message);
   }
 
  private:

@@ -107,6 +107,8 @@ TEST_F(CoordctlServices, FailedCommand_EndsTheWorker_WithItsExitCode) {
   EXPECT_EQ(out("coordctl get k; coordctl group list"), "2\n");
   expect_error("coordctl group join g --shards 2 -- ./missing", 127, "cannot run ./missing");
   expect_error("coordctl group join g --shards 4097 -- true", 2, "at most 4096 shards");
+  EXPECT_THAT(sh("coordctl group join g $(printf %02000d 1) --shards 0").err,
+              ::testing::EndsWith("at most 1024 are allowed\n"));
   expect_error("coordctl group join g --shards 2", 2, "need a command");
   expect_error("coordctl group join g --shards 0 -- true", 2, "never run");
   expect_error("coordctl put k v --guard shard", 2, "COORD_SHARD_GROUP is not set");

@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "client/coordctl/commands/commands.h"
+#include "client/coordctl/commands/outage_note.h"
 #include "client/coordctl/io/text.h"
 #include "client/coordctl/process/child.h"
 
@@ -29,20 +30,27 @@ class CommandWorker final {
       post([this, shared = std::make_shared<Shard>(std::move(shard))] { start(shared); });
     };
     const auto on_joined = [this](LeaseId session) { post([this, session] { report(session); }); };
-    context_.client(arguments_.ttl)
-        .async_join(arguments_.name, std::move(value), on_shard,
-                    {.shards = arguments_.shards,
-                     .delay = arguments_.delay,
-                     .stop = leave_.get_token(),
-                     .on_joined = on_joined},
-                    [this](const Status& status) { post([this, status] { ended_ = status; }); });
+    Client& client = context_.client(arguments_.ttl);
+    note_outage_at_start(client, context_.out());
+    client.async_join(arguments_.name, std::move(value), on_shard,
+                      {.shards = arguments_.shards,
+                       .delay = arguments_.delay,
+                       .stop = leave_.get_token(),
+                       .on_joined = on_joined},
+                      [this](const Status& status) { post([this, status] { ended_ = status; }); });
     while (!ended_) {
       handle(signals_.wait(children_.poll_timeout()));
       children_.supervise();
       // One at a time: starting thousands of commands must not hold up the watchdogs' deadlines.
       if (const std::function<void()> event = take_event()) event();
     }
-    return ended_->ok() ? code_ : context_.out().fail(ended_->error());
+    if (ended_->ok()) return code_;
+    const Error& error = ended_->error();
+    if (error.code != ErrorCode::kValueTooLarge && error.code != ErrorCode::kTooManyOperations) {
+      return context_.out().fail(error);
+    }
+    // Without the usual advice: no setting raises the limits of a group.
+    return context_.out().fail(exit_code_of(error), to_string(error.code), error.message);
   }
 
  private:
@@ -90,11 +98,15 @@ class CommandWorker final {
     variables.emplace_back("COORD_SHARD_NUMBER", fmt::to_string(shard->number()));
     variables.emplace_back("COORD_SHARD_TOKEN", fmt::to_string(shard->token()));
     variables.emplace_back("COORD_SHARD_SESSION", fmt::to_string(session.id()));
+    // Renewals extend the time of a shard that is wanted back, but not that of a broken one.
+    const auto remaining = [shard, session] {
+      return shard->held() ? session.remaining() : milliseconds(0);
+    };
     children_.start({.command = context_.globals().program,
                      .environment = std::move(variables),
                      .lost = shard->stop_token(),
                      .grace = arguments_.grace,
-                     .remaining = [session] { return session.remaining(); },
+                     .remaining = remaining,
                      .notice = notice_for(session.ttl()),
                      .has_input = false},
                     [this, shard](const Result<ChildResult>& child) { finish(*shard, child); });
@@ -108,9 +120,17 @@ class CommandWorker final {
         context_.out().note(
             fmt::format("shard {} was lost; its command was terminated", shard.number()));
       }
-    } else if ((!child || child->exit_code != 0) && leave_.request_stop()) {
+    } else if ((!child || has_failed(shard, *child)) && leave_.request_stop()) {
       code_ = child ? report_failure(shard, *child) : context_.out().fail(child.error());
     }
+  }
+
+  // A command can notice a break first, by a refused write. That must not end the worker.
+  bool has_failed(const Shard& shard, const ChildResult& child) const {
+    if (child.exit_code == 0 || leave_.stop_requested()) return false;
+    const Result<TxnResult> probe = context_.client().txn(
+        Txn(), {.guard = shard.guard(), .timeout = notice_for(shard.session().ttl())});
+    return probe || probe.error().code != ErrorCode::kStaleToken;
   }
 
   ExitCode report_failure(const Shard& shard, const ChildResult& child) const {

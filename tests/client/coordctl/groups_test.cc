@@ -63,6 +63,33 @@ TEST_F(CoordctlServices, StoppedWorker_HasNoCommandLeft_WhenItsShardsMove_AndJoi
   EXPECT_TRUE(reaches("a", 3));
 }
 
+TEST_F(CoordctlServices, HandOver_GivesTheWholeGrace_EvenBeyondTheTtl) {
+  // On an overloaded machine the session can be lost, which rightly ends the grace.
+  EXPECT_TRUE(eventually([&] {
+    std::filesystem::remove(path("ready"));
+    Process a = join("a", "--ttl 4s --grace 60s",
+                     "trap \"sleep 4; echo >>saved; exit\" TERM; echo >>ready; "
+                     "while :; do sleep 1; done");
+    EXPECT_TRUE(reaches("ready", 2));
+    a.signal(SIGTERM);
+    return a.wait(kExitWait) == 0 && std::filesystem::exists(path("saved"));
+  }));
+}
+
+TEST_F(CoordctlServices, CommandThatNoticesABreakFirst_DoesNotEndTheWorker) {
+  Process a = join("a", "--ttl 60s",
+                   "while coordctl put k v --guard shard || test $? != 5; do sleep 0.2; done; "
+                   "echo >>refused; exit 5");
+  ASSERT_TRUE(reaches("a", 2));
+  a.signal(SIGSTOP);
+  out("coordctl group break g 1");
+  ASSERT_TRUE(reaches("refused", 1));
+  a.signal(SIGCONT);
+  EXPECT_TRUE(reaches("a", 3)) << file_text(path("log"));
+  a.signal(SIGTERM);
+  EXPECT_EQ(a.wait(kExitWait), 0);
+}
+
 TEST_F(CoordctlServices, KilledWatchdog_EndsAllCommands_AndTheWorker) {
   Process a = join("a", "--ttl 60s", "sleep 1000 & wait");
   ASSERT_TRUE(reaches("a", 2));
@@ -80,6 +107,8 @@ TEST_F(CoordctlServices, FailedCommand_EndsTheWorker_WithItsExitCode) {
   EXPECT_EQ(out("coordctl get k; coordctl group list"), "2\n");
   expect_error("coordctl group join g --shards 2 -- ./missing", 127, "cannot run ./missing");
   expect_error("coordctl group join g --shards 4097 -- true", 2, "at most 4096 shards");
+  EXPECT_THAT(sh("coordctl group join g $(printf %02000d 1) --shards 0").err,
+              ::testing::EndsWith("at most 1024 are allowed\n"));
   expect_error("coordctl group join g --shards 2", 2, "need a command");
   expect_error("coordctl group join g --shards 0 -- true", 2, "never run");
   expect_error("coordctl put k v --guard shard", 2, "COORD_SHARD_GROUP is not set");
@@ -90,7 +119,9 @@ TEST_F(CoordctlServices, ElectAgain_WaitsForTheCluster_AndLeadsAfterEachLoss) {
   cluster_->kill_all();
   Process leader = start(
       "--timeout 1s elect e --again -- sh -c 'echo $COORD_ELECTION_TOKEN >>led; exec sleep 1000'");
-  EXPECT_EQ(leader.wait(Milliseconds(2'000)), std::nullopt);
+  ASSERT_TRUE(reaches("log", 1));
+  EXPECT_THAT(file_text(path("log")), ::testing::HasSubstr("waiting for the cluster: "));
+  EXPECT_EQ(leader.wait(Milliseconds(1'000)), std::nullopt);
   cluster_->start_all();
   ASSERT_TRUE(reaches("led", 1));
   out("coordctl elect --break e");

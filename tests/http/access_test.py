@@ -165,6 +165,19 @@ class Routes(SecuredCluster):
                                       stranger)
         self.assertEqual((refusal.status, refusal.json()["outcome"]), (403, "notApplied"))
 
+    def test_break_of_a_shard_needs_an_administrator_and_is_audited(self):
+        owner = self.login("owner")
+        join = f"/v1/groups/own/g?shards=2&session={self.call('POST', '/v1/sessions?ttl=1h', user=owner)['id']}"
+        eventually("it joins", lambda: self.member.request("POST", join, None, owner).status == 200)
+        target = f"/v1/groups/own/g?break&shard=1&token={self.call('GET', '/v1/groups/own/g')['shards'][1]['token']}"
+        self.assertEqual(self.member.request("DELETE", target, None, owner).status, 403)
+        self.call("DELETE", target)
+        records = eventually("the break is audited", lambda: [
+            line for log in self.cluster.directory.glob("*/audit.log") for line in log.read_text().split("\n")[:-1]
+            if "breakShard" in line])
+        self.assertEqual(json.loads(records[0])["user"], "root")
+        self.assertIn("own/g", records[0])
+
     def test_metrics_name_only_the_quota_prefixes_that_the_user_may_read(self):
         for user, prefix in ("owner", "own/"), ("stranger", "(hidden 1)"):
             metrics = self.member.request("GET", "/metrics", None, self.login(user)).body.decode()

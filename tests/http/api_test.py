@@ -494,6 +494,7 @@ class Groups(Case):
                 ("POST", f"{own}&shards=5", 409, "has 4 shards"), ("POST", f"{own}&shards=4097", 400, "4096"),
                 ("POST", own, 400, "shards"), ("POST", f"{own}&shards=4&value={'v' * 1025}", 413, "1024"),
                 ("DELETE", "break&shard=0", 400, "token"), ("DELETE", f"{own}&shard=0", 400, "shard"),
+                ("DELETE", "break&shard=4&token=1", 409, "only 4 shards"),
                 ("DELETE", f"{own}&guard=shard:refusing:7", 400, "shard:GROUP:NUMBER:TOKEN"),
                 *(("PUT", f"{own}&release={text}", 400, "NUMBER:TOKEN") for text in ("1", "1:0", "1:2,", "4096:2"))]:
             self.assertIn(cause, call(method, f"{path}?{query}", status=status)["message"])

@@ -41,7 +41,7 @@ const kindOf = (lease) => (lease.session ? badge("info", "Session") : badge("pla
 function endButton(lease, refresh) {
   const ask = () => {
     const losses = `deletes ${plural(lease.attached_keys, "key")} and releases ${plural(lease.held.length, "lock")}`;
-    const advice = h("p", "muted", `This ${losses}. The client may go on working until it notices.`);
+    const advice = h("p", "muted", `This ${losses} and any shards. The client may go on working until it notices.`);
     const run = () => end("leases", lease.id).then(() => "Ended");
     return act(`End this ${lease.session ? "session" : "lease"}?`, "End", run, processLink(lease, lease.id), advice);
   };

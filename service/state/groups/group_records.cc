@@ -1,9 +1,12 @@
 // The records of groups in Table::kLocks, in the notation of records.h:
 //
-//   space u8 (5), 0 u64, name rest ->      version u8, shards u32, slots u32, is due u8, due u64
-//   (ms) space u8 (6), lease u64, name rest ->  version u8, delay u32 (ms), leaving u8 space u8
-//   (7), page u64, name rest ->   version u8, slots u32 times owner u64, token u64, wanted at
-//                                          u64 (ms), until u64 (ms), wanted u8, mirrored u8
+//   space u8 (5), 0 u64, name rest ->
+//       version u8, shards u32, slots u32, is due u8, due u64 (ms)
+//   space u8 (6), lease u64, name rest ->
+//       version u8, delay u32 (ms), leaving u8
+//   space u8 (7), page u64, name rest ->
+//       version u8, slots u32 times owner u64, token u64, wanted at u64 (ms), until u64 (ms),
+//       wanted u8, mirrored u8
 //
 // A slot without a record is free. A worker's value is only in its mirror key.
 #include <algorithm>

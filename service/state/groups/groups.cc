@@ -162,7 +162,11 @@ void Groups::leave(GroupRecord& group, LeaseId lease) {
 Status Groups::break_hold(GroupRecord& group, schema::GroupWrite::Break::Reader request) {
   const std::uint32_t number = request.getNumber();
   const LockToken token(request.getToken());
-  const ShardRecord shard = number < group.shard_count ? group.slots[number] : ShardRecord();
+  if (number >= group.shard_count) {
+    return make_error(ErrorCode::kStaleToken, "the group {} has only {} shards, numbered from 0",
+                      printable(group.name), group.shard_count);
+  }
+  const ShardRecord shard = group.slots[number];
   if (is_held(group, number, token)) {
     // The mirror key goes at once, because the loss needs a revision.
     leases_.note_loss(shard.owner, keys_.next_revision());

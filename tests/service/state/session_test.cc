@@ -10,9 +10,9 @@ using namespace commands;  // NOLINT: the command builders of these tests
 
 constexpr std::uint64_t kId = 7;
 
-class Sessions : public ::testing::Test {
+class SessionState : public ::testing::Test {
  protected:
-  Sessions() { m.write(grant(kId, {.session = true})); }
+  SessionState() { m.write(grant(kId, {.session = true})); }
   WriteResult numbered(std::uint64_t sequence, WriteFill write,
                        std::uint64_t first_outstanding = 1) {
     return m.write(in_session(kId, sequence, first_outstanding, std::move(write)));
@@ -21,7 +21,7 @@ class Sessions : public ::testing::Test {
   Machine m;
 };
 
-TEST_F(Sessions, Retry_GetsTheOriginalReplyAndAppliesNothing) {
+TEST_F(SessionState, Retry_GetsTheOriginalReplyAndAppliesNothing) {
   const auto first = numbered(1, txn({.then = {op_increment("n", 1), op_get(prefix(""))}}));
   m.write(put("n", "100"));
   for (const bool restarted : {false, true}) {
@@ -33,7 +33,7 @@ TEST_F(Sessions, Retry_GetsTheOriginalReplyAndAppliesNothing) {
   }
 }
 
-TEST_F(Sessions, RetryOfAFailure_GetsTheSameFailure) {
+TEST_F(SessionState, RetryOfAFailure_GetsTheSameFailure) {
   const auto first = numbered(1, cas_value("a", "x", "1"));
   const auto refused = numbered(2, put("a", "1", {.lease = 99}));
   m.write_all({put("a", "x"), grant(99)});
@@ -42,7 +42,7 @@ TEST_F(Sessions, RetryOfAFailure_GetsTheSameFailure) {
   EXPECT_EQ(m.get("a"), "a=x");
 }
 
-TEST_F(Sessions, Retry_DoesNotCheckTheGuardAgain) {
+TEST_F(SessionState, Retry_DoesNotCheckTheGuardAgain) {
   m.write_all({acquire(lock("l"), kId)});
   EXPECT_FALSE(numbered(1, guarded(lock("l"), 1, put("a", "1"))).failed());
   m.write(release(lock("l"), kId));
@@ -50,14 +50,14 @@ TEST_F(Sessions, Retry_DoesNotCheckTheGuardAgain) {
   EXPECT_TRUE(numbered(2, guarded(lock("l"), 1, put("a", "1"))).failed());
 }
 
-TEST_F(Sessions, SequencesOutOfOrder_AllApply) {
+TEST_F(SessionState, SequencesOutOfOrder_AllApply) {
   numbered(3, put("a", "3"));
   numbered(1, put("b", "1"));
   numbered(2, put("c", "2"));
   EXPECT_EQ(m.read(with_prefix("")), "a=3 b=1 c=2");
 }
 
-TEST_F(Sessions, AcknowledgedReply_IsDiscarded) {
+TEST_F(SessionState, AcknowledgedReply_IsDiscarded) {
   numbered(1, put("a", "1"));
   numbered(2, put("b", "1"));
   numbered(3, put("c", "1"), 3);
@@ -71,14 +71,14 @@ TEST_F(Sessions, AcknowledgedReply_IsDiscarded) {
   }
 }
 
-TEST_F(Sessions, InvalidSequenceNumbers_AreRefused) {
+TEST_F(SessionState, InvalidSequenceNumbers_AreRefused) {
   EXPECT_EQ(error_of(numbered(0, put("a", "1"))), ErrorCode::kInvalidArgument);
   EXPECT_EQ(error_of(numbered(1, put("a", "1"), 2)), ErrorCode::kInvalidArgument);
   EXPECT_FALSE(numbered(1, put("a", "1"), 1).failed())
       << "an invalid request does not raise the floor";
 }
 
-TEST_F(Sessions, UnknownOrEndedSession_IsExpired) {
+TEST_F(SessionState, UnknownOrEndedSession_IsExpired) {
   m.write(grant(8));
   const auto refused =
       m.write_all({in_session(9, 1, put("a", "1")), in_session(8, 1, put("a", "1"))});
@@ -95,14 +95,14 @@ TEST_F(Sessions, UnknownOrEndedSession_IsExpired) {
   EXPECT_EQ(error_of(numbered(1, put("a", "1"))), ErrorCode::kSessionExpired);
 }
 
-TEST_F(Sessions, SessionThatEndsItself_LeavesNoReply) {
+TEST_F(SessionState, SessionThatEndsItself_LeavesNoReply) {
   EXPECT_FALSE(numbered(1, revoke(kId)).failed());
   EXPECT_EQ(error_of(numbered(1, revoke(kId))), ErrorCode::kSessionExpired);
   m.restart();
   EXPECT_EQ(m.tables().size(Table::kSessions), 0u);
 }
 
-TEST_F(Sessions, NewSessionUnderAnOldId_RemembersNothing) {
+TEST_F(SessionState, NewSessionUnderAnOldId_RemembersNothing) {
   numbered(1, put("a", "1"));
   m.write_all({revoke(kId), grant(kId, {.session = true})});
   EXPECT_EQ(numbered(1, put("a", "2")).revision, Revision(2));
@@ -110,7 +110,7 @@ TEST_F(Sessions, NewSessionUnderAnOldId_RemembersNothing) {
   EXPECT_EQ(numbered(1, put("a", "3")).revision, Revision(2));
 }
 
-TEST_F(Sessions, Writes_AreRefused_WhileTooManyRepliesAreUnacknowledged) {
+TEST_F(SessionState, Writes_AreRefused_WhileTooManyRepliesAreUnacknowledged) {
   std::vector<WriteFill> all;
   for (std::uint64_t i = 1; i <= limits::kSessionRepliesMax + 1; ++i) {
     all.push_back(in_session(kId, i, put("a", "1")));
@@ -122,7 +122,7 @@ TEST_F(Sessions, Writes_AreRefused_WhileTooManyRepliesAreUnacknowledged) {
   EXPECT_FALSE(numbered(limits::kSessionRepliesMax + 1, put("a", "1"), 2).failed());
 }
 
-TEST_F(Sessions, Writes_AreRefused_WhileUnacknowledgedRepliesAreTooLarge) {
+TEST_F(SessionState, Writes_AreRefused_WhileUnacknowledgedRepliesAreTooLarge) {
   m.write(put("big", std::string(1 << 20, 'x')));
   std::uint64_t sequence = 1;
   while (!numbered(sequence, txn({.then = {op_get(single("big"))}})).failed()) {
@@ -133,7 +133,7 @@ TEST_F(Sessions, Writes_AreRefused_WhileUnacknowledgedRepliesAreTooLarge) {
   EXPECT_FALSE(numbered(sequence, txn({.then = {op_get(single("big"))}}), 2).failed());
 }
 
-TEST_F(Sessions, RetryWithinOneCommand_AppliesOnce) {
+TEST_F(SessionState, RetryWithinOneCommand_AppliesOnce) {
   const auto results =
       m.write_all({in_session(kId, 1, put("a", "1")), in_session(kId, 1, put("a", "1"))});
   EXPECT_EQ(show(results[0]), show(results[1]));

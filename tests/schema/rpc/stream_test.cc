@@ -235,7 +235,7 @@ TEST_F(StreamTest, ClosedPeer_IsEndOfFile_AfterWhatItSent) {
 // The kernel ends a read at the urgent byte, and reports no further event for the rest.
 TEST_F(StreamTest, InputBehindUrgentData_Arrives) {
   auto pair = connect_pair();
-  ASSERT_EQ(::send(KJ_ASSERT_NONNULL(pair.ends[0]->getFd()), "one!", 4, MSG_OOB), 4);
+  ASSERT_EQ(::send(pair.ends[0]->getFd().orDefault(-1), "one!", 4, MSG_OOB), 4);
   write_at_once(*pair.ends[0], "two");
   EXPECT_EQ(read(*pair.ends[1], 6, 100), "onetwo");
 }

@@ -595,6 +595,8 @@ TEST_F(OutageTest, WaitCallback_KeepsItsInterval_DuringALongWait) {
   start_waiting({.on_wait = [reports](const std::string&) { ++*reports; }});
   pass(seconds(30));
   EXPECT_GE(*reports, 12);
+  end_session(kOther);
+  EXPECT_TRUE(wait(waiter).ok());
 }
 
 TEST_F(OutageTest, Grant_IsNotReturned_WhileTheRenewalIsOverdue) {

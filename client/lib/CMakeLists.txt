@@ -8,10 +8,13 @@ coord_library(coord SOURCES
   directory.cc
   directory_logins.cc
   engine.cc
-  group.cc
   handles.cc
   live_watch.cc
   locks.cc
+  loops/group.cc
+  loops/view.cc
+  loops/work.cc
+  loops/worker.cc
   perform/keys.cc
   perform/locks.cc
   pipeline.cc
@@ -19,10 +22,7 @@ coord_library(coord SOURCES
   sessions.cc
   start.cc
   values.cc
-  view.cc
   watches.cc
-  work.cc
-  worker.cc
   write_codec.cc
   writes.cc
   COLD

@@ -6,9 +6,9 @@
 #include <utility>
 
 #include "client/lib/long_poll.h"
+#include "client/lib/loops/wakeup.h"
 #include "client/lib/perform/perform.h"
 #include "client/lib/typed_request.h"
-#include "client/lib/wakeup.h"
 
 namespace coord::internal {
 namespace {

@@ -7,8 +7,8 @@
 #include <mutex>
 #include <utility>
 
+#include "client/lib/loops/wakeup.h"
 #include "client/lib/perform/perform.h"
-#include "client/lib/wakeup.h"
 
 namespace coord {
 namespace internal {

@@ -49,7 +49,7 @@ TEST_F(LongRunning, Loops_StartedWithoutACluster_LiveThroughTenOutages_WithoutGr
       const auto put = client.put("beat", "", {.guard = grant.guard()});
       if (put.ok()) tokens[place] = grant.token().value();
       if (!put.ok()) status = put.error();
-      std::this_thread::sleep_for(milliseconds(50));
+      std::this_thread::sleep_for(milliseconds(50));  // paces the writes; no check depends on it
     }
     --running;
     return status;
@@ -76,7 +76,7 @@ TEST_F(LongRunning, Loops_StartedWithoutACluster_LiveThroughTenOutages_WithoutGr
   std::size_t bytes = 0;
   Revision last;
   for (int round = 0; round <= 10; ++round) {
-    std::this_thread::sleep_for(kOutage);
+    std::this_thread::sleep_for(kOutage);  // the outage must outlast the TTL on the real clock
     ASSERT_TRUE(eventually([&] { return running == 0 && !view.current(); })) << round;
     std::uint64_t newest = 0;
     for (const auto& token : tokens) newest = std::max(newest, token.load());

@@ -22,9 +22,21 @@ constexpr int kHandlersPerTurnMax = 1024;
 // events come one at a time that system call is wasted, so each empty poll skips one more of the
 // following polls, up to this limit. A missed event starts the next turn.
 constexpr int kPollsSkippedMax = 7;
+// Further clients wait for later turns, so that a crowd does not delay the members' heartbeats.
+// With a quarter as many, fewer puts share a sync, and each costs more.
+constexpr std::size_t kClientsPerTurnMax = 512;
 constexpr Duration kLinger = milliseconds(20);
 // The kernel timer is moved to a later time only when it is this close to firing.
 constexpr Duration kAboutToFire = microseconds(500);
+
+// A stream that has more to read goes to the back of the queue.
+void transfer_first(std::deque<Stream*>& queue, std::size_t streams_max) {
+  for (std::size_t left = std::min(queue.size(), streams_max); left > 0; --left) {
+    Stream* const stream = queue.front();
+    queue.pop_front();
+    if (stream != nullptr) stream->transfer();
+  }
+}
 }  // namespace
 
 Loop::Impl::Impl()
@@ -84,7 +96,7 @@ bool Loop::Impl::wait() {
 }
 
 bool Loop::Impl::wait_for_work() {
-  if (!ready_.empty()) return true;
+  if (has_ready_streams()) return true;
   Instant clock = Loop::clock();
   const Instant until = clock + busy_poll.window(clock);
   while (clock < until && busy_poll.window(clock) > Duration(0)) {
@@ -110,7 +122,7 @@ bool Loop::Impl::should_poll(Instant clock) {
   KJ_IF_MAYBE (next, timer_->nextEvent()) {
     if (from_kj(*next) <= clock) return true;
   }
-  return !ready_.empty() || polls_skipped_ >= empty_polls_;
+  return has_ready_streams() || polls_skipped_ >= empty_polls_;
 }
 
 bool Loop::Impl::poll() {
@@ -120,7 +132,7 @@ bool Loop::Impl::poll() {
     // Handlers may have started reads or posted work.
     poller_->arm();
     mailbox_->run(kHandlersPerTurnMax);
-    found = run_handlers() + static_cast<int>(ready_.size());
+    found = run_handlers() + (has_ready_streams() ? 1 : 0);
     serve_streams();
   }
   begin_turn(Loop::clock());
@@ -149,14 +161,15 @@ bool Loop::Impl::end_turn() {
   return kj_loop_->isRunnable();
 }
 
-// A stream that has more to read goes on in the next turn.
+// Only clients' streams are measured.
+void Loop::Impl::mark_ready(Stream& stream) {
+  (stream.meter() != nullptr ? ready_clients_ : ready_).push_back(&stream);
+}
+
 void Loop::Impl::serve_streams() {
   poller_->collect();
-  const std::size_t count = ready_.size();
-  for (std::size_t i = 0; i < count; ++i) {
-    if (ready_[i] != nullptr) ready_[i]->transfer();
-  }
-  ready_.erase(ready_.begin(), ready_.begin() + static_cast<std::ptrdiff_t>(count));
+  transfer_first(ready_, ready_.size());
+  transfer_first(ready_clients_, kClientsPerTurnMax);
 }
 
 void Loop::Impl::begin_turn(Instant clock) {
@@ -191,9 +204,9 @@ void Loop::Impl::mark_lingering(Stream& stream) {
 }
 
 void Loop::Impl::forget(Stream& stream) {
-  for (auto* streams : {&ready_, &dirty_}) {
-    std::replace(streams->begin(), streams->end(), &stream, static_cast<Stream*>(nullptr));
-  }
+  std::ranges::replace(ready_, &stream, nullptr);
+  std::ranges::replace(ready_clients_, &stream, nullptr);
+  std::ranges::replace(dirty_, &stream, nullptr);
   std::erase(lingering_, &stream);
 }
 

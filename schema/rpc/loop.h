@@ -5,7 +5,7 @@
 // nothing is runnable any more, each stream sends its buffered output in one writev; large writes
 // were sent earlier. Then the thread waits. While events come one at a time, a turn handles one
 // without polling for more, but input that arrived before a timer was due is always handled before
-// the timer.
+// the timer. Only a server's clients may wait longer, if more are ready than one turn serves.
 //
 // Belongs to the thread that constructed it. Only post() may be called from other threads.
 #pragma once

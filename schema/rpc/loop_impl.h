@@ -9,6 +9,7 @@
 #include <asio/io_context.hpp>
 #include <asio/steady_timer.hpp>
 #include <atomic>
+#include <deque>
 #include <memory>
 #include <optional>
 #include <utility>
@@ -47,8 +48,8 @@ class Loop::Impl final : public kj::EventPort {
   Instant now() const { return now_; }
 
   Poller& poller() { return *poller_; }
-  // `stream` can read or write at the start of the next turn.
-  void mark_ready(Stream& stream) { ready_.push_back(&stream); }
+  // `stream` can read or write at the start of a turn: the next one, unless it is a client's.
+  void mark_ready(Stream& stream);
   // `stream` has something to send at the end of this turn.
   void mark_dirty(Stream& stream) { dirty_.push_back(&stream); }
   // `stream` has non-urgent output, which may be delayed by a few milliseconds.
@@ -71,6 +72,7 @@ class Loop::Impl final : public kj::EventPort {
  private:
   // Runs the hooks, then flushes streams. True if KJ is runnable again, so the turn continues.
   bool end_turn();
+  bool has_ready_streams() const { return !ready_.empty() || !ready_clients_.empty(); }
   void serve_streams();
   void arm_timer(Instant clock);
   // Waits until a handler has run or work was posted; true if there was no need to sleep.
@@ -100,7 +102,9 @@ class Loop::Impl final : public kj::EventPort {
   std::optional<kj::EventLoop> kj_loop_;
   std::optional<kj::WaitScope> wait_scope_;
 
-  std::vector<Stream*> ready_;
+  // A destroyed stream leaves a null in the first three.
+  std::deque<Stream*> ready_;
+  std::deque<Stream*> ready_clients_;
   std::vector<Stream*> dirty_;
   std::vector<Stream*> lingering_;
   Instant lingering_due_{};   // deadline for all of lingering_

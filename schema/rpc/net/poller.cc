@@ -13,7 +13,10 @@ namespace coord::rpc {
 
 namespace {
 
-constexpr int kStreamsPerTurnMax = 1024;  // the others are first in the next turn
+constexpr int kEventsPerCall = 1024;
+// A turn takes all events, because a member's may be the last. The limit only ends a turn in which
+// they arrive as fast as they are taken.
+constexpr int kCallsPerTurnMax = 64;
 
 int open_epoll_set() {
   const int set = ::epoll_create1(EPOLL_CLOEXEC);
@@ -42,10 +45,13 @@ void Poller::arm() {
 
 void Poller::collect() {
   if (armed_) return;
-  std::array<epoll_event, kStreamsPerTurnMax> events;
-  const int count = ::epoll_wait(set_.native_handle(), events.data(), kStreamsPerTurnMax, 0);
-  for (int i = 0; i < count; ++i) {
-    static_cast<Stream*>(events[i].data.ptr)->on_events(events[i].events);
+  std::array<epoll_event, kEventsPerCall> events;
+  for (int calls = 0; calls < kCallsPerTurnMax; ++calls) {
+    const int count = ::epoll_wait(set_.native_handle(), events.data(), kEventsPerCall, 0);
+    for (int i = 0; i < count; ++i) {
+      static_cast<Stream*>(events[i].data.ptr)->on_events(events[i].events);
+    }
+    if (count < kEventsPerCall) return;
   }
 }
 

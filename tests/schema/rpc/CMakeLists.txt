@@ -1,6 +1,6 @@
 coord_test(schema_rpc_test
-           SOURCES happy_eyeballs_test.cc rpc_test.cc stream_test.cc task_test.cc tls_context_test.cc
-                   tls_test.cc
+           SOURCES crowd_test.cc happy_eyeballs_test.cc rpc_test.cc stream_test.cc task_test.cc
+                   tls_context_test.cc tls_test.cc
            DEPS schema schema_rpc LABELS unit)
 coord_test(schema_rpc_threads_test
            SOURCES busy_poll_test.cc loop_test.cc mailbox_test.cc resolver_test.cc

@@ -1,0 +1,86 @@
+// Tests the order in which a loop reads when more clients are ready than one turn serves.
+#include <gtest/gtest.h>
+#include <kj/debug.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cstddef>
+#include <deque>
+#include <memory>
+#include <vector>
+
+#include "schema/rpc/loop.h"
+#include "schema/rpc/net/network.h"
+#include "schema/rpc/net/stream.h"
+
+namespace coord::rpc {
+namespace {
+
+class BoundlessAccount final : public Meter::Account {
+ public:
+  void report(const Meter::Usage&) override {}
+  bool may_read_ahead() const override { return true; }
+  bool needs_turn(std::size_t) const override { return false; }
+  bool admit(std::size_t, std::size_t) override { return true; }
+  kj::Promise<void> when_admitted() override { return kj::READY_NOW; }
+  std::shared_ptr<void> finish() override { return nullptr; }
+};
+
+// The clients send one byte each, and then a member does.
+class CrowdTest : public testing::Test {
+ protected:
+  static constexpr std::size_t kClients = 1500;
+  static constexpr std::size_t kMember = kClients;
+
+  ~CrowdTest() noexcept override {}
+
+  void SetUp() override {
+    rlimit files{};
+    ::getrlimit(RLIMIT_NOFILE, &files);
+    files.rlim_cur = std::max<rlim_t>(files.rlim_cur, 4096);
+    ASSERT_EQ(::setrlimit(RLIMIT_NOFILE, &files), 0);
+    for (std::size_t i = 0; i <= kMember; ++i) {
+      auto& stream = dynamic_cast<Stream&>(*pipes_.emplace_back(make_pipe(loop_)).ends[0]);
+      if (i != kMember) stream.measure(std::make_unique<BoundlessAccount>());
+      auto reading = stream.fill().then([this, i](bool) { read_.push_back(i); });
+      reads_.push_back(reading.eagerlyEvaluate(nullptr));
+    }
+    loop_.wait_scope().poll();
+    for (kj::TwoWayPipe& pipe : pipes_) {
+      ASSERT_EQ(::write(pipe.ends[1]->getFd().orDefault(-1), "x", 1), 1);
+    }
+  }
+
+  void await(std::size_t reader) { reads_[reader].wait(loop_.wait_scope()); }
+
+  Loop loop_;
+  std::deque<kj::TwoWayPipe> pipes_;
+  std::deque<kj::Promise<void>> reads_;
+  std::vector<std::size_t> read_;
+};
+
+TEST_F(CrowdTest, Member_IsReadFirst_AndClientsInOrderOfArrival) {
+  await(kClients - 1);
+  ASSERT_EQ(read_.size(), kClients + 1);
+  EXPECT_EQ(read_.front(), kMember);
+  EXPECT_TRUE(std::is_sorted(read_.begin() + 1, read_.end()));
+}
+
+TEST_F(CrowdTest, Clients_AreSpreadOverTurns) {
+  const auto turns_before = loop_.take_stats().turns;
+  await(kClients - 1);
+  EXPECT_EQ(loop_.take_stats().turns - turns_before, 3u);
+}
+
+TEST_F(CrowdTest, QueuedClient_IsSkipped_OnceItIsClosed) {
+  constexpr std::size_t kClosed = kClients - 2;
+  await(kMember);
+  reads_[kClosed] = nullptr;
+  pipes_[kClosed].ends[0] = nullptr;
+  await(kClients - 1);
+  EXPECT_EQ(read_.size(), kClients);
+}
+
+}  // namespace
+}  // namespace coord::rpc

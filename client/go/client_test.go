@@ -216,7 +216,7 @@ func TestReadme_Works(t *testing.T) {
 	}
 	folder := t.TempDir()
 	write(folder, "main.go", blocks[0][1])
-	script := regexp.MustCompile("(?s)```sh\n(.*?)```").FindStringSubmatch(readme)[1]
+	script := regexp.MustCompile("(?s)```sh\n(module=.*?)```").FindStringSubmatch(readme)[1]
 	run := exec.Command("sh", "-ec", "go mod init example\n"+script+"go run .")
 	// Go uses no proxy for loopback addresses, but it would for this spelling of localhost.
 	trap := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("HTTP_PROXY was used") }))

@@ -1,3 +1,3 @@
-module coord
+module coord.example/coord.git/client/go
 
 go 1.19

@@ -13,7 +13,7 @@ from unittest import mock
 from harness import BIN, ENVIRONMENT, ROOT, eventually, skip
 from python_test import PACKAGE, coord
 
-from coord.testing import Server
+from coord.testing import Server, find_coordd
 
 OWN_CLIENT = """
 def test_a_client_without_arguments_connects(coord_server, coord_client):
@@ -65,9 +65,19 @@ class Testing(unittest.TestCase):
 
     def test_failed_start_names_the_cause(self):
         self.assertRaisesRegex(RuntimeError, "no-such-flag", Server, "--no-such-flag")
-        with mock.patch.dict(os.environ, COORDD="", PATH=str(self.directory)):
+        with mock.patch.dict(os.environ, COORDD="", PATH=str(self.directory)), mock.patch.object(sys, "path", []):
             self.assertRaisesRegex(FileNotFoundError, "set COORDD", Server)
         self.assertEqual(list(self.directory.iterdir()), [])
+
+    def test_prefers_the_variable_then_the_path_then_the_wheel(self):
+        def found(**variables):
+            with mock.patch.dict(os.environ, variables), mock.patch.object(sys, "path", [str(self.directory)]):
+                return Path(find_coordd())
+        (self.directory / "coord_server-1.dist-info").mkdir()
+        self.assertEqual(found(COORDD="/bin/sh", PATH=str(BIN)), Path("/bin/sh"))
+        self.assertEqual(found(COORDD="", PATH=str(BIN)), BIN / "coordd")
+        self.assertEqual(found(COORDD="", PATH=""), self.directory / "coord_server/coordd")
+        self.assertRaisesRegex(FileNotFoundError, "misspelt", found, COORDD="misspelt", PATH=str(BIN))
 
     def test_fixtures_run_the_manuals_example(self):
         if not importlib.util.find_spec("pytest"):

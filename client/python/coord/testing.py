@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import importlib.metadata
 import os
 import shutil
 import socket
@@ -27,11 +28,21 @@ _WATCHDOG = 'read line; rm -rf "$0"; kill -KILL 0'
 
 
 def find_coordd() -> str:
-    """The program that the variable COORDD names, or else `coordd` on the PATH."""
-    name = os.environ.get("COORDD") or "coordd"
-    if (path := shutil.which(name)) is None:
-        raise FileNotFoundError(f"cannot find {name}: put coordd on the PATH, or set COORDD to its path")
+    """The program that $COORDD names, or else `coordd` on the PATH, or else that of the wheel coord-server."""
+    if name := os.environ.get("COORDD"):
+        if (path := shutil.which(name)) is None:
+            raise FileNotFoundError(f"cannot find {name}: set COORDD to the path of coordd, or unset it")
+    elif (path := shutil.which("coordd") or _coordd_of_wheel()) is None:
+        raise FileNotFoundError("cannot find coordd: install the wheel coord-server of a Coord release, "
+                                "put coordd on the PATH, or set COORDD to its path")
     return os.path.abspath(path)
+
+
+def _coordd_of_wheel() -> str | None:
+    try:
+        return str(importlib.metadata.distribution("coord-server").locate_file("coord_server/coordd"))
+    except importlib.metadata.PackageNotFoundError:
+        return None
 
 
 class Server:

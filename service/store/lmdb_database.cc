@@ -30,6 +30,7 @@ namespace {
 
 constexpr std::string_view kVersionName = "version";
 constexpr std::string_view kNextLayerName = "next_layer";
+constexpr std::size_t kMapBytesMin = std::size_t{1} << 30;
 
 enum class LmdbUse : std::uint8_t { kDurable, kDraft, kRead };
 
@@ -277,23 +278,14 @@ class LmdbDatabase final : public Database {
 
   // Throws DatabaseFailure.
   void open(std::size_t map_bytes) {
-    lmdb_check(mdb_env_create(&env_), "env_create");
-    // A corrupt file can trip LMDB's assertions.
-    lmdb_check(mdb_env_set_assert(env_,
-                                  [](MDB_env*, const char* what) {
-                                    leave_guarded_read();
-                                    check_failed(__FILE__, __LINE__, what,
-                                                 "the state's data.mdb is damaged");
-                                  }),
-               "env_set_assert");
-    lmdb_check(mdb_env_set_mapsize(env_, map_bytes), "env_set_mapsize");
-    lmdb_check(mdb_env_set_maxdbs(env_, kTableCount + 2), "env_set_maxdbs");
-    // No NOSYNC of any kind: commits must be durable. NOTLS: a transaction belongs to an object,
-    // not to a thread. NORDAHEAD: lookups are random, and readahead would evict pages in use.
-    // NOLOCK: even a reader would write to the lock file.
-    const unsigned access = use_ == LmdbUse::kRead ? MDB_RDONLY | MDB_NOLOCK : 0;
-    lmdb_check(mdb_env_open(env_, directory_.c_str(), MDB_NOTLS | MDB_NORDAHEAD | access, 0600),
-               "env_open");
+    // An arm64 kernel may have only 512 GiB of addresses, and a snapshot needs a second map.
+    int code = open_environment(map_bytes);
+    while (code == ENOMEM && map_bytes > kMapBytesMin) {
+      mdb_env_close(std::exchange(env_, nullptr));
+      map_bytes /= 2;
+      code = open_environment(map_bytes);
+    }
+    lmdb_check(code, "env_open");
     if (use_ == LmdbUse::kRead) {
       size_status_ = guard_faults([this] { check_size(); });
       const Status opened = guard_faults([this] {
@@ -363,6 +355,26 @@ class LmdbDatabase final : public Database {
   }
 
  private:
+  // Returns the code of mdb_env_open().
+  int open_environment(std::size_t map_bytes) {
+    lmdb_check(mdb_env_create(&env_), "env_create");
+    // A corrupt file can trip LMDB's assertions.
+    lmdb_check(mdb_env_set_assert(env_,
+                                  [](MDB_env*, const char* what) {
+                                    leave_guarded_read();
+                                    check_failed(__FILE__, __LINE__, what,
+                                                 "the state's data.mdb is damaged");
+                                  }),
+               "env_set_assert");
+    lmdb_check(mdb_env_set_mapsize(env_, map_bytes), "env_set_mapsize");
+    lmdb_check(mdb_env_set_maxdbs(env_, kTableCount + 2), "env_set_maxdbs");
+    // No NOSYNC of any kind: commits must be durable. NOTLS: a transaction belongs to an object,
+    // not to a thread. NORDAHEAD: lookups are random, and readahead would evict pages in use.
+    // NOLOCK: even a reader would write to the lock file.
+    const unsigned access = use_ == LmdbUse::kRead ? MDB_RDONLY | MDB_NOLOCK : 0;
+    return mdb_env_open(env_, directory_.c_str(), MDB_NOTLS | MDB_NORDAHEAD | access, 0600);
+  }
+
   void check_size() const {
     const LmdbLength length = measure_lmdb(env_);
     if (!length.truncated) return;

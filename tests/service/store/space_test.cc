@@ -1,5 +1,9 @@
 // Space returns to the file system, while the store is in use.
 #include <gtest/gtest.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include <fstream>
 
 #include "service/store/stored_tables.h"
 #include "tests/service/state/map_tables.h"
@@ -48,6 +52,22 @@ class Space : public testing::Test, protected Fixture {
 
   Reference reference;
 };
+
+TEST_F(Space, AddressSpaceSmallerThanTheMap_StillOpensTheStore) {
+  put(kTable, 1, 100);
+  checkpoint();
+  store.reset();
+  rlim_t pages = 0;
+  std::ifstream("/proc/self/statm") >> pages;
+  rlimit before{};
+  ASSERT_EQ(::getrlimit(RLIMIT_AS, &before), 0);
+  const rlimit small{pages * ::getpagesize() + kMapBytes / 20, before.rlim_max};
+  ASSERT_EQ(::setrlimit(RLIMIT_AS, &small), 0);
+  const auto opened = try_open(kMapBytes);
+  ASSERT_EQ(::setrlimit(RLIMIT_AS, &before), 0);
+  ASSERT_TRUE(opened.ok()) << opened.error().message;
+  EXPECT_TRUE(contents_of(**opened) == reference);
+}
 
 TEST_F(Space, SparseValueFiles_AreEmptied_OnceThereIsRoomForTheirRest) {
   fill_and_thin_out(Table::kValues, 2000, 4000, 10);

@@ -38,6 +38,12 @@ endif()
 # another checkout.
 add_compile_options(-fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=)
 
+# Members of all architectures must compute the same results: char is signed and a * b + c is rounded twice,
+# as on x86-64. -Wpsabi only notes differences from g++ 9.
+if(NOT CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64)
+  add_compile_options(-fsigned-char -ffp-contract=off -Wno-psabi)
+endif()
+
 add_compile_options(-Wall -Wextra -Wpedantic)
 # When optimizing, g++ 12 gives false warnings for the empty alternative of kj::Maybe and std::variant
 # and for temporaries in coroutines. The clang build keeps its own form of this warning.
@@ -102,6 +108,7 @@ add_subdirectory(raft)
 add_subdirectory(schema)
 add_subdirectory(client)  # before the service, whose small last libraries keep all processors busy
 add_subdirectory(service)
+add_subdirectory(service/packaging/static EXCLUDE_FROM_ALL)
 include(install)
 if(COORD_TESTS)
   enable_testing()

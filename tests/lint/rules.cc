@@ -95,6 +95,7 @@ const std::vector<Row>& table() {
         "raft/storage/files.h"},
        {"fmt", "openssl", "posix"}},
       {"service/metrics", {"raft/base"}, {"fmt", "prometheus", "posix"}},
+      {"service/packaging", {}, {"openssl", "posix"}},
       {"service/server",
        {"raft", "schema", "schema/rpc", "service"},
        {"capnp", "kj", "asio", "spdlog", "fmt", "cli11", "posix", "mimalloc"}},

@@ -36,14 +36,19 @@ repositories() {  # repositories SUITE
 }
 
 # shellcheck disable=SC2154  # $log
-make_root() {  # make_root SUITE FOLDER
-  local mirror proxy=
+make_root() {  # make_root SUITE FOLDER: does nothing if FOLDER exists
+  local mirror proxy='' new=$2.new
+  [ ! -d "$2" ] || return 0
   mirror=$(repositories "$1" | awk -v suite="$1" '$2 == suite && $3 == "main" { print $1; exit }')
   [ -n "$mirror" ] || cannot_run "apt has no mirror of Debian configured"
   eval "$(apt-config shell proxy Acquire::http::Proxy)"
   say "Creating a bare Debian $1 (cached for the next run)"
-  http_proxy=$proxy debootstrap --variant=minbase "$1" "$2" "$mirror" >>"$log" 2>&1 ||
+  rm -rf "$new"
+  mkdir -p "$new"
+  # debootstrap mounts and unmounts /proc and /sys, which must not affect the host.
+  http_proxy=$proxy unshare --mount debootstrap --variant=minbase "$1" "$new" "$mirror" >>"$log" 2>&1 ||
     cannot_run "debootstrap failed: $(tail -n 3 "$log")"
-  repositories "$1" | sed 's/^/deb /' >"$2/etc/apt/sources.list"
-  apt-config dump | grep -i '::proxy' >"$2/etc/apt/apt.conf.d/90proxy" || true
+  repositories "$1" | sed 's/^/deb /' >"$new/etc/apt/sources.list"
+  apt-config dump | grep -i '::proxy' >"$new/etc/apt/apt.conf.d/90proxy" || true
+  mv "$new" "$2"
 }

@@ -286,6 +286,7 @@ class LmdbDatabase final : public Database {
       code = open_environment(map_bytes);
     }
     lmdb_check(code, "env_open");
+    map_bytes_ = map_bytes;
     if (use_ == LmdbUse::kRead) {
       size_status_ = guard_faults([this] { check_size(); });
       const Status opened = guard_faults([this] {
@@ -318,7 +319,8 @@ class LmdbDatabase final : public Database {
   }
   std::unique_ptr<WriteTransaction> write() override {
     // Maps the file again, with the same size.
-    if (use_ == LmdbUse::kDraft) lmdb_check(mdb_env_set_mapsize(env_, 0), "env_set_mapsize");
+    if (use_ == LmdbUse::kDraft)
+      lmdb_check(mdb_env_set_mapsize(env_, map_bytes_), "env_set_mapsize");
     return std::make_unique<LmdbWrite>(env_, databases_, mark_);
   }
 
@@ -340,7 +342,8 @@ class LmdbDatabase final : public Database {
     mdb_txn_abort(txn);
     const std::uint64_t pages = info.me_last_pgno + 1;
     return {.file_bytes = pages * all.ms_psize,
-            .free_bytes = pages > used ? (pages - used) * all.ms_psize : 0};
+            .free_bytes = pages > used ? (pages - used) * all.ms_psize : 0,
+            .page_bytes = all.ms_psize};
   }
 
   Status move_to(const std::filesystem::path& directory) override {
@@ -416,6 +419,7 @@ class LmdbDatabase final : public Database {
   FileMark mark_;  // after this process's last commit
   Status size_status_;
   MDB_env* env_ = nullptr;
+  std::size_t map_bytes_ = 0;  // the file records the size of the first attempt
   Databases databases_;
 };
 

@@ -204,13 +204,9 @@ class Store::Impl {
   raft::LogId installed_at() const { return position_.installed; }
 
   Stats stats() const {
-    Stats stats{
-        .checkpoints = checkpoint_durations_.count, .overlay_bytes = active_->bytes(), .disk = {}};
-    try {
-      stats.disk = database_->space();
-    } catch (const DatabaseFailure& failure) {
-      die(failure.error);
-    }
+    Stats stats{.checkpoints = checkpoint_durations_.count,
+                .overlay_bytes = active_->bytes(),
+                .disk = disk_space()};
     stats.failed_writes = failed_writes_;
     return stats;
   }
@@ -310,14 +306,30 @@ class Store::Impl {
         });
   }
 
+  Database::Space disk_space() const {
+    try {
+      return database_->space();
+    } catch (const DatabaseFailure& failure) {
+      die(failure.error);
+    }
+  }
+
+  // Each record may copy a page, and those copies must fit into the disk's reserve.
+  std::size_t transaction_records() const {
+    if (options_.transaction_records > 0) return options_.transaction_records;
+    constexpr std::size_t kUsualPageBytes = 4096;
+    return Checkpoint::kRecordsMax * kUsualPageBytes /
+           std::max(disk_space().page_bytes, kUsualPageBytes);
+  }
+
   void begin_checkpoint(raft::LogId position, bool journaled) {
     progress_ = {};
     checkpoint_began_ = std::chrono::steady_clock::now();
     Checkpoint::Options options{.directory = options_.directory,
                                 .base = position_,
                                 .position = position,
-                                .journaled = journaled};
-    if (options_.transaction_records > 0) options.records_max = options_.transaction_records;
+                                .journaled = journaled,
+                                .records_max = transaction_records()};
     checkpoint_ = std::make_shared<Checkpoint>(*database_, files_, *frozen_, std::move(options));
     step();
   }

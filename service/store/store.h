@@ -33,7 +33,7 @@ struct StoreOptions {
   // The overlay size at which a checkpoint is due. During a checkpoint the new overlay may grow to
   // the same size.
   std::size_t checkpoint_bytes = kCheckpointBytes;
-  // Records per transaction of a checkpoint; zero: Checkpoint::kRecordsMax.
+  // Records per transaction of a checkpoint; zero: up to Checkpoint::kRecordsMax.
   std::size_t transaction_records = 0;
   // The Worker::Run for all background work; null: the store starts its own threads.
   std::function<void(std::function<void()>)> run = {};

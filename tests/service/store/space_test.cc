@@ -64,9 +64,40 @@ TEST_F(Space, AddressSpaceSmallerThanTheMap_StillOpensTheStore) {
   const rlimit small{pages * ::getpagesize() + kMapBytes / 20, before.rlim_max};
   ASSERT_EQ(::setrlimit(RLIMIT_AS, &small), 0);
   const auto opened = try_open(kMapBytes);
+  const Fixture other;
+  const auto draft = open_draft(other.directory.path());
+  EXPECT_NO_THROW(draft.value()->write()->commit());
   ASSERT_EQ(::setrlimit(RLIMIT_AS, &before), 0);
   ASSERT_TRUE(opened.ok()) << opened.error().message;
   EXPECT_TRUE(contents_of(**opened) == reference);
+}
+
+// An empty data.mdb as LMDB creates it on a kernel with larger pages: two pages with an MDB_meta.
+void create_with_pages(const std::filesystem::path& file, std::uint64_t page_bytes) {
+  constexpr std::uint64_t kMetaPage = 8 << 16, kMagicAndVersion = 0x1'BEEFC0DE;
+  constexpr std::uint64_t kIntegerKeys = 8ULL << 32, kNoRoot = UINT64_MAX, kLastPage = 1;
+  std::ofstream out(file);
+  for (const std::uint64_t number : {0, 1}) {
+    std::vector<std::uint64_t> page = {number, kMetaPage, kMagicAndVersion, 0, 0};
+    page.insert(page.end(), {kIntegerKeys | page_bytes, 0, 0, 0, 0, kNoRoot});
+    page.insert(page.end(), {0, 0, 0, 0, 0, kNoRoot, kLastPage});
+    page.resize(page_bytes / sizeof number);
+    out.write(reinterpret_cast<const char*>(page.data()), static_cast<std::streamsize>(page_bytes));
+  }
+}
+
+TEST_F(Space, ScatteredChanges_TakeLittleRoom_WithPagesOf32KiB) {
+  store.reset();
+  create_with_pages(directory.path() / kDataFile, 32 << 10);
+  open();
+  constexpr int kRecords = 9000;  // about three to a page
+  for (int i = 0; i < kRecords; ++i) put(kTable, i, 10'000);
+  checkpoint();
+  const std::uint64_t before = bytes_on_disk();
+  for (int i = 0; i < kRecords; i += 3) erase(kTable, i);
+  checkpoint();
+  EXPECT_LT(bytes_on_disk(), before + (std::uint64_t{60} << 20));
+  expect_whole();
 }
 
 TEST_F(Space, SparseValueFiles_AreEmptied_OnceThereIsRoomForTheirRest) {

@@ -15,7 +15,7 @@ function(go_test name label commands)
   add_test(NAME GoClient.${name} COMMAND sh -c "command -v go || { echo skipped: needs Go; exit 77; }; ${commands}"
            WORKING_DIRECTORY ${PROJECT_SOURCE_DIR}/client/go)
   set_tests_properties(GoClient.${name} PROPERTIES LABELS ${label} TIMEOUT 300 SKIP_RETURN_CODE 77
-                       ENVIRONMENT "COORD_BIN=${CMAKE_RUNTIME_OUTPUT_DIRECTORY};GOPROXY=off")
+                       ENVIRONMENT "COORD_BIN=${CMAKE_RUNTIME_OUTPUT_DIRECTORY};GOPROXY=off;GOFLAGS=;GOWORK=")
 endfunction()
 go_test(PassesItsTests integration "go test -race -count=1 -parallel=8 -timeout=4m .")
 go_test(HasNoFindings lint "! gofmt -l . | grep . && go vet ./... && go vet clock_other.go")

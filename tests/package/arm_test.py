@@ -77,6 +77,7 @@ class Arm(unittest.TestCase):
         cluster.coordctl("leader", "transfer", member.name)
         write(member, 256, 101)
         Group([member], member.binaries).coordctl("lock", "job", "--", "true")
+        cluster.coordctl("group", "join", "workers", "here", "--shards", "3", "--", "true")
         self.assertIs(cluster.leader(), member)
         eventually("all members have the same state", lambda: len(set(map(state_of, cluster.members))) == 1, 60)
 

@@ -77,7 +77,8 @@ class Arm(unittest.TestCase):
         cluster.coordctl("leader", "transfer", member.name)
         write(member, 256, 101)
         Group([member], member.binaries).coordctl("lock", "job", "--", "true")
-        cluster.coordctl("group", "join", "workers", "here", "--shards", "3", "--", "true")
+        worker = [BIN / "coordctl", "--endpoints", member.address, "group", "join", "workers", "--shards", "3"]
+        self.assertEqual(subprocess.run([*worker, "--", "sh", "-c", "exit 42"], timeout=60).returncode, 42)
         self.assertIs(cluster.leader(), member)
         eventually("all members have the same state", lambda: len(set(map(state_of, cluster.members))) == 1, 60)
 

@@ -22,14 +22,14 @@ constexpr int kHandlersPerTurnMax = 1024;
 // events come one at a time that system call is wasted, so each empty poll skips one more of the
 // following polls, up to this limit. A missed event starts the next turn.
 constexpr int kPollsSkippedMax = 7;
-// Further clients wait for later turns, so that a crowd does not delay the members' heartbeats.
-// With a quarter as many, fewer puts share a sync, and each costs more.
-constexpr std::size_t kClientsPerTurnMax = 512;
+// Further clients wait for later turns. The members do not wait behind them, or a crowd would delay
+// their heartbeats until the leader steps down.
+constexpr std::size_t kClientsPerTurnMax = 1024;
 constexpr Duration kLinger = milliseconds(20);
 // The kernel timer is moved to a later time only when it is this close to firing.
 constexpr Duration kAboutToFire = microseconds(500);
 
-// A stream that has more to read goes to the back of the queue.
+// A stream that has more to read goes on in the next turn.
 void transfer_first(std::deque<Stream*>& queue, std::size_t streams_max) {
   for (std::size_t left = std::min(queue.size(), streams_max); left > 0; --left) {
     Stream* const stream = queue.front();
@@ -159,11 +159,6 @@ bool Loop::Impl::end_turn() {
   }
   dirty_.clear();
   return kj_loop_->isRunnable();
-}
-
-// Only clients' streams are measured.
-void Loop::Impl::mark_ready(Stream& stream) {
-  (stream.meter() != nullptr ? ready_clients_ : ready_).push_back(&stream);
 }
 
 void Loop::Impl::serve_streams() {

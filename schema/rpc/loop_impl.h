@@ -48,8 +48,10 @@ class Loop::Impl final : public kj::EventPort {
   Instant now() const { return now_; }
 
   Poller& poller() { return *poller_; }
-  // `stream` can read or write at the start of a turn: the next one, unless it is a client's.
-  void mark_ready(Stream& stream);
+  // `stream` can read or write at the start of the next turn.
+  void mark_ready(Stream& stream) { ready_.push_back(&stream); }
+  // The same, but after the clients that are already queued, which may take several turns.
+  void queue_client(Stream& stream) { ready_clients_.push_back(&stream); }
   // `stream` has something to send at the end of this turn.
   void mark_dirty(Stream& stream) { dirty_.push_back(&stream); }
   // `stream` has non-urgent output, which may be delayed by a few milliseconds.

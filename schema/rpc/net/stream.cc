@@ -106,6 +106,9 @@ void Stream::on_events(std::uint32_t events) {
     events_ |= EPOLLOUT;  // a write reports the error
     KJ_IF_MAYBE (disconnect, disconnect_) (*disconnect)->fulfill();
   }
+  // Only clients' streams are measured. Input that was too large for one read does not queue again.
+  const bool is_request = meter() != nullptr && can_read();
+  if (is_request && !std::exchange(scheduled_, true)) loop_.queue_client(*this);
   schedule_transfer();
 }
 

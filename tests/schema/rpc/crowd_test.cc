@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 #include <kj/debug.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -70,7 +71,17 @@ TEST_F(CrowdTest, Member_IsReadFirst_AndClientsInOrderOfArrival) {
 TEST_F(CrowdTest, Clients_AreSpreadOverTurns) {
   const auto turns_before = loop_.take_stats().turns;
   await(kClients - 1);
-  EXPECT_EQ(loop_.take_stats().turns - turns_before, 3u);
+  EXPECT_EQ(loop_.take_stats().turns - turns_before, 2u);
+}
+
+TEST_F(CrowdTest, InputThatTakesSeveralReads_QueuesOnlyOnce) {
+  // The first read stops before the end of the input.
+  ASSERT_EQ(::shutdown(pipes_[0].ends[1]->getFd().orDefault(-1), SHUT_WR), 0);
+  await(0);
+  auto& stream = dynamic_cast<Stream&>(*pipes_[0].ends[0]);
+  stream.consume(1);
+  EXPECT_FALSE(stream.fill().wait(loop_.wait_scope()));
+  EXPECT_LT(read_.size(), kClients);
 }
 
 TEST_F(CrowdTest, QueuedClient_IsSkipped_OnceItIsClosed) {

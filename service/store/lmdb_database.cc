@@ -2,12 +2,15 @@
 
 #include <fcntl.h>
 #include <lmdb.h>
+#include <sys/auxv.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
 #include <array>
+#include <bit>
 #include <cerrno>
 #include <cstring>
 #include <system_error>
@@ -30,7 +33,6 @@ namespace {
 
 constexpr std::string_view kVersionName = "version";
 constexpr std::string_view kNextLayerName = "next_layer";
-constexpr std::size_t kMapBytesMin = std::size_t{1} << 30;
 
 enum class LmdbUse : std::uint8_t { kDurable, kDraft, kRead };
 
@@ -278,15 +280,23 @@ class LmdbDatabase final : public Database {
 
   // Throws DatabaseFailure.
   void open(std::size_t map_bytes) {
-    // An arm64 kernel may have only 512 GiB of addresses, and a snapshot needs a second map.
-    int code = open_environment(map_bytes);
-    while (code == ENOMEM && map_bytes > kMapBytesMin) {
-      mdb_env_close(std::exchange(env_, nullptr));
-      map_bytes /= 2;
-      code = open_environment(map_bytes);
-    }
-    lmdb_check(code, "env_open");
-    map_bytes_ = map_bytes;
+    lmdb_check(mdb_env_create(&env_), "env_create");
+    // A corrupt file can trip LMDB's assertions.
+    lmdb_check(mdb_env_set_assert(env_,
+                                  [](MDB_env*, const char* what) {
+                                    leave_guarded_read();
+                                    check_failed(__FILE__, __LINE__, what,
+                                                 "the state's data.mdb is damaged");
+                                  }),
+               "env_set_assert");
+    lmdb_check(mdb_env_set_mapsize(env_, map_bytes), "env_set_mapsize");
+    lmdb_check(mdb_env_set_maxdbs(env_, kTableCount + 2), "env_set_maxdbs");
+    // No NOSYNC of any kind: commits must be durable. NOTLS: a transaction belongs to an object,
+    // not to a thread. NORDAHEAD: lookups are random, and readahead would evict pages in use.
+    // NOLOCK: even a reader would write to the lock file.
+    const unsigned access = use_ == LmdbUse::kRead ? MDB_RDONLY | MDB_NOLOCK : 0;
+    lmdb_check(mdb_env_open(env_, directory_.c_str(), MDB_NOTLS | MDB_NORDAHEAD | access, 0600),
+               "env_open");
     if (use_ == LmdbUse::kRead) {
       size_status_ = guard_faults([this] { check_size(); });
       const Status opened = guard_faults([this] {
@@ -319,8 +329,7 @@ class LmdbDatabase final : public Database {
   }
   std::unique_ptr<WriteTransaction> write() override {
     // Maps the file again, with the same size.
-    if (use_ == LmdbUse::kDraft)
-      lmdb_check(mdb_env_set_mapsize(env_, map_bytes_), "env_set_mapsize");
+    if (use_ == LmdbUse::kDraft) lmdb_check(mdb_env_set_mapsize(env_, 0), "env_set_mapsize");
     return std::make_unique<LmdbWrite>(env_, databases_, mark_);
   }
 
@@ -358,26 +367,6 @@ class LmdbDatabase final : public Database {
   }
 
  private:
-  // Returns the code of mdb_env_open().
-  int open_environment(std::size_t map_bytes) {
-    lmdb_check(mdb_env_create(&env_), "env_create");
-    // A corrupt file can trip LMDB's assertions.
-    lmdb_check(mdb_env_set_assert(env_,
-                                  [](MDB_env*, const char* what) {
-                                    leave_guarded_read();
-                                    check_failed(__FILE__, __LINE__, what,
-                                                 "the state's data.mdb is damaged");
-                                  }),
-               "env_set_assert");
-    lmdb_check(mdb_env_set_mapsize(env_, map_bytes), "env_set_mapsize");
-    lmdb_check(mdb_env_set_maxdbs(env_, kTableCount + 2), "env_set_maxdbs");
-    // No NOSYNC of any kind: commits must be durable. NOTLS: a transaction belongs to an object,
-    // not to a thread. NORDAHEAD: lookups are random, and readahead would evict pages in use.
-    // NOLOCK: even a reader would write to the lock file.
-    const unsigned access = use_ == LmdbUse::kRead ? MDB_RDONLY | MDB_NOLOCK : 0;
-    return mdb_env_open(env_, directory_.c_str(), MDB_NOTLS | MDB_NORDAHEAD | access, 0600);
-  }
-
   void check_size() const {
     const LmdbLength length = measure_lmdb(env_);
     if (!length.truncated) return;
@@ -419,7 +408,6 @@ class LmdbDatabase final : public Database {
   FileMark mark_;  // after this process's last commit
   Status size_status_;
   MDB_env* env_ = nullptr;
-  std::size_t map_bytes_ = 0;  // the file records the size of the first attempt
   Databases databases_;
 };
 
@@ -452,7 +440,7 @@ Result<std::unique_ptr<Database>> open_lmdb_to_read(const std::filesystem::path&
     return empty_database();
   }
   auto database = std::make_unique<LmdbDatabase>(directory, LmdbUse::kRead);
-  const Status opened = guard_faults([&] { database->open(kMapBytes); });
+  const Status opened = guard_faults([&] { database->open(fitting_map_bytes()); });
   if (!opened.ok()) return name_state_file(directory, opened.error());
   if (database->is_new()) return empty_database();
   return std::unique_ptr<Database>(std::move(database));
@@ -464,6 +452,14 @@ raft::PosixFileSystem& real_files() {
 }
 
 }  // namespace
+
+std::size_t fitting_map_bytes() {
+  // These bytes are on the first thread's stack, at the end of the address space.
+  std::size_t addresses = ::getauxval(AT_RANDOM);
+  if (rlimit limit{}; ::getrlimit(RLIMIT_AS, &limit) == 0)
+    addresses = std::min<std::size_t>(addresses, limit.rlim_cur);
+  return std::min(kMapBytes, std::bit_floor(addresses / 4));
+}
 
 Result<std::unique_ptr<Database>> open_lmdb(const std::filesystem::path& directory,
                                             std::size_t map_bytes) {
@@ -477,7 +473,7 @@ Result<std::unique_ptr<Database>> open_state(const std::filesystem::path& direct
 
 Result<std::unique_ptr<Database>> open_draft(const std::filesystem::path& directory) {
   return with_value_files(
-      [](const auto& path) { return open_database(path, kMapBytes, LmdbUse::kDraft); },
+      [](const auto& path) { return open_database(path, fitting_map_bytes(), LmdbUse::kDraft); },
       real_files())(directory);
 }
 

@@ -20,9 +20,12 @@ inline constexpr std::string_view kStoreVersion = "coord store 9";
 
 // The maximum size of the file. It reserves address space, not disk space.
 inline constexpr std::size_t kMapBytes = std::size_t{1} << 38;
+// The same, but at most a quarter of the process's addresses, because a snapshot needs a second
+// map. An arm64 kernel may have only 512 GiB of them.
+std::size_t fitting_map_bytes();
 
 Result<std::unique_ptr<Database>> open_lmdb(const std::filesystem::path& directory,
-                                            std::size_t map_bytes = kMapBytes);
+                                            std::size_t map_bytes = fitting_map_bytes());
 // A member's database: LMDB, with shrinking.h and value_files.h.
 Result<std::unique_ptr<Database>> open_state(const std::filesystem::path& directory);
 // The same for building a state in many small transactions, which no reader may overlap. Each one

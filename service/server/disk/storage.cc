@@ -1,5 +1,7 @@
 #include "service/server/disk/storage.h"
 
+#include <spdlog/spdlog.h>
+
 #include <algorithm>
 #include <fstream>
 #include <functional>
@@ -7,6 +9,7 @@
 #include <system_error>
 #include <thread>
 #include <utility>
+#include "raft/base/limits.h"
 #include "service/backup/stopped_state.h"
 #include "service/migration/format1.h"
 #include "service/server/logging.h"
@@ -129,6 +132,10 @@ Status open_storage(rpc::Loop& loop, ClusterId cluster, MemberId self, MemberPar
   parts.files = std::make_unique<LogFiles>(loop);
   parts.state_files = std::make_unique<raft::PosixFileSystem>();
   parts.open_state = open_state;
+  if (const std::size_t bytes = fitting_map_bytes(); bytes < kMapBytes) {
+    spdlog::warn("{} can grow to only {} MiB: the kernel or ulimit -v limits the address space",
+                 kDataFile, bytes / limits::kMiB);
+  }
   // Open the log and the state in parallel, to shorten startup.
   auto opening = std::async([&] {
     return raft::Log::open(

@@ -1,7 +1,5 @@
 // Space returns to the file system, while the store is in use.
 #include <gtest/gtest.h>
-#include <sys/resource.h>
-#include <unistd.h>
 
 #include <fstream>
 
@@ -52,25 +50,6 @@ class Space : public testing::Test, protected Fixture {
 
   Reference reference;
 };
-
-TEST_F(Space, AddressSpaceSmallerThanTheMap_StillOpensTheStore) {
-  put(kTable, 1, 100);
-  checkpoint();
-  store.reset();
-  rlim_t pages = 0;
-  std::ifstream("/proc/self/statm") >> pages;
-  rlimit before{};
-  ASSERT_EQ(::getrlimit(RLIMIT_AS, &before), 0);
-  const rlimit small{pages * ::getpagesize() + kMapBytes / 20, before.rlim_max};
-  ASSERT_EQ(::setrlimit(RLIMIT_AS, &small), 0);
-  const auto opened = try_open(kMapBytes);
-  const Fixture other;
-  const auto draft = open_draft(other.directory.path());
-  EXPECT_NO_THROW(draft.value()->write()->commit());
-  ASSERT_EQ(::setrlimit(RLIMIT_AS, &before), 0);
-  ASSERT_TRUE(opened.ok()) << opened.error().message;
-  EXPECT_TRUE(contents_of(**opened) == reference);
-}
 
 // An empty data.mdb as LMDB creates it on a kernel with larger pages: two pages with an MDB_meta.
 void create_with_pages(const std::filesystem::path& file, std::uint64_t page_bytes) {

@@ -153,8 +153,12 @@ bool read_exactly(int descriptor, char* target, std::size_t size) {
   return true;
 }
 
-// A run that terminates takes less than a hundredth of this.
+// A cluster's run takes seconds in a release build, and minutes unoptimized under sanitizers.
+#ifdef NDEBUG
 constexpr long kProcessorSecondsMax = 100;
+#else
+constexpr long kProcessorSecondsMax = 600;
+#endif
 
 void limit_time() {
   itimerval limit{};

@@ -13,6 +13,9 @@ coord_test(fuzz_mutation_test SOURCES mutation_test.cc DEPS fuzz_targets fuzz_fi
 if(NOT COORD_FUZZ)
   coord_compile_quickly(fuzz_targets)
   coord_compile_quickly(fuzz_file_targets)
+  # Gives clang-tidy the flags for this source.
+  add_library(fuzz_entry OBJECT EXCLUDE_FROM_ALL libfuzzer_entry.cc)
+  target_compile_definitions(fuzz_entry PRIVATE COORD_FUZZ_TARGET=rpc_target)
   return()
 endif()
 foreach(name IN LISTS names ITEMS snapshot import)

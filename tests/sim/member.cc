@@ -102,7 +102,7 @@ void Member::handle(const Opened& action) {
 }
 
 // Bytes that a crash left after the end of the log would be mistaken for records once the log has
-// grown that far.
+// grown that far. Records that a failed sync left in the cache would be lost in a power cut.
 void Member::check_tail() {
   std::uint64_t newest = 0;
   const auto names = files_.list(log_options().directory);
@@ -124,6 +124,8 @@ void Member::check_tail() {
     violated("member {} starts with data after the end of its log, {} of {}", id_, end.value(),
              path.string());
   }
+  if (std::ranges::mismatch(bytes, files_.durable_bytes(path)).in1 < bytes.end() - std::ssize(rest))
+    violated("member {} starts with records that are not durable, in {}", id_, path.string());
 }
 
 void Member::begin(std::unique_ptr<raft::Log> log) {

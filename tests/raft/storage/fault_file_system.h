@@ -73,6 +73,9 @@ class FaultFileSystem final : public FileSystem {
   // --- Inspection and corruption ----------------------------------------------------------------
 
   const std::vector<std::byte>& bytes(const Path& path) const { return names_.at(path)->live; }
+  std::span<const std::byte> durable_bytes(const Path& path) const {
+    return names_.at(path)->durable;
+  }
   bool exists(const Path& path) const { return names_.contains(path); }
   std::uint64_t bytes_in_use() const;
   // The sizes that File::read_at() was asked for, if this is set.

@@ -5,7 +5,6 @@
 #include <sys/auxv.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -16,13 +15,12 @@
 #include <system_error>
 #include <utility>
 
-#include "raft/base/check.h"
 #include "raft/storage/file_in_use.h"
 #include "raft/storage/files.h"
 #include "raft/storage/posix_file_system.h"
 #include "service/store/fault_guard.h"
 #include "service/store/layers.h"
-#include "service/store/lmdb_length.h"
+#include "service/store/lmdb_environment.h"
 #include "service/store/lmdb_lock_file.h"
 #include "service/store/shrinking.h"
 #include "service/store/value_files.h"
@@ -31,40 +29,7 @@ namespace coord::service {
 
 namespace {
 
-constexpr std::string_view kVersionName = "version";
 constexpr std::string_view kNextLayerName = "next_layer";
-
-enum class LmdbUse : std::uint8_t { kDurable, kDraft, kRead };
-
-// Zero stands for one that the file lacks, which only a reader leaves so.
-struct Databases {
-  std::array<MDB_dbi, kTableCount> tables{};
-  MDB_dbi layers = 0;
-  MDB_dbi properties = 0;
-
-  LayeredTable of(Table table) const { return {tables[static_cast<std::size_t>(table)], layers}; }
-};
-
-std::string property_in(MDB_txn* txn, MDB_dbi properties, std::string_view name) {
-  MDB_val key = val_of(name);
-  MDB_val found;
-  if (!lmdb_found(mdb_get(txn, properties, &key, &found), "get")) return {};
-  return std::string(view_of(found));
-}
-
-MDB_txn* begin(MDB_env* env, unsigned flags) {
-  MDB_txn* txn = nullptr;
-  lmdb_check(mdb_txn_begin(env, nullptr, flags, &txn), "txn_begin");
-  return txn;
-}
-
-// Frees the transaction whether or not it succeeds. A full disk or a quota causes a short write,
-// which LMDB reports as EIO. Only a write or sync that has really failed also sets errno to that.
-void commit_transaction(MDB_txn* txn) {
-  errno = 0;
-  const int code = mdb_txn_commit(txn);
-  lmdb_check(code == EIO && errno != EIO ? ENOSPC : code, "txn_commit");
-}
 
 // Records from below kLargeStateLevel may span many pages, which would be read one at a time.
 void read_ahead(std::string_view value) {
@@ -102,30 +67,10 @@ class EmptyDatabase final : public Database {
   static Error read_only() { return make_error(ErrorCode::kIo, "the database is read-only"); }
 };
 
-// How far the file has come. Neither number ever falls.
-struct FileMark {
-  std::uint64_t transaction = 0;
-  std::uint64_t bytes = 0;
-};
-
-int descriptor_of(MDB_env* env) {
-  mdb_filehandle_t file = -1;
-  lmdb_check(mdb_env_get_fd(env, &file), "env_get_fd");
-  return file;
-}
-
-FileMark mark_of(MDB_env* env) {
-  MDB_envinfo info;
-  struct stat status = {};
-  lmdb_check(mdb_env_info(env, &info), "env_info");
-  const bool has_size = ::fstat(descriptor_of(env), &status) == 0;
-  return {info.me_last_txnid, has_size ? static_cast<std::uint64_t>(status.st_size) : 0};
-}
-
 class LmdbRead final : public ReadTransaction {
  public:
-  LmdbRead(MDB_env* env, const Databases& databases)
-      : txn_(begin(env, MDB_RDONLY)), databases_(databases) {}
+  explicit LmdbRead(const LmdbEnvironment& environment)
+      : txn_(environment.begin(MDB_RDONLY)), databases_(environment.databases()) {}
   ~LmdbRead() override { mdb_txn_abort(txn_); }
 
   std::optional<std::string_view> get(Table table, std::string_view key) const override {
@@ -156,13 +101,13 @@ class LmdbRead final : public ReadTransaction {
 
  private:
   MDB_txn* const txn_;
-  const Databases& databases_;
+  const LmdbHandles& databases_;
 };
 
 class LmdbWrite final : public WriteTransaction {
  public:
-  LmdbWrite(MDB_env* env, const Databases& databases, FileMark& mark)
-      : databases_(databases), mark_(mark), txn_(begin(env, 0)) {}
+  LmdbWrite(const LmdbEnvironment& environment, FileMark& mark)
+      : environment_(environment), mark_(mark), txn_(environment.begin(0)) {}
   ~LmdbWrite() override { end(); }
 
   std::optional<std::string_view> get(Table table, std::string_view key) override {
@@ -209,9 +154,8 @@ class LmdbWrite final : public WriteTransaction {
                    {reinterpret_cast<const char*>(&*next_layer_), sizeof *next_layer_});
     }
     close_cursors();
-    MDB_env* const env = mdb_txn_env(txn_);
     commit_transaction(std::exchange(txn_, nullptr));
-    mark_ = mark_of(env);
+    mark_ = environment_.mark();
   }
 
  private:
@@ -263,7 +207,8 @@ class LmdbWrite final : public WriteTransaction {
     if (txn_ != nullptr) mdb_txn_abort(std::exchange(txn_, nullptr));
   }
 
-  const Databases& databases_;
+  const LmdbEnvironment& environment_;
+  const LmdbHandles& databases_ = environment_.databases();
   FileMark& mark_;
   MDB_txn* txn_;
   std::array<TableCursor, kTableCount> cursors_;
@@ -273,81 +218,51 @@ class LmdbWrite final : public WriteTransaction {
 class LmdbDatabase final : public Database {
  public:
   LmdbDatabase(std::filesystem::path directory, LmdbUse use)
-      : directory_(std::move(directory)), use_(use) {}
-  ~LmdbDatabase() override {
-    if (env_ != nullptr) mdb_env_close(env_);
-  }
+      : directory_(std::move(directory)), environment_(use) {}
 
   // Throws DatabaseFailure.
   void open(std::size_t map_bytes) {
-    lmdb_check(mdb_env_create(&env_), "env_create");
-    // A corrupt file can trip LMDB's assertions.
-    lmdb_check(mdb_env_set_assert(env_,
-                                  [](MDB_env*, const char* what) {
-                                    leave_guarded_read();
-                                    check_failed(__FILE__, __LINE__, what,
-                                                 "the state's data.mdb is damaged");
-                                  }),
-               "env_set_assert");
-    lmdb_check(mdb_env_set_mapsize(env_, map_bytes), "env_set_mapsize");
-    lmdb_check(mdb_env_set_maxdbs(env_, kTableCount + 2), "env_set_maxdbs");
-    // No NOSYNC of any kind: commits must be durable. NOTLS: a transaction belongs to an object,
-    // not to a thread. NORDAHEAD: lookups are random, and readahead would evict pages in use.
-    // NOLOCK: even a reader would write to the lock file.
-    const unsigned access = use_ == LmdbUse::kRead ? MDB_RDONLY | MDB_NOLOCK : 0;
-    lmdb_check(mdb_env_open(env_, directory_.c_str(), MDB_NOTLS | MDB_NORDAHEAD | access, 0600),
-               "env_open");
-    if (use_ == LmdbUse::kRead) {
-      size_status_ = guard_faults([this] { check_size(); });
-      const Status opened = guard_faults([this] {
-        if (!is_new()) open_databases();
-      });
-      if (!opened.ok()) throw DatabaseFailure{(size_status_.ok() ? opened : size_status_).error()};
-      return;
-    }
-    check_size();
-    detach_lock_file(directory_ / kLockFile);
-    open_databases();
-    mark_ = mark_of(env_);
-    if (use_ == LmdbUse::kDraft)
-      lmdb_check(mdb_env_set_flags(env_, MDB_NOSYNC, 1), "env_set_flags");
+    environment_.open(directory_, map_bytes);
+    mark_ = environment_.mark();
   }
   // Nothing was ever committed.
-  bool is_new() const { return mark_of(env_).transaction == 0; }
+  bool is_new() const { return environment_.mark().transaction == 0; }
 
   Status check_files() override {
-    if (use_ == LmdbUse::kRead) return size_status_;
+    if (environment_.use() == LmdbUse::kRead) return environment_.size_status();
     const std::filesystem::path path = directory_ / kDataFile;
-    Status there = raft::check_file_in_use(descriptor_of(env_), path, mark_.bytes);
-    if (!there.ok() || mark_of(env_).transaction == mark_.transaction) return there;
+    Status there = raft::check_file_in_use(environment_.descriptor(), path, mark_.bytes);
+    if (!there.ok() || environment_.mark().transaction == mark_.transaction) return there;
     return make_error(ErrorCode::kCorrupt, "{} was damaged while in use: it was overwritten",
                       path.string());
   }
 
   std::unique_ptr<ReadTransaction> read() override {
-    return std::make_unique<LmdbRead>(env_, databases_);
+    return std::make_unique<LmdbRead>(environment_);
   }
   std::unique_ptr<WriteTransaction> write() override {
     // Maps the file again, with the same size.
-    if (use_ == LmdbUse::kDraft) lmdb_check(mdb_env_set_mapsize(env_, 0), "env_set_mapsize");
-    return std::make_unique<LmdbWrite>(env_, databases_, mark_);
+    if (environment_.use() == LmdbUse::kDraft)
+      lmdb_check(mdb_env_set_mapsize(environment_.get(), 0), "env_set_mapsize");
+    return std::make_unique<LmdbWrite>(environment_, mark_);
   }
 
   Space space() override {
     MDB_stat all;
     MDB_envinfo info;
-    lmdb_check(mdb_env_stat(env_, &all), "env_stat");
-    lmdb_check(mdb_env_info(env_, &info), "env_info");
-    MDB_txn* txn = begin(env_, MDB_RDONLY);
+    lmdb_check(mdb_env_stat(environment_.get(), &all), "env_stat");
+    lmdb_check(mdb_env_info(environment_.get(), &info), "env_info");
+    MDB_txn* txn = environment_.begin(MDB_RDONLY);
     std::uint64_t used = 2;  // LMDB's meta pages
     const auto count = [&](MDB_dbi database) {
       MDB_stat stat;
       if (database == 0 || mdb_stat(txn, database, &stat) != MDB_SUCCESS) return;
       used += stat.ms_branch_pages + stat.ms_leaf_pages + stat.ms_overflow_pages;
     };
-    for (const MDB_dbi table : databases_.tables) count(table);
-    count(databases_.layers);
-    count(databases_.properties);
+    const LmdbHandles& databases = environment_.databases();
+    for (const MDB_dbi table : databases.tables) count(table);
+    count(databases.layers);
+    count(databases.properties);
     mdb_txn_abort(txn);
     const std::uint64_t pages = info.me_last_pgno + 1;
     return {.file_bytes = pages * all.ms_psize,
@@ -367,48 +282,9 @@ class LmdbDatabase final : public Database {
   }
 
  private:
-  void check_size() const {
-    const LmdbLength length = measure_lmdb(env_);
-    if (!length.truncated) return;
-    throw DatabaseFailure{make_error(
-        ErrorCode::kCorrupt, "the file is truncated: it has {} of {} bytes, and lacks pages in use",
-        length.file_bytes, length.allocated_bytes)};
-  }
-
-  void open_databases() {
-    const auto abort = [](MDB_txn* txn) { mdb_txn_abort(txn); };
-    const bool reads = use_ == LmdbUse::kRead;
-    std::unique_ptr<MDB_txn, decltype(abort)> txn(begin(env_, reads ? MDB_RDONLY : 0), abort);
-    const auto open_one = [&](const std::string& name, MDB_dbi& database) {
-      return lmdb_found(mdb_dbi_open(txn.get(), name.c_str(), reads ? 0 : MDB_CREATE, &database),
-                        "dbi_open");
-    };
-    if (!open_one("store", databases_.properties)) lmdb_failed(MDB_CORRUPTED, "dbi_open");
-    const std::string version = property_in(txn.get(), databases_.properties, kVersionName);
-    if (!version.empty() && version != kStoreVersion) {
-      throw DatabaseFailure{make_error(ErrorCode::kUnsupported,
-                                       "it was written as \"{}\", and this version of coordd "
-                                       "knows \"{}\"",
-                                       version.substr(0, 64), kStoreVersion)};
-    }
-    if (!open_one("layers", databases_.layers)) lmdb_failed(MDB_CORRUPTED, "dbi_open");
-    for (std::size_t i = 0; i < kTableCount; ++i) {
-      open_one("t" + std::to_string(i), databases_.tables[i]);
-    }
-    if (version.empty() && !reads) {
-      MDB_val k = val_of(kVersionName);
-      MDB_val v = val_of(kStoreVersion);
-      lmdb_check(mdb_put(txn.get(), databases_.properties, &k, &v, 0), "put");
-    }
-    commit_transaction(txn.release());
-  }
-
   std::filesystem::path directory_;
-  const LmdbUse use_;
+  LmdbEnvironment environment_;
   FileMark mark_;  // after this process's last commit
-  Status size_status_;
-  MDB_env* env_ = nullptr;
-  Databases databases_;
 };
 
 Result<std::unique_ptr<Database>> open_database(const std::filesystem::path& directory,

@@ -64,7 +64,8 @@ class WriteTransaction {
   virtual std::optional<Record> last(Table table) = 0;
   virtual std::string property(std::string_view name) = 0;
   virtual void set_property(std::string_view name, std::string_view value) = 0;
-  // Durable when it returns.
+  // Durable when it returns. After kStorageFull, writes may keep failing so until every reader that
+  // was open has been renewed or destroyed.
   virtual void commit() = 0;
 };
 

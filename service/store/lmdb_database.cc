@@ -15,13 +15,11 @@
 #include <system_error>
 #include <utility>
 
-#include "raft/storage/file_in_use.h"
 #include "raft/storage/files.h"
 #include "raft/storage/posix_file_system.h"
 #include "service/store/fault_guard.h"
 #include "service/store/layers.h"
-#include "service/store/lmdb_environment.h"
-#include "service/store/lmdb_lock_file.h"
+#include "service/store/lmdb_file.h"
 #include "service/store/shrinking.h"
 #include "service/store/value_files.h"
 
@@ -69,45 +67,42 @@ class EmptyDatabase final : public Database {
 
 class LmdbRead final : public ReadTransaction {
  public:
-  explicit LmdbRead(const LmdbEnvironment& environment)
-      : txn_(environment.begin(MDB_RDONLY)), databases_(environment.databases()) {}
-  ~LmdbRead() override { mdb_txn_abort(txn_); }
+  explicit LmdbRead(LmdbFile& file) : file_(file), reader_(file) {}
 
   std::optional<std::string_view> get(Table table, std::string_view key) const override {
-    if (databases_.of(table).own == 0) return std::nullopt;
-    const auto value = layers_get(txn_, databases_.of(table), key);
+    if (databases().of(table).own == 0) return std::nullopt;
+    const auto value = layers_get(reader_->txn(), databases().of(table), key);
     if (value) read_ahead(*value);
     return value;
   }
   std::unique_ptr<Cursor> seek(Table table, std::string_view from) const override {
-    if (databases_.of(table).own == 0) return std::make_unique<EmptyCursor>();
-    return std::make_unique<LayerCursor>(txn_, databases_.of(table), from);
+    if (databases().of(table).own == 0) return std::make_unique<EmptyCursor>();
+    return std::make_unique<LayerCursor>(reader_->txn(), databases().of(table), from);
   }
   std::string property(std::string_view name) const override {
-    return property_in(txn_, databases_.properties, name);
+    return property_in(reader_->txn(), databases().properties, name);
   }
   std::vector<std::string> property_names() const override {
     std::vector<std::string> names;
-    for (LayerCursor at(txn_, {databases_.properties, databases_.layers}, {}); at.valid();
-         at.next()) {
+    for (LayerCursor at(reader_->txn(), {databases().properties, databases().layers}, {});
+         at.valid(); at.next()) {
       if (at.key() != kVersionName && at.key() != kNextLayerName) names.emplace_back(at.key());
     }
     return names;
   }
-  void renew() override {
-    mdb_txn_reset(txn_);
-    lmdb_check(mdb_txn_renew(txn_), "txn_renew");
-  }
+  void renew() override { reader_.emplace(file_); }
 
  private:
-  MDB_txn* const txn_;
-  const LmdbHandles& databases_;
+  const LmdbHandles& databases() const { return reader_->databases(); }
+
+  LmdbFile& file_;
+  std::optional<LmdbFile::Reader> reader_;
 };
 
 class LmdbWrite final : public WriteTransaction {
  public:
-  LmdbWrite(const LmdbEnvironment& environment, FileMark& mark)
-      : environment_(environment), mark_(mark), txn_(environment.begin(0)) {}
+  LmdbWrite(LmdbFile& file, const LmdbEnvironment& environment)
+      : file_(file), databases_(environment.databases()), txn_(environment.begin(0)) {}
   ~LmdbWrite() override { end(); }
 
   std::optional<std::string_view> get(Table table, std::string_view key) override {
@@ -154,8 +149,7 @@ class LmdbWrite final : public WriteTransaction {
                    {reinterpret_cast<const char*>(&*next_layer_), sizeof *next_layer_});
     }
     close_cursors();
-    commit_transaction(std::exchange(txn_, nullptr));
-    mark_ = environment_.mark();
+    file_.commit(std::exchange(txn_, nullptr));
   }
 
  private:
@@ -207,9 +201,8 @@ class LmdbWrite final : public WriteTransaction {
     if (txn_ != nullptr) mdb_txn_abort(std::exchange(txn_, nullptr));
   }
 
-  const LmdbEnvironment& environment_;
-  const LmdbHandles& databases_ = environment_.databases();
-  FileMark& mark_;
+  LmdbFile& file_;
+  const LmdbHandles& databases_;
   MDB_txn* txn_;
   std::array<TableCursor, kTableCount> cursors_;
   std::optional<std::uint64_t> next_layer_;
@@ -217,74 +210,44 @@ class LmdbWrite final : public WriteTransaction {
 
 class LmdbDatabase final : public Database {
  public:
-  LmdbDatabase(std::filesystem::path directory, LmdbUse use)
-      : directory_(std::move(directory)), environment_(use) {}
+  LmdbDatabase(std::filesystem::path directory, LmdbUse use, std::size_t map_bytes)
+      : file_(std::move(directory), use, map_bytes) {}
+  LmdbFile& file() { return file_; }
 
-  // Throws DatabaseFailure.
-  void open(std::size_t map_bytes) {
-    environment_.open(directory_, map_bytes);
-    mark_ = environment_.mark();
-  }
-  // Nothing was ever committed.
-  bool is_new() const { return environment_.mark().transaction == 0; }
-
-  Status check_files() override {
-    if (environment_.use() == LmdbUse::kRead) return environment_.size_status();
-    const std::filesystem::path path = directory_ / kDataFile;
-    Status there = raft::check_file_in_use(environment_.descriptor(), path, mark_.bytes);
-    if (!there.ok() || environment_.mark().transaction == mark_.transaction) return there;
-    return make_error(ErrorCode::kCorrupt, "{} was damaged while in use: it was overwritten",
-                      path.string());
-  }
-
-  std::unique_ptr<ReadTransaction> read() override {
-    return std::make_unique<LmdbRead>(environment_);
-  }
+  std::unique_ptr<ReadTransaction> read() override { return std::make_unique<LmdbRead>(file_); }
   std::unique_ptr<WriteTransaction> write() override {
-    // Maps the file again, with the same size.
-    if (environment_.use() == LmdbUse::kDraft)
-      lmdb_check(mdb_env_set_mapsize(environment_.get(), 0), "env_set_mapsize");
-    return std::make_unique<LmdbWrite>(environment_, mark_);
+    return std::make_unique<LmdbWrite>(file_, file_.prepare_write());
+  }
+  Status check_files() override { return file_.check(); }
+  Status move_to(const std::filesystem::path& directory) override {
+    return file_.move_to(directory);
   }
 
   Space space() override {
+    const LmdbFile::Reader reader(file_);
+    MDB_txn* const txn = reader.txn();
     MDB_stat all;
     MDB_envinfo info;
-    lmdb_check(mdb_env_stat(environment_.get(), &all), "env_stat");
-    lmdb_check(mdb_env_info(environment_.get(), &info), "env_info");
-    MDB_txn* txn = environment_.begin(MDB_RDONLY);
+    lmdb_check(mdb_env_stat(mdb_txn_env(txn), &all), "env_stat");
+    lmdb_check(mdb_env_info(mdb_txn_env(txn), &info), "env_info");
     std::uint64_t used = 2;  // LMDB's meta pages
     const auto count = [&](MDB_dbi database) {
       MDB_stat stat;
       if (database == 0 || mdb_stat(txn, database, &stat) != MDB_SUCCESS) return;
       used += stat.ms_branch_pages + stat.ms_leaf_pages + stat.ms_overflow_pages;
     };
-    const LmdbHandles& databases = environment_.databases();
+    const LmdbHandles& databases = reader.databases();
     for (const MDB_dbi table : databases.tables) count(table);
     count(databases.layers);
     count(databases.properties);
-    mdb_txn_abort(txn);
     const std::uint64_t pages = info.me_last_pgno + 1;
     return {.file_bytes = pages * all.ms_psize,
             .free_bytes = pages > used ? (pages - used) * all.ms_psize : 0,
             .page_bytes = all.ms_psize};
   }
 
-  Status move_to(const std::filesystem::path& directory) override {
-    // LMDB keeps both files open and never reopens them by name. The lock file need not be durable:
-    // the first process to open the directory reinitializes it.
-    if (::rename((directory_ / kLockFile).c_str(), (directory / kLockFile).c_str()) != 0) {
-      return file_error("rename", directory_ / kLockFile);
-    }
-    Status moved = rename_durably(directory_ / kDataFile, directory / kDataFile);
-    if (moved.ok()) directory_ = directory;
-    return moved;
-  }
-
  private:
-  std::filesystem::path directory_;
-  LmdbEnvironment environment_;
-  FileMark mark_;  // after this process's last commit
+  LmdbFile file_;
 };
 
 Result<std::unique_ptr<Database>> open_database(const std::filesystem::path& directory,
@@ -295,10 +258,9 @@ Result<std::unique_ptr<Database>> open_database(const std::filesystem::path& dir
     errno = error.value();
     return file_error("create", directory);
   }
-  if (Status made = allocate_lock_file(directory / kLockFile); !made.ok()) return made.error();
-  auto database = std::make_unique<LmdbDatabase>(directory, use);
+  auto database = std::make_unique<LmdbDatabase>(directory, use, map_bytes);
   try {
-    database->open(map_bytes);
+    database->file().open();
   } catch (const DatabaseFailure& failure) {
     return name_state_file(directory, failure.error);
   }
@@ -315,10 +277,10 @@ Result<std::unique_ptr<Database>> open_lmdb_to_read(const std::filesystem::path&
       error == std::errc::no_such_file_or_directory) {
     return empty_database();
   }
-  auto database = std::make_unique<LmdbDatabase>(directory, LmdbUse::kRead);
-  const Status opened = guard_faults([&] { database->open(fitting_map_bytes()); });
+  auto database = std::make_unique<LmdbDatabase>(directory, LmdbUse::kRead, fitting_map_bytes());
+  const Status opened = guard_faults([&] { database->file().open(); });
   if (!opened.ok()) return name_state_file(directory, opened.error());
-  if (database->is_new()) return empty_database();
+  if (database->file().is_new()) return empty_database();
   return std::unique_ptr<Database>(std::move(database));
 }
 

@@ -33,6 +33,10 @@ void LmdbEnvironment::open(const std::filesystem::path& directory, std::size_t m
   // not to a thread. NORDAHEAD: lookups are random, and readahead would evict pages in use.
   // NOLOCK: even a reader would write to the lock file.
   const unsigned access = use_ == LmdbUse::kRead ? MDB_RDONLY | MDB_NOLOCK : 0;
+  if (use_ != LmdbUse::kRead) {
+    if (Status made = allocate_lock_file(directory / kLockFile); !made.ok())
+      throw DatabaseFailure{made.error()};
+  }
   lmdb_check(mdb_env_open(env_, directory.c_str(), MDB_NOTLS | MDB_NORDAHEAD | access, 0600),
              "env_open");
   if (use_ == LmdbUse::kRead) {

@@ -299,10 +299,10 @@ class Store::Impl {
         [this](const Result<Database::Reclaimed>& reclaimed) {
           reclaiming_ = false;
           if (!reclaimed.ok()) return failed_(explain(reclaimed.error()));
-          if (*reclaimed != Database::Reclaimed::kAll) reclaim_due_ = true;
-          if (*reclaimed != Database::Reclaimed::kSome) return;
+          if (*reclaimed == Database::Reclaimed::kAll) return;
+          reclaim_due_ = true;
           renew();
-          reclaim_some();
+          if (*reclaimed == Database::Reclaimed::kSome) reclaim_some();
         });
   }
 
@@ -359,7 +359,7 @@ class Store::Impl {
         return failed_(explain(step.done.error()));
       storage_full_ = stuck_ = true;
       ++failed_writes_;
-      return;
+      return renew();
     }
     stuck_ = false;
     progress_ = step.progress;

@@ -1,5 +1,9 @@
-// An LD_PRELOAD library for coordd. While the directory FAILING_DISK holds a file "short", LMDB's
-// writes of several pages stop after the first. While it holds a file "sync", fdatasync() fails.
+// An LD_PRELOAD library for coordd. Files in the directory FAILING_DISK cause faults in data.mdb:
+//
+//   short  writes of several pages stop after the first
+//   meta   a quota refuses the meta page, which LMDB writes synchronously
+//   sync   fdatasync() fails
+#include <fcntl.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -24,6 +28,13 @@ extern "C" {
 
 ssize_t writev(int file, const iovec* parts, int count) {
   return ::syscall(SYS_writev, file, parts, fails("short", file) ? 1 : count);
+}
+ssize_t pwrite(int file, const void* bytes, size_t size, off_t offset) {
+  if (!fails("meta", file) || (::fcntl(file, F_GETFL) & O_DSYNC) == 0) {
+    return ::syscall(SYS_pwrite64, file, bytes, size, offset);
+  }
+  errno = EDQUOT;
+  return -1;
 }
 int fdatasync(int file) {
   if (!fails("sync", file)) return static_cast<int>(::syscall(SYS_fdatasync, file));

@@ -55,6 +55,13 @@ class SpaceTest(unittest.TestCase):
     def small_disk(self, member: Member, options: str = "size=96m") -> None:
         self.mount(member, "-t", "tmpfs", "-o", options, "tmpfs")
 
+    def failing_disk(self, member: Member) -> Path:
+        """Returns the directory for the files that failing_disk.cc lists."""
+        faults = self.cluster.directory
+        member.environment |= {"LD_PRELOAD": str(BIN / "failing_disk.so"), "FAILING_DISK": str(faults),
+                               "ASAN_OPTIONS": "verify_asan_link_order=0"}
+        return faults
+
     def start(self) -> None:
         self.cluster.start()
         eventually("n1 leads", lambda: self.cluster.coordctl("leader", "transfer", "n1", check=False).returncode == 0
@@ -211,11 +218,28 @@ class SpaceTest(unittest.TestCase):
         run("btrfs", "qgroup", "limit", "2G", member.data)
         self.await_writes()
 
+    def test_MetaPage_without_room_stops_only_new_data(self) -> None:
+        member, = self.create(1)
+        faults = self.failing_disk(member)
+        self.start()
+        self.write("kept", 1)
+        self.checkpoint()
+        (faults / "meta").touch()
+        self.assertIn("disk quota", self.write_until_refused("old"))
+        self.assertEqual(get(member, "kv/kept/0").body, VALUE)
+        self.delete("kept")
+        (faults / "meta").unlink()
+        self.await_writes()
+        self.checkpoint()
+        member.kill()
+        self.start()
+        self.assertEqual(get(member, "kv/old/0").body, VALUE)
+        self.assertEqual(get(member, "kv/kept/0").status, 404)
+        self.assertNotIn("damaged", member.log())
+
     def test_ShortWrites_are_repeated_but_a_failed_sync_is_not(self) -> None:
         member, = self.create(1)
-        faults = self.cluster.directory
-        member.environment |= {"LD_PRELOAD": str(BIN / "failing_disk.so"), "FAILING_DISK": str(faults),
-                               "ASAN_OPTIONS": "verify_asan_link_order=0"}
+        faults = self.failing_disk(member)
         self.start()
         (faults / "short").touch()
         self.assertIn("disk quota", self.write_until_refused("old"))

@@ -31,15 +31,12 @@ void LmdbEnvironment::open(const std::filesystem::path& directory, std::size_t m
   lmdb_check(mdb_env_set_maxdbs(env_, kTableCount + 2), "env_set_maxdbs");
   // No NOSYNC of any kind: commits must be durable. NOTLS: a transaction belongs to an object,
   // not to a thread. NORDAHEAD: lookups are random, and readahead would evict pages in use.
-  // NOLOCK: even a reader would write to the lock file.
-  const unsigned access = use_ == LmdbUse::kRead ? MDB_RDONLY | MDB_NOLOCK : 0;
-  if (use_ != LmdbUse::kRead) {
-    if (Status made = allocate_lock_file(directory / kLockFile); !made.ok())
-      throw DatabaseFailure{made.error()};
-  }
-  lmdb_check(mdb_env_open(env_, directory.c_str(), MDB_NOTLS | MDB_NORDAHEAD | access, 0600),
-             "env_open");
+  const auto open_with = [&](unsigned flags) {
+    return mdb_env_open(env_, directory.c_str(), MDB_NOTLS | MDB_NORDAHEAD | flags, 0600);
+  };
   if (use_ == LmdbUse::kRead) {
+    // NOLOCK: even a reader would write to the lock file.
+    lmdb_check(open_with(MDB_RDONLY | MDB_NOLOCK), "env_open");
     size_status_ = guard_faults([this] { check_size(); });
     const Status opened = guard_faults([this] {
       if (mark().transaction != 0) open_databases();
@@ -47,8 +44,8 @@ void LmdbEnvironment::open(const std::filesystem::path& directory, std::size_t m
     if (!opened.ok()) throw DatabaseFailure{(size_status_.ok() ? opened : size_status_).error()};
     return;
   }
+  open_with_lock_file(directory / kLockFile, [&] { return open_with(0); });
   check_size();
-  detach_lock_file(directory / kLockFile);
   open_databases();
   if (use_ == LmdbUse::kDraft) lmdb_check(mdb_env_set_flags(env_, MDB_NOSYNC, 1), "env_set_flags");
 }

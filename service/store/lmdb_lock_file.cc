@@ -14,6 +14,8 @@
 
 #include "raft/base/check.h"
 #include "raft/storage/files.h"
+#include "service/store/fault_guard.h"
+#include "service/store/layers.h"
 
 namespace coord::service {
 
@@ -25,8 +27,6 @@ bool is_on_btrfs(const std::filesystem::path& path) {
          static_cast<std::uint32_t>(system.f_type) == BTRFS_SUPER_MAGIC;
 }
 
-}  // namespace
-
 Status allocate_lock_file(const std::filesystem::path& path) {
   constexpr std::size_t kLockFileBytes = 8192;  // with the default number of readers
   const int create = is_on_btrfs(path) ? 0 : O_CREAT | O_EXCL;
@@ -37,6 +37,8 @@ Status allocate_lock_file(const std::filesystem::path& path) {
   return written;
 }
 
+// btrfs needs room again after each writeback, so there the mapping is replaced by memory with the
+// same content.
 void detach_lock_file(const std::filesystem::path& path) {
   std::error_code error;
   const std::string name = " " + std::filesystem::canonical(path, error).string();
@@ -53,6 +55,20 @@ void detach_lock_file(const std::filesystem::path& path) {
     content.copy(static_cast<char*>(begin), content.size());
     return;
   }
+}
+
+}  // namespace
+
+void open_with_lock_file(const std::filesystem::path& path, const std::function<int()>& open) {
+  if (const Status made = allocate_lock_file(path); !made.ok()) throw DatabaseFailure{made.error()};
+  // btrfs reserves room once more at the first write through the mapping.
+  int code = MDB_SUCCESS;
+  if (!guard_faults([&] { code = open(); }).ok()) {
+    throw DatabaseFailure{
+        make_error(ErrorCode::kStorageFull, "no room to write {}", path.string())};
+  }
+  lmdb_check(code, "env_open");
+  detach_lock_file(path);
 }
 
 }  // namespace coord::service

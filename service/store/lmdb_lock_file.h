@@ -1,18 +1,15 @@
 // LMDB writes its lock file through a mapping, even for a reader. If the file system has no room
-// for that write, the process gets SIGBUS. These two steps around mdb_env_open() prevent that. The
-// caller must be the only user of the database.
+// for that write, the process gets SIGBUS.
 #pragma once
 
 #include <filesystem>
-
-#include "raft/base/result.h"
+#include <functional>
 
 namespace coord::service {
 
-// Before: gives the file its blocks. Errors: kStorageFull, kIo.
-[[nodiscard]] Status allocate_lock_file(const std::filesystem::path& path);
-// After: btrfs needs room again after each writeback, so there the mapping is replaced by memory
-// with the same content. No other thread may use the database yet.
-void detach_lock_file(const std::filesystem::path& path);
+// Runs `open`, which returns the result of mdb_env_open(), so that neither it nor a transaction
+// ends the process that way. The caller must be the only user of the lock file at `path`.
+// Throws DatabaseFailure, with kStorageFull if there is no room.
+void open_with_lock_file(const std::filesystem::path& path, const std::function<int()>& open);
 
 }  // namespace coord::service

@@ -1,9 +1,11 @@
-// An LD_PRELOAD library for coordd. Files in the directory FAILING_DISK cause faults in data.mdb:
+// An LD_PRELOAD library for coordd. Files in the directory FAILING_DISK cause faults in LMDB:
 //
 //   short  writes of several pages stop after the first
 //   meta   a quota refuses the meta page, which LMDB writes synchronously
 //   sync   fdatasync() fails
+//   lock   the next mapping of the lock file raises SIGBUS; that removes this file
 #include <fcntl.h>
+#include <sys/mman.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -15,11 +17,16 @@
 
 namespace {
 
-bool fails(const char* fault, int file) {
-  namespace fs = std::filesystem;
+namespace fs = std::filesystem;
+
+fs::path path_of(const char* fault) {
+  return fs::path(std::getenv("FAILING_DISK")) / fault;
+}
+
+bool fails(const char* fault, int file, const char* name = "data.mdb") {
   std::error_code error;
-  return fs::exists(fs::path(std::getenv("FAILING_DISK")) / fault, error) &&
-         fs::read_symlink("/proc/self/fd/" + std::to_string(file), error).filename() == "data.mdb";
+  return fs::exists(path_of(fault), error) &&
+         fs::read_symlink("/proc/self/fd/" + std::to_string(file), error).filename() == name;
 }
 
 }  // namespace
@@ -35,6 +42,11 @@ ssize_t pwrite(int file, const void* bytes, size_t size, off_t offset) {
   }
   errno = EDQUOT;
   return -1;
+}
+void* mmap(void* address, size_t size, int protection, int flags, int file, off_t offset) noexcept {
+  constexpr off_t kPastTheEnd = 1 << 20;
+  const bool faults = file >= 0 && fails("lock", file, "lock.mdb") && fs::remove(path_of("lock"));
+  return ::mmap64(address, size, protection, flags, file, faults ? kPastTheEnd : offset);
 }
 int fdatasync(int file) {
   if (!fails("sync", file)) return static_cast<int>(::syscall(SYS_fdatasync, file));

@@ -228,6 +228,8 @@ class SpaceTest(unittest.TestCase):
         self.assertIn("disk quota", self.write_until_refused("old"))
         self.assertEqual(get(member, "kv/kept/0").body, VALUE)
         self.delete("kept")
+        (faults / "lock").touch()
+        eventually("reopening faults", lambda: not (faults / "lock").exists())
         (faults / "meta").unlink()
         self.await_writes()
         self.checkpoint()

@@ -587,6 +587,7 @@ rpc::Task<void> Member::run_periodic_tasks() {
     disk_policy_->poll();
     snapshots_->poll();
     full_follower_->poll(environment_.now());
+    store_->retry_checkpoint();
     checkpoints_->poll(environment_.now());
     scrubber_->poll(environment_.now());
     contact_->poll();

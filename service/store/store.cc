@@ -149,6 +149,7 @@ class Store::Impl {
     return static_cast<double>(active_->bytes()) < part * static_cast<double>(checkpoint_bytes_);
   }
   bool storage_full() const { return storage_full_; }
+  bool is_stuck() const { return stuck_; }
   void retry_checkpoint() {
     // A step behind the move of a replacement would write into the new state's directory.
     if (!replacing_ && std::exchange(storage_full_, false)) step();
@@ -522,6 +523,9 @@ bool Store::is_nearly_full() const {
 }
 bool Store::storage_full() const {
   return impl_->storage_full();
+}
+bool Store::is_stuck() const {
+  return impl_->is_stuck();
 }
 void Store::retry_checkpoint() {
   impl_->retry_checkpoint();

@@ -78,6 +78,8 @@ class Store final : public Tables {
   // True if a checkpoint is paused because the disk is full. retry_checkpoint() resumes it.
   bool storage_full() const;
   void retry_checkpoint();
+  // As storage_full(), but also true during a retry.
+  bool is_stuck() const;
   // The approximate size of the changes that are not on disk yet.
   std::uint64_t pending_bytes() const;
 

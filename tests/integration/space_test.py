@@ -227,7 +227,9 @@ class SpaceTest(unittest.TestCase):
         (faults / "meta").touch()
         self.assertIn("disk quota", self.write_until_refused("old"))
         self.assertEqual(get(member, "kv/kept/0").body, VALUE)
-        self.delete("kept")
+        for _ in range(300):
+            self.assertEqual(member.request("DELETE", "/v1/kv/kept/0").status, 200)
+            self.assertIn(b"storageFull", put(member, "new").body)
         (faults / "lock").touch()
         eventually("reopening faults", lambda: not (faults / "lock").exists())
         (faults / "meta").unlink()

@@ -21,8 +21,7 @@ bool CheckpointScheduler::access_control_is_durable() const {
 }
 
 void CheckpointScheduler::poll(Instant now) {
-  if (store_.checkpointing()) return store_.retry_checkpoint();
-  if (due(now)) write();
+  if (!store_.checkpointing() && due(now)) write();
 }
 
 bool CheckpointScheduler::due(Instant now) {

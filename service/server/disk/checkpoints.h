@@ -32,7 +32,7 @@ class CheckpointScheduler {
  public:
   CheckpointScheduler(State& state, Store& store, raft::Node& node, CheckpointOptions options = {});
 
-  // Starts a checkpoint if one is due, or continues the current one. Cheap.
+  // Starts a checkpoint if one is due. Cheap.
   void poll(Instant now);
   // Writes everything applied so far. No other checkpoint may be in progress.
   void write();

@@ -45,7 +45,7 @@ void DiskPolicy::poll_space() {
   pending_bytes_ = pending_bytes();
   deps_.space.poll({.reusable = store.disk.free_bytes,
                     .log_room = deps_.log.stats().room_bytes,
-                    .checkpoint_blocked = deps_.store.storage_full(),
+                    .checkpoint_blocked = deps_.store.is_stuck(),
                     .pinned = deps_.store.is_pinned(),
                     .log_blocked = std::exchange(log_waits_, log_waits) != log_waits,
                     .pending = pending_bytes_,

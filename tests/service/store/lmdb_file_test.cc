@@ -144,8 +144,9 @@ TEST(StoreWithRefusedMetaPage, Checkpoint_SucceedsAtTheFirstRetry) {
   f.queue.run_one();
   ASSERT_TRUE(f.store->storage_full());
   f.store->retry_checkpoint();
+  EXPECT_TRUE(f.store->is_stuck());
   f.queue.run_one();
-  ASSERT_FALSE(f.store->storage_full());
+  ASSERT_FALSE(f.store->is_stuck());
   f.finish();
   f.open();
   EXPECT_EQ(f.scan(), "a=1");

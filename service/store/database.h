@@ -75,6 +75,7 @@ class Database {
     std::uint64_t file_bytes = 0;  // of all files
     std::uint64_t free_bytes = 0;  // inside them, and reusable by records of any size
     std::size_t page_bytes = 0;    // LMDB takes it from the machine that created the file
+    bool awaits_readers = false;   // after a failed commit: see WriteTransaction::commit()
   };
   // Free space in the file system.
   struct Room {

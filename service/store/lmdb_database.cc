@@ -243,7 +243,8 @@ class LmdbDatabase final : public Database {
     const std::uint64_t pages = info.me_last_pgno + 1;
     return {.file_bytes = pages * all.ms_psize,
             .free_bytes = pages > used ? (pages - used) * all.ms_psize : 0,
-            .page_bytes = all.ms_psize};
+            .page_bytes = all.ms_psize,
+            .awaits_readers = file_.awaits_readers()};
   }
 
  private:

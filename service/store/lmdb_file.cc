@@ -62,7 +62,8 @@ const LmdbEnvironment& LmdbFile::prepare_write() {
   std::erase_if(replaced_, [](const auto& opened) { return opened->readers == 0; });
   if (replaced_.empty()) protector_.reset();
   if (current().use() != use_) {
-    if (!replaced_.empty()) {
+    awaits_readers_ = !replaced_.empty();
+    if (awaits_readers_) {
       throw DatabaseFailure{make_error(ErrorCode::kStorageFull,
                                        "a commit found no room, and older readers must end first")};
     }

@@ -52,6 +52,8 @@ class LmdbFile final {
 
   // The environment for the next write transaction.
   const LmdbEnvironment& prepare_write();
+  // Whether readers made the last prepare_write() fail. Any thread.
+  bool awaits_readers() const { return awaits_readers_; }
   // Frees the transaction whether or not it succeeds.
   void commit(MDB_txn* txn);
 
@@ -81,6 +83,7 @@ class LmdbFile final {
   std::unique_ptr<Opened> current_;
   std::vector<std::unique_ptr<Opened>> replaced_;  // until their readers have ended
   std::optional<Reader> protector_;                // for the readers of step 1
+  std::atomic<bool> awaits_readers_ = false;
 };
 
 }  // namespace coord::service

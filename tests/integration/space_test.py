@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import http.client
 import os
 import shutil
 import subprocess
@@ -240,6 +241,22 @@ class SpaceTest(unittest.TestCase):
         self.assertEqual(get(member, "kv/old/0").body, VALUE)
         self.assertEqual(get(member, "kv/kept/0").status, 404)
         self.assertNotIn("damaged", member.log())
+
+    def test_Backup_gives_way_to_writes_after_a_refused_meta_page(self) -> None:
+        member, = self.create(1)
+        faults = self.failing_disk(member)
+        self.start()
+        self.write("kept", 60)
+        with contextlib.closing(member.connect()) as connection:
+            connection.request("GET", "/v1/snapshot")
+            backup = connection.getresponse()
+            (faults / "meta").touch()
+            self.write_until_refused("old")
+            (faults / "meta").unlink()
+            # Reading a little keeps the backup from timing out.
+            eventually("writes resume", lambda: backup.read(16384) and put(member, "last", b"1").status == 200, 20)
+            self.assertRaises((http.client.IncompleteRead, ConnectionError), backup.read)
+        self.checkpoint()
 
     def test_Install_of_a_snapshot_waits_for_room_to_rename(self) -> None:
         follower = self.create(3)[2]

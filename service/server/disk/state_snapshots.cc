@@ -154,6 +154,11 @@ void StateSnapshots::opened(SnapshotFormat format, Result<OpenedStream> stream) 
 // A transfer ends shortly before writes would be refused. One that began on a disk that was already
 // that full may use a quarter of the rest, or no member could be rebuilt from it.
 Status StateSnapshots::room_to_send() const {
+  if (store_.is_stuck() && store_.stats().disk.awaits_readers) {
+    return make_error(
+        ErrorCode::kStorageFull,
+        "the sender's disk filled during the transfer: free space there, and try again");
+  }
   const Disk disk = options_.disk();
   if (disk.available >= std::min(disk.reserve + disk.reserve / 8, available_max_ / 4 * 3)) {
     return Status::success();

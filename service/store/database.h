@@ -93,8 +93,7 @@ class Database {
   // counts as a writer.
   [[nodiscard]] virtual Status check_files() { return {}; }
   // Atomically replaces the database in that directory with this one, which stays open. A crash
-  // leaves one of the two intact. After kStorageFull the other is still in place, and the call can
-  // be repeated if neither was written to since.
+  // leaves one of the two intact.
   [[nodiscard]] virtual Status move_to(const std::filesystem::path& directory) = 0;
 
   // Any thread.

@@ -1,6 +1,5 @@
 #include "service/store/lmdb_file.h"
 
-#include <cerrno>
 #include <cstdio>
 #include <shared_mutex>
 #include <utility>
@@ -123,16 +122,13 @@ Status LmdbFile::check() const {
 
 Status LmdbFile::move_to(const std::filesystem::path& directory) {
   // LMDB keeps both files open and never reopens them by name. The lock file need not be durable:
-  // the first process to open the directory reinitializes it. An earlier call may have moved it.
-  const auto move = [&](const char* name) {
-    return ::rename((directory_ / name).c_str(), (directory / name).c_str()) == 0;
-  };
-  if (!move(kLockFile) && errno != ENOENT) return file_error("rename", directory_ / kLockFile);
-  if (!move(kDataFile)) return file_error("rename", directory_ / kDataFile);
-  directory_ = directory;
-  // Only a restart can find out which file is in place, so this is never a mere lack of room.
-  const Status synced = sync_directory(directory);
-  return synced.ok() ? synced : make_error(ErrorCode::kIo, "{}", synced.error().message);
+  // the first process to open the directory reinitializes it.
+  if (::rename((directory_ / kLockFile).c_str(), (directory / kLockFile).c_str()) != 0) {
+    return file_error("rename", directory_ / kLockFile);
+  }
+  Status moved = rename_durably(directory_ / kDataFile, directory / kDataFile);
+  if (moved.ok()) directory_ = directory;
+  return moved;
 }
 
 }  // namespace coord::service

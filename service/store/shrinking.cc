@@ -59,11 +59,13 @@ class Shrinking final : public Database {
       if (available_ < available_min_)
         throw DatabaseFailure{make_error(ErrorCode::kStorageFull, "no room")};
       if (!copy_some()) return Reclaimed::kSome;
-      const Status moved = successor_->move_to(directory_);
-      if (!moved.ok()) throw DatabaseFailure{moved.error()};
     } catch (const DatabaseFailure&) {
       discard_successor();
       throw;
+    }
+    // A failed rename may have taken effect, so it must not be taken for a lack of room.
+    if (Status moved = successor_->move_to(directory_); !moved.ok()) {
+      throw DatabaseFailure{make_error(ErrorCode::kIo, "{}", moved.error().message)};
     }
     {
       const std::lock_guard lock(mutex_);

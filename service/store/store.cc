@@ -151,9 +151,8 @@ class Store::Impl {
   bool storage_full() const { return storage_full_; }
   bool is_stuck() const { return stuck_; }
   void retry_checkpoint() {
-    if (!std::exchange(storage_full_, false)) return;
     // A step behind the move of a replacement would write into the new state's directory.
-    replacing_ ? begin_replacing() : step();
+    if (!replacing_ && std::exchange(storage_full_, false)) step();
   }
 
   std::uint64_t pending_bytes() const {
@@ -201,7 +200,7 @@ class Store::Impl {
   void replace(std::shared_ptr<Database> later, std::function<void()> done) {
     CHECK(!replacing_, "one replacement at a time");
     replacing_ = Replacing{std::move(later), std::move(done)};
-    if (frozen_ == nullptr || std::exchange(storage_full_, false)) begin_replacing();
+    if (frozen_ == nullptr || storage_full_) begin_replacing();
   }
   raft::LogId installed_at() const { return position_.installed; }
 
@@ -356,7 +355,13 @@ class Store::Impl {
   void on_step(const Step& step) {
     step_durations_.record(step.took);
     if (replacing_) return begin_replacing();
-    if (!step.done.ok()) return on_failed_write(step.done.error());
+    if (!step.done.ok()) {
+      if (step.done.error().code != ErrorCode::kStorageFull)
+        return failed_(explain(step.done.error()));
+      storage_full_ = stuck_ = true;
+      ++failed_writes_;
+      return renew();
+    }
     stuck_ = false;
     progress_ = step.progress;
     reclaim_due_ = true;
@@ -369,13 +374,6 @@ class Store::Impl {
     writer_.run([overlay = std::shared_ptr(std::move(frozen_)),
                  checkpoint = std::exchange(checkpoint_, nullptr)] {});
     finish_pinning();
-  }
-
-  void on_failed_write(const Error& error) {
-    if (error.code != ErrorCode::kStorageFull) return failed_(explain(error));
-    storage_full_ = stuck_ = true;
-    ++failed_writes_;
-    renew();  // see WriteTransaction::commit()
   }
 
   // Called only between checkpoints, when the database holds one consistent state.
@@ -415,9 +413,10 @@ class Store::Impl {
   }
 
   void on_moved(const Status& moved) {
-    if (!moved.ok()) return on_failed_write(moved.error());
+    // The rename may or may not have taken effect. Only a restart can find out.
+    if (!moved.ok()) return failed_(explain(moved.error()));
     ++generation_;
-    stuck_ = false;
+    storage_full_ = stuck_ = false;
     durable_ = nullptr;
     Replacing replacing = *std::exchange(replacing_, std::nullopt);
     stored_.reset();

@@ -75,7 +75,7 @@ class Store final : public Tables {
   // True if there is room, but so little that large work should wait, or it stops all applying.
   // False without room: waiting then spares nobody, and other writes would starve that work.
   bool is_nearly_full() const;
-  // True if a full disk has paused a checkpoint or replace(). retry_checkpoint() resumes it.
+  // True if a checkpoint is paused because the disk is full. retry_checkpoint() resumes it.
   bool storage_full() const;
   void retry_checkpoint();
   // As storage_full(), but also true during a retry.

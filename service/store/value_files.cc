@@ -235,7 +235,6 @@ class ValueFiles final : public Database {
   Status files_status_;             // once a failure, it stays one
   std::set<std::uint64_t> sparse_;  // the files that are being emptied
   std::string moving_from_;         // the key at which that continues
-  std::optional<FileSet> unmoved_;  // what an unfinished move_to() has left, by the old names
   // Removed files. The last close frees their space, which would block a reader for long.
   std::vector<std::shared_ptr<raft::File>> removed_;
   std::vector<std::shared_ptr<raft::File>> closing_;
@@ -509,10 +508,8 @@ std::vector<std::uint64_t> ValueFiles::numbers_in(const fs::path& directory) con
 
 void ValueFiles::remove_strays(const FileSet& set) const {
   for (const std::uint64_t name : numbers_in(directory_)) {
-    if (set.files.contains(name - set.base)) continue;
-    // Even a removal may need room. The next start tries again.
-    const Status removed = files_.remove(directory_ / FileSet().name(name));
-    if (!removed.ok() && removed.error().code != ErrorCode::kStorageFull) check(removed);
+    if (!set.files.contains(name - set.base))
+      check(files_.remove(directory_ / FileSet().name(name)));
   }
 }
 
@@ -520,22 +517,18 @@ void ValueFiles::remove_strays(const FileSet& set) const {
 // that is in place removes the other's files as strays.
 Status ValueFiles::move_to(const fs::path& directory) {
   try {
-    if (const FileSetPtr before = current(); !unmoved_ && !before->files.empty()) {
+    if (const FileSetPtr before = current(); !before->files.empty()) {
       const std::vector<std::uint64_t> taken = numbers_in(directory);
       Write renumbering(*this);
       renumbering.set().base = taken.empty() ? 0 : taken.back();
       renumbering.commit();
-      unmoved_ = *before;
-    }
-    if (unmoved_) {
-      for (auto& left = unmoved_->files; !left.empty(); left.erase(left.begin())) {
-        const std::uint64_t number = left.begin()->first;
-        check(files_.rename(unmoved_->path(number), directory / current()->name(number)));
+      for (const auto& [number, file] : before->files) {
+        check(
+            files_.rename(directory_ / before->name(number), directory / current()->name(number)));
       }
       check(files_.sync_directory(directory));
     }
     check(inner_->move_to(directory));
-    unmoved_.reset();
     directory_ = directory;
     publish(*current());
     remove_strays(*current());

@@ -41,8 +41,7 @@ add_library(failing_disk MODULE failing_disk.cc)
 set_target_properties(failing_disk PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY
                                                         "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
 coord_tests_run(failing_disk)
-foreach(case Follower Rebuild ClusterFile RefusedRebuild Majority Deletes Inodes Quota MetaPage Install Shrinking
-             Backup ShortWrites)
+foreach(case Follower Rebuild ClusterFile RefusedRebuild Majority Deletes Inodes Quota MetaPage Backup ShortWrites)
   coord_python_test(Space.${case}_HasAWayOut space_test.py -k test_${case}_)
 endforeach()
 coord_tests_run(jepsen-client contract-driver)

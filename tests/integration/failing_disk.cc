@@ -4,16 +4,13 @@
 //   meta   a quota refuses the meta page, which LMDB writes synchronously
 //   sync   fdatasync() fails
 //   lock   the next mapping of the lock file raises SIGBUS; that removes this file
-//   move   a quota refuses to rename data.mdb, and a value file at every other attempt
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include <atomic>
 #include <cerrno>
-#include <cstdio>
 #include <cstdlib>
 #include <filesystem>
 #include <string>
@@ -50,17 +47,6 @@ void* mmap(void* address, size_t size, int protection, int flags, int file, off_
   constexpr off_t kPastTheEnd = 1 << 20;
   const bool faults = file >= 0 && fails("lock", file, "lock.mdb") && fs::remove(path_of("lock"));
   return ::mmap64(address, size, protection, flags, file, faults ? kPastTheEnd : offset);
-}
-int rename(const char* from, const char* to) noexcept {
-  static std::atomic<int> attempts = 0;
-  const fs::path name = fs::path(from).filename();
-  if (fs::exists(path_of("move")) &&
-      (name == "data.mdb" || (name.extension() == ".values" && ++attempts % 2 == 0))) {
-    std::fprintf(stderr, "refused to move %s\n", name.c_str());
-    errno = EDQUOT;
-    return -1;
-  }
-  return ::renameat(AT_FDCWD, from, AT_FDCWD, to);
 }
 int fdatasync(int file) {
   if (!fails("sync", file)) return static_cast<int>(::syscall(SYS_fdatasync, file));

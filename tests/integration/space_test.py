@@ -253,48 +253,13 @@ class SpaceTest(unittest.TestCase):
             (faults / "meta").touch()
             self.write_until_refused("old")
             (faults / "meta").unlink()
-            # Reading a little keeps the backup from timing out.
-            eventually("writes resume", lambda: backup.read(16384) and put(member, "last", b"1").status == 200, 20)
+
+            def accepts_writes() -> bool:
+                backup.read(16384)  # keeps the backup from timing out
+                return put(member, "last", b"1").status == 200
+            eventually("writes resume", accepts_writes, 20)
             self.assertRaises((http.client.IncompleteRead, ConnectionError), backup.read)
         self.checkpoint()
-
-    def test_Install_of_a_snapshot_waits_for_room_to_rename(self) -> None:
-        follower = self.create(3)[2]
-        faults = self.failing_disk(follower)
-        for member in self.cluster.members:
-            member.flags += ["--log-bytes-kept", "1MiB"]
-        self.start()
-        follower.kill()
-        self.write("kept", 100)
-        self.await_writes()
-        self.checkpoint()
-        (faults / "move").touch()
-        follower.start()
-        eventually("the move is repeated", lambda: follower.log().count("refused to move data.mdb") > 1, 60)
-        self.assertRegex(follower.log(), r"refused to move \w+\.values")
-        (faults / "move").unlink()
-        self.await_return(follower)
-        follower.kill()
-        follower.start()
-        eventually("n3 has its values", lambda: get(follower, "kv/kept/199").body == VALUE)
-
-    def test_Shrinking_waits_for_room_to_rename(self) -> None:
-        member, = self.create(1)
-        faults = self.failing_disk(member)
-        self.start()
-        for number in range(2000):
-            self.assertEqual(put(member, f"old/{number:x<3000}", b"1").status, 200)
-        self.checkpoint()
-        file = member.data / "state" / "data.mdb"
-        size = file.stat().st_size
-        (faults / "move").touch()
-        self.delete("old")
-        self.cluster.coordctl("compact", str(put(member, "kept").json()["revision"]))
-        eventually("the move is refused", lambda: get(member, "snapshot").status == 200
-                   and "refused to move data.mdb" in member.log())
-        (faults / "move").unlink()
-        eventually("the file shrinks", lambda: file.stat().st_size < size / 2)
-        self.assertEqual(get(member, "kv/kept").body, VALUE)
 
     def test_ShortWrites_are_repeated_but_a_failed_sync_is_not(self) -> None:
         member, = self.create(1)

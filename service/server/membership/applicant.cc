@@ -77,6 +77,9 @@ class Applicant::Impl {
 
   rpc::Task<Status> run() {
     if (Status status = inspect_directory(); !status.ok()) co_return status;
+    // The check also fails if the directory has just been moved, which is no reason to exit.
+    const Status erasable = data_->check_reset();
+    if (!erasable.ok() && data_->check_unchanged(stamp_).ok()) co_return erasable;
     listen();
     // A cluster that knows this address dials it by then. A founder could no longer join it.
     const Instant listened_at =
@@ -85,7 +88,7 @@ class Applicant::Impl {
       if (Status status = reread(); !status.ok()) co_return status;
       auto asking = ask_members();
       co_await std::move(asking);
-      if (!data_->check_unchanged(stamp_).ok()) {
+      if (!erasable.ok() || !data_->check_unchanged(stamp_).ok()) {
         auto waiting = await_whole_directory();
         co_return co_await std::move(waiting);
       }
@@ -155,7 +158,7 @@ class Applicant::Impl {
                 "coordd {}: waiting on {} for a place in the cluster of {}, because {}",
                 version_text(), config_.listen_peer, config_.cluster_file.string(),
                 parts_.unusable ? parts_.unusable->message : "the data directory is empty");
-    return data_->check_reset();
+    return {};
   }
 
   // A volume was mounted, or files were put back or deleted. The next start judges them.

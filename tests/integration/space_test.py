@@ -231,6 +231,7 @@ class SpaceTest(unittest.TestCase):
         for _ in range(300):
             self.assertEqual(member.request("DELETE", "/v1/kv/kept/0").status, 200)
             self.assertIn(b"storageFull", put(member, "new").body)
+        self.delete("kept")
         (faults / "lock").touch()
         eventually("reopening faults", lambda: not (faults / "lock").exists())
         (faults / "meta").unlink()
@@ -239,7 +240,7 @@ class SpaceTest(unittest.TestCase):
         member.kill()
         self.start()
         self.assertEqual(get(member, "kv/old/0").body, VALUE)
-        self.assertEqual(get(member, "kv/kept/0").status, 404)
+        self.assertEqual([get(member, f"kv/kept/{number}").status for number in (0, 1)], [404, 404])
         self.assertNotIn("damaged", member.log())
 
     def test_Backup_gives_way_to_writes_after_a_refused_meta_page(self) -> None:

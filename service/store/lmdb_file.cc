@@ -15,9 +15,10 @@ namespace {
 // LMDB raises a map's size to that of the pages in use.
 constexpr std::size_t kSmallestMapBytes = 1;
 
+// Asks with a reader, because LMDB's write lock is taken before `commit_mutex_`, never under it.
 bool has_panicked(const LmdbEnvironment& environment) {
   MDB_txn* txn = nullptr;
-  const int code = mdb_txn_begin(environment.get(), nullptr, 0, &txn);
+  const int code = mdb_txn_begin(environment.get(), nullptr, MDB_RDONLY, &txn);
   if (code == MDB_SUCCESS) mdb_txn_abort(txn);
   return code == MDB_PANIC;
 }

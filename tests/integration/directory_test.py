@@ -5,10 +5,11 @@ import os
 import shutil
 import signal
 import tempfile
+import time
 import unittest
 from pathlib import Path
 
-from harness import Cluster, Member, eventually, wait_until
+from harness import Cluster, Member, eventually, free_port, wait_until
 
 VALUE = b"precious" * 1000  # large enough for a value file
 
@@ -26,6 +27,11 @@ def swap(path):
     hidden = path.rename(path.with_name("hidden"))
     aside(path).rename(path)
     hidden.rename(aside(path))
+
+
+def pause(member):
+    member.signal(signal.SIGSTOP)
+    os.waitpid(member.process.pid, os.WUNTRACED)
 
 
 class Directory(unittest.TestCase):
@@ -95,8 +101,7 @@ class Directory(unittest.TestCase):
         member, = self.found(1, True)
         member.data.rename(aside(member.data))
         self.cluster.start()
-        member.signal(signal.SIGSTOP)  # unlike a mount, the swap leaves the path empty for a moment
-        os.waitpid(member.process.pid, os.WUNTRACED)
+        pause(member)  # unlike a mount, the swap leaves the path empty for a moment
         swap(member.data)
         member.signal(signal.SIGCONT)
         self.expect_value()
@@ -164,10 +169,48 @@ class Directory(unittest.TestCase):
         self.damage_while_running(member)
         member.expect_log("waiting on")
         member.data.rename(member.data.with_name("damaged"))
-        member.expect_log("has changed")
+        self.expect_to_await_copy(member)
+
+    def expect_to_await_copy(self, member):
+        member.expect_log(f"{member.data} has changed")
         self.assertFalse(wait_until(member.data.exists, 4))
         aside(member.data).rename(member.data)
         self.expect_value()
+
+    def copy_and_damage(self):
+        member, = self.found(1, True)
+        shutil.copytree(member.data, aside(member.data))
+        shutil.rmtree(member.data / "log")
+        return member
+
+    def test_Undo_MayMoveTheDirectory_WhileItIsInspected(self):
+        member = self.copy_and_damage()
+        os.mkfifo(member.data / "rebuild.new")  # the member's trial write waits for a reader, and then fails
+        os.link(member.data / "rebuild.new", self.cluster.directory / "pipe")
+        member.start()
+        member.expect_log("waiting on")
+        member.data.rename(member.data.with_name("damaged"))
+        self.addCleanup(os.close, os.open(self.cluster.directory / "pipe", os.O_RDONLY | os.O_NONBLOCK))
+        self.expect_to_await_copy(member)
+
+    def test_Undo_MayMoveTheDirectory_WhileAnEditTakesEffect(self):
+        member = self.copy_and_damage()
+
+        def pause_during_edit():
+            member.kill()
+            member.log_file.write_text("")
+            member.start()
+            member.expect_log("waiting on")
+            self.file.write_text(f"members = {member.name}=127.0.0.1:{free_port()}\n")
+            time.sleep(0.6)  # nothing shows that the member has seen the edit; it looks every 250 ms
+            pause(member)
+            return "the cluster file has changed" not in member.log()
+
+        eventually("it is paused before the edit takes effect", pause_during_edit)
+        member.data.rename(member.data.with_name("damaged"))
+        time.sleep(1)  # ClusterFileWatch::kSettleTime
+        member.signal(signal.SIGCONT)
+        self.expect_to_await_copy(member)
 
     def test_Late_Volume_IsNotCondemnedByAnEarlierRebuild(self):
         member, = self.found(1, True)

@@ -85,13 +85,17 @@ class Applicant::Impl {
     const Instant listened_at =
         environment_.now() + listening_time(config_.advertise_peer, config_.election);
     for (;;) {
-      if (Status status = reread(); !status.ok()) co_return status;
-      auto asking = ask_members();
-      co_await std::move(asking);
+      const Status settings = reread();
+      if (settings.ok()) {
+        auto asking = ask_members();
+        co_await std::move(asking);
+      }
       if (!erasable.ok() || !data_->check_unchanged(stamp_).ok()) {
         auto waiting = await_whole_directory();
         co_return co_await std::move(waiting);
       }
+      // Only now: a restart would take a directory that was moved away for a blank one.
+      if (!settings.ok()) co_return settings;
       facts_.file_is_changing = watch_.is_changing();
       facts_.wall_ms = environment_.wall_ms();
       if (environment_.now() >= dialled_at_ + kClaimLifetime) facts_.dialled_by.clear();

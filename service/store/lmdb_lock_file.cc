@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <cstdio>
 #include <fstream>
+#include <span>
 #include <string>
 #include <system_error>
 
@@ -37,24 +38,27 @@ Status allocate_lock_file(const std::filesystem::path& path) {
   return written;
 }
 
-// btrfs needs room again after each writeback, so there the mapping is replaced by memory with the
-// same content.
-void detach_lock_file(const std::filesystem::path& path) {
+// Empty if there is none.
+std::span<char> mapping_of(const std::filesystem::path& path) {
   std::error_code error;
   const std::string name = " " + std::filesystem::canonical(path, error).string();
-  if (error || !is_on_btrfs(path)) return;
+  if (error) return {};
   std::ifstream mappings("/proc/self/maps");
   for (std::string line; std::getline(mappings, line);) {
     void* begin = nullptr;
     void* end = nullptr;
     if (!line.ends_with(name) || std::sscanf(line.c_str(), "%p-%p", &begin, &end) != 2) continue;
-    const std::string content(static_cast<char*>(begin), static_cast<char*>(end));
-    const void* memory = ::mmap(begin, content.size(), PROT_READ | PROT_WRITE,
-                                MAP_SHARED | MAP_ANONYMOUS | MAP_FIXED, -1, 0);
-    CHECK(memory == begin, "no memory for LMDB's locks");
-    content.copy(static_cast<char*>(begin), content.size());
-    return;
+    return {static_cast<char*>(begin), static_cast<char*>(end)};
   }
+  return {};
+}
+
+void replace_with_memory(std::span<char> mapping, const std::string& content) {
+  if (mapping.empty()) return;
+  const void* memory = ::mmap(mapping.data(), mapping.size(), PROT_READ | PROT_WRITE,
+                              MAP_SHARED | MAP_ANONYMOUS | MAP_FIXED, -1, 0);
+  CHECK(memory == mapping.data(), "no memory for LMDB's locks");
+  content.copy(mapping.data(), mapping.size());
 }
 
 }  // namespace
@@ -64,11 +68,17 @@ void open_with_lock_file(const std::filesystem::path& path, const std::function<
   // btrfs reserves room once more at the first write through the mapping.
   int code = MDB_SUCCESS;
   if (!guard_faults([&] { code = open(); }).ok()) {
+    // mdb_env_close() of LMDB 0.9.31 destroys the mutexes in the mapping, and would fault again.
+    replace_with_memory(mapping_of(path), "");
     throw DatabaseFailure{
         make_error(ErrorCode::kStorageFull, "no room to write {}", path.string())};
   }
   lmdb_check(code, "env_open");
-  detach_lock_file(path);
+  if (is_on_btrfs(path)) {
+    // It needs room again after each writeback.
+    const std::span<char> mapping = mapping_of(path);
+    replace_with_memory(mapping, std::string(mapping.begin(), mapping.end()));
+  }
 }
 
 }  // namespace coord::service

@@ -102,7 +102,7 @@ void install_sigbus_handler(const ServerConfig& config) {
   data_directory = std::filesystem::absolute(config.data_dir, error);
   const std::string text = fmt::format(
       "cannot read a memory-mapped file in {}: it was truncated, or the disk has failed (SIGBUS). "
-      "Exiting. Check the disk. {}",
+      "Exiting. Check the disk. If it is only full, free some space and start again. {}",
       data_directory.string(), kRebuildAdvice);
   if (config.log_format == LogFormat::kJson) {
     sigbus_line = fmt::format(R"({{"level":"critical","member":"{}","message":{}}})", config.name,

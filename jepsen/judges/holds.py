@@ -30,6 +30,7 @@ class Holds:
         self.writes = [operation for operation in operations if operation.name == "write" and operation.ok]
         self.releases = {operation.call["token"]: operation for operation in operations
                          if operation.name == "release"}
+        self.unaware_winners: dict[int, Operation] = {}  # by token
         self.grants: dict[int, Operation] = {}  # by token
         for grant in self.attempts:
             if grant.ok:
@@ -106,9 +107,17 @@ class Holds:
 
     def judge_name(self, operation: Operation, token: int, value: str) -> None:
         campaign = next((attempt for attempt in self.attempts if attempt.call.get("value") == value), None)
-        if campaign is None or (campaign.ok and campaign.answer["token"] != token):
+        if campaign is None or (campaign.ok and not self.may_have_won(campaign, token)):
             self.report(f"{operation.id} saw that \"{value}\" leads with token {token}, which is wrong",
                         operation, *([campaign] if campaign is not None else []))
+
+    def may_have_won(self, campaign: Operation, token: int) -> bool:
+        """A waiter whose session ends queues again, so a campaign can win tokens before the one that it returns."""
+        if token in self.grants:
+            return self.grants[token] is campaign
+        if token > campaign.answer["token"] or self.unaware_winners.setdefault(token, campaign) is not campaign:
+            return False
+        return all(earlier < token for earlier, grant in self.grants.items() if grant.answered < campaign.start)
 
     def judge_observer(self, observer: Operation) -> None:
         """An observer sees leaders in order, and never sees one again after its departure."""

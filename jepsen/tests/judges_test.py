@@ -300,6 +300,12 @@ class Holds(Judged):
         self.rejects("after 20 did", *grants, observe((20, "b"), (10, "a")))
         self.rejects("had gone", *grants, observe((10, "a"), None, (10, "a")))
         self.rejects("is wrong", *grants, observe((10, "b")))
+        # b won token 15 without learning of it, lost its session, and queued again.
+        self.accepts(*grants, observe((10, "a"), (15, "b"), (20, "b")))
+        self.rejects("is wrong", *grants, observe((9, "b")))
+        self.rejects("is wrong", *grants, observe((21, "b")))
+        self.rejects("is wrong", *grants, self.grant(5, 5.5, 15, value="c"), observe((15, "b")))
+        self.rejects("is wrong", *grants, self.grant(5, 7, 30, value="c"), observe((15, "b")), observe((15, "c")))
 
     def test_vacancy(self) -> None:
         vacant = op("leader", 3, 3.5, {"name": "k"}, {"token": None})

@@ -100,14 +100,14 @@ class Holds:
     def judge_leader(self, leader: Operation) -> None:
         """The reported leader campaigned with that value, and had not resigned before the query."""
         token = leader.answer["token"]
-        self.judge_name(leader, token, leader.answer["value"])
+        self.judge_name(leader, token, leader.answer["value"], leader.answered)
         release = self.releases.get(token)
         if release is not None and release.ok and release.answered < leader.start:
             self.report(f"{leader.id} saw that token {token} leads, which had resigned", release, leader)
 
-    def judge_name(self, operation: Operation, token: int, value: str) -> None:
+    def judge_name(self, operation: Operation, token: int, value: str, at: float) -> None:
         campaign = next((attempt for attempt in self.attempts if attempt.call.get("value") == value), None)
-        if campaign is None or (campaign.ok and not self.may_have_won(campaign, token)):
+        if campaign is None or at < campaign.start or (campaign.ok and not self.may_have_won(campaign, token)):
             self.report(f"{operation.id} saw that \"{value}\" leads with token {token}, which is wrong",
                         operation, *([campaign] if campaign is not None else []))
 
@@ -116,6 +116,8 @@ class Holds:
         if token in self.grants:
             return self.grants[token] is campaign
         if token > campaign.answer["token"] or self.unaware_winners.setdefault(token, campaign) is not campaign:
+            return False
+        if any(write.call["guard"] < token <= write.answer["revision"] for write in self.writes):
             return False
         return all(earlier < token for earlier, grant in self.grants.items() if grant.answered < campaign.start)
 
@@ -127,7 +129,7 @@ class Holds:
                 gone = True
                 continue
             token = update["token"]
-            self.judge_name(observer, token, update["value"])
+            self.judge_name(observer, token, update["value"], update["at"])
             if token < newest or (token == newest and gone):
                 self.report(f"{observer.id} saw that token {token} leads, after {newest} "
                             + ("had gone" if gone else "did"), observer)

@@ -289,10 +289,11 @@ class Holds(Judged):
         self.rejects("took effect before", first, over, self.grant(7, 8, 20, value="b"), leads(9, 10, 10, "a"))
 
     def test_observer(self) -> None:
-        def observe(*seen: tuple[int, str] | None) -> Operation:
+        def observe(*seen: tuple[int, str] | None, at: float = 8) -> Operation:
             observer = op("observe", 0, 9, {"name": "k"})
             observer.observed = [{"observed": "nobody"} if leader is None else
-                                 {"observed": "leader", "token": leader[0], "value": leader[1]} for leader in seen]
+                                 {"observed": "leader", "token": leader[0], "value": leader[1], "at": at}
+                                 for leader in seen]
             return observer
         grants = [self.grant(1, 2, 10, value="a"), self.release(3, 4, 10, 2.5), self.grant(5, 6, 20, value="b")]
         self.accepts(*grants, observe((10, "a"), None, (20, "b"), None))
@@ -304,6 +305,10 @@ class Holds(Judged):
         self.accepts(*grants, observe((10, "a"), (15, "b"), (20, "b")))
         self.rejects("is wrong", *grants, observe((9, "b")))
         self.rejects("is wrong", *grants, observe((21, "b")))
+        self.rejects("is wrong", *grants, observe((15, "b"), at=4.5))
+        write = op("write", 2, 3, {"put": {"k": "v"}, "guard": 10}, {"revision": 15})
+        self.rejects("is wrong", *grants, write, observe((15, "b")))
+        self.accepts(*grants, write, observe((16, "b")))
         self.rejects("is wrong", *grants, self.grant(5, 5.5, 15, value="c"), observe((15, "b")))
         self.rejects("is wrong", *grants, self.grant(5, 7, 30, value="c"), observe((15, "b")), observe((15, "c")))
 

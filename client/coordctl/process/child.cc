@@ -205,6 +205,7 @@ class RunningChild {
         terminal_(pid_) {}
 
   Result<ChildResult> run() {
+    const std::vector<int> early = signals_.take_messages();
     ChildResult result = process_.start_in_time(deadlines_);
     supervise();
     if (!report_.wait_status || (watchdog_status_ != 0 && !daemons_may_stay_)) {
@@ -216,6 +217,7 @@ class RunningChild {
     }
     result.exit_code = shell_exit_code(*report_.wait_status);
     result.signal = termination_signal_;
+    if (result.signal == 0 && std::ranges::count(early, SIGHUP) != 0) result.signal = SIGHUP;
     result.lost = result.lost || is_lost();
     return result;
   }
@@ -406,6 +408,7 @@ struct Children::Child {
   Result<ForkedChild> process;
   const std::stop_callback<std::function<void()>> on_loss;
   ChildResult result;
+  bool started = false;
   bool exited = false;  // the command itself
 };
 
@@ -418,7 +421,9 @@ Children::~Children() = default;
 void Children::start(ChildOptions options, Done done) {
   Child& child = children_.emplace_back(signals_, std::move(options), std::move(done));
   if (child.process) {
+    for (const int signal : signals_.take_messages()) signal_commands(signal);
     child.result = child.process->start_in_time(child.deadlines);
+    child.started = true;
   } else {
     child.done(child.process.error());
     children_.pop_back();
@@ -464,7 +469,7 @@ std::optional<milliseconds> Children::poll_timeout() const {
 
 void Children::signal_commands(int signal) const {
   for (const Child& child : children_) {
-    if (!child.exited) ::kill(child.process->pid(), signal);
+    if (child.started && !child.exited) ::kill(child.process->pid(), signal);
   }
 }
 

@@ -41,7 +41,7 @@ struct ChildResult {
   bool lost = false;
   // 128 + signal if killed by a signal; 127 if the command was not found, 126 if it cannot be run.
   int exit_code = 0;
-  // The last forwarded signal for which is_termination_signal() holds; 0 if there was none.
+  // The last signal for which is_termination_signal() holds; 0 if there was none.
   int signal = 0;
   // Why exec() failed; empty if it succeeded.
   std::string failure = {};
@@ -53,7 +53,8 @@ struct ChildResult {
 //
 // Signals: SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGCONT and the three job-control stop signals are
 // forwarded to the group, as a terminal would send them; all others only to the command, as is
-// a SIGHUP while the terminal has not hung up.
+// a SIGHUP while the terminal has not hung up. Messages (SignalWaiter::take_messages()) from before
+// its start are not forwarded.
 // `signals` must catch all signals (Signals::kAll). Signals that were ignored at startup are
 // ignored by the command too.
 //

@@ -67,6 +67,7 @@ SignalWaiter::SignalWaiter(Signals signals) : had_terminal_(has_controlling_term
 SignalWaiter::~SignalWaiter() {
   ::close(signal_fd_);
   ::close(wake_fd_);
+  take_messages();  // once unblocked, they would kill this process
   restore();
 }
 
@@ -88,13 +89,33 @@ int SignalWaiter::wait(std::optional<milliseconds> timeout, int input) {
   }
   signalfd_siginfo signal{};
   if (::read(signal_fd_, &signal, sizeof(signal)) != sizeof(signal)) return 0;
-  from_kernel_ = signal.ssi_code == SI_KERNEL;
+  if (signal.ssi_signo == SIGHUP && signal.ssi_code == SI_KERNEL) hung_up_ = true;
   return is_self_generated(signal) ? 0 : static_cast<int>(signal.ssi_signo);
+}
+
+std::vector<int> SignalWaiter::take_messages() {
+  sigset_t wanted;
+  sigemptyset(&wanted);
+  for (const int signal : {SIGHUP, SIGUSR1, SIGUSR2}) sigaddset(&wanted, signal);
+  for (int signal = SIGRTMIN; signal <= SIGRTMAX; ++signal) sigaddset(&wanted, signal);
+  std::vector<int> messages;
+  const timespec no_wait{};
+  for (siginfo_t signal{}; ::sigtimedwait(&wanted, &signal, &no_wait) > 0;) {
+    if (signal.si_signo == SIGHUP && signal.si_code == SI_KERNEL) hung_up_ = true;
+    if (signal.si_signo == SIGHUP && !is_reload(SIGHUP)) {
+      // Put it back: only taking it reveals its sender.
+      sigdelset(&wanted, SIGHUP);
+      ::kill(::getpid(), SIGHUP);
+    } else {
+      messages.push_back(signal.si_signo);
+    }
+  }
+  return messages;
 }
 
 bool SignalWaiter::is_reload(int signal) const {
   // After a hangup, a shell sends the signal to its jobs itself.
-  return signal == SIGHUP && !from_kernel_ && had_terminal_ == has_controlling_terminal();
+  return signal == SIGHUP && !hung_up_ && had_terminal_ == has_controlling_terminal();
 }
 
 void SignalWaiter::wake() {

@@ -9,6 +9,7 @@
 
 #include <cstdint>
 #include <optional>
+#include <vector>
 
 #include "raft/base/types.h"
 
@@ -30,7 +31,10 @@ class SignalWaiter final {
   // Waits for a signal, a child's exit, wake(), the loss of the reader, input on the file `input`,
   // or the timeout. Returns the signal number, or 0 in all other cases.
   int wait(std::optional<milliseconds> timeout = {}, int input = -1);
-  // For the result of the last wait(): true for a SIGHUP that is not due to the terminal's hangup.
+  // Takes the pending signals that only a running command has a use for: a reload, SIGUSR1,
+  // SIGUSR2 and the real-time signals. The others are left to wait().
+  std::vector<int> take_messages();
+  // For a result of wait(): true for a SIGHUP while the terminal has not hung up.
   bool is_reload(int signal) const;
   // Wakes the current or the next wait(). Thread-safe.
   void wake();
@@ -54,8 +58,8 @@ class SignalWaiter final {
   int reader_ = -1;
   sigset_t mask_before_{};
   bool children_ignored_ = false;
-  const bool had_terminal_;   // at the start
-  bool from_kernel_ = false;  // the last signal
+  const bool had_terminal_;  // at the start
+  bool hung_up_ = false;     // the kernel has sent SIGHUP
 };
 
 // True if the signal terminates a process by default and is meant to. SIGUSR1, SIGUSR2 and the

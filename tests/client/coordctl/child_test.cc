@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 #include <signal.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -178,6 +179,33 @@ TEST_F(Child, UserSignalAndReload_GoOnlyToTheCommand) {
         milliseconds(5000), [signal] { ::kill(::getpid(), signal); });
     EXPECT_EQ(result.exit_code, 7);
   }
+}
+
+TEST_F(Child, SignalFromBeforeTheStart_IsForwarded_OnlyIfItTerminates) {
+  for (const int signal : {SIGHUP, SIGUSR1, SIGUSR2, SIGRTMAX}) ::kill(::getpid(), signal);
+  // The command lasts long enough for a forwarded signal to end it.
+  const ChildResult result = run("sleep 0.1; exit 7");
+  EXPECT_EQ(result.exit_code, 7);
+  EXPECT_EQ(result.signal, SIGHUP) << "which ends a watch";
+
+  ::kill(::getpid(), SIGTERM);
+  EXPECT_EQ(run("exec sleep 20").exit_code, 128 + SIGTERM);
+
+  siginfo_t hangup{};
+  hangup.si_code = SI_KERNEL;
+  ASSERT_EQ(::syscall(SYS_rt_sigqueueinfo, ::getpid(), SIGHUP, &hangup), 0);
+  EXPECT_EQ(run("exec sleep 20").exit_code, 128 + SIGHUP);
+}
+
+TEST_F(Child, UnreadReload_DoesNotReplaceTheExitCode) {
+  const pid_t job = start_job([&] {
+    signals_.restore();
+    const SignalWaiter signals(SignalWaiter::Signals::kAll);
+    return ::kill(::getpid(), SIGHUP);
+  });
+  int status = 0;
+  ASSERT_EQ(::waitpid(job, &status, 0), job);
+  EXPECT_EQ(status, 0);
 }
 
 TEST_F(Child, SignalsIgnoredAtTheStart_StayIgnored) {

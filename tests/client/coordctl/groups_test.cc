@@ -1,6 +1,7 @@
-// coordctl group, and elect --again.
+// coordctl group, elect --again, and what all standbys have in common.
 #include <signal.h>
 
+#include <map>
 #include <string>
 
 #include "tests/client/coordctl/shell.h"
@@ -25,6 +26,11 @@ class CoordctlServices : public ShellTest {
   }
   bool reaches(const std::string& file, std::size_t count) const {
     return eventually([&] { return lines(file_text(path(file))).size() >= count; });
+  }
+  // Stops the process, and queues more signals than it can read while a reply reaches it.
+  static void stop_with_signals_queued(Process& process) {
+    process.signal(SIGSTOP);
+    for (int count = 0; count < 5'000; ++count) process.signal(SIGRTMIN);
   }
   void TearDown() override { EXPECT_FALSE(std::filesystem::exists(path("overlap"))); }
 
@@ -113,6 +119,39 @@ TEST_F(CoordctlServices, FailedCommand_EndsTheWorker_WithItsExitCode) {
   expect_error("coordctl group join g --shards 0 -- true", 2, "never run");
   expect_error("coordctl put k v --guard shard", 2, "COORD_SHARD_GROUP is not set");
   expect_error("coordctl put k v --guard shard:g:7", 2, "shard:GROUP:NUMBER:TOKEN");
+}
+
+TEST_F(CoordctlServices, SignalsToAStandby_DoNotReachItsLaterCommand) {
+  for (const auto& [claim, is_queued] : std::map<std::string, std::string>{
+           {"lock l", "coordctl lock --show l | grep '1 waiting'"},
+           {"elect e", "coordctl elect --show e | grep '1 waiting'"},
+           {"elect e --again", "coordctl elect --show e | grep '1 waiting'"},
+           {"group join g --shards 1", "coordctl group list | grep '2 workers'"},
+       }) {
+    SCOPED_TRACE(claim);
+    std::filesystem::remove(path("held"));
+    Process holder = start(claim + " --ttl 60s -- sh -c 'echo >held; exec sleep 1000'");
+    ASSERT_TRUE(reaches("held", 1));
+    // The command lasts long enough for a forwarded signal to end it.
+    Process standby = start(claim + " --ttl 60s -- sh -c 'sleep 0.1; exit 7'");
+    ASSERT_TRUE(eventually([&, &line = is_queued] { return sh(line).exit_code == 0; }));
+    stop_with_signals_queued(standby);
+    holder.signal(SIGTERM);
+    ASSERT_TRUE(holder.wait(kExitWait));
+    standby.signal(SIGCONT);
+    EXPECT_EQ(standby.wait(kExitWait), 7);
+  }
+}
+
+TEST_F(CoordctlServices, SignalsToAnIdleWatch_DoNotReachItsLaterCommand) {
+  out("coordctl put k 3");
+  // The command lasts long enough for a forwarded signal to end it.
+  Process watch = start("watch k --list --count 1 -- sh -c 'sleep 0.1; exit $(cat)'");
+  ASSERT_TRUE(reaches("log", 1));  // the note that the first run has failed
+  stop_with_signals_queued(watch);
+  out("coordctl put k 7");
+  watch.signal(SIGCONT);
+  EXPECT_EQ(watch.wait(kExitWait), 7);
 }
 
 TEST_F(CoordctlServices, ElectAgain_WaitsForTheCluster_AndLeadsAfterEachLoss) {

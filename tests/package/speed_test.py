@@ -5,6 +5,7 @@ import statistics
 import subprocess
 import time
 import unittest
+from collections import Counter
 from pathlib import Path
 
 from harness import BIN, ENVIRONMENT, ROOT, Cluster
@@ -35,14 +36,14 @@ def rate(cluster, load):
 
 def compare_pair():
     """The ratio for each load. Two new clusters take short turns, because a machine's speed drifts within seconds."""
-    ratios = {}
-    with cluster_of(BIN) as archive, cluster_of(PACKAGED) as packaged:
-        for load in LOADS:
-            sums = {archive: 0, packaged: 0}
-            for cluster in (archive, packaged, packaged, archive) * 4:
-                sums[cluster] += rate(cluster, load)
-            ratios[load] = sums[archive] / sums[packaged]
-    return ratios
+    sums = Counter()
+    # Both orders: even with the same programs, the cluster that goes first can lose a fifth of its puts to stalls.
+    for order in (BIN, PACKAGED), (PACKAGED, BIN):
+        with cluster_of(order[0]) as first, cluster_of(order[1]) as second:
+            for load in LOADS:
+                for cluster in (first, second, second, first) * 4:
+                    sums[load, cluster.binaries] += rate(cluster, load)
+    return {load: sums[load, BIN] / sums[load, PACKAGED] for load in LOADS}
 
 
 class Speed(unittest.TestCase):

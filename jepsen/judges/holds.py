@@ -37,6 +37,7 @@ class Holds:
                 other = self.grants.setdefault(grant.answer["token"], grant)
                 if other is not grant:
                     self.report(f"token {grant.answer['token']} was given to {other.id} and {grant.id}", other, grant)
+        self.tokens = sorted(self.grants)
 
     def report(self, text: str, *operations: Operation) -> None:
         self.findings.append(Finding(f"{self.name}: {text}", list(operations)))
@@ -107,14 +108,20 @@ class Holds:
 
     def judge_name(self, operation: Operation, token: int, value: str, at: float) -> None:
         campaign = next((attempt for attempt in self.attempts if attempt.call.get("value") == value), None)
-        if campaign is None or at < campaign.start or (campaign.ok and not self.may_have_won(campaign, token)):
+        if campaign is None or at < campaign.start or not self.may_have_won(campaign, token):
             self.report(f"{operation.id} saw that \"{value}\" leads with token {token}, which is wrong",
                         operation, *([campaign] if campaign is not None else []))
+        older = bisect_right(self.tokens, token - 1)
+        if older > 0 and at < self.held_until(previous := self.tokens[older - 1]):
+            self.report(f"{operation.id} saw that token {token} leads, while {previous} was still held",
+                        self.grants[previous], operation)
 
     def may_have_won(self, campaign: Operation, token: int) -> bool:
         """A waiter whose session ends queues again, so a campaign can win tokens before the one that it returns."""
         if token in self.grants:
             return self.grants[token] is campaign
+        if not campaign.ok:
+            return True  # it may be etcd's, whose token dates from joining the queue
         if token > campaign.answer["token"] or self.unaware_winners.setdefault(token, campaign) is not campaign:
             return False
         if any(write.call["guard"] < token <= write.answer["revision"] for write in self.writes):

@@ -312,6 +312,16 @@ class Holds(Judged):
         self.rejects("is wrong", *grants, self.grant(5, 5.5, 15, value="c"), observe((15, "b")))
         self.rejects("is wrong", *grants, self.grant(5, 7, 30, value="c"), observe((15, "b")), observe((15, "c")))
 
+    def test_leader_seen_while_another_holds(self) -> None:
+        first = self.grant(1, 2, 10, value="a"), self.release(7, 8, 10, 6)
+        seen = op("leader", 4, 5, {"name": "k"}, {"token": 15, "value": "b"})
+        self.rejects("10 was still held", *first, self.grant(3, 9, 20, value="b"), seen)
+
+    def test_token_credited_to_an_unanswered_campaign(self) -> None:
+        campaigns = self.grant(1, 2, 10, value="a"), op("lock", 3, 9, {"name": "k", "value": "b"}, outcome="unknown")
+        self.accepts(*campaigns, op("leader", 4, 5, {"name": "k"}, {"token": 15, "value": "b"}))
+        self.rejects("is wrong", *campaigns, op("leader", 4, 5, {"name": "k"}, {"token": 10, "value": "b"}))
+
     def test_vacancy(self) -> None:
         vacant = op("leader", 3, 3.5, {"name": "k"}, {"token": None})
         self.accepts(vacant, self.grant(1, 3.2, 10), self.release(5, 6, 10, 4))

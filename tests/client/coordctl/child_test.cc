@@ -6,9 +6,11 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <fstream>
 #include <functional>
 #include <thread>
+#include <vector>
 
 #include "tests/eventually.h"
 #include "tests/temporary_directory.h"
@@ -195,6 +197,18 @@ TEST_F(Child, SignalFromBeforeTheStart_IsForwarded_OnlyIfItTerminates) {
   hangup.si_code = SI_KERNEL;
   ASSERT_EQ(::syscall(SYS_rt_sigqueueinfo, ::getpid(), SIGHUP, &hangup), 0);
   EXPECT_EQ(run("exec sleep 20").exit_code, 128 + SIGHUP);
+}
+
+TEST_F(Child, SignalBetweenTwoStarts_ReachesOnlyTheFirstCommand) {
+  std::vector<int> codes;
+  const auto done = [&](const Result<ChildResult>& child) { codes.push_back(child->exit_code); };
+  Children children(signals_);
+  children.start({.command = {"sleep", "20"}}, done);
+  ::kill(::getpid(), SIGUSR1);
+  children.start({.command = {"true"}}, done);
+  for (; codes.size() < 2; children.supervise()) signals_.wait(children.poll_timeout());
+  EXPECT_EQ(std::min(codes[0], codes[1]), 0);
+  EXPECT_EQ(std::max(codes[0], codes[1]), 128 + SIGUSR1);
 }
 
 TEST_F(Child, UnreadReload_DoesNotReplaceTheExitCode) {

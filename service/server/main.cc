@@ -191,7 +191,7 @@ std::optional<int> run(const ServerConfig& config, bool ignores_hangup, SpaceReb
       if (stopping && signal != SIGINT) return wait_for_signal();
       // A second Ctrl-C, or the member is still looking for its cluster and has opened nothing.
       if (std::exchange(stopping, true) || !server) std::_Exit(exit_code);
-      restarts = false;
+      if (std::exchange(restarts, false)) exit_code = 0;  // no supervisor must restart it either
       spdlog::info("received signal {}: shutting down", signal);
       // The loop's time is still that of its last turn, which would shorten the delays of a
       // shutdown.

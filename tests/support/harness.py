@@ -26,6 +26,7 @@ from typing import Any, NoReturn, TypeVar
 ROOT = Path(__file__).resolve().parents[2]
 BIN = Path(os.environ.get("COORD_BIN", ROOT / "build/release/bin")).resolve()
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("COORD_", "COORDCTL_"))}
+SEED = int(os.environ.get("COORD_TEST_SEED", 1))
 T = TypeVar("T")
 C = TypeVar("C", bound="Cluster")
 
@@ -42,6 +43,30 @@ def skip(reason: str) -> NoReturn:
     skipped = Skipped(reason)
     skipped.code = 77
     raise skipped
+
+
+def slow(test: T) -> T:
+    """Moves a unittest method or class to the second tier: it waits out real time, or needs more than Coord."""
+    return _assign_tier(test, "slow")
+
+
+def timing(test: T) -> T:
+    """Moves a unittest method or class to the tests that run alone: a stalled process can fail it."""
+    return _assign_tier(test, "timing")
+
+
+def _assign_tier(test: T, tier: str) -> T:
+    setattr(test, "coord_tier", tier)
+    setattr(unittest.defaultTestLoader, "getTestCaseNames", _cases_of_tier)  # a script without marks runs whole
+    return test
+
+
+def _cases_of_tier(case: type[unittest.TestCase]) -> list[str]:
+    """The methods in the tiers that COORD_TEST_TIER lists, by default in all. A method's mark overrides its class's;
+    without either it is in "first"."""
+    tiers = os.environ.get("COORD_TEST_TIER", "first,slow,timing").split(",")
+    return [name for name in unittest.TestLoader.getTestCaseNames(unittest.defaultTestLoader, case)
+            if getattr(getattr(case, name), "coord_tier", getattr(case, "coord_tier", "first")) in tiers]
 
 
 def free_port() -> int:

@@ -112,6 +112,7 @@ add_subdirectory(service/packaging/static EXCLUDE_FROM_ALL)
 include(install)
 if(COORD_TESTS)
   enable_testing()
+  include(tests)
   add_subdirectory(tests)
   add_subdirectory(jepsen)
   # Optimizing makes this build take almost three times as long, so only the code in which the

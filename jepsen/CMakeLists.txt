@@ -13,7 +13,7 @@ add_test(NAME Jepsen_GoFiles_HaveNoFindings
                         [ -d $GOPATH/src/go.etcd.io ] || { echo skipped: needs golang-etcd-server-dev; exit 77; }; \
                         GO111MODULE=off go vet -tags=etcd ."
          WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR}/go_client)
-set_tests_properties(Jepsen_GoFiles_HaveNoFindings PROPERTIES LABELS lint SKIP_RETURN_CODE 77
+set_tests_properties(Jepsen_GoFiles_HaveNoFindings PROPERTIES LABELS "lint;slow" SKIP_RETURN_CODE 77
                      ENVIRONMENT "GOPROXY=off;GOPATH=/usr/share/gocode")
 
 # One short run, to keep the whole harness working.
@@ -21,4 +21,4 @@ add_test(NAME Jepsen_KilledAndPartitionedCluster_KeepsItsPromises
          COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run --time 25s --nemesis kill,partition
                  --bin $<TARGET_FILE_DIR:coordd> --output ${CMAKE_BINARY_DIR}/jepsen/ctest)
 set_tests_properties(Jepsen_KilledAndPartitionedCluster_KeepsItsPromises PROPERTIES
-                     LABELS integration PROCESSORS 4 TIMEOUT 300 SKIP_RETURN_CODE 3)
+                     LABELS "integration;slow" PROCESSORS 4 TIMEOUT 300 SKIP_RETURN_CODE 3)

@@ -2,7 +2,7 @@
 add_library(bench_support STATIC measurement.cc options.cc slot.cc)
 target_link_libraries(bench_support PUBLIC raft_base coordctl_text)
 coord_test(bench_test SOURCES histogram_test.cc etcd/message_test.cc DEPS bench_support LABELS unit)
-coord_python_test(Benchmarks.AreSummarized results_test.py)
+coord_python_test(Benchmarks.AreSummarized results_test.py FIRST_TIER)
 
 # Tests run coord-bench. The others are built on request, by `run` or by the target `benchmarks`.
 add_executable(coord-bench coord_bench.cc)

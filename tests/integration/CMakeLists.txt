@@ -15,7 +15,7 @@ coord_test(integration_test
                    exactly_once_test.cc full_disk_test.cc hostile_test.cc identity_test.cc
                    large_requests_test.cc limits_test.cc lock_test.cc membership_test.cc
                    partition_test.cc slow_disk_test.cc services_test.cc start_test.cc upgrade_test.cc
-           DEPS integration_load LABELS integration
+           DEPS integration_load LABELS integration slow
            TIMING ^BusyPoll ^LargeRequests ^SlowDisk Partition Membership.*Writes WithinASecond)
 add_dependencies(integration_test coordd coordctl coord-bench cas_counter slow_disk)
 target_compile_definitions(integration_test PRIVATE

@@ -14,7 +14,7 @@ add_test(NAME CMakeInstall_PutsFilesWhereTheManualSays
          COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/install ${PROJECT_BINARY_DIR})
 # Serial, because it writes the same unit file in the build directory as packaging does.
 set_tests_properties(CMakeInstall_PutsFilesWhereTheManualSays PROPERTIES
-                     LABELS package RUN_SERIAL TRUE)
+                     LABELS "package;slow" RUN_SERIAL TRUE)
 
 add_test(NAME Setup_NamesWhatIsMissing_WithoutApt COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/no_apt)
 set_tests_properties(Setup_NamesWhatIsMissing_WithoutApt PROPERTIES LABELS package)

@@ -22,7 +22,7 @@ class Skips(unittest.TestCase):
     def test_every_skip_is_listed_and_fails_unless_its_reason_is_allowed(self):
         folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         lines = ["cmake_minimum_required(VERSION 3.25)", "project(skips NONE)", "enable_testing()",
-                 f'include("{ROOT}/.cmake/coord.cmake")', "add_custom_target(coordd)", "add_custom_target(coordctl)"]
+                 f'include("{ROOT}/.cmake/tests.cmake")', "add_custom_target(coordd)", "add_custom_target(coordctl)"]
         for name, script in SCRIPTS.items():
             (folder / name).write_text(f"import unittest\nfrom harness import skip\n{script}")
             lines.append(f"coord_python_test({name} {name})")

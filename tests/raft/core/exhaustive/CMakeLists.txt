@@ -8,5 +8,5 @@ target_link_libraries(coord-exhaust PRIVATE raft_core_exhaustive)
 coord_test(exhaustive_test
   SOURCES exhaustive_test.cc
   DEPS raft_core_exhaustive
-  LABELS sim
+  LABELS sim slow
   TIMEOUT 600)

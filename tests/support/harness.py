@@ -26,7 +26,9 @@ from typing import Any, NoReturn, TypeVar
 ROOT = Path(__file__).resolve().parents[2]
 BIN = Path(os.environ.get("COORD_BIN", ROOT / "build/release/bin")).resolve()
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("COORD_", "COORDCTL_"))}
+TIERS = os.environ.get("COORD_TEST_TIER", "first,slow,timing").split(",")
 SEED = int(os.environ.get("COORD_TEST_SEED", 1))
+STEADY = ("--election-ms", "3000")  # flags with which a stall of 2 s deposes no leader
 T = TypeVar("T")
 C = TypeVar("C", bound="Cluster")
 
@@ -38,7 +40,7 @@ class Skipped(unittest.SkipTest, SystemExit):
 
 
 def skip(reason: str) -> NoReturn:
-    """Either way, ctest counts the script as skipped unless it fails, and skips.py reports the reason."""
+    """Either way, ctest counts the script as skipped unless it fails, and outcomes.py reports the reason."""
     print(f"skipped: {reason}", file=sys.stderr)
     skipped = Skipped(reason)
     skipped.code = 77
@@ -57,16 +59,15 @@ def timing(test: T) -> T:
 
 def _assign_tier(test: T, tier: str) -> T:
     setattr(test, "coord_tier", tier)
-    setattr(unittest.defaultTestLoader, "getTestCaseNames", _cases_of_tier)  # a script without marks runs whole
+    if test.__module__ == "__main__":  # a script without marks of its own runs whole, whatever it imports
+        setattr(unittest.defaultTestLoader, "getTestCaseNames", _cases_of_tier)
     return test
 
 
 def _cases_of_tier(case: type[unittest.TestCase]) -> list[str]:
-    """The methods in the tiers that COORD_TEST_TIER lists, by default in all. A method's mark overrides its class's;
-    without either it is in "first"."""
-    tiers = os.environ.get("COORD_TEST_TIER", "first,slow,timing").split(",")
+    """The methods in TIERS. A method's mark overrides its class's; without either it is in "first"."""
     return [name for name in unittest.TestLoader.getTestCaseNames(unittest.defaultTestLoader, case)
-            if getattr(getattr(case, name), "coord_tier", getattr(case, "coord_tier", "first")) in tiers]
+            if getattr(getattr(case, name), "coord_tier", getattr(case, "coord_tier", "first")) in TIERS]
 
 
 def free_port() -> int:

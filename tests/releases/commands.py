@@ -14,6 +14,7 @@ IDS = (b"digest", b"ann:hash"), (b"ip", b"127.0.0.1"), (b"x509", b"CN=ann")
 OPEN = dict(permissions=31, scheme=b"world", id=b"anyone")
 SECRET = b"s" * 32
 TREE_SESSIONS = 11, 12
+GROUPS = {b"a": 2, b"g": 7, b"registry": 0}  # with their usual numbers of shards
 
 
 def text(value):
@@ -33,7 +34,9 @@ def record(binaries, level, log):
                           text=True, bufsize=1) as replay:
         generator = Generator(replay, seed=level)
         for generator.level in range(1, level + 1):
-            generator.fill_level(2500 if generator.level == level else 200)
+            generator.fill_level(200 if generator.level < level else 2500 if level < 5 else 4000)
+        if level >= 5:
+            generator.large_groups()
         generator.large_deletes()
     assert replay.returncode == 0
     return "".join(generator.lines)
@@ -47,12 +50,14 @@ class Generator(random.Random):
         self.clock_ms, self.offset_ms = 0, 1_700_000_000_000
         self.users = [None]  # the senders of the next commands
         self.holds = [(dict(name=b"l"), 1, 1)]  # lock, lease and token of each grant
+        self.shard_tokens = {name: [1] for name in GROUPS}  # the revisions in which a group may have granted shards
         self.sequences = {}  # the last one of each session
 
     def fill_level(self, steps):
         self.send(raiseLevel=self.level)
         subjects = [self.keys] * 3 + [self.locks] * 3 + [self.leases, self.maintenance]
         subjects += self.since(4, [self.tree] * 3 + [self.family]) or []
+        subjects += self.since(5, [self.groups] * 5) or []
         for _ in range(steps * 3 // 4):
             self.choice(subjects)()
         if self.level >= 3:
@@ -227,6 +232,42 @@ class Generator(random.Random):
                 proclaim=dict(election=b"e", lease=lease, token=token, value=self.choice(VALUES))))
         if self.since(4, self.maybe(one_in=3)):
             self.send(advanceLocks="void")
+
+    # Groups
+
+    def groups(self):
+        name, before = self.pick(b"a", b"g", *GROUPS), self.revision
+        lease, tokens = self.lease(), self.shard_tokens[name]
+        number, token = self.randint(0, GROUPS[name]), self.choice(tokens[-2:])
+        join = dict(shards=self.maybe(self.pick(3, 4097), 20) or GROUPS[name], value=self.maybe(self.choice(VALUES)),
+                    delayMs=self.maybe(1, 20) or lease % 3 * 20)
+        release = [dict(number=each, token=recent, wanted=self.maybe(one_in=20))
+                   for recent in tokens[-3:] for each in range(GROUPS[name]) if not self.maybe(one_in=4)]
+        broken = dict(number=number, token=self.pick(token, token, 0), skipDelay=self.maybe())
+        if self.maybe(one_in=3):
+            self.write(put=self.put(), guard=dict(shard=dict(group=name, number=number), token=token))
+            before = self.revision
+        change = self.one_of(join=join, release=release, leave=self.maybe("void", 3), breakShard=broken)
+        self.write(group=dict(change, name=self.maybe(b"bad/@", 50) or name, lease=lease),
+                   **(self.numbered(lease) if self.maybe(one_in=4) else {}))
+        if self.revision > before:
+            tokens.append(self.revision)
+
+    def large_groups(self):
+        """More moves and more ended workers than fit in one entry, and the limits on workers and shards."""
+        def join(name, lease, shards):
+            return dict(group=dict(name=name, lease=lease, join=dict(shards=shards, delayMs=lease % 2 * 3)))
+        leases = range(100, 1125)
+        self.send(writes=[dict(leaseGrant=dict(id=lease, ttlMs=1000)) for lease in leases])
+        for writes in ([join(b"wide", 101, 700)], [join(b"wide", lease, 700) for lease in leases],
+                       [dict(leaseRevoke=101)], [join(b"many%d" % i, 100, 1) for i in range(600)],
+                       [join(b"widest%d" % i, 102, 4096) for i in range(64)],
+                       [dict(leaseRevoke=100)], [dict(leaseRevoke=102)]):
+            answer = self.send(writes=writes)
+            while found := re.search(r"unfinished=(\d+)", answer):
+                answer = self.send(goOn=int(found[1]))
+            for _ in range(8):
+                self.send(advanceLocks="void")
 
     # The tree
 

@@ -8,13 +8,10 @@ import unittest
 import printed
 import stored
 from harness import BIN
-from releases import HERE, LEVELS, NEWEST, PINNED
+from releases import HERE, LEVELS, NEWEST, PINNED, REVERSIBLE
 
-# Fields and enumerants that are newer than every release.
-UNRELEASED = {f"{struct}.{field}" for struct, fields in {
-    "Write": "group", "Guard": "shard", "ShardName": "group number", "Shard": "number token wanted",
-    "GroupWrite": "name lease join release leave breakShard", "GroupWrite.Join": "shards value delayMs",
-    "GroupWrite.Break": "number token skipDelay"}.items() for field in fields.split()}
+# Fields and enumerants that are newer than every release, such as "Write.put".
+UNRELEASED = set()
 
 
 def unpacked(release, name):
@@ -57,8 +54,10 @@ class Data(Test):
                 with self.subTest(release, kind=kind):
                     self.assert_none(stored.compare(BIN, LEVELS[release], HERE / release, kind))
 
-    def test_files_are_written_as_the_newest_release_wrote_them(self):
-        self.assert_none(stored.compare(BIN, LEVELS[NEWEST], HERE / NEWEST, "written"))
+    def test_files_are_written_as_the_release_of_their_level_wrote_them(self):
+        for release in REVERSIBLE:
+            with self.subTest(release):
+                self.assert_none(stored.compare(BIN, LEVELS[release], HERE / release, "written"))
 
 
 class Json(Test):

@@ -3,15 +3,17 @@
 import json
 import re
 import shlex
+import subprocess
 from contextlib import closing, contextmanager
 from pathlib import Path
 from string import Template
 
-from harness import Cluster, eventually
+from harness import ENVIRONMENT, Cluster, eventually
+from releases import AUTOMATIC_LEVEL
 
 # The values of these fields differ between runs, or are sentences that any version may reword.
 VARYING = set("""id lease session time since granted remaining_ms author host pid message cursor endpoint peer
-                 term match_index behind""".split())
+                 term match_index behind wanted_ms""".split())
 # What stands for such a value: the first form that its JSON has.
 FORMS = {
     "<boolean>": r"true|false",
@@ -76,6 +78,8 @@ def compare(pinned, server, client, level):
 
 
 def await_level(member, level):
+    """Waits for as much of `level` as a cluster reaches by itself."""
+    level = min(level, AUTOMATIC_LEVEL)
     eventually(f"feature level {level} is in force",
                lambda: member.request("GET", "/v1/status").json().get("feature_level", 0) >= level, 60)
 
@@ -97,6 +101,12 @@ def caller(server, client, level):
                 # The id is random, and coordctl prints a small one as a number instead of a string.
                 member.request("DELETE", f"/v1/sessions/{objects[0]['id']}")
                 return call(step)
+        elif words[-1] == "&":
+            command = [client / "coordctl", "--endpoints", member.address, "-o", "json", *words[:-1]]
+            with subprocess.Popen(command, stdout=subprocess.PIPE, env=ENVIRONMENT) as process:
+                line = process.stdout.readline()
+                process.terminate()
+                code, objects = process.wait(), [json.loads(line)]
         else:
             words, stdin = (words[:-2], words[-1].replace(r"\n", "\n")) if "<" in words else (words, "")
             done = cluster.coordctl("--timeout", "60s", "-o", "json", *words, stdin=stdin, check=False)

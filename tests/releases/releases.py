@@ -4,9 +4,11 @@ import subprocess
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-LEVELS = {"430f445": 1, "073bbdb": 3, "e9fc1b22": 4}  # commit and feature level, oldest first
+LEVELS = {"430f445": 1, "073bbdb": 3, "e9fc1b22": 4, "5c88443d": 5}  # commit and feature level, oldest first
 NEWEST = list(LEVELS)[-1]
 PINNED = list(LEVELS)[1:]  # README.md says where the first one is pinned
+AUTOMATIC_LEVEL = 4  # higher ones come only on request
+REVERSIBLE = [release for release in LEVELS if LEVELS[release] >= AUTOMATIC_LEVEL]  # an upgrade can be taken back
 
 
 def build(release, *targets):

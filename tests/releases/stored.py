@@ -82,7 +82,7 @@ def make(binaries, level, target):
         shutil.copytree(member.data, made / "stopped", ignore=unneeded)
         assert level < 4 or list(made.glob("killed/state/*.values")), "there is no value file"
 
-        answers = {kind: masked(read(binaries, level, made, kind), {"remaining_ms"}) for kind in KINDS}
+        answers = {kind: masked(read(binaries, level, made, kind), {"remaining_ms", "wanted_ms"}) for kind in KINDS}
         (made / "answers.json").write_text(json.dumps(answers | {"written": written(binaries, level, made)}, indent=1))
         with tarfile.open(target / "data.tar.xz", "w:xz") as archive:
             for path in sorted(filter(lambda path: path.is_file(), made.rglob("*"))):
@@ -139,6 +139,20 @@ def fill(single, name):
                         zk.create(f"/{name}/timed/child"),  # keeps its parent from expiring
                         zk.create(f"/{name}/gone"), zk.delete(f"/{name}/gone")):
             client.ok(request)
+    if single.level >= 5:
+        fill_groups(call, name, holder, waiter)
+
+
+def fill_groups(call, name, first, second):
+    """Shards that are kept, wanted back, moved and delayed, a worker that is leaving, and a group without shards."""
+    call("POST", f"groups/{name}?session={first}&shards=70&value=address&delay=1h")
+    call("POST", f"groups/{name}?session={second}&shards=70&value={'long' * 200}")
+    moved, broken, *_ = (each for each in call("GET", f"groups/{name}?session={first}")["shards"] if each["wanted"])
+    call("PUT", f"groups/{name}?session={first}&release={moved['number']}:{moved['token']}")
+    call("DELETE", f"groups/{name}?break&shard={broken['number']}&token={broken['token']}")
+    call("DELETE", f"groups/{name}?session={second}")
+    call("POST", f"groups/registry?session={first}&shards=0&value={name}")
+    call("POST", "upgrade/hold")
 
 
 def restore(single, made):
@@ -159,6 +173,10 @@ def read(binaries, level, made, kind):
         single.call("PUT", "auth?enabled=false")
         answers = {target: single.call("GET", target)
                    for target in ("kv/?prefix", "leases", "sessions", "locks", "elections", "users", "roles")}
+        if level >= 5:
+            answers.update(groups(single.call))
+            status = single.call("GET", "status")
+            answers["status"] = {name: status[name] for name in ("feature_level", "oldest_version", "upgrade_held")}
         if kind == "backup":
             for answer in answers.values():
                 answer.pop("revision", None)  # a restored cluster takes it from the clock
@@ -178,6 +196,17 @@ def read(binaries, level, made, kind):
         single.start()
         assert single.call("GET", "kv/?prefix") == before, "a restart has changed the keys"
         return json.loads(json.dumps(answers | {"without a login": access_status}, default=bytes.decode))
+
+
+def groups(call):
+    yield "groups", (listed := call("GET", "groups"))
+    for target in (f"groups/{each['name']}" for each in listed["groups"]):
+        group = call("GET", target)
+        for shard in group["shards"]:
+            shard["delayed"] = shard.pop("delay_ms") > 0
+        yield target, group
+        for assignment in (f"{target}?session={each['session']}" for each in group["workers"]):
+            yield assignment, call("GET", assignment)
 
 
 def nodes(client, parent):
@@ -206,6 +235,9 @@ def written(binaries, level, made):
                              for table, key, value in lmdb_records(data / "state")}}
     with Single(binaries, level) as single:  # a first start writes the remaining files
         data = single.member.data
+        if level >= 5:  # a join raises the level, and with it the directory's format
+            single.call("POST", f"groups/g?shards=0&session={single.call('POST', 'sessions?ttl=24h')['id']}")
+            single.member.stop()
         found["log header"] = min(data.glob("log/*.log")).read_bytes()[:16].hex()
         return found | {name: without_numbers((data / name).read_text())
                         for name in ("identity", "founding") if (data / name).exists()}

@@ -2,7 +2,7 @@ find_package(CLI11 REQUIRED)
 
 coord_library(service_server
   SOURCES disk/checkpoints.cc disk/state_snapshots.cc disk/scrubber.cc disk/storage.cc client_port.cc
-  COLD    disk/disk_policy.cc disk/disk_space.cc member.cc
+  COLD    disk/disk_policy.cc disk/disk_space.cc lifecycle.cc member.cc
           disk/ballast.cc disk/full_follower.cc logging.cc member_tls.cc monitoring.cc resource_limits.cc
           etcd_metrics.cc event_recorder.cc first_admin.cc server.cc tls_trial.cc
           tls_on_demand.cc zookeeper_monitoring.cc

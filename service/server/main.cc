@@ -29,6 +29,7 @@
 #include "service/etcd/command/command.h"
 #include "service/server/config/config.h"
 #include "service/server/disk/ballast.h"
+#include "service/server/lifecycle.h"
 #include "service/server/logging.h"
 #include "service/server/membership/applicant.h"
 #include "service/server/resource_limits.h"
@@ -165,10 +166,10 @@ std::optional<int> run(const ServerConfig& config, bool ignores_hangup, SpaceReb
   rpc::Loop loop;
   loop.set_busy_poll(config.busy_poll_with(processors_allowed()));
   std::unique_ptr<Server> server;
-  bool restarts = false;
-  kj::Promise<void> signalled = kj::READY_NOW;
+  ShutdownCauses causes{.as_etcd = config.as_etcd};
+  const auto update_exit_code = [&] { exit_code = after_shutdown(causes).exit_code; };
+  kj::Promise<void> draining = kj::READY_NOW;
   kj::Promise<void> flushing = kj::READY_NOW;
-  bool stopping = false;
   const auto shut_down = [&] {
     server->shut_down();
     flushing = flush(loop.timer()).then([&loop] { loop.stop(); }).eagerlyEvaluate(nullptr);
@@ -188,18 +189,18 @@ std::optional<int> run(const ServerConfig& config, bool ignores_hangup, SpaceReb
         return wait_for_signal();
       }
       // A wrapper may pass on a signal that its whole group has received.
-      if (stopping && signal != SIGINT) return wait_for_signal();
+      if (causes.signalled && signal != SIGINT) return wait_for_signal();
       // A second Ctrl-C, or the member is still looking for its cluster and has opened nothing.
-      if (std::exchange(stopping, true) || !server) std::_Exit(exit_code);
-      if (std::exchange(restarts, false)) exit_code = 0;  // no supervisor must restart it either
+      if (std::exchange(causes.signalled, true) || !server) std::_Exit(exit_code);
+      update_exit_code();
       spdlog::info("received signal {}: shutting down", signal);
       // The loop's time is still that of its last turn, which would shorten the delays of a
       // shutdown.
-      signalled = loop.timer()
-                      .afterDelay(0 * kj::SECONDS)
-                      .then([&] { return server->drain(); })
-                      .then([&] { shut_down(); })
-                      .eagerlyEvaluate(nullptr);
+      draining = loop.timer()
+                     .afterDelay(0 * kj::SECONDS)
+                     .then([&] { return server->drain(); })
+                     .then([&] { shut_down(); })
+                     .eagerlyEvaluate(nullptr);
       arm_shutdown_timeout();
       wait_for_signal();
     });
@@ -207,29 +208,25 @@ std::optional<int> run(const ServerConfig& config, bool ignores_hangup, SpaceReb
   wait_for_signal();
   const auto ended = [&](const Error& error) {
     if (error.code == ErrorCode::kStorageFull) {
-      if (stopping || exit_code != 0 || loop.now() < rebuild.not_before) return;
+      if (causes.signalled || causes.error || loop.now() < rebuild.not_before) return;
       rebuild.not_before = loop.now() + rebuild.backoff.next();
-      rebuild.wanted = true;
       spdlog::warn("{}", error.message);
-      exit_code = 1;  // if the shutdown times out
+      causes.error = error.code;
+      update_exit_code();
       arm_shutdown_timeout();
-      signalled = server->drain().then([&] { shut_down(); }).eagerlyEvaluate(nullptr);
+      draining = server->drain().then([&] { shut_down(); }).eagerlyEvaluate(nullptr);
       return;
     }
-    rebuild.wanted = false;
-    restarts = restarts_after(error);
-    if (restarts) {
+    causes.error = error.code;
+    causes.restart_helps = restarts_after(error);
+    update_exit_code();
+    if (causes.restart_helps) {
       spdlog::warn("{}", error.message);
     } else {
       spdlog::critical("{}", explain(error));
     }
-    // If the shutdown times out, a supervisor must do the restart.
-    exit_code = !restarts ? exit_code_of(error) : stopping ? 0 : 1;
-    // Units for etcd restart it after any other code.
-    if (config.as_etcd && !restarts && error.code == ErrorCode::kMemberRemoved) exit_code = 0;
-    restarts = restarts && !stopping;
-    signalled = kj::READY_NOW;
-    if (!stopping) arm_shutdown_timeout();
+    draining = kj::READY_NOW;
+    if (!causes.signalled) arm_shutdown_timeout();
     shut_down();
   };
   kj::Promise<void> giving_up = kj::READY_NOW;
@@ -251,24 +248,27 @@ std::optional<int> run(const ServerConfig& config, bool ignores_hangup, SpaceReb
       return std::nullopt;
     }
     std::fprintf(stderr, "coordd: %s\n", with_given_paths(explain(started.error())).c_str());
-    return exit_code_of(started.error());
+    return exit_code_of(started.error().code);
   }
   server = std::move(*started);
   notify_supervisor();
   loop.run();
-  if (restarts) restart();
-  signalled = kj::READY_NOW;
+  const AfterShutdown next = after_shutdown(causes);
+  if (next.step == AfterShutdown::Step::kRestart) restart();
+  draining = kj::READY_NOW;
   server.reset();  // while a second signal is still handled
-  if (!rebuild.wanted) return int{exit_code};
+  if (next.step == AfterShutdown::Step::kExit) return next.exit_code;
   ::alarm(0);
   exit_code = 0;
-  return stopping ? std::optional(0) : std::nullopt;
+  rebuild.wanted = true;
+  return std::nullopt;
 }
 
 int run_until_exit(ServerConfig config, bool ignores_hangup) {
   for (SpaceRebuild rebuild;;) {
     const bool was_wanted = rebuild.wanted;
     if (const auto code = run(config, ignores_hangup, rebuild)) return *code;
+    if (stop_signal_arrived()) return 0;  // after the last turn of the loop
     if (was_wanted || rebuild.wanted) config.rebuild = rebuild.wanted;
     if (rebuild.wanted) Ballast::remove(config.data_dir);
   }

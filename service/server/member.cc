@@ -18,6 +18,7 @@
 #include "service/server/config/addresses.h"
 #include "service/server/config/initial_cluster.h"
 #include "service/server/first_admin.h"
+#include "service/server/lifecycle.h"
 #include "service/server/resource_limits.h"
 #include "service/server/zookeeper_monitoring.h"
 

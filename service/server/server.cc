@@ -14,7 +14,7 @@
 #include "service/etcd/command/command.h"
 #include "service/server/config/cluster_settings.h"
 #include "service/server/config/initial_cluster.h"
-#include "service/server/logging.h"
+#include "service/server/lifecycle.h"
 #include "service/server/member.h"
 #include "service/server/member_tls.h"
 #include "service/server/membership/applicant.h"

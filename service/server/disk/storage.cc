@@ -12,7 +12,7 @@
 #include "raft/base/limits.h"
 #include "service/backup/stopped_state.h"
 #include "service/migration/format1.h"
-#include "service/server/logging.h"
+#include "service/server/lifecycle.h"
 #include "service/server/member.h"
 #include "service/state/records.h"
 #include "service/store/lmdb_database.h"

@@ -11,7 +11,7 @@ from pathlib import Path
 import stored
 from harness import BIN, Cluster, Group, eventually
 from printed import await_level
-from releases import HERE, LEVELS, NEWEST
+from releases import AUTOMATIC_LEVEL, HERE, LEVELS, REVERSIBLE
 
 LMDB_PAGE_BYTES_MAX = 32768
 
@@ -87,7 +87,7 @@ class Arm(unittest.TestCase):
         other, _, arm = cluster.members
         arm.binaries = emulated()
         with cluster:
-            await_level(arm, LEVELS[NEWEST])
+            await_level(arm, AUTOMATIC_LEVEL)
             leave_behind(cluster, arm)
             arm.start()
             arm.expect_log("installed the leader's snapshot")
@@ -105,10 +105,11 @@ class Arm(unittest.TestCase):
             arm.binaries, other.binaries = BIN, emulated()
             self.lead_and_compare(cluster, other)
 
-    def test_files_are_read_and_written_as_by_the_last_release_on_x86_64(self):
-        for kind in *stored.KINDS, "written":
-            with self.subTest(kind):
-                self.assertEqual(stored.compare(emulated(), LEVELS[NEWEST], HERE / NEWEST, kind), [])
+    def test_files_are_read_and_written_as_by_the_last_releases_on_x86_64(self):
+        for release in REVERSIBLE:
+            for kind in *stored.KINDS, "written":
+                with self.subTest(kind, release=release):
+                    self.assertEqual(stored.compare(emulated(), LEVELS[release], HERE / release, kind), [])
 
 
 if __name__ == "__main__":

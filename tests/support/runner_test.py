@@ -1,0 +1,106 @@
+"""The runner, from the project's CMake functions through the real ctest to the report; and what CI chooses."""
+
+import os
+import runpy
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+from harness import ROOT
+from tiers import Test
+
+CASE = "class Case(unittest.TestCase):\n  def test_a(self): {}\n  def test_b(self): {}\nunittest.main()"
+SCRIPTS = {
+    "Passes" + "WithALongName" * 10: ("FIRST_TIER", "print('skipped: only a word in its output')"),
+    "Fails": ("", CASE.format("self.fail()", "skip('no Go')")),
+    "Whole": ("FIRST_TIER", "skip('no etcd')"),
+    "Part": ("FIRST_TIER", CASE.format("pass", "skip('no Go')")),
+    "Measures": ("TIMING", "pass"),
+    "Silent": ("FIRST_TIER", CASE.format("pass", "self.skipTest('')")),
+}
+
+
+class Runner(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+        lines = ["cmake_minimum_required(VERSION 3.25)", "project(runner NONE)", "enable_testing()",
+                 f'include("{ROOT}/.cmake/tests.cmake")', "add_custom_target(coordd)", "add_custom_target(coordctl)",
+                 "add_test(Missing no-such-program)", "set_tests_properties(Missing PROPERTIES LABELS slow)"]
+        for name, (tier, script) in SCRIPTS.items():
+            (cls.folder / name).write_text(f"import unittest\nfrom harness import skip\n{script}")
+            lines.append(f"coord_python_test({name} {name} {tier})")
+        (cls.folder / "CMakeLists.txt").write_text("\n".join(lines))
+        (cls.folder / "tests").symlink_to(ROOT / "tests")
+        subprocess.run(["cmake", "-GNinja", "."], cwd=cls.folder, check=True)
+
+    def run_tests(self, *arguments, passes=True):
+        done = subprocess.run(["tests/support/ctest", ".", *arguments], cwd=self.folder, capture_output=True, text=True,
+                              env=os.environ | {"COLUMNS": "80"})
+        self.assertEqual(done.returncode == 0, passes, done)
+        return done.stdout
+
+    def test_the_first_tier_lists_its_skips_and_counts_the_rest(self):
+        output = self.run_tests()
+        self.assertIn(":\n  Part: no Go\n  Silent: it gives no reason\n  Whole: no etcd\n`tests/run --install`", output)
+        self.assertEqual(output.splitlines()[-2:], ["1 passed, 0 failed, 3 skipped", "3 left to `tests/run --all`"])
+        self.assertEqual([len(line) for line in output.splitlines() if "WithALongName" in line], [80])
+
+    def test_all_counts_a_missing_program_as_a_failure(self):
+        self.assertEqual(self.run_tests("--all", passes=False).splitlines()[-1], "2 passed, 2 failed, 3 skipped")
+
+    def test_exclusions_add_to_the_tier(self):
+        self.assertIn("\n1 passed, 0 failed, 1 skipped\n2 left", self.run_tests("-LE", "timing", "-E", "Whole|Part"))
+
+    def test_a_skip_fails_unless_its_reason_is_allowed(self):
+        for reason in "no etcd", "no IPv6":
+            (self.folder / "allowed").write_text(f"# a comment\n\n*: no Go\nSilent: *\nWhole: {reason}\n")
+            self.run_tests("--allowed", "allowed", "-R", "Whole", passes=reason == "no etcd")
+
+
+class Share(unittest.TestCase):
+    TESTS = [*(Test(0, f"Other{number}", ["slow"], []) for number in range(30)), Test(0, "EtcdKv", ["timing"], []),
+             Test(0, "Edited", ["slow"], [str(ROOT / "tests/a.py")]),
+             Test(0, "EtcdQuick", ["unit"], []), Test(0, "EtcdPart", ["slow", "slow-seeds"], [])]
+
+    def turns(self, *changed):
+        script = runpy.run_path(str(ROOT / ".ci/share"))
+        return [[test.name for test in script["share"](self.TESTS, changed, turn)] for turn in range(script["TURNS"])]
+
+    def test_rotation_runs_each_test_once(self):
+        self.assertCountEqual(sum(self.turns(), []), [test.name for test in self.TESTS[:-2]])
+
+    def test_every_turn_follows_the_change(self):
+        for usual, names in zip(self.turns(), self.turns("service/etcd/kv.cc", "tests/a.py")):
+            self.assertCountEqual(names, {*usual, "EtcdKv", "Edited"})
+
+
+class Jobs(unittest.TestCase):
+    def jobs(self, membership, limits, **variables):
+        root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        files = {"proc/self/cgroup": membership, "proc/meminfo": f"MemTotal:  {31 << 20} kB"}
+        for name, text in (files | {f"sys/fs/cgroup/{name}": text for name, text in limits.items()}).items():
+            (root / name).parent.mkdir(parents=True, exist_ok=True)
+            (root / name).write_text(f"{text}\n")
+        # nproc prints OMP_NUM_THREADS.
+        return int(subprocess.check_output([ROOT / ".ci/jobs", root], env={"OMP_NUM_THREADS": "64", **variables}))
+
+    def test_the_lowest_limit_decides(self):
+        self.assertEqual(self.jobs("0::/", {"cpu.max": "max 100000", "memory.max": "max"}), 15)
+        self.assertEqual(self.jobs("0::/", {}, OMP_NUM_THREADS="6"), 6)
+        self.assertEqual(self.jobs("0::/a/b", {"a/cpu.max": "300000 100000", "a/b/cpu.max": "500000 100000"}), 3)
+        self.assertEqual(self.jobs("0::/", {"cpu.max": "800000 100000", "memory.max": 4 * 10**9}), 2)
+        self.assertEqual(self.jobs("0::/", {"cpu.max": "20000 100000"}), 1)
+        self.assertEqual(self.jobs("0::/", {"memory.max": 1 << 30}, COORD_JOBS="5"), 5)
+
+    def test_version_1_in_a_container(self):
+        membership = "4:memory:/docker/a\n1:cpu,cpuacct:/docker/a"
+        for quota, memory, jobs in (200000, 2**63 - 4096, 2), (-1, 6 << 30, 3):
+            limits = {"cpu,cpuacct/cpu.cfs_quota_us": quota, "cpu,cpuacct/cpu.cfs_period_us": 100000,
+                      "memory/memory.limit_in_bytes": memory}
+            self.assertEqual(self.jobs(membership, limits), jobs)
+
+
+if __name__ == "__main__":
+    unittest.main()

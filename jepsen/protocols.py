@@ -44,13 +44,13 @@ def prepare_client(protocol: str, binaries: Path, build: Path) -> Client:
     if protocol == "etcd":
         if shutil.which("go") is None or not (GOPATH / "src/go.etcd.io/etcd/clientv3").is_dir():
             raise CannotTest("--protocol etcd needs Go and etcd's client library: "
-                             "install them with .ci/setup --with etcd-users --packages")
+                             "install them with .ci/setup --with etcd --packages")
         program = compile_go(build / "etcd-client", ["-tags=etcd"], GO111MODULE="off", GOPATH=str(GOPATH))
         return Client(protocol, program)
     if protocol == "zookeeper":
         if subprocess.run(["/usr/bin/python3", "-c", "import kazoo"], capture_output=True).returncode != 0:
             raise CannotTest("--protocol zookeeper needs kazoo: "
-                             "install it with .ci/setup --with zookeeper-users --packages")
+                             "install it with .ci/setup --with zookeeper --packages")
         return Client(protocol, ["/usr/bin/python3", "-B", str(HERE / "python_client/zookeeper.py")])
     if protocol == "go":
         if shutil.which("go") is None:

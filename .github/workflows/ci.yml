@@ -4,6 +4,10 @@ on:
   push:
     branches: [main]
   pull_request:
+  # These two run everything, with a fresh seed.
+  schedule:
+    - cron: '17 1 * * *'
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -45,4 +49,13 @@ jobs:
           path: ${{ env.CCACHE_DIR }}
           key: ccache-${{ matrix.version }}-${{ github.sha }}
           restore-keys: ccache-${{ matrix.version }}-
-      - run: .ci/run
+      - if: github.event_name == 'push' || github.event_name == 'pull_request'
+        run: .ci/run
+      - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+        name: Run everything, with a fresh seed
+        # A release is made on Debian 12 only, and that run also covers Debian 13 in a root directory of its own.
+        run: |
+          COORD_TEST_SEED=$(shuf -i 2-999999999 -n 1)
+          export COORD_TEST_SEED
+          echo "COORD_TEST_SEED=$COORD_TEST_SEED" | tee -a "$GITHUB_STEP_SUMMARY"
+          .ci/run ${{ matrix.version == 12 && '--all' || 'seeds contract jepsen' }}

@@ -35,6 +35,10 @@ class Table(unittest.TestCase):
         self.assertNotEqual(rows, table.sample(table.ROWS, 5, 2))
         self.assertEqual(len({part for row in rows for part in row.split("/")}), 10)
 
+    def test_successive_turns_cover_every_row(self):
+        rows = [row for turn in range(50, 56) for row in table.sample(table.ROWS, 17, 1, turn)]
+        self.assertCountEqual(rows, table.ROWS)
+
 
 def claim(client="go", delay=0, wait=0, **events):
     """An event is a time, a time and a detail, or None if it did not occur."""

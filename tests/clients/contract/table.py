@@ -66,11 +66,12 @@ def parts_of(row, client):
                 yield moment, play, TERMS[turn % len(TERMS)]
 
 
-def sample(rows, count, seed):
-    """Repeats a surroundings or a fault only if it must."""
+def sample(rows, count, seed, turn=0):
+    """Repeats a surroundings or a fault only if it must. Each turn takes the rows after those of the turn before."""
     rest, chosen = random.Random(seed).sample(rows, len(rows)), []
-    while rest and len(chosen) < count:
+    while rest:
         used = [part for row in chosen for part in row.split("/")]
         chosen.append(min(rest, key=lambda row: sum(map(used.count, row.split("/")))))
         rest.remove(chosen[-1])
-    return chosen
+    first = turn * count % len(chosen)
+    return (chosen[first:] + chosen[:first])[:count]

@@ -17,6 +17,7 @@ CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWPID, CLONE_NEWNET = 0x00020000, 0x10000000,
 PR_SET_PDEATHSIG = 1
 
 libc = ctypes.CDLL(None, use_errno=True)
+os.environ["PATH"] = os.environ.get("PATH", os.defpath) + ":/usr/sbin:/sbin"  # tc and nft, for an ordinary user
 
 
 class CannotTest(Exception):
@@ -36,15 +37,7 @@ def sh(*words: str, stdin: str | None = None) -> str:
 
 def enter() -> None:
     """Continues in a child process inside the sandbox. The parent waits, and exits with the child's code."""
-    user, group = os.geteuid(), os.getegid()
-    flags = CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWNET | (CLONE_NEWUSER if user != 0 else 0)
-    if libc.unshare(flags) != 0:
-        raise CannotTest("this needs root, or a kernel that lets users make namespaces: "
-                         + os.strerror(ctypes.get_errno()))
-    if user != 0:  # become root in the user namespace
-        Path("/proc/self/setgroups").write_text("deny")
-        Path("/proc/self/uid_map").write_text(f"0 {user} 1")
-        Path("/proc/self/gid_map").write_text(f"0 {group} 1")
+    unshare(CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWNET)
     child = os.fork()
     if child != 0:
         os._exit(wait_for(child))
@@ -58,6 +51,20 @@ def enter() -> None:
         sh("mount", "-t", "tmpfs", "tmpfs", "/run")
     except RuntimeError as error:
         raise CannotTest(str(error)) from error
+
+
+def unshare(flags: int) -> None:
+    """Moves this process into new namespaces. An ordinary user also becomes root in a new user namespace."""
+    user, group = os.geteuid(), os.getegid()
+    try:
+        if libc.unshare(flags | (CLONE_NEWUSER if user != 0 else 0)) != 0:
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        if user != 0:  # Ubuntu's AppArmor allows the namespace, and denies these writes
+            Path("/proc/self/setgroups").write_text("deny")
+            Path("/proc/self/uid_map").write_text(f"0 {user} 1")
+            Path("/proc/self/gid_map").write_text(f"0 {group} 1")
+    except OSError as error:
+        raise CannotTest(f"this needs root, or a kernel that lets users make namespaces: {error.strerror}") from error
 
 
 def interrupt(_signal: int, _frame: FrameType | None) -> None:

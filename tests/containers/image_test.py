@@ -51,7 +51,7 @@ class Image(unittest.TestCase):
     def test_member_runs_and_resolves_names_without_the_machines_files(self):
         (self.files / "etc/hosts").write_text("127.0.0.1 member.test\n")
         inside = ["unshare", "--map-root-user", f"--root={self.files}"]
-        if subprocess.run(["unshare", "--map-root-user", "true"]).returncode != 0:
+        if subprocess.run(["unshare", "--map-root-user", "--root=/", "true"]).returncode != 0:
             skip("there are no user namespaces")
         cluster = Cluster(1)
         member, = cluster.members

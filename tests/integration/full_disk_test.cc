@@ -1,9 +1,11 @@
 // Members with full disks keep running, refuse new data, and resume when there is space. Each
-// member gets its own small tmpfs, which requires root.
+// member gets its own small tmpfs, which requires root or a user namespace.
 #include <coord/client.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <sched.h>
 #include <sys/mount.h>
+#include <unistd.h>
 
 #include <cerrno>
 #include <cstring>
@@ -21,12 +23,24 @@ namespace {
 
 using testing::HasSubstr;
 
+// Lets an ordinary user mount a tmpfs, as root of a user namespace. The process must have a single
+// thread. Returns false, with errno set, if the system forbids a step.
+bool become_root() {
+  const auto user = ::geteuid();
+  const auto group = ::getegid();
+  if (user == 0) return true;
+  return ::unshare(CLONE_NEWUSER | CLONE_NEWNS) == 0 &&
+         std::ofstream("/proc/self/setgroups") << "deny" << std::flush &&
+         std::ofstream("/proc/self/uid_map") << "0 " << user << " 1" << std::flush &&
+         std::ofstream("/proc/self/gid_map") << "0 " << group << " 1" << std::flush;
+}
+
 class SmallDisk {
  public:
   SmallDisk(std::string directory, int mib) : directory_(std::move(directory)) {
     std::filesystem::create_directories(directory_);
     const std::string size = "size=" + std::to_string(mib) + "m";
-    mounted_ = ::mount("tmpfs", directory_.c_str(), "tmpfs", 0, size.c_str()) == 0;
+    mounted_ = become_root() && ::mount("tmpfs", directory_.c_str(), "tmpfs", 0, size.c_str()) == 0;
     if (!mounted_) why_not_ = std::strerror(errno);
   }
   ~SmallDisk() {

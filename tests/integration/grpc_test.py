@@ -14,12 +14,9 @@ import unittest
 from collections.abc import Iterator
 from typing import Any
 
-from harness import BIN, Cluster, Member, eventually, free_port, skip
+import hpack
 
-try:
-    import hpack
-except ImportError:
-    skip("needs the package python3-h2")
+from harness import BIN, Cluster, Member, eventually, free_port
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, RST_STREAM, SETTINGS, PING, GOAWAY, CONTINUATION = 0, 1, 3, 4, 6, 7, 9

@@ -1,4 +1,4 @@
-"""Members recover by themselves from full disks and quotas. Mounts small file systems, which requires root."""
+"""Members recover by themselves from full disks and quotas. Mounting needs root or a user namespace."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from harness import BIN, ENVIRONMENT, Cluster, Member, Response, eventually, skip
+from harness import BIN, ENVIRONMENT, ROOT, Cluster, Member, Response, eventually, skip
+
+sys.path.append(str(ROOT / "jepsen"))
+from world.sandbox import CLONE_NEWNS, CannotTest, unshare  # noqa: E402
 
 MIB = 1 << 20
 VALUE = os.urandom(MIB // 2)
@@ -49,6 +52,11 @@ class SpaceTest(unittest.TestCase):
 
     def mount(self, member: Member, *source: str | Path) -> None:
         member.data.mkdir()
+        if os.geteuid() != 0:
+            try:
+                unshare(CLONE_NEWNS)
+            except CannotTest as error:
+                skip(str(error))
         if subprocess.run(["mount", *source, member.data]).returncode != 0:
             skip("cannot mount a file system")
         self.addCleanup(run, "umount", "--lazy", member.data)
@@ -76,7 +84,7 @@ class SpaceTest(unittest.TestCase):
         for number in range(1000):
             if b"storageFull" in (body := put(self.first, f"{prefix}/{number}").body):
                 return body.decode()
-        self.fail("no write was refused")
+        self.fail(f"no write was refused; the last response: {body!r}")
 
     def delete(self, prefix: str) -> None:
         self.cluster.coordctl("--timeout", "60s", "del", f"{prefix}/", "--prefix", "--yes")
@@ -146,7 +154,8 @@ class SpaceTest(unittest.TestCase):
         identity = (follower.data / "identity").read_text()
         follower.start()
         eventually("the rebuild is refused", lambda: "the rebuild failed" in follower.log(), 120)
-        run("mount", "-o", "remount,size=256m", follower.data)
+        # The listed options name the owner by an id that is invalid in a user namespace.
+        run("mount", "--options-mode=ignore", "-o", "remount,size=256m", follower.data)
         self.await_return(follower)
         self.assertEqual((follower.data / "identity").read_text(), identity)
 

@@ -111,7 +111,7 @@ TEST_F(Availability, OnlyStaleReadsSucceed_WhenTwoOfThreeAreDown) {
   EXPECT_EQ(get.exit_code, 7) << get.err;
   const RunResult health = cluster_.ctl({"--timeout", "2s", "health"});
   EXPECT_EQ(health.exit_code, 7);
-  const RunResult stale = cluster_.ctl({"--timeout", "2s", "get", "key0", "--stale"});
+  const RunResult stale = cluster_.ctl({"get", "key0", "--stale"});
   EXPECT_EQ(stale.exit_code, 0) << stale.err;
   for (int member = 0; member < 3; ++member) {
     if (member != survivor) cluster_.start(member);

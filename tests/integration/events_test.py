@@ -9,7 +9,8 @@ from harness import BIN, Cluster, Member, eventually
 
 class Case(unittest.TestCase):
     def setUp(self):
-        self.cluster = Cluster()
+        # The long election timeout keeps the leader in place on a loaded machine.
+        self.cluster = Cluster(flags=["--election-ms", "1500"])
         self.hangs = self.cluster.directory / "hangs"
         for member in self.cluster.members:
             member.environment |= {"LD_PRELOAD": str(BIN / "slow_disk.so"), "COORD_TEST_SYNC_MS": "0",

@@ -40,7 +40,7 @@ class WipedDisk : public testing::Test {
   void rebuild(int member, const std::vector<std::string>& flags = {"--rebuild"}) {
     cluster_.start(member, flags);
     ASSERT_TRUE(says(member, "rebuild complete")) << cluster_.log(member);
-    EXPECT_EQ(at(member, {"get", "a"}).out, "1\n");
+    EXPECT_EQ(cluster_.ctl({"--endpoints", cluster_.endpoint(member), "get", "a"}).out, "1\n");
   }
   std::string save(const std::string& name) {
     const std::string file = files_.path() / name;

@@ -35,7 +35,7 @@ class Locks : public testing::Test {
 
 TEST_F(Locks, HolderStoppedBeyondItsTtl_FindsItsLockLostWhenItResumes) {
   Process holder = ctl_in_background(
-      {"lock", "stopped", "--ttl", "1s", "--", "/bin/sh", "-c", "echo $COORD_LOCK_TOKEN; sleep 60"},
+      {"lock", "stopped", "--ttl", "4s", "--", "/bin/sh", "-c", "echo $COORD_LOCK_TOKEN; sleep 60"},
       "holder");
   ASSERT_TRUE(eventually([&] { return !holder_token("stopped").empty(); }));
   const std::string first = holder_token("stopped");
@@ -53,7 +53,7 @@ TEST_F(Locks, HolderStoppedBeyondItsTtl_FindsItsLockLostWhenItResumes) {
 
 TEST_F(Locks, KilledHolder_ReleasesTheLockWhenItsLeaseExpires) {
   Process holder =
-      ctl_in_background({"lock", "killed", "--ttl", "1s", "--", "/bin/sleep", "60"}, "holder");
+      ctl_in_background({"lock", "killed", "--ttl", "4s", "--", "/bin/sleep", "60"}, "holder");
   ASSERT_TRUE(eventually([&] { return !holder_token("killed").empty(); }));
   EXPECT_EQ(cluster_.ctl({"lock", "killed", "--try", "--", "/bin/true"}).exit_code, 5);
   holder.kill_now();

@@ -6,7 +6,7 @@ import signal
 import time
 import unittest
 
-from harness import Cluster, eventually
+from harness import STEADY, Cluster, eventually
 
 
 class Scrape:
@@ -51,8 +51,7 @@ def checks(body):
 class HealthyCluster(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        # The long election timeout keeps the leader in place on a loaded machine.
-        cls.cluster = cls.enterClassContext(Cluster(flags=["--max-prefix-keys", "few/=1", "--election-ms", "1500"]))
+        cls.cluster = cls.enterClassContext(Cluster(flags=["--max-prefix-keys", "few/=1", *STEADY]))
         cls.leader, cls.follower = cls.cluster.leader(), cls.cluster.follower()
 
     def session(self):
@@ -155,7 +154,7 @@ class HealthyCluster(unittest.TestCase):
 
 class Failures(unittest.TestCase):
     def test_LostLeader_IsCountedAndLoggedOnce_ByLeaderAndFollower(self):
-        with Cluster() as cluster:
+        with Cluster(flags=STEADY) as cluster:
             lost = cluster.leader()
             others = [member for member in cluster.members if member is not lost]
             before = {member: Scrape(member) for member in others}
@@ -184,7 +183,7 @@ class Failures(unittest.TestCase):
                 self.assertEqual((lines(member, "cannot be reached"), lines(member, "is back")), (1, 1), member.log())
 
     def test_Readyz_FailsAndNamesTheMissing_UntilAMajorityIsBack(self):
-        with Cluster() as cluster:
+        with Cluster(flags=STEADY) as cluster:
             left = cluster.leader()
             frozen, killed = (member for member in cluster.members if member is not left)
             frozen.process.send_signal(signal.SIGSTOP)
@@ -212,7 +211,7 @@ class Failures(unittest.TestCase):
 
 class LogLevel(unittest.TestCase):
     def test_Level_ChangesWhatIsLogged_UntilARestart(self):
-        with Cluster() as cluster:
+        with Cluster(flags=STEADY) as cluster:
             member = cluster.follower()
 
             def set_level(level):

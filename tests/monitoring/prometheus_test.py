@@ -83,7 +83,7 @@ class Prometheus(unittest.TestCase):
         selectors = re.findall(r"\b(?:coord_\w+|process_\w+|up\b)(?:\{[^}]*\})?", expression)
         self.assertTrue(selectors, expression)
         for selector in selectors:
-            eventually(f"{selector} matches a series", lambda: self.query(selector), seconds=10)
+            eventually(f"{selector} matches a series", lambda: self.query(selector))
 
     def test_Promtool_HasNoFindings_InAnyMembersMetrics(self):
         for address in sum(self.targets.values(), []):

@@ -6,7 +6,9 @@ import json
 import shutil
 import unittest
 
-from harness import Cluster, eventually
+from harness import ENVIRONMENT, STEADY, Cluster, eventually, slow
+
+ENVIRONMENT["COORDCTL_TIMEOUT"] = "60s"  # a starved member takes seconds to hash a password
 
 
 def basic(user, password):
@@ -29,12 +31,13 @@ def status_of_read(member, credentials=None):
 
 class FirstAdmin(unittest.TestCase):
     def prepare(self, size):
-        self.cluster = self.enterContext(contextlib.closing(Cluster(size)))
+        self.cluster = self.enterContext(contextlib.closing(Cluster(size, STEADY)))
         self.cluster.health = ["health"]
         self.file = self.cluster.directory / "root.password"
         self.settings = ["--first-admin", "root", "--first-admin-password-file", str(self.file)]
         return self.cluster.members
 
+    @slow
     def test_no_protocol_is_served_before_and_nothing_is_undone_after(self):
         members = self.prepare(3)
         first = members[0]
@@ -50,7 +53,7 @@ class FirstAdmin(unittest.TestCase):
         self.assertEqual(first.request("POST", "/v1/login", {"user": "root", "password": "x"}).status, 503)
         self.assertEqual(first.request("POST", "/v3/kv/range", {"key": "aw==", "serializable": True}).status, 503)
         for command in (["put", "k", "v"], ["health"]):
-            refused = self.cluster.coordctl("--timeout", "1s", *command, check=False)
+            refused = self.cluster.coordctl("--timeout", "3s", *command, check=False)
             self.assertEqual(refused.returncode, 7)
             self.assertIn("first administrator", refused.stdout + refused.stderr)
 
@@ -74,6 +77,7 @@ class FirstAdmin(unittest.TestCase):
         self.assertEqual(status_of_read(first), 404)
         self.assertEqual(self.cluster.coordctl("user", "list").stdout, "")
 
+    @slow
     def test_one_member_secures_an_open_cluster_and_takes_over_the_name(self):
         first, *others = self.prepare(3)
         self.cluster.start()
@@ -98,6 +102,7 @@ class FirstAdmin(unittest.TestCase):
         ready(member)
         self.assertEqual((status_of_read(member), status_of_read(member, ROOT)), (401, 404))
 
+    @slow
     def test_changes_by_the_cluster_file_are_audited(self):
         first, second = self.prepare(2)
         self.file.write_text("first secret")
@@ -131,7 +136,7 @@ class FirstAdmin(unittest.TestCase):
 
 class Ensure(unittest.TestCase):
     def setUp(self):
-        self.cluster = self.enterContext(Cluster(1))
+        self.cluster = self.enterContext(Cluster(1, STEADY))
         (self.member,) = self.cluster.members
         self.cluster.coordctl("user", "add", "root", "--role", "admin", "--password-stdin", stdin="first secret")
         self.cluster.coordctl("auth", "enable")
@@ -151,6 +156,7 @@ class Ensure(unittest.TestCase):
             self.assertEqual(again.get("done") == "unchanged", bool(code), line)
             self.assertEqual(self.ctl(line, check=False).returncode, code, line)
 
+    @slow
     def test_a_user_ends_up_as_asked_and_keeps_its_logins_if_it_was(self):
         for line in ("role add r", "role allow r read k --key", "user add ann --role admin --no-password"):
             self.ctl(line)

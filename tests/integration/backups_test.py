@@ -11,7 +11,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness import BIN, ENVIRONMENT, ROOT, Cluster, eventually, free_port, skip
+from harness import BIN, ENVIRONMENT, ROOT, STEADY, Cluster, eventually, free_port, skip, slow
 
 PATH = f"{BIN}:{ROOT / 'build/tools/bin'}:{os.environ['PATH']}"
 
@@ -23,7 +23,7 @@ def last_backup(member, headers=None):
 
 class Backups(unittest.TestCase):
     def start(self, size=1):
-        self.cluster = self.enterContext(Cluster(size))
+        self.cluster = self.enterContext(Cluster(size, STEADY))
         self.folder = self.cluster.directory / "backups"
         self.cluster.coordctl("put", "k", "v" * 5000)
         return self.cluster.members
@@ -68,6 +68,7 @@ class Backups(unittest.TestCase):
         for file in cut, flipped, misnamed:
             self.assertRegex(notes, f"not counted.*{file.name}")
 
+    @slow
     def test_restore_says_whether_the_cluster_keeps_the_printed_id(self):
         self.start()
         file = str(self.save())
@@ -98,6 +99,7 @@ class Backups(unittest.TestCase):
         last = self.save(1)
         self.assertEqual(list(self.folder.iterdir()), [last])
 
+    @slow
     def test_the_unit_needs_only_the_right_and_its_time_outlives_the_members(self):
         members = self.start(3)
         leader, follower = self.cluster.leader(), self.cluster.follower()
@@ -135,6 +137,7 @@ class Backups(unittest.TestCase):
         eventually("it is rebuilt", lambda: "rebuild complete" in members[0].log())
         self.assertEqual([last_backup(member) for member in members], 3 * [recorded])
 
+    @slow
     def test_the_recipe_for_s3_works_as_printed(self):
         (member,) = self.start()
         if "--auth-key" not in self.shell("rclone serve s3 --help").stdout:

@@ -9,7 +9,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness import BIN, ENVIRONMENT, Cluster, eventually, skip
+from harness import BIN, ENVIRONMENT, Cluster, eventually, skip, slow, timing
 
 PUT = b"PUT /v1/kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n"
 HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0"
@@ -24,10 +24,12 @@ def refuses_connections(member):
         return probe.connect_ex(("127.0.0.1", member.port)) != 0
 
 
+@slow
 class Case(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.cluster = cls.enterClassContext(Cluster())
+        # The long election timeout keeps the leader in place on a loaded machine.
+        cls.cluster = cls.enterClassContext(Cluster(flags=["--election-ms", "1500"]))
         cls.cluster.await_discoverable()
 
     def setUp(self):
@@ -47,6 +49,7 @@ class Case(unittest.TestCase):
         self.assertEqual(member.process.wait(30), 0)
         member.process = None
 
+    @timing
     def test_stop_finishes_a_write_from_the_accept_queue(self):
         leader, follower = self.cluster.leader(), self.cluster.follower()
         leader.signal(signal.SIGSTOP)
@@ -60,6 +63,7 @@ class Case(unittest.TestCase):
         self.await_exit(leader)
         self.assertEqual(follower.request("GET", "/v1/kv/k").body, b"12")
 
+    @timing
     def test_stalled_request_delays_the_stop_for_two_seconds_or_until_sigint(self):
         for second, least, most in (signal.SIGTERM, 1.5, 5), (signal.SIGINT, 0, 1.5):
             self.cluster.start()
@@ -70,8 +74,9 @@ class Case(unittest.TestCase):
                 member.signal(number)
                 eventually("it stops", lambda: refuses_connections(member))
             self.await_exit(member)
-            self.assertTrue(least < time.monotonic() - began < most, second)
+            self.assertTrue(least < (took := time.monotonic() - began) < most, (second, took))
 
+    @timing
     def test_members_that_stop_together_do_not_wait(self):
         self.send(self.cluster.leader(), PUT)
         began = time.monotonic()
@@ -103,6 +108,7 @@ class Case(unittest.TestCase):
         ctl("leader", "transfer", member.name)
         self.assertEqual(member.request("GET", "/readyz").status, 200)
 
+    @timing
     def test_etcd_lock_waiter_keeps_its_place_when_it_moves(self):
         member, other = self.cluster.follower(), self.cluster.leader()
 
@@ -153,6 +159,7 @@ class Case(unittest.TestCase):
         leader.stop()
         self.assertIs(self.cluster.leader(), other)
 
+    @timing
     def test_stop_prefers_the_higher_priority(self):
         preferred = self.cluster.follower()
         preferred.stop()

@@ -3,7 +3,7 @@
 import time
 import unittest
 
-from harness import Cluster, eventually
+from harness import STEADY, Cluster, eventually, slow
 
 
 def grant(member, ttl):
@@ -13,7 +13,7 @@ def grant(member, ttl):
 
 class LeaseTime(unittest.TestCase):
     def test_restart_continues_the_ttl(self):
-        with Cluster(size=1) as cluster:
+        with Cluster(1, STEADY) as cluster:
             (member,) = cluster.members
             lease = grant(member, "60s")
             eventually("time passes", lambda: member.request("GET", lease).json()["remaining_ms"] < 58_000)
@@ -23,14 +23,15 @@ class LeaseTime(unittest.TestCase):
                 cluster.start()
                 self.assertLess(member.request("GET", lease).json()["remaining_ms"], 58_100)
 
+    @slow
     def test_lease_outlives_a_lost_quorum_and_then_ends(self):
         with Cluster() as cluster:
             leader = cluster.leader()
-            lease = grant(leader, "3s")
+            lease = grant(leader, "6s")
             others = [member for member in cluster.members if member is not leader]
             for member in others:
                 member.kill()
-            time.sleep(4)  # the outage
+            time.sleep(7)  # the outage
             others[0].start()
 
             def once_it_answers():

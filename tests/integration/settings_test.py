@@ -8,7 +8,7 @@ import socket
 import unittest
 
 from grpc_test import KEY, OK, PREFACE, PUT, SETTINGS, Client, frame
-from harness import Cluster, Member, eventually, skip
+from harness import STEADY, Cluster, Member, eventually, skip, slow
 
 
 def in_force(member, name):
@@ -25,7 +25,7 @@ def status(connection, key="k", value="v", headers={}):
 
 class Settings(unittest.TestCase):
     def start(self, size):
-        self.cluster = self.enterContext(Cluster(size))
+        self.cluster = self.enterContext(Cluster(size, STEADY))
         self.ctl, self.member = self.cluster.coordctl, self.cluster.members[0]
 
     def connect(self, member, host="127.0.0.1"):
@@ -33,6 +33,7 @@ class Settings(unittest.TestCase):
         self.addCleanup(connection.close)
         return connection
 
+    @slow
     def test_a_half_done_change_is_reported_and_overridden_on_open_connections(self):
         self.start(3)
         odd = self.cluster.follower()
@@ -129,6 +130,7 @@ class Settings(unittest.TestCase):
         cursor = self.member.request("GET", target).json()["cursor"]
         self.assertIn(keys[1].encode(), self.member.request("GET", f"{target}&cursor={cursor}").body)
 
+    @slow
     def test_a_host_is_limited_on_a_port_for_both_families(self):
         cluster = Cluster(1)
         [member] = cluster.members
@@ -144,6 +146,7 @@ class Settings(unittest.TestCase):
                 self.assertEqual(shown, "max-host-rate = 127.0.0.2=1\n")
                 self.assertIn(429, {status(self.connect(member, "127.0.0.2")) for _ in range(20)})
 
+    @slow
     def test_one_host_or_user_is_limited_and_no_other(self):
         self.start(1)
         users = {name: {"Authorization": "Basic " + base64.b64encode(f"{name}:a secret".encode()).decode()}

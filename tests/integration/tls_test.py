@@ -8,7 +8,7 @@ import subprocess
 import threading
 import unittest
 
-from harness import BIN, Cluster, Member, eventually
+from harness import BIN, Cluster, Member, eventually, slow
 
 
 class TlsTest(unittest.TestCase):
@@ -45,10 +45,11 @@ class TlsTest(unittest.TestCase):
 
     def refusal(self, *flags):
         self.cluster.ctl_flags = list(flags)
-        done = self.cluster.coordctl("--timeout", "2s", "put", "k", "v", check=False)
+        done = self.cluster.coordctl("put", "k", "v", check=False)
         self.assertNotEqual(done.returncode, 0)
         return done.stderr
 
+    @slow
     def test_Port_AcceptsOnlyCurrentProtocolsAndCiphers(self):
         member, = self.start(1)
 
@@ -79,6 +80,7 @@ class TlsTest(unittest.TestCase):
         member.expect_log("the client's certificate 'eve' was issued by an unknown authority")
         self.assertEqual(member.log().count("the client uses plain text"), 1)
 
+    @slow
     def test_Certificates_AreExchangedUnderLoad_WithoutAFailure(self):
         members = self.start(3)
         done, outcomes = threading.Event(), []
@@ -101,6 +103,7 @@ class TlsTest(unittest.TestCase):
                 self.assertEqual(self.handshake(member) != before, changed)
         self.assertEqual([outcome.stderr for outcome in outcomes if outcome.returncode != 0], [])
 
+    @slow
     def test_Health_Fails_WhileAMemberHasFilesThatWouldKeepItOut(self):
         first, _, _ = self.prepare(3)
         own = shutil.copytree(self.certs, self.cluster.directory / "own")
@@ -139,6 +142,7 @@ class TlsTest(unittest.TestCase):
         self.cert("issue", self.certs, "--member", "n1=127.0.0.1", "--host", "db.example", "--renew")
         self.assertEqual(status(), 200)
 
+    @slow
     def test_Coordctl_NamesAnHttpServer_AndDoesNotBlameItsFlags(self):
         member, = self.prepare(1)
         server = subprocess.Popen(["openssl", "s_server", "-www", "-alpn", "h2,http/1.1", "-accept", member.address,
@@ -168,6 +172,7 @@ class TlsTest(unittest.TestCase):
         self.cluster.ctl_flags = ["--tls-ca", self.ca]
         self.cluster.start()
 
+    @slow
     def test_Cluster_GrowsAndRebuilds_WithAccessControlOn(self):
         members = self.start(3)
         for command in "user add root --no-password", "user grant root admin", "auth enable":
@@ -192,6 +197,7 @@ class TlsTest(unittest.TestCase):
         lost.expect_log("rebuild complete")
         self.assertEqual((lost.data / "audit.log.1").read_text(), "kept")
 
+    @slow
     def test_PlainCluster_MovesToTls_ByTwoRollingRestarts(self):
         members = self.prepare(3)
         self.cluster.start()

@@ -5,7 +5,7 @@ import shutil
 import unittest
 from functools import partial
 
-from harness import Cluster, eventually
+from harness import STEADY, Cluster, eventually, slow
 
 
 def data_format(member):
@@ -14,9 +14,10 @@ def data_format(member):
 
 class WayBack(unittest.TestCase):
     def setUp(self):
-        self.cluster = self.enterContext(Cluster(1))
+        self.cluster = self.enterContext(Cluster(1, STEADY))
         self.ctl, self.member = partial(self.cluster.coordctl, "--timeout", "30s"), self.cluster.members[0]
         self.ctl("put", "k", "v")
+        eventually("level 4 is in force", lambda: self.status()[0] == 4)
 
     def status(self):
         status = json.loads(self.ctl("-o", "json", "status").stdout)
@@ -45,6 +46,7 @@ class WayBack(unittest.TestCase):
         self.assertEqual(self.status(), (5, "0.4", False, 7))
         self.assertIn("raised the feature level to 5", self.ctl("events").stdout)
 
+    @slow
     def test_a_user_without_the_right_does_not_raise_the_level(self):
         for user in "root", "guest":
             self.member.request("POST", "/v1/users", {"name": user, "password": "top secret"})
@@ -73,6 +75,7 @@ class WayBack(unittest.TestCase):
         self.restart()
 
 
+@slow
 class MemberDown(unittest.TestCase):
     def test_an_event_names_the_member_that_blocks_the_first_join(self):
         cluster = self.enterContext(Cluster(3))

@@ -7,7 +7,7 @@ import threading
 import time
 import unittest
 
-from harness import Cluster, eventually
+from harness import STEADY, Cluster, eventually, slow, timing
 
 OPEN, LOGIN, RIGHT = "open", "any user", "needs a right"
 
@@ -98,8 +98,10 @@ ADMINISTRATION = {
 
 
 class SecuredCluster(unittest.TestCase):
+    size, flags = 1, STEADY
+
     def setUp(self):
-        self.cluster = self.enterContext(Cluster(flags=["--max-prefix-keys", "own/=1000000"]))
+        self.cluster = self.enterContext(Cluster(self.size, [*self.flags, "--max-prefix-keys", "own/=1000000"]))
         self.member = self.cluster.members[0]
         self.root = {}
         for user, prefixes in [("root", []), ("owner", ["own/", "shared/"]), ("stranger", ["shared/"])]:
@@ -113,7 +115,7 @@ class SecuredCluster(unittest.TestCase):
         self.call("PUT", "/v1/auth", {"enabled": True})
 
     def call(self, method, target, body=None, user=None):
-        response = self.member.request(method, target, body, self.root if user is None else user)
+        response = self.member.served(method, target, body, self.root if user is None else user)
         self.assertLess(response.status, 300, f"{method} {target}: {response.body}")
         return response.json()
 
@@ -123,9 +125,11 @@ class SecuredCluster(unittest.TestCase):
 
 
 class Routes(SecuredCluster):
+    size = 3
+
     def check(self, method, who, target, body, entitled, other):
         with self.subTest(f"{method} {target}"):
-            anonymous, lacking, allowed = (self.member.request(method.upper(), target, body, user)
+            anonymous, lacking, allowed = (self.member.served(method.upper(), target, body, user)
                                            for user in ({}, other, entitled))
             self.assertEqual(anonymous.status == 401, who != OPEN, anonymous.body)
             self.assertEqual(lacking.status == 403, who == RIGHT, lacking.body)
@@ -139,7 +143,7 @@ class Routes(SecuredCluster):
         owner, stranger = self.login("owner"), self.login("stranger")
         self.call("PUT", "/v1/kv/own/k", "v")
         join = f"/v1/groups/own/g?shards=1&session={self.call('POST', '/v1/sessions?ttl=1h', user=owner)['id']}"
-        eventually("it joins", lambda: self.member.request("POST", join, None, owner).status == 200)
+        eventually("it joins", lambda: self.member.served("POST", join, None, owner).status == 200)
         for operation, cases in RULES.items():
             for who, target, *body in cases:
                 own = self.call("POST", "/v1/sessions?ttl=1m", user=owner)["id"]
@@ -148,29 +152,44 @@ class Routes(SecuredCluster):
                 allowed = self.check(operation.split()[0], who, target.format(own=own, token=token),
                                      body[0] if body else None, owner, stranger)
                 self.assertTrue(allowed is None or allowed.status < 300 or "missing" in target, target)
-                self.member.request("DELETE", f"/v1/sessions/{own}", None, self.root)
+                self.member.served("DELETE", f"/v1/sessions/{own}", None, self.root)
                 if "logout" in operation:
                     owner, stranger = self.login("owner"), self.login("stranger")
         for operation, (target, *body) in ADMINISTRATION.items():
             self.check(operation.split()[0], RIGHT, target.format(peer=self.member.peer_address),
                        body[0] if body else None, self.root, owner)
 
+    def test_watch_ends_before_it_delivers_a_later_change(self):
+        owner, streams = self.login("owner"), []
+        for member in self.cluster.members:
+            connection = member.connect()
+            self.addCleanup(connection.close)
+            streams.append(member.stream(connection, "/v1/kv/own/?prefix", owner))
+        self.call("POST", "/v1/roles/owner/rules?right=read&key=own/secret&deny")
+        self.call("PUT", "/v1/kv/own/secret", "classified")
+        for stream in streams:
+            text = stream.read().decode()
+            self.assertIn("permissionDenied", text)
+            self.assertNotIn("classified", text)
+
+
+class Users(SecuredCluster):
     def test_stranger_neither_renews_a_waiter_nor_learns_of_it(self):
         owner, stranger = self.login("owner"), self.login("stranger")
         holder, waiter = (self.call("POST", "/v1/sessions?ttl=10m", user=owner)["id"] for _ in range(2))
         for session in holder, waiter:
-            self.member.request("POST", f"/v1/locks/own/queue?session={session}&keep_place", None, owner)
+            self.member.served("POST", f"/v1/locks/own/queue?session={session}&keep_place", None, owner)
         self.assertEqual(self.call("POST", f"/v1/renew?ids={waiter}", user=stranger)["renewed"], [])
-        refusal = self.member.request("POST", f"/v1/locks/own/queue?session={waiter}&keep_place&wait=20s", None,
-                                      stranger)
+        refusal = self.member.served("POST", f"/v1/locks/own/queue?session={waiter}&keep_place&wait=20s", None,
+                                     stranger)
         self.assertEqual((refusal.status, refusal.json()["outcome"]), (403, "notApplied"))
 
     def test_break_of_a_shard_needs_an_administrator_and_is_audited(self):
         owner = self.login("owner")
         join = f"/v1/groups/own/g?shards=2&session={self.call('POST', '/v1/sessions?ttl=1h', user=owner)['id']}"
-        eventually("it joins", lambda: self.member.request("POST", join, None, owner).status == 200)
+        eventually("it joins", lambda: self.member.served("POST", join, None, owner).status == 200)
         target = f"/v1/groups/own/g?break&shard=1&token={self.call('GET', '/v1/groups/own/g')['shards'][1]['token']}"
-        self.assertEqual(self.member.request("DELETE", target, None, owner).status, 403)
+        self.assertEqual(self.member.served("DELETE", target, None, owner).status, 403)
         self.call("DELETE", target)
         records = eventually("the break is audited", lambda: [
             line for log in self.cluster.directory.glob("*/audit.log") for line in log.read_text().split("\n")[:-1]
@@ -180,7 +199,7 @@ class Routes(SecuredCluster):
 
     def test_metrics_name_only_the_quota_prefixes_that_the_user_may_read(self):
         for user, prefix in ("owner", "own/"), ("stranger", "(hidden 1)"):
-            metrics = self.member.request("GET", "/metrics", None, self.login(user)).body.decode()
+            metrics = self.member.served("GET", "/metrics", None, self.login(user)).body.decode()
             self.assertIn(f'coord_quota_used{{quota="max-prefix-keys",prefix="{prefix}"}}', metrics)
             self.assertEqual("own/" in metrics, user == "owner")
 
@@ -195,6 +214,11 @@ class Routes(SecuredCluster):
             self.assertEqual(response.status, status, response.read())
         authors = [version["author"] for version in self.call("GET", "/v1/history/own/k")["versions"]]
         self.assertEqual(authors, ["owner", "root", "owner"])
+
+
+@slow
+class Restarts(SecuredCluster):
+    size, flags = 3, ()
 
     def test_token_survives_a_restart_and_no_secret_is_stored(self):
         owner = self.login("owner")
@@ -218,7 +242,10 @@ class Routes(SecuredCluster):
             eventually("the token works", lambda: member.request("PUT", "/v1/kv/own/k", "", owner).status == 200)
 
 
+@slow
 class Revocations(SecuredCluster):
+    size, flags = 3, ()
+
     def test_nothing_succeeds_that_began_after_the_acknowledgement(self):
         requests = [("PUT", "/v1/kv/own/k"), ("GET", "/v1/kv/own/k"), ("GET", "/v1/kv/own/k?consistency=local")]
         revocations = [("DELETE", "/v1/users/owner/roles/owner", None),
@@ -252,20 +279,7 @@ class Revocations(SecuredCluster):
                 thread.join()
             self.assertEqual([each for each in late if each[0] not in unconfirmed or "local" not in each[2]], [])
 
-    def test_watch_ends_before_it_delivers_a_later_change(self):
-        owner, streams = self.login("owner"), []
-        for member in self.cluster.members:
-            connection = member.connect()
-            self.addCleanup(connection.close)
-            connection.request("GET", "/v1/kv/own/?prefix", headers={"Accept": "text/event-stream", **owner})
-            streams.append(connection.getresponse())
-        self.call("POST", "/v1/roles/owner/rules?right=read&key=own/secret&deny")
-        self.call("PUT", "/v1/kv/own/secret", "classified")
-        for stream in streams:
-            text = stream.read().decode()
-            self.assertIn("permissionDenied", text)
-            self.assertNotIn("classified", text)
-
+    @timing
     def test_member_that_is_cut_off_stops_serving_within_five_seconds(self):
         owner = self.login("owner")
         self.call("PUT", "/v1/kv/own/k", "")
@@ -289,6 +303,7 @@ class ShortLogins(unittest.TestCase):
         member.request("PUT", "/v1/users/root/roles/admin")
         self.assertEqual(member.request("PUT", "/v1/auth", {"enabled": True}).status, 200)
 
+    @timing
     def test_renewing_a_session_extends_its_token_but_other_use_does_not(self):
         reader, holder = ({"Authorization": "Bearer " + self.member.request(
             "POST", "/v1/login", {"user": "root", "password": "secret"}).json()["token"]} for _ in range(2))
@@ -299,6 +314,7 @@ class ShortLogins(unittest.TestCase):
             self.member.request("GET", "/v1/kv/a", None, reader)
         self.assertEqual(self.member.request("GET", "/v1/kv/a", None, reader).status, 401)
 
+    @slow
     def test_wait_for_a_lock_outlasts_the_token_of_a_basic_login(self):
         member = self.member
         root = {"Authorization": "Basic " + base64.b64encode(b"root:secret").decode()}

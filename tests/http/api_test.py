@@ -16,10 +16,10 @@ from urllib.parse import quote
 import jsonschema
 import websockets
 
-from harness import Cluster, Member, eventually
+from harness import STEADY, TIERS, Cluster, Member, eventually, timing
 
 JSON = {"Accept": "application/json"}
-cluster = Cluster(flags=["--http-hosts", "Coord.Example", "--max-prefix-keys", "full/=1"])
+cluster = Cluster(flags=[*STEADY, "--http-hosts", "Coord.Example", "--max-prefix-keys", "full/=1"])
 document = {}
 used = set()
 
@@ -27,6 +27,7 @@ used = set()
 def setUpModule():
     unittest.addModuleCleanup(cluster.close)
     cluster.start()
+    cluster.await_discoverable()
     document.update(cluster.members[0].request("GET", "/v1/openapi.json").json())
 
 
@@ -50,7 +51,8 @@ def template_of(path):
 
 def call(method, target, body=None, headers=None, status=200, member=None):
     """Sends a request to a follower, and checks the response. Returns its JSON, or else the response."""
-    response = (member or call.member).request(method, target, body, headers)
+    send = Member.request if status == 503 else Member.served
+    response = send(member or call.member, method, target, body, headers)
     assert response.status == status, f"{method} {target}: {response.status} {response.body[:300]}"
     template = template_of(target.partition("?")[0])
     responses = document["paths"][template][method.lower()]["responses"]
@@ -67,7 +69,7 @@ def call(method, target, body=None, headers=None, status=200, member=None):
     return response.json()
 
 
-def session(ttl="1m"):
+def session(ttl="10m"):
     return call("POST", "/v1/sessions", {"ttl": ttl, "name": "test"}, status=201)["id"]
 
 
@@ -101,7 +103,7 @@ class Keys(Case):
         self.assertEqual(raw.headers["X-Content-Type-Options"], "nosniff")
         record = call("GET", "/v1/kv/?key=" + quote(key, safe=""), headers=JSON)
         self.assertEqual([base64.b64decode(record[field]["base64"]) for field in ("key", "value")], [key, value])
-        self.assertEqual(call.member.request("HEAD", path).headers["Content-Length"], "256")
+        self.assertEqual(call.member.served("HEAD", path).headers["Content-Length"], "256")
         self.assertEqual(call("DELETE", path)["deleted"], 1)
         self.assertEqual(call("GET", path, status=404)["code"], "notFound")
 
@@ -246,8 +248,7 @@ class Watches(Case):
     def stream(self, target, headers=None):
         connection = call.member.connect()
         self.addCleanup(connection.close)
-        connection.request("GET", target, headers={"Accept": "text/event-stream", **(headers or {})})
-        response = connection.getresponse()
+        response = call.member.stream(connection, target, headers)
         self.assertEqual((response.status, response.headers.get_content_type()), (200, "text/event-stream"))
         return messages(response)
 
@@ -268,8 +269,16 @@ class Watches(Case):
                 self.assertEqual(json.loads(await socket.recv())["type"], "progress")
                 call("PUT", "/v1/kv/ws", b"\xff")
                 await (await socket.ping())
-                return json.loads(await socket.recv())
-        message = asyncio.run(asyncio.wait_for(watch(), 30))
+                async for text in socket:
+                    if (message := json.loads(text))["type"] != "progress":
+                        return message
+
+        def attempt():
+            try:
+                return asyncio.run(asyncio.wait_for(watch(), 30))
+            except websockets.InvalidHandshake as refusal:
+                self.assertIn("HTTP 503", str(refusal))
+        message = eventually("the watch is served", attempt)
         conforms(message, {"$ref": "#/components/schemas/WatchMessage"})
         self.assertEqual(message["events"][0]["value"], {"base64": "/w=="})
 
@@ -549,7 +558,7 @@ class Operations(Case):
     def test_members_change(self):
         def add(name):
             member = Member(name, cluster.directory)
-            member.flags = ["--join", call.member.address]
+            member.flags = [*STEADY, "--join", call.member.address]
             member.start()
             self.addCleanup(member.kill)
             eventually("it waits", lambda: "waits to be added" in member.log())
@@ -570,14 +579,14 @@ class Operations(Case):
         call("DELETE", f"/v1/members/{call.member.name}/drain")
 
     def test_activity(self):
-        stream = cluster.leader().connect()
+        leader = cluster.leader()
+        stream = leader.connect()
         self.addCleanup(stream.close)
-        stream.request("GET", "/v1/kv/seen/%ff?end=t", headers={"Accept": "text/event-stream"})
-        events = messages(stream.getresponse())
+        events = messages(leader.stream(stream, "/v1/kv/seen/%ff?end=t"))
         call("PUT", "/v1/kv/seen/%ff", "v")
-        [watch] = call("GET", "/v1/watches?prefix=seen/&sort=lag")["watches"]
+        [watch] = eventually("it is listed", lambda: call("GET", "/v1/watches?prefix=seen/&sort=lag")["watches"])
         self.assertEqual([watch[field] for field in ("protocol", "kind", "end")], ["sse", "range", "t"])
-        self.assertEqual(call("GET", f"/v1/connections?connection={watch['connection']}")["total"], 1)
+        eventually("one fits", lambda: call("GET", f"/v1/connections?connection={watch['connection']}")["total"] == 1)
         flows = eventually("a put is among the samples", lambda: call("PUT", "/v1/kv/seen/%ff", "v")
                            and call("GET", "/v1/top?prefix=seen/")["flows"])
         self.assertEqual(len(flows), 1)
@@ -633,7 +642,7 @@ class Intermediaries(Case):
 
     def test_health_is_checked_with_options(self):
         for path, status in ("/", 200), ("/livez", 200), ("/readyz", 200), ("/v1/status", 405):
-            self.assertEqual(call.member.request("OPTIONS", path).status, status, path)
+            self.assertEqual(call.member.served("OPTIONS", path).status, status, path)
 
     def test_metrics_are_scraped_under_any_name_except_by_a_browser(self):
         for agent, status in ("Prometheus/2.42.0", 200), ("Mozilla/5.0", 403):
@@ -656,13 +665,19 @@ class Messages(Case):
         eventually("it is logged", lambda: any("a quota refuses writes" in each.log() for each in cluster.members))
 
 
+@timing
 class Quorum(Case):
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(Cluster())  # its members soon notice that they have no quorum
+        call.member = cls.cluster.follower()
+
     def test_write_that_may_apply_invites_no_retry_unless_it_is_numbered(self):
         numbered = {"Idempotency-Key": session() + "/1"}
         with concurrent.futures.ThreadPoolExecutor() as pool:
             def attempt():
-                leader = cluster.leader()
-                followers = [member.process for member in cluster.members if member is not leader]
+                leader = self.cluster.leader()
+                followers = [member.process for member in self.cluster.members if member is not leader]
                 for follower in followers:
                     follower.send_signal(signal.SIGSTOP)
                 try:
@@ -678,15 +693,15 @@ class Quorum(Case):
         self.assertEqual([(each.status, "Retry-After" in each.headers) for each in responses],
                          [(504, False), (503, True), (504, False)])
         self.assertEqual(responses[0].json()["status"], 504)
-        cluster.start()
+        self.cluster.start()
 
     def test_without_a_quorum_only_local_reads_work(self):
         call("PUT", "/v1/kv/local", "x")
         call("GET", "/v1/kv/local")
-        others = [member for member in cluster.members if member is not call.member]
+        others = [member for member in self.cluster.members if member is not call.member]
         for member in others:
             member.kill()
-        self.addCleanup(cluster.start)
+        self.addCleanup(self.cluster.start)
         started = time.monotonic()
         response = call.member.request("GET", "/v1/kv/local?timeout=1s")
         self.assertLess(time.monotonic() - started, 4)
@@ -709,4 +724,5 @@ def check_coverage():
 if __name__ == "__main__":
     if not unittest.main(exit=False).result.wasSuccessful():
         raise SystemExit(1)
-    check_coverage()
+    if "first" in TIERS:
+        check_coverage()

@@ -1,12 +1,13 @@
 """Clients that send too much, too little or too slowly are refused, and disturb nobody."""
 
+import math
 import resource
 import select
 import socket
 import time
 import unittest
 
-from harness import Cluster, eventually
+from harness import STEADY, Cluster, eventually, timing
 
 MIB = 1 << 20
 
@@ -14,7 +15,7 @@ MIB = 1 << 20
 class Limits(unittest.TestCase):
     def start(self, *flags):
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-        self.cluster = self.enterContext(Cluster(1, flags))
+        self.cluster = self.enterContext(Cluster(1, [*STEADY, *flags]))
         self.member = self.cluster.members[0]
         self.member.request("PUT", "/v1/kv/large", b"v" * MIB)
         self.memory_before = self.memory()
@@ -44,7 +45,11 @@ class Limits(unittest.TestCase):
         self.assertLess(sorted(latencies)[25], 0.2)
         self.assertLess(grown, memory_max)
 
-    def test_oversized_and_malformed_requests_are_refused_at_once(self):
+    @timing
+    def test_refusals_come_at_once(self):
+        self.test_oversized_and_malformed_requests_are_refused(seconds_max=3)
+
+    def test_oversized_and_malformed_requests_are_refused(self, seconds_max=math.inf):
         self.start()
         put = b"PUT /v1/kv/k HTTP/1.1\r\nHost: localhost\r\n"
         for request, status in [
@@ -61,7 +66,7 @@ class Limits(unittest.TestCase):
             with self.subTest(request[40:100]):
                 started = time.monotonic()
                 answer = self.open(request).recv(4096)
-                self.assertLess(time.monotonic() - started, 3)
+                self.assertLess(time.monotonic() - started, seconds_max)
                 self.assertTrue(answer.startswith(b"HTTP/1.1 " + status), answer)
                 self.assertIn(b"application/problem+json", answer)
         self.assertEqual(self.member.request("GET", "/v1/kv/k").status, 404)
@@ -74,6 +79,7 @@ class Limits(unittest.TestCase):
             pass
         self.assertEqual(self.member.request("GET", "/v1/kv/k").status, 404)
 
+    @timing
     def test_thousands_of_idle_and_half_open_connections_time_out(self):
         self.start()
         count = min(1000, resource.getrlimit(resource.RLIMIT_NOFILE)[1] // 8)
@@ -87,6 +93,7 @@ class Limits(unittest.TestCase):
             while connection.recv(4096):
                 pass
 
+    @timing
     def test_slow_senders_and_readers_use_bounded_memory(self):
         self.start("--client-memory", "128MiB")
         header = b"PUT /v1/kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1048576\r\n\r\n"
@@ -101,8 +108,8 @@ class Limits(unittest.TestCase):
         readers = [self.open(get * 50, receive_buffer=4096) for _ in range(200)]
         watch = b"GET /v1/kv/large HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n"
         readers += [self.open(watch, receive_buffer=4096) for _ in range(20)]
-        for _ in range(10):
-            self.cluster.coordctl("put", "large", "-", stdin="w" * MIB)
+        for _ in range(10):  # a large write may take seconds while the member fills the readers' sockets
+            self.cluster.coordctl("--timeout", "60s", "put", "large", "-", stdin="w" * MIB)
         self.others_are_undisturbed(memory_max=400 * MIB)
 
     def test_repeated_campaign_holds_no_memory_while_it_waits(self):
@@ -118,6 +125,7 @@ class Limits(unittest.TestCase):
         eventually("its body is freed",
                    lambda: b"\ncoord_client_memory_bytes 0\n" in self.member.request("GET", "/metrics").body)
 
+    @timing
     def test_quotas_say_what_was_exceeded_and_when_to_retry(self):
         self.start("--max-client-rate", "20", "--max-client-watches", "2", "--max-client-connections", "4")
 

@@ -198,9 +198,28 @@ class Member:
         finally:
             connection.close()
 
+    def served(self, method: str, target: str, body: object = None,
+               headers: Mapping[str, str] | None = None) -> Response:
+        """Like request(), but waits out the status 503, as clients must. Some routes give a peer only a second."""
+        deadline = time.monotonic() + 30
+        while (response := self.request(method, target, body, headers)).status == 503 and time.monotonic() < deadline:
+            time.sleep(0.1)  # the polling interval
+        return response
+
+    def stream(self, connection: http.client.HTTPConnection, target: str,
+               headers: Mapping[str, str] | None = None) -> http.client.HTTPResponse:
+        """Like served(), for an event stream."""
+        def attempt() -> http.client.HTTPResponse | None:
+            connection.close()
+            connection.request("GET", target, headers={"Accept": "text/event-stream", **(headers or {})})
+            return None if (response := connection.getresponse()).status == 503 else response
+        return eventually(f"{self.name} serves {target}", attempt)
+
 
 class Group:
     """Members as coordctl sees them."""
+
+    start_seconds_max = 30
 
     def __init__(self, members: Sequence[Member], binaries: Path = BIN) -> None:
         self.members = members
@@ -222,7 +241,7 @@ class Group:
         for member in self.members:
             if member.process is None:
                 member.start()
-        eventually("the cluster is healthy", self.healthy)
+        eventually("the cluster is healthy", self.healthy, self.start_seconds_max)
 
     def healthy(self) -> bool:
         return self.coordctl("--timeout", "2s", *self.health, check=False).returncode == 0

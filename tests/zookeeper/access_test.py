@@ -10,7 +10,7 @@ import subprocess
 import unittest
 
 import raw_client as zk
-from harness import BIN, ROOT
+from harness import BIN, ROOT, STEADY
 
 # The rights of each user on the whole tree.
 USERS = {"stranger": "", "reader": "read", "blind": "write", "writer": "read,write"}
@@ -48,7 +48,7 @@ def error_of(request, reply):
 class Access(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.cluster = zk.Coord(1)
+        cls.cluster = zk.Coord(1, STEADY)
         cls.member, cls.certs = cls.cluster.members[0], cls.cluster.directory / "certs"
         users = [f"--user={name}" for name in ["root", *USERS]]
         for command in ["init", cls.certs], ["issue", cls.certs, "--member", "n1=127.0.0.1", *users]:

@@ -4,7 +4,7 @@
 import unittest
 
 import raw_client as zk
-from harness import eventually
+from harness import STEADY, eventually, slow
 
 
 class Closing(unittest.TestCase):
@@ -21,23 +21,26 @@ class Closing(unittest.TestCase):
                 return reason in member.log()
             eventually(f"the log has '{reason}'", is_logged)
 
+    @slow
     def test_Sasl_IsLogged(self):
         self.check_logged(zk.Request(102, zk.buffer(b"")), "it uses SASL")
 
     def test_Sasl_FailsForGood(self):
-        with zk.Coord(1) as cluster, zk.Client(cluster.endpoints) as client:
+        with zk.Coord(1, STEADY) as cluster, zk.Client(cluster.endpoints) as client:
             client.send(zk.Request(102, zk.buffer(b"")))
             self.assertEqual(client.read_packet()[12:], zk.int32(zk.AUTH_FAILED) + zk.buffer(None))
 
+    @slow
     def test_WatchesThatCannotBeRestored_AreLogged(self):
         self.check_logged(zk.set_watches(0, exist=["/a", "/b", "/c", "/d"]), "a quota refuses",
                           "--zookeeper-max-watches=1")
 
     def test_Reconfig_IsRefused_AndKeepsTheConnection(self):
-        with zk.Coord(1) as cluster, zk.Client(cluster.endpoints) as client:
+        with zk.Coord(1, STEADY) as cluster, zk.Client(cluster.endpoints) as client:
             replies = client.pipeline([zk.Request(16, zk.buffer(None) * 3 + zk.int64(-1)), zk.sync()])
             self.assertEqual([reply.error for reply in replies], [zk.UNIMPLEMENTED, 0])
 
+    @slow
     def test_SessionThatResumesAsTheQuorumReturns_KeepsItsConnection(self):
         with zk.Coord(2) as cluster, zk.Client(cluster.members[0].address) as client:
             cluster.members[1].kill()

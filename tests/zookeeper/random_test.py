@@ -1,19 +1,28 @@
 #!/usr/bin/python3
 """Sends the same random requests to ZooKeeper and to Coord, and compares every reply and event, in their order.
 
-The generator avoids only what README.md lists as different.
+The generator avoids only what README.md lists as different. With --replay, ZooKeeper is not needed: random_digests.txt
+has a digest of its packets for each step of seed 1. After a change of the generator, write that file with --record.
 """
 
 import argparse
 import collections
 import random
+import re
 import sys
+import textwrap
 import time
+import zlib
+from pathlib import Path
 
 import raw_client as zk
+from harness import SEED, STEADY
 from raw_client import Acl
 from reference import ZooKeeper
 
+DIGESTS = Path(__file__).with_name("random_digests.txt")
+# No container is deleted during a run.
+FLAGS, JVM_FLAGS = [*STEADY, "--zookeeper-container-keep-ms=3600000"], ["-Dznode.container.checkIntervalMs=3600000"]
 SESSIONS = 3
 NAMES = [*"abcdeé", "secret", "box"]  # only a secret can be unreadable, and only a box a container
 BAD_PATHS = ["", "a", "a/b", "/a/", "//", "/a//b", "/a/.", "/a/..", "/./a", "/a\0", "/a/\x01", "/\x7f", "/\ue000"]
@@ -174,8 +183,8 @@ class Server:
     ZooKeeper spends zxids on failed writes and on sessions, and Coord does not. So a zxid in a Stat is replaced by the
     number of the first reply that carried it, which is the reply to the write that made the change."""
 
-    def __init__(self, addresses):
-        self.addresses = collections.deque(addresses)
+    def __init__(self, cluster):
+        self.addresses = collections.deque(member.address for member in cluster.members)
         self.zxids = [0]  # of each reply
         self.first_reply = {0: 0}  # by zxid
         self.times = {0: 0}  # by zxid
@@ -229,7 +238,7 @@ class Server:
             return value._replace(ctime=0, mtime=0, owner=self.owners.get(value.owner), **zxids)
         if isinstance(value, zk.Result) and not value.error:
             if value.opcode == 107:
-                return value._replace(value=set(value.value))
+                return value._replace(value=sorted(set(value.value)))
             if value.opcode in (6, 12):  # ZooKeeper expands the scheme `auth` in the order of a hash table
                 return value._replace(value=(sorted(value.value[0]), self.normalize(value.value[1])))
             return value._replace(value=(sorted if value.opcode in UNORDERED else self.normalize)(value.value))
@@ -249,41 +258,73 @@ class Server:
         return packets, events
 
 
-def run(seed, steps, zookeeper, coord, outcomes):
-    """Returns a description of the first difference, if there is one."""
+def play(seed, steps, server, outcomes):
+    """Yields each step, and what the server returned for it."""
     generator = Generator(seed)
-    for number in range(steps):
+    for _ in range(steps):
         step = generator.step()
-        expected, actual = zookeeper.step(*step), coord.step(*step)
-        if expected != actual:
-            lines = [f"seed {seed}, step {number}: {step}"]
-            for name, (packets, events) in (("ZooKeeper", expected), ("Coord", actual)):
-                lines += [f"--- {name}", *map(repr, packets), f"then, by session: {events}"]
-            return "\n".join(lines).replace("x" * 3000, "x...")
-        packets = [*expected[0], *sum(expected[1], [])]
+        returned = server.step(*step)
+        yield step, returned
+        packets = [*returned[0], *sum(returned[1], [])]
         results = [packet for packet in packets if isinstance(packet, zk.Result)]
         for call, result in zip(step[2] if step[0] == "pipeline" else [], results):
             generator.learn(call, result)
             errors = [each.error for each in result.value] if result.opcode == 14 else [result.error]
             outcomes[f"opcode {result.opcode:3}", min(errors, default=0)] += 1
         outcomes.update(("event", packet.type) for packet in packets if isinstance(packet, zk.Event))
-    return None
+
+
+def fail(seed, number, step, **returned):
+    lines = [f"seed {seed}, step {number} differs from ZooKeeper's: {step}"]
+    for name, (packets, events) in returned.items():
+        lines += [f"--- {name}", *map(repr, packets), f"then, by session: {events}"]
+    sys.exit("\n".join(lines).replace("x" * 3000, "x..."))
+
+
+def compare(seed, steps, members, outcomes):
+    with ZooKeeper(settings=[X509], jvm_flags=JVM_FLAGS) as zookeeper, zk.Coord(members, FLAGS) as cluster:
+        coord = Server(cluster)
+        for number, (step, expected) in enumerate(play(seed, steps, Server(zookeeper), outcomes)):
+            if (actual := coord.step(*step)) != expected:
+                fail(seed, number, step, ZooKeeper=expected, Coord=actual)
+
+
+def digest(returned):
+    text = re.sub(r", zxid=-?\d+", "", ascii(returned))  # of events, which is not compared
+    return f"{zlib.crc32(text.encode()) & 0xffff:04x}"
+
+
+def record(steps, outcomes):
+    with ZooKeeper(settings=[X509], jvm_flags=JVM_FLAGS) as zookeeper:
+        digests = [digest(returned) for _, returned in play(1, steps, Server(zookeeper), outcomes)]
+    DIGESTS.write_text(textwrap.fill(" ".join(digests), 120) + "\n")
+
+
+def replay(members, outcomes):
+    digests = DIGESTS.read_text().split()
+    with zk.Coord(members, FLAGS) as cluster:
+        for number, (step, actual) in enumerate(play(1, len(digests), Server(cluster), outcomes)):
+            if digest(actual) != digests[number]:
+                fail(1, number, step, Coord=actual)
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seed", type=int, default=1, help="the first seed")
+    parser.add_argument("--seed", type=int, default=SEED, help="the first seed")
     parser.add_argument("--seeds", type=int, default=1, help="how many to run, each on new servers")
     parser.add_argument("--steps", type=int, default=1500, help="for each seed; a step has about two requests")
     parser.add_argument("--members", type=int, default=1, help="of Coord; the sessions move between them")
+    parser.add_argument("--record", action="store_true", help="write the digests of ZooKeeper's packets")
+    parser.add_argument("--replay", action="store_true", help="compare Coord with those digests")
     arguments = parser.parse_args()
     outcomes = collections.Counter()
-    for seed in range(arguments.seed, arguments.seed + arguments.seeds):
-        with ZooKeeper(settings=[X509]) as zookeeper, zk.Coord(arguments.members) as coord:
-            servers = [Server([member.address for member in cluster.members]) for cluster in (zookeeper, coord)]
-            difference = run(seed, arguments.steps, *servers, outcomes)
-        if difference:
-            sys.exit(difference)
+    if arguments.record:
+        record(arguments.steps, outcomes)
+    elif arguments.replay:
+        replay(arguments.members, outcomes)
+    else:
+        for seed in range(arguments.seed, arguments.seed + arguments.seeds):
+            compare(seed, arguments.steps, arguments.members, outcomes)
     for (kind, outcome), count in sorted(outcomes.items()):
         print(f"{count:7} {kind:10} {outcome}")
 

@@ -38,6 +38,7 @@ class ZooKeeper(Cluster):
     """One standalone server, or an ensemble. `settings` are lines of zoo.cfg, which override SETTINGS."""
 
     member_type = ZooKeeperMember
+    start_seconds_max = 150  # a JVM on a busy machine
 
     def __init__(self, size: int = 1, settings: Sequence[str] = (), jvm_flags: Sequence[str] = (),
                  parent: Path | None = None) -> None:

@@ -2,13 +2,14 @@
 
 import contextlib
 import re
+import select
 import signal
 import socket
 import time
 import unittest
 
 import raw_client as zk
-from harness import eventually
+from harness import STEADY, eventually, slow, timing
 
 
 def metric(member, name):
@@ -17,7 +18,7 @@ def metric(member, name):
 
 class Sessions(unittest.TestCase):
     def start(self, size, *flags):
-        self.cluster = self.enterContext(zk.Coord(size, flags))
+        self.cluster = self.enterContext(zk.Coord(size, flags + STEADY if size == 1 else flags))
         self.member = self.cluster.follower() if size > 1 else self.cluster.members[0]
         return self.connect()
 
@@ -37,18 +38,30 @@ class Sessions(unittest.TestCase):
         self.assertRaises(ConnectionError, self.connect, zxid=1 << 40)
         client.ok(zk.PING)
 
+    def test_ResumedSession_ClosesItsOldConnection(self):
+        first = self.start(1)
+        first.ok(zk.create("/e", flags=zk.EPHEMERAL))
+        second = self.resume(first, self.member)
+        self.assertRaises(ConnectionError, first.call, zk.delete("/e"))
+        self.assertEqual(second.ok(zk.get_ephemerals()), ["/e"])
+
     def test_SilentSession_ExpiresAfterItsTimeout_AndIsDisconnected(self):
         watcher = self.start(1)
-        client = self.connect(timeout_ms=4000)
+        pinging = self.connect(timeout_ms=6000)
+        client = self.connect(timeout_ms=6000)
         client.ok(zk.create("/e", flags=zk.EPHEMERAL))
         watcher.ok(zk.exists("/e", watch=True))
         pinged = time.monotonic()
         client.ok(zk.PING)
+        while not select.select([watcher.socket], [], [], 0.5)[0] and time.monotonic() < pinged + 30:
+            pinging.ok(zk.PING)
         self.assertEqual(watcher.receive(), zk.Event(zk.DELETED, "/e"))
-        self.assertGreater(time.monotonic() - pinged, 3.9)
+        self.assertGreater(time.monotonic() - pinged, 5.9)
+        pinging.ok(zk.set_data("/", ""))
         self.assertRaises(ConnectionError, client.receive)
         self.assertEqual(self.resume(client, self.member).timeout_ms, 0)
 
+    @slow
     def test_PingOfAnIdleSession_WaitsForASharedEntry(self):
         self.start(1)
         client = self.connect(timeout_ms=12_000)
@@ -60,6 +73,7 @@ class Sessions(unittest.TestCase):
             return time.monotonic() - pinged > 0.09
         eventually("a ping waits", waits)
 
+    @timing
     def test_SilentWatcher_IsNotRenewed_ForALateEvent(self):
         writer = self.start(1)
         watcher = self.connect(timeout_ms=6000)
@@ -71,15 +85,16 @@ class Sessions(unittest.TestCase):
         self.assertNotIn(zk.Event(zk.CREATED, "/late"), watcher.events)
 
     def test_PipelinedWrites_ApplyOnceAndInOrder_WhenTheLeaderDies(self):
-        client = self.start(3)
+        client = self.start(3, *STEADY)
         leader = self.cluster.leader()
         client.ok(zk.create("/n"))
         client.send(*[each for version in range(2000) for each in (zk.set_data("/n", "", version), zk.exists("/n"))])
         leader.kill()
         self.assertEqual([client.reply().value.version for _ in range(4000)], [1 + i // 2 for i in range(4000)])
 
+    @slow
     def test_MixedPipeline_KeepsItsOrder_AndSharesEntries(self):
-        self.start(3)
+        self.start(3, *STEADY)
         for member in self.cluster.members:
             client = self.enterContext(zk.Client(member.address))
             top = client.ok(zk.create(f"/{member.name}"))
@@ -106,8 +121,9 @@ class Sessions(unittest.TestCase):
         replies = client.pipeline([zk.set_acl("/q", zk.OPEN), zk.get_data("/q")] * 12)
         self.assertEqual([reply.value[1].aversion for reply in replies[1::2]], list(range(1, 13)))
 
+    @slow
     def test_MixedPipeline_IsAnsweredOrClosed_WhenItsReadsGrowBeforeARefusedWrite(self):
-        self.start(3, "--max-prefix-keys", "_coord/zk/q/=1").pipeline([zk.create("/q"), zk.create("/q/a")])
+        self.start(3, *STEADY, "--max-prefix-keys", "_coord/zk/q/=1").pipeline([zk.create("/q"), zk.create("/q/a")])
         self.member = self.cluster.leader()
         other, client = self.connect(), self.connect()
         with contextlib.suppress(ConnectionError):  # but not TimeoutError
@@ -123,6 +139,7 @@ class Sessions(unittest.TestCase):
             while client.pending:
                 client.reply()
 
+    @slow
     def test_Session_Moves_AndSurvivesALossOfTheQuorum(self):
         first = self.start(3)
         first.ok(zk.create("/e", flags=zk.EPHEMERAL))
@@ -137,6 +154,7 @@ class Sessions(unittest.TestCase):
         self.cluster.start()
         self.assertEqual(self.resume(second, other).ok(zk.get_ephemerals()), ["/e"])
 
+    @slow
     def test_HandshakeAbandonedAtAFrozenMember_DoesNotTakeTheSessionBack(self):
         first = self.start(3)
         leader, ping = self.cluster.leader(), zk.buffer(zk.int32(zk.PING.xid, zk.PING.opcode))
@@ -178,6 +196,7 @@ class Sessions(unittest.TestCase):
         self.cluster.coordctl("config", "set", "zookeeper-max-packet-bytes", "7MiB")
         self.assertTrue(self.connect().pipeline([zk.set_data("/r", large), zk.get_data("/r")])[1].value[0] == large)
 
+    @slow
     def test_ClientBeyondItsRate_Waits_AndLosesNothing(self):
         client = self.start(1, "--max-client-rate", "100")
         began = time.monotonic()
@@ -185,6 +204,7 @@ class Sessions(unittest.TestCase):
         self.assertEqual({reply.error for reply in replies}, {0})
         self.assertGreater(time.monotonic() - began, 1.5)
 
+    @slow
     def test_ClientsBeyondTheirRate_KeepTheirSessions_OnlyIfTheyPing(self):
         self.start(1, "--max-client-rate", "10")
         frozen, alive = self.connect(timeout_ms=5000), self.connect(timeout_ms=6000)
@@ -214,6 +234,7 @@ class Sessions(unittest.TestCase):
         replies = client.pipeline([zk.exists("/a", watch=True), zk.create("/a"), zk.set_watches(0, data=["/a"])])
         self.assertEqual([event.zxid for event in client.take_events()], [replies[1].zxid, -1])
 
+    @slow
     def test_Session_Resumes_WhileItsHostIsBeyondItsRate(self):
         client = self.start(1)
         others = [self.connect() for _ in range(100)]
@@ -224,6 +245,7 @@ class Sessions(unittest.TestCase):
             client = self.enterContext(client.resume())
             client.ok(zk.PING)
 
+    @timing
     def test_Session_OutlastsItsTimeout_WhileItsRequestWaitsForItsTurn(self):
         pacer = self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
         large = zk.exists("/" + "x" * 7_000_000)
@@ -242,12 +264,14 @@ class Sessions(unittest.TestCase):
         client.pending.append((1, large.opcode))
         self.assertEqual(client.reply().error, zk.NO_NODE)
 
+    @slow
     def test_StalledRequests_AreClosed_BeforeEachHasHadItsTurn(self):
         self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
         for _ in range(200):
             self.connect(timeout_ms=4000).socket.sendall(zk.int32(7_000_000) + bytes(70_000))
         eventually("most are closed", lambda: zk.word(self.member.address, "cons").count("sid=") < 10)
 
+    @slow
     def test_LargeRequest_IsFreed_WhileTheNextIsIncomplete(self):
         self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
         packet = zk.buffer(zk.int32(1, zk.WHO_AM_I.opcode) + bytes(7_000_000))
@@ -257,6 +281,7 @@ class Sessions(unittest.TestCase):
             client.read_packet()
         self.assertLess(metric(self.member, "process_resident_memory_bytes"), (300 + 2 * 64) << 20)
 
+    @slow
     def test_ClientsThatDoNotRead_AreEvicted_AndOthersAreServed(self):
         client = self.start(1, "--client-memory", "64MiB")
         client.ok(zk.create("/large", bytes(1_000_000)))

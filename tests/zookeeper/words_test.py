@@ -2,13 +2,13 @@
 
 import unittest
 
-from harness import eventually, free_port
+from harness import STEADY, eventually, free_port, slow
 from raw_client import EPHEMERAL, PING, Client, Coord, add_watch, connect, create, exists, word
 
 
 class Words(unittest.TestCase):
     def test_OneSession_IsShownEverywhere(self):
-        cluster, address = Coord(1), f"127.0.0.1:{free_port()}"
+        cluster, address = Coord(1, STEADY), f"127.0.0.1:{free_port()}"
         member = cluster.members[0]
         member.flags += ["--listen-zookeeper", address]
         with cluster, Client(address) as client:
@@ -37,7 +37,7 @@ class Words(unittest.TestCase):
             self.assertRaises(ConnectionError, client.call, PING)
 
     def test_Watches_AreListed_AsThoseOfKeys(self):
-        with Coord(1) as cluster, Client(cluster.endpoints) as first, Client(cluster.endpoints) as second:
+        with Coord(1, STEADY) as cluster, Client(cluster.endpoints) as first, Client(cluster.endpoints) as second:
             first.pipeline([exists(f"/many/{number}", watch=True) for number in range(1500)])
             second.ok(add_watch("/tree", recursive=True))
             member = cluster.members[0]
@@ -47,6 +47,7 @@ class Words(unittest.TestCase):
             self.assertIn(f'its connection is "{watch["connection"]}"',
                           member.request("DELETE", f"/v1/watches/{watch['id']}").json()["message"])
 
+    @slow
     def test_Roles_AreReported_WhileThereIsAQuorum(self):
         with Coord(3) as cluster:
             eventually("both are in sync", lambda: "zk_synced_followers\t2" in word(cluster.leader().address, "mntr"))

@@ -9,10 +9,11 @@ import difflib
 import os
 import re
 import subprocess
-import sys
+import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from harness import STEADY, slow
 from raw_client import Coord
 from reference import QUICK_JVM, ZooKeeper, require
 
@@ -45,16 +46,23 @@ def transcript(address, commands):
     return lines
 
 
-def main():
-    require(ZKCLI)
-    lines = Path(__file__).with_name("zkcli_commands.txt").read_text(encoding="utf-8").splitlines()
-    commands = [line for line in lines if line and not line.startswith("#")]
-    with ZooKeeper() as zookeeper, Coord(1) as coord, ThreadPoolExecutor() as pool:
-        expected, actual = pool.map(lambda cluster: transcript(cluster.endpoints, commands), [zookeeper, coord])
-    if expected != actual:
-        sys.exit("\n".join(difflib.unified_diff(expected, actual, "ZooKeeper", "Coord", n=12, lineterm="")))
-    print(*actual, f"{len(commands)} commands printed the same", sep="\n")
+class ZkCli(unittest.TestCase):
+    def test_Node_IsCreatedWatchedAndDeleted(self):
+        with Coord(1, STEADY) as coord:
+            lines = transcript(coord.endpoints, ["create -e /a one", "get -w /a", "delete /a", "ls /"])
+        self.assertRegex("\n".join(lines), r"(?s)\nCreated /a\n.*\none\n.*NodeDeleted path:/a.*\n\[zookeeper\]")
+
+    @slow
+    def test_Commands_PrintTheSame(self):
+        lines = Path(__file__).with_name("zkcli_commands.txt").read_text(encoding="utf-8").splitlines()
+        commands = [line for line in lines if line and not line.startswith("#")]
+        with ZooKeeper() as zookeeper, Coord(1) as coord, ThreadPoolExecutor() as pool:
+            expected, actual = pool.map(lambda cluster: transcript(cluster.endpoints, commands), [zookeeper, coord])
+        if expected != actual:
+            self.fail("\n".join(difflib.unified_diff(expected, actual, "ZooKeeper", "Coord", n=12, lineterm="")))
+        print(*actual, f"{len(commands)} commands printed the same", sep="\n")
 
 
 if __name__ == "__main__":
-    main()
+    require(ZKCLI)
+    unittest.main()

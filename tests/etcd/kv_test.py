@@ -11,7 +11,7 @@ import operator
 import random
 import sys
 
-from harness import Cluster, skip
+from harness import SEED, Cluster, skip
 from reference import Etcd
 
 try:
@@ -244,7 +244,7 @@ def run(etcd, coord, generator, calls, outcomes):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seed", type=int, default=1, help="the first seed")
+    parser.add_argument("--seed", type=int, default=SEED, help="the first seed")
     parser.add_argument("--seeds", type=int, default=1, help="how many to run, each on new servers")
     parser.add_argument("--calls", type=int, default=1000, help="for each seed")
     parser.add_argument("--members", type=int, default=1, help="of Coord; with more than one, a follower is asked")

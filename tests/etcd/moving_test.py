@@ -9,7 +9,7 @@ import random
 from contextlib import ExitStack, closing
 
 import moving
-from harness import Cluster, eventually
+from harness import SEED, Cluster, eventually
 from reference import Etcd, require
 
 QUICK = ["--heartbeat-interval", "20", "--election-timeout", "200"]
@@ -195,7 +195,7 @@ def round_trip(seed, writes, stack):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seed", type=int, default=1, help="the first seed")
+    parser.add_argument("--seed", type=int, default=SEED, help="the first seed")
     parser.add_argument("--seeds", type=int, default=2, help="how many to run, each on new servers")
     parser.add_argument("--writes", type=int, default=200, help="before the first move; as many follow")
     arguments = parser.parse_args()

@@ -9,7 +9,7 @@ import threading
 import unittest
 
 import harness
-from harness import Cluster, eventually, free_port
+from harness import STEADY, Cluster, eventually, free_port
 
 try:
     import etcd3
@@ -60,7 +60,8 @@ def changes(events):
 class PythonClient(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        cls.cluster = cls.enterClassContext(Cluster(3))
+        cls.cluster = cls.enterClassContext(Cluster(3, STEADY))
+        cls.cluster.await_discoverable()
 
     def setUp(self):
         self.etcd = connect(self.cluster.follower())
@@ -238,13 +239,13 @@ class PythonClient(unittest.TestCase):
 
         def add(name):
             joining = harness.Member(name, self.cluster.directory)
-            joining.flags = ["--join", self.cluster.members[0].address]
+            joining.flags = [*STEADY, "--join", self.cluster.members[0].address]
             urls = [f"http://{joining.peer_address}"]
             joining.start()
             self.addCleanup(joining.kill)
             eventually(f"{name} listens", lambda: "waits to be added" in joining.log())
             added = self.etcd.add_member(urls)
-            eventually(f"{name} is listed", lambda: listed()[name] == (urls, [joining.url]))
+            eventually(f"{name} is listed", lambda: listed().get(name) == (urls, [joining.url]))
             with connect(joining) as etcd:
                 self.assertEqual(etcd.get("members")[0], b"v")
             return added

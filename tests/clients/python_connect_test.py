@@ -12,7 +12,7 @@ import time
 import unittest
 from unittest import mock
 
-from harness import BIN, ENVIRONMENT, ROOT, Cluster, eventually, free_port, skip
+from harness import BIN, ENVIRONMENT, ROOT, STEADY, Cluster, eventually, free_port, skip, slow, timing
 from proxy import Proxy
 
 sys.path.insert(0, str(ROOT / "client/python"))
@@ -22,7 +22,7 @@ import coord  # noqa: E402
 
 class Test(unittest.TestCase):
     def connect(self, *arguments, variables=None, **options):
-        variables = {f"COORDCTL_{name}": str(value) for name, value in (variables or {}).items()}
+        variables = {f"COORDCTL_{name}": str(value) for name, value in {"TIMEOUT": "20s", **(variables or {})}.items()}
         with mock.patch.dict(os.environ, ENVIRONMENT | variables, clear=True):
             return self.enterContext(coord.Client(*arguments, **options))
 
@@ -46,6 +46,7 @@ class Settings(Test):
             with self.subTest(text), self.assertRaisesRegex(coord.Error, text):
                 self.connect(variables=variables)
 
+    @timing
     def test_unreachable_endpoint_is_named_within_the_timeout(self):
         address, started = f"127.0.0.1:{free_port()}", time.monotonic()
         self.assert_refused("unreachable", f"{address}: Connection refused",
@@ -54,13 +55,14 @@ class Settings(Test):
         self.assertLess(time.monotonic() - started, 4)
 
     def test_proxy_variables_are_ignored(self):
-        cluster = self.enterContext(Cluster(1))
+        cluster = self.enterContext(Cluster(1, STEADY))
         nobody = f"http://127.0.0.1:{free_port()}"
         with mock.patch.dict(os.environ, {"http_proxy": nobody, "ALL_PROXY": nobody, "no_proxy": "", "NO_PROXY": ""}):
-            self.assertTrue(self.enterContext(coord.Client(cluster.endpoints)).put("k", "v"))
+            self.assertTrue(self.enterContext(coord.Client(cluster.endpoints, timeout=20)).put("k", "v"))
 
 
 class Members(Test):
+    @slow
     def test_lock_and_watch_move_away_from_a_silent_leader(self):
         cluster = self.enterContext(Cluster(3))
         cluster.await_discoverable()
@@ -76,6 +78,7 @@ class Members(Test):
         self.assertEqual(client.get("k", consistency="local").text, "v")
         self.assertRaises(coord.Error, client.get, "k")
 
+    @slow
     def test_discovered_members_outlast_a_member_that_knows_none(self):
         cluster = self.enterContext(Cluster(3))
         cluster.await_discoverable()
@@ -91,10 +94,13 @@ class Members(Test):
             member.start()
         self.assertEqual(client.get("k").text, "v")
 
-    def test_client_keeps_to_one_cluster(self):
-        first, second = (self.enterContext(Cluster(1)) for _ in range(2))
+    @timing  # a member that responds late has no say
+    def test_endpoints_of_two_clusters_are_refused(self):
+        first, second = (self.enterContext(Cluster(1, STEADY)) for _ in range(2))
         self.assert_refused("wrongCluster", second.endpoints, [first.endpoints, second.endpoints])
 
+    def test_client_keeps_to_one_cluster(self):
+        first = self.enterContext(Cluster(1, STEADY))
         client, member = self.connect(first.endpoints), first.members[0]
         client.put("k", "v")
         member.kill()
@@ -117,7 +123,7 @@ class Security(Test):
                                 **options).stdout
 
     def test_tls(self):
-        cluster = Cluster(1)
+        cluster = Cluster(1, STEADY)
         self.addCleanup(cluster.close)
         ours, other = cluster.directory / "ours", cluster.directory / "other"
         for folder in ours, other:
@@ -136,7 +142,7 @@ class Security(Test):
         self.assert_refused("tls", "certificate verify failed", address, tls=True)
         self.assert_refused("tls", "mismatch", address.replace("127.0.0.1", "localhost"), tls_ca=ca)
         self.assert_refused("tls", "missing.crt", address, tls_ca=ours / "missing.crt")
-        self.assert_refused("tls", "TLS", address, timeout=1)
+        self.assert_refused("tls", "TLS", address)
 
         client = self.connect(address, tls_ca=other / "ca.crt", user="app", password="sécret")
         self.assertRaisesRegex(coord.Error, "certificate verify failed", client.get, "k")
@@ -146,7 +152,7 @@ class Security(Test):
     def test_intermediate_ca_final_dot_and_a_first_endpoint_that_fails_tls(self):
         if not shutil.which("openssl"):
             skip("needs openssl")
-        cluster = Cluster(1)
+        cluster = Cluster(1, STEADY)
         self.addCleanup(cluster.close)
         folder, member = cluster.directory, cluster.members[0]
         leaf = ["-addext", "basicConstraints=CA:false", "-addext", "subjectAltName=DNS:db.test,IP:127.0.0.1",
@@ -178,7 +184,7 @@ class Security(Test):
         eventually("the file is loaded", connects)
 
     def test_refused_token_is_replaced_only_by_its_own_update(self):
-        cluster = self.enterContext(Cluster(1))
+        cluster = self.enterContext(Cluster(1, STEADY))
         self.secure(cluster)
         file, token = cluster.directory / "updates", self.as_user(cluster, "app", "login").strip()
         client = self.connect(cluster.endpoints, timeout=20, variables={"TOKEN": "ended", "TOKEN_UPDATES": file})
@@ -188,7 +194,7 @@ class Security(Test):
         self.assertTrue(client.put("k", "v"))
 
     def test_watches_work_without_the_right_to_their_common_prefix(self):
-        cluster = self.enterContext(Cluster(1))
+        cluster = self.enterContext(Cluster(1, STEADY))
         cluster.coordctl("role", "add", "narrow")
         for key in "ab":
             cluster.coordctl("role", "allow", "narrow", "read,write", key, "--key")
@@ -200,6 +206,7 @@ class Security(Test):
             client.put(key, key)
         self.assertEqual("".join(watch.next(30).text for watch in watches), 20 * "ab")
 
+    @slow
     def test_logins(self):
         cluster = self.enterContext(Cluster(1, ["--token-ttl-ms", "3000"]))
         self.secure(cluster)

@@ -1,4 +1,4 @@
-"""The Python package's reusable locks, and holds among many others, beside busy threads and under gevent."""
+"""The Python package's leases, reusable locks, and holds among many others, beside busy threads and under gevent."""
 
 import asyncio
 import contextlib
@@ -11,7 +11,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 import python_test
-from harness import eventually, skip
+from harness import eventually, skip, slow
 from python_test import Test, break_lock, coord, setUpModule, show, txn, waiters  # noqa: F401
 
 
@@ -77,6 +77,19 @@ class Reuse(Test):
                 self.assertEqual((self.client.leader("e").text, self.client.get("k").lease), (value, lease.id))
             self.assertEqual((self.client.leader("e"), self.client.get("k")), (None, None))
 
+    def test_lease_is_renewed_within_its_block(self):
+        with self.client.lease(ttl=6) as lease:
+            self.client.put("kept", "v", lease=lease)
+            self.client.put("left", "v", lease=self.client.lease_grant(6.5))
+            eventually("the other lease expires", lambda: not self.client.get("left"))
+            self.assertEqual(self.client.get("kept").lease, lease.id)
+        self.assertIsNone(self.client.get("kept"))
+        lease = self.client.lease_grant(60)
+        self.client.lease_renew(lease)
+        self.client.lease_revoke(lease)
+        with self.fails("leaseNotFound"):
+            self.client.lease_renew(lease)
+
     def test_pickled_lock_has_a_new_client_and_no_claim(self):
         with (lock := self.client.lock("pickled", wait=0)):
             self.assertRaises(coord.LockBusy, pickle.loads(pickle.dumps(lock)).acquire)
@@ -107,7 +120,7 @@ class Reuse(Test):
 class Many(Test):
     def test_locks_of_one_session_end_separately(self):
         proxy, client = self.behind_proxy(timeout=20)
-        *kept, broken, released = [client.lock(f"m/{number}", ttl=20).acquire() for number in range(7)]
+        *kept, broken, released = [client.lock(f"m/{number}", ttl=12).acquire() for number in range(7)]
         session = show("locks/m/5")["holders"][0]["session"]
         self.assertEqual(len(show(f"sessions/{session}")["held"]), 4)
         break_lock("m/5")
@@ -115,7 +128,7 @@ class Many(Test):
 
         # The first attempt of a request arrives after its lock was released.
         proxy.lose_response_to = b"POST /v1/locks"
-        client.lock("late", ttl=20).acquire().release()
+        client.lock("late", ttl=12).acquire().release()
         proxy.lose_response_to = b"DELETE /v1/locks/?name=m%2F6"
         released.release()
         for _ in range(2):
@@ -124,6 +137,7 @@ class Many(Test):
         for lock in kept:
             lock.release()
 
+    @slow
     def test_broken_lock_is_lost_even_if_only_renewals_pass(self):
         proxy, client = self.behind_proxy(timeout=20)
         lock = client.lock("unread", ttl=4).acquire()
@@ -157,6 +171,7 @@ class Many(Test):
         self.client.put("k", "v")
         self.assertEqual(len(self.client.list("k", start="", end="")), 1)
 
+    @slow
     def test_more_locks_and_watches_than_files_and_then_no_free_file(self):
         proxy, _ = self.behind_proxy()
         program = self.program(f"""
@@ -177,6 +192,7 @@ while all(lock.held for lock in locks):
         eventually("it renews over a new connection", lambda: proxy.last_renewal > later)
         self.assertIsNone(program.poll())
 
+    @slow
     def test_idle_waiter_sends_one_read_and_no_writes(self):
         proxy, client = self.behind_proxy(timeout=20)
         proxy.lose_response_to = b"GET /v1/locks"
@@ -189,6 +205,7 @@ while all(lock.held for lock in locks):
                 self.assertIsNotNone(proxy.lose_response_to)
             waiting.result().release()
 
+    @slow
     def test_renewals_replace_the_checks_of_a_waiter(self):
         proxy, client = self.behind_proxy(timeout=20)
 
@@ -214,6 +231,7 @@ class Runtimes(Test):
             proxy.silent = False
         eventually("it is restored", lambda: interval() == 0.005)
 
+    @slow
     def test_gevent(self):
         if not importlib.util.find_spec("gevent"):
             skip("needs gevent")

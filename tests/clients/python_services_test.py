@@ -8,7 +8,7 @@ import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import ENVIRONMENT, eventually
+from harness import ENVIRONMENT, STEADY, eventually
 from python_testing_test import PACKAGE, Server, coord, setUpModule  # noqa: F401
 
 LONG = 60  # a TTL or a wait that does not end in a passing test
@@ -17,7 +17,7 @@ LONG = 60  # a TTL or a wait that does not end in a passing test
 class Test(unittest.TestCase):
     def setUp(self):
         self.pool = self.enterContext(ThreadPoolExecutor())
-        self.server = self.enterContext(Server())
+        self.server = self.enterContext(Server(*STEADY))
         self.client = self.server.client(timeout=30)
         self.grants = queue.Queue()
 
@@ -95,7 +95,7 @@ class Lead(Test):
         eventually("nobody leads", lambda: not self.client.leader("e"))
 
     def test_closing_the_client_is_a_loss_and_frees_nothing(self):
-        client = self.server.client()
+        client = self.server.client(timeout=30)
         call = self.pool.submit(client.lead, "e", "v", self.idle, ttl=LONG)
         leadership = self.started()
         client.close()

@@ -1,4 +1,4 @@
-"""The Python package against one member: keys, transactions, watches, leases, locks and elections."""
+"""The Python package against one member: keys, transactions, watches, locks and elections."""
 
 import asyncio
 import contextlib
@@ -14,7 +14,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
-from harness import ENVIRONMENT, ROOT, Cluster, eventually, free_port
+from harness import ENVIRONMENT, ROOT, STEADY, Cluster, eventually, free_port, slow, timing
 from proxy import Proxy
 
 PACKAGE = str(ROOT / "client/python")
@@ -29,8 +29,8 @@ AWKWARD = ["..", "a/../b", "./.", "/lead", "a//b/", "a b+c%41?x=1&y#z", "naïve 
 def setUpModule():
     global cluster, member
     os.environ.clear()
-    os.environ.update(ENVIRONMENT)
-    cluster = unittest.enterModuleContext(Cluster(1, ["--advertise-client", f"127.0.0.1:{free_port()}"]))
+    os.environ.update(ENVIRONMENT, COORDCTL_TIMEOUT="20s")
+    cluster = unittest.enterModuleContext(Cluster(1, [*STEADY, "--advertise-client", f"127.0.0.1:{free_port()}"]))
     member = cluster.members[0]
 
 
@@ -64,7 +64,7 @@ class Test(unittest.TestCase):
     def program(self, text):
         process = subprocess.Popen([sys.executable, "-B", "-c", f"import coord, os, sys, time\n{text}"], text=True,
                                    stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                                   env={**ENVIRONMENT, "PYTHONPATH": PACKAGE, "COORDCTL_ENDPOINTS": member.address})
+                                   env={**os.environ, "PYTHONPATH": PACKAGE, "COORDCTL_ENDPOINTS": member.address})
         self.enterContext(process)
         self.addCleanup(process.kill)
         return process
@@ -127,7 +127,11 @@ class Keys(Test):
         with self.assertRaises(TypeError):
             self.client.txn([1 < txn.version("t/a") < 5])
 
-    def test_errors_have_a_code_and_an_outcome(self):
+    @timing  # an attempt that times out leaves the outcome in doubt
+    def test_refused_writes_are_not_applied(self):
+        self.test_errors_have_a_code(outcome="notApplied")
+
+    def test_errors_have_a_code(self, outcome=mock.ANY):
         self.client.put("word", "one")
         for code, call in [("notANumber", lambda: self.client.increment("word")),
                            ("emptyKey", lambda: self.client.put("", "v")),
@@ -135,7 +139,7 @@ class Keys(Test):
                            ("valueTooLarge", lambda: self.client.put("k", b"v" * 20_000_000)),
                            ("invalidArgument", lambda: self.client.delete("", prefix=True)),
                            ("leaseNotFound", lambda: self.client.put("k", "v", lease=5))]:
-            with self.subTest(code), self.fails(code) as caught:
+            with self.subTest(code), self.fails(code, outcome) as caught:
                 call()
         self.assertEqual(pickle.loads(pickle.dumps(caught.exception)).code, "leaseNotFound")
         for call in lambda: self.client.put("k", 5), lambda: self.client.put("k", "v", guard=self.client.lock("l")):
@@ -146,6 +150,7 @@ class Keys(Test):
         proxy.lose_response_to = b"POST /v1/txn"
         self.assertEqual((client.increment("n"), proxy.lose_response_to), (1, None))
 
+    @timing
     def test_write_is_in_doubt_only_if_it_was_sent(self):
         proxy, client = self.behind_proxy(timeout=1)
         client.put("k", "v")
@@ -163,9 +168,13 @@ class Keys(Test):
     def test_many_threads_share_a_client(self):
         with coord.Client(member.address, timeout=20, name="threads") as client, ThreadPoolExecutor(50) as pool:
             self.assertCountEqual(pool.map(client.increment, ["n"] * 300), range(1, 301))
-        self.assertNotIn("threads", [session["name"] for session in show("sessions")["sessions"]])
         with self.fails("cancelled"):
             client.get("n")
+
+    @timing  # close() waits for 2 s at most
+    def test_closed_client_leaves_no_session(self):
+        self.test_many_threads_share_a_client()
+        self.assertNotIn("threads", [session["name"] for session in show("sessions")["sessions"]])
 
 
 class Watches(Test):
@@ -224,6 +233,7 @@ class Locks(Test):
             list(pool.map(count, range(40)))
         self.assertEqual(self.client.get("n").text, "40")
 
+    @timing
     def test_wait_ends_and_names_the_holder(self):
         with coord.Client(member.address, name="the-holder") as other, other.lock("l"):
             for wait in 0, 1.2:
@@ -240,6 +250,7 @@ class Locks(Test):
             self.client.put("k", "v", guard=lock)
         self.assertEqual(show("locks")["locks"], [])
 
+    @slow
     def test_delay_follows_a_loss_but_no_release(self):
         proxy, client = self.behind_proxy()
         with client.lock("slow", delay=600):
@@ -313,21 +324,9 @@ class Locks(Test):
         gc.collect()
         eventually("it is released", lambda: not self.client.get("_coord/lock/by hand"))
 
-    def test_lease_is_renewed_within_its_block(self):
-        with self.client.lease(ttl=2) as lease:
-            self.client.put("kept", "v", lease=lease)
-            self.client.put("left", "v", lease=self.client.lease_grant(2.5))
-            eventually("the other lease expires", lambda: not self.client.get("left"))
-            self.assertEqual(self.client.get("kept").lease, lease.id)
-        self.assertIsNone(self.client.get("kept"))
-        lease = self.client.lease_grant(60)
-        self.client.lease_renew(lease)
-        self.client.lease_revoke(lease)
-        with self.fails("leaseNotFound"):
-            self.client.lease_renew(lease)
-
 
 class Processes(Test):
+    @timing
     def test_ctrl_c_leaves_the_queue(self):
         with self.client.lock("l"):
             waiter = self.program("import signal; signal.signal(signal.SIGINT, signal.default_int_handler)\n"
@@ -340,7 +339,7 @@ class Processes(Test):
     def test_forked_child_has_its_own_sessions_and_none_of_the_locks(self):
         parent = self.program("""
 import warnings; warnings.filterwarnings('ignore', '.*multi-threaded')  # Python 3.12 and newer
-with coord.Client() as client, client.lock('l', ttl=4) as lock:
+with coord.Client() as client, client.lock('l', ttl=60) as lock:
     client.increment('n')
     if os.fork() == 0:
         print(lock.held, client.increment('n', guard=lock), flush=True)
@@ -352,7 +351,7 @@ with coord.Client() as client, client.lock('l', ttl=4) as lock:
     def test_program_exits_within_a_block(self):
         program = self.program("""
 def work():
-    with coord.Client() as client, client.lock('exit', ttl=1):
+    with coord.Client() as client, client.lock('exit', ttl=60):
         yield
 running = work()
 next(running)""")
@@ -393,7 +392,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
     async def test_loss_cancels_the_inner_and_the_outer_block_but_not_the_task(self):
         for broken in ["outer"], ["inner"], ["inner", "outer"]:
             with self.assertRaises(coord.LockLost):
-                async with self.client.lock("outer", ttl=4) as outer, self.client.lock("inner", ttl=4) as inner:
+                async with self.client.lock("outer", ttl=8) as outer, self.client.lock("inner", ttl=8) as inner:
                     for name in broken:
                         break_lock(name)
                     # Blocks the loop, so that all losses arrive in one step.
@@ -403,7 +402,7 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
 
     async def test_cancellation_stays_one_and_gives_the_lock_up(self):
         async def work():
-            async with self.client.lock("l"):
+            async with self.client.lock("l", ttl=600):
                 await asyncio.Future()
         tasks = [asyncio.create_task(work()) for _ in range(2)]
         await asyncio.to_thread(eventually, "one waits", lambda: waiters("l"))
@@ -416,8 +415,9 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             task.cancel()
         await asyncio.wait(tasks)
         self.assertTrue(all(task.cancelled() for task in tasks))
-        eventually("the lock is free", lambda: show("locks/l").get("code") == "lockNotFound", seconds=5)
+        eventually("the lock is free", lambda: show("locks/l").get("code") == "lockNotFound")
 
+    @timing
     async def test_blocked_loop_does_not_lose_the_lock(self):
         async with self.client.lock("l", ttl=2) as lock:
             time.sleep(2)

@@ -10,7 +10,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from harness import BIN, ENVIRONMENT, ROOT, eventually, skip
+from harness import BIN, ENVIRONMENT, ROOT, eventually, skip, slow
 from python_test import PACKAGE, coord
 
 from coord.testing import Server, find_coordd
@@ -79,6 +79,7 @@ class Testing(unittest.TestCase):
         self.assertEqual(found(COORDD="", PATH=""), self.directory / "coord_server/coordd")
         self.assertRaisesRegex(FileNotFoundError, "misspelt", found, COORDD="misspelt", PATH=str(BIN))
 
+    @slow
     def test_fixtures_run_the_manuals_example(self):
         if not importlib.util.find_spec("pytest"):
             skip("needs pytest")

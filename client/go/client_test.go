@@ -25,7 +25,8 @@ func write(folder, name, content string) string {
 }
 
 // Not parallel, because it counts goroutines.
-func TestClose_LeavesNoGoroutineAndNoSession(t *testing.T) {
+func TestTiming_Close_LeavesNoGoroutineAndNoSession(t *testing.T) {
+	timing(t)
 	before := runtime.NumGoroutine()
 	client := must(coord.New(coord.Config{Name: "leaky", TTL: time.Hour}))
 	must(client.Watch(ctx, coord.All()))
@@ -42,6 +43,7 @@ func TestClose_LeavesNoGoroutineAndNoSession(t *testing.T) {
 }
 
 func TestIdleSessions_AreClosed(t *testing.T) {
+	slow(t)
 	t.Parallel()
 	client := connect(t, coord.Config{Name: "idle", TTL: time.Second})
 	must(client.Put(ctx, "idle", nil))
@@ -49,7 +51,8 @@ func TestIdleSessions_AreClosed(t *testing.T) {
 	must(client.Put(ctx, "idle", nil))
 }
 
-func TestShortDeadlines_StillFailOver(t *testing.T) {
+func TestTiming_ShortDeadlines_StillFailOver(t *testing.T) {
+	timing(t)
 	t.Parallel()
 	proxies := []*proxy{startProxy(t, shared), startProxy(t, shared)}
 	proxies[1].inject("", silence)
@@ -67,6 +70,7 @@ func TestShortDeadlines_StillFailOver(t *testing.T) {
 }
 
 func TestDiscoveredMembers_ReplaceTheEndpoints(t *testing.T) {
+	slow(t)
 	t.Parallel()
 	var gone atomic.Bool
 	members := regexp.MustCompile(`"endpoint":"[^"]*"`).ReplaceAllString(ask("GET", "members"), `"endpoint":"`+shared+`"`)
@@ -81,6 +85,7 @@ func TestDiscoveredMembers_ReplaceTheEndpoints(t *testing.T) {
 }
 
 func TestDiscoveredMembers_OutlastAMemberThatKnowsNone(t *testing.T) {
+	slow(t)
 	t.Parallel()
 	discovered := startProxy(t, shared)
 	discovered.inject("", refuse(http.StatusServiceUnavailable, "noQuorum"))
@@ -104,7 +109,8 @@ func TestDiscoveredMembers_OutlastAMemberThatKnowsNone(t *testing.T) {
 	must(connect(t, coord.Config{Endpoints: seed.Listener.Addr().String()}).Put(ctx, "remembered", nil))
 }
 
-func TestAnotherCluster_IsNeverUsed(t *testing.T) {
+func TestTiming_AnotherCluster_IsNeverUsed(t *testing.T) {
+	timing(t)
 	t.Parallel()
 	other := startMember(t)
 	must(connect(t, coord.Config{Endpoints: other}).Put(ctx, "ready", nil))
@@ -119,6 +125,7 @@ func TestAnotherCluster_IsNeverUsed(t *testing.T) {
 }
 
 func TestEndpoint_ThatIsNoMember_IsNamed(t *testing.T) {
+	slow(t)
 	t.Parallel()
 	web := httptest.NewServer(http.RedirectHandler("http://"+shared+"/v1/members", http.StatusFound))
 	defer web.Close()
@@ -148,6 +155,7 @@ func TestPrintedClient_ShowsNoSecret(t *testing.T) {
 }
 
 func TestTLSAndLogins(t *testing.T) {
+	slow(t)
 	t.Parallel()
 	pki := filepath.Join(t.TempDir(), "pki")
 	file := func(name string) string { return filepath.Join(pki, name) }
@@ -194,7 +202,7 @@ func TestTLSAndLogins(t *testing.T) {
 	must(with(coord.Config{Token: token}).Put(ctx, "app/a", nil))
 
 	// Setting a password ends the user's tokens.
-	client := with(coord.Config{User: "app", Password: "pass wörd"})
+	client := with(coord.Config{User: "app", Password: "pass wörd", TTL: 10 * time.Second})
 	lock, watcher := must(client.Lock(ctx, "app/lock")), must(client.Watch(ctx, coord.Key("app/b")))
 	admin("pass wörd", "user", "passwd", "app", "--password-stdin")
 	must(client.Put(ctx, "app/b", nil, coord.Guard(lock)))
@@ -206,6 +214,7 @@ func TestTLSAndLogins(t *testing.T) {
 
 // The README's first program is built as a module of its own. Its other code is from the examples.
 func TestReadme_Works(t *testing.T) {
+	slow(t)
 	t.Parallel()
 	readme, examples := string(must(os.ReadFile("README.md"))), string(must(os.ReadFile("example_test.go")))
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(readme, -1)

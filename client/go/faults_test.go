@@ -90,6 +90,7 @@ func TestHolder_KeepsRenewing_ThroughAnyFailure(t *testing.T) {
 }
 
 func TestWaiter_OutlastsAnOutageInItsFirstRequest_AndThenOnlyReads(t *testing.T) {
+	slow(t)
 	t.Parallel()
 	first := must(connect(t, coord.Config{TTL: time.Hour}).Lock(ctx, "patient"))
 	proxy := startProxy(t, shared)
@@ -116,6 +117,7 @@ func TestWaiter_OutlastsAnOutageInItsFirstRequest_AndThenOnlyReads(t *testing.T)
 }
 
 func TestWaiter_PollsRarely_AndFindsAGrantThatItsPollHasMissed(t *testing.T) {
+	slow(t)
 	t.Parallel()
 	first := must(connect(t, coord.Config{TTL: time.Hour}).Lock(ctx, "quiet"))
 	proxy := startProxy(t, shared)
@@ -208,6 +210,7 @@ func TestManySessions_RenewAlone_AtAnOlderMember(t *testing.T) {
 }
 
 func TestWait_AtAHungMember_KeepsItsLimit(t *testing.T) {
+	slow(t)
 	t.Parallel()
 	proxy := startProxy(t, shared)
 	proxy.inject("/v1/locks", silence)
@@ -218,6 +221,7 @@ func TestWait_AtAHungMember_KeepsItsLimit(t *testing.T) {
 }
 
 func TestRelease_InAnOutage_ArrivesAfterIt_AndStartsNoDelay(t *testing.T) {
+	slow(t)
 	t.Parallel()
 	proxy := startProxy(t, shared)
 	client := connect(t, coord.Config{Endpoints: proxy.address, TTL: time.Hour, Timeout: time.Second})

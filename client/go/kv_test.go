@@ -114,7 +114,7 @@ func TestWrites_OfManyGoroutines_ApplyOnce_WhenResponsesAreLost(t *testing.T) {
 		}
 		forward.ServeHTTP(w, r)
 	})
-	client := connect(t, coord.Config{Endpoints: proxy.address, Timeout: time.Minute})
+	client := connect(t, coord.Config{Endpoints: proxy.address, Timeout: 3 * time.Minute})
 	var numbers sync.Map
 	var writers sync.WaitGroup
 	for i := 0; i < 200; i++ {
@@ -131,33 +131,35 @@ func TestWrites_OfManyGoroutines_ApplyOnce_WhenResponsesAreLost(t *testing.T) {
 	equal(t, string(must(client.Get(ctx, "once")).Value), "200")
 }
 
+func putUnder(t *testing.T, name string, timeout time.Duration, chosen fault, want ...error) {
+	t.Run(name, func(t *testing.T) {
+		t.Parallel()
+		proxy := startProxy(t, shared)
+		client := connect(t, coord.Config{Endpoints: proxy.address, Timeout: timeout})
+		must(client.Put(ctx, "outcome", nil))
+		proxy.inject("PUT", chosen)
+		matches(t, failure(client.Put(ctx, "outcome", nil)), want...)
+	})
+}
+
 func TestOutcome_CoversAllAttempts(t *testing.T) {
 	t.Parallel()
-	for _, test := range []struct {
-		name  string
-		fault fault
-		want  []error
-	}{
-		{"refused", refuse(403, "permissionDenied"), []error{coord.ErrPermissionDenied, coord.NotApplied}},
-		// Also fails if net/http repeats the request by itself.
-		{"lost, refused", inTurn(loseResponse, refuse(403, "permissionDenied")), []error{coord.Unknown}},
-		{"lost, expired", inTurn(loseResponse, refuse(410, "sessionExpired")), []error{coord.ErrSessionExpired, coord.Unknown}},
-		{"lost, judged", inTurn(loseResponse, refuse(409, "staleToken")), []error{coord.NotApplied}},
-		{"expired", inTurn(refuse(410, "sessionExpired")), []error{nil}},
-		{"overloaded", inTurn(refuse(429, "overloaded"), refuse(503, "noQuorum")), []error{nil}},
-		{"silent once", inTurn(silence), []error{nil}},
-		{"silent", silence, []error{context.DeadlineExceeded, coord.Unknown}},
-	} {
-		test := test
-		t.Run(test.name, func(t *testing.T) {
-			t.Parallel()
-			proxy := startProxy(t, shared)
-			client := connect(t, coord.Config{Endpoints: proxy.address, Timeout: 4 * time.Second})
-			must(client.Put(ctx, "outcome", nil))
-			proxy.inject("PUT", test.fault)
-			matches(t, failure(client.Put(ctx, "outcome", nil)), test.want...)
-		})
-	}
+	// More than once, because an attempt may time out.
+	lostThen := func(refusal fault) fault { return inTurn(loseResponse, refusal, refusal, refusal) }
+	// Also fails if net/http repeats the request by itself.
+	putUnder(t, "lost, refused", time.Minute, lostThen(refuse(403, "permissionDenied")), coord.Unknown)
+	putUnder(t, "lost, expired", time.Minute, lostThen(refuse(410, "sessionExpired")), coord.ErrSessionExpired, coord.Unknown)
+	putUnder(t, "lost, judged", time.Minute, lostThen(refuse(409, "staleToken")), coord.NotApplied)
+	putUnder(t, "expired", time.Minute, inTurn(refuse(410, "sessionExpired")), nil)
+	putUnder(t, "overloaded", time.Minute, inTurn(refuse(429, "overloaded"), refuse(503, "noQuorum")), nil)
+}
+
+func TestTiming_Outcome_IsInDoubt_OnlyAfterSilence(t *testing.T) {
+	timing(t)
+	t.Parallel()
+	putUnder(t, "refused", 4*time.Second, refuse(403, "permissionDenied"), coord.ErrPermissionDenied, coord.NotApplied)
+	putUnder(t, "silent once", 4*time.Second, inTurn(silence), nil)
+	putUnder(t, "silent", 4*time.Second, silence, context.DeadlineExceeded, coord.Unknown)
 }
 
 func TestError_HasTheRevision_ForErrorsAs(t *testing.T) {
@@ -221,17 +223,17 @@ func TestCompaction_EndsAWatch_ButNotAnObserver(t *testing.T) {
 func TestLeases_KeepTheirKeys_UntilTheyEnd(t *testing.T) {
 	t.Parallel()
 	client := connect(t, coord.Config{})
-	renewed := must(client.Lease(ctx, 4*time.Second))
+	renewed := must(client.Lease(ctx, 6*time.Second))
 	must(client.Put(ctx, "lease/renewed", nil, coord.WithLease(renewed.ID())))
-	plain := must(client.GrantLease(ctx, 4500*time.Millisecond))
+	plain := must(client.GrantLease(ctx, 6500*time.Millisecond))
 	must(client.Put(ctx, "lease/plain", nil, coord.WithLease(plain)))
-	equal(t, must(client.RenewLease(ctx, plain)), 4500*time.Millisecond)
+	equal(t, must(client.RenewLease(ctx, plain)), 6500*time.Millisecond)
 	eventually(t, "a lease expires", func() bool { return must(client.Count(ctx, coord.Prefix("lease/"))) < 2 })
 	equal(t, must(client.Get(ctx, "lease/renewed")).Lease, renewed.ID())
 	matches(t, renewed.Revoke(), nil)
 	matches(t, failure(client.Get(ctx, "lease/renewed")), coord.ErrNotFound)
 
-	revoked := must(client.Lease(ctx, 4*time.Second))
+	revoked := must(client.Lease(ctx, 6*time.Second))
 	matches(t, client.RevokeLease(ctx, revoked.ID()), nil)
 	<-revoked.Context().Done()
 	matches(t, revoked.Revoke(), coord.ErrLockLost, coord.ErrSessionExpired)

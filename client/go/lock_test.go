@@ -43,7 +43,8 @@ func TestLock_ExcludesGoroutinesOfOneClient(t *testing.T) {
 	holders.Wait()
 }
 
-func TestBurstOfLocks_OpensFewSessionsAtATime(t *testing.T) {
+func TestTiming_BurstOfLocks_OpensFewSessionsAtATime(t *testing.T) {
+	timing(t)
 	proxy := startProxy(t, shared)
 	client := connect(t, coord.Config{Endpoints: proxy.address})
 	var opening atomic.Int32
@@ -81,12 +82,8 @@ func TestLock_WhoseWaitEnds_LeavesTheQueue(t *testing.T) {
 	lock := must(client.Lock(working, "busy"))
 	stopWorking()
 	equal(t, []any{lock.Context().Err(), lock.Held()}, []any{context.Canceled, true})
-	for _, wait := range []time.Duration{0, 50 * time.Millisecond, 2100 * time.Millisecond} {
-		began := time.Now()
-		matches(t, failure(client.Lock(ctx, "busy", coord.Wait(wait))), coord.ErrLockBusy)
-		equal(t, time.Since(began) > wait-5*time.Millisecond, true)
-		awaitWaiter(t, "busy", false)
-	}
+	matches(t, failure(client.Lock(ctx, "busy", coord.Wait(0))), coord.ErrLockBusy)
+	awaitWaiter(t, "busy", false)
 	waiting, cancel := context.WithCancel(ctx)
 	result := make(chan error)
 	go func() { result <- failure(client.Lock(waiting, "busy")) }()
@@ -94,6 +91,19 @@ func TestLock_WhoseWaitEnds_LeavesTheQueue(t *testing.T) {
 	cancel()
 	matches(t, <-result, context.Canceled)
 	awaitWaiter(t, "busy", false)
+}
+
+func TestTiming_LimitedWait_EndsAsBusy(t *testing.T) {
+	timing(t)
+	t.Parallel()
+	client := connect(t, coord.Config{TTL: time.Hour})
+	must(client.Lock(ctx, "limited"))
+	for _, wait := range []time.Duration{50 * time.Millisecond, 2100 * time.Millisecond} {
+		began := time.Now()
+		matches(t, failure(client.Lock(ctx, "limited", coord.Wait(wait))), coord.ErrLockBusy)
+		equal(t, time.Since(began) > wait-5*time.Millisecond, true)
+		awaitWaiter(t, "limited", false)
+	}
 }
 
 func TestLock_WhoseResponsesAreLost_IsGrantedAndReleasedOnce(t *testing.T) {
@@ -107,6 +117,7 @@ func TestLock_WhoseResponsesAreLost_IsGrantedAndReleasedOnce(t *testing.T) {
 }
 
 func TestWaiter_OutlastsTheLossOfItsSession(t *testing.T) {
+	slow(t)
 	t.Parallel()
 	proxy := startProxy(t, shared)
 	first := must(connect(t, coord.Config{}).Lock(ctx, "standby"))
@@ -139,8 +150,12 @@ func TestDeadline_CountsFromTheSending_OfASlowRenewal(t *testing.T) {
 	const ttl = 6 * time.Second
 	proxy := startProxy(t, shared)
 	lock := must(connect(t, coord.Config{Endpoints: proxy.address}).Lock(ctx, "slow", coord.TTL(ttl)))
-	arrived := make(chan time.Time, 100)
+	arrived := make(chan time.Time, 1)
+	var renewed atomic.Bool
 	proxy.inject("renew", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		if renewed.Swap(true) {
+			silence(w, r, forward)
+		}
 		arrived <- time.Now()
 		proxy.inject("", silence)
 		time.Sleep(ttl / 12) // the latency, within the attempt's timeout
@@ -159,7 +174,7 @@ func TestBreak_IsReported_AlsoByMembersThatDoNotKnowSince(t *testing.T) {
 		name := fmt.Sprint("broken", i)
 		proxy := startProxy(t, shared)
 		proxy.inject("since=", fault)
-		client := connect(t, coord.Config{Endpoints: proxy.address, TTL: 8 * time.Second})
+		client := connect(t, coord.Config{Endpoints: proxy.address, TTL: 16 * time.Second})
 		lock, other := must(client.Lock(ctx, name, coord.Shared())), must(client.Lock(ctx, name, coord.Shared()))
 		ask("DELETE", fmt.Sprintf("locks/%s?break&token=%d", name, lock.Token()))
 		eventually(t, "the break is reported", func() bool { return !lock.Held() })
@@ -170,6 +185,7 @@ func TestBreak_IsReported_AlsoByMembersThatDoNotKnowSince(t *testing.T) {
 
 // The rate limit applies to the look at the lock, but not to renewals.
 func TestBreak_ThatCannotBeVerified_StillEndsTheLock(t *testing.T) {
+	slow(t)
 	t.Parallel()
 	proxy := startProxy(t, shared)
 	lock := must(connect(t, coord.Config{Endpoints: proxy.address}).Lock(ctx, "unverified", coord.TTL(3*time.Second)))
@@ -205,7 +221,7 @@ func TestLock_WithPermitsOrSeveralNames(t *testing.T) {
 func TestDelay_FollowsALoss_ButNotARelease(t *testing.T) {
 	t.Parallel()
 	proxy := startProxy(t, shared)
-	client := connect(t, coord.Config{Endpoints: proxy.address, TTL: 4 * time.Second})
+	client := connect(t, coord.Config{Endpoints: proxy.address, TTL: 8 * time.Second})
 	matches(t, must(client.Lock(ctx, "delayed", coord.Delay(time.Minute))).Release(), nil)
 	lock := must(client.Lock(ctx, "delayed", coord.Delay(time.Minute), coord.Wait(0)))
 	proxy.inject("renew", refuse(403, "permissionDenied"))

@@ -201,6 +201,7 @@ func currentUsage() usage {
 }
 
 func TestLoops_StartedInAnOutage_OutlastTenMore_WithoutGrowth(t *testing.T) {
+	slow(t)
 	t.Parallel()
 	if os.Getenv("TEST_RUNS_ALONE") == "" { // it measures the whole process
 		alone := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=3m")

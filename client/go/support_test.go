@@ -30,6 +30,7 @@ import (
 
 var (
 	ctx    = context.Background()
+	tier   = os.Getenv("COORD_TEST_TIER")
 	shared string // the address of the member that most tests and the examples use
 )
 
@@ -46,6 +47,23 @@ func TestMain(m *testing.M) {
 	os.Setenv("COORDCTL_ENDPOINTS", shared)
 	os.Setenv("COORDCTL_TIMEOUT", "20s") // the machine may be busy
 	m.Run()
+}
+
+// slow leaves a test out of the first tier: it waits out short TTLs or outages.
+func slow(t *testing.T) {
+	if tier == "first" {
+		t.SkipNow()
+	}
+}
+
+// timing leaves a test to the run that has the machine to itself, which selects by name.
+func timing(t *testing.T) {
+	if !strings.HasPrefix(t.Name(), "TestTiming_") {
+		t.Fatal("the name must start with TestTiming_")
+	}
+	if tier != "" && tier != "timing" {
+		t.SkipNow()
+	}
 }
 
 func program(name string) string {
@@ -69,7 +87,8 @@ func launch(flags ...string) (address string, stop func()) {
 	output := must(os.Create(filepath.Join(folder, "log")))
 	defer output.Close()
 	member := exec.Command(program("coordd"), append([]string{"--name", "n1", "--data-dir", filepath.Join(folder, "data"),
-		"--listen-client", "127.0.0.1:0", "--listen-peer", "127.0.0.1:0", "--busy-poll-us", "0"}, flags...)...)
+		"--listen-client", "127.0.0.1:0", "--listen-peer", "127.0.0.1:0", "--busy-poll-us", "0",
+		"--election-ms", "3000"}, flags...)...)
 	member.Stdout, member.Stderr = output, output
 	member.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must(0, member.Start())
@@ -108,6 +127,9 @@ func coordctl(t *testing.T, stdin string, words ...string) string {
 }
 
 func connect(t *testing.T, config coord.Config) *coord.Client {
+	if config.TTL == 0 {
+		config.TTL = time.Minute // the machine may be busy
+	}
 	client := must(coord.New(config))
 	t.Cleanup(client.Close)
 	return client

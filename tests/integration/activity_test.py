@@ -23,7 +23,8 @@ class Case(unittest.TestCase):
         return json.loads(self.cluster.coordctl("-o", "json", *arguments).stdout)
 
     def spawn(self, program, *arguments, stdout=subprocess.DEVNULL):
-        command = [BIN / program, "--endpoints", self.cluster.endpoints, *arguments]
+        # A shell's background job ignores SIGINT, and coordctl would inherit that.
+        command = ["env", "--default-signal=INT", BIN / program, "--endpoints", self.cluster.endpoints, *arguments]
         process = self.enterContext(subprocess.Popen(command, stdout=stdout, env=ENVIRONMENT))
         self.addCleanup(process.kill)
         return process

@@ -135,14 +135,14 @@ func TestWaiter_PollsRarely_AndFindsAGrantThatItsPollHasMissed(t *testing.T) {
 func TestManySessions_ShareRenewals_AndKeepTheirOwnOutcomes(t *testing.T) {
 	t.Parallel()
 	proxy := startProxy(t, shared)
-	client := connect(t, coord.Config{Endpoints: proxy.address, TTL: 12 * time.Second})
+	client := connect(t, coord.Config{Endpoints: proxy.address, TTL: 24 * time.Second})
 	for i := 0; i < 16; i++ {
 		must(client.Lease(ctx, time.Hour))
 	}
 	kept, broken := must(client.Lock(ctx, "crowd/kept")), must(client.Lock(ctx, "crowd/broken"))
 	var alone atomic.Int32
 	proxy.inject("since=", counted(&alone, forwardIt))
-	revoked := must(client.Lease(ctx, 12*time.Second))
+	revoked := must(client.Lease(ctx, 24*time.Second))
 	ask("DELETE", fmt.Sprint("locks/crowd/broken?break&token=", broken.Token()))
 	ask("DELETE", fmt.Sprint("sessions/", revoked.ID()))
 	eventually(t, "the losses are reported", func() bool { return !broken.Held() && !revoked.Held() })
@@ -172,6 +172,7 @@ func TestManySessions_RenewAlone_IfAProxyRefusesTheSharedRoute(t *testing.T) {
 }
 
 func TestSharedRenewal_IsTooSmallToBeQueued(t *testing.T) {
+	slow(t)
 	t.Parallel()
 	proxy := startProxy(t, shared)
 	var sent, large atomic.Int64

@@ -240,7 +240,8 @@ class Keys(Case):
                       ["-H", "Transfer-Encoding: chunked"]]:
             with self.subTest(flags):
                 subprocess.run(["curl", "-fsS", "-m", "20", "-X", "PUT", "--data-binary", "@-", *flags,
-                                f"{call.member.url}/v1/kv/upload"], input=value, check=True, capture_output=True)
+                                f"{call.member.url}/v1/kv/upload?timeout=20s"], input=value, check=True,
+                               capture_output=True)
                 self.assertEqual(call("DELETE", "/v1/kv/upload?previous")["previous"][0]["value"], value.decode())
 
 

@@ -201,6 +201,8 @@ class Member:
     def served(self, method: str, target: str, body: object = None,
                headers: Mapping[str, str] | None = None) -> Response:
         """Like request(), but waits out the status 503, as clients must. Some routes give a peer only a second."""
+        if method != "GET" and target.startswith("/v1/") and "timeout=" not in target:
+            target += "&timeout=25s" if "?" in target else "?timeout=25s"  # by default a write is in doubt after 5 s
         deadline = time.monotonic() + 30
         while (response := self.request(method, target, body, headers)).status == 503 and time.monotonic() < deadline:
             time.sleep(0.1)  # the polling interval

@@ -15,11 +15,11 @@
 
 #include "raft/base/prng.h"
 #include "schema/rpc/connection.h"
-#include "schema/rpc/loop.h"
 #include "schema/rpc/net/network.h"
 #include "schema/rpc/net/text_network.h"
 #include "schema/rpc/server.h"
 #include "schema/rpc/task.h"
+#include "tests/schema/rpc/stepped_loop.h"
 
 namespace coord::raft {
 namespace {
@@ -37,7 +37,7 @@ class NamelessNetwork final : public rpc::TextNetwork {
 // Listens on its own port, which it keeps across restarts.
 class Member {
  public:
-  Member(rpc::Loop& loop, MemberId self, ClusterId cluster = kCluster)
+  Member(test::SteppedLoop& loop, MemberId self, ClusterId cluster = kCluster)
       : loop_(loop), self_(self), cluster_(cluster) {
     auto listener = rpc::listen(loop_, "127.0.0.1:0");
     port = listener->port;
@@ -135,7 +135,7 @@ class Member {
   kj::Network* network = nullptr;  // null: the loop's
 
  private:
-  rpc::Loop& loop_;
+  test::SteppedLoop& loop_;
   MemberId self_;
   ClusterId cluster_;
   std::map<MemberId, std::uint16_t> peers_;
@@ -146,7 +146,7 @@ class Member {
 // Forwards connections to a port, at a limited rate in that direction.
 class Relay {
  public:
-  Relay(rpc::Loop& loop, std::uint16_t target, std::size_t bytes_per_ms = 64 * limits::kKiB)
+  Relay(test::SteppedLoop& loop, std::uint16_t target, std::size_t bytes_per_ms = 64 * limits::kKiB)
       : loop_(loop), target_("127.0.0.1:" + std::to_string(target)), bytes_per_ms_(bytes_per_ms) {
     auto listener = rpc::listen(loop, "127.0.0.1:0");
     port = listener->port;
@@ -181,11 +181,11 @@ class Relay {
       if (size == 0) co_return;
       co_await to.write(buffer.data(), size);
       co_await loop_.timer().afterDelay(1 * kj::MILLISECONDS);
-      co_await loop_.timer().atTime(paused_until);
+      if (loop_.timer().now() < paused_until) co_await loop_.timer().atTime(paused_until);
     }
   }
 
-  rpc::Loop& loop_;
+  test::SteppedLoop& loop_;
   const std::string target_;
   const std::size_t bytes_per_ms_;
   std::vector<rpc::Task<void>> connections_;
@@ -235,7 +235,7 @@ class TransportTest : public testing::Test {
                                                .payload = std::move(payload)}}}};
   }
 
-  rpc::Loop loop_;
+  test::SteppedLoop loop_;
   Member a_{loop_, kA};
   Member b_{loop_, kB};
 };
@@ -277,7 +277,6 @@ TEST_F(TransportTest, CommitIndexUpdate_IsDelayedToPiggyback_WithItsOwnTimer) {
 }
 
 TEST_F(TransportTest, LargeAppends_ArriveWhole_InSeparateCalls) {
-  // Do not time out on a slow machine.
   a_.silence = b_.silence = seconds(60);
   start();
   std::vector<Message> batch;
@@ -669,7 +668,7 @@ class Mute final : public schema::Peer::Server {
 
 class MuteMember {
  public:
-  explicit MuteMember(rpc::Loop& loop)
+  explicit MuteMember(test::SteppedLoop& loop)
       : server_(loop.timer(),
                 [this](rpc::Server::Peer) {
                   ++accepted_;

@@ -10,11 +10,11 @@
 #include "schema/peer.capnp.h"
 #include "schema/rpc/connection.h"
 #include "schema/rpc/framing.h"
-#include "schema/rpc/loop.h"
 #include "schema/rpc/net/network.h"
 #include "schema/rpc/net/stream.h"
 #include "schema/rpc/server.h"
 #include "schema/rpc/task.h"
+#include "tests/schema/rpc/stepped_loop.h"
 
 namespace coord::rpc {
 namespace {
@@ -109,7 +109,7 @@ class RpcTest : public testing::Test {
   }
   kj::WaitScope& scope() { return loop_.wait_scope(); }
 
-  Loop loop_;
+  test::SteppedLoop loop_;
   int pending_ = 0;
   int answered_ = 0;
   std::optional<Server::Peer> last_peer_;
@@ -301,8 +301,7 @@ TEST_F(RpcTest, PartialMessage_UpdatesTheReceiveTime) {
   EXPECT_EQ(connection->last_received(), made);
   const std::string part(4, '\0');
   pipe.ends[1]->write(part.data(), part.size()).wait(scope());
-  run_for(milliseconds(1));
-  EXPECT_GT(connection->last_received(), made);
+  EXPECT_TRUE(eventually([&] { return connection->last_received() > made; }));
 }
 
 TEST_F(RpcTest, LargeMessages_Arrive_HoweverTheyAreSplit) {

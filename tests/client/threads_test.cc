@@ -227,7 +227,7 @@ TEST_F(ClientThreadsTest, WatcherDestructor_WaitsForARunningCallback) {
   });
   // Long enough for a destructor that does not wait to return.
   while (!going) std::this_thread::yield();
-  for (int i = 0; i < 10'000; ++i) std::this_thread::yield();
+  std::this_thread::sleep_for(milliseconds(20));
   release.set_value();
   owner.join();
 }
@@ -248,7 +248,7 @@ TEST_F(ClientThreadsTest, ClientAndWatchers_MayBeDestroyedInACallback) {
                     });
   again.async_put("last", "", [](Result<PutResult>) {});
   gone.get_future().wait();
-  for (int i = 0; i < 10'000; ++i) std::this_thread::yield();
+  std::this_thread::sleep_for(milliseconds(20));
   other = {};
   EXPECT_EQ(late, 0);
 }

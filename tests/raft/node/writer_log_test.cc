@@ -74,8 +74,10 @@ class WriterLogTest : public ::testing::Test {
       node_->pump(now_ += microseconds(100));
       if (condition()) break;
       const bool waits = log_->stats().batches < submitted_->batches || loop_.waiting() > 0;
-      if (waits && !loop_.try_run_one()) return false;
-      if (turns > 100'000) return false;
+      // The count misses reads, and a write whose completion the thread has yet to post.
+      if (!waits && turns < 100'000) continue;
+      if (!loop_.try_run_one()) return false;
+      turns = 0;
     }
     return true;
   }

@@ -106,7 +106,10 @@ TEST_F(BackgroundWriteTest, Close_WaitsForTheWrite_WithoutCallingBack) {
   ASSERT_TRUE(file_->allocate(3 * kBlockBytes).ok());
   for (const char letter : {'a', 'b', 'c', 'd', 'e'}) {
     auto file = *files_.open_blocks(path_);
-    if (!file->can_begin_write()) GTEST_SKIP() << "asynchronous writes are not available";
+    // After the first write, this also depends on how long the submissions took.
+    if (letter == 'a' && !file->can_begin_write()) {
+      GTEST_SKIP() << "asynchronous writes are not available";
+    }
     auto blocks = blocks_of(letter, 3);
     file->begin_write(0, blocks, [](const Status&) { FAIL(); });
     file.reset();

@@ -136,7 +136,7 @@ TEST_F(MailboxTest, Destructor_WaitsForAPosterThatIsAboutToWakeIt) {
   std::atomic<bool> gone = false;
   before_wake = [&] {
     while (!going) std::this_thread::yield();
-    for (int i = 0; i < 1000; ++i) std::this_thread::yield();
+    std::this_thread::sleep_for(std::chrono::milliseconds(20));
     EXPECT_FALSE(gone);
   };
   ASSERT_TRUE(mailbox_->begin_sleep());

@@ -1,6 +1,5 @@
 // A state on a real store: snapshot transfer to another store, and reuse of freed space.
 #include <gtest/gtest.h>
-#include "service/directory/random.h"
 #include "service/server/disk/state_snapshots.h"
 #include "service/server/disk/storage.h"
 #include "service/state/state.h"
@@ -55,7 +54,7 @@ class Sender {
                     .initial = {},
                     .disk = [this] { return disk; },
                     .open = open_state,
-                    .random = random_seed}) {}
+                    .random = [this] { return ++last_id_; }}) {}
 
   std::shared_ptr<raft::Snapshot> open(std::uint64_t at_least = 1) {
     std::shared_ptr<raft::Snapshot> snapshot;
@@ -80,6 +79,7 @@ class Sender {
 
  private:
   StoredState& stored_state_;
+  std::uint64_t last_id_ = 0;
   StateSnapshots snapshots_;
 };
 

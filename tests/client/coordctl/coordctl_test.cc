@@ -5,7 +5,7 @@
 
 #include <sstream>
 
-#include "tests/support/cluster.h"
+#include "tests/client/coordctl/shell.h"
 
 namespace coord::test {
 namespace {
@@ -16,7 +16,8 @@ class Coordctl : public ::testing::Test {
  protected:
   Coordctl() {
     cluster_.start_all();
-    cluster_.wait_until_serving();
+    ::setenv("COORDCTL_TIMEOUT", "20s", 1);
+    EXPECT_TRUE(eventually([&] { return has_features(ctl({"-o", "json", "status"})); }));
   }
 
   RunResult ctl(std::vector<std::string> arguments, const std::string& input = {}) {
@@ -45,7 +46,7 @@ class Coordctl : public ::testing::Test {
     return eventually([&] { return printed(name).find(text) != std::string::npos; });
   }
 
-  Cluster cluster_{{.members = 1}};
+  Cluster cluster_{lone_member()};
   TemporaryDirectory directory_;
 };
 
@@ -457,7 +458,7 @@ TEST_F(Coordctl, Elect_PublishesItsValue_UntilItExits) {
   EXPECT_NE(json_field(shown, "token"), "0");
   EXPECT_NE(json_field(shown, "session"), "0");
   EXPECT_EQ(out({"elect", "--leader", "e"}), "me\n");
-  ASSERT_TRUE(eventually_printed("observed", "me"));
+  ASSERT_TRUE(eventually_printed("observed", "\"me\""));
   leader.signal(SIGTERM);  // forwarded to the command, whose exit ends the leadership
   EXPECT_EQ(leader.wait(Milliseconds(10'000)), 128 + SIGTERM);
   EXPECT_EQ(ctl({"elect", "--leader", "e"}).exit_code, 3);

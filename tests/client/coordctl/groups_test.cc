@@ -70,16 +70,13 @@ TEST_F(CoordctlServices, StoppedWorker_HasNoCommandLeft_WhenItsShardsMove_AndJoi
 }
 
 TEST_F(CoordctlServices, HandOver_GivesTheWholeGrace_EvenBeyondTheTtl) {
-  // On an overloaded machine the session can be lost, which rightly ends the grace.
-  EXPECT_TRUE(eventually([&] {
-    std::filesystem::remove(path("ready"));
-    Process a = join("a", "--ttl 4s --grace 60s",
-                     "trap \"sleep 4; echo >>saved; exit\" TERM; echo >>ready; "
-                     "while :; do sleep 1; done");
-    EXPECT_TRUE(reaches("ready", 2));
-    a.signal(SIGTERM);
-    return a.wait(kExitWait) == 0 && std::filesystem::exists(path("saved"));
-  }));
+  Process a = join("a", "--ttl 4s --grace 60s",
+                   "trap \"sleep 4; echo >>saved; exit\" TERM; echo >>ready; "
+                   "while :; do sleep 1; done");
+  EXPECT_TRUE(reaches("ready", 2));
+  a.signal(SIGTERM);
+  EXPECT_EQ(a.wait(kExitWait), 0);
+  EXPECT_TRUE(std::filesystem::exists(path("saved")));
 }
 
 TEST_F(CoordctlServices, CommandThatNoticesABreakFirst_DoesNotEndTheWorker) {

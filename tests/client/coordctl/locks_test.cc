@@ -11,8 +11,8 @@
 #include <string>
 #include <vector>
 
+#include "tests/client/coordctl/shell.h"
 #include "tests/client/coordctl/terminal.h"
-#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {
@@ -24,8 +24,11 @@ class CoordctlLocks : public ::testing::Test {
  protected:
   CoordctlLocks() {
     cluster_.start_all();
-    cluster_.wait_until_serving();
+    ::setenv("COORDCTL_TIMEOUT", "20s", 1);
+    EXPECT_TRUE(eventually([&] { return has_features(ctl({"-o", "json", "status"})); }));
     ::setenv("COORDCTL_ENDPOINTS", cluster_.endpoints().c_str(), 1);
+    // With an unreadable directory in PATH, a missing command is "Permission denied".
+    ::setenv("PATH", "/usr/bin:/bin", 1);
   }
 
   RunResult ctl(std::vector<std::string> arguments) { return cluster_.ctl(std::move(arguments)); }
@@ -45,7 +48,7 @@ class CoordctlLocks : public ::testing::Test {
   }
 
   const std::string coordctl_ = program("coordctl");
-  Cluster cluster_{{.members = 1}};
+  Cluster cluster_{lone_member()};
   TemporaryDirectory directory_;
 };
 
@@ -69,14 +72,14 @@ TEST_F(CoordctlLocks, Command_GetsItsArgumentsAsTyped) {
   for (const auto& begin : std::vector<std::vector<std::string>>{
            {"lock", "l"},
            {"lock", "l", "--"},
-           {"lock", "--ttl", "5s", "l"},
-           {"lock", "l", "--ttl", "5s", "--shared"},
-           {"lock", "l", "--ttl=5s", "--wait", "10s", "--"},
+           {"lock", "--ttl", "50s", "l"},
+           {"lock", "l", "--ttl", "50s", "--shared"},
+           {"lock", "l", "--ttl=50s", "--wait", "10s", "--"},
            {"--timeout", "10s", "lock", "l", "-o", "simple", "--"},
            {"elect", "e", "--"},
            {"elect", "e", "me"},
            {"elect", "e", "me", "--"},
-           {"elect", "e", "--ttl", "5s", "me", "--try"},
+           {"elect", "e", "--ttl", "50s", "me", "--try"},
            {"lock", "--", "l"},
            {"lock", "--", "-l"},
            {"lock", "--", "/tmp"},
@@ -273,8 +276,8 @@ TEST_F(CoordctlLocks, Waiter_IgnoresNonTerminatingSignals) {
 }
 
 TEST_F(CoordctlLocks, Break_ReleasesLocksAndLeaderships) {
-  Process lock = start({"lock", "l", "--ttl", "1s"}, "lock");
-  Process leader = start({"elect", "e", "me", "--ttl", "1s"}, "leader");
+  Process lock = start({"lock", "l"}, "lock");
+  Process leader = start({"elect", "e", "me"}, "leader");
   ASSERT_TRUE(eventually_printed("lock", "token"));
   ASSERT_TRUE(eventually_printed("leader", "token"));
   EXPECT_THAT(out({"elect", "--list"}), HasSubstr("e\tme\t0 waiting\n  token "));

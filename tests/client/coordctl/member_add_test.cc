@@ -74,9 +74,13 @@ class CoordctlMemberAdd : public ::testing::Test {
       return asked >= times;
     });
   }
+  // A count of calls would not show this, because the client repeats those that time out.
+  bool eventually_catching_up() {
+    return test::eventually([&] { return output().find("n4 has ") != std::string::npos; });
+  }
 
   Process start(std::vector<std::string> arguments) {
-    std::vector<std::string> all = {test::program("coordctl"), "--timeout", "400ms", "member"};
+    std::vector<std::string> all = {test::program("coordctl"), "--timeout", timeout_, "member"};
     all.insert(all.end(), arguments.begin(), arguments.end());
     return Process(std::move(all),
                    {.environment = {{"COORDCTL_ENDPOINTS", endpoints()}}, .output_file = output_});
@@ -106,6 +110,8 @@ class CoordctlMemberAdd : public ::testing::Test {
   }
   std::string output() const { return test::file_text(output_); }
 
+  // Short, for the tests that wait it out. Those are listed under TIMING.
+  std::string timeout_ = "400ms";
   std::vector<std::string> made_;  // on the cluster's thread
   LoopbackCluster cluster_{{.servers = 4}};
   test::TemporaryDirectory directory_;
@@ -113,9 +119,10 @@ class CoordctlMemberAdd : public ::testing::Test {
 };
 
 TEST_F(CoordctlMemberAdd, Interrupt_RemovesTheLearner_RetryingIfNeeded) {
+  timeout_ = "20s";
   isolate_new_member();
   Process add = start_add();
-  ASSERT_TRUE(eventually_called(kProgress, 3));
+  ASSERT_TRUE(eventually_catching_up());
   script({refuse(ErrorCode::kChangeInFlight), kDropBefore});
   add.signal(SIGINT);
   EXPECT_EQ(wait_for_exit(add), 1);
@@ -124,12 +131,13 @@ TEST_F(CoordctlMemberAdd, Interrupt_RemovesTheLearner_RetryingIfNeeded) {
 }
 
 TEST_F(CoordctlMemberAdd, ExistingLearner_IsNotRemoved) {
+  timeout_ = "20s";
   configure({1, 2, 3}, {4});
   isolate_new_member();
   // On a retry, the leader cannot know whether an earlier attempt added the learner.
   script({kApplyThenDrop});
   Process add = start_add();
-  ASSERT_TRUE(eventually_called(kProgress, 3));
+  ASSERT_TRUE(eventually_catching_up());
   add.signal(SIGINT);
   EXPECT_EQ(wait_for_exit(add), 1);
   EXPECT_THAT(output(), HasSubstr("n4 remains a learner, as before"));
@@ -159,9 +167,10 @@ TEST_F(CoordctlMemberAdd, Replace_Succeeds_WhenAppliedWithoutAReplyAndInterrupte
 }
 
 TEST_F(CoordctlMemberAdd, InterruptedReplace_RollsBack_WhenAnotherClientRemovedTheOldMember) {
+  timeout_ = "20s";
   isolate_new_member();
   Process replace = start({"replace", "2", "n4", "--peer", kPeer});
-  ASSERT_TRUE(eventually_called(kProgress, 3));
+  ASSERT_TRUE(eventually_catching_up());
   configure({1, 3}, {4});
   replace.signal(SIGINT);
   EXPECT_EQ(wait_for_exit(replace), 1);
@@ -215,7 +224,7 @@ TEST_F(CoordctlMemberAdd, UnappliedPromotion_KeepsAnExistingLearner) {
 TEST_F(CoordctlMemberAdd, FailedRollback_MakesTheOutcomeUnknown) {
   isolate_new_member();
   Process add = start_add();
-  ASSERT_TRUE(eventually_called(kProgress, 3));
+  ASSERT_TRUE(eventually_catching_up());
   lose_quorum();
   keep_interrupting(add);
   EXPECT_EQ(wait_for_exit(add), 6);
@@ -223,6 +232,7 @@ TEST_F(CoordctlMemberAdd, FailedRollback_MakesTheOutcomeUnknown) {
 }
 
 TEST_F(CoordctlMemberAdd, Interrupt_AddsNoMember_WhileWaitingForALeader) {
+  timeout_ = "20s";
   lose_quorum();
   Process add = start_add();
   ASSERT_TRUE(eventually_called(capnp::typeId<schema::Membership::ProbeParams>(), 1));

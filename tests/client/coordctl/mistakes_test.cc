@@ -96,6 +96,8 @@ TEST_F(Mistakes, BadArguments_GetTheCorrectSyntax) {
 }
 
 TEST_F(Mistakes, BadKeysAndValues_AreExplained) {
+  // With an unreadable directory in PATH, a missing command is "Permission denied".
+  ::setenv("PATH", "/usr/bin:/bin", 1);
   serve();
   must({"put", "config/a", "1"});
   must({"put", "config/b", "2"});

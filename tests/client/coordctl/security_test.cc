@@ -124,8 +124,8 @@ class Secured : public ShellTest {
     environment_["COORDCTL_TLS_CA"] = "pki/ca.crt";
     serve({"--tls-ca", path("pki/ca.crt"), "--tls-cert", path("pki/n1.crt"), "--tls-key",
            path("pki/n1.key")});
-    ASSERT_TRUE(eventually([&] { return sh("coordctl role add app").exit_code == 0; }));
     out(R"(umask 077; printf 'hunter2\r\n' > password
+           coordctl role add app
            coordctl role allow app read,write,lock app/
            coordctl user add ada --role app --password-stdin < password
            coordctl user add root --role admin --no-password
@@ -140,7 +140,7 @@ TEST_F(Secured, Requests_FollowTheRules) {
   EXPECT_EQ(out("coordctl auth status"), "access control is on\n");
   expect_error("coordctl get app/a", 8, "log in with --user");
   expect_error("COORDCTL_PASSWORD=wrong coordctl --user ada get app/a", 8, "password");
-  expect_error("coordctl cert init other; coordctl --tls-ca other/ca.crt --timeout 1s whoami", 1,
+  expect_error("coordctl cert init other; coordctl --tls-ca other/ca.crt whoami", 1,
                "check --tls-ca");
   out(ada_ + "put app/a 1");
   EXPECT_THAT(out(root_ + "history app/a | cut -f 3"), HasSubstr("ada"));

@@ -4,6 +4,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <cstdlib>
 #include <filesystem>
 #include <map>
 #include <optional>
@@ -15,14 +16,26 @@
 
 namespace coord::test {
 
+// A member that advertises port 0 does not listen for an earlier cluster at its first start.
+inline ClusterOptions lone_member(std::vector<std::string> flags = {}) {
+  return {.members = 1, .extra_flags = std::move(flags), .advertised_peers = {{0, "127.0.0.1:0"}}};
+}
+
+// Whether `status` in JSON shows that a new cluster has raised its feature level. The cluster is
+// healthy before that, and its first write waits only a second for the level.
+inline bool has_features(const RunResult& status) {
+  return std::atoi(json_field(status.out, "feature_level").c_str()) > 1;
+}
+
 class ShellTest : public ::testing::Test {
  protected:
   // Starts one member, which later lines use.
   void serve(std::vector<std::string> flags = {}) {
-    cluster_.emplace(ClusterOptions{.members = 1, .extra_flags = std::move(flags)});
+    cluster_.emplace(lone_member(std::move(flags)));
     cluster_->start_all();
     environment_["COORDCTL_ENDPOINTS"] = cluster_->endpoints();
-    EXPECT_TRUE(eventually([&] { return sh("coordctl --timeout 1s health").exit_code == 0; }))
+    environment_["COORDCTL_TIMEOUT"] = "20s";
+    EXPECT_TRUE(eventually([&] { return has_features(sh("coordctl -o json status")); }))
         << cluster_->log(0);
   }
   std::string script(const std::string& line) const {

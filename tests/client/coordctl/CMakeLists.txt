@@ -4,11 +4,20 @@ coord_test(coordctl_test
            DEPS coordctl_text LABELS unit)
 
 coord_test(coordctl_threads_test SOURCES child_test.cc member_add_test.cc reports_test.cc
-           DEPS coordctl_child client_test_support test_support LABELS threads)
+           DEPS coordctl_child client_test_support test_support LABELS threads
+           SLOW Add_Continues_
+           TIMING Child.Deadline_ Child.Grace_ WhenTheDeadlineIsExtended Outcome_IsNotApplied
+                  UnansweredAdd Unapplied MemberAdd.*_Succeeds_ HasAnUnknownOutcome FailedRollback
+                  WhileAddingALearner NeverAdded)
 add_dependencies(coordctl_threads_test coordctl)
 
 coord_test(coordctl_integration_test
            SOURCES backup_files_test.cc coordctl_test.cc degraded_test.cc locks_test.cc mistakes_test.cc
                    groups_test.cc security_test.cc transfer_test.cc
-           DEPS integration_load OpenSSL::Crypto LABELS integration)
+           DEPS integration_load OpenSSL::Crypto LABELS integration
+           SLOW ^DegradedCluster ^StrictHealth ^MistakesWithThreeMembers HasNoCommandLeft
+                TerminatedCommand_ InterruptedStandby_ ElectAgain_ AfterARotation
+           # coordctl allows a second or less for a hint or a logout, whatever --timeout is.
+           TIMING BadKeysAndValues WatchOfAPrefix GetsATokenThatEndsWithIt WhenNoMemberRuns
+                  PeerPortAsEndpoint HandOver_)
 add_dependencies(coordctl_integration_test coordctl coordd)

@@ -10,6 +10,7 @@ coord_test(raft_core_test
           transfer_test.cc validation_test.cc
   DEPS raft_core_test_cluster
   LABELS unit property
+  SLOW Configuration.DamagedBytes_ QuorumModel.TwoQuorums_ Scenario.HealedCluster_
   TIMEOUT 600)
 target_compile_definitions(raft_core_test PRIVATE COORD_SCRIPTS="${CMAKE_CURRENT_SOURCE_DIR}/scripts")
 

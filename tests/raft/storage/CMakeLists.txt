@@ -4,7 +4,7 @@ coord_library(fault_file_system
 coord_test(raft_storage_test
            SOURCES fault_file_system_test.cc log_crash_test.cc log_recovery_test.cc log_test.cc
                    log_tail_test.cc
-           DEPS fault_file_system LABELS unit property)
+           DEPS fault_file_system LABELS unit property SLOW InterruptWritesOftenEnough)
 coord_test(raft_storage_threads_test
            SOURCES log_writer_test.cc posix_file_system_test.cc spare_segments_test.cc
            DEPS fault_file_system LABELS threads)

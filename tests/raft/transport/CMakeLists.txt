@@ -1,2 +1,2 @@
 coord_test(raft_transport_test SOURCES codec_test.cc transport_test.cc DEPS raft_transport
-           LABELS unit property)
+           LABELS unit property SLOW TransportTest.RandomBytes_)

@@ -11,4 +11,5 @@ coord_test(
           activity_test.cc direct_calls_test.cc group_test.cc
           drain_test.cc login_test.cc revocation_test.cc rights_test.cc tree_test.cc
   DEPS test_api
-  LABELS unit)
+  LABELS unit
+  SLOW CompactorTest.LargeBacklog_ ExpensiveWrites_AreAppliedOneATurn.*/1)

@@ -10,6 +10,8 @@ coord_test(state_test
           members_test.cc records_test.cc reload_test.cc removal_test.cc session_test.cc txn_test.cc
           unknown_command_test.cc access_property_test.cc state_property_test.cc tree_test.cc
           assignment_property_test.cc group_test.cc
-  DEPS test_state LABELS unit property)
+  DEPS test_state LABELS unit property
+  SLOW InLaterEntries_WhenOverTheLimit Delete_TakesSmallerBatches DeleteOfOlderInlineValues
+       BelowLevel2_OneEntry BusyKeyAtLevel1 LeaseTest.VeryManyKeys_)
 target_compile_definitions(state_test PRIVATE
   COORD_GOLDEN_LOG="${CMAKE_CURRENT_SOURCE_DIR}/golden.log")

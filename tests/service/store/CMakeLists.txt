@@ -4,4 +4,5 @@ coord_test(store_test
           scrub_test.cc store_property_test.cc store_test.cc stored_state_test.cc value_files_test.cc
           lmdb_file_test.cc
   DEPS service_store raft_storage memory_database test_state
-  LABELS unit property threads)
+  LABELS unit property threads
+  SLOW MatchesTheStateOnAMap_WhenLarge MatchesAMap_OnLmdb WithPagesOf32KiB)

@@ -7,17 +7,22 @@ coord_test(client_test SOURCES calls_test.cc discovery_test.cc membership_test.c
            DEPS client_test_support coord LABELS unit)
 
 coord_test(client_threads_test SOURCES released_test.cc threads_test.cc
-           DEPS client_test_support coord LABELS threads)
+           DEPS client_test_support coord LABELS threads TIMING WhenItOutlivesTheClient)
 
 # The Go client's tests lie next to its code, where Go expects them.
 coord_tests_run(coordd coordctl)
 function(go_test name label commands)
   add_test(NAME GoClient.${name} COMMAND sh -c "command -v go || { echo skipped: needs Go; exit 77; }; ${commands}"
            WORKING_DIRECTORY ${PROJECT_SOURCE_DIR}/client/go)
-  set_tests_properties(GoClient.${name} PROPERTIES LABELS ${label} TIMEOUT 300 SKIP_RETURN_CODE 77
+  set_tests_properties(GoClient.${name} PROPERTIES LABELS "${label}" TIMEOUT 300 SKIP_RETURN_CODE 77
                        ENVIRONMENT "COORD_BIN=${CMAKE_RUNTIME_OUTPUT_DIRECTORY};GOPROXY=off;GOFLAGS=;GOWORK=")
 endfunction()
-go_test(PassesItsTests integration "go test -race -count=1 -parallel=8 -timeout=4m .")
+set(run "go test -count=1 -timeout=4m -vet=off")
+go_test(PassesItsTests integration "COORD_TEST_TIER=first ${run} -parallel=16 .")
+go_test(PassesLongTestsWithoutARace "integration;slow" "COORD_TEST_TIER=slow ${run} -parallel=8 -race .")
+go_test(KeepsItsDeadlines "integration;timing" "COORD_TEST_TIER=timing ${run} -parallel=8 -race -run=TestTiming_ .")
+set_tests_properties(GoClient.PassesItsTests GoClient.PassesLongTestsWithoutARace PROPERTIES COST 30)
+set_tests_properties(GoClient.KeepsItsDeadlines PROPERTIES RUN_SERIAL TRUE)
 go_test(HasNoFindings lint "! gofmt -l . | grep . && go vet ./... && go vet clock_other.go")
 
 add_subdirectory(coordctl)
@@ -30,6 +35,7 @@ if(NOT COORD_SANITIZE)
   set_target_properties(sanitized_program PROPERTIES DISABLE_PRECOMPILE_HEADERS ON)
   target_link_options(sanitized_program PRIVATE -fsanitize=address)
   target_link_libraries(sanitized_program PRIVATE coord)
+  add_dependencies(first_tier sanitized_program)
   add_test(NAME SanitizedProgram COMMAND sanitized_program)
   set_tests_properties(SanitizedProgram PROPERTIES LABELS unit TIMEOUT 60)
 endif()

@@ -573,7 +573,7 @@ void Member::end_turn() {
   api_->relay.flush();
   if (!membership_.participates()) return;  // a sole voter would elect itself
   const Instant now = environment_.now();
-  api_->leader_changes.on_turn(now);
+  api_->leader_changes.on_turn(environment_.boot_clock());
   disk_policy_->poll_if_written();
   node_->pump(now);
   wakeup_.set(now, node_->deadline());

@@ -112,8 +112,9 @@ void LeaderChanges::on_leader(Term term, MemberId leader) {
 }
 
 void LeaderChanges::on_stepped_down(const raft::SteppedDown& fact) {
+  on_turn(deps_.clock.boot_clock());  // a pause may have begun in this turn
   // To the core, its own pause looks like silent peers or a stalled disk.
-  if (pause_ > Duration(0) && deps_.clock.now() - resumed_at_ < election_timeout_) {
+  if (pause_ > Duration(0) && last_turn_ - resumed_at_ < election_timeout_) {
     if (cause_ == LeaderCause::kUnknown) resign(LeaderCause::kPause);
   } else if (fact.disk_stalled) {
     resign(LeaderCause::kDisk);

@@ -33,7 +33,7 @@ class LeaderChanges final {
   void on_peer_closed(MemberId peer);
   // A peer's account of why it gives up leadership. kUnknown withdraws an earlier one.
   void on_resigned(const ClusterEvent& account);
-  // Must be called in each turn of the loop, before the node is pumped.
+  // Must be called in each turn of the loop, before the node is pumped, with the boot clock.
   void on_turn(Instant now);
 
   // Why `leader`, who is about to be reported, has taken over. Empty if that is unknown.

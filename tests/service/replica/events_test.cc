@@ -4,6 +4,8 @@
 #include <vector>
 
 #include "service/replica/events/event_log.h"
+#include "service/replica/events/leader_changes.h"
+#include "tests/service/api/cluster.h"
 
 namespace coord::service {
 namespace {
@@ -48,6 +50,23 @@ TEST(Events, Merge_KeepsRepeatedAndDistantOutagesApart) {
     witnesses.push_back(event.seen_by.size());
   }
   EXPECT_EQ(witnesses, (std::vector<std::size_t>{1, 1, 2}));
+}
+
+TEST(Events, LeaderThatStepsDown_BlamesAPause_ThatBeganWithinTheTurn) {
+  TestCluster cluster(3);
+  TestMember& leader = cluster.leader();
+  const auto reason_after = [&](Duration pause) {
+    LeaderChanges changes(
+        {leader.node(), leader.api().events, cluster.clock(), [](MemberId) { return "n"; }},
+        leader.id(), milliseconds(500));
+    changes.on_turn(cluster.clock().boot_clock());
+    changes.on_fact(raft::BecameLeader{Term(1)});
+    cluster.suspended += pause;  // the loop's time does not advance during a turn
+    changes.on_fact(raft::SteppedDown{.term = Term(1), .quorum_lost = true});
+    return changes.reason(leader.id());
+  };
+  EXPECT_TRUE(reason_after(seconds(2)).starts_with("n was paused"));
+  EXPECT_TRUE(reason_after(seconds(0)).ends_with("lost contact with a majority"));
 }
 
 }  // namespace

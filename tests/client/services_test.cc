@@ -226,6 +226,21 @@ TEST_F(ServicesTest, View_ReportsTheDifference_AcrossAnOutageAndACompaction) {
   EXPECT_EQ(next_of(view), "permissionDenied");
 }
 
+TEST_F(ServicesTest, View_BecomesEmpty_WhenItMissedTheLastDelete) {
+  ASSERT_TRUE(put("v/a", "1").ok());
+  View view = perform(op::OpenView{"v/", {}}).value();
+  EXPECT_EQ(view.snapshot()->items().size(), 1u);
+  cluster.on(kWatch).always = refuse(ErrorCode::kNoQuorum);
+  cluster.cut_all();
+  EXPECT_EQ(next_of(view), "cut off");
+  ASSERT_TRUE(perform(op::Delete{KeyRange::key("v/a"), {}}).ok());
+  ASSERT_TRUE(put("w", "1").ok());
+  ASSERT_TRUE(perform(op::Compact{put("w", "2")->revision, {}}).ok());
+  cluster.on(kWatch).always.reset();
+  EXPECT_EQ(next_of(view), "-v/a ");
+  EXPECT_TRUE(view.snapshot()->items().empty());
+}
+
 TEST_F(ServicesTest, View_ShowsNoPartOfARevision) {
   View view = perform(op::OpenView{"v/", {}}).value();
   cluster.on(capnp::typeId<schema::WatchSink::DeliverParams>()).next = {

@@ -194,6 +194,14 @@ class Watches(Test):
         proxy.silent = False
         self.assertEqual(watch.next(30).key, "w/b")
 
+    def test_revision_never_passes_an_unread_event(self):
+        first, *later = (self.client.put("unread", "v").revision for _ in range(5))
+        watch = self.client.watch("unread", after=first)
+        for revision in later:
+            self.assertLess(watch.revision, revision)
+            next(watch)
+            self.assertGreaterEqual(watch.revision, revision)
+
     def test_ends_when_it_is_closed_or_compacted(self):
         watch = self.client.watch("k")
         threading.Timer(0.1, watch.close).start()

@@ -1,5 +1,5 @@
 coord_python_test(Etcdctl.PrintsWhatItDoesWithEtcd etcdctl_test.py)
-coord_python_test(EtcdKv.AnswersAsEtcdDoes kv_test.py)
+coord_python_test(EtcdKv.AnswersAsEtcdDoes kv_test.py FIRST_TIER)
 coord_python_test(EtcdWatch.AnswersAsEtcdDoes watch_test.py)
 coord_python_test(EtcdGateway.AnswersAsEtcdDoes gateway_test.py)
 coord_python_test(EtcdDatabase.IsRestored restore_test.py)

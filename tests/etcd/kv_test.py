@@ -11,7 +11,7 @@ import operator
 import random
 import sys
 
-from harness import SEED, Cluster, skip
+from harness import SEED, STEADY, Cluster, skip
 from reference import Etcd
 
 try:
@@ -252,7 +252,7 @@ def main():
     outcomes = collections.Counter()
     for seed in range(arguments.seed, arguments.seed + arguments.seeds):
         with Etcd(1, ["--heartbeat-interval", "20", "--election-timeout", "200"]) as etcd, \
-                Cluster(arguments.members) as cluster:
+                Cluster(arguments.members, STEADY) as cluster:
             member = cluster.follower() if arguments.members > 1 else cluster.members[0]
             coord = Server(member.address)
             difference = run(Server(etcd.members[0].address), coord, Generator(seed), arguments.calls, outcomes)

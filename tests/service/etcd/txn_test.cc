@@ -113,6 +113,17 @@ TEST_F(EtcdTxn, ReadOnlyTxn_ReturnsEverything_WhenItExceedsOneCall) {
   for (int i = 20; i < 24; ++i) EXPECT_EQ(keys_of(response.responses(i).response_range()), "a");
 }
 
+TEST_F(EtcdTxn, CompareOfARange_Fails_ForOneKeyOnAnyPage) {
+  kv.put_many(2500);
+  const std::string compare = "compare { key: '!' range_end: '~' target: VALUE value: 'v' } ";
+  for (const char* key : {"!first", "}last"}) {
+    for (const std::string value : {"other", "v"}) {
+      kv.put(key, value);
+      EXPECT_EQ(txn(compare).succeeded(), value == "v") << key;
+    }
+  }
+}
+
 TEST_F(EtcdTxn, ReadOnlyTxn_NeedsAQuorum_UnlessAllItsGetsAreSerializable) {
   cluster.isolate(follower.id());
   const std::string stale = get("key: 'a' serializable: true");

@@ -11,7 +11,6 @@ coord_test(state_test
           unknown_command_test.cc access_property_test.cc state_property_test.cc tree_test.cc
           assignment_property_test.cc group_test.cc
   DEPS test_state LABELS unit property
-  SLOW InLaterEntries_WhenOverTheLimit Delete_TakesSmallerBatches DeleteOfOlderInlineValues
-       BelowLevel2_OneEntry BusyKeyAtLevel1 LeaseTest.VeryManyKeys_)
+  SLOW InLaterEntries_WhenOverTheLimit)
 target_compile_definitions(state_test PRIVATE
   COORD_GOLDEN_LOG="${CMAKE_CURRENT_SOURCE_DIR}/golden.log")

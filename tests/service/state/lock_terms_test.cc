@@ -184,6 +184,16 @@ TEST_F(LockTermsTest, ExpiredHolder_KeepsOnlyItsPermits_ForItsDelay_ThroughASnap
   EXPECT_EQ(who("s"), "3 4 |");
 }
 
+TEST_F(LockTermsTest, ExpiredHolder_KeepsAllItsPermits_ForItsDelay) {
+  take("s", 1, {.permits = 3, .take = 2, .delay_ms = 500});
+  for (const std::uint64_t lease : {2u, 3u}) take("s", lease, {.permits = 3});
+  m.set_clock(1000);
+  m.apply(expire({m.expiry(1)}));
+  EXPECT_EQ(who("s"), "2 (1) | 3");
+  advance_to(1501);
+  EXPECT_EQ(who("s"), "2 3 |");
+}
+
 TEST_F(LockTermsTest, ExpiryInSeveralEntries_DelaysEveryLock) {
   std::vector<WriteFill> all;
   for (std::size_t i = 0; i < limits::kWriteKeysMax; ++i) {

@@ -5,4 +5,4 @@ coord_test(store_test
           lmdb_file_test.cc
   DEPS service_store raft_storage memory_database test_state
   LABELS unit property threads
-  SLOW MatchesTheStateOnAMap_WhenLarge MatchesAMap_OnLmdb WithPagesOf32KiB)
+  SLOW MatchesTheStateOnAMap_WhenLarge WithPagesOf32KiB)

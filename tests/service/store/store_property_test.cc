@@ -272,6 +272,11 @@ TEST(StoreProperty, MatchesAMap_OnLmdb) {
       const std::string key = writer.known_or_random(expected);
       const auto found = expected.find(key);
       ASSERT_EQ(f.get(key, table), found == expected.end() ? "(none)" : found->second);
+      auto cursor = f.store->seek(table, key);
+      const auto bound = expected.lower_bound(key);
+      ASSERT_EQ(cursor->valid(), bound != expected.end());
+      ASSERT_TRUE(!cursor->valid() || cursor->key() == bound->first);
+      cursor.reset();  // before the store closes
       if (step % 50 == 0) {
         ASSERT_TRUE(contents_of(*f.store) == reference);
       }

@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 
 #include <cstddef>
+#include <cstdlib>
 #include <string>
 #include <vector>
 
@@ -36,7 +37,8 @@ void mutate(std::string& input, Prng& random) {
 }
 
 void run_mutants(const Target& target) {
-  Prng random(20'261'225);
+  const char* chosen = std::getenv("COORD_TEST_SEED");
+  Prng random(20'261'224 + std::stoull(chosen == nullptr ? "1" : chosen));
   const std::vector<std::string> seeds = target.seeds();
   ASSERT_FALSE(seeds.empty());
   for (const std::string& seed : seeds) {

@@ -5,12 +5,12 @@ import json
 import random
 import unittest
 
-from harness import STEADY, Cluster
+from harness import SEED, STEADY, Cluster
 
 
 class Listing(unittest.TestCase):
     def test_pages_match_a_model(self):
-        cluster, dice = self.enterContext(Cluster(1, STEADY)), random.Random(1)
+        cluster, dice = self.enterContext(Cluster(1, STEADY)), random.Random(SEED)
         # More keys than a slice reads, and than a page holds.
         keys = {"".join(dice.choices("aAb/", k=dice.randint(1, 12))): dice.choice([0, 3, 600]) for _ in range(5000)}
         cluster.coordctl("import", stdin="".join(json.dumps({"key": key, "value": "v" * size}) + "\n"

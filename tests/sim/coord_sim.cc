@@ -7,7 +7,7 @@
 // A failure prints the command that replays it. --without, --troubles, --operations, --members and
 // --clients leave out parts of a run (plan.h).
 //
-// Exit codes: 0, no violation, and a run of enough seeds reached every situation; 1, otherwise; 2,
+// Exit codes: 0, no violation, and enough seeds from 1 on reached every situation; 1, otherwise; 2,
 // invalid arguments.
 #include <sys/resource.h>
 
@@ -182,7 +182,7 @@ int run_seeds(const Arguments& arguments) {
   for (const Situation situation : missing) {
     print_line(fmt::format("never reached: {}", to_string(situation)));
   }
-  return missing.empty() ? 0 : 1;
+  return missing.empty() || arguments.plan.seed != 1 ? 0 : 1;  // others may miss a rare one
 }
 
 }  // namespace

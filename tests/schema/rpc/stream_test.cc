@@ -543,7 +543,7 @@ TEST_F(StreamTest, NameWhoseFirstAddressIsSilent_Connects) {
   });
   auto network = make_network(loop_.impl(), resolver);
   auto address = network->parseAddress("db1", listener->port).wait(scope());
-  auto client = loop_.timer().timeoutAfter(30 * kj::SECONDS, address->connect()).wait(scope());
+  auto client = loop_.timer().timeoutAfter(1 * kj::SECONDS, address->connect()).wait(scope());
   write(*client, "x");
   EXPECT_EQ(read(*listener->receiver->accept().wait(scope()), 1, 1), "x");
 }

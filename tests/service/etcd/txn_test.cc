@@ -113,6 +113,20 @@ TEST_F(EtcdTxn, ReadOnlyTxn_ReturnsEverything_WhenItExceedsOneCall) {
   for (int i = 20; i < 24; ++i) EXPECT_EQ(keys_of(response.responses(i).response_range()), "a");
 }
 
+TEST_F(EtcdTxn, RevisionFilter_AppliesByItself) {
+  kv.put("a");
+  const std::int64_t middle = kv.put("b");
+  kv.put("c");
+  kv.put("a");
+  const auto keys_with = [&](const char* filter) {
+    const std::string fields = fmt::format("key: 'a' range_end: 'd' {}: {}", filter, middle);
+    return keys_of(txn(get(fields)).responses(0).response_range());
+  };
+  EXPECT_EQ(keys_with("min_create_revision"), "b c");
+  EXPECT_EQ(keys_with("max_create_revision"), "a b");
+  EXPECT_EQ(keys_with("max_mod_revision"), "b");
+}
+
 TEST_F(EtcdTxn, CompareOfARange_Fails_ForOneKeyOnAnyPage) {
   kv.put_many(2500);
   const std::string compare = "compare { key: '!' range_end: '~' target: VALUE value: 'v' } ";

@@ -53,6 +53,15 @@ class Runner(unittest.TestCase):
     def test_exclusions_add_to_the_tier(self):
         self.assertIn("\n1 passed, 0 failed, 1 skipped\n2 left", self.run_tests("-LE", "timing", "-E", "Whole|Part"))
 
+    def test_the_second_tier_runs_where_there_is_no_first(self):
+        self.assertTrue(self.run_tests("-R", "Measures").endswith("\n1 passed, 0 failed, 0 skipped\n"))
+
+    def test_a_rerun_finds_a_test_whose_number_has_changed(self):
+        self.run_tests("--all", "-R", "Fails", passes=False)
+        log = self.folder / "Testing/Temporary/LastTestsFailed.log"
+        log.write_text("2:" + log.read_text().partition(":")[2])
+        self.assertIn("\n0 passed, 1 failed", self.run_tests("--rerun-failed", passes=False))
+
     def test_a_skip_fails_unless_its_reason_is_allowed(self):
         for reason in "no etcd", "no IPv6":
             (self.folder / "allowed").write_text(f"# a comment\n\n*: no Go\nSilent: *\nWhole: {reason}\n")

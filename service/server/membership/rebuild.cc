@@ -231,11 +231,14 @@ bool is_transient(const Error& error) {
   }
 }
 
-// Retries transient errors up to kTries times, running the loop in between.
+// Retries transient errors, running the loop in between. Elections, and
+// noticing that a member has stopped, take longer with a longer election timeout.
 template <class Try>
-auto with_retries(Dialer dialer, const Try& attempt) {
+auto with_retries(Dialer dialer, const ServerConfig& config, const Try& attempt) {
+  const auto tries_max = std::max<std::int64_t>(
+      kTries, 3 * config.election / milliseconds(kRetryDelay / kj::MILLISECONDS));
   auto result = attempt();
-  for (int tries = 1; tries < kTries && !result.ok() && is_transient(result.error()); ++tries) {
+  for (int tries = 1; tries < tries_max && !result.ok() && is_transient(result.error()); ++tries) {
     dialer.loop.timer().afterDelay(kRetryDelay).wait(dialer.loop.wait_scope());
     result = attempt();
   }
@@ -253,10 +256,11 @@ std::vector<MemberRecord> previous_members(const ClusterInfo& cluster, MemberId 
   return previous;
 }
 
-Status check_that_none_runs(Dialer dialer, const std::vector<std::string>& others,
+Status check_that_none_runs(Dialer dialer, const ServerConfig& config,
+                            const std::vector<std::string>& others,
                             const std::vector<MemberRecord>& previous) {
   // Retry, because a member that has just stopped counts as active for an election timeout.
-  return with_retries(dialer, [&]() -> Status {
+  return with_retries(dialer, config, [&]() -> Status {
     const auto progress =
         ask_any<AllProgress>(dialer, others, ask_progress).promise().wait(dialer.loop.wait_scope());
     if (!progress.ok()) {
@@ -278,9 +282,9 @@ Status check_that_none_runs(Dialer dialer, const std::vector<std::string>& other
   });
 }
 
-Status remove_from_cluster(Dialer dialer, const std::vector<std::string>& others,
-                           const MemberRecord& old_member) {
-  return with_retries(dialer, [&]() -> Status {
+Status remove_from_cluster(Dialer dialer, const ServerConfig& config,
+                           const std::vector<std::string>& others, const MemberRecord& old_member) {
+  return with_retries(dialer, config, [&]() -> Status {
     const FillChange remove = [&old_member](schema::MemberChange::Builder change) {
       change.setRemove(old_member.id.value());
     };
@@ -330,7 +334,7 @@ Status check_that_it_can_be_added(Dialer dialer, const ServerConfig& config, con
                                   const std::vector<std::string>& others,
                                   kj::ConnectionReceiver& peer_port, MemberTls& tls) {
   const auto answering = answer_probes({peer_port, tls, dialer.loop.timer()}, config, fresh);
-  return with_retries(dialer, [&]() -> Status {
+  return with_retries(dialer, config, [&]() -> Status {
     const auto added = change_members(dialer, others, add_learner(config))
                            .promise()
                            .wait(dialer.loop.wait_scope());
@@ -406,7 +410,7 @@ Status begin_rebuild(Dialer dialer, const ServerConfig& config, kj::ConnectionRe
       next.others.push_back(member.client_address);
     }
   }
-  if (Status status = check_that_none_runs(dialer, next.others, previous); !status.ok())
+  if (Status status = check_that_none_runs(dialer, config, next.others, previous); !status.ok())
     return status;
   const Identity fresh = new_identity(cluster, config.name);
   if (std::ranges::count(previous, config.name, &MemberRecord::name) > 0) {
@@ -420,7 +424,7 @@ Status begin_rebuild(Dialer dialer, const ServerConfig& config, kj::ConnectionRe
       "data in {} by the cluster's",
       config.name, unusable ? unusable->message : "--rebuild was given", config.data_dir.string());
   for (const auto& old_member : previous) {
-    if (Status status = remove_from_cluster(dialer, next.others, old_member); !status.ok())
+    if (Status status = remove_from_cluster(dialer, config, next.others, old_member); !status.ok())
       return status;
   }
   next.member = fresh.member;

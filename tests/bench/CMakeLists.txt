@@ -10,7 +10,7 @@ add_executable(coord-failover EXCLUDE_FROM_ALL failover.cc)
 add_executable(coord-fan-out EXCLUDE_FROM_ALL fan_out.cc)
 add_executable(coord-groups EXCLUDE_FROM_ALL groups.cc)
 add_library(bench_network STATIC EXCLUDE_FROM_ALL socket.cc etcd/connection.cc)
-add_executable(load-bench EXCLUDE_FROM_ALL load/etcd_link.cc load/http_link.cc load/idle.cc load/load_bench.cc
+add_executable(load-bench EXCLUDE_FROM_ALL load/etcd_link.cc load/http_link.cc load/load_bench.cc
                load/native_link.cc load/zookeeper_link.cc)
 add_executable(scale-bench EXCLUDE_FROM_ALL etcd/scale_bench.cc)
 add_custom_target(benchmarks)

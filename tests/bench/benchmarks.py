@@ -11,7 +11,7 @@ from argparse import Namespace
 from typing import Any
 
 import coord
-from driver import Measurements, alternate, anonymous_mib, as_flags, build, load_command, new_cluster, run_load, say
+from driver import Measurements, alternate, as_flags, build, new_cluster, run_load, say
 from harness import BIN, Cluster
 from results import Figures
 
@@ -56,32 +56,6 @@ def crowd(options: Namespace) -> None:
     build("load-bench")
     alternate(options, ["all", "tenth"],
               *(functools.partial(measure, each, load) for load in options.loads for each in options.protocols))
-
-
-def idle(options: Namespace) -> None:
-    """The leader's CPU time for clients that hold or await a lock. Then kills it, and fails if a lock is lost."""
-    def measure(protocol: str, system: str) -> Measurements:
-        with new_cluster(options, system) as cluster:
-            time.sleep(1)  # for the feature level to rise
-            leader = cluster.leader()
-            command = load_command(options, cluster, protocol, "idle", clients=options.clients)
-            with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
-                try:
-                    assert process.stdout
-                    before = process.stdout.readline()
-                    assert before, "load-bench idle failed"
-                    figures = json.loads(before) | {"peak_mib": anonymous_mib(cluster)}
-                    assert leader.request("GET", "/v1/status").json()["role"] == "leader", "the leader has changed"
-                    leader.kill()
-                    after = process.stdout.read()
-                    assert process.wait() == 0, "load-bench idle failed"
-                finally:
-                    process.kill()
-        yield protocol, figures | json.loads(after)
-    build("load-bench")
-    results = alternate(options, ["coord"], *(functools.partial(measure, each) for each in options.protocols))
-    if any(lost for each in options.protocols for lost in results.values(each, "coord", "lost")):
-        sys.exit("clients have lost their lock or their place")
 
 
 def compare(options: Namespace) -> None:

@@ -15,8 +15,6 @@ class EtcdLink final : public Link {
   EtcdLink(Loop& loop, const std::string& endpoint, std::string_view value)
       : value_(value), connection_(loop, endpoint) {}
 
-  Socket& socket() override { return connection_; }
-
  private:
   struct PooledCall final : Call {
     explicit PooledCall(EtcdLink& owner) : link(owner) {}
@@ -60,8 +58,6 @@ class EtcdLink final : public Link {
       case Verb::kUnlock:
         return begin("/v3lockpb.Lock/Unlock", Message().add(1, session.claim));
       case Verb::kAwait:
-      case Verb::kRenew:
-      case Verb::kMembers:
         fail("this load is not for etcd's protocol");
     }
   }

@@ -44,8 +44,6 @@ class HttpLink final : public Link, private Socket {
                              "Accept: application/json\r\n",
                              endpoint)) {}
 
-  Socket& socket() override { return *this; }
-
  private:
   void send(Request& request) override {
     Session& session = request.session;
@@ -69,16 +67,11 @@ class HttpLink final : public Link, private Socket {
                         session.lock, session.id));
       case Verb::kAwait:
         return plain(fmt::format("GET /v1/locks/?name={}&session={}&wait={}ms",
-                                 escaped(session.lock), session.id, request.wait.count()));
+                                 escaped(session.lock), session.id, kAwaitMs));
       case Verb::kUnlock:
         return numbered(fmt::format("DELETE /v1/locks/?name={}&session={}&token={}",
                                     escaped(session.lock), session.id, session.token),
                         session, "");
-      case Verb::kRenew:
-        return plain(fmt::format("POST /v1/sessions/{}/renew", session.id) +
-                     (session.token == 0 ? "" : fmt::format("?since={}", session.token)));
-      case Verb::kMembers:
-        return plain("GET /v1/members?progress=false");
     }
   }
 
@@ -132,11 +125,8 @@ class HttpLink final : public Link, private Socket {
         session.token = number_after(body, R"("token":)");
         return request.expect(session.token != 0 || !text_after(body, R"("ahead":)").empty(),
                               "the session neither holds nor awaits its lock");
-      case Verb::kRenew:
-        return request.expect(text_after(body, R"("lost":true)").empty(), "the lock was broken");
       case Verb::kClose:
       case Verb::kUnlock:
-      case Verb::kMembers:
         return;
     }
   }

@@ -14,8 +14,7 @@
 
 namespace coord::bench {
 
-// How many clients connect and open their sessions at a time, so that no listen queue overflows.
-constexpr int kArrivalsMax = 256;
+constexpr std::uint32_t kAwaitMs = 2'000;  // the length of a poll
 
 enum class Verb : std::uint8_t {
   kOpen,  // the session
@@ -27,8 +26,6 @@ enum class Verb : std::uint8_t {
   kLock,  // may leave the session queued, without a token
   kAwait,
   kUnlock,
-  kRenew,    // native and HTTP only
-  kMembers,  // likewise
 };
 
 // A session or a lease, with at most one write outstanding, and its lock.
@@ -55,9 +52,8 @@ struct Request {
 
   Session& session;
   Verb verb{};
-  std::string key;  // for a waiter in ZooKeeper, the link sets it to the node ahead
-  std::chrono::milliseconds wait{2'000};  // of kAwait
-  std::string error;                      // empty: it succeeded, with the right response
+  std::string key;    // for a waiter in ZooKeeper, the link sets it to the node ahead
+  std::string error;  // empty: it succeeded, with the right response
   std::function<void()> done;
 };
 
@@ -70,7 +66,6 @@ class Link {
     request.error.clear();
     send(request);
   }
-  virtual Socket& socket() = 0;
 
  private:
   virtual void send(Request& request) = 0;

@@ -9,7 +9,6 @@
 #include <optional>
 #include <vector>
 
-#include "tests/bench/load/idle.h"
 #include "tests/bench/load/link.h"
 #include "tests/bench/load/processor_time.h"
 #include "tests/bench/measurement.h"
@@ -19,6 +18,9 @@
 namespace coord::bench {
 
 namespace {
+
+// How many clients connect and open their sessions at a time, so that no listen queue overflows.
+constexpr int kArrivalsMax = 256;
 
 // A session with one request at a time.
 struct Caller {
@@ -199,13 +201,8 @@ int main(int argc, char** argv) {
   OptionsFormat format{
       .program = "load-bench",
       .description = "Many clients on one thread, spread evenly over the endpoints",
-      .ops = {"put", "get", "get-stale", "mixed", "alternate", "lock", "lock-contended", "idle"}};
+      .ops = {"put", "get", "get-stale", "mixed", "alternate", "lock", "lock-contended"}};
   for (const auto& protocol : protocols) format.protocols.push_back(protocol.first);
   const Options options = parse_options(argc, argv, format);
-  Dial& dial = *protocols.at(options.protocol);
-  if (options.op == "idle") {
-    run_idle(options, dial);
-  } else {
-    print(options, measure(options, dial));
-  }
+  print(options, measure(options, *protocols.at(options.protocol)));
 }

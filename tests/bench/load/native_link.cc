@@ -33,8 +33,6 @@ class NativeLink final : public Link, private Socket {
     });
   }
 
-  Socket& socket() override { return *this; }
-
  private:
   using Outgoing = capnp::rpc::Message::Builder;
   using RpcCall = capnp::rpc::Call::Builder;
@@ -42,7 +40,7 @@ class NativeLink final : public Link, private Socket {
   // Question ids.
   static constexpr std::uint32_t kBootstrap = 0, kLogin = 1, kFirstRequest = 2;
   // Positions in schema::Services.
-  static constexpr std::size_t kKv = 0, kLease = 2, kLocks = 3, kCluster = 4;
+  static constexpr std::size_t kKv = 0, kLocks = 3;
   static constexpr std::uint32_t kDeadlineMs = 5'000;
 
   template <class Fill>
@@ -55,7 +53,6 @@ class NativeLink final : public Link, private Socket {
 
   void send(Request& request) override {
     if (!logged_in_) return before_login_.push_back(&request);
-    if (request.verb == Verb::kRenew && last_renewal_ != 0) finish(std::exchange(last_renewal_, 0));
     auto place = std::ranges::find(questions_, nullptr);
     if (place == questions_.end()) place = questions_.emplace(place);
     *place = &request;
@@ -124,16 +121,10 @@ class NativeLink final : public Link, private Socket {
       case Verb::kAwait: {
         auto await = with_lock(address<schema::Lock, schema::Lock::AwaitParams>(call, kLocks, 0));
         await.setHeldToken(session.token);
-        return await.setDeadlineMs(static_cast<std::uint32_t>(request.wait.count()));
+        return await.setDeadlineMs(kAwaitMs);
       }
       case Verb::kUnlock:
         return with_lock(numbered_write(call, session).initLockRelease()).setToken(session.token);
-      case Verb::kRenew: {
-        auto renew = address<schema::Lease, schema::Lease::RenewParams>(call, kLease, 0);
-        return renew.initIds(1).set(0, session.id);
-      }
-      case Verb::kMembers:
-        address<schema::Cluster, schema::Cluster::MembersParams>(call, kCluster, 0);
     }
   }
 
@@ -165,11 +156,7 @@ class NativeLink final : public Link, private Socket {
     if (id < kFirstRequest) return finish(id);
     Request* request = questions_.at(id - kFirstRequest);
     if (request == nullptr) fail("a response without a request");
-    if (request->verb == Verb::kRenew) {
-      last_renewal_ = id;
-    } else {
-      finish(id);
-    }
+    finish(id);
     check(*request, answer.getResults().getContent());
     request->done();
   }
@@ -231,11 +218,6 @@ class NativeLink final : public Link, private Socket {
         if (succeeded(request, await)) note_standing(request, await.getResult());
         return;
       }
-      case Verb::kRenew:
-        one_succeeded(request, content.getAs<schema::Lease::RenewResults>());
-        return;
-      case Verb::kMembers:
-        succeeded(request, content.getAs<schema::Cluster::MembersResults>());
     }
   }
 
@@ -252,9 +234,8 @@ class NativeLink final : public Link, private Socket {
 
   const std::string_view value_;
   bool logged_in_ = false;
-  std::uint32_t last_renewal_ = 0;  // its Finish waits for the next renewal; 0: none
-  std::array<std::uint32_t, kCluster + 1> services_{};  // import ids
-  std::vector<Request*> questions_;                     // null: the id is free
+  std::array<std::uint32_t, kLocks + 1> services_{};  // import ids
+  std::vector<Request*> questions_;                   // null: the id is free
   std::vector<Request*> before_login_;
 };
 

@@ -59,8 +59,6 @@ class ZooKeeperLink final : public Link, private Socket {
     output() += JuteWriter().text(hello.bytes).bytes;
   }
 
-  Socket& socket() override { return *this; }
-
  private:
   enum Op { kCreate = 1, kDelete = 2, kGetData = 4, kSetData = 5, kChildren = 8, kSync = 9 };
   static constexpr int kCloseSession = -11;
@@ -110,9 +108,6 @@ class ZooKeeperLink final : public Link, private Socket {
         return post(request, kGetData, JuteWriter().path(request.key).number(1, 1));
       case Verb::kUnlock:
         return post(request, kDelete, JuteWriter().path(session.claim).number(kAnyVersion));
-      case Verb::kRenew:
-      case Verb::kMembers:
-        fail("this load is not for ZooKeeper's protocol");
     }
   }
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import coord
 from driver import Measurements, alternate, as_flags, build, new_cluster, run_load, say
-from harness import BIN, Cluster
+from harness import BIN
 from results import Figures
 
 # The system that Coord is compared with, for each protocol.
@@ -110,40 +110,6 @@ def groups(options: Namespace) -> None:
     if missed := [f"{name} is {worst} in one run, above {bound}" for name, bound in bounds.items()
                   if (worst := max(results.values("groups", "coord", name))) > bound]:
         sys.exit("\n".join(missed))
-
-
-def use_tls(cluster: Cluster) -> dict[str, Any]:
-    """Before the start. Returns the flags for coord-bench."""
-    folder = f"{cluster.directory}/certificates"
-    cluster.coordctl("cert", "init", folder)
-    cluster.coordctl("cert", "issue", folder, "--member", "n1=127.0.0.1,n2=127.0.0.1,n3=127.0.0.1")
-    trust = {"tls_ca": f"{folder}/ca.crt"}
-    cluster.ctl_flags = as_flags(**trust)
-    for member in cluster.members:
-        member.flags += as_flags(**trust, tls_cert=f"{folder}/{member.name}.crt", tls_key=f"{folder}/{member.name}.key")
-    return trust
-
-
-def use_access_control(cluster: Cluster) -> dict[str, Any]:
-    """After the start. Returns the flags for coord-bench."""
-    password = "a password for the benchmark"
-    for command in ("role add bench", "role allow bench read,write bench/", "user add root --role admin --no-password",
-                    "user add bench --role bench --password-stdin", "auth enable"):
-        cluster.coordctl(*command.split(), stdin=password)
-    return {"user": "bench", "password": password}
-
-
-def security(options: Namespace) -> None:
-    """The cost of TLS on both ports, or of access control with a user who has rights on a prefix."""
-    def measure(side: str) -> Measurements:
-        cluster = new_cluster(options, "coord")
-        flags = use_tls(cluster) if side == "tls" else {}
-        with cluster:
-            flags |= use_access_control(cluster) if side == "access" else {}
-            for load in options.loads:
-                yield load, run_load(options, cluster, "libcoord", load, **flags)
-    build("coord-bench")
-    alternate(options, [options.what, "plain"], measure)
 
 
 def python_locks(options: Namespace) -> None:

@@ -15,10 +15,12 @@ from pathlib import Path
 from harness import BIN, ENVIRONMENT, ROOT, Cluster, Member
 from reference import Etcd, EtcdMember
 from results import Figures, Results
+from security import Security
 from tests.zookeeper.reference import ZooKeeper
 
 Measurements = Iterator[tuple[str, Figures]]  # each with the name of its load
 say = functools.partial(print, file=sys.stderr)
+cached_security = functools.cache(Security)
 
 
 def build(*targets: str, packages: bool = False) -> None:
@@ -33,8 +35,28 @@ def as_flags(**values: object) -> list[str]:
     return [f"--{name.replace('_', '-')}={value}" for name, value in values.items() if value is not None]
 
 
-def new_cluster(options: Namespace, system: str, *flags: str, binaries: Path | None = None) -> Cluster:
-    """Three members, not yet started, with the system's defaults instead of those for tests."""
+@contextlib.contextmanager
+def new_cluster(options: Namespace, system: str, *flags: str, binaries: Path | None = None) -> Iterator[Cluster]:
+    """Runs three members. With --login they have TLS and access control, and security_of() has the credentials."""
+    security = security_of(options)
+    if security and system == "zookeeper":
+        sys.exit("ZooKeeper itself is measured only without --login")
+    cluster = configure(options, system, flags, binaries)
+    if security:
+        security.require_tls(cluster)
+    with cluster:
+        if security:
+            security.enable_access_control(cluster)
+        yield cluster
+
+
+def security_of(options: Namespace) -> Security | None:
+    """The credentials for --login and --users, which all clusters share. None: plain text, without users."""
+    return None if options.login == "none" else cached_security(options.login, options.users)
+
+
+def configure(options: Namespace, system: str, flags: tuple[str, ...], binaries: Path | None) -> Cluster:
+    """With the system's defaults instead of those for tests."""
     if system == "etcd":
         etcd = Etcd(3, ["--log-level=error", *flags], options.dir)
         for each in etcd.members:
@@ -67,6 +89,10 @@ def leader_first(cluster: Cluster) -> list[Member]:
 def load_command(options: Namespace, cluster: Cluster, protocol: str, op: str, **flags: object) -> list[str]:
     """The command line of load-bench or, for the protocol "libcoord", of the cluster's own coord-bench."""
     flags = {"warmup": f"{options.warmup * 1000:.0f}ms", "duration": f"{options.duration * 1000:.0f}ms", **flags}
+    if security := security_of(options):
+        user = security.users[0]
+        flags |= {"tls_ca": security.ca} | ({"user": user} if security.login == "password" else
+                                            {"tls_cert": security.certificate(user), "tls_key": security.key(user)})
     if protocol == "libcoord":
         return [str(cluster.binaries / "coord-bench"), op, "--json", *as_flags(endpoints=cluster.endpoints, **flags)]
     members = leader_first(cluster)
@@ -77,14 +103,14 @@ def load_command(options: Namespace, cluster: Cluster, protocol: str, op: str, *
 
 
 def run_load(options: Namespace, cluster: Cluster, protocol: str, load: str, clients: int = 1,
-             password: str = "", **flags: object) -> Figures:
+             **flags: object) -> Figures:
     """Runs OP@N. The clients share the N outstanding operations."""
     op, total = load.split("@")
     clients = min(options.connections or clients, int(total))
     command = load_command(options, cluster, protocol, op, clients=clients, outstanding=int(total) // clients,
                            keys=options.keys, **flags)
     peak_mib = 0.0
-    environment = ENVIRONMENT | {"COORDCTL_PASSWORD": password}
+    environment = ENVIRONMENT | {"COORDCTL_PASSWORD": Security.password}
     with subprocess.Popen(command, stdout=subprocess.PIPE, env=environment) as process:
         try:
             while process.returncode is None:

@@ -1,0 +1,81 @@
+"""TLS and access control for a benchmark's cluster: the same certificates, users and rights in Coord and etcd."""
+
+import base64
+import ssl
+import subprocess
+import tempfile
+from pathlib import Path
+
+from harness import BIN, Cluster, eventually
+from reference import Etcd
+
+LOGINS = ("certificate", "password")
+PREFIX = "bench"  # the users may read, write and lock only names that begin with it
+
+
+class Security:
+    """The credentials of the ordinary users user1, user2 and so on, who log in by one of the LOGINS. They serve any
+    number of clusters. The files last as long as this object."""
+
+    password = "a password for the benchmark"  # of every user, if they log in by password
+
+    def __init__(self, login: str, users: int) -> None:
+        self.login = login
+        self.users = [f"user{number}" for number in range(1, users + 1)]
+        self._temporary = tempfile.TemporaryDirectory(prefix="coord-bench-")
+        self.folder = Path(self._temporary.name) / "pki"
+        self.ca = self.folder / "ca.crt"
+        holders = ["root", *(self.users if login == "certificate" else [])]
+        issue = ["--member", "n1=127.0.0.1,n2=127.0.0.1,n3=127.0.0.1", *(f"--user={each}" for each in holders)]
+        for command, flags in ("init", []), ("issue", issue):
+            subprocess.run([BIN / "coordctl", "cert", command, self.folder, *flags], check=True, capture_output=True)
+
+    def certificate(self, name: str) -> Path:
+        return self.folder / f"{name}.crt"
+
+    def key(self, name: str) -> Path:
+        return self.folder / f"{name}.key"
+
+    def require_tls(self, cluster: Cluster) -> None:
+        """On the client and peer ports, before the start. The cluster's own requests then come from root."""
+        def files(name: str, ca: str = "tls-ca", certificate: str = "tls-cert", key: str = "tls-key") -> list[str]:
+            return [f"--{ca}={self.ca}", f"--{certificate}={self.certificate(name)}", f"--{key}={self.key(name)}"]
+        cluster.ctl_flags = files("root")
+        for member in cluster.members:
+            member.url = f"https://{member.address}"
+            member.tls = ssl.create_default_context(cafile=self.ca)
+            member.tls.load_cert_chain(self.certificate("root"), self.key("root"))
+            if not isinstance(cluster, Etcd):
+                member.flags += files(member.name)
+                continue
+            peer_url = f"https://{member.peer_address}"
+            member.flags += [f"--listen-peer-urls={peer_url}", f"--initial-advertise-peer-urls={peer_url}",
+                             f"--initial-cluster={cluster.member_list.replace('http:', 'https:')}",
+                             *files(member.name, "peer-trusted-ca-file", "peer-cert-file", "peer-key-file"),
+                             "--peer-client-cert-auth"]
+            trust, *own = files(member.name, "trusted-ca-file", "cert-file", "key-file")
+            # With a CA, etcd refuses every client that has no certificate.
+            member.flags += [*own, trust, "--client-cert-auth"] if self.login == "certificate" else own
+
+    def enable_access_control(self, cluster: Cluster) -> None:
+        """After the start. Both systems serve etcd's JSON gateway, which is quicker than a process for each user."""
+        leader = cluster.leader()
+
+        def call(path: str, **body: object) -> None:
+            response = leader.served("POST", f"/v3/auth/{path}", body)
+            assert response.status == 200, f"{path}: {response.body.decode()}"
+        if isinstance(cluster, Etcd):
+            begin, end = (base64.b64encode(each.encode()).decode() for each in (PREFIX, PREFIX + "\x7f"))
+            call("role/add", name="root")
+            call("role/add", name="bench")
+            call("role/grant", name="bench", perm={"permType": "READWRITE", "key": begin, "range_end": end})
+        else:
+            eventually("the cluster supports roles",
+                       lambda: cluster.coordctl("role", "add", "bench", "--ensure", check=False).returncode == 0)
+            cluster.coordctl("role", "allow", "bench", "read,write,lock", PREFIX)
+            cluster.coordctl("role", "allow", "bench", "read,write", f"_coord/zk/{PREFIX}")
+        secret = {"password": self.password} if self.login == "password" else {"options": {"no_password": True}}
+        for user in "root", *self.users:
+            call("user/add", name=user, **secret)
+            call("user/grant", user=user, role="root" if user == "root" else "bench")
+        call("enable")

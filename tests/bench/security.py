@@ -72,8 +72,8 @@ class Security:
         else:
             eventually("the cluster supports roles",
                        lambda: cluster.coordctl("role", "add", "bench", "--ensure", check=False).returncode == 0)
-            cluster.coordctl("role", "allow", "bench", "read,write,lock", PREFIX)
-            cluster.coordctl("role", "allow", "bench", "read,write", f"_coord/zk/{PREFIX}")
+            cluster.coordctl("role", "allow", "bench", "read,write,lock", PREFIX, "--prefix")
+            cluster.coordctl("role", "allow", "bench", "read,write", f"_coord/zk/{PREFIX}", "--prefix")
         secret = {"password": self.password} if self.login == "password" else {"options": {"no_password": True}}
         for user in "root", *self.users:
             call("user/add", name=user, **secret)

@@ -4,7 +4,7 @@ target_link_libraries(bench_support PUBLIC raft_base coordctl_text)
 coord_test(bench_test SOURCES histogram_test.cc etcd/message_test.cc DEPS bench_support LABELS unit)
 coord_python_test(Benchmarks.AreSummarized results_test.py FIRST_TIER)
 
-# Tests run coord-bench. The others are built on request, by `run` or by the target `benchmarks`.
+# Tests run coord-bench and fleet-driver. The others are built on request, by `run` or by the target `benchmarks`.
 add_executable(coord-bench coord_bench.cc)
 add_executable(coord-failover EXCLUDE_FROM_ALL failover.cc)
 add_executable(coord-fan-out EXCLUDE_FROM_ALL fan_out.cc)
@@ -13,8 +13,9 @@ add_library(bench_network STATIC EXCLUDE_FROM_ALL socket.cc etcd/connection.cc)
 add_executable(load-bench EXCLUDE_FROM_ALL load/etcd_link.cc load/http_link.cc load/load_bench.cc
                load/native_link.cc load/zookeeper_link.cc)
 add_executable(scale-bench EXCLUDE_FROM_ALL etcd/scale_bench.cc)
+add_executable(fleet-driver fleet/driver.cc)
 add_custom_target(benchmarks)
-add_dependencies(benchmarks coord-bench coord-failover coord-fan-out coord-groups load-bench scale-bench)
+add_dependencies(benchmarks coord-bench coord-failover coord-fan-out coord-groups fleet-driver load-bench scale-bench)
 
 coord_fast_malloc(coord-bench)
 coord_fast_malloc(load-bench)
@@ -22,6 +23,7 @@ target_link_libraries(coord-bench PRIVATE coord bench_support)
 target_link_libraries(coord-failover PRIVATE coord test_support)
 target_link_libraries(coord-fan-out PRIVATE coord bench_support test_support)
 target_link_libraries(coord-groups PRIVATE coord test_support)
+target_link_libraries(fleet-driver PRIVATE coord)
 target_link_libraries(bench_network PUBLIC bench_support PkgConfig::NGHTTP2)
 target_link_libraries(load-bench PRIVATE bench_network schema)
 target_link_libraries(scale-bench PRIVATE bench_network)

@@ -5,6 +5,7 @@ import http.client
 import itertools
 import json
 import os
+import re
 import resource
 import signal
 import sys
@@ -18,6 +19,7 @@ from pathlib import Path
 
 from driver import build, leader_first, new_cluster, note_other_load, say, security_of
 from harness import eventually, skip, wait_until
+from reference import Etcd
 from results import Figures
 from world import sandbox
 
@@ -99,7 +101,8 @@ def live_through_faults(options: Namespace, system: str, command: list[str], kin
                 figures = settle(fleet, usual, options.settle)
                 figures |= restart_all(fleet) if fault == "restart" else outlast(fleet, fault)
                 yield f"{fault} {run}", figures
-            for reason, count in Counter(fleet.lost.copy().values()).most_common(2):
+            reasons = Counter(re.sub(r"\d+", "N", each) for each in fleet.lost.copy().values())
+            for reason, count in reasons.most_common(3):
                 say(f"Note: {count} clients reported: {reason}")
 
 
@@ -157,7 +160,7 @@ def outlast(fleet: Fleet, fault: str) -> Figures:
                 leader.kill()  # lets the cluster start it again
             await_service(probe)
     served_s = time.monotonic() - began
-    time.sleep(LOSS_SHOWS_S)
+    time.sleep(LOSS_SHOWS_S + (3 if isinstance(fleet.cluster, Etcd) else 0))  # etcd's new leader extends all leases
     count.join()
     return {"served_s": served_s, "new_connections": (opened[1] - opened[0]) / fleet.size} | fleet.losses(survivor)
 

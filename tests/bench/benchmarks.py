@@ -43,8 +43,29 @@ def clients(options: Namespace) -> None:
             for each in options.protocols:
                 yield f"{each}/{load}", on_new_cluster(options, system, each, load, count)
     peers = sorted({PEERS[each] for each in options.protocols})
+    if "zookeeper" in peers and options.login != "none" and not options.against:
+        peers.remove("zookeeper")
+        say("Note: with --login, ZooKeeper itself is not measured, only Coord in its protocol")
     build("load-bench", packages="zookeeper" in peers)
     alternate(options, ["coord", *peers], *(functools.partial(measure, load) for load in options.loads))
+
+
+def followers(options: Namespace) -> None:
+    """The leader's processor time when the clients call both followers, against when they call the leader."""
+    def measure(protocol: str, load: str, side: str) -> Measurements:
+        at_side = Namespace(**vars(options) | {"at": side})
+        yield f"{protocol}/{load}", on_new_cluster(at_side, "coord", protocol, load, int(load.split("@")[1]))
+    build("load-bench")
+    alternate(options, ["followers", "leader"],
+              *(functools.partial(measure, each, load) for load in options.loads for each in options.protocols))
+
+
+def handshakes(options: Namespace) -> None:
+    """New TLS connections a second, each with one small request: Coord against etcd."""
+    def measure(system: str) -> Measurements:
+        yield "connect", on_new_cluster(options, system, "http", f"connect@{options.clients}", options.clients)
+    build("load-bench")
+    alternate(options, ["coord", "etcd"], measure)
 
 
 def crowd(options: Namespace) -> None:

@@ -39,8 +39,6 @@ def as_flags(**values: object) -> list[str]:
 def new_cluster(options: Namespace, system: str, *flags: str, binaries: Path | None = None) -> Iterator[Cluster]:
     """Runs three members. With --login they have TLS and access control, and security_of() has the credentials."""
     security = security_of(options)
-    if security and system == "zookeeper":
-        sys.exit("ZooKeeper itself is measured only without --login")
     cluster = configure(options, system, flags, binaries)
     if security:
         security.require_tls(cluster)
@@ -90,14 +88,15 @@ def load_command(options: Namespace, cluster: Cluster, protocol: str, op: str, *
     """The command line of load-bench or, for the protocol "libcoord", of the cluster's own coord-bench."""
     flags = {"warmup": f"{options.warmup * 1000:.0f}ms", "duration": f"{options.duration * 1000:.0f}ms", **flags}
     if security := security_of(options):
-        user = security.users[0]
+        user = security.users[0] if protocol == "libcoord" else "user{}"
         flags |= {"tls_ca": security.ca} | ({"user": user} if security.login == "password" else
                                             {"tls_cert": security.certificate(user), "tls_key": security.key(user)})
     if protocol == "libcoord":
         return [str(cluster.binaries / "coord-bench"), op, "--json", *as_flags(endpoints=cluster.endpoints, **flags)]
     members = leader_first(cluster)
-    called = {"leader": members[:1], "follower": members[1:2], "all": members}[options.at]
-    flags |= {"endpoints": ",".join(member.address for member in called),
+    called = {"leader": members[:1], "follower": members[1:2], "followers": members[1:], "all": members}[options.at]
+    addresses = [protocol == "http" and getattr(member, "http_address", None) or member.address for member in called]
+    flags |= {"endpoints": ",".join(addresses), "users": options.users,
               "processes": ",".join(str(member.process.pid) for member in members if member.process)}
     return [str(BIN / "load-bench"), op, "--json", *as_flags(protocol=protocol, **flags)]
 

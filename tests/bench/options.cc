@@ -61,6 +61,10 @@ Options parse_options(int argc, const char* const* argv, const OptionsFormat& fo
     app.add_option("--processes", options.processes,
                    "PID,... of the members, the leader first, to report their processor time")
         ->delimiter(',');
+    app.add_option("--users", options.users,
+                   "Users; their number, from 1, replaces {} in --user, --tls-cert and --tls-key")
+        ->check(CLI::Range(1, 10'000))
+        ->capture_default_str();
   }
   try {
     app.parse(argc, argv);
@@ -72,7 +76,7 @@ Options parse_options(int argc, const char* const* argv, const OptionsFormat& fo
 }
 
 bool uses_keys(const Options& options) {
-  return !options.op.starts_with("lock") && options.op != "watch";
+  return !options.op.starts_with("lock") && options.op != "watch" && options.op != "connect";
 }
 
 std::string key_name(std::uint64_t number) {

@@ -30,6 +30,7 @@ struct Options {
   // With OptionsFormat::protocols.
   std::string protocol = "native";
   std::vector<int> processes;
+  int users = 1;
 };
 
 struct OptionsFormat {

@@ -1,13 +1,14 @@
 """TLS and access control for a benchmark's cluster: the same certificates, users and rights in Coord and etcd."""
 
 import base64
+import json
 import ssl
 import subprocess
 import tempfile
 from pathlib import Path
 
-from harness import BIN, Cluster, eventually
-from reference import Etcd
+from harness import BIN, Cluster, eventually, free_port
+from reference import Etcd, EtcdMember
 
 LOGINS = ("certificate", "password")
 PREFIX = "bench"  # the users may read, write and lock only names that begin with it
@@ -45,25 +46,28 @@ class Security:
             member.url = f"https://{member.address}"
             member.tls = ssl.create_default_context(cafile=self.ca)
             member.tls.load_cert_chain(self.certificate("root"), self.key("root"))
-            if not isinstance(cluster, Etcd):
+            if not isinstance(member, EtcdMember):
                 member.flags += files(member.name)
                 continue
+            # On a TLS port that it shares with HTTP, etcd serves gRPC through Go's slower HTTP/2 server.
+            member.http_address = f"127.0.0.1:{free_port()}"
             peer_url = f"https://{member.peer_address}"
             member.flags += [f"--listen-peer-urls={peer_url}", f"--initial-advertise-peer-urls={peer_url}",
                              f"--initial-cluster={cluster.member_list.replace('http:', 'https:')}",
                              *files(member.name, "peer-trusted-ca-file", "peer-cert-file", "peer-key-file"),
-                             "--peer-client-cert-auth"]
+                             "--peer-client-cert-auth", f"--listen-client-http-urls=https://{member.http_address}"]
             trust, *own = files(member.name, "trusted-ca-file", "cert-file", "key-file")
             # With a CA, etcd refuses every client that has no certificate.
             member.flags += [*own, trust, "--client-cert-auth"] if self.login == "certificate" else own
 
     def enable_access_control(self, cluster: Cluster) -> None:
         """After the start. Both systems serve etcd's JSON gateway, which is quicker than a process for each user."""
-        leader = cluster.leader()
+        connection = cluster.leader().connect()
 
         def call(path: str, **body: object) -> None:
-            response = leader.served("POST", f"/v3/auth/{path}", body)
-            assert response.status == 200, f"{path}: {response.body.decode()}"
+            connection.request("POST", f"/v3/auth/{path}", json.dumps(body))
+            answer = (response := connection.getresponse()).read()
+            assert response.status == 200, f"{path}: {answer.decode()}"
         if isinstance(cluster, Etcd):
             begin, end = (base64.b64encode(each.encode()).decode() for each in (PREFIX, PREFIX + "\x7f"))
             call("role/add", name="root")
@@ -79,3 +83,4 @@ class Security:
             call("user/add", name=user, **secret)
             call("user/grant", user=user, role="root" if user == "root" else "bench")
         call("enable")
+        connection.close()

@@ -1,5 +1,6 @@
 #include "tests/bench/socket.h"
 
+#include <arpa/inet.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -11,6 +12,7 @@
 #include <algorithm>
 #include <array>
 #include <cerrno>
+#include <csignal>
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
@@ -22,7 +24,17 @@ namespace {
 // Long enough for the compaction of millions of keys.
 constexpr std::chrono::minutes kSilenceMax{5};
 
-int connect_to(const std::string& endpoint) {
+bool bind_to(int socket, const std::string& source) {
+  const int on = 1;
+  ::setsockopt(socket, IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &on, sizeof(on));
+  sockaddr_in address{};
+  address.sin_family = AF_INET;
+  return ::inet_pton(AF_INET, source.c_str(), &address.sin_addr) == 1 &&
+         ::bind(socket, reinterpret_cast<const sockaddr*>(&address), sizeof(address)) == 0;
+}
+
+int connect_to(const Route& route) {
+  const std::string& endpoint = route.endpoint;
   const std::size_t colon = endpoint.rfind(':');
   if (colon == std::string::npos) fail(endpoint + " is not HOST:PORT");
   addrinfo hints{};
@@ -34,7 +46,7 @@ int connect_to(const std::string& endpoint) {
     fail(endpoint + ": " + ::gai_strerror(code));
   }
   const int socket = ::socket(found->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  if (socket < 0 ||
+  if (socket < 0 || (!route.source.empty() && !bind_to(socket, route.source)) ||
       (::connect(socket, found->ai_addr, found->ai_addrlen) != 0 && errno != EINPROGRESS)) {
     fail("cannot connect to " + endpoint + ": " + std::strerror(errno));
   }
@@ -52,6 +64,7 @@ void fail(const std::string& message) {
 }
 
 Loop::Loop() : epoll_(::epoll_create1(EPOLL_CLOEXEC)), buffer_(256 * 1024) {
+  std::signal(SIGPIPE, SIG_IGN);  // OpenSSL sends with write()
   if (rlimit files{}; ::getrlimit(RLIMIT_NOFILE, &files) == 0) {
     files.rlim_cur = files.rlim_max;
     ::setrlimit(RLIMIT_NOFILE, &files);
@@ -94,13 +107,15 @@ void Loop::run_until(Clock::time_point end) {
   while (Clock::now() < end) turn();
 }
 
-Socket::Socket(Loop& loop, std::string endpoint)
-    : loop_(loop), descriptor_(connect_to(endpoint)), endpoint_(std::move(endpoint)) {
+Socket::Socket(Loop& loop, const Route& route)
+    : loop_(loop), descriptor_(connect_to(route)), endpoint_(route.endpoint) {
+  if (route.tls != nullptr) tls_.emplace(*route.tls, descriptor_);
   watch(EPOLL_CTL_ADD);
 }
 
 Socket::~Socket() {
   std::erase(loop_.flushes_, this);
+  tls_.reset();
   if (descriptor_ >= 0) ::close(descriptor_);
 }
 
@@ -109,10 +124,18 @@ void Socket::flush_soon() {
 }
 
 void Socket::receive() {
-  const ssize_t size = ::recv(descriptor_, loop_.buffer_.data(), loop_.buffer_.size(), 0);
-  if (size < 0 && errno == EAGAIN) return;
-  if (size <= 0) return lose(size == 0 ? "the server closed the connection" : std::strerror(errno));
-  std::string_view input(loop_.buffer_.data(), static_cast<std::size_t>(size));
+  std::vector<char>& buffer = loop_.buffer_;
+  do {
+    const ssize_t size =
+        tls_ ? tls_->receive(buffer) : ::recv(descriptor_, buffer.data(), buffer.size(), 0);
+    if (size < 0 && errno == EAGAIN) return;
+    if (size == 0) return lose("the server closed the connection");
+    if (size < 0) return lose(std::strerror(errno));
+    deliver({buffer.data(), static_cast<std::size_t>(size)});
+  } while (tls_ && tls_->has_input());
+}
+
+void Socket::deliver(std::string_view input) {
   if (!partial_.empty()) input = partial_.append(input);
   for (std::size_t used = 0; !input.empty() && (used = consume(input)) != 0;) {
     input.remove_prefix(used);
@@ -124,10 +147,11 @@ void Socket::flush() {
   produce();
   flush_due_ = false;
   if (unsent_.empty() || descriptor_ < 0) return;
-  const ssize_t sent = ::send(descriptor_, unsent_.data(), unsent_.size(), MSG_NOSIGNAL);
+  const ssize_t sent =
+      tls_ ? tls_->send(unsent_) : ::send(descriptor_, unsent_.data(), unsent_.size(), 0);
   if (sent < 0 && errno != EAGAIN) return lose(std::strerror(errno));
   if (sent > 0) unsent_.erase(0, static_cast<std::size_t>(sent));
-  const bool blocked = !unsent_.empty();
+  const bool blocked = !unsent_.empty() && !(tls_ && tls_->awaits_input());
   if (std::exchange(blocked_, blocked) != blocked) watch(EPOLL_CTL_MOD);
 }
 
@@ -141,6 +165,7 @@ void Socket::watch(int operation) {
 
 void Socket::lose(const char* reason) {
   if (!on_lost_) fail(endpoint_ + ": " + reason);
+  tls_.reset();
   ::close(std::exchange(descriptor_, -1));
   on_lost_();
 }

@@ -7,23 +7,31 @@
 #include <cstddef>
 #include <functional>
 #include <map>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
 
 #include "tests/bench/measurement.h"
+#include "tests/bench/tls.h"
 
 namespace coord::bench {
 
 // Exits with code 1, for errors that make the measurement pointless.
 [[noreturn]] void fail(const std::string& message);
 
+struct Route {
+  std::string endpoint;             // HOST:PORT
+  std::string source = {};          // the local IPv4 address; empty: any
+  const TlsContext* tls = nullptr;  // null: plain text
+};
+
 class Socket;
 
 class Loop final {
  public:
-  // Also raises the limit on open files.
+  // Also raises the limit on open files, and ignores SIGPIPE.
   Loop();
   ~Loop();
   Loop(const Loop&) = delete;
@@ -50,7 +58,7 @@ class Loop final {
 class Socket {
  public:
   // Connects in the background; output may be queued at once.
-  Socket(Loop& loop, std::string endpoint);
+  Socket(Loop& loop, const Route& route);
   virtual ~Socket();
   Socket(const Socket&) = delete;
   Socket& operator=(const Socket&) = delete;
@@ -72,17 +80,20 @@ class Socket {
   }
   Loop& loop() const { return loop_; }
   const std::string& endpoint() const { return endpoint_; }
+  bool encrypted() const { return tls_.has_value(); }
 
  private:
   friend class Loop;
 
   void receive();
+  void deliver(std::string_view input);
   void flush();
   void watch(int operation);
   void lose(const char* reason);
 
   Loop& loop_;
   int descriptor_;  // -1 once lost
+  std::optional<TlsStream> tls_;
   bool flush_due_ = false;
   bool blocked_ = false;  // epoll also reports room for output
   std::string unsent_;

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import http.client
 import os
 import subprocess
 from pathlib import Path
@@ -21,6 +22,12 @@ def require(*programs: str) -> None:
 
 class EtcdMember(Member):
     program: Path | None = None  # instead of the one that find-etcd finds
+    http_address: str | None = None  # a port for all but gRPC, with TLS
+
+    def connect(self, timeout: float = 30) -> http.client.HTTPConnection:
+        if self.http_address:
+            return http.client.HTTPSConnection(self.http_address, timeout=timeout, context=self.tls)
+        return super().connect(timeout)
 
     def command(self) -> list[str | Path]:
         if not self.program:

@@ -60,7 +60,7 @@ std::string find_leader(Loop& loop, const std::vector<std::string>& endpoints) {
   fail("none of the endpoints is the leader's");
 }
 
-Connection::Connection(Loop& loop, const std::string& endpoint) : Socket(loop, endpoint) {
+Connection::Connection(Loop& loop, const Route& route) : Socket(loop, route) {
   nghttp2_session_callbacks* callbacks = nullptr;
   check(nghttp2_session_callbacks_new(&callbacks));
   nghttp2_session_callbacks_set_on_header_callback(
@@ -142,12 +142,14 @@ void Connection::submit(std::string_view method, Call& call) {
   call.response_.clear();
   call.status_.clear();
   const std::array headers = {header(":method", "POST"),
-                              header(":scheme", "http"),
+                              header(":scheme", encrypted() ? "https" : "http"),
                               header(":path", method),
                               header(":authority", endpoint()),
                               header("content-type", "application/grpc"),
                               header("user-agent", "coord-benchmarks"),
-                              header("te", "trailers")};
+                              header("te", "trailers"),
+                              header("token", token_)};
+  const std::size_t count = headers.size() - (token_.empty() ? 1 : 0);
   nghttp2_data_provider body{};
   body.source.ptr = &call;
   body.read_callback = [](nghttp2_session*, std::int32_t, std::uint8_t* buffer, std::size_t size,
@@ -164,7 +166,7 @@ void Connection::submit(std::string_view method, Call& call) {
     return static_cast<ssize_t>(piece);
   };
   call.stream_id_ =
-      nghttp2_submit_request(session_.get(), nullptr, headers.data(), headers.size(), &body, &call);
+      nghttp2_submit_request(session_.get(), nullptr, headers.data(), count, &body, &call);
   if (call.stream_id_ < 0) check(call.stream_id_);
   flush_soon();
 }

@@ -60,7 +60,11 @@ class Stream final : public Call {
 
 class Connection final : public Socket {
  public:
-  Connection(Loop& loop, const std::string& endpoint);
+  Connection(Loop& loop, const Route& route);
+  Connection(Loop& loop, const std::string& endpoint) : Connection(loop, Route{endpoint}) {}
+
+  // Later calls carry this token, which Authenticate has returned.
+  void set_token(std::string_view token) { token_ = token; }
 
   // The request is sent by the loop. `method` is "/package.Service/Method".
   void begin(std::string_view method, std::string_view request, Call& call);
@@ -83,6 +87,7 @@ class Connection final : public Socket {
   void check(int code) const;
 
   std::unique_ptr<nghttp2_session, DeleteSession> session_;
+  std::string token_;
 };
 
 }  // namespace coord::bench

@@ -12,10 +12,27 @@ namespace {
 
 class EtcdLink final : public Link {
  public:
-  EtcdLink(Loop& loop, const std::string& endpoint, std::string_view value)
-      : value_(value), connection_(loop, endpoint) {}
+  EtcdLink(Loop& loop, const Client& client)
+      : value_(client.value), connection_(loop, client.route) {
+    if (client.user.empty()) {
+      set_ready();
+    } else {
+      connection_.begin("/etcdserverpb.Auth/Authenticate",
+                        Message().add(1, client.user).add(2, client.password).bytes(), login_);
+    }
+  }
 
  private:
+  struct LoginCall final : Call {
+    explicit LoginCall(EtcdLink& owner) : link(owner) {}
+    void answered(bool succeeded, std::string_view response) override {
+      if (!succeeded) fail(failure());
+      link.connection_.set_token(require(response, 2).bytes);
+      link.set_ready();
+    }
+    EtcdLink& link;
+  };
+
   struct PooledCall final : Call {
     explicit PooledCall(EtcdLink& owner) : link(owner) {}
     void answered(bool succeeded, std::string_view response) override {
@@ -58,6 +75,7 @@ class EtcdLink final : public Link {
       case Verb::kUnlock:
         return begin("/v3lockpb.Lock/Unlock", Message().add(1, session.claim));
       case Verb::kAwait:
+      case Verb::kVersion:
         fail("this load is not for etcd's protocol");
     }
   }
@@ -81,6 +99,7 @@ class EtcdLink final : public Link {
   }
 
   const std::string_view value_;
+  LoginCall login_{*this};
   std::deque<PooledCall> calls_;
   std::vector<PooledCall*> idle_;
   Connection connection_;
@@ -88,8 +107,8 @@ class EtcdLink final : public Link {
 
 }  // namespace
 
-std::unique_ptr<Link> dial_etcd(Loop& loop, const std::string& endpoint, std::string_view value) {
-  return std::make_unique<EtcdLink>(loop, endpoint, value);
+std::unique_ptr<Link> dial_etcd(Loop& loop, const Client& client) {
+  return std::make_unique<EtcdLink>(loop, client);
 }
 
 }  // namespace coord::bench

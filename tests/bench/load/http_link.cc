@@ -37,12 +37,21 @@ std::string escaped(std::string name) {
 
 class HttpLink final : public Link, private Socket {
  public:
-  HttpLink(Loop& loop, const std::string& endpoint, std::string_view value)
-      : Socket(loop, endpoint),
-        value_(value),
+  HttpLink(Loop& loop, const Client& client)
+      : Socket(loop, client.route),
+        value_(client.value),
         headers_(fmt::format(" HTTP/1.1\r\nHost: {}\r\nUser-Agent: load-bench\r\n"
                              "Accept: application/json\r\n",
-                             endpoint)) {}
+                             endpoint())) {
+    if (client.user.empty()) {
+      set_ready();
+    } else {
+      const std::string body =
+          fmt::format(R"({{"user":"{}","password":"{}"}})", client.user, client.password);
+      output() +=
+          fmt::format("POST /v1/login{}Content-Length: {}\r\n\r\n{}", headers_, body.size(), body);
+    }
+  }
 
  private:
   void send(Request& request) override {
@@ -72,6 +81,8 @@ class HttpLink final : public Link, private Socket {
         return numbered(fmt::format("DELETE /v1/locks/?name={}&session={}&token={}",
                                     escaped(session.lock), session.id, session.token),
                         session, "");
+      case Verb::kVersion:
+        return plain("GET /version");
     }
   }
 
@@ -89,21 +100,37 @@ class HttpLink final : public Link, private Socket {
     const std::string_view head = input.substr(0, end + 4);
     const std::size_t length = number_after(head, "Content-Length: ");
     if (input.size() < head.size() + length) return 0;
-    if (length == 0 || sent_.empty()) fail(fmt::format("an unexpected response: {}", head));
+    if (length == 0 || (ready() && sent_.empty()))
+      fail(fmt::format("an unexpected response: {}", head));
     if (!std::exchange(answered_, true)) {
       const std::string_view cluster = string_after(head, "Coord-Cluster: ", '\r');
       if (!cluster.empty()) headers_ += fmt::format("Coord-Cluster: {}\r\n", cluster);
     }
+    const std::string_view body = input.substr(head.size(), length);
+    if (ready()) {
+      answered(head.starts_with("HTTP/1.1 2"), body);
+    } else {
+      logged_in(body);
+    }
+    return head.size() + length;
+  }
+
+  void logged_in(std::string_view body) {
+    const std::string_view token = string_after(body, R"("token":")");
+    if (token.empty()) fail(fmt::format("the login failed: {}", body));
+    headers_ += fmt::format("Authorization: Bearer {}\r\n", token);
+    set_ready();
+  }
+
+  void answered(bool succeeded, std::string_view body) {
     Request& request = *sent_.front();
     sent_.pop_front();
-    const std::string_view body = input.substr(head.size(), length);
-    if (head.starts_with("HTTP/1.1 2")) {
+    if (succeeded) {
       check(request, body);
     } else {
       request.error = body;
     }
     request.done();
-    return head.size() + length;
   }
 
   void check(Request& request, std::string_view body) const {
@@ -127,6 +154,7 @@ class HttpLink final : public Link, private Socket {
                               "the session neither holds nor awaits its lock");
       case Verb::kClose:
       case Verb::kUnlock:
+      case Verb::kVersion:
         return;
     }
   }
@@ -139,8 +167,8 @@ class HttpLink final : public Link, private Socket {
 
 }  // namespace
 
-std::unique_ptr<Link> dial_http(Loop& loop, const std::string& endpoint, std::string_view value) {
-  return std::make_unique<HttpLink>(loop, endpoint, value);
+std::unique_ptr<Link> dial_http(Loop& loop, const Client& client) {
+  return std::make_unique<HttpLink>(loop, client);
 }
 
 }  // namespace coord::bench

@@ -9,6 +9,7 @@
 #include <string>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 #include "tests/bench/socket.h"
 
@@ -26,6 +27,7 @@ enum class Verb : std::uint8_t {
   kLock,  // may leave the session queued, without a token
   kAwait,
   kUnlock,
+  kVersion,  // HTTP only; it needs no session
 };
 
 // A session or a lease, with at most one write outstanding, and its lock.
@@ -57,6 +59,15 @@ struct Request {
   std::function<void()> done;
 };
 
+// The views outlive the link.
+struct Client {
+  Route route;
+  std::string_view user;  // empty: it sends no password
+  std::string_view password;
+  std::string_view value;  // what every put writes and every get must find
+};
+
+// A failed login exits the process.
 class Link {
  public:
   virtual ~Link() = default;
@@ -64,15 +75,26 @@ class Link {
   void start(Request& request, Verb verb) {
     request.verb = verb;
     request.error.clear();
+    if (!ready_) return waiting_.push_back(&request);
     send(request);
   }
 
+ protected:
+  // Call when the login has succeeded, or none is needed. Requests wait until then.
+  void set_ready() {
+    ready_ = true;
+    for (Request* request : std::exchange(waiting_, {})) send(*request);
+  }
+  bool ready() const { return ready_; }
+
  private:
   virtual void send(Request& request) = 0;
+
+  bool ready_ = false;
+  std::vector<Request*> waiting_;
 };
 
-// `value` is what every put writes and every get must find. It outlives the link.
-using Dial = std::unique_ptr<Link>(Loop& loop, const std::string& endpoint, std::string_view value);
+using Dial = std::unique_ptr<Link>(Loop& loop, const Client& client);
 Dial dial_native, dial_etcd, dial_http, dial_zookeeper;
 
 }  // namespace coord::bench

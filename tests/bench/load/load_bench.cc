@@ -9,6 +9,7 @@
 #include <optional>
 #include <vector>
 
+#include "tests/bench/load/dialer.h"
 #include "tests/bench/load/link.h"
 #include "tests/bench/load/processor_time.h"
 #include "tests/bench/measurement.h"
@@ -32,7 +33,7 @@ struct Caller {
   Request request{session};
 };
 
-// Connections, spread evenly over the endpoints, with open sessions. Its own requests must succeed.
+// Connections with open sessions. Its own requests must succeed.
 class Crowd final {
  public:
   struct Shape {
@@ -40,11 +41,9 @@ class Crowd final {
     int outstanding;
   };
 
-  Crowd(Loop& loop, Dial& dial, const Options& options, Shape shape)
-      : loop_(loop), value_(options.value_bytes, 'v') {
+  Crowd(const Dialer& dialer, const Options& options, Shape shape) : loop_(dialer.loop()) {
     for (int client = 0; client < shape.clients; ++client) {
-      const std::string& endpoint = options.endpoints[links_.size() % options.endpoints.size()];
-      links_.push_back(dial(loop, endpoint, value_));
+      links_.push_back(dialer.dial(links_.size()));
       for (int i = 0; i < shape.outstanding; ++i) {
         Session& session = callers.emplace_back(*links_.back()).session;
         // It outlasts the measurement, so it needs no renewal.
@@ -82,7 +81,6 @@ class Crowd final {
 
  private:
   Loop& loop_;
-  const std::string value_;
   std::vector<std::unique_ptr<Link>> links_;
   int outstanding_ = 0;
 };
@@ -116,6 +114,32 @@ class LoadSlot final : public Slot {
   std::string& last_error_;
 };
 
+// Each operation is a new connection with one small request.
+class ConnectSlot final : public Slot {
+ public:
+  ConnectSlot(const Place& place, const Dialer& dialer)
+      : Slot(place), dialer_(dialer), client_(place.number) {
+    request_.done = [this] {
+      dialer_.loop().at(Clock::now(), [this] {
+        link_.reset();
+        ended(request_.error.empty());
+      });
+    };
+  }
+
+ private:
+  void begin(Action) override {
+    link_ = dialer_.dial(client_);
+    link_->start(request_, Verb::kVersion);
+  }
+
+  const Dialer& dialer_;
+  const std::size_t client_;
+  Session session_;
+  Request request_{session_};
+  std::unique_ptr<Link> link_;
+};
+
 // Commits a write ten times a second, on its own session. The loop must not turn after its end.
 //
 // A ZooKeeper 3.8 leader sometimes loses track of a sync, and then answers neither it nor later
@@ -123,8 +147,8 @@ class LoadSlot final : public Slot {
 // happens every few seconds, and would dominate the measurement.
 class BackgroundWriter final {
  public:
-  BackgroundWriter(Loop& loop, Dial& dial, const Options& options)
-      : loop_(loop), crowd_(loop, dial, options, {.clients = 1, .outstanding = 1}) {
+  BackgroundWriter(const Dialer& dialer, const Options& options)
+      : loop_(dialer.loop()), crowd_(dialer, options, {.clients = 1, .outstanding = 1}) {
     crowd_.callers.front().request.key = key_name(0);
     write();
   }
@@ -139,10 +163,10 @@ class BackgroundWriter final {
   Crowd crowd_;
 };
 
-void fill(Loop& loop, Dial& dial, const Options& options) {
-  // An HTTP connection serves one request at a time.
-  const int clients = options.protocol == "http" ? kArrivalsMax : 1;
-  Crowd crowd(loop, dial, options, {.clients = clients, .outstanding = kArrivalsMax / clients});
+void fill(const Dialer& dialer, const Options& options) {
+  // Coord serves an HTTP connection's requests in turn.
+  const int clients = options.protocol == "http" ? 32 : 1;
+  Crowd crowd(dialer, options, {.clients = clients, .outstanding = kArrivalsMax / clients});
   for (std::uint64_t key = 0; key < options.keys; ++key) {
     if (key % kArrivalsMax == 0) crowd.drain();
     Caller& caller = crowd.callers[key % kArrivalsMax];
@@ -152,29 +176,20 @@ void fill(Loop& loop, Dial& dial, const Options& options) {
   crowd.close();
 }
 
-Measurement measure(const Options& options, Dial& dial) {
-  Loop loop;
-  if (uses_keys(options)) fill(loop, dial, options);
-  Crowd crowd(loop, dial, options,
-              {.clients = options.clients, .outstanding = options.outstanding});
-  std::optional<BackgroundWriter> writer;
-  if (options.protocol == "zookeeper" && (options.op == "get" || options.op == "mixed")) {
-    writer.emplace(loop, dial, options);
-  }
+// Runs `count` slots through the warm-up and the window, until all have stopped.
+Measurement run_slots(Loop& loop, const Options& options, std::size_t count,
+                      const std::function<std::unique_ptr<Slot>(const Slot::Place&)>& new_slot) {
   const Clock::time_point begin = Clock::now() + options.warmup;
   const Window window{begin, begin + options.duration};
   Meter meter;
   meter.open(window);
-  std::latch done(std::ssize(crowd.callers));
-  std::string last_error;
-  std::deque<LoadSlot> slots;
-  for (Caller& caller : crowd.callers) {
-    slots.emplace_back(Slot::Place{options, meter, done, slots.size()}, caller, last_error).start();
+  std::latch done(static_cast<std::ptrdiff_t>(count));
+  std::vector<std::unique_ptr<Slot>> slots;
+  while (slots.size() < count) {
+    slots.emplace_back(new_slot({options, meter, done, slots.size()}))->start();
   }
   const ProcessorTime used(loop, window, options.processes);
   while (!done.try_wait()) loop.turn();
-  if (!last_error.empty()) fmt::print(stderr, "load-bench: the last failure: {}\n", last_error);
-  crowd.close();
 
   Measurement result{.latencies = meter.latencies(), .fails = meter.fails()};
   if (result.latencies.count() == 0) return result;
@@ -185,6 +200,30 @@ Measurement measure(const Options& options, Dial& dial) {
     result.cpu_us.emplace_back("leader", used.leader_s / used.elapsed_s / ops_us);
   }
   result.cpu_us.emplace_back("client", used.client_s / used.elapsed_s / ops_us);
+  return result;
+}
+
+Measurement measure(const Options& options, Dial& dial) {
+  Loop loop;
+  const Dialer dialer(loop, options, dial);
+  if (options.op == "connect") {
+    return run_slots(loop, options, options.clients, [&](const Slot::Place& place) {
+      return std::make_unique<ConnectSlot>(place, dialer);
+    });
+  }
+  if (uses_keys(options)) fill(dialer, options);
+  Crowd crowd(dialer, options, {.clients = options.clients, .outstanding = options.outstanding});
+  std::optional<BackgroundWriter> writer;
+  if (options.protocol == "zookeeper" && (options.op == "get" || options.op == "mixed")) {
+    writer.emplace(dialer, options);
+  }
+  std::string last_error;
+  Measurement result =
+      run_slots(loop, options, crowd.callers.size(), [&](const Slot::Place& place) {
+        return std::make_unique<LoadSlot>(place, crowd.callers[place.number], last_error);
+      });
+  if (!last_error.empty()) fmt::print(stderr, "load-bench: the last failure: {}\n", last_error);
+  crowd.close();
   return result;
 }
 
@@ -201,7 +240,8 @@ int main(int argc, char** argv) {
   OptionsFormat format{
       .program = "load-bench",
       .description = "Many clients on one thread, spread evenly over the endpoints",
-      .ops = {"put", "get", "get-stale", "mixed", "alternate", "lock", "lock-contended"}};
+      .ops = {"put", "get", "get-stale", "mixed", "alternate", "lock", "lock-contended", "connect"},
+      .security = true};
   for (const auto& protocol : protocols) format.protocols.push_back(protocol.first);
   const Options options = parse_options(argc, argv, format);
   print(options, measure(options, *protocols.at(options.protocol)));

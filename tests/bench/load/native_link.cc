@@ -19,17 +19,20 @@ namespace {
 
 class NativeLink final : public Link, private Socket {
  public:
-  NativeLink(Loop& loop, const std::string& endpoint, std::string_view value)
-      : Socket(loop, endpoint), value_(value) {
+  NativeLink(Loop& loop, const Client& client) : Socket(loop, client.route), value_(client.value) {
     post([](Outgoing message) { message.initBootstrap().setQuestionId(kBootstrap); });
-    post([](Outgoing message) {
+    post([&](Outgoing message) {
       auto call = message.initCall();
       call.setQuestionId(kLogin);
       call.initTarget().initPromisedAnswer().setQuestionId(kBootstrap);
       call.setInterfaceId(capnp::typeId<schema::Coord>());
       auto login = call.initParams().getContent().initAs<schema::Coord::LoginParams>();
       login.initClient().setName("load-bench");
-      login.getClient().setHost("localhost");
+      login.getClient().setHost(client.route.source);
+      if (client.user.empty()) return;
+      auto account = login.initCredentials().initPassword();
+      account.setUser(std::string(client.user));
+      account.setPassword(to_data(client.password));
     });
   }
 
@@ -52,7 +55,6 @@ class NativeLink final : public Link, private Socket {
   }
 
   void send(Request& request) override {
-    if (!logged_in_) return before_login_.push_back(&request);
     auto place = std::ranges::find(questions_, nullptr);
     if (place == questions_.end()) place = questions_.emplace(place);
     *place = &request;
@@ -125,6 +127,8 @@ class NativeLink final : public Link, private Socket {
       }
       case Verb::kUnlock:
         return with_lock(numbered_write(call, session).initLockRelease()).setToken(session.token);
+      case Verb::kVersion:
+        fail("this load is only for HTTP");
     }
   }
 
@@ -170,8 +174,7 @@ class NativeLink final : public Link, private Socket {
     for (std::size_t i = 0; i < services_.size(); ++i) {
       services_[i] = payload.getCapTable()[pointers[8 * i + 4]].getSenderHosted();
     }
-    logged_in_ = true;
-    for (Request* request : std::exchange(before_login_, {})) send(*request);
+    set_ready();
   }
 
   template <class Reader>
@@ -218,6 +221,8 @@ class NativeLink final : public Link, private Socket {
         if (succeeded(request, await)) note_standing(request, await.getResult());
         return;
       }
+      case Verb::kVersion:
+        return;
     }
   }
 
@@ -233,16 +238,14 @@ class NativeLink final : public Link, private Socket {
   }
 
   const std::string_view value_;
-  bool logged_in_ = false;
   std::array<std::uint32_t, kLocks + 1> services_{};  // import ids
   std::vector<Request*> questions_;                   // null: the id is free
-  std::vector<Request*> before_login_;
 };
 
 }  // namespace
 
-std::unique_ptr<Link> dial_native(Loop& loop, const std::string& endpoint, std::string_view value) {
-  return std::make_unique<NativeLink>(loop, endpoint, value);
+std::unique_ptr<Link> dial_native(Loop& loop, const Client& client) {
+  return std::make_unique<NativeLink>(loop, client);
 }
 
 }  // namespace coord::bench

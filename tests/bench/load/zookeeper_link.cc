@@ -8,7 +8,6 @@
 
 #include <deque>
 #include <map>
-#include <vector>
 
 #include "tests/bench/load/link.h"
 
@@ -51,8 +50,9 @@ struct JuteReader {
 
 class ZooKeeperLink final : public Link, private Socket {
  public:
-  ZooKeeperLink(Loop& loop, const std::string& endpoint, std::string_view value)
-      : Socket(loop, endpoint), value_(value) {
+  ZooKeeperLink(Loop& loop, const Client& client)
+      : Socket(loop, client.route), value_(client.value) {
+    if (!client.user.empty()) credentials_ = fmt::format("{}:{}", client.user, client.password);
     JuteWriter hello;  // version, last zxid, timeout, session, password, read-only
     hello.number(0).number(0, 8).number(kTimeoutMs).number(0, 8);
     hello.text(std::string(16, '\0')).number(0, 1);
@@ -61,10 +61,10 @@ class ZooKeeperLink final : public Link, private Socket {
 
  private:
   enum Op { kCreate = 1, kDelete = 2, kGetData = 4, kSetData = 5, kChildren = 8, kSync = 9 };
-  static constexpr int kCloseSession = -11;
+  static constexpr int kCloseSession = -11, kAuth = 100;
   static constexpr int kNoNode = -101, kNodeExists = -110;
   static constexpr int kPersistent = 0, kEphemeralSequential = 3;
-  static constexpr int kEventXid = -1, kAnyVersion = -1, kAllRights = 31;
+  static constexpr int kEventXid = -1, kAuthXid = -4, kAnyVersion = -1, kAllRights = 31;
   // The servers' default maximum. A busy client sends no pings.
   static constexpr int kTimeoutMs = 40'000;
 
@@ -74,7 +74,6 @@ class ZooKeeperLink final : public Link, private Socket {
   };
 
   void send(Request& request) override {
-    if (!connected_) return before_connect_.push_back(&request);
     const Session& session = request.session;
     switch (request.verb) {
       case Verb::kOpen:
@@ -108,6 +107,8 @@ class ZooKeeperLink final : public Link, private Socket {
         return post(request, kGetData, JuteWriter().path(request.key).number(1, 1));
       case Verb::kUnlock:
         return post(request, kDelete, JuteWriter().path(session.claim).number(kAnyVersion));
+      case Verb::kVersion:
+        fail("this load is only for HTTP");
     }
   }
 
@@ -137,15 +138,26 @@ class ZooKeeperLink final : public Link, private Socket {
     } else {
       in.take(4);  // the version; the timeout follows
       if (in.integer() <= 0) fail("the server refused a session");
-      for (Request* request : std::exchange(before_connect_, {})) send(*request);
+      log_in();
     }
     return 4 + packet.size();
+  }
+
+  void log_in() {
+    if (credentials_.empty()) return set_ready();
+    JuteWriter packet;
+    packet.number(kAuthXid).number(kAuth).number(0).text("digest").text(credentials_);
+    output() += JuteWriter().text(packet.bytes).bytes;
   }
 
   void dispatch(JuteReader in) {
     const int xid = in.integer();
     in.take(8);  // the zxid
     const int code = in.integer();
+    if (xid == kAuthXid) {
+      if (code != 0) fail(fmt::format("the login failed: ZooKeeper error {}", code));
+      return set_ready();
+    }
     if (xid == kEventXid) {
       in.take(8);  // type and state
       const auto waiter = waiters_.extract(std::string(in.path()));
@@ -191,19 +203,18 @@ class ZooKeeperLink final : public Link, private Socket {
   }
 
   const std::string_view value_;
+  std::string credentials_;  // NAME:PASSWORD, or empty
   bool connected_ = false;
   int open_sessions_ = 0;
   int answered_xid_ = 0;
   std::deque<Sent> sent_;
-  std::vector<Request*> before_connect_;
   std::map<std::string, Request*> waiters_;  // by the node that each watches
 };
 
 }  // namespace
 
-std::unique_ptr<Link> dial_zookeeper(Loop& loop, const std::string& endpoint,
-                                     std::string_view value) {
-  return std::make_unique<ZooKeeperLink>(loop, endpoint, value);
+std::unique_ptr<Link> dial_zookeeper(Loop& loop, const Client& client) {
+  return std::make_unique<ZooKeeperLink>(loop, client);
 }
 
 }  // namespace coord::bench

@@ -29,6 +29,7 @@ coord_library(coord SOURCES
   directory_cluster_check.cc
   directory_discovery.cc
   directory_redial.cc
+  directory_spares.cc
   logins.cc
   perform/auth.cc
   perform/cluster.cc

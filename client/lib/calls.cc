@@ -146,10 +146,10 @@ rpc::Task<Status> Calls::retry(Call call, Send send) {
   InDoubtAttempts in_doubt;
   const Duration whole = call.deadline - environment_.clock();
   Error last = make_error(ErrorCode::kUnreachable, "no member was reached");
-  Backoff backoff(milliseconds(5), milliseconds(40));
+  Backoff backoff(milliseconds(5), milliseconds(320));
   std::shared_ptr<Connection> suspected;  // where an attempt last timed out
   for (unsigned tries = 0;; ++tries) {
-    const Duration delay = backoff.next();
+    const Duration delay = environment_.jittered(backoff.next());
     std::shared_ptr<Connection> connection;
     try {
       auto picked = co_await environment_.timer.timeoutAfter(
@@ -175,7 +175,8 @@ rpc::Task<Status> Calls::retry(Call call, Send send) {
       std::optional<rpc::Task<void>> suspecting;
       if (connection == suspected)
         suspecting.emplace(directory_.keep_suspecting(connection, call.route));
-      Status result = co_await environment_.timer.timeoutAfter(limit, send(attempt));
+      auto sending = connection->calls.wrap(send(attempt));
+      Status result = co_await environment_.timer.timeoutAfter(limit, kj::mv(sending));
       if (result.ok()) co_return result;
       if (call.changes && result.error().outcome == Outcome::kNotApplied) in_doubt.end();
       const bool logs_in =
@@ -214,7 +215,7 @@ rpc::Task<Status> Calls::retry(Call call, Send send) {
     }
     // After a lost connection, try another member immediately, unless failures keep recurring.
     if (!broken || tries > 2) {
-      co_await environment_.timer.afterDelay(std::min(left(call.deadline), to_kj(jittered(delay))));
+      co_await environment_.timer.afterDelay(std::min(left(call.deadline), to_kj(delay)));
     }
   }
 }

@@ -141,6 +141,7 @@ class Calls final {
   ErrorCode connect_error_code() const { return directory_.connect_error_code(); }
   bool connected() const { return directory_.has_connection(); }
   bool ever_connected() const { return directory_.ever_connected(); }
+  void set_has_session(bool has) { directory_.set_has_session(has); }
 
  private:
   rpc::Task<Result<std::shared_ptr<Connection>>> to_endpoint(std::string endpoint,
@@ -169,10 +170,6 @@ class Calls final {
   }
   kj::Duration left(Instant deadline) const {
     return to_kj(std::max(Duration(0), deadline - environment_.clock()));
-  }
-  Duration jittered(Duration most) const {
-    const auto half = static_cast<std::uint64_t>(most.count() / 2);
-    return Duration(static_cast<std::int64_t>(half + environment_.random() % (half + 1)));
   }
 
   Environment& environment_;

@@ -124,6 +124,7 @@ rpc::Task<Connection::LoginReply> Connection::log_in(Environment& environment,
     info.leader = MemberId(known.getLeader());
   }
   draining = answer.getHeader().getDraining();
+  named_leader = info.leader;
   adopt(answer.getServices());
   login_info_ = std::move(info);
   ++logins_;

@@ -78,8 +78,10 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   // Rate limits: the earliest times for the next liveness probe and the next membership query.
   Instant next_probe{};
   Instant next_query{};
-  // The leader that the member named at the last probe; zero after it has failed to reach one.
-  MemberId probed_leader;
+  // The leader that the member last named; zero after it has failed to reach one.
+  MemberId named_leader;
+  // Wraps the calls that another member can take over. See Directory::set_aside().
+  kj::Canceler calls;
   // Size of the batches in flight. Behind many bytes a call may wait for long: the link may be
   // slow, and a member that is short of memory postpones reading large messages.
   std::size_t batch_bytes = 0;

@@ -8,12 +8,22 @@ namespace {
 
 // The next endpoint is tried if the previous one has not responded within this time.
 constexpr Duration kStagger = milliseconds(30);
-constexpr Duration kConnectTimeout = milliseconds(2000);
-// A password login may wait for another one, for the hash, and for a quorum.
-constexpr Duration kPasswordConnectTimeout = milliseconds(6000);
 // How long a connection that has failed to log in again stays open for the calls in flight.
 constexpr Duration kDrainTime = seconds(1);
 constexpr Duration kReconnectDelay = milliseconds(20);
+// A client that has sent this many requests through followers moves to the leader without delay.
+constexpr unsigned kForwardedMax = 16;
+
+// Fails if the connection does. The delay lets the cancelled calls report their failure first.
+kj::Promise<Result<std::shared_ptr<Connection>>> await_response(
+    kj::Timer& timer, const std::shared_ptr<Connection>& connection) {
+  return timer.afterDelay(to_kj(kReconnectDelay))
+      .then([connection] {
+        connection->require_open();
+        return connection->cluster().membersRequest().send().ignoreResult();
+      })
+      .then([connection]() -> Result<std::shared_ptr<Connection>> { return connection; });
+}
 
 }  // namespace
 
@@ -41,6 +51,7 @@ Directory::Directory(Environment& environment, Logins& logins, const ClientOptio
   // A random start spreads clients with the same endpoint list over the members.
   if (!endpoints_.empty()) next_pick_ = next_connect_ = environment_.random() % endpoints_.size();
   refresh_periodically();
+  keep_spares();
 }
 
 Directory::~Directory() {
@@ -53,7 +64,7 @@ void Directory::close() {
   for (auto& endpoint : endpoints_) {
     if (endpoint->connection != nullptr) endpoint->connection->close();
     endpoint->connection.reset();
-    if (endpoint->logging_in != nullptr) endpoint->logging_in->close();
+    if (endpoint->withdrawn != nullptr) endpoint->withdrawn->close();
   }
 }
 
@@ -91,7 +102,16 @@ std::shared_ptr<Connection> Directory::pick_leader() {
     return leader_->connection;
   }
   auto fallback = pick_any();
-  if (fallback != nullptr && leader_ == nullptr) look_for_leader();
+  if (fallback == nullptr) return nullptr;
+  // A member that names another leader, or none, may be cut off.
+  for (std::size_t i = 0, most = reached(); i < most && fallback->named_leader != elected_; ++i) {
+    fallback = pick_any();
+  }
+  if (leader_unreachable_) {
+    if (++forwarded_ % kForwardedMax == 0) move_to_leader();
+  } else if (leader_ == nullptr) {
+    look_for_leader();
+  }
   return fallback;
 }
 
@@ -127,7 +147,9 @@ void Directory::connect_next() {
     if (!urgent_) break;
   }
   urgent_ = false;
-  redial_slow_endpoints();
+  // With a connection, each further attempt needs a request that wants it.
+  wanted_ = !has_connection();
+  if (wanted_) redial_slow_endpoints();
   if (racing_) return;
   racing_ = true;
   // Re-arm even if no endpoint was eligible now: a backoff may have expired by then.
@@ -167,10 +189,11 @@ rpc::Task<void> Directory::connect_to(Endpoint& endpoint) {
   const unsigned successes = endpoint.successes;
   std::optional<Error> error;
   try {
-    const bool slow = logins_.needs_password() || endpoint.logging_in != nullptr;
-    const Duration timeout = slow ? kPasswordConnectTimeout : kConnectTimeout;
-    auto attempt = open(endpoint.address, endpoint.pending_step, endpoint.logging_in).promise();
-    auto result = co_await environment_.timer.timeoutAfter(to_kj(timeout), kj::mv(attempt));
+    auto attempt = endpoint.attempts[0].wrap(
+        endpoint.silent
+            ? await_response(environment_.timer, endpoint.withdrawn)
+            : open(endpoint.address, endpoint.pending_step, endpoint.withdrawn).promise());
+    auto result = co_await environment_.timer.timeoutAfter(to_kj(kConnectTimeout), kj::mv(attempt));
     if (endpoint.successes != successes) co_return;
     Status status = result.ok() ? admit(endpoint, **result) : Status(result.error());
     if (status.ok()) {
@@ -187,20 +210,25 @@ rpc::Task<void> Directory::connect_to(Endpoint& endpoint) {
 void Directory::connected(Endpoint& endpoint, std::shared_ptr<Connection> connection) {
   endpoint.connecting = false;
   ++endpoint.successes;
+  for (kj::Canceler& attempt : endpoint.attempts) attempt.cancel("another attempt has succeeded");
   endpoint.redial_backoff.reset();
+  endpoint.spare_backoff.reset();
   endpoint.failures = 0;
   endpoint.failure = ErrorCode::kUnreachable;
-  endpoint.logging_in = nullptr;
+  endpoint.silent = false;
   endpoint.backoff.reset();
   endpoint.connect_error.clear();
   endpoint.belongs = true;
   endpoint.foreign = false;
   endpoint.unusable = false;
   endpoint.connection = connection;
-  tasks_.add(watch_connection(connection));
+  if (std::exchange(endpoint.withdrawn, nullptr) != connection)
+    tasks_.add(watch_connection(connection));
   const auto& login_info = connection->login_info();
   update_view(
       {login_info.members, login_info.members_version, login_info.leader, login_info.header.term});
+  // After set_aside(), the login's view is out of date.
+  if (leader_ == nullptr && connection->member() == elected_) set_leader(&endpoint);
   update_refusal();
   wanted_ = false;
   wake();
@@ -213,16 +241,15 @@ void Directory::failed(Endpoint& endpoint, Error error) {
   endpoint.unusable = error.code == ErrorCode::kUnsupported;
   endpoint.failure = error.code;
   ++endpoint.failures;
-  if (auto connection = std::exchange(endpoint.logging_in, nullptr)) {
+  endpoint.silent = false;
+  if (error.code == ErrorCode::kUnreachable) endpoint.spare_backoff.reset();
+  if (auto connection = std::exchange(endpoint.withdrawn, nullptr)) {
     after(error.code == ErrorCode::kUnreachable ? Duration(0) : kDrainTime,
           [connection] { connection->close(); });
   }
   update_refusal();
-  const Duration backoff = endpoint.backoff.next();
-  // Jitter keeps clients that failed together from retrying together.
-  const auto jitter =
-      Duration(environment_.random() % static_cast<std::uint64_t>(backoff.count() / 2));
-  endpoint.not_before = std::max(environment_.clock() + backoff / 2 + jitter, retry_time(error));
+  const Duration pause = environment_.jittered(endpoint.backoff.next());
+  endpoint.not_before = std::max(environment_.clock() + pause, retry_time(error));
   if (leader_ == &endpoint) mark_leader_unreachable();
   // Try the next endpoint now instead of after kStagger.
   if (wanted_) {
@@ -246,9 +273,32 @@ void Directory::lost(const std::shared_ptr<Connection>& connection) {
   drop(*endpoint);
   // The member may restart immediately, but the others are more likely to respond.
   endpoint->not_before = environment_.clock() + kReconnectDelay;
-  urgent_ = true;
-  wanted_ = true;
-  connect_next();
+  // A further endpoint of a balancer exists only for its connection.
+  if (find(endpoint->address) != endpoint) {
+    std::erase_if(endpoints_, [&](const auto& each) { return each.get() == endpoint; });
+  }
+  connect_if_alone();
+}
+
+void Directory::set_aside(const std::shared_ptr<Connection>& connection) {
+  Endpoint* endpoint = endpoint_of(*connection);
+  if (endpoint == nullptr) return;
+  endpoint->withdrawn = std::exchange(endpoint->connection, nullptr);
+  endpoint->silent = true;
+  endpoint->pending_step = fmt::format("{} does not answer", endpoint->address);
+  start_connecting(*endpoint);
+  if (leader_ == endpoint) mark_leader_unreachable();
+  connection->calls.cancel("the member does not respond");
+  if (connection->bypass != nullptr) connection->bypass->close();
+  connection->bypass = nullptr;
+  connect_if_alone();
+}
+
+void Directory::connect_if_alone() {
+  if (reached() == 0) {
+    urgent_ = wanted_ = true;
+    connect_next();
+  }
   wake();
 }
 
@@ -283,7 +333,9 @@ bool Directory::has_connection() const {
 
 std::vector<std::string> Directory::addresses() const {
   std::vector<std::string> result;
-  for (const auto& endpoint : endpoints_) result.push_back(endpoint->address);
+  for (const auto& endpoint : endpoints_) {
+    if (std::ranges::count(result, endpoint->address) == 0) result.push_back(endpoint->address);
+  }
   return result;
 }
 

@@ -1,10 +1,12 @@
 // Directory: tracks the members, their reachability and the leader, and routes requests. I/O
 // thread.
 //
-// Endpoints are configured or discovered from members. Connections are made on demand, in staggered
-// attempts. After a lost connection all endpoints are tried at once, so a leader crash costs no
-// timeout. New connections and rejections identify the leader. While it is unknown, requests go to
-// any member, which forwards them, and the connected members are polled.
+// Endpoints are configured or discovered from members. A request that finds no connection starts
+// staggered attempts. After the loss of the last connection all endpoints are tried at once. While
+// a connection remains, requests use it, and others are made later: see directory_spares.cc.
+//
+// New connections and rejections identify the leader. While it is unknown or unconnected, requests
+// go to any member, which forwards them.
 //
 // A learner may have no data yet, so Route::kAny uses one only if no voter is reachable. The same
 // goes for a member that is draining.
@@ -18,6 +20,7 @@
 
 #include <kj/async.h>
 
+#include <array>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -64,7 +67,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   // connection is then logged in again before it is picked.
   bool log_in_again(const std::shared_ptr<Connection>& connection);
 
-  // Drops a connection that has failed or is unresponsive.
+  // Drops a connection that has failed.
   void lost(const std::shared_ptr<Connection>& connection);
   // Inspects a response header. Followers forward silently, so a different member id or a newer
   // term triggers a leader lookup. A newer membership version triggers a refresh.
@@ -72,14 +75,15 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   // Handles a "not the leader" response. `hint` is the leader's address, or empty. Returns true if
   // there is another member to try immediately.
   bool not_leader(const std::shared_ptr<Connection>& connection, const std::string& hint);
-  // Probes a slow member, and drops the connection if no data at all arrives. For Route::kLeader,
-  // also asks the other members whether there is a new leader. Calls on a dropped connection fail
-  // as if it had been lost.
+  // Probes a slow member, and sets the connection aside if no data at all arrives. For
+  // Route::kLeader, also asks the other members whether there is a new leader.
   void suspect(const std::shared_ptr<Connection>& connection, Route route);
   // Repeats suspect() until it is dropped.
   rpc::Task<void> keep_suspecting(std::shared_ptr<Connection> connection, Route route);
   // Connects to more endpoints, because the connected members cannot serve a request right now.
   void connect_to_others();
+  // A client with a session keeps spare connections.
+  void set_has_session(bool has) { has_session_ = has; }
 
   bool knows_leader() const { return leader_ != nullptr; }
   // A message that explains why nothing is connected; empty if something is.
@@ -100,6 +104,8 @@ class Directory final : private kj::TaskSet::ErrorHandler {
  private:
   // Interval of the periodic membership refresh.
   static constexpr Duration kMembersInterval = seconds(10);
+  // Long, because a busy member has wasted its work on a handshake that is given up.
+  static constexpr Duration kConnectTimeout = seconds(8);
 
   struct Endpoint {
     std::string address;
@@ -107,7 +113,11 @@ class Directory final : private kj::TaskSet::ErrorHandler {
     bool connecting = false;
     Instant connecting_since{};
     std::shared_ptr<Connection> connection;
-    std::shared_ptr<Connection> logging_in;  // the former `connection`, during log_in_again()
+    // The former `connection`, which the current attempt uses instead of a new one.
+    std::shared_ptr<Connection> withdrawn;
+    bool silent = false;  // `withdrawn` waits for any response, not for another login
+    // The ordinary attempt, and two redials.
+    std::array<kj::Canceler, 3> attempts;
     unsigned failures = 0;
     ErrorCode failure = ErrorCode::kUnreachable;  // of the last attempt, if it failed
     Backoff backoff{milliseconds(20), milliseconds(500)};
@@ -124,6 +134,13 @@ class Directory final : private kj::TaskSet::ErrorHandler {
     unsigned successes = 0;
     Instant next_redial{};
     Backoff redial_backoff{milliseconds(100), seconds(2)};
+    // Between attempts in the background that cost a handshake and gave no spare connection.
+    Instant next_spare{};
+    Backoff spare_backoff{seconds(1), seconds(120)};
+
+    bool may_connect(Instant now) const {
+      return connection == nullptr && !connecting && not_before <= now;
+    }
   };
 
   std::shared_ptr<Connection> pick_voter();
@@ -138,11 +155,24 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   void connected(Endpoint& endpoint, std::shared_ptr<Connection> connection);
   void failed(Endpoint& endpoint, Error error);
   void drop(Endpoint& endpoint);
+  // Stops using a connection until its member responds. Its calls fail as if it had been lost, but
+  // it stays open: the member may only be overloaded, and a new handshake would add to that.
+  void set_aside(const std::shared_ptr<Connection>& connection);
+  void connect_if_alone();
   rpc::Task<void> watch_connection(std::shared_ptr<Connection> connection);
+
+  // Connections that no request waits for (directory_spares.cc).
+  std::size_t voters() const;
+  // The number of different members that are connected, and no last resort.
+  std::size_t reached() const;
+  Endpoint* connected_to(MemberId member);
+  void reach_majority(const Connection& stuck);
+  void keep_spares();
+  bool connect_spare(Endpoint& endpoint);
+  void move_to_leader();
 
   // Further connections to one address (directory_redial.cc).
   bool may_be_balancer(const Endpoint& endpoint) const;
-  void redial_if_stuck(Endpoint& endpoint);
   void redial_slow_endpoints();
   rpc::Task<void> redial(Endpoint& endpoint);
   rpc::Task<void> open_bypass(std::shared_ptr<Connection> connection);
@@ -178,11 +208,13 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   void wait_for_voter();
   void refresh_members();
   void refresh_periodically();
+  // The endpoint of `elected_`, or null.
+  Endpoint* elected_endpoint();
   void set_leader(Endpoint* endpoint);
-  // Forgets a leader that is unreachable.
+  // Uses members that forward, until the leader is connected or replaced.
   void mark_leader_unreachable();
   void look_for_leader();
-  rpc::Task<void> probe(std::shared_ptr<Connection> connection, Duration attempt_timeout);
+  rpc::Task<void> probe(std::shared_ptr<Connection> connection, Duration silence_max);
   rpc::Task<void> query_members(std::shared_ptr<Connection> connection,
                                 std::shared_ptr<Connection> suspected);
 
@@ -210,13 +242,16 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   // Set if check_rejection() caused refusal_. Nothing connects until a request comes after this
   // time.
   std::optional<Instant> rejected_until_;
-  // The leader is unreachable from here, so polling for it is of little use until it changes.
+  // The leader is known but not connected, so lookups are of no use until the term changes.
   bool leader_unreachable_ = false;
+  unsigned forwarded_ = 0;  // counts the picks in that state
+  bool has_session_ = false;
   bool refreshing_ = false;         // a membership refresh is in progress
   Term term_;                       // newest term seen; leaders of older terms are ignored
+  MemberId elected_;                // the leader of term_
   bool wanted_ = false;             // a request is waiting for a connection
   bool racing_ = false;             // a timer will start the next attempt
-  bool urgent_ = false;             // a connection was lost: try all endpoints at once
+  bool urgent_ = false;             // no voter is left: try all endpoints at once
   bool asking_ = false;             // a leader lookup is in progress
   bool waiting_for_voter_ = false;  // a timer will wake the waiters
   bool closed_ = false;
@@ -226,7 +261,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   std::size_t next_connect_ = 0;
   // Between attempts to reach configured endpoints that have not been seen in our cluster.
   Backoff check_backoff_{milliseconds(250), seconds(10)};
-  // Between leader lookups. It grows only while the reported leader is unreachable.
+  // Between leader lookups. It grows until a leader is connected.
   Backoff lookup_backoff_{milliseconds(20), milliseconds(200)};
   // Between membership refreshes: the members that know the new version may stay unreachable.
   Backoff refresh_backoff_{milliseconds(50), kMembersInterval};

@@ -56,6 +56,7 @@ void Directory::forget_cluster() {
   leader_ = nullptr;
   cluster_ = ClusterId();
   term_ = Term();
+  elected_ = MemberId();
   members_.clear();
   members_version_ = Index();
   members_version_seen_ = Index();
@@ -115,12 +116,10 @@ void Directory::check_endpoints() {
     if (!endpoint->configured || endpoint->belongs) continue;
     missing = true;
     if (rejected_until_.has_value()) continue;
-    if (!endpoint->connecting && endpoint->not_before <= environment_.clock()) {
-      start_connecting(*endpoint);
-    }
+    if (endpoint->may_connect(environment_.clock())) start_connecting(*endpoint);
   }
   if (!missing) return;
-  after(check_backoff_.next(), [this] {
+  after(environment_.jittered(check_backoff_.next()), [this] {
     if (!closed_) check_endpoints();
   });
 }

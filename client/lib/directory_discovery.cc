@@ -13,10 +13,11 @@ constexpr Duration kLeaderConnectWait = milliseconds(200);
 // How long a Route::kAny request waits for a voter before it goes to a learner.
 constexpr Duration kVoterConnectWait = milliseconds(200);
 constexpr Duration kAskTimeout = milliseconds(500);
-// A leader that sends no data for this long is dropped in favour of members that forward. That can
+// A leader that sends no data for this long is set aside for members that forward. That can
 // leave non-retryable writes in doubt, so it is twice the limit for Route::kAny.
 constexpr Duration kSilenceMax = 2 * kAskTimeout;
-constexpr Duration kSuspectInterval = milliseconds(100);
+constexpr Duration kSuspectIntervalMin = milliseconds(100);
+constexpr Duration kSuspectIntervalMax = milliseconds(800);
 // Limit on configured plus discovered endpoints. Further addresses are ignored.
 constexpr std::size_t kEndpointsMax = 64;
 
@@ -34,16 +35,19 @@ void Directory::update_view(const ClusterView& view) {
   if (view.leader.is_zero() || view.term < term_) return;
   if (view.term > term_) leader_unreachable_ = false;
   term_ = view.term;
-  for (auto& endpoint : endpoints_) {
-    if (endpoint->connection != nullptr && endpoint->connection->member() == view.leader) {
-      return set_leader(endpoint.get());
-    }
-  }
-  for (const MemberInfo& member : view.members) {
-    if (member.id == view.leader && !member.client_address.empty()) {
-      return set_leader(find(member.client_address));
-    }
-  }
+  elected_ = view.leader;
+  Endpoint* endpoint = elected_endpoint();
+  if (endpoint == nullptr) return;
+  // A whole fleet sees a new leader at the same time, so only a new client connects at once.
+  if (check_passed_ && endpoint->connection == nullptr && endpoint != leader_)
+    return mark_leader_unreachable();
+  set_leader(endpoint);
+}
+
+Directory::Endpoint* Directory::elected_endpoint() {
+  if (Endpoint* endpoint = connected_to(elected_)) return endpoint;
+  const auto member = std::ranges::find(members_, elected_, &MemberInfo::id);
+  return member == members_.end() ? nullptr : find(member->client_address);
 }
 
 void Directory::update_members(const ClusterView& view) {
@@ -63,10 +67,7 @@ void Directory::update_members(const ClusterView& view) {
     const std::string& address = member.client_address;
     if (address.empty() || endpoints_.size() >= kEndpointsMax || find(address) != nullptr) continue;
     // A member that is already connected under an alias needs no second connection.
-    const bool known = std::any_of(endpoints_.begin(), endpoints_.end(), [&](const auto& endpoint) {
-      return endpoint->connection != nullptr && endpoint->connection->member() == member.id;
-    });
-    if (known) continue;
+    if (connected_to(member.id) != nullptr) continue;
     endpoints_.push_back(std::make_unique<Endpoint>());
     endpoints_.back()->address = address;
     dialer_.prefetch(address);
@@ -130,6 +131,7 @@ void Directory::set_leader(Endpoint* endpoint) {
   if (leader_ == nullptr) return;
   if (leader_->connection != nullptr) {
     leader_unreachable_ = false;
+    lookup_backoff_.reset();
     return;
   }
   // If the leader is unreachable right now, use its followers, which forward.
@@ -160,8 +162,8 @@ void Directory::answered(Connection& connection, schema::Header::Reader header) 
   // A rejection may have no header.
   const MemberId member(header.getMemberId());
   if (member == connection.member()) connection.draining = header.getDraining();
-  const bool changed =
-      !member.is_zero() && (Term(header.getTerm()) > term_ || member != connection.member());
+  const bool forwarded = member != connection.member() && !leader_unreachable_;
+  const bool changed = !member.is_zero() && (Term(header.getTerm()) > term_ || forwarded);
   if (!changed || endpoint_of(connection) == nullptr) return;
   // A new term may mean a new leader: look it up now instead of after the backoff.
   if (Term(header.getTerm()) > term_ && std::exchange(leader_unreachable_, false)) {
@@ -181,8 +183,8 @@ bool Directory::not_leader(const std::shared_ptr<Connection>& connection, const 
     set_leader(find(hint));
   }
   if (leader_ == nullptr) look_for_leader();
-  connection->probed_leader = MemberId();
-  if (endpoint != nullptr) redial_if_stuck(*endpoint);
+  connection->named_leader = MemberId();
+  if (leader_ == nullptr) reach_majority(*connection);
   return leader_ != nullptr && (leader_->connection != nullptr || leader_->failures == 0);
 }
 
@@ -190,14 +192,9 @@ void Directory::look_for_leader() {
   if (asking_ || closed_) return;
   asking_ = true;
   for (auto& endpoint : endpoints_) {
-    if (endpoint->connection != nullptr) {
-      tasks_.add(query_members(endpoint->connection, nullptr));
-    } else if (!endpoint->connecting && endpoint->not_before <= environment_.clock()) {
-      start_connecting(*endpoint);
-    }
+    if (endpoint->connection != nullptr) tasks_.add(query_members(endpoint->connection, nullptr));
   }
-  if (!leader_unreachable_) lookup_backoff_.reset();
-  after(lookup_backoff_.next(), [this] {
+  after(environment_.jittered(lookup_backoff_.next()), [this] {
     asking_ = false;
     if (leader_ == nullptr) wake();
   });
@@ -205,31 +202,28 @@ void Directory::look_for_leader() {
 
 void Directory::suspect(const std::shared_ptr<Connection>& connection, Route route) {
   if (endpoint_of(*connection) == nullptr) return;
-  if (environment_.clock() >= connection->next_probe) {
-    connection->next_probe = Instant::max();
-    tasks_.add(probe(connection, route == Route::kLeader ? kSilenceMax : kAskTimeout));
-  }
+  tasks_.add(probe(connection, route == Route::kLeader ? kSilenceMax : kAskTimeout));
   if (route == Route::kAny) return;
-  if (!connection->congested()) redial_if_stuck(*endpoint_of(*connection));
+  reach_majority(*connection);
   for (auto& endpoint : endpoints_) {
-    if (endpoint->connection == connection) continue;
-    if (endpoint->connection != nullptr) {
-      tasks_.add(query_members(endpoint->connection, connection));
-    } else if (!endpoint->connecting && endpoint->not_before <= environment_.clock()) {
-      start_connecting(*endpoint);
-    }
+    if (endpoint->connection == nullptr || endpoint->connection == connection) continue;
+    tasks_.add(query_members(endpoint->connection, connection));
   }
 }
 
 rpc::Task<void> Directory::keep_suspecting(std::shared_ptr<Connection> connection, Route route) {
+  Backoff backoff(kSuspectIntervalMin, kSuspectIntervalMax);
   while (true) {
-    co_await environment_.timer.afterDelay(to_kj(kSuspectInterval));
+    co_await environment_.timer.afterDelay(to_kj(environment_.jittered(backoff.next())));
     suspect(connection, route);
   }
 }
 
 // A live member responds to this call immediately, even while other calls are blocked.
-rpc::Task<void> Directory::probe(std::shared_ptr<Connection> connection, Duration attempt_timeout) {
+rpc::Task<void> Directory::probe(std::shared_ptr<Connection> connection, Duration silence_max) {
+  if (endpoint_of(*connection) == nullptr || environment_.clock() < connection->next_probe)
+    co_return;
+  connection->next_probe = Instant::max();
   const kj::TimePoint asked = environment_.timer.now();
   const Instant sent = environment_.clock();
   bool answered = false;
@@ -237,8 +231,8 @@ rpc::Task<void> Directory::probe(std::shared_ptr<Connection> connection, Duratio
     auto asking = connection->cluster().membersRequest().send().then(
         [](auto&& answer) { return MemberId(answer.getLeader()); });
     const MemberId leader =
-        co_await environment_.timer.timeoutAfter(to_kj(attempt_timeout), kj::mv(asking));
-    connection->probed_leader = leader;
+        co_await environment_.timer.timeoutAfter(to_kj(silence_max), kj::mv(asking));
+    connection->named_leader = leader;
     answered = true;
   } catch (const kj::Exception&) {
     // The response may be queued behind a large one that is still arriving.
@@ -246,7 +240,8 @@ rpc::Task<void> Directory::probe(std::shared_ptr<Connection> connection, Duratio
   // If this process itself was stalled, first handle the data that arrived meanwhile.
   co_await kj::evalLast([] {});
   connection->next_probe = answered ? next_query(sent, environment_.clock()) : Instant();
-  if (!answered && !connection->closed() && connection->last_received() <= asked) lost(connection);
+  if (!answered && !connection->closed() && connection->last_received() <= asked)
+    set_aside(connection);
 }
 
 rpc::Task<void> Directory::query_members(std::shared_ptr<Connection> connection,
@@ -271,21 +266,23 @@ rpc::Task<void> Directory::query_members(std::shared_ptr<Connection> connection,
                      .members_version = Index(answer.getHeader().getMembers()),
                      .leader = MemberId(answer.getLeader()),
                      .term = Term(answer.getHeader().getTerm())};
-    // Drop the suspected member only if there is a different leader. Otherwise all we can do is
-    // wait.
-    if (suspected != nullptr &&
-        (view.leader.is_zero() || view.leader == suspected->member() || view.term < term_)) {
+    connection->named_leader = view.leader;
+    // Leave the suspected member only if there is a different leader, to which it does not forward.
+    // Otherwise all we can do is wait.
+    if (suspected != nullptr && (view.leader.is_zero() || view.leader == suspected->member() ||
+                                 view.leader == suspected->named_leader || view.term < term_)) {
       co_return;
     }
     for (const auto member : answer.getMembers()) {
       view.members.push_back(to_member_info(member));
     }
-    if (suspected != nullptr) lost(suspected);
+    if (suspected != nullptr) set_aside(suspected);
     Endpoint* const before = leader_;
     update_view(view);
     if (leader_ != before) wake();
   } catch (const kj::Exception&) {
-    // Another member may respond. A closed connection is detected elsewhere.
+    // Nothing else would show that a spare connection is of no use.
+    tasks_.add(probe(connection, kSilenceMax));
   }
 }
 

@@ -46,7 +46,7 @@ bool Directory::log_in_again(const std::shared_ptr<Connection>& connection) {
   Endpoint* endpoint = endpoint_of(*connection);
   if (endpoint == nullptr) return true;  // already under way, or dropped
   // The connection stays open, so that the calls in flight get their exact outcomes.
-  endpoint->logging_in = std::exchange(endpoint->connection, nullptr);
+  endpoint->withdrawn = std::exchange(endpoint->connection, nullptr);
   start_connecting(*endpoint);
   if (leader_ == endpoint) set_leader(endpoint);
   return true;

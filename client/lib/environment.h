@@ -23,6 +23,12 @@ struct Environment {
   std::string host;
   std::uint32_t pid = 0;
   bool administrative = false;  // as in ClientOptions
+
+  // Between half of `most` and `most`, so that clients that failed together do not retry together.
+  Duration jittered(Duration most) const {
+    const auto half = static_cast<std::uint64_t>(most.count() / 2);
+    return Duration(static_cast<std::int64_t>(half + random() % (half + 1)));
+  }
 };
 
 // Returns a nonzero lease id below 2^53, so that JSON parsers read coordctl's output exactly.

@@ -37,9 +37,10 @@ struct LongPolls {
     if (const auto proven = sessions.proven();
         proven != nullptr && length > wait && session.ttl <= kProvingTtlMax) {
       auto doubted = sessions.while_proven(*proven, session).promise().then([] { return false; });
-      auto polling = calls.attempt_once(*proven, environment.clock() + length + timeout, send)
-                         .promise()
-                         .then([](const Status& status) { return status.ok(); })
+      auto once = calls.attempt_once(*proven, environment.clock() + length + timeout, send);
+      auto polling = proven->calls.wrap(std::move(once).promise())
+                         .then([](const Status& status) { return status.ok(); },
+                               [](kj::Exception&&) { return false; })
                          .exclusiveJoin(kj::mv(doubted));
       const bool answered = co_await kj::mv(polling);
       if (answered) co_return Status();

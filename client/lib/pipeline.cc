@@ -150,6 +150,7 @@ void Pipeline::note_header(const Batch& batch, schema::Header::Reader header) {
 }
 
 void Pipeline::run(Batch& batch, kj::Promise<void> call) {
+  call = batch.connection->calls.wrap(kj::mv(call));
   tasks_.add(call.then([this, &batch] { end(batch); },
                        [this, &batch](kj::Exception&& exception) {
                          on_lost(batch, exception);

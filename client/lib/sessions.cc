@@ -247,6 +247,7 @@ void Sessions::begin(std::shared_ptr<LiveSession> session, Instant sent) {
                                 std::memory_order_release);
   session->last_used = sent;
   open_.push_back(session);
+  calls_.set_has_session(true);
   tasks_.add(renew(session));
   if (!std::exchange(expiring_, true)) tasks_.add(expire());
 }
@@ -514,6 +515,7 @@ void Sessions::end(LiveSession& session) {
     if (is_it(other)) keep = other;
   }
   std::erase_if(open_, is_it);
+  calls_.set_has_session(!open_.empty());
   for (auto& [token, weak] : std::exchange(session.locks, {})) {
     if (auto hold = weak.lock()) hold->lose();
   }

@@ -250,7 +250,7 @@ rpc::Task<void> Watches::run(std::shared_ptr<LiveWatch> watch) {
     const bool useful = co_await serve(watch, std::move(connection).value(), overload);
     if (watch->ended()) break;
     if (useful) backoff.reset();
-    Duration pause = backoff.next();
+    Duration pause = environment_.jittered(backoff.next());
     overloads = overload.has_value() ? overloads + 1 : 0;
     if (overloads > kOverloadedTriesElsewhere) {
       pause = std::clamp<Duration>(overload->retry_after, pause, kOverloadedWatchPauseMax);
@@ -330,8 +330,8 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
           break;
         }
         const bool ended =
-            co_await over.addBranch()
-                .then([] { return true; })
+            co_await connection->calls.wrap(over.addBranch())
+                .then([] { return true; }, [](kj::Exception&&) { return true; })
                 .exclusiveJoin(environment_.timer.afterDelay(to_kj(silence_max - silence)).then([] {
                   return false;
                 }));

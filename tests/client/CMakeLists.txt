@@ -2,8 +2,9 @@
 coord_test_library(client_test_support SOURCES cluster.cc faults.cc simulated_client.cc
                    DEPS coord test_api)
 
-coord_test(client_test SOURCES calls_test.cc discovery_test.cc membership_test.cc one_cluster_test.cc
-                              write_test.cc lock_test.cc login_test.cc services_test.cc watch_test.cc
+coord_test(client_test SOURCES calls_test.cc discovery_test.cc fleet_test.cc membership_test.cc
+                              one_cluster_test.cc write_test.cc lock_test.cc login_test.cc services_test.cc
+                              watch_test.cc
            DEPS client_test_support coord LABELS unit)
 
 coord_test(client_threads_test SOURCES released_test.cc threads_test.cc

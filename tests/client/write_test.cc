@@ -158,7 +158,7 @@ TEST_F(SecondWriteTest, UnresponsiveLeader_IsDropped_ForAForwardingFollower) {
   EXPECT_EQ(applied(), (Applied{"a=1", "a=2", "a=3"}));
   // The client returns to the leader once it is reachable.
   member(0).stopped = false;
-  pass(seconds(5));
+  pass(seconds(15));
   ASSERT_TRUE(put("a", "4").ok());
   pass(seconds(1));
   const std::size_t before = member(0).on(kWrite).calls;
@@ -170,11 +170,11 @@ TEST_F(WriteTest, Client_Reconnects_WhenTheOnlyMemberIsUnresponsive) {
   cluster.configure({1});
   options.endpoints = {"member1:1"};
   ASSERT_TRUE(put("a", "1").ok());
-  // Neither the write nor the liveness probe sent meanwhile is ever answered.
+  // Neither the write nor the probes sent meanwhile are ever answered.
   member(0).stopped = true;
   std::optional<Result<PutResult>> answer;
   client().async_put("a", "2", {}, into(answer));
-  pass(milliseconds(1000));
+  pass(milliseconds(1600));
   member(0).stopped = false;
   auto result = wait(answer);
   ASSERT_TRUE(result.ok()) << result.error().message;
@@ -194,7 +194,7 @@ TEST_F(WriteTest, SessionlessWrite_IsUnknown_WhenItsResponseWasLost) {
   ASSERT_TRUE(put("a", "1").ok());
   EXPECT_TRUE(sessions().empty());
   for (const Fault& fault : {kApplyThenDrop, kDropBefore, apply_then_lose_leadership}) {
-    member(0).on(kWrite).next = {fault};
+    cluster.on(kWrite).next = {fault};
     auto result = put("a", "2");
     ASSERT_FALSE(result.ok());
     EXPECT_EQ(result.error().outcome, Outcome::kUnknown);

@@ -1,0 +1,93 @@
+// Spare connections: those to further members, which no request waits for.
+//
+// When a member fails, all its clients notice at once, and the others cannot complete that many
+// handshakes within a TTL. So a client with a session connects to further members beforehand. It
+// replaces those connections, and moves to a new leader, at random times.
+#include <algorithm>
+#include <set>
+
+#include "client/lib/directory.h"
+
+namespace coord::internal {
+namespace {
+
+// Of three voters, a majority is then still connected after one failure: see reach_majority().
+constexpr std::size_t kMembersWanted = 3;
+// The longest pause between two rounds of attempts in the background.
+constexpr Duration kSpareSpread = seconds(6);
+
+}  // namespace
+
+std::size_t Directory::voters() const {
+  return static_cast<std::size_t>(std::ranges::count(members_, false, &MemberInfo::learner));
+}
+
+std::size_t Directory::reached() const {
+  std::set<MemberId> members;
+  for (const auto& each : endpoints_) {
+    if (each->connection != nullptr && !is_last_resort(*each))
+      members.insert(each->connection->member());
+  }
+  return members.size();
+}
+
+Directory::Endpoint* Directory::connected_to(MemberId member) {
+  for (auto& each : endpoints_) {
+    if (each->connection != nullptr && each->connection->member() == member) return each.get();
+  }
+  return nullptr;
+}
+
+// The member of `stuck` is slow, or cannot reach a leader. A majority includes a member of any
+// quorum, so more connections than that would not help.
+void Directory::reach_majority(const Connection& stuck) {
+  if (closed_ || (voters() > 0 && 2 * reached() > voters())) return;
+  for (auto& endpoint : endpoints_) {
+    if (endpoint->may_connect(environment_.clock())) {
+      start_connecting(*endpoint);
+    } else if (endpoint->address == stuck.address() && may_be_balancer(*endpoint) &&
+               !stuck.congested()) {
+      tasks_.add(redial(*endpoint));
+    }
+  }
+}
+
+void Directory::keep_spares() {
+  after(Duration(environment_.random() % kSpareSpread.count()), [this] {
+    if (closed_) return;
+    keep_spares();
+    if (!check_passed_ || !has_connection()) return;
+    move_to_leader();
+    if (!has_session_) return;
+    std::size_t expected = reached();
+    for (const auto& each : endpoints_) expected += each->connecting && each->failures == 0;
+    const std::size_t first = environment_.random() % endpoints_.size();
+    for (std::size_t i = 0; i < endpoints_.size(); ++i) {
+      if (expected >= std::min(kMembersWanted, voters())) break;
+      Endpoint& endpoint = *endpoints_[(first + i) % endpoints_.size()];
+      if (!is_last_resort(endpoint) && connect_spare(endpoint)) expected += endpoint.failures == 0;
+    }
+  });
+}
+
+// Returns true if it has started an attempt.
+bool Directory::connect_spare(Endpoint& endpoint) {
+  const Instant now = environment_.clock();
+  if (now < endpoint.next_spare) return false;
+  if (endpoint.may_connect(now)) {
+    start_connecting(endpoint);
+  } else if (endpoint.connection != nullptr && may_be_balancer(endpoint) && reached() < 2) {
+    tasks_.add(redial(endpoint));
+  } else {
+    return false;
+  }
+  endpoint.next_spare = now + endpoint.spare_backoff.next();
+  return true;
+}
+
+void Directory::move_to_leader() {
+  Endpoint* endpoint = leader_unreachable_ ? elected_endpoint() : nullptr;
+  if (endpoint != nullptr && endpoint->connection == nullptr) connect_spare(*endpoint);
+}
+
+}  // namespace coord::internal

@@ -18,6 +18,7 @@ class Proxy:
     def __init__(self, member: Member, *, peers: bool = False) -> None:
         self.silent = False
         self.accepts = True  # otherwise it closes new connections
+        self.dials = 0  # connections that clients have opened, also those that it closed at once
         self.carried = 0  # bytes of requests
         self.rate: float | None = None  # the most of them in a second
         self.delay = 0.0  # of the responses, in seconds; resetting it could reorder them
@@ -36,6 +37,7 @@ class Proxy:
         with contextlib.suppress(OSError):
             while True:
                 ends = self.listener.accept()[0], socket.socket()
+                self.dials += 1
                 if not self.accepts or ends[1].connect_ex(("127.0.0.1", port)) != 0:
                     for end in ends:
                         end.close()

@@ -1,7 +1,8 @@
 """Calls to the cluster: attempts until a deadline, and the outcome of all of them.
 
 The next attempt starts when one fails, or beside one that is silent (a hedged request). So a hung member costs little
-time, also behind a balancer, and a slow response still counts.
+time, also behind a balancer, and a slow response still counts. An attempt that was sent outlives its call, because
+cancelling it would close its connection.
 """
 
 import asyncio
@@ -16,7 +17,7 @@ from ._directory import Directory
 from ._errors import PATH_FAILURES, TRANSIENT, VERDICTS, Error, Outcome, make_error
 from ._http import Connection, Request, Response
 from ._login import Login
-from ._pool import Pool, Use
+from ._pool import STALL, Endpoint, Pool, Use
 from ._settings import Settings
 from ._tasks import log, now, spawn
 from ._values import to_duration
@@ -25,7 +26,6 @@ _PATIENCE = 2.0  # a live member responds or refuses sooner
 _PATIENCE_MAX = 600.0
 _PAUSE_MIN, _PAUSE_MAX = 0.01, 0.2  # between two attempts, doubling
 _HEDGES_MAX = 16  # for each Use, so that they add little to an overload
-_SURVEY_INTERVAL = 30.0
 
 
 @dataclass
@@ -36,7 +36,7 @@ class Call:
     deadline: float
     use: Use = Use.CALL
     wait_until: float = 0.0  # of a poll: until when the member may hold its response back
-    patience: float = _PATIENCE  # how much longer an attempt waits; doubles after each that times out
+    patience: float = _PATIENCE  # how much longer a response should take at most; doubles after each timeout
     eager: bool = False  # it is cheap and a lock waits for it, so it is hedged as early as a renewal
     writes: bool = False  # its errors have an outcome
     number: str | None = None  # of a write: SESSION/NUMBER, which makes it apply once
@@ -53,7 +53,7 @@ class _Attempt:
     patience: float
     started_at: float
     logins: int | None = None  # Login.count; None if the login itself failed
-    address: str | None = None
+    endpoint: Endpoint | None = None
     connection: Connection | None = None
     sent_at: float | None = None
 
@@ -123,7 +123,11 @@ class Cluster:
             failure = error
         finally:
             for task, attempt in attempts.items():
-                task.cancel()
+                if attempt.connection is None or attempt.connection.sends_much or call.use is Use.POLL:
+                    task.cancel()
+                if (left := attempt.endpoint) and left is not self.pool.current and call.tries > 1:
+                    asyncio.get_running_loop().call_later(STALL, left.end_silent_polls, attempt.started_at)
+                self._hedges[call.use].discard(task)
                 call.in_doubt |= attempt.sent_at is not None
         raise make_error(failure.code, failure.message, _outcome(call, failure), failure.retry_after)
 
@@ -133,12 +137,12 @@ class Cluster:
                 await self.call(Call(Request("POST", "logout", {}), deadline))
 
     async def _run(self, call: Call, attempts: dict[asyncio.Task[Response], _Attempt]) -> Response:
-        stagger = math.inf if call.use is Use.POLL else self.settings.timeout / 5
-        if call.eager or call.use is Use.RENEWAL:
-            stagger = call.patience / 4
-        failure, next_at = _no_response(), now()
+        failure, next_at, patience = _no_response(), now(), call.patience
         while now() < call.deadline and (attempts or next_at < call.deadline or not failure.retry_after):
             if now() >= next_at:
+                stagger = math.inf if call.use is Use.POLL else self.settings.timeout / 5
+                if call.eager or call.use is Use.RENEWAL:  # an election is no reason for a handshake
+                    stagger = patience / (2 if attempts and not self._directory.has_alternative() else 4)
                 next_at = max((each.silent_since + stagger for each in attempts.values()), default=-math.inf)
                 next_at += self.lag.of_request
                 if now() >= next_at:
@@ -162,36 +166,39 @@ class Cluster:
         if attempts and len(hedges) >= _HEDGES_MAX:
             return
         for silent in attempts.values():
-            self._directory.slow(silent.address)
+            if silent.endpoint:
+                self._directory.failed(silent.endpoint)
         attempt = _Attempt(call.patience + self.lag.of_request, now())
         call.tries += 1
         task = spawn(self._attempt(call, attempt))
         if attempts:
             hedges.add(task)
             task.add_done_callback(hedges.discard)
+            asyncio.get_running_loop().call_later(attempt.patience, hedges.discard, task)
         attempts[task] = attempt
 
     async def _attempt(self, call: Call, attempt: _Attempt) -> Response:
         await self._login.ensure()
         attempt.logins = self._login.count
-        attempt.address = await self._directory.choose()
+        attempt.endpoint = endpoint = await self._directory.choose()
         if not self._maintaining:
             self._maintaining = True
-            spawn(self._survey_periodically())
+            spawn(self._directory.review_periodically())
             spawn(self._renew_token())
-        attempt.connection = await self.pool.take(attempt.address, attempt.patience, call.use, retry=call.tries > 1)
+        attempt.connection = await endpoint.take(attempt.patience, call.use, urgent=call.eager or call.tries > 1)
         attempt.sent_at = now()
         wait = max(0.0, call.wait_until - now())
         # The member gives up first, so that its error arrives, with a cause and an outcome.
         timeout = 0.75 * max(0.0, min(attempt.patience, call.deadline - now()))
         query = {"wait": to_duration(wait) if call.use is Use.POLL else None, "timeout": to_duration(timeout)}
         request = replace(call.request, query={**query, **call.request.query})
-        response = await self.pool.send(attempt.connection, request,
-                                        {"Idempotency-Key": call.number} if call.number else {},
-                                        wait + attempt.patience, call.use)
+        # Hedges take over from a silent attempt, so it can wait longer for a member that is only slow.
+        silence = attempt.patience + (wait if call.use is Use.POLL else attempt.patience)
+        headers = {"Idempotency-Key": call.number} if call.number else {}
+        response = await endpoint.send(attempt.connection, request, headers, silence, call.use)
         self.failure = _no_response()
-        if response.draining:  # the member still serves, so no request waits for the survey
-            self._directory.survey.start()
+        if response.draining:  # the member still serves, so no request waits for the search
+            self._directory.search.start()
         return response
 
     def _prepare_retry(self, call: Call, attempt: _Attempt, failure: Error) -> float:
@@ -207,11 +214,11 @@ class Cluster:
                 raise failure
             call.logged_in_again = True
             return 0.0
-        # If only the chosen member is unusable, for example for its certificate, a survey finds another.
-        unusable = (attempt.address is not None and failure.code != "overloaded"
+        # If only the chosen member is unusable, for example for its certificate, a search finds another.
+        unusable = (attempt.endpoint is not None and failure.code != "overloaded"
                     and (attempt.sent_at is None or failure.code == "wrongCluster"))
-        if attempt.address is not None and (unusable or failure.code in PATH_FAILURES):
-            self._directory.failed(attempt.address)
+        if attempt.endpoint is not None and (unusable or failure.code in PATH_FAILURES):
+            self._directory.failed(attempt.endpoint)
         if failure.code not in TRANSIENT and not unusable:
             raise failure
         self.failure = failure
@@ -221,15 +228,6 @@ class Cluster:
             call.patience = min(2 * attempt.patience, _PATIENCE_MAX)
         pause, call.pause = call.pause * random.uniform(0.5, 1), min(2 * call.pause, _PAUSE_MAX)
         return pause + (0.0 if call.use is Use.RENEWAL else failure.retry_after)
-
-    async def _survey_periodically(self) -> None:
-        """Follows the leader and the membership: all configured endpoints may be replaced while the client is idle."""
-        pause = 1.0  # short at first, because the members of a new cluster publish their endpoints late
-        while True:
-            await asyncio.sleep(pause)
-            pause = min(2 * pause, _SURVEY_INTERVAL)
-            if pause == _SURVEY_INTERVAL or not self.lag.is_severe:
-                self._directory.survey.start()
 
     async def _renew_token(self) -> None:
         while self._login.has_password or self._login.token:
@@ -241,7 +239,7 @@ class Cluster:
                     if not self.may_pass(error):
                         log.warning("the login cannot be renewed: %s", error)
                         self._login.renewed(0)
-            await asyncio.sleep(0.25 if self._login.renew_at < now() + 1 else 1)
+            await asyncio.sleep(0.25 if self._login.token and self._login.renew_at < now() + 1 else 1)
 
 
 def _no_response() -> Error:

@@ -1,170 +1,231 @@
 """The members of the cluster, and the choice of the one that gets the requests.
 
-A survey greets all known addresses at once, so a dead member costs no timeout. It runs at the start, after each
-failure, and periodically. A survey is short, but its greetings outlive it and count for the next: a distant member gets
-the time that it needs, and a balancer with a hung member is soon asked again.
+The client stays connected to two members. When the current one fails, the requests go to the second, so a fleet needs
+no handshakes to survive a failover. Without a second, a search visits one endpoint after another. Moving to the leader
+and replacing the second are left to a review, which each client holds at a random time.
 """
 
 import asyncio
-from collections import Counter
+import contextlib
+import random
+from collections import Counter, defaultdict
+from collections.abc import Callable
 
 from ._errors import PATH_FAILURES, TRANSIENT, Error, make_error
 from ._http import Request, Response
-from ._pool import Pool
+from ._pool import STALL, Endpoint, Pool, Use
 from ._settings import Settings
 from ._tasks import SingleFlight, first_success, now, spawn
 from ._values import Json
 
-# How long a survey waits for further responses, once it has enough to decide, and before that.
-_GRACE, _GRACE_UNDECIDED = 0.05, 0.5
-_GREETINGS_MAX = 4  # outstanding at one address
-_SILENCE_MIN = 5.0  # before a greeting fails
-_SLOWNESS_MAX = 3.0
+_GRACE = 0.05  # how long requests wait for a better endpoint than one that may work
 _NEXT_LOGIN_AFTER = 1.0
+_REVIEW_INTERVAL = 20.0  # on average, and at most half as long again; proxies close idle connections after 60 s
+_REVIEW_AFTER_LOSS = 4.0, 20.0
 
 
 class Directory:
     def __init__(self, settings: Settings, pool: Pool) -> None:
-        self.survey = SingleFlight(self._survey)
+        self.search = SingleFlight(self._search)
         self._settings, self._pool = settings, pool
-        self._addresses = list(settings.endpoints)  # configured and discovered; the latest to fail is last
-        self._listed: dict[str, str] = {}  # the endpoints that surveys have shown, by member id
-        self._greetings: dict[asyncio.Task[Json], str] = {}  # with their addresses; the oldest is first
-        self._credentials = pool.credentials  # of those greetings
-        self._slowness = 1.0  # a factor on the time limits; grows while the members are silent
-        self._current: str | None = None  # the latest survey's choice
-        self._needs_survey = True
-        self._suspect: str | None = None  # the failure that the next survey is for
+        self._configured = [pool.endpoint(address) for address in settings.endpoints]
+        self._endpoints = list(self._configured)  # and the discovered ones
+        self._listed: dict[str, str] = {}  # the addresses that views have shown, by member id
+        self._leader: str | None = None  # the id in the latest view that had one
+        self._suspects: dict[Endpoint, float] = {}  # since when; until a visit succeeds
+        self._lots = defaultdict[Endpoint, float](random.random)  # spread a fleet over equal members
+        for endpoint in self._configured:
+            endpoint.may_be_balancer = True
 
-    async def choose(self) -> str:
-        """The address for the next request: the leader's, or that of a member which forwards to it."""
-        if self._current is None or (self._needs_survey and not self._pool.is_balancer(self._current)):
-            return await self.survey()
-        if self._needs_survey:  # a balancer's next member may work, and a retry must not need two successes in a row
-            self.survey.start()
-        return self._current
+    async def choose(self) -> Endpoint:
+        """The endpoint for the next request: the leader's, or that of a member which forwards to it."""
+        current = self._pool.current
+        if current and current not in self._suspects and (current.is_connected() or not self._has_second()):
+            return current
+        if current and current in self._suspects and _may_rotate(current):
+            # A balancer's next member may work, and the other addresses may be out of reach.
+            await asyncio.wait([self.search.start()], timeout=self._suspects[current] + _GRACE - now())
+            return self._pool.current or current
+        return await self.search()
 
-    def slow(self, address: str | None) -> None:
-        self._needs_survey |= self._current == address
+    def failed(self, endpoint: Endpoint) -> None:
+        self._suspects.setdefault(endpoint, now())
 
-    def failed(self, address: str) -> None:
-        self._addresses.sort(key=lambda each: each == address)
-        if self._current == address:
-            self._needs_survey, self._suspect = True, address
+    def has_alternative(self) -> bool:
+        """Whether another member may be reached without a search."""
+        return self._has_second() or bool(self._pool.current and self._pool.current.may_be_balancer)
 
     async def send_anonymously(self, request: Request) -> Response:
-        """For a login, without which there may be no survey. The first response counts, even a refusal."""
-        async def send(address: str) -> Response | Error:
+        """For a login, without which there may be no search. The first response counts, even a refusal."""
+        async def send(endpoint: Endpoint) -> Response | Error:
+            silence = max(2.0, self._settings.timeout / 2)
             try:
-                return await self._pool.send_anonymously(address, request, max(2.0, self._settings.timeout / 2))
+                connection = await endpoint.take(silence, Use.LOGIN)
+                return await asyncio.shield(spawn(endpoint.send(connection, request, {}, silence, Use.LOGIN)))
             except Error as error:
                 if error.code in PATH_FAILURES or self._pool.cluster is None:  # it may be another cluster's refusal
-                    self.failed(address)
+                    self._suspects[endpoint] = now()
                 if error.code in PATH_FAILURES:
                     raise
                 return error
         # A configured address may be a balancer, and the only way to the members, so it gets an early second try.
-        configured = [address for address in self._addresses if address in self._settings.endpoints]
-        others = [address for address in self._addresses if address not in configured]
-        chosen = [self._current] if self._current and not self._needs_survey else []
-        addresses = [*dict.fromkeys(chosen + configured), *configured[:1], *others]
-        if isinstance(result := await first_success(send, addresses, _NEXT_LOGIN_AFTER), Error):
+        endpoints = sorted(self._endpoints, key=lambda each: self._suspects.get(each, 0.0))
+        first = [each for each in endpoints if each in self._configured or self._is_usable(each)]
+        order = [*first, first[0], *(each for each in endpoints if each not in first)]
+        if isinstance(result := await first_success(send, order, _NEXT_LOGIN_AFTER), Error):
             raise result
         return result
 
-    async def _survey(self) -> str:
-        views, errors = await self._ask_all()
-        codes = {error.code for error in errors.values()}
-        if "unauthenticated" in codes and self._credentials is not self._pool.credentials:  # the refusal is outdated
-            return await self._survey()
-        self._slowness = 1.0 if views or not self._greetings else min(1.2 * self._slowness, _SLOWNESS_MAX)
-        if self._current and not views and self._current in errors and errors[self._current].code == "overloaded":
-            return self._use(self._current)  # its open connections still carry renewals
-        if not views or (self._pool.cluster is None and "unauthenticated" in codes):
-            for address in views:  # the next login must go to a member that demands one
-                self.failed(address)
-            raise _summarize(list(errors.values()))
-        self._pool.cluster = self._pool.cluster or self._elect_cluster(views)
-        views = {address: view for address, view in views.items() if view["cluster"] == self._pool.cluster}
+    async def review_periodically(self) -> None:
+        interval = 1.0  # short at first, because the members of a new cluster publish their endpoints late
+        while True:
+            current, had_second = self._pool.current, self._has_second()
+            due = now() + interval * random.uniform(0.5, 1.5)
+            while now() < due:
+                await asyncio.sleep(min(1.0, due - now()))
+                if not (current and self._is_usable(current)) or had_second > self._has_second():
+                    await asyncio.sleep(random.uniform(*_REVIEW_AFTER_LOSS))  # other clients have had the same loss
+                    break
+            interval = min(2 * interval, _REVIEW_INTERVAL)
+            with contextlib.suppress(Error):
+                await self._review()
 
-        def rank(address: str) -> tuple[bool, ...]:
-            view = views[address]
-            votes = any(member["id"] == view["member"] and member["role"] != "learner" for member in view["members"])
-            return (view["leader"] is not None, address != self._suspect, not view.get("draining"),
-                    view["leader"] == view["member"], votes, address == self._current)
-        best = max(views, key=rank)
-        self._remember(views[best])
-        # A member that has responded at a configured address needs no second one, which the client may not reach.
-        reached = {view["member"] for address, view in views.items() if address in self._settings.endpoints}
-        listed = [endpoint for member, endpoint in self._listed.items() if endpoint and member not in reached]
-        for address in set(listed) - set(self._addresses):  # DNS may be down when the member is needed
-            spawn(self._pool.network.resolve(address))
-        self._addresses = list(dict.fromkeys([best, *self._settings.endpoints, *listed]))
-        return self._use(best)
+    async def _review(self) -> None:
+        """Keeps two connections alive, and follows the leader and the membership, also while the client is idle."""
+        self._pool.close_idle()
+        current = await self.choose()
+        await self._visit_together([current, *filter(self._is_usable, self._others())][:2])
+        leader = next((each for each in self._endpoints if _is_leader(each, self._leader)), None)
+        if address := self._listed.get(self._leader or ""):
+            leader = leader or self._pool.endpoint(address)
+        if leader and leader is not current:
+            await self._visit_together([leader])
+            if self._is_fit(leader) and _is_leader(leader, leader.view["leader"]):
+                self._pool.current = leader
+        await self._visit_in_turn(self._others(), self._has_second, Use.CALL)
+        if not self._has_second() and current.may_be_balancer and len(self._listed) > 1:
+            await self._visit_together([current, current])  # a second connection probably leads to another member
 
-    def _use(self, address: str) -> str:
-        self._current, self._needs_survey, self._suspect = address, False, None
-        self._pool.concentrate_on(address)
-        return address
+    async def _search(self) -> Endpoint:
+        if self._pool.cluster is None:
+            errors = await self._elect_cluster()
+        else:
+            order = sorted(self._ranked(), key=lambda each: self._suspects.get(each, 0.0))
+            errors = await self._visit_in_turn(order, lambda: any(map(self._is_fit, order)), Use.RENEWAL)
+        if not self._is_usable(best := self._ranked()[0]):
+            raise _summarize(errors or [best.explain_stall()])
+        self._pool.current = best
+        return best
+
+    async def _elect_cluster(self) -> list[Error]:
+        """Visits all configured endpoints, which may belong to several clusters."""
+        def clusters() -> dict[str, str]:
+            return {each.address: each.view["cluster"] for each in self._configured if self._is_usable(each)}
+
+        def majority() -> str | None:
+            counts = Counter(clusters().values())
+            return next((cluster for cluster in counts if 2 * counts[cluster] > len(self._configured)), None)
+        visits = {spawn(self._visit(endpoint, Use.RENEWAL)): endpoint for endpoint in self._configured}
+        while pending := [visit for visit in visits if not visit.done()]:
+            patience = _GRACE if majority() and any(map(self._is_fit, self._configured)) else STALL
+            if not (await asyncio.wait(pending, timeout=patience, return_when=asyncio.FIRST_COMPLETED))[0]:
+                break
+        errors, found = _errors(visits), clusters()
+        if not found or any(error.code == "unauthenticated" for error in errors):
+            for address in found:  # the next login must go to a member that demands one
+                self.failed(self._pool.endpoint(address))
+            return errors
+        self._pool.cluster = majority() if len(set(found.values())) > 1 else min(found.values())
+        if self._pool.cluster is None:
+            listing = ", ".join(f"{address} to {cluster}" for address, cluster in sorted(found.items()))
+            raise Error("wrongCluster", f"the endpoints belong to different clusters ({listing}): check them, and the "
+                                        "members' --initial-cluster")
+        self._remember(self._ranked()[0].view)
+        return errors
+
+    async def _visit_together(self, endpoints: list[Endpoint]) -> None:
+        await asyncio.wait([spawn(self._visit(endpoint, Use.CALL)) for endpoint in endpoints], timeout=2 * STALL)
+
+    async def _visit_in_turn(self, endpoints: list[Endpoint], enough: Callable[[], bool], use: Use) -> list[Error]:
+        """Goes on to the next when a visit ends or stalls. A stalled visit continues, and counts for later choices."""
+        visits: dict[asyncio.Task[Error | None], Endpoint] = {}
+        untried = list(endpoints)
+        while not enough() and (untried or not all(visit.done() for visit in visits)):
+            if untried:
+                endpoint = untried.pop(0)
+                visits[spawn(self._visit(endpoint, use))] = endpoint
+                if untried and endpoint.is_stalled():
+                    continue
+            pending = [visit for visit in visits if not visit.done()]
+            if not (await asyncio.wait(pending, timeout=STALL, return_when=asyncio.FIRST_COMPLETED))[0] and not untried:
+                break
+        return _errors(visits)
+
+    async def _visit(self, endpoint: Endpoint, use: Use) -> Error | None:
+        try:
+            await endpoint.greet(use)
+        except Error as error:
+            if error.code in PATH_FAILURES:
+                self.failed(endpoint)
+            elif error.code == "overloaded" and endpoint is self._pool.current:
+                self._suspects.pop(endpoint, None)  # its open connections still carry renewals
+            return error
+        self._suspects.pop(endpoint, None)
+        if self._pool.cluster:
+            self._remember(endpoint.view)
+        return None
 
     def _remember(self, view: Json) -> None:
         # A member that has just restarted may know no endpoints, and one without a leader may have an old list.
         # Neither must make the client forget a member.
         listed = {member["id"]: member["endpoint"] or self._listed.get(member["id"], "") for member in view["members"]}
         self._listed = listed if view["leader"] is not None else {**self._listed, **listed}
+        self._leader = view["leader"] or self._leader
+        # A member that has responded at a configured address needs no second one, which the client may not reach.
+        reached = [each.members for each in self._configured if each not in self._suspects]
+        discovered = [self._pool.endpoint(address) for member, address in self._listed.items()
+                      if address and {member} not in reached]
+        for endpoint in set(discovered) - set(self._endpoints):  # DNS may be down when the member is needed
+            spawn(self._pool.network.resolve(endpoint.address))
+        self._endpoints = list(dict.fromkeys(filter(None, [self._pool.current, *self._configured, *discovered])))
 
-    async def _ask_all(self) -> tuple[dict[str, Json], dict[str, Error]]:
-        self._greet_all()
-        views: dict[str, Json] = {}
-        errors: dict[str, Error] = {}
-        silent, until = set(self._addresses), now() + _GRACE_UNDECIDED * self._slowness
-        while silent and now() < until:
-            done, _ = await asyncio.wait(self._greetings, timeout=until - now(), return_when=asyncio.FIRST_COMPLETED)
-            had_views = bool(views)
-            for task in done:
-                silent.discard(address := self._greetings.pop(task))
-                try:
-                    views[address] = task.result()
-                except Error as error:
-                    errors[address] = error
-            if views and not had_views:
-                until = now() + _GRACE_UNDECIDED
-            if views and self._can_decide(views):
-                until = min(until, now() + _GRACE)
-        return views, errors | {address: Error("unreachable", f"{address} did not respond") for address in silent}
+    def _is_usable(self, endpoint: Endpoint) -> bool:
+        return endpoint not in self._suspects and endpoint.is_connected()
 
-    def _greet_all(self) -> None:
-        if self._credentials is not self._pool.credentials:
-            self._credentials, self._greetings = self._pool.credentials, {}
-        silence = max(_SILENCE_MIN * self._slowness, self._settings.timeout)
-        self._greetings = {task: address for task, address in self._greetings.items() if not task.done()}
-        for address in self._addresses:
-            earlier = [task for task, each in self._greetings.items() if each == address]
-            if len(earlier) >= _GREETINGS_MAX:  # the oldest stays, in case the member is only slow
-                earlier[1].cancel()
-                del self._greetings[earlier[1]]
-            self._greetings[spawn(self._pool.greet(address, silence))] = address
+    def _is_fit(self, endpoint: Endpoint) -> bool:
+        return self._is_usable(endpoint) and not endpoint.draining and endpoint.view["leader"] is not None
 
-    def _can_decide(self, views: dict[str, Json]) -> bool:
-        if self._pool.cluster is None and not self._majority(views):
-            return False
-        return any(address != self._suspect and view["leader"] is not None for address, view in views.items())
+    def _has_second(self) -> bool:
+        return any(each is not self._pool.current and self._is_fit(each) for each in self._endpoints)
 
-    def _majority(self, views: dict[str, Json]) -> str | None:
-        cluster, count = Counter(str(view["cluster"]) for view in views.values()).most_common(1)[0]
-        return cluster if 2 * count > len(self._settings.endpoints) else None
+    def _others(self) -> list[Endpoint]:
+        return [each for each in self._ranked() if each is not self._pool.current]
 
-    def _elect_cluster(self, views: dict[str, Json]) -> str:
-        clusters = {str(view["cluster"]) for view in views.values()}
-        if cluster := (clusters.pop() if len(clusters) == 1 else self._majority(views)):
-            return cluster
-        found = ", ".join(f"{address} to {view['cluster']}" for address, view in sorted(views.items()))
-        raise Error("wrongCluster", f"the endpoints belong to different clusters ({found}): check them, and the "
-                                    "members' --initial-cluster")
+    def _ranked(self) -> list[Endpoint]:
+        """The best is first."""
+        def rank(each: Endpoint) -> tuple[float, ...]:
+            view = each.view
+            learns = any(one["id"] == view["member"] and one["role"] == "learner" for one in view.get("members", []))
+            return (self._is_fit(each), self._is_usable(each), each.is_connected(), each not in self._suspects,
+                    not each.draining, each is self._pool.current, _is_leader(each, view.get("leader")), not learns,
+                    self._lots[each])
+        return sorted(self._endpoints, key=rank, reverse=True)
+
+
+def _may_rotate(endpoint: Endpoint) -> bool:
+    return len(endpoint.members) > 1 or (endpoint.may_be_balancer and endpoint.is_connected())
+
+
+def _is_leader(endpoint: Endpoint, leader: str | None) -> bool:
+    return endpoint.members == {leader}
+
+
+def _errors(visits: dict[asyncio.Task[Error | None], Endpoint]) -> list[Error]:
+    return [error for visit, at in visits.items() if (error := visit.result() if visit.done() else at.explain_stall())]
 
 
 def _summarize(errors: list[Error]) -> Error:
-    """The error of a survey without a usable member. It is final only if no member may yet respond."""
+    """The error of a search without a usable member. It is final only if no member may yet respond."""
     first = max(errors, key=lambda error: (error.code == "unauthenticated", error.code in TRANSIENT))
     code = "unreachable" if first.code in ("connectionLost", "deadlineExceeded") else first.code
     return make_error(code, "; ".join(sorted({error.message for error in errors})), "notApplied", first.retry_after)

@@ -13,7 +13,7 @@ from typing import Any
 from ._threads import original
 
 _SKIPS_MAX = 16
-_LAG_MIN, _LAG_SEVERE, _LAG_MAX = 0.02, 0.1, 0.4
+_LAG_MIN, _LAG_MAX = 0.02, 0.4
 _SYSTEM_CALLS = 6  # of one request, roughly
 _SHORT_INTERVAL = 0.00025
 
@@ -45,10 +45,6 @@ class Lag:
     @property
     def of_request(self) -> float:
         return _SYSTEM_CALLS * self.seconds
-
-    @property
-    def is_severe(self) -> bool:
-        return self.seconds >= _LAG_SEVERE
 
     async def measure(self, pause: float) -> None:
         due = time.monotonic() + pause

@@ -100,13 +100,13 @@ def for_lease(ttl: float) -> Terms:
 async def acquire(core: Core, hold: Hold) -> None:
     """However this ends, release() must follow."""
     hold.acquiring = asyncio.current_task()
-    core.cluster.pool.reserve_for_renewals()
     try:
         await (_queue_within_limit(core, hold) if hold.names else _join(core, hold))
     except BaseException:
         core.sessions.leave(hold)
         raise
     hold.active = hold.standing = True
+    core.cluster.pool.reserve_for_renewals()
     core.sessions.watch_deadlines.start()
 
 
@@ -205,6 +205,7 @@ async def _await_turn(core: Core, hold: Hold, session: Session, until: float) ->
             return await send(Request("POST", hold.path, query, hold.terms.arguments))
     if not session.alive():
         return 0
+    core.cluster.pool.reserve_for_renewals()
     hold.waiting = waiting = spawn(poll())
     try:
         await asyncio.wait([waiting])

@@ -47,7 +47,8 @@ class Connection(asyncio.Protocol):
         self.address = address
         self.cluster: str | None = None  # the id that the other end has shown
         self.used_at = now()  # when the latest request began, or bytes last moved
-        self.sends_much = False  # the latest request is large
+        self.received_at = 0.0
+        self.sends_much = self.failed = self.timed_out = False  # of the latest request
         self._transport: asyncio.Transport | None = None
         self._parser = h11.Connection(h11.CLIENT)
         self._progress = asyncio.Event()
@@ -72,6 +73,7 @@ class Connection(asyncio.Protocol):
         except (h11.LocalProtocolError, UnicodeError) as error:
             raise invalid(f"cannot send the request to {self.address}: {error}") from None
         except (h11.RemoteProtocolError, OSError) as error:
+            self.timed_out = isinstance(error, TimeoutError)
             raise self._describe(self._failure or error, silence, connecting=False) from None
         finally:
             if self._parser.our_state is self._parser.their_state is h11.DONE and not self._parser.trailing_data[0]:
@@ -91,6 +93,7 @@ class Connection(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         if self._parser.our_state is h11.IDLE:  # such as a proxy's 408 on an idle connection
             return self.close()
+        self.received_at = now()
         self._parser.receive_data(data)
         self._progress.set()
 

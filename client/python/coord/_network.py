@@ -21,6 +21,7 @@ _Target = tuple[int, Any]  # an address family and a socket address
 _LOOKUP_INTERVAL = 1.0
 _LOOKUP_WAIT = 0.1  # before the last good addresses are used instead
 _NEXT_ADDRESS_AFTER = 0.25  # RFC 8305, section 5
+_CONNECT_MAX = 5.0  # the kernel's pauses between SYNs grow, and would hide the end of a partition
 _RELOAD_INTERVAL = 1.0  # for TLS files that have failed to load, and not changed since
 _SPARE_FILES = 16
 
@@ -43,11 +44,12 @@ class Network:
         async def dial(target: _Target) -> socket.socket:
             try:
                 opened.append(sock := _open_socket(target[0], urgent))
-                await _connect(sock, target[1])
+                async with asyncio.timeout(_CONNECT_MAX):
+                    await _connect(sock, target[1])
                 return sock
             except OSError as error:
                 code = "overloaded" if error.errno in (errno.EMFILE, errno.ENFILE) else "unreachable"
-                raise Error(code, f"cannot connect to {address}: {error.strerror}") from None
+                raise Error(code, f"cannot connect to {address}: {error.strerror or 'no response'}") from None
         targets = await self.resolve(address)
         context = self._tls.current() if self._tls else None
         async with asyncio.timeout(silence):

@@ -1,17 +1,16 @@
-"""The connections to the members.
+"""The connections to the members, by endpoint.
 
 No request may reach another cluster that has appeared at a known address. So each names its cluster, and because older
 members ignore that, a new connection begins with a greeting, which asks for the member list.
 
-A request without a connection takes the first that becomes free or is opened. Only a few are opened at once, and they
-outlive their requests: otherwise the TLS handshakes of retries would keep a slow member slow.
+A request without a connection takes the first that becomes free or is opened. An endpoint has one dial at a time, which
+outlives the request that began it: otherwise the TLS handshakes of retries would keep a slow member slow.
 """
 
 import asyncio
 import contextlib
 import enum
-import math
-from collections import defaultdict
+import random
 from collections.abc import Mapping
 
 from ._errors import PATH_FAILURES, Error
@@ -22,214 +21,270 @@ from ._settings import Tls
 from ._tasks import now, spawn
 from ._values import Json
 
+STALL = 0.5  # a dial or greeting that takes longer may have reached a hung member
+
 _MEMBERS = Request("GET", "members", {"progress": "false"})
 _IDLE_MAX = 60.0  # members close a connection after 120 s
-# For all new connections to the address, if its member checks the cluster or a proxy closes each connection.
-_GREETING_LASTS = 2.0
-_DIALS_MAX = 4  # at once, for each address and Use
-_DIAL_COUNTS = 0.5  # for this long, because it may have reached a hung member behind a balancer
-_DIAL_SILENCE_MIN = 5.0
+_DIAL_SILENCE, _GREETING_SILENCE = 20.0, 5.0  # a crowd waits longer for handshakes than on open connections
+_PAUSE_MIN, _PAUSE_MAX = 0.02, 1.0  # after a failed dial, doubling
+_BALANCER_DIALS_MAX = 3
+_TRUST_LASTS = 2.0  # for new connections to a balancer, which then need no greeting
 _SCARCITY_LASTS = 2.0  # after a new connection was refused, for a quota or the limit of open files
 
 
 class Use(enum.IntEnum):
     """In the order in which they get a scarce connection."""
 
+    LOGIN = enum.auto()  # like a renewal, but without a greeting, which may need the login
     RENEWAL = enum.auto()  # may take the reserved connection and the spare files
-    CALL = enum.auto()  # may take the reserved connection for a retry, or if it can open no other
+    CALL = enum.auto()  # may take the reserved connection if it is urgent, or if it can open no other
     POLL = enum.auto()  # the member holds the response back
 
 
 class Pool:
+    """What all endpoints share."""
+
     def __init__(self, tls: Tls | None, lag: Lag) -> None:
         self.credentials: dict[str, str] = {}  # headers
         self.cluster: str | None = None  # its id; never changes once set
-        self.network = Network(tls)
-        self._idle: defaultdict[str, list[Connection]] = defaultdict(list)  # the most recently used is last
-        self._reserved = 0  # how many idle connections to each address are left for renewals
-        self._polling: set[Connection] = set()
-        self._scarce_until: defaultdict[str, float] = defaultdict(float)
-        self._waiting: dict[asyncio.Event, tuple[Use, str]] = {}  # for a connection to an address; the oldest is first
-        self._dials: defaultdict[tuple[Use, str], dict[asyncio.Task[None], float]] = defaultdict(dict)  # since when
-        self._closes: dict[str, bool] = {}  # whether the address closed the connection after its latest greeting
-        self._members: defaultdict[str, set[str]] = defaultdict(set)  # the ids that have responded at each address
-        self._chosen = ""
-        self._lag = lag
-        self._greeted: dict[str, tuple[str, float]] = {}  # by address: the cluster and the time of such a greeting
+        self.current: Endpoint | None = None  # gets the requests
+        self.reserved = 0  # how many idle connections to each endpoint are left for renewals
+        self.network, self.lag = Network(tls), lag
+        self._endpoints: dict[str, Endpoint] = {}
+
+    def endpoint(self, address: str) -> "Endpoint":
+        return self._endpoints.get(address) or self._endpoints.setdefault(address, Endpoint(self, address))
 
     def reserve_for_renewals(self) -> None:
-        self._reserved = 1
+        self.reserved = 1
         self.network.keep_spares()
 
-    def is_balancer(self, address: str) -> bool:
-        return len(self._members[address]) > 1
+    def close_idle(self, seconds: float = _IDLE_MAX) -> None:
+        for endpoint in self._endpoints.values():
+            endpoint.close_idle(now() - seconds)
 
-    async def greet(self, address: str, silence: float) -> Json:
-        """The member list, as the member at the address sees it."""
-        connection = self._take_idle(address) or await Connection(address).open(self.network, silence, urgent=True)
-        view = await self._greet(connection, silence)
-        self._put_back(connection)
-        return view
+    def close(self) -> None:
+        self.close_idle(0)
+        self.network.close()
 
-    async def take(self, address: str, silence: float, use: Use, *, retry: bool) -> Connection:
-        """A connection to a member of the cluster, for one call of send()."""
-        woken, dial, until = asyncio.Event(), None, math.inf
-        self._waiting[woken] = use, address
+
+class Endpoint:
+    """One address, and the connections to it."""
+
+    def __init__(self, pool: Pool, address: str) -> None:
+        self.address = address
+        self.view: Json = {}  # the response to the latest greeting
+        self.draining = False
+        self.may_be_balancer = False  # it is not known as the address of one member
+        self.members: set[str] = set()  # the ids that have responded there
+        self._pool = pool
+        self._idle: list[Connection] = []  # the next to be used is last
+        self._busy: dict[Connection, Use] = {}
+        self._waiting: dict[asyncio.Event, Use] = {}  # for a connection; the oldest is first
+        self._dials: dict[asyncio.Task[None], float] = {}  # with their starts; the oldest is first
+        self._stall = STALL  # before a further dial to a balancer
+        self._pause = self._paused_until = 0.0
+        self._failure: Error | None = None  # of the latest dial that failed
+        self._closes = False  # a proxy closed the connection after the latest greeting
+        self._responded_at = self._trusted_until = self._scarce_until = 0.0
+
+    def is_connected(self) -> bool:
+        """Whether it has a verified connection, as far as it keeps any."""
+        if self._closes:
+            return self._pool.cluster in (None, self.view["cluster"])
+        return any(map(self._is_verified, [*self._idle, *self._busy]))
+
+    def is_stalled(self) -> bool:
+        """Whether a new connection will probably not be ready soon."""
+        return now() < self._paused_until or any(now() > start + STALL for start in self._dials.values())
+
+    def explain_stall(self) -> Error:
+        if self._failure and now() < self._paused_until:
+            return self._failure
+        return Error("unreachable", f"{self.address} did not respond")
+
+    async def greet(self, use: Use) -> None:
+        """Refreshes the view, over an idle connection if there is one. Afterwards the endpoint is connected."""
+        earlier, started_at = self.view, now()
+        while self.view is earlier or not self.is_connected():
+            if connection := self._take_idle():
+                was_idle = connection.used_at < started_at
+                try:
+                    await self._greet(connection, _GREETING_SILENCE + self._pool.lag.of_request)
+                except Error as error:  # after a reboot, each old connection breaks at its first use
+                    if error.code != "connectionLost" or connection.is_open() or not was_idle:
+                        raise
+            else:
+                await asyncio.wait([dial := self._dial(use) or next(reversed(self._dials))])
+                if dial.cancelled():
+                    raise self.explain_stall()
+                dial.result()
+
+    async def take(self, silence: float, use: Use, *, urgent: bool = False) -> Connection:
+        """A connection for one call of send()."""
+        woken, dial, started_at, earlier = asyncio.Event(), None, now(), self._failure
+        self._waiting[woken] = use
         try:
             while True:
-                scarce = now() < self._scarce_until[address]
-                takes_any = use is Use.RENEWAL or (use is Use.CALL and (scarce or retry)) or self._closes.get(address)
-                if connection := self._take_idle(address, 0 if takes_any else self._reserved + spares_in_use()):
+                scarce = now() < self._scarce_until
+                takes_any = use < Use.CALL or (use is Use.CALL and (scarce or urgent)) or self._closes
+                if connection := self._take_idle(0 if takes_any else self._pool.reserved + spares_in_use()):
                     return connection
-                if dial and dial.done():
+                if use is Use.LOGIN and (connection := self._take_unverified()):
+                    return connection
+                if dial and dial.done() and not dial.cancelled():
                     dial.result()
-                    dial, until = None, math.inf  # another request has taken its connection
-                if now() >= until or address != self._chosen:
-                    raise Error("unreachable", f"{address} did not accept a connection in time")
-                if not dial and (use is Use.RENEWAL or not scarce) and (dial := self._dial(address, silence, use)):
-                    dial.add_done_callback(lambda _: woken.set())
-                    until = now() + silence
+                if self._failure and self._failure is not earlier and self._failure.code in PATH_FAILURES:
+                    raise self._failure
+                silent = now() > max(started_at, min(self._dials.values(), default=now())) + silence
+                if silent or (use is not Use.LOGIN and self is not self._pool.current):
+                    raise Error("unreachable", f"{self.address} did not accept a connection in time")
+                if use < Use.CALL or not scarce:
+                    dial = self._dial(use, again=dial in self._dials) or dial
                 woken.clear()
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(min(_DIAL_COUNTS, until - now())):
+                    async with asyncio.timeout(min(STALL, silence)):
                         await woken.wait()
         finally:
             del self._waiting[woken]
 
     async def send(self, connection: Connection, request: Request, headers: Mapping[str, str], silence: float,
                    use: Use) -> Response:
-        if use is Use.POLL:
-            self._polling.add(connection)
+        pool, sent_at, failed_before = self._pool, now(), connection.failed
+        cluster = {"Coord-Cluster": pool.cluster} if pool.cluster else {}
+        headers = {"Accept": "application/json", "User-Agent": "coord-python", **cluster, **pool.credentials, **headers}
+        self._busy[connection], connection.failed = use, False
         try:
-            return await self._send(connection, request, headers, silence)
+            response = await connection.send(request, headers, silence)
+            self.draining = response.draining
+            if response.checks_cluster and cluster and (self._closes or len(self.members) > 1):
+                self._trusted_until = now() + _TRUST_LASTS
+            return response
         except Error as error:
-            if not connection.is_open():
-                self._note_refusal(connection.address, error)
+            connection.failed = error.code in PATH_FAILURES
+            # A balancer may have tied the connection to a member that is cut off.
+            if error.code == "wrongCluster" or (connection.failed and failed_before and self.may_be_balancer):
+                connection.close()
+            if error.code == "overloaded" and not connection.is_open():
+                self._scarce_until = now() + _SCARCITY_LASTS
+            if connection.timed_out and self._responded_at < sent_at:
+                self.close_idle(sent_at)  # the whole endpoint is silent, and each would cost a timeout
+                self.end_silent_polls(sent_at)
             raise
         finally:
-            self._polling.discard(connection)
+            del self._busy[connection]
+            self._responded_at = max(self._responded_at, connection.received_at)
             self._put_back(connection)
 
-    async def send_anonymously(self, address: str, request: Request, silence: float) -> Response:
-        """For a login, without which there may be no greeting."""
-        with contextlib.closing(await Connection(address).open(self.network, silence, urgent=True)) as connection:
-            return await connection.send(request, self._headers(), silence)
-
-    def concentrate_on(self, address: str) -> None:
-        """Ends the polls at other addresses, which their callers then repeat, and closes what is no longer needed."""
-        self._chosen = address
-        for connection in self._polling:
-            if connection.address != address:
+    def close_idle(self, used_before: float) -> None:
+        for connection in self._idle:
+            if connection.used_at <= used_before:
                 connection.close()
-        for each, idle in self._idle.items():
-            self._drop_idle(each, now() - _IDLE_MAX)
-            while each != address and len(idle) > 1:
-                idle.pop(0).close()
 
-    def close(self) -> None:
-        for address in self._idle:
-            self._drop_idle(address)
-        self.network.close()
+    def end_silent_polls(self, since: float) -> None:
+        """If nothing has arrived since a request was sent. Their callers repeat them elsewhere."""
+        for connection, use in self._busy.items():
+            if use is Use.POLL and max(connection.used_at, self._responded_at) < since:
+                connection.close()
 
-    def _note_refusal(self, address: str, error: Error) -> None:
-        if error.code == "overloaded":
-            self._scarce_until[address] = now() + _SCARCITY_LASTS
-
-    def _dial(self, address: str, silence: float, use: Use) -> asyncio.Task[None] | None:
-        """Starts to add an idle connection, unless enough are being opened."""
-        async def add() -> None:
-            try:
-                self._put_back(await self._open(address, max(silence, _DIAL_SILENCE_MIN), urgent=use is Use.RENEWAL))
-            except Error as error:
-                self._note_refusal(address, error)
-                raise
-            finally:
-                del dials[task]
-                self._wake(address)  # the next may dial
-        dials = self._dials[use, address]
-        recent = sum(now() < since + _DIAL_COUNTS + self._lag.of_request for since in dials.values())
-        if recent >= (1 if self._lag.is_severe else _DIALS_MAX) and not self._closes.get(address):
-            return None
-        task = spawn(add())
-        dials[task] = now()
+    def _dial(self, use: Use, *, again: bool = False) -> asyncio.Task[None] | None:
+        """Starts to add an idle connection, unless that is under way."""
+        if not self._dials:
+            self._stall = STALL
+        elif again or not self._closes or now() >= self._trusted_until:  # else each request needs its own
+            if not self.may_be_balancer or now() < max(self._dials.values()) + self._stall + self._pool.lag.of_request:
+                return None
+            self._stall *= 1.5
+            if len(self._dials) >= _BALANCER_DIALS_MAX:  # the older ones stay, in case the members are only slow
+                next(reversed(self._dials)).cancel()
+        task = spawn(self._add_connection(use))
+        self._dials[task] = max(now(), self._paused_until)
+        task.add_done_callback(self._end_dial)
         return task
 
-    def _wake(self, address: str) -> None:
-        if waiting := [woken for woken, (_, at) in self._waiting.items() if at == address and not woken.is_set()]:
-            min(waiting, key=self._waiting.__getitem__).set()
+    def _end_dial(self, task: asyncio.Task[None]) -> None:
+        started_at = self._dials.pop(task)
+        if not task.cancelled() and isinstance(failure := task.exception(), Error):
+            self._failure = failure
+            if failure.code == "overloaded":
+                self._scarce_until = now() + _SCARCITY_LASTS
+            if failure.code != "unauthenticated":  # that connection is kept for the login
+                self._pause = min(max(2 * self._pause, _PAUSE_MIN), _PAUSE_MAX)
+                self._paused_until = now() + self._pause * random.uniform(0.5, 1)
+            for woken in self._waiting:
+                woken.set()
+        elif not task.cancelled():
+            self._pause = self._paused_until = 0.0
+            for overtaken in [each for each, start in self._dials.items() if start + STALL <= started_at]:
+                overtaken.cancel()
+        self._wake()  # the next may dial
 
-    async def _open(self, address: str, silence: float, *, urgent: bool) -> Connection:
-        connection = await Connection(address).open(self.network, silence, urgent=urgent)
-        cluster, greeted_at = self._greeted.get(address, ("", 0.0))
-        if cluster != self.cluster or now() > greeted_at + _GREETING_LASTS:
-            await self._greet(connection, silence)
-            if not connection.is_open():
-                connection = await Connection(address).open(self.network, silence, urgent=urgent)
-        connection.cluster = self.cluster
-        return connection
+    async def _add_connection(self, use: Use) -> None:
+        async def connect() -> Connection:
+            return await Connection(self.address).open(self._pool.network, _DIAL_SILENCE, urgent=use < Use.CALL)
+        if now() < self._paused_until:
+            await asyncio.sleep(self._paused_until - now())
+        connection = self._take_unverified() or await connect()
+        if use is not Use.LOGIN:
+            if now() >= self._trusted_until:
+                await self._greet(connection, _DIAL_SILENCE)
+                if connection.is_open():
+                    return
+                connection = await connect()
+            connection.cluster = self.view["cluster"]
+        self._put_back(connection)
 
-    async def _greet(self, connection: Connection, silence: float) -> Json:
-        address = connection.address
+    async def _greet(self, connection: Connection, silence: float) -> None:
+        credentials = self._pool.credentials
         try:
-            response = await self._send(connection, _MEMBERS, {}, silence)
-        except Error:
-            self._put_back(connection)
+            response = await self.send(connection, _MEMBERS, {}, silence, Use.CALL)
+        except Error as error:
+            if error.code == "unauthenticated" and credentials is not self._pool.credentials:
+                raise Error("unreachable", f"{self.address} has refused an earlier login") from None
             raise
         try:
-            connection.cluster = self._check(response.json, address)
+            connection.cluster = self._check(view := response.json)
         except Error:
-            connection.close()
-            self._drop_idle(address)
-            self._greeted.pop(address, None)
+            self.close_idle(now())
+            self._closes, self._trusted_until = False, 0.0
             raise
-        self._members[address].add(response.json["member"])
-        self._closes[address] = not connection.is_open() and not response.draining
-        if response.checks_cluster or self._closes[address]:
-            self._greeted[address] = connection.cluster, now()
-        return response.json
+        owners = [member["id"] for member in view["members"] if member["endpoint"] == self.address]
+        self.view, self.may_be_balancer = view, owners != [view["member"]]
+        self.members = {view["member"], *(self.members if self.may_be_balancer else ())}
+        self.draining |= bool(view.get("draining"))
+        self._closes = not connection.is_open() and not response.draining
+        if self._closes and self._pool.cluster:
+            self._trusted_until = now() + _TRUST_LASTS
 
-    def _check(self, view: Json, address: str) -> str:
+    def _check(self, view: Json) -> str:
         if "cluster" not in view:
-            raise Error("unsupported", f"{address} is not a member of Coord")
+            raise Error("unsupported", f"{self.address} is not a member of Coord")
         if view["cluster"] == "0":
-            raise Error("noQuorum", f"{address} has not joined a cluster yet")
-        if self.cluster not in (None, view["cluster"]):
-            raise Error("wrongCluster", f"{address} belongs to the cluster {view['cluster']}, not to {self.cluster}")
+            raise Error("noQuorum", f"{self.address} has not joined a cluster yet")
+        if (ours := self._pool.cluster) not in (None, view["cluster"]):
+            raise Error("wrongCluster", f"{self.address} belongs to the cluster {view['cluster']}, not to {ours}")
         return str(view["cluster"])
 
-    async def _send(self, connection: Connection, request: Request, headers: Mapping[str, str],
-                    silence: float) -> Response:
-        sent_at = now()
-        try:
-            return await connection.send(request, self._headers() | self.credentials | dict(headers), silence)
-        except Error as error:
-            if error.code in PATH_FAILURES:
-                connection.close()  # behind a balancer, a new one may reach another member
-                self._drop_idle(connection.address, sent_at)  # they are probably no better, and each costs a timeout
-            raise
-
-    def _headers(self) -> dict[str, str]:
-        cluster = {"Coord-Cluster": self.cluster} if self.cluster else {}
-        return {"Accept": "application/json", "User-Agent": "coord-python", **cluster}
+    def _is_verified(self, connection: Connection) -> bool:
+        return connection.is_open() and bool(connection.cluster) and self._pool.cluster in (None, connection.cluster)
 
     def _put_back(self, connection: Connection) -> None:
-        if connection.is_open() and connection.cluster:
-            self._idle[connection.address].append(connection)
-            self._wake(connection.address)
-        else:
-            connection.close()
+        self._idle = [each for each in self._idle if each.is_open()]
+        if connection.is_open():
+            self._idle.insert(0 if connection.failed else len(self._idle), connection)
+            self._wake()
 
-    def _take_idle(self, address: str, leave: int = 0) -> Connection | None:
-        idle = self._idle[address]
-        while idle and not idle[0].is_open():
-            del idle[0]
-        while len(idle) > leave:
-            if (connection := idle.pop()).is_open() and self.cluster in (None, connection.cluster):
-                return connection
-            connection.close()
-        return None
+    def _take_idle(self, leave: int = 0) -> Connection | None:
+        return self._take_last([each for each in self._idle if self._is_verified(each)][leave:])
 
-    def _drop_idle(self, address: str, used_before: float = math.inf) -> None:
-        idle = self._idle[address]
-        while idle and idle[0].used_at < used_before:
-            idle.pop(0).close()
+    def _take_unverified(self) -> Connection | None:
+        return self._take_last([each for each in self._idle if each.is_open() and not each.cluster])
+
+    def _take_last(self, connections: list[Connection]) -> Connection | None:
+        if connections:
+            self._idle.remove(connections[-1])
+        return connections[-1] if connections else None
+
+    def _wake(self) -> None:
+        if waiting := [woken for woken in self._waiting if not woken.is_set()]:
+            min(waiting, key=self._waiting.__getitem__).set()

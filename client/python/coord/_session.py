@@ -76,6 +76,7 @@ class Session:
         self._cluster, self._lanes = cluster, lanes
         self._writes = 0
         self._checked_at = 0.0
+        self._renewing = asyncio.Lock()
         self._tasks: list[asyncio.Task[None]] = []
 
     @property
@@ -158,8 +159,10 @@ class Session:
             await asyncio.sleep(self.renewed_at + self.ttl / 4 - earlier - now())
             if not self.has_holder():
                 await asyncio.sleep(self.renewed_at + self.ttl / 4 - now())
+            since = min((each.since for each in self.claims if each.active and each.since), default=None)
             try:
-                await self._renew(min((each.since for each in self.claims if each.active and each.since), default=None))
+                async with self._renewing:
+                    await self._renew(since)
             except Error:
                 await asyncio.sleep(min(0.1, self.valid_until - now()))
         self.end()
@@ -211,6 +214,8 @@ class Session:
             self._checked_at = now()
             while (pause := self._checked_at + max(0.5, min(self.ttl / 4, 5.0)) - now()) > 0:
                 await asyncio.sleep(pause)
+                async with self._renewing:  # its response may replace the check, which would need another connection
+                    pass
             polls = {claim.keys[0]: claim.waiting for claim in self.claims if claim.waiting}
             if not polls and not self.abandoned:
                 continue

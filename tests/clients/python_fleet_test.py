@@ -1,0 +1,179 @@
+"""The Python package causes no stampede: it has a second connection beforehand, and its retries open few."""
+
+import contextlib
+import signal
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
+
+from harness import STEADY, Cluster, eventually, timing
+from proxy import Proxy
+from python_connect_test import coord
+
+
+class Test(unittest.TestCase):
+    def start(self, size, flags=STEADY):
+        """Each member advertises its proxy."""
+        self.cluster, self.proxies = Cluster(size, flags), {}
+        for member in self.cluster.members:
+            self.proxies[member] = proxy = self.enterContext(contextlib.closing(Proxy(member)))
+            member.flags += ["--advertise-client", proxy.address]
+        self.enterContext(self.cluster).await_discoverable()
+        self.leader = self.cluster.leader()
+        for proxy in self.proxies.values():  # coordctl has discovered them
+            proxy.dials = 0
+        self.front = self.proxies[self.leader]
+        self.others = [proxy for proxy in self.proxies.values() if proxy is not self.front]
+
+    def connect(self, timeout=30, **options):
+        return self.enterContext(coord.Client(self.front.address, timeout=timeout, **options))
+
+    def review_after_loss(self, seconds):
+        self.enterContext(mock.patch("coord._directory._REVIEW_AFTER_LOSS", (seconds, seconds)))
+
+    def await_seconds(self, count):
+        eventually("second members are dialed", lambda: self.dials(self.others) >= count)
+        time.sleep(0.5)  # for the greetings
+
+    def dials(self, proxies):
+        return sum(proxy.dials for proxy in proxies)
+
+    def await_renewal(self, proxies):
+        since = time.monotonic()
+        eventually("a renewal arrives", lambda: any(proxy.last_renewal > since for proxy in proxies))
+
+
+class SecondMember(Test):
+    def renews_without_a_new_connection(self, fault):
+        self.start(3)
+        with self.connect().lock("l", ttl=20) as lock:
+            self.await_seconds(1)
+            for proxy in self.proxies.values():
+                proxy.accepts = False
+            fault()
+            self.await_renewal(self.others)
+            self.assertTrue(lock.held)
+            for proxy in self.others:
+                proxy.accepts = True
+
+    def test_takes_the_renewals_of_a_closed_connection(self):
+        self.renews_without_a_new_connection(lambda: self.front.drop_connections())
+
+    def test_takes_the_renewals_of_a_silent_connection(self):
+        self.renews_without_a_new_connection(lambda: setattr(self.front, "silent", True))
+
+    @timing
+    def test_is_chosen_at_random_and_kept(self):
+        self.start(3)
+        for _ in range(24):
+            self.connect().get("k")
+        self.await_seconds(24)
+        time.sleep(3)  # for another review
+        self.assertLess(self.dials(self.proxies.values()), 2.25 * 24)  # a slow dial is not waited for
+        self.assertTrue(all(proxy.dials for proxy in self.others))
+
+    @timing
+    def test_is_replaced_after_a_pause(self):
+        self.review_after_loss(3)
+        self.start(3)
+        self.connect().get("k")
+        self.await_seconds(1)
+        second, third = sorted(self.others, key=lambda proxy: -proxy.dials)
+        second.accepts = False
+        second.drop_connections()
+        time.sleep(2.5)
+        self.assertEqual((second.dials, third.dials), (1, 0))
+        eventually("the third member is dialed", lambda: third.dials)
+
+    @timing
+    def test_kill_of_the_leader_costs_only_the_connection_of_a_poll(self):
+        self.review_after_loss(60)
+        self.start(3, ["--election-ms", "250"])
+        pool = self.enterContext(ThreadPoolExecutor(1))
+        with self.connect().lock("l") as lock:
+            waiting = pool.submit(self.connect().lock("l").acquire)
+            self.await_seconds(2)
+            self.leader.kill()
+            time.sleep(6)
+            self.assertEqual((self.dials(self.others), lock.held), (3, True))
+        waiting.result(2).release()
+
+    @timing
+    def test_client_follows_the_leader(self):
+        self.start(3, ["--election-ms", "250"])
+        with self.connect().lock("l", ttl=4):
+            self.leader.served("POST", "/v1/leader", {"to": (successor := self.cluster.follower()).name})
+            self.await_renewal([self.proxies[successor]])
+
+    @timing
+    def test_poll_leaves_a_silent_member_with_the_calls(self):
+        self.start(3)
+        pool, client = self.enterContext(ThreadPoolExecutor(1)), self.connect(timeout=2)
+        session = self.leader.served("POST", "/v1/sessions?ttl=600s").json()["id"]
+        self.leader.served("POST", f"/v1/locks/l?session={session}")
+        waiting = pool.submit(client.lock("l", ttl=600).acquire)
+        self.await_seconds(1)
+        self.front.silent = True
+        client.get("k")
+        self.leader.served("DELETE", f"/v1/sessions/{session}")
+        waiting.result(1.5).release()
+
+
+class Retries(Test):
+    def fail_for(self, client, seconds):
+        until = time.monotonic() + seconds
+        while time.monotonic() < until:
+            self.assertRaises(coord.Error, client.get, "k")
+
+    def test_pauses_between_dials_grow(self):
+        self.start(1)
+        self.front.accepts, started = False, time.monotonic()
+        self.fail_for(self.connect(timeout=0.1), 2)
+        self.assertLessEqual(self.front.dials, 8 + 2 * (time.monotonic() - started))
+
+    @timing
+    def test_one_dial_outlives_many_calls_and_is_used(self):
+        self.start(1)
+        client = self.connect(timeout=0.5)
+        client.get("k")
+        self.front.drop_connections()
+        self.leader.signal(signal.SIGSTOP)
+        time.sleep(0.1)
+        self.fail_for(client, 6)
+        self.leader.signal(signal.SIGCONT)
+        time.sleep(0.2)
+        client.get("k")
+        self.assertEqual(self.front.dials, 2)
+
+    @timing
+    def test_balancer_gets_further_dials_beside_a_silent_one(self):
+        self.start(1)
+        balancer = self.enterContext(contextlib.closing(Proxy(self.leader)))
+        balancer.silent, client = True, self.enterContext(coord.Client(balancer.address, timeout=3))
+        self.assertRaises(coord.Error, client.get, "k")
+        self.assertIn(balancer.dials, (2, 3, 4))
+        balancer.silent = False
+        client.get("k")
+
+    @timing
+    def test_slow_responses_and_errors_close_no_connection(self):
+        self.start(3, ["--election-ms", "250"])
+        client = self.connect(timeout=1)
+        client.get("k")
+        for member in self.proxies.keys() - {self.leader}:
+            member.kill()
+        self.fail_for(client, 6)
+        self.assertLessEqual(self.front.dials, 3)  # for a call, its hedge and a greeting
+
+    @timing
+    def test_login_leaves_its_connection_to_the_calls(self):
+        self.start(1)
+        self.cluster.coordctl("user", "add", "root", "--role", "admin", "--password-stdin", stdin="secret")
+        self.cluster.coordctl("auth", "enable")
+        self.connect(user="root", password="secret").put("k", "v")
+        self.assertEqual(self.front.dials, 1)
+
+
+if __name__ == "__main__":
+    unittest.main()

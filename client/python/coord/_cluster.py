@@ -26,6 +26,7 @@ _PATIENCE = 2.0  # a live member responds or refuses sooner
 _PATIENCE_MAX = 600.0
 _PAUSE_MIN, _PAUSE_MAX = 0.01, 0.2  # between two attempts, doubling
 _HEDGES_MAX = 16  # for each Use, so that they add little to an overload
+_TOKEN_CHECK_INTERVAL = 10.0  # timers do not count suspend
 
 
 @dataclass
@@ -97,7 +98,7 @@ class Cluster:
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
         self.lag = _gil.Lag()
-        self.pool = Pool(settings.tls, self.lag)
+        self.pool = Pool(settings, self.lag)
         self.failure = _no_response()  # the latest transient one, unless a call has succeeded since
         self.poll_refused_at = -math.inf  # for a quota, or the limit of open files
         self._directory = Directory(settings, self.pool)
@@ -239,7 +240,8 @@ class Cluster:
                     if not self.may_pass(error):
                         log.warning("the login cannot be renewed: %s", error)
                         self._login.renewed(0)
-            await asyncio.sleep(0.25 if self._login.token and self._login.renew_at < now() + 1 else 1)
+            pause = max(self._login.renew_at - now(), 0.25) if self._login.token else 1
+            await asyncio.sleep(min(pause, _TOKEN_CHECK_INTERVAL))
 
 
 def _no_response() -> Error:

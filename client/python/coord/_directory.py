@@ -18,10 +18,13 @@ from ._settings import Settings
 from ._tasks import SingleFlight, first_success, now, spawn
 from ._values import Json
 
+_Visits = dict[asyncio.Task[Error | None], Endpoint]
+
 _GRACE = 0.05  # how long requests wait for a better endpoint than one that may work
 _NEXT_LOGIN_AFTER = 1.0
 _REVIEW_INTERVAL = 20.0  # on average, and at most half as long again; proxies close idle connections after 60 s
-_REVIEW_AFTER_LOSS = 4.0, 20.0
+_LOSS_CHECK_INTERVAL = 2.0
+_REVIEW_AFTER_LOSS = 3.0, 20.0
 
 
 class Directory:
@@ -34,8 +37,6 @@ class Directory:
         self._leader: str | None = None  # the id in the latest view that had one
         self._suspects: dict[Endpoint, float] = {}  # since when; until a visit succeeds
         self._lots = defaultdict[Endpoint, float](random.random)  # spread a fleet over equal members
-        for endpoint in self._configured:
-            endpoint.may_be_balancer = True
 
     async def choose(self) -> Endpoint:
         """The endpoint for the next request: the leader's, or that of a member which forwards to it."""
@@ -82,7 +83,7 @@ class Directory:
             current, had_second = self._pool.current, self._has_second()
             due = now() + interval * random.uniform(0.5, 1.5)
             while now() < due:
-                await asyncio.sleep(min(1.0, due - now()))
+                await asyncio.sleep(min(_LOSS_CHECK_INTERVAL, due - now()))
                 if not (current and self._is_usable(current)) or had_second > self._has_second():
                     await asyncio.sleep(random.uniform(*_REVIEW_AFTER_LOSS))  # other clients have had the same loss
                     break
@@ -126,10 +127,8 @@ class Directory:
             counts = Counter(clusters().values())
             return next((cluster for cluster in counts if 2 * counts[cluster] > len(self._configured)), None)
         visits = {spawn(self._visit(endpoint, Use.RENEWAL)): endpoint for endpoint in self._configured}
-        while pending := [visit for visit in visits if not visit.done()]:
-            patience = _GRACE if majority() and any(map(self._is_fit, self._configured)) else STALL
-            if not (await asyncio.wait(pending, timeout=patience, return_when=asyncio.FIRST_COMPLETED))[0]:
-                break
+        while await self._await_next(visits, _GRACE if majority() and self._has_second() else STALL):
+            pass
         errors, found = _errors(visits), clusters()
         if not found or any(error.code == "unauthenticated" for error in errors):
             for address in found:  # the next login must go to a member that demands one
@@ -148,18 +147,23 @@ class Directory:
 
     async def _visit_in_turn(self, endpoints: list[Endpoint], enough: Callable[[], bool], use: Use) -> list[Error]:
         """Goes on to the next when a visit ends or stalls. A stalled visit continues, and counts for later choices."""
-        visits: dict[asyncio.Task[Error | None], Endpoint] = {}
-        untried = list(endpoints)
-        while not enough() and (untried or not all(visit.done() for visit in visits)):
-            if untried:
-                endpoint = untried.pop(0)
+        visits: _Visits = {}
+        for endpoint in endpoints:
+            if not enough():
                 visits[spawn(self._visit(endpoint, use))] = endpoint
-                if untried and endpoint.is_stalled():
-                    continue
-            pending = [visit for visit in visits if not visit.done()]
-            if not (await asyncio.wait(pending, timeout=STALL, return_when=asyncio.FIRST_COMPLETED))[0] and not untried:
-                break
+                if endpoint is not endpoints[-1] and not endpoint.is_stalled():
+                    await self._await_next(visits, STALL)
+        while not enough() and await self._await_next(visits, STALL):
+            pass
         return _errors(visits)
+
+    async def _await_next(self, visits: _Visits, seconds: float) -> bool:
+        """Returns whether a further one has ended in time."""
+        pending, started_at = [visit for visit in visits if not visit.done()], now()
+        while pending and (left := started_at + seconds + self._pool.lag.of_request - now()) > 0:
+            if (await asyncio.wait(pending, timeout=left, return_when=asyncio.FIRST_COMPLETED))[0]:
+                return True
+        return False
 
     async def _visit(self, endpoint: Endpoint, use: Use) -> Error | None:
         try:
@@ -220,7 +224,7 @@ def _is_leader(endpoint: Endpoint, leader: str | None) -> bool:
     return endpoint.members == {leader}
 
 
-def _errors(visits: dict[asyncio.Task[Error | None], Endpoint]) -> list[Error]:
+def _errors(visits: _Visits) -> list[Error]:
     return [error for visit, at in visits.items() if (error := visit.result() if visit.done() else at.explain_stall())]
 
 

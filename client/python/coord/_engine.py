@@ -67,7 +67,7 @@ class Engine:
             if self._closed or sys.is_finalizing():
                 raise Error("cancelled", "the client was closed")
             if self._loop is None:
-                loop = asyncio.SelectorEventLoop(_gil.Selector())
+                loop = asyncio.SelectorEventLoop(_gil.Selector(self._core.cluster.lag))
                 start_thread("coord", lambda: self._serve(loop))
                 self._loop = loop
             job: Job[T] = Job(self._loop)

@@ -107,7 +107,7 @@ async def acquire(core: Core, hold: Hold) -> None:
         raise
     hold.active = hold.standing = True
     core.cluster.pool.reserve_for_renewals()
-    core.sessions.watch_deadlines.start()
+    core.sessions.watch_deadlines()
 
 
 async def release(core: Core, hold: Hold) -> None:

@@ -17,7 +17,7 @@ from ._errors import PATH_FAILURES, Error
 from ._gil import Lag
 from ._http import Connection, Request, Response
 from ._network import Network, spares_in_use
-from ._settings import Tls
+from ._settings import Settings
 from ._tasks import now, spawn
 from ._values import Json
 
@@ -44,12 +44,12 @@ class Use(enum.IntEnum):
 class Pool:
     """What all endpoints share."""
 
-    def __init__(self, tls: Tls | None, lag: Lag) -> None:
+    def __init__(self, settings: Settings, lag: Lag) -> None:
         self.credentials: dict[str, str] = {}  # headers
         self.cluster: str | None = None  # its id; never changes once set
         self.current: Endpoint | None = None  # gets the requests
         self.reserved = 0  # how many idle connections to each endpoint are left for renewals
-        self.network, self.lag = Network(tls), lag
+        self.settings, self.network, self.lag = settings, Network(settings.tls), lag
         self._endpoints: dict[str, Endpoint] = {}
 
     def endpoint(self, address: str) -> "Endpoint":
@@ -75,7 +75,7 @@ class Endpoint:
         self.address = address
         self.view: Json = {}  # the response to the latest greeting
         self.draining = False
-        self.may_be_balancer = False  # it is not known as the address of one member
+        self.may_be_balancer = address in pool.settings.endpoints  # it is not known as the address of one member
         self.members: set[str] = set()  # the ids that have responded there
         self._pool = pool
         self._idle: list[Connection] = []  # the next to be used is last
@@ -96,7 +96,8 @@ class Endpoint:
 
     def is_stalled(self) -> bool:
         """Whether a new connection will probably not be ready soon."""
-        return now() < self._paused_until or any(now() > start + STALL for start in self._dials.values())
+        stalled_at = min(self._dials.values(), default=now()) + STALL + self._pool.lag.of_request
+        return not self._paused_until <= now() < stalled_at
 
     def explain_stall(self) -> Error:
         if self._failure and now() < self._paused_until:
@@ -190,7 +191,7 @@ class Endpoint:
     def _dial(self, use: Use, *, again: bool = False) -> asyncio.Task[None] | None:
         """Starts to add an idle connection, unless that is under way."""
         if not self._dials:
-            self._stall = STALL
+            self._stall = STALL * len(self._pool.settings.endpoints)  # with others to try, there is less hurry
         elif again or not self._closes or now() >= self._trusted_until:  # else each request needs its own
             if not self.may_be_balancer or now() < max(self._dials.values()) + self._stall + self._pool.lag.of_request:
                 return None

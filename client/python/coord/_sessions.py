@@ -16,9 +16,7 @@ from ._tasks import SingleFlight, now, spawn
 
 _UNSHARED = 4  # locks share only beyond this many sessions, because the end of a session loses all its locks
 _KEYS_MAX = 256  # of one session; after a break, each of its locks is read
-_IDLE_MAX = 30.0
-# Timers do not count suspend, so this bounds how late `lost` is set after a resume.
-_CHECK_INTERVAL = 0.1
+_IDLE_MAX, _SWEEP_INTERVAL = 30.0, 10.0
 # The I/O thread hurries if its lag, or the age of the last acknowledged renewal, exceeds this part of a TTL.
 _LAG_PART, _OVERDUE_PART = 1 / 200, 1 / 4
 
@@ -26,15 +24,16 @@ _LAG_PART, _OVERDUE_PART = 1 / 200, 1 / 4
 class Sessions:
     def __init__(self, cluster: Cluster) -> None:
         self.lanes = Lanes()
-        self.watch_deadlines = SingleFlight(self._watch_deadlines)
         self._cluster = cluster
         self._open: list[Session] = []
         self._removals: dict[asyncio.Task[None], frozenset[Key]] = {}
         self._sweep = SingleFlight(self._sweep_periodically)
+        self._watch = SingleFlight(self._watch_deadlines)
 
     async def join(self, claim: Claim, deadline: float, lane: Lane | None) -> Session:
         """Finds or opens a session for the claim. However this ends, leave() must follow."""
         if (session := self._find(claim)) is None:
+            self._forget_ended()
             self._open.append(session := Session(self._cluster, self.lanes, claim.ttl, deadline, lane))
             self._sweep.start()
         claim.session, claim.standing, claim.in_doubt = session, False, False
@@ -59,6 +58,11 @@ class Sessions:
             self._revoke(session)
         elif remains:
             self._remove(functools.partial(session.withdraw, claim.keys[0]), claim.keys)
+
+    def watch_deadlines(self) -> None:
+        """Must follow each grant."""
+        self._watch.start()
+        self._cluster.lag.changed.set()
 
     async def await_withdrawal(self, claim: Claim, seconds: float) -> None:
         """Waits until the client's abandoned claims on the same names are gone."""
@@ -106,10 +110,13 @@ class Sessions:
         self._removals[task] = frozenset(keys)
         task.add_done_callback(self._removals.pop)
 
+    def _forget_ended(self) -> None:
+        self._open = [session for session in self._open if not session.ended or session.has_holder()]
+
     async def _sweep_periodically(self) -> None:
         while self._open:
-            await asyncio.sleep(1)
-            self._open = [session for session in self._open if not session.ended or session.has_holder()]
+            await asyncio.sleep(_SWEEP_INTERVAL)
+            self._forget_ended()
             for session in self._open:
                 if not session.claims and now() > session.used_at + _IDLE_MAX:
                     self._revoke(session)
@@ -118,16 +125,15 @@ class Sessions:
         lag = self._cluster.lag
         try:
             while holding := [session for session in self._open if session.has_holder()]:
-                at_risk = False
+                calm = _SWEEP_INTERVAL  # for how long no session is at risk
                 for session in holding:
                     if session.alive():
-                        at_risk |= lag.seconds > session.ttl * _LAG_PART
-                        at_risk |= now() > session.renewed_at + session.ttl * _OVERDUE_PART
+                        lags = lag.seconds > session.ttl * _LAG_PART
+                        calm = min(calm, 0.0 if lags else session.renewed_at + session.ttl * _OVERDUE_PART - now())
                     else:
                         session.end()
                         self._open.remove(session)
-                _gil.hurry(self) if at_risk else _gil.relax(self)
-                await lag.measure(_CHECK_INTERVAL)
+                _gil.relax(self) if calm > 0 else _gil.hurry(self)
+                await lag.watch(calm if calm > 0 else _gil.TICK)
         finally:
-            lag.seconds = 0.0
             _gil.relax(self)

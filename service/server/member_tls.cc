@@ -9,6 +9,7 @@
 
 #include "raft/base/check.h"
 #include "service/server/config/addresses.h"
+#include "service/server/resource_limits.h"
 #include "service/server/tls_on_demand.h"
 
 namespace coord::service {
@@ -234,10 +235,13 @@ void MemberTls::refresh(ClaimedMember self) {
 // ---- Accepting
 
 rpc::AcceptorTls MemberTls::for_client_port() {
+  constexpr double kThreadsMax = 4;  // the loop would not keep up with more
+  const double threads = std::clamp(processors_allowed(), 1.0, kThreadsMax);
   return {.context = clients_,
           .client_certificates = config_.client_certificates_required
                                      ? rpc::ClientCertificates::kRequired
                                      : rpc::ClientCertificates::kOptional,
+          .handshakes = {.threads = static_cast<std::size_t>(threads)},
           .failed = std::bind_front(&MemberTls::log_refusal, this, "client")};
 }
 

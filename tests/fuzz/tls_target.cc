@@ -57,13 +57,17 @@ std::string send_to_port(std::string_view input) {
 std::string send_to_client(std::string_view input) {
   rpc::BlockPool pool(rpc::TlsSession::kRecordBytes, 0);
   rpc::TlsSession session(*member_context(), {.host = "localhost"}, pool);
-  session.handshake({});
+  const auto step = [&session](std::span<const std::byte> received) {
+    session.handshake_step(received)();
+    session.finish_step();
+  };
+  step({});
   std::array<iovec, 1> first{};
   session.output().front(first);
   std::string hello(static_cast<const char*>(first[0].iov_base), first[0].iov_len);
   const auto bytes = std::as_bytes(std::span(input));
-  session.handshake(bytes.first(bytes.size() / 2));
-  session.handshake(bytes.subspan(bytes.size() / 2));
+  step(bytes.first(bytes.size() / 2));
+  step(bytes.subspan(bytes.size() / 2));
   CHECK(!session.established(), "a handshake succeeded without the server's key");
   KJ_IF_MAYBE (failure, session.failure()) check_fits_one_line(rpc::tls_failure(*failure).value());
   return hello;

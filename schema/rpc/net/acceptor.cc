@@ -11,7 +11,7 @@
 #include "schema/rpc/net/stream.h"
 #include "schema/rpc/other_protocols.h"
 #include "schema/rpc/sync.h"
-#include "schema/rpc/tls/handshake_pacer.h"
+#include "schema/rpc/tls/handshake_workers.h"
 
 namespace coord::rpc {
 
@@ -19,8 +19,6 @@ namespace {
 
 // Between these batches the loop serves everything else, including the connections just accepted.
 constexpr int kAcceptsPerTurnMax = 32;
-// OpenSSL holds up to 100 KiB for a handshake that has begun.
-constexpr std::size_t kHandshakesMax = 1024;
 // A ClientHello is far smaller, and nothing may follow it before the answer.
 constexpr std::size_t kClientHelloBytesMax = 2 * TlsSession::kRecordBytes;
 
@@ -124,7 +122,9 @@ Acceptor::Acceptor(kj::Timer& timer, AcceptorOptions options, Serve serve)
       options_(std::move(options)),
       serve_(std::move(serve)),
       unadmitted_(std::make_shared<std::set<Id>>()),
-      pacer_(std::make_unique<HandshakePacer>(timer, Loop::clock)),
+      workers_(options_.tls.context == nullptr
+                   ? nullptr
+                   : std::make_unique<HandshakeWorkers>(timer, options_.tls.handshakes)),
       tasks_(*this) {}
 
 Acceptor::~Acceptor() noexcept {}
@@ -155,7 +155,9 @@ void Acceptor::add(kj::Own<kj::AsyncIoStream> stream, const Remote& preset) {
   tasks_.add(run(id, kj::mv(stream), preset).promise().exclusiveJoin(kj::mv(evicted.promise)));
 }
 
+// The connection is closed a little later, and may be evicted again until then.
 void Acceptor::evict(Id id) {
+  if (!open_.contains(id)) return;
   ++stats_.refused;
   open_.at(id)->fulfill();
   forget(id);
@@ -164,7 +166,6 @@ void Acceptor::evict(Id id) {
 void Acceptor::forget(Id id) {
   open_.erase(id);
   unadmitted_->erase(id);
-  handshaking_.erase(id);
 }
 
 Task<void> Acceptor::run(Id id, kj::Own<kj::AsyncIoStream> stream, Remote preset) {
@@ -214,42 +215,37 @@ Task<bool> Acceptor::prepare(Id id, Arrival& arrival, bool& is_queued) {
 Task<bool> Acceptor::secure(Id id, Stream& stream, const std::string& address, bool& is_queued) {
   if (stream.buffered().size() > kClientHelloBytesMax) co_return false;
   std::optional<std::string> failure;
-  const HandshakePacer::Step advance = [this, id, &stream, &is_queued] {
-    is_queued = false;
-    if (stream.tls() == nullptr) begin_handshake(id, stream);
-    return stream.continue_handshake();
-  };
   try {
-    is_queued = true;
-    auto step = pacer_->begin(advance);
-    bool done = co_await kj::mv(step);
-    while (!done) {
-      const bool has_data = co_await stream.fill();
-      if (!has_data) co_return false;
-      is_queued = true;
-      step = pacer_->resume(advance);
-      done = co_await kj::mv(step);
-    }
+    const bool established = co_await shake_hands(id, stream, is_queued);
+    if (established) ++stats_.tls_handshakes;
+    co_return established;
   } catch (const kj::Exception& exception) {
     failure = tls_failure(exception);
     if (!failure) throw;
-  }
-  handshaking_.erase(id);
-  if (!failure) {
-    ++stats_.tls_handshakes;
-    co_return true;
   }
   report_failure(address, *failure);
   co_await close_gently(stream);
   co_return false;
 }
 
-void Acceptor::begin_handshake(Id id, Stream& stream) {
-  if (handshaking_.size() >= kHandshakesMax) evict(*handshaking_.begin());
-  // An evicted connection is closed a little later.
-  if (open_.contains(id)) handshaking_.insert(id);
+Task<bool> Acceptor::shake_hands(Id id, Stream& stream, bool& is_queued) {
+  HandshakeWorkers::Handshake handshake(*workers_, stream.loop(), [this, id] { evict(id); });
+  const kj::TimePoint arrived = timer_.now();
+  is_queued = true;
+  co_await handshake.begin();
+  // The client may have given up meanwhile.
+  if (timer_.now() > arrived && stream.has_peer_closed()) co_return false;
   stream.start_tls(*options_.tls.context,
                    {.client_certificates = options_.tls.client_certificates});
+  while (true) {
+    is_queued = true;
+    auto step = handshake.run(stream.handshake_step());
+    co_await kj::mv(step);
+    is_queued = false;
+    if (stream.finish_step()) co_return true;
+    const bool has_data = co_await stream.fill();
+    if (!has_data) co_return false;
+  }
 }
 
 void Acceptor::report_failure(const std::string& address, const std::string& reason) {

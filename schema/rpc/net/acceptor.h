@@ -29,7 +29,7 @@
 
 namespace coord::rpc {
 
-class HandshakePacer;
+class HandshakeWorkers;
 class Stream;
 
 // What is known about the other side of an accepted connection.
@@ -58,13 +58,14 @@ struct Arrival {
 struct AcceptorTls {
   std::shared_ptr<TlsContext> context = {};  // null: TLS is refused
   ClientCertificates client_certificates = ClientCertificates::kIgnored;
+  HandshakeLimits handshakes = {};
   // Called for each failed handshake, so it should limit what it logs.
   std::function<void(const std::string& address, const std::string& reason)> failed = {};
 };
 
 struct AcceptorOptions {
   std::size_t connections_max = 10'000;
-  // Time allowed from accept until the arrival, without waits for the pacer; zero: unlimited.
+  // Time allowed from accept until the arrival, without waits for the workers; zero: unlimited.
   Duration timeout = seconds(5);
   AcceptorTls tls = {};
   // Whether these first bytes are too few to identify the protocol.
@@ -106,11 +107,11 @@ class Acceptor final : private kj::TaskSet::ErrorHandler {
 
   Task<void> accept_from(kj::Own<kj::ConnectionReceiver> receiver, Remote preset);
   Task<void> run(Id id, kj::Own<kj::AsyncIoStream> stream, Remote preset);
-  // These return false if the connection is over. `is_queued`: it waits for the pacer.
+  // These return false if the connection is over. `is_queued`: it waits for the workers.
   Task<bool> time_out(const bool& is_queued);
   Task<bool> prepare(Id id, Arrival& arrival, bool& is_queued);
   Task<bool> secure(Id id, Stream& stream, const std::string& address, bool& is_queued);
-  void begin_handshake(Id id, Stream& stream);
+  Task<bool> shake_hands(Id id, Stream& stream, bool& is_queued);
   void report_failure(const std::string& address, const std::string& reason);
   void evict(Id id);
   void forget(Id id);
@@ -122,8 +123,7 @@ class Acceptor final : private kj::TaskSet::ErrorHandler {
   Stats stats_;
   std::map<Id, kj::Own<kj::PromiseFulfiller<void>>> open_;  // fulfilling closes the connection
   std::shared_ptr<std::set<Id>> unadmitted_;                // shared with Arrival::admit
-  std::set<Id> handshaking_;
-  std::unique_ptr<HandshakePacer> pacer_;
+  const std::unique_ptr<HandshakeWorkers> workers_;         // null without TLS
   kj::TaskSet tasks_;
 };
 

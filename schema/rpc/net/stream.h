@@ -12,6 +12,7 @@
 #include <sys/uio.h>
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <span>
@@ -79,12 +80,15 @@ class Stream final : public kj::AsyncIoStream {
   // Makes bytes that were read the next to be read again. No read may be pending.
   void put_back(const std::byte* data, std::size_t bytes);
 
-  // Switches a stream to TLS, before anything is written or consumed. Call continue_handshake(),
-  // and again after each fill(), until it returns true; it throws if the handshake fails. From then
-  // on, all reads and writes are of plain text.
+  // Switches a stream to TLS, before anything is written or consumed. Run a handshake_step() and
+  // call finish_step(), as in TlsSession, and again after each fill(), until that returns true; it
+  // throws if the handshake fails. From then on, all reads and writes are of plain text.
   void start_tls(TlsContext& context, const TlsRole& role);
-  bool continue_handshake();
+  std::function<void()> handshake_step() { return tls_->handshake_step(buffered()); }
+  bool finish_step();
   const TlsSession* tls() const { return tls_.get(); }
+
+  Loop::Impl& loop() { return loop_; }
 
   // The bytes still queued, and the total that the kernel has accepted.
   std::size_t unsent_bytes() const { return out_.size() + (tls_ ? tls_->output().size() : 0); }

@@ -22,8 +22,8 @@ void Stream::start_tls(TlsContext& context, const TlsRole& role) {
   tls_ = std::make_unique<TlsSession>(context, role, loop_.write_blocks);
 }
 
-bool Stream::continue_handshake() {
-  consume(tls_->handshake(buffered()));
+bool Stream::finish_step() {
+  consume(tls_->finish_step());
   if (unsent_bytes() > 0) need_flush();
   KJ_IF_MAYBE (failure, tls_->failure()) kj::throwFatalException(kj::cp(*failure));
   if (!tls_->established()) return false;

@@ -15,6 +15,7 @@
 #include <system_error>
 #include <utility>
 
+#include "schema/rpc/other_protocols.h"
 #include "schema/rpc/tls/cipher_suites.h"
 #include "schema/rpc/tls/tls.h"
 #include "schema/rpc/tls/tls_impl.h"
@@ -214,6 +215,14 @@ std::string cipher_list(std::span<const std::string_view> offered,
   return list;
 }
 
+int select_protocol(SSL*, const unsigned char** chosen, unsigned char* chosen_size,
+                    const unsigned char* offered, unsigned offered_size, void*) {
+  const int result = SSL_select_next_proto(const_cast<unsigned char**>(chosen), chosen_size,
+                                           as_unsigned(kProtocolsAccepted),
+                                           kProtocolsAccepted.size(), offered, offered_size);
+  return result == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL;
+}
+
 // Explicit, so that a lenient openssl.cnf cannot weaken it.
 bool set_policy(SSL_CTX* context, const std::vector<std::string>& suites) {
   constexpr int kSecurityLevelMin = 2;  // RSA of 2048 bits, no SHA-1
@@ -245,6 +254,7 @@ Result<TlsMaterial> read_material(const TlsFiles& files, const std::vector<std::
   if (material.context == nullptr || !set_policy(material.context.get(), suites)) {
     return tls_file_error("cannot set up OpenSSL: {}", take_openssl_reason());
   }
+  SSL_CTX_set_alpn_select_cb(material.context.get(), select_protocol, nullptr);
   if (!files.ca.empty()) {
     if (Status status = use_authorities(files.ca, material); !status.ok()) return status.error();
   }

@@ -62,6 +62,10 @@ std::string format_name(const X509_NAME& name);
 // The canonical text of an IP address; nullopt for a name.
 std::optional<std::string> canonical_ip(std::string_view host);
 
+inline const unsigned char* as_unsigned(std::string_view text) {
+  return reinterpret_cast<const unsigned char*>(text.data());
+}
+
 // Empties this thread's queue of OpenSSL errors, and returns the reason of the first.
 std::string take_openssl_reason();
 

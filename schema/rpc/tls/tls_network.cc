@@ -24,7 +24,9 @@ struct TlsTarget {
 };
 
 Task<void> handshake_as_client(Stream& stream) {
-  while (!stream.continue_handshake()) {
+  while (true) {
+    stream.handshake_step()();
+    if (stream.finish_step()) co_return;
     const bool open = co_await stream.fill();
     if (open) continue;
     // Not a TLS failure: a server that is full or stopping does this too, so a retry may succeed.

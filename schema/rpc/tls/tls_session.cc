@@ -12,6 +12,7 @@
 #include <cstring>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 #include "schema/rpc/other_protocols.h"
 #include "schema/rpc/tls/tls_impl.h"
@@ -28,24 +29,11 @@ constexpr std::byte kTlsAlertByte{0x15};
 constexpr std::int64_t kControlMessageCost = TlsSession::kRecordBytes;
 constexpr std::int64_t kControlCreditMax = 64 * kControlMessageCost;
 
-const unsigned char* as_unsigned(std::string_view text) {
-  return reinterpret_cast<const unsigned char*>(text.data());
-}
-
-int select_protocol(SSL*, const unsigned char** chosen, unsigned char* chosen_size,
-                    const unsigned char* offered, unsigned offered_size, void*) {
-  const int result = SSL_select_next_proto(const_cast<unsigned char**>(chosen), chosen_size,
-                                           as_unsigned(kProtocolsAccepted),
-                                           kProtocolsAccepted.size(), offered, offered_size);
-  return result == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL;
-}
-
 }  // namespace
 
 struct TlsSession::Impl {
-  Impl(TlsSession& session, TlsRole role, const TlsFiles& files)
-      : session(session),
-        role(std::move(role)),
+  Impl(TlsRole role, const TlsFiles& files)
+      : role(std::move(role)),
         ca_file(files.ca.string()),
         certificate_file(files.certificate.string()) {}
 
@@ -61,8 +49,12 @@ struct TlsSession::Impl {
   std::string explain_refusal(X509_STORE_CTX& store) const;
   std::string explain_alert(int alert) const;
   std::string explain_failure() const;
+  bool peer_speaks_tls() const {
+    return first_byte == kTlsHandshakeByte || first_byte == kTlsAlertByte;
+  }
+  kj::Maybe<kj::Exception> failure_of(int result) const;
+  void run_step();
 
-  TlsSession& session;
   const TlsRole role;
   const std::string ca_file;
   const std::string certificate_file;
@@ -71,6 +63,17 @@ struct TlsSession::Impl {
   std::optional<std::byte> first_byte;
   std::string refusal;  // why this side refused the other side's certificate
   std::int64_t control_credit = kControlCreditMax;
+
+  // A step of the handshake, which must not touch the session or its loop's buffers.
+  struct Step {
+    std::vector<std::byte> input = {};
+    std::size_t used = 0;
+    std::string output = {};
+    bool is_last = false;
+    kj::Maybe<kj::Exception> failure = nullptr;
+  };
+  std::unique_ptr<Step> step;    // until finish_step()
+  WriteQueue* output = nullptr;  // the session's, for use while there is no step
 };
 
 // ---------------------------------------------------------------------------------------------
@@ -105,7 +108,11 @@ int TlsSession::Impl::read(BIO* bio, char* buffer, int size) {
 
 int TlsSession::Impl::write(BIO* bio, const char* data, int size) {
   Impl& self = *static_cast<Impl*>(BIO_get_data(bio));
-  self.session.output_.append(data, static_cast<std::size_t>(size));
+  if (self.step != nullptr) {
+    self.step->output.append(data, static_cast<std::size_t>(size));
+  } else {
+    self.output->append(data, static_cast<std::size_t>(size));
+  }
   return size;
 }
 
@@ -198,7 +205,7 @@ std::string TlsSession::Impl::explain_failure() const {
   const std::string text = take_openssl_reason();
   if (!refusal.empty()) return refusal;
   if (control_credit < 0) return fmt::format("the {} sent too many control messages", other_side());
-  if (!session.peer_speaks_tls() && first_byte) {
+  if (!peer_speaks_tls() && first_byte) {
     return fmt::format("the {} does not use TLS on this port", other_side());
   }
   if (reason >= SSL_AD_REASON_OFFSET) return explain_alert(reason - SSL_AD_REASON_OFFSET);
@@ -255,7 +262,6 @@ bool TlsSession::Impl::set_up_connecting() {
 
 void TlsSession::Impl::set_up_accepting() {
   SSL_set_accept_state(ssl.get());
-  SSL_CTX_set_alpn_select_cb(SSL_get_SSL_CTX(ssl.get()), select_protocol, nullptr);
   if (role.client_certificates == ClientCertificates::kIgnored) return;
   const bool required = role.client_certificates == ClientCertificates::kRequired;
   if (!required && ca_file.empty()) return;
@@ -266,7 +272,8 @@ void TlsSession::Impl::set_up_accepting() {
 }
 
 TlsSession::TlsSession(TlsContext& context, const TlsRole& role, BlockPool& pool)
-    : output_(pool), impl_(std::make_unique<Impl>(*this, role, context.files())) {
+    : output_(pool), impl_(std::make_shared<Impl>(role, context.files())) {
+  impl_->output = &output_;
   context.refresh();
   TlsMaterial& material = context.impl_->material;
   // Only now, because reading them takes long and the accepting side has no use for them.
@@ -291,35 +298,50 @@ TlsSession::TlsSession(TlsContext& context, const TlsRole& role, BlockPool& pool
 TlsSession::~TlsSession() = default;
 
 // SSL_get_error() is reliable only if the error queue was empty before the call that it judges.
-void TlsSession::check(int result) {
-  const int error = SSL_get_error(impl_->ssl.get(), result);
-  if (error == SSL_ERROR_NONE || error == SSL_ERROR_WANT_READ) return;
-  if (error == SSL_ERROR_ZERO_RETURN && established_) return;
+kj::Maybe<kj::Exception> TlsSession::Impl::failure_of(int result) const {
+  const int error = SSL_get_error(ssl.get(), result);
+  if (error == SSL_ERROR_NONE || error == SSL_ERROR_WANT_READ) return nullptr;
+  if (error == SSL_ERROR_ZERO_RETURN && step == nullptr) return nullptr;
   // Not a TLS failure: no certificate or flag would help.
   if (ERR_GET_REASON(ERR_peek_error()) == SSL_AD_REASON_OFFSET + SSL_AD_NO_APPLICATION_PROTOCOL) {
     ERR_clear_error();
-    failure_ = foreign_protocol("it refuses Coord's protocol in the TLS handshake");
-    return;
+    return foreign_protocol("it refuses Coord's protocol in the TLS handshake");
   }
-  failure_ = tls_exception(impl_->explain_failure());
+  return tls_exception(explain_failure());
 }
 
-std::size_t TlsSession::handshake(std::span<const std::byte> input) {
-  if (failure_ != nullptr || established_) return 0;
-  if (!impl_->first_byte && !input.empty()) impl_->first_byte = input.front();
-  impl_->input = input;
+void TlsSession::Impl::run_step() {
+  input = step->input;
   ERR_clear_error();
-  const int result = SSL_do_handshake(impl_->ssl.get());
-  check(result);
-  established_ = result == 1;
+  const int result = SSL_do_handshake(ssl.get());
+  step->failure = failure_of(result);
+  step->is_last = result == 1;
+  step->used = step->input.size() - std::exchange(input, {}).size();
+}
+
+std::function<void()> TlsSession::handshake_step(std::span<const std::byte> input) {
+  if (failure_ != nullptr || established_) return [] {};
+  if (!impl_->first_byte && !input.empty()) impl_->first_byte = input.front();
+  impl_->step = std::make_unique<Impl::Step>();
+  impl_->step->input.assign(input.begin(), input.end());
+  return [impl = impl_] { impl->run_step(); };
+}
+
+std::size_t TlsSession::finish_step() {
+  const auto step = std::move(impl_->step);
+  if (step == nullptr) return 0;
+  output_.append(step->output.data(), step->output.size());
+  failure_ = kj::mv(step->failure);
+  established_ = step->is_last;
   if (established_) SSL_set_msg_callback(impl_->ssl.get(), Impl::count_message);
-  return input.size() - std::exchange(impl_->input, {}).size();
+  return step->used;
 }
 
 std::optional<Certificate> TlsSession::peer_certificate() const {
+  if (!established_) return {};
   const SSL* ssl = impl_->ssl.get();
   STACK_OF(X509)* chain = SSL_get0_verified_chain(ssl);
-  if (!established_ || sk_X509_num(chain) < 1 || SSL_get_verify_result(ssl) != X509_V_OK) return {};
+  if (sk_X509_num(chain) < 1 || SSL_get_verify_result(ssl) != X509_V_OK) return {};
   Certificate certificate = read_certificate(*sk_X509_value(chain, 0));
   certificate.authority =
       read_certificate(*sk_X509_value(chain, sk_X509_num(chain) - 1)).fingerprint;
@@ -327,7 +349,7 @@ std::optional<Certificate> TlsSession::peer_certificate() const {
 }
 
 bool TlsSession::peer_speaks_tls() const {
-  return impl_->first_byte == kTlsHandshakeByte || impl_->first_byte == kTlsAlertByte;
+  return impl_->peer_speaks_tls();
 }
 
 std::size_t TlsSession::decrypt(std::span<const std::byte> input, std::span<std::byte> plain) {
@@ -340,7 +362,7 @@ std::size_t TlsSession::decrypt(std::span<const std::byte> input, std::span<std:
   while (!impl_->input.empty()) {
     std::size_t got = 0;
     if (SSL_read_ex(ssl, plain.data() + total, plain.size() - total, &got) != 1) {
-      check(0);
+      failure_ = impl_->failure_of(0);
       break;
     }
     total += got;
@@ -352,7 +374,8 @@ std::size_t TlsSession::decrypt(std::span<const std::byte> input, std::span<std:
 }
 
 bool TlsSession::peer_closed() const {
-  return failure_ == nullptr && (SSL_get_shutdown(impl_->ssl.get()) & SSL_RECEIVED_SHUTDOWN) != 0;
+  return established_ && failure_ == nullptr &&
+         (SSL_get_shutdown(impl_->ssl.get()) & SSL_RECEIVED_SHUTDOWN) != 0;
 }
 
 void TlsSession::encrypt(WriteQueue& plain, std::size_t bytes) {

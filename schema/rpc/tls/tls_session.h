@@ -1,10 +1,12 @@
 // The TLS state of one connection. It never touches a socket: received bytes are passed in, and
-// bytes to send collect in output(). Owned by a Stream. Loop thread only.
+// bytes to send collect in output(). Owned by a Stream. Loop thread only, except for the
+// steps of the handshake.
 #pragma once
 
 #include <kj/exception.h>
 
 #include <cstddef>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <span>
@@ -38,9 +40,12 @@ class TlsSession {
   ~TlsSession();
   TlsSession(const TlsSession&) = delete;
 
-  // Continues the handshake, and returns how much of `input` it used: all of it, unless the
-  // handshake is complete or has failed.
-  std::size_t handshake(std::span<const std::byte> input);
+  // Returns the work that continues the handshake with a copy of `input`. It may run on any thread,
+  // even after this object is destroyed, and has no visible effect before finish_step().
+  std::function<void()> handshake_step(std::span<const std::byte> input);
+  // Returns how much input the step has used: all of it, unless the handshake is complete or has
+  // failed. The step must have run.
+  std::size_t finish_step();
   bool established() const { return established_; }
   // The other side's verified certificate, if it presented one.
   std::optional<Certificate> peer_certificate() const;
@@ -66,12 +71,10 @@ class TlsSession {
  private:
   struct Impl;  // OpenSSL's objects and callbacks
 
-  void check(int result);
-
   WriteQueue output_;
   bool established_ = false;
   kj::Maybe<kj::Exception> failure_;
-  std::unique_ptr<Impl> impl_;
+  std::shared_ptr<Impl> impl_;  // shared with a step
 };
 
 // An exception that tls_failure() recognises.

@@ -1,9 +1,10 @@
 coord_test(schema_rpc_test
            SOURCES crowd_test.cc happy_eyeballs_test.cc rpc_test.cc stream_test.cc task_test.cc
-                   tls_context_test.cc tls_test.cc
+                   tls_context_test.cc
            DEPS schema schema_rpc LABELS unit TIMING NameWhoseFirstAddressIsSilent)
 coord_test(schema_rpc_threads_test
-           SOURCES busy_poll_test.cc loop_test.cc mailbox_test.cc resolver_test.cc
+           SOURCES busy_poll_test.cc handshake_workers_test.cc loop_test.cc mailbox_test.cc
+                   resolver_test.cc tls_test.cc
            DEPS schema_rpc LABELS unit threads TIMING Loop_Polls_WhenEnabled TimerDroppedShortly)
 
 add_library(bad_names MODULE bad_names.cc)

@@ -1,5 +1,5 @@
 // Tests connections from tls_network() to an Acceptor: the encrypted stream, refused certificates,
-// the limit on connections, and the pacing of handshakes.
+// the limit on connections, and the queue of handshakes.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <kj/debug.h>
@@ -17,7 +17,7 @@
 #include "schema/rpc/net/acceptor.h"
 #include "schema/rpc/net/network.h"
 #include "schema/rpc/net/stream.h"
-#include "schema/rpc/tls/handshake_pacer.h"
+#include "schema/rpc/tls/handshake_workers.h"
 #include "schema/rpc/tls/tls.h"
 #include "tests/schema/rpc/test_authority.h"
 
@@ -324,12 +324,74 @@ TEST_F(TlsTest, StalledHandshake_IsClosed_AfterTheTimeout) {
   run_until([&] { return acceptor_->stats().accepted == 1 && acceptor_->connections() == 0; });
 }
 
-TEST_F(TlsTest, Handshakes_OutlastTheTimeout_WhileTheyWaitForThePacer) {
+class QueuedHandshakes : public TlsTest {
+ protected:
+  // One handshake at a time, in virtual time.
+  void start_with(Duration timeout) {
+    timer_ = &manual_timer_;
+    start(authority_.issue(), {.timeout = timeout, .tls = {.handshakes = {.begun_max = 1}}});
+  }
+  // These return once the acceptor has the first message.
+  Own send_hello(std::string_view hello) {
+    Own stream = dial_plain();
+    write(*stream, hello);
+    const std::uint64_t accepted = ++dialled_;
+    run_until([&] { return acceptor_->stats().accepted == accepted; });
+    for (int turn = 0; turn < 4; ++turn) one_turn();
+    return stream;
+  }
+  Own stall() { return send_hello("\x16\x03\x01"); }
+  void pass(Duration time) {
+    for (; time > Duration::zero(); time -= milliseconds(50)) {
+      manual_timer_.advanceTo(manual_timer_.now() + 50 * kj::MILLISECONDS);
+      one_turn();
+    }
+  }
+
+  std::uint64_t dialled_ = 0;
+  // It fails the handshake, which shows that a worker has seen it.
+  const std::string garbage_ = std::string("\x16\x03\x01\x00\x04garb", 9);
+};
+
+TEST_F(QueuedHandshakes, OutlastTheTimeout_WhileTheyWaitForTheirTurn) {
+  start_with(milliseconds(200));
+  std::vector<Own> stalled;
+  stalled.push_back(stall());
+  client_ = send_hello(garbage_);
+  while (stalled.size() < 4) stalled.push_back(stall());  // newer, so they go first
+  pass(milliseconds(400));
+  EXPECT_EQ(logged_, "");
+  run_until([&] { return pass(milliseconds(50)), !logged_.empty(); });
+}
+
+TEST_F(QueuedHandshakes, EvictAStalledOne_ButNoneThatIsOnlySlow) {
+  start_with({});
+  Own stalled = stall();
+  client_ = send_hello(garbage_);
+  pass(HandshakeWorkers::kStalledAfter - milliseconds(100));
+  EXPECT_EQ(acceptor_->stats().refused, 0u);
+  pass(milliseconds(300));
+  EXPECT_EQ(read(*stalled, 1), "");
+  run_until([&] { return !logged_.empty(); });
+  EXPECT_EQ(acceptor_->stats().refused, 1u);
+}
+
+TEST_F(QueuedHandshakes, WhoseClientHasGivenUp_CostNothing) {
+  start_with({});
+  Own stalled = stall();
+  send_hello(garbage_);
+  pass(milliseconds(50));
+  stalled = nullptr;
+  run_until([&] { return acceptor_->connections() == 0; });
+  EXPECT_EQ(logged_, "");
+}
+
+TEST_F(TlsTest, ManyHandshakes_CompleteOnSeveralThreads) {
   constexpr std::size_t kClients = 60;
-  timer_ = &manual_timer_;
-  start(authority_.issue());
-  auto network =
-      tls_network(loop_.network(), *TlsContext::load({.ca = authority_.ca()}), WithoutTls::kFail);
+  start(authority_.issue(), {.timeout = {},
+                             .tls = {.client_certificates = ClientCertificates::kRequired,
+                                     .handshakes = {.threads = 3}}});
+  auto network = tls_network(loop_.network(), *TlsContext::load(authority_.issue({.name = "app"})));
   auto address = network->parseAddress("127.0.0.1", port_).wait(scope());
   const auto greet = [](Own stream) {
     auto written = stream->write("!", 1);
@@ -339,12 +401,8 @@ TEST_F(TlsTest, Handshakes_OutlastTheTimeout_WhileTheyWaitForThePacer) {
   while (clients.size() < kClients) {
     clients.push_back(address->connect().then(greet).eagerlyEvaluate(nullptr));
   }
-  // The pacer rests after each slice, until the timer advances.
-  for (int slice = 0; slice < 500 && arrivals_.size() < kClients; ++slice) {
-    for (int turn = 0; turn < 8; ++turn) one_turn();
-    manual_timer_.advanceTo(manual_timer_.now() + 2 * kj::SECONDS);
-  }
-  EXPECT_EQ(arrivals_.size(), kClients);
+  run_until([&] { return arrivals_.size() == kClients; });
+  for (const Arrival& each : arrivals_) EXPECT_EQ(each.remote.certificate->common_name, "app");
 }
 
 TEST_F(TlsTest, OtherStreamTypes_GetTheirFirstByteBack) {
@@ -355,42 +413,6 @@ TEST_F(TlsTest, OtherStreamTypes_GetTheirFirstByteBack) {
   run_until([&] { return !arrivals_.empty(); });
   EXPECT_EQ(arrivals_[0].start, "G");
   EXPECT_EQ(read(*arrivals_[0].stream, 5), "GET /");
-}
-
-TEST(HandshakePacer, RestsBetweenSteps_AndPrefersBegunThenNewHandshakes) {
-  kj::EventLoop loop;
-  kj::WaitScope scope(loop);
-  kj::TimerImpl timer(kj::origin<kj::TimePoint>());
-  Instant clock{};
-  HandshakePacer pacer(timer, [&] { return clock; });
-  std::string order;
-  const auto step = [&](char name) {
-    return [&, name] {
-      order += name;
-      clock += milliseconds(1);
-      return true;
-    };
-  };
-  const auto advance = [&](int ms) {
-    timer.advanceTo(timer.now() + ms * kj::MILLISECONDS);
-    scope.poll();
-    return order;
-  };
-  std::vector<kj::Promise<bool>> steps;
-  for (const char name : {'a', 'b', 'c', 'x'}) steps.push_back(pacer.begin(step(name)));
-  steps.pop_back();
-  steps.push_back(pacer.resume(step('R')));
-  EXPECT_EQ(advance(2), "a");
-  EXPECT_EQ(advance(1), "aR");
-  EXPECT_EQ(advance(3), "aRc");
-  EXPECT_EQ(advance(3), "aRcb");
-  EXPECT_EQ(advance(3), "aRcb");
-
-  // A turn of the loop that ends 9 ms late earns 3 ms more.
-  for (int i = 0; i < 9; ++i) steps.push_back(pacer.begin(step('l')));
-  order.clear();
-  clock += milliseconds(12);
-  EXPECT_EQ(advance(12), "llll");
 }
 
 }  // namespace

@@ -101,6 +101,31 @@ interface Forward extends(Api.Kv, Api.Lease, Api.Maintenance, Api.Membership) {
 
   announce @8 (event :Api.ClusterEvent) -> ();
   # An event for this member to record. Of kind "leader": why the sender gives up leadership.
+
+  writeEach @9 SharedCalls -> SharedAnswers;
+  renewEach @10 SharedCalls -> SharedAnswers;
+  # Several calls of Kv.write or of Lease.renew. They begin in order, and each is served as if it had
+  # come alone. Returns when all have ended. Version 0.4 implements neither.
+}
+
+struct SharedCalls {
+  calls @0 :List(Call);
+  struct Call {
+    params @0 :AnyPointer;
+  }
+}
+
+struct SharedAnswers {
+  answers @0 :List(Answer);   # one for each call, in order
+  struct Answer {
+    union {
+      results @0 :AnyPointer;
+      large @1 :LargeAnswer;  # the results would make this message too large
+    }
+  }
+  interface LargeAnswer {
+    fetch @0 () -> (results :AnyPointer);
+  }
 }
 
 struct MemberCondition {

@@ -15,6 +15,7 @@ coord_library(
     login.cc
     peer_calls.cc
     reads.cc
+    relay.cc
     selected_read.cc
     services.cc
     tree/held_reads.cc
@@ -29,7 +30,6 @@ coord_library(
     writes/answer.cc
     writes/commit.cc
     writes/forward.cc
-    writes/relay.cc
     writes/serve.cc
   COLD
     auth_calls.cc

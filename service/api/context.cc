@@ -115,6 +115,11 @@ void Context::set_limits(const RequestLimits& limits) {
   if (prefixes_changed) prefix_quotas.set_limits(limits.prefixes);
 }
 
+void Context::flush_relays() {
+  renewal_relay.flush();
+  write_relay.flush();
+}
+
 void Context::shut_down() {
   watches.shut_down();
   leases.shut_down();

@@ -20,8 +20,8 @@
 #include "service/api/drain.h"
 #include "service/api/endpoint.h"
 #include "service/api/host.h"
+#include "service/api/relay.h"
 #include "service/api/validate.h"
-#include "service/api/writes/relay.h"
 #include "service/auth/audit_log.h"
 #include "service/auth/gate.h"
 #include "service/auth/login_throttle.h"
@@ -109,6 +109,11 @@ struct Context {
   // Runs a read barrier. Resolves with the read index once this member has applied everything
   // committed before the call. Errors as for ReadBarrier::wait().
   rpc::Task<Result<Index>> read_index(Duration timeout);
+  // Sends the calls that this turn has gathered for the leader.
+  void flush_relays();
+  bool relays_need_flush() const {
+    return write_relay.needs_flush() || renewal_relay.needs_flush();
+  }
   // Fails all pending and future requests with kShuttingDown.
   void shut_down();
 
@@ -150,7 +155,8 @@ struct Context {
   LeaderChanges leader_changes;
   LeaderTracker leader;
   Forwarder forwarder;
-  WriteRelay relay{*this};
+  WriteRelay write_relay{*this};
+  RenewalRelay renewal_relay{*this};
   ReadBarrier barrier;
   Scheduler scheduler;
   LockWaiters locks;

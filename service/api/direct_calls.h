@@ -27,6 +27,12 @@ class DirectCall {
   explicit DirectCall(std::size_t bytes)
       : request_(first_segment(bytes / sizeof(capnp::word) + 16)),
         params_(request_.initRoot<Params>()) {}
+  // Copies the parameters. Throws on malformed pointers.
+  explicit DirectCall(typename Params::Reader params)
+      : request_(first_segment(params.totalSize().wordCount)), params_(nullptr) {
+    request_.setRoot(params);
+    params_ = request_.getRoot<Params>();
+  }
   ~DirectCall() noexcept {}
 
   typename Params::Builder params() { return params_; }

@@ -3,6 +3,7 @@
 #include <capnp/orphan.h>
 
 #include <algorithm>
+#include <chrono>
 #include <map>
 #include <string>
 #include <type_traits>
@@ -21,6 +22,9 @@ namespace {
 using RenewCall = CallRef<schema::Lease::RenewParams, schema::Lease::RenewResults>;
 using LeaseGetCall = capnp::CallContext<schema::Lease::GetParams, schema::Lease::GetResults>;
 using LeaseListCall = capnp::CallContext<schema::Lease::ListParams, schema::Lease::ListResults>;
+
+// Renewals that are not urgent pass the gate together, at the multiples of 10 ms.
+using RenewalTick = std::chrono::duration<std::int64_t, std::centi>;
 
 constexpr std::size_t kLeasesPerPage = 1000;
 constexpr std::size_t kClaimsPerPage = 10'000;
@@ -259,11 +263,16 @@ rpc::Task<void> serve_renew(Context& api, Flow&, RenewCall call, CallerPtr calle
   }
   auto local = [&] { return renew_locally(api, call, leases); };
   auto remote = [&](schema::Forward::Client leader) {
-    auto request = leader.renewRequest();
-    request.setUrgent(call.getParams().getUrgent());
-    auto list = request.initIds(list_size(leases.size()));
-    for (unsigned i = 0; i < list.size(); ++i) list.set(i, leases[i].value());
-    return forward_call(api, call, deadline, kj::mv(request));
+    const auto fill = [&](schema::Lease::RenewParams::Builder params) {
+      params.setUrgent(call.getParams().getUrgent());
+      auto list = params.initIds(list_size(leases.size()));
+      for (unsigned i = 0; i < list.size(); ++i) list.set(i, leases[i].value());
+    };
+    // An urgent renewal would have to wait for the answers to the others.
+    const RenewalRelay::Outgoing outgoing{.deadline = deadline,
+                                          .bytes = leases.size() * sizeof(LeaseId),
+                                          .may_share = !call.getParams().getUrgent()};
+    return api.renewal_relay.forward(kj::mv(leader), call, outgoing, std::cref(fill));
   };
   auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), std::ref(local),
                                           std::ref(remote));
@@ -342,7 +351,15 @@ kj::Promise<void> admit_renew(ApiConnection& connection, RenewCall call) {
   // A renewal names no user in the log, so it is decided here alone.
   const auto rule = user_rule("Lease.renew", kFree, RuleBarrier::kAlways);
   TypedCall typed(call, &serve_renew);
-  return pass_gate(connection, typed, rule, {.timed_as = Operation::kLeaseRenew});
+  PassOptions options{.timed_as = Operation::kLeaseRenew};
+  const Context& api = connection.api;
+  // A fleet's renewals arrive one by one, and each would cost the leader a barrier or a request.
+  if (connection.caller->kind == Caller::Kind::kClient && !call.getParams().getUrgent() &&
+      !(api.leader.is_local() && api.gate.is_certainly_off())) {
+    options.not_before =
+        Instant(std::chrono::ceil<RenewalTick>(api.deps.clock.now().time_since_epoch()));
+  }
+  return pass_gate(connection, typed, rule, options);
 }
 
 class LeaseService final : public Service<schema::Lease> {

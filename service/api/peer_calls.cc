@@ -118,6 +118,12 @@ class ForwardService final : public Service<schema::Forward> {
     if (interface == capnp::typeId<schema::Membership>()) return to(membership_);
     return Service::dispatchCall(interface, method, call);
   }
+  kj::Promise<void> writeEach(WriteEachContext call) override {
+    return api().calls.wrap(WriteRelay::serve(api(), *connection_, call).promise());
+  }
+  kj::Promise<void> renewEach(RenewEachContext call) override {
+    return api().calls.wrap(RenewalRelay::serve(api(), *connection_, call).promise());
+  }
   kj::Promise<void> publishMember(PublishMemberContext call) override {
     return serve_publish(api(), call);
   }

@@ -54,6 +54,8 @@ struct PassOptions {
   bool counted = true;    // false: the handler counts it, with its keys and sizes
   bool audited = false;   // with its parameters
   bool for_peers = true;  // if schema::Forward extends its service
+  // The call waits until then before its barrier and its handler.
+  std::optional<Instant> not_before = {};
 };
 
 // A call and its handler without their types, so that the path is compiled only once.

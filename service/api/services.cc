@@ -206,10 +206,15 @@ kj::Promise<void> pass_gate(ApiConnection& connection, AnyCall& call, const Call
   }
   const std::optional<Status> admitted = api.gate.admit(*caller, rule);
   if (admitted && !admitted->ok()) return turn_away(api, call, caller, rule, admitted->error());
-  if (admitted)
+  if (admitted && !options.not_before)
     return track_call(api, rule, serve_admitted(connection, call, caller, rule, options));
+  auto admit = [&api, caller, rule, deadline = api.deadline(call.deadline_ms())] {
+    return api.gate.admit_after_barrier(caller, rule, deadline).promise();
+  };
   kj::Promise<Status> admitting =
-      api.gate.admit_after_barrier(caller, rule, api.deadline(call.deadline_ms()));
+      options.not_before
+          ? api.deps.clock.timer.atTime(to_kj(*options.not_before)).then(std::move(admit))
+          : admit();
   auto resume = [&connection, waiting = call.copy(), caller, rule, options](const Status& status) {
     return status.ok() ? serve_admitted(connection, *waiting, caller, rule, options)
                        : turn_away(connection.api, *waiting, caller, rule, status.error());

@@ -105,14 +105,15 @@ std::uint64_t Applier::read_cluster_clock() {
 kj::Promise<Result<CommandResults>> Applier::commit(Bytes command, Instant deadline) {
   CHECK(node_ != nullptr, "commit() before attach()");
   if (shut_down_) return Answer(shutting_down(Outcome::kNotApplied));
-  if (pending_.size() >= kPendingMax) {
+  CommandReader reader(command);
+  if (pending_.size() >= kPendingMax && !reader.get().isRenew()) {
     Error error = make_error(ErrorCode::kOverloaded, "{} proposals are waiting to be committed",
                              pending_.size());
     error.retry_after = milliseconds(20);
     return Answer(std::move(error));
   }
   // It was queued during a change of leader, and would make the clock jump ahead.
-  if (CommandReader(command).get().getClockMs() > read_cluster_clock()) {
+  if (reader.get().getClockMs() > read_cluster_clock()) {
     return Answer(
         make_error(ErrorCode::kNotLeader, "the leader changed while the write was queued"));
   }

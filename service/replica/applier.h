@@ -30,7 +30,8 @@ namespace coord::service {
 
 class Applier final : public raft::StateMachine, public Committer {
  public:
-  // Limit on entries proposed here and not yet applied. The core limits their bytes.
+  // Limit on entries proposed here and not yet applied. The core limits their bytes. Renewals are
+  // exempt, so that a flood of writes ends no lease; the lease keeper proposes few entries.
   static constexpr std::size_t kPendingMax = 16 * 1024;
 
   Applier(State& state, Clock clock);

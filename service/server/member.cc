@@ -570,7 +570,7 @@ void Member::receive(raft::Message message) {
 }
 
 void Member::end_turn() {
-  api_->relay.flush();
+  api_->flush_relays();
   if (!membership_.participates()) return;  // a sole voter would elect itself
   const Instant now = environment_.now();
   api_->leader_changes.on_turn(environment_.boot_clock());

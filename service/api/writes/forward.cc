@@ -3,8 +3,8 @@
 #include <utility>
 
 #include "service/api/forward.h"
+#include "service/api/relay.h"
 #include "service/api/write_costs.h"
-#include "service/api/writes/relay.h"
 #include "service/api/writes/steps.h"
 
 namespace coord::service {
@@ -34,16 +34,6 @@ rpc::Task<Status> check_leader_level(Context& api, NeededLevel needed,
                        needed.what, needed.level, api.name_of(api.deps.node.leader()));
 }
 
-void copy_reply(const WriteRelay::Reply& reply, unsigned writes, WriteCall& call) {
-  const auto all = reply.response->getResults();
-  const bool is_whole = all.size() == writes;
-  auto out = call.getResults(is_whole ? reply.response->totalSize() : answer_size(writes));
-  out.setHeader(reply.response->getHeader());
-  if (is_whole) return out.setResults(all);
-  auto results = out.initResults(writes);
-  for (unsigned i = 0; i < writes; ++i) results.setWithCaveats(i, all[reply.first + i]);
-}
-
 }  // namespace
 
 rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
@@ -54,16 +44,21 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
   auto ordering = api.scheduler.order_writes(flow, deadline);
   auto in_order = co_await std::move(ordering);
   if (!in_order) co_return in_order.error();
-  WriteRelay::Call call{.caller = caller, .deadline = deadline};
+  WriteRelay::Outgoing outgoing{.deadline = deadline, .flow = &flow};
+  capnp::List<schema::Write>::Reader writes;
   bool may_queue = false;
   const std::uint16_t level = api.deps.state.level();
   NeededLevel needed;
   try {
     const auto params = request.params();
-    call.bytes = params.totalSize().wordCount * sizeof(capnp::word);
-    call.writes = params.getWrites();
-    for (const auto write : call.writes) {
+    const capnp::MessageSize size = params.totalSize() + caller->origin->totalSize();
+    outgoing.bytes = size.wordCount * sizeof(capnp::word);
+    outgoing.may_share = size.capCount == 0;
+    writes = params.getWrites();
+    for (const auto write : writes) {
       may_queue = may_queue || may_be_bulk(write);
+      // On a short disk, a delete waits for room.
+      if (only_deletes(write)) outgoing.may_share = false;
       if (level == kFeatureLevel) continue;
       if (const NeededLevel one = needed_level(write); one.level > needed.level) needed = one;
     }
@@ -76,21 +71,28 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
     if (!supported.ok()) co_return supported;
     may_queue = may_queue || needed.level > kAutomaticLevel;
   }
-  auto sent = api.relay.send(kj::mv(leader), call);
-  // Hold the order guard only if the leader may queue this call, where later ones would overtake.
-  if (!may_queue) in_order->reset();
-  const auto reply = co_await kj::mv(sent);
-  if (!reply) co_return reply.error();
+  if (may_queue) outgoing.may_share = false;
+  const auto fill = [&](schema::Kv::WriteParams::Builder params) {
+    params.setOrigin(*caller->origin);
+    params.setDeadlineMs(api.remaining_ms(deadline));
+    // As they are: only the leader has limits for them, and may know more of their fields.
+    params.setWrites(writes);
+  };
   try {
-    copy_reply(*reply, call.writes.size(), request.call());
+    auto sent = api.write_relay.forward(kj::mv(leader), request.call(), outgoing, std::cref(fill));
+    // Hold the order guard only if the leader may queue this call, where later ones would overtake.
+    if (!may_queue) in_order->reset();
+    const Status answered = co_await std::move(sent);
+    if (!answered.ok()) co_return answered;
   } catch (const kj::Exception& exception) {
-    co_return rpc_failure(exception);
+    co_return malformed(exception);
   }
-  if (call.bytes > kPacedWriteBytes) {
+  if (outgoing.bytes > kPacedWriteBytes) {
     in_order->reset();
     const Instant now = api.deps.clock.now();
-    auto applying = api.deps.applier.reached(Revision(reply->response->getHeader().getRevision()),
-                                             now + std::min(kPacingMax, (deadline - now) / 2));
+    const Revision revision(request.call().getResults().getHeader().getRevision());
+    auto applying =
+        api.deps.applier.reached(revision, now + std::min(kPacingMax, (deadline - now) / 2));
     co_await applying.ignoreResult();
   }
   co_return Status::success();

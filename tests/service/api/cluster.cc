@@ -29,7 +29,8 @@ std::uint64_t wall_ms_of(Instant now) {
 
 // Simulates a peer connection that can break, or that leads to an old version.
 struct TestCluster::Cut final : public capnp::MembranePolicy, public kj::Refcounted {
-  explicit Cut(std::function<bool()> old) : Cut(kj::newPromiseAndFulfiller<void>()) {
+  Cut(std::function<bool()> old, std::size_t& count) : Cut(kj::newPromiseAndFulfiller<void>()) {
+    forwarded = &count;
     is_old = std::move(old);
   }
   explicit Cut(kj::PromiseFulfillerPair<void> pair)
@@ -38,9 +39,13 @@ struct TestCluster::Cut final : public capnp::MembranePolicy, public kj::Refcoun
   kj::Maybe<capnp::Capability::Client> inboundCall(std::uint64_t interface, std::uint16_t method,
                                                    capnp::Capability::Client) override {
     constexpr std::uint16_t kWaitsFor = 2;  // the last call of Forward that the first release has
-    if (interface != capnp::typeId<schema::Forward>() || method <= kWaitsFor || !is_old()) {
-      return nullptr;
+    constexpr std::uint16_t kWriteEach = 9;
+    const bool is_forward = interface == capnp::typeId<schema::Forward>();
+    if (interface == capnp::typeId<schema::Kv>() || interface == capnp::typeId<schema::Lease>() ||
+        (is_forward && method >= kWriteEach)) {
+      ++*forwarded;
     }
+    if (!is_forward || method <= kWaitsFor || !is_old()) return nullptr;
     return capnp::Capability::Client(KJ_EXCEPTION(UNIMPLEMENTED, "not in the first release"));
   }
   kj::Maybe<capnp::Capability::Client> outboundCall(std::uint64_t, std::uint16_t,
@@ -51,6 +56,7 @@ struct TestCluster::Cut final : public capnp::MembranePolicy, public kj::Refcoun
   kj::Maybe<kj::Promise<void>> onRevoked() override { return breaking.addBranch(); }
 
   std::function<bool()> is_old;
+  std::size_t* forwarded = nullptr;
   kj::ForkedPromise<void> breaking;
   kj::Own<kj::PromiseFulfiller<void>> breaker;
 };
@@ -116,8 +122,8 @@ void TestCluster::exchange() {
   const auto run_events = [this] {
     scope_.poll();
     for (const auto& member : members_) {
-      if (!member->api().relay.needs_flush()) continue;
-      member->api().relay.flush();
+      if (!member->api().relays_need_flush()) continue;
+      member->api().flush_relays();
       scope_.poll();
     }
   };
@@ -138,7 +144,7 @@ void TestCluster::exchange() {
 Duration TestCluster::idle_for() {
   Instant next = messages_.empty() ? Instant::max() : now();
   for (const auto& member : members_) {
-    const bool is_due = member->log().has_durable() || member->api().relay.needs_flush();
+    const bool is_due = member->log().has_durable() || member->api().relays_need_flush();
     next = std::min(next, is_due ? now() : member->node().deadline());
   }
   next = std::min(next, from_kj(timer_.nextEvent().orDefault(to_kj(next))));
@@ -183,7 +189,9 @@ void TestCluster::isolate(MemberId member) {
 kj::Maybe<capnp::Capability::Client> TestCluster::peer_service(MemberId from, MemberId to) {
   if (!linked(from, to)) return nullptr;
   auto& cut = cuts_[to];
-  if (cut.get() == nullptr) cut = kj::refcounted<Cut>([this, to] { return old_.contains(to); });
+  if (cut.get() == nullptr) {
+    cut = kj::refcounted<Cut>([this, to] { return old_.contains(to); }, forwarded_requests);
+  }
   capnp::Capability::Client service = member(to.value()).forward();
   return capnp::membrane(kj::mv(service), cut->addRef());
 }

@@ -173,6 +173,9 @@ class TestCluster {
   void make_old(MemberId member) { old_.insert(member); }
   void upgrade(MemberId member) { old_.erase(member); }
 
+  // The requests with clients' writes or renewals that members have forwarded.
+  std::size_t forwarded_requests = 0;
+
   // If set, identity probes never complete.
   bool probes_hang = false;
   Incarnation incarnation;  // that probes find

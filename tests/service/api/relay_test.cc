@@ -1,5 +1,6 @@
-// Writes that several clients send to a follower in one turn.
+// Writes and renewals that several clients send to a follower at about the same time.
 #include <fmt/format.h>
+#include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <deque>
@@ -12,82 +13,209 @@
 namespace coord::service {
 namespace {
 
-class RelayedWrites : public ::testing::Test {
+using ::testing::ElementsAre;
+
+class Relayed : public ::testing::Test {
  protected:
-  using Entries = std::vector<std::string>;
+  using Sent = capnp::RemotePromise<schema::Kv::WriteResults>;
 
-  RelayedWrites() {
-    // The follower learns that the cluster has no users.
-    EXPECT_TRUE(cluster_.wait(follower_.api().read_index(seconds(5)).promise()).ok());
-    cluster_.leader().applier().observe_proposals([this](const Bytes& bytes) {
+  Relayed() {
+    secured_.enable();
+    for (const char* user : {"root", "worker", "guest"}) {
+      clients_.push_back(secured_.connect(follower_, user));
+    }
+    // The first calls of a term go alone.
+    EXPECT_EQ(clients_[1].write(commands::grant(1, {.ttl_ms = 60'000})), "ok");
+    EXPECT_EQ(clients_[0].write(commands::grant(2, {.ttl_ms = 60'000})), "ok");
+    EXPECT_THAT(clients_[1].renew_all({1}), ElementsAre("ok"));
+    secured_.leader.applier().observe_proposals([this](const Bytes& bytes) {
       CommandReader reader(bytes);
-      if (!reader.get().isWrites()) return;
-      entries_.push_back(fmt::format("{} by {}", reader.get().getWrites().size(),
-                                     reader.get().getAuthor().cStr()));
+      if (reader.get().isWrites()) authors_.emplace_back(reader.get().getAuthor().cStr());
     });
+    requests_ = 0;
   }
-  ~RelayedWrites() noexcept override {}
+  ~Relayed() noexcept override {}
 
-  schema::Kv::Client connect(const std::string& address) {
-    TestClient& client = clients_.emplace_back(cluster_, follower_, ClientPeer{.address = address});
-    EXPECT_EQ(client.log_in(), "ok");
-    return client.services().getKv();
+  schema::Kv::Client root() { return clients_[0].services().getKv(); }
+  schema::Kv::Client worker() { return clients_[1].services().getKv(); }
+  schema::Kv::Client guest() { return clients_[2].services().getKv(); }
+
+  // Of the call, or else of its last write.
+  Verdict verdict(Sent sent) { return last_verdict(cluster_.wait(kj::mv(sent))); }
+  static Verdict last_verdict(const auto& response) {
+    if (response.hasFailure()) return verdict_of(response.getFailure());
+    const auto last = response.getResults()[response.getResults().size() - 1];
+    return last.isFailure() ? verdict_of(last.getFailure()) : "ok";
+  }
+  auto send_renewal(TestClient& client, std::uint64_t lease, bool urgent = false) {
+    auto request = client.services().getLease().renewRequest();
+    request.initIds(1).set(0, lease);
+    request.setUrgent(urgent);
+    return request.send();
+  }
+  void start_of_tick() {
+    while (cluster_.now().time_since_epoch() % milliseconds(10) != milliseconds(1)) cluster_.step();
   }
 
-  Entries entries_;
-  TestCluster cluster_{3};
+  std::vector<std::string> authors_;
+  SecuredCluster secured_{3};
+  TestCluster& cluster_ = secured_.cluster;
   TestMember& follower_ = cluster_.follower();
+  std::size_t& requests_ = cluster_.forwarded_requests;
   std::deque<TestClient> clients_;
-  schema::Kv::Client first_ = connect("a:1");
-  schema::Kv::Client second_ = connect("a:2");
 };
 
-TEST_F(RelayedWrites, OfOneAuthor_ShareAnEntry_AndKeepTheirOutcomes) {
-  auto other_host = connect("b:1");
-  auto two = send_writes(first_, {commands::put("k", "1"), commands::put("k", "2")});
-  auto apart = send_writes(other_host, {commands::put("k", "3")});
-  auto failing = send_writes(second_, {commands::in_session(99, 1, commands::put("k", "4"))});
-  const auto applied = cluster_.wait(kj::mv(two));
-  ASSERT_EQ(applied.getResults().size(), 2u);
-  EXPECT_EQ(applied.getResults()[1].getRevision(), applied.getResults()[0].getRevision() + 1);
-  const auto failed = cluster_.wait(kj::mv(failing));
-  ASSERT_EQ(failed.getResults().size(), 1u);
-  EXPECT_EQ(verdict_of(failed.getResults()[0].getFailure()), "sessionExpired");
-  EXPECT_EQ(entries_, (Entries{"3 by (a)", "1 by (b)"}));
+TEST_F(Relayed, WritesOfSeveralUsers_ShareARequest_AndKeepTheirRightsAuthorsAndOutcomes) {
+  auto allowed = send_writes(worker(), {commands::put("app/k", "1"), commands::put("app/k", "2")});
+  auto denied = send_writes(guest(), {commands::put("app/k", "3")});
+  auto beyond = send_writes(worker(), {commands::put("other", "4")});
+  auto failing = send_writes(root(), {commands::in_session(99, 1, commands::put("other", "5"))});
+  auto too_many = send_writes(
+      root(), std::vector(limits::kCallOperationsMax + 1, commands::WriteFill([](auto) {})));
+  auto last = send_writes(root(), {commands::put("other", "6")});
+  EXPECT_EQ(verdict(kj::mv(allowed)), "ok");
+  EXPECT_EQ(verdict(kj::mv(denied)), "permissionDenied");
+  EXPECT_EQ(verdict(kj::mv(beyond)), "permissionDenied");
+  EXPECT_EQ(verdict(kj::mv(failing)), "sessionExpired");
+  EXPECT_EQ(verdict(kj::mv(too_many)), "tooManyOperations");
+  EXPECT_EQ(verdict(kj::mv(last)), "ok");
+  EXPECT_THAT(authors_, ElementsAre("worker", "root", "root"));
+  EXPECT_EQ(requests_, 1u);
 }
 
-TEST_F(RelayedWrites, OneThatCannotShare_KeepsItsPlace) {
-  auto before = send_writes(first_, {commands::put("k", "1")});
-  auto swap = send_writes(first_, {commands::cas_value("k", "1", "2")});
-  auto after = send_writes(first_, {commands::put("k", "3")});
-  EXPECT_TRUE(cluster_.wait(kj::mv(swap)).getResults()[0].getCompareAndSwap().getSucceeded());
-  EXPECT_EQ(entries_.size(), 3u);
+TEST_F(Relayed, WriteThatMayQueue_GoesAlone_AndKeepsItsPlaceOnItsConnection) {
+  auto before = send_writes(root(), {commands::put("k/1", "1")});
+  auto removal = send_writes(root(), {commands::erase(commands::single("k/1"))});
+  auto after = send_writes(root(), {commands::cas_absent("k/1", "2")});
+  EXPECT_TRUE(cluster_.wait(kj::mv(after)).getResults()[0].getCompareAndSwap().getSucceeded());
+  EXPECT_EQ(cluster_.wait(kj::mv(removal)).getResults()[0].getDelete().getDeleted(), 1u);
+  EXPECT_EQ(requests_, 3u);
 }
 
-TEST_F(RelayedWrites, ShortDeadline_IsNotShared) {
-  cluster_.leader().lags = true;
-  auto patient = send_writes(first_, {commands::put("k", "1")}, 5000);
-  EXPECT_EQ(verdict_of_call(cluster_.wait(send_writes(second_, {commands::put("k", "2")}, 20))),
-            "deadlineExceeded");
-  cluster_.leader().lags = false;
-  EXPECT_EQ(verdict_of_call(cluster_.wait(kj::mv(patient))), "ok");
+TEST_F(Relayed, WriteThatGoesAlone_DoesNotSplitTheRequestOfOtherConnections) {
+  auto before = send_writes(worker(), {commands::put("app/a", "1")});
+  auto removal = send_writes(root(), {commands::erase(commands::prefix("k/"))});
+  EXPECT_EQ(verdict(send_writes(worker(), {commands::put("app/b", "1")})), "ok");
+  EXPECT_EQ(verdict(kj::mv(removal)), "ok");
+  EXPECT_EQ(requests_, 2u);
 }
 
-TEST_F(RelayedWrites, CancelledCall_LeavesTheOthers) {
-  auto cancelled = send_writes(first_, {commands::put("k", "1")}).ignoreResult();
-  auto kept = send_writes(second_, {commands::put("k", "2")});
+TEST_F(Relayed, LargeAnswers_ArriveWhole_ButOutsideTheSharedResponse) {
+  const std::string value(200 * limits::kKiB, 'v');
+  ASSERT_THAT(clients_[0].write_all({commands::put("a", value), commands::put("b", value)}),
+              ElementsAre("ok", "ok"));
+  std::vector<Sent> sent;
+  for (const char* key : {"a", "b"}) {
+    sent.push_back(send_writes(root(), {commands::put(key, "", {.want_previous = true})}));
+  }
+  for (Sent& each : sent) {
+    const auto response = cluster_.wait(kj::mv(each));
+    EXPECT_EQ(view(response.getResults()[0].getPut().getPrevious().getValue()), value);
+  }
+
+  auto request = secured_.leader.forward().writeEachRequest();
+  for (auto call : request.initCalls(2)) {
+    auto params = call.getParams().initAs<schema::Kv::WriteParams>();
+    params.initOrigin().setUser("root");
+    commands::txn({.then = {commands::op_put("a", value),
+                            commands::op_get(commands::single("a"))}})(params.initWrites(1)[0]);
+  }
+  const auto response = cluster_.wait(request.send());
+  EXPECT_TRUE(response.getAnswers()[0].isResults());
+  EXPECT_TRUE(response.getAnswers()[1].isLarge());
+}
+
+TEST_F(Relayed, ShortDeadline_EndsOnlyItsOwnCall) {
+  secured_.leader.lags = true;
+  auto patient = send_writes(root(), {commands::put("k", "1")}, 5000);
+  const Instant sent = cluster_.now();
+  const auto hasty = cluster_.wait(send_writes(worker(), {commands::put("app/k", "2")}, 20));
+  EXPECT_LT(cluster_.now() - sent, milliseconds(100));
+  EXPECT_EQ(verdict_of_call(hasty), "deadlineExceeded");
+  EXPECT_EQ(hasty.getFailure().getOutcome(), schema::Outcome::UNKNOWN);
+  secured_.leader.lags = false;
+  EXPECT_EQ(verdict(kj::mv(patient)), "ok");
+  EXPECT_EQ(requests_, 1u);
+}
+
+TEST_F(Relayed, CancelledCall_LeavesTheOthers) {
+  auto cancelled = send_writes(root(), {commands::put("k", "1")}).ignoreResult();
+  auto kept = send_writes(worker(), {commands::put("app/k", "2")});
   cluster_.scope().poll();
   cancelled = nullptr;
-  EXPECT_EQ(verdict_of_call(cluster_.wait(kj::mv(kept))), "ok");
-  EXPECT_EQ(entries_, Entries{"1 by (a)"});
+  EXPECT_EQ(verdict(kj::mv(kept)), "ok");
+  EXPECT_THAT(authors_, ElementsAre("worker"));
 }
 
-TEST_F(RelayedWrites, WithUsers_NothingIsShared) {
-  ASSERT_EQ(clients_.front().add_user("worker"), "ok");
-  cluster_.run(milliseconds(10));
-  auto one = send_writes(first_, {commands::put("k", "1")});
-  cluster_.wait(send_writes(second_, {commands::put("k", "2")}));
-  EXPECT_EQ(entries_.size(), 2u);
+TEST_F(Relayed, LostLeader_LeavesEveryOutcomeUnknown) {
+  secured_.leader.lags = true;
+  std::vector<Sent> sent;
+  sent.push_back(send_writes(root(), {commands::put("k", "")}));
+  sent.push_back(send_writes(worker(), {commands::put("app/k", "")}));
+  cluster_.run(milliseconds(5));
+  cluster_.isolate(secured_.leader.id());
+  for (Sent& each : sent) {
+    EXPECT_EQ(cluster_.wait(kj::mv(each)).getFailure().getOutcome(), schema::Outcome::UNKNOWN);
+  }
+}
+
+TEST_F(Relayed, OlderLeader_GetsEachCallAlone_InOrder) {
+  cluster_.make_old(secured_.leader.id());
+  TestMember* other = &cluster_.member(1);
+  for (std::size_t i = 2; other == &follower_ || other == &secured_.leader; ++i) {
+    other = &cluster_.member(i);
+  }
+  TestClient client(cluster_, *other);
+  ASSERT_EQ(client.log_in(TestClient::token(std::string(view(clients_[0].login().getToken())))),
+            "ok");
+  for (const char* key : {"first", "later"}) {
+    auto created = send_writes(client.services().getKv(), {commands::put(key, "1")});
+    auto removal = send_writes(client.services().getKv(), {commands::erase(commands::single(key))});
+    EXPECT_EQ(cluster_.wait(kj::mv(removal)).getResults()[0].getDelete().getDeleted(), 1u);
+  }
+}
+
+TEST_F(Relayed, RenewalsOfSeveralTurns_ShareARequest_AndKeepTheirRightsAndOutcomes) {
+  start_of_tick();
+  auto own = send_renewal(clients_[1], 1);
+  cluster_.run(milliseconds(3));
+  auto foreign = send_renewal(clients_[1], 2);
+  cluster_.run(milliseconds(3));
+  auto missing = send_renewal(clients_[0], 3);
+  EXPECT_EQ(cluster_.wait(kj::mv(own)).getResults()[0].getTtlMs(), 60'000u);
+  EXPECT_EQ(last_verdict(cluster_.wait(kj::mv(foreign))), "permissionDenied");
+  EXPECT_EQ(last_verdict(cluster_.wait(kj::mv(missing))), "leaseNotFound");
+  EXPECT_EQ(requests_, 1u);
+}
+
+TEST_F(Relayed, UrgentRenewal_WaitsForNoOther) {
+  start_of_tick();
+  Instant sent = cluster_.now();
+  EXPECT_EQ(last_verdict(cluster_.wait(send_renewal(clients_[1], 1, true))), "ok");
+  const Duration alone = cluster_.now() - sent;
+  EXPECT_LT(alone, milliseconds(10));
+
+  start_of_tick();
+  auto patient = send_renewal(clients_[0], 2);
+  cluster_.run(milliseconds(8));
+  sent = cluster_.now();
+  EXPECT_EQ(last_verdict(cluster_.wait(send_renewal(clients_[1], 1, true))), "ok");
+  EXPECT_LT(cluster_.now() - sent, 2 * alone);
+}
+
+TEST_F(Relayed, Renewal_PassesAFloodOfWritesThatTheLeaderRefuses) {
+  secured_.leader.log().held = follower_.log().held = true;
+  Applier& applier = secured_.leader.applier();
+  std::vector<kj::Promise<Result<CommandResults>>> flood;
+  while (applier.pending() < Applier::kPendingMax) {
+    flood.push_back(
+        applier.commit(encode_compact({}, applier.stamp()), cluster_.now() + seconds(5)));
+  }
+  EXPECT_EQ(verdict(send_writes(root(), {commands::put("k", "")})), "overloaded");
+  auto renewal = send_renewal(clients_[1], 1, true);
+  cluster_.run(milliseconds(20));
+  secured_.leader.log().held = follower_.log().held = false;
+  EXPECT_EQ(last_verdict(cluster_.wait(kj::mv(renewal))), "ok");
 }
 
 }  // namespace

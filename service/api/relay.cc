@@ -1,0 +1,234 @@
+#include "service/api/relay.h"
+
+#include <capnp/orphan.h>
+
+#include <algorithm>
+#include <type_traits>
+#include <utility>
+#include <vector>
+
+#include "service/api/forward.h"
+
+namespace coord::service {
+
+namespace {
+
+// Limits on a shared request, and on the results in its response.
+constexpr std::size_t kSharedCallsMax = 128;
+constexpr std::size_t kSharedBytesMax = 256 * limits::kKiB;
+// Sharing saves a larger call too little.
+constexpr std::size_t kSharingCallBytesMax = kSharedBytesMax / 4;
+
+using SharedRequest = capnp::Request<schema::SharedCalls, schema::SharedAnswers>;
+using SharedResponse = capnp::Response<schema::SharedAnswers>;
+using LargeAnswer = schema::SharedAnswers::LargeAnswer;
+
+template <class Params>
+constexpr bool kIsWrite = std::is_same_v<Params, schema::Kv::WriteParams>;
+
+template <class Params>
+auto request_for_one(schema::Forward::Client& leader, std::size_t bytes) {
+  const capnp::MessageSize size{bytes / sizeof(capnp::word) + 8, 0};
+  if constexpr (kIsWrite<Params>) {
+    return leader.writeRequest(size);
+  } else {
+    return leader.renewRequest(size);
+  }
+}
+
+template <class Params>
+SharedRequest request_for_many(schema::Forward::Client& leader) {
+  return kIsWrite<Params> ? leader.writeEachRequest() : leader.renewEachRequest();
+}
+
+template <class Results>
+Status deliver(typename Results::Reader results, auto& call) {
+  if (results.hasFailure()) return decode(results.getFailure());
+  call.setResults(results);
+  return Status::success();
+}
+
+// Keeps the results of a call until the follower drops the capability.
+template <class Call>
+class KeptAnswer final : public LargeAnswer::Server {
+ public:
+  explicit KeptAnswer(std::unique_ptr<Call> call) : call_(std::move(call)) {}
+
+  kj::Promise<void> fetch(FetchContext context) override {
+    const auto results = call_->results();
+    context.getResults(results.totalSize() + capnp::MessageSize{8, 0})
+        .getResults()
+        .template setAs<capnp::FromReader<decltype(results)>>(results);
+    return kj::READY_NOW;
+  }
+
+ private:
+  const std::unique_ptr<Call> call_;
+};
+
+}  // namespace
+
+// --- The follower --------------------------------------------------------------------------------
+
+template <class Params, class Results>
+class Relay<Params, Results>::Batch final {
+ public:
+  Batch(schema::Forward::Client& leader, Term term)
+      : term_(term), request_(request_for_many<Params>(leader)) {}
+  ~Batch() noexcept {}
+
+  bool accepts(const Outgoing& outgoing, Term term) const {
+    return term == term_ && parts_.size() < kSharedCallsMax &&
+           bytes_ + outgoing.bytes <= kSharedBytesMax;
+  }
+  bool has_call_of(const Flow* flow) const {
+    return flow != nullptr && std::ranges::count(parts_, flow, &Part::flow) > 0;
+  }
+
+  // The answer is valid as long as the batch.
+  kj::Promise<Answer> add(const Outgoing& outgoing, const Fill& fill) {
+    bytes_ += outgoing.bytes;
+    auto params = capnp::Orphanage::getForMessageContaining<schema::SharedCalls::Builder>(request_)
+                      .template newOrphan<Params>();
+    fill(params.get());
+    auto pair = kj::newPromiseAndFulfiller<Answer>();
+    parts_.push_back({outgoing.flow, kj::mv(params), kj::mv(pair.fulfiller)});
+    return kj::mv(pair.promise);
+  }
+
+  void send() {
+    std::erase_if(parts_, [](Part& part) { return !part.answer->isWaiting(); });
+    auto calls = request_.initCalls(list_size(parts_.size()));
+    for (unsigned i = 0; i < calls.size(); ++i)
+      calls[i].getParams().adopt(kj::mv(parts_[i].params));
+    sent_ = kj::evalNow([this] {
+              return kj::Promise<SharedResponse>(request_.send());
+            }).then([this](SharedResponse response) {
+                distribute(kj::mv(response));
+              }).eagerlyEvaluate([this](kj::Exception&& exception) {
+      for (Part& part : parts_) part.answer->reject(kj::cp(exception));
+    });
+  }
+
+ private:
+  struct Part {
+    const Flow* flow;
+    capnp::Orphan<Params> params;  // in request_, until it is sent
+    kj::Own<kj::PromiseFulfiller<Answer>> answer;
+  };
+
+  void distribute(SharedResponse response) {
+    const auto answers = response_.emplace(kj::mv(response)).getAnswers();
+    KJ_REQUIRE(answers.size() == parts_.size(), "not one answer for each call");
+    for (unsigned i = 0; i < answers.size(); ++i) parts_[i].answer->fulfill(answers[i]);
+  }
+
+  const Term term_;
+  SharedRequest request_;
+  std::vector<Part> parts_;
+  std::size_t bytes_ = 0;
+  kj::Maybe<SharedResponse> response_;
+  kj::Promise<void> sent_ = nullptr;
+};
+
+template <class Params, class Results>
+rpc::Task<Status> Relay<Params, Results>::forward(schema::Forward::Client leader,
+                                                  CallRef<Params, Results> call,
+                                                  const Outgoing& outgoing, const Fill& fill) {
+  const Term term = api_.deps.node.term();
+  std::shared_ptr<Batch> batch = unsent_.lock();
+  if (!outgoing.may_share || outgoing.bytes > kSharingCallBytesMax || !leader_can_share(leader)) {
+    if (batch && batch->has_call_of(outgoing.flow)) flush();
+    auto request = request_for_one<Params>(leader, outgoing.bytes);
+    fill(request);
+    return forward_call(api_, call, outgoing.deadline, kj::mv(request));
+  }
+  if (!batch || !batch->accepts(outgoing, term)) {
+    flush();
+    unsent_ = batch = std::make_shared<Batch>(leader, term);
+  }
+  auto answered = batch->add(outgoing, fill);
+  return await_answer(std::move(batch), kj::mv(answered), call, outgoing.deadline);
+}
+
+template <class Params, class Results>
+void Relay<Params, Results>::flush() {
+  if (const auto batch = std::exchange(unsent_, {}).lock()) batch->send();
+}
+
+template <class Params, class Results>
+bool Relay<Params, Results>::leader_can_share(schema::Forward::Client& leader) {
+  if (std::exchange(probed_term_, api_.deps.node.term()) == api_.deps.node.term())
+    return can_share_;
+  can_share_ = false;
+  probe_ = request_for_many<Params>(leader)
+               .send()
+               .then([this](SharedResponse&&) { can_share_ = true; })
+               .eagerlyEvaluate([this](kj::Exception&& exception) {
+                 if (exception.getType() != kj::Exception::Type::UNIMPLEMENTED) probed_term_ = {};
+               });
+  return false;
+}
+
+template <class Params, class Results>
+rpc::Task<Status> Relay<Params, Results>::await_answer(
+    [[maybe_unused]] std::shared_ptr<Batch> batch, kj::Promise<Answer> answered,
+    CallRef<Params, Results> call, Instant deadline) {
+  try {
+    auto waiting = until<Answer>(api_, deadline, kj::mv(answered));
+    const Answer answer = co_await kj::mv(waiting);
+    if (answer.isResults()) co_return deliver<Results>(answer.getResults().getAs<Results>(), call);
+    auto fetching = until<capnp::Response<LargeAnswer::FetchResults>>(
+        api_, deadline, answer.getLarge().fetchRequest().send());
+    const auto fetched = co_await kj::mv(fetching);
+    co_return deliver<Results>(fetched.getResults().template getAs<Results>(), call);
+  } catch (const kj::Exception& exception) {
+    if (exception.getType() != kj::Exception::Type::UNIMPLEMENTED) co_return rpc_failure(exception);
+  }
+  // That member has restarted as an older version, so its term is over.
+  co_return api_.not_leader();
+}
+
+// --- The leader ----------------------------------------------------------------------------------
+
+template <class Params, class Results>
+rpc::Task<void> Relay<Params, Results>::serve(Context& api, DirectCalls& connection,
+                                              SharedCall shared) {
+  using Call = DirectCall<Params, Results>;
+  const auto received = shared.getParams().getCalls();
+  KJ_REQUIRE(received.size() <= kSharedCallsMax, "too many calls share a request");
+  std::vector<std::unique_ptr<Call>> calls;
+  std::vector<kj::Promise<void>> serving;  // after the calls, which must outlive these
+  calls.reserve(received.size());
+  serving.reserve(received.size());
+  for (const auto each : received) {
+    try {
+      calls.push_back(std::make_unique<Call>(each.getParams().getAs<Params>()));
+    } catch (const kj::Exception& exception) {
+      // The envelope deepens the nesting, which a client may have taken to the limit.
+      CallRef<Params, Results> refused(*calls.emplace_back(std::make_unique<Call>(0)));
+      refuse(api, refused, malformed(exception));
+      continue;
+    }
+    serving.push_back(connection.send(*calls.back()));
+  }
+  shared.releaseParams();
+  for (auto& promise : serving) co_await kj::mv(promise);
+
+  auto answers = shared.getResults().initAnswers(list_size(calls.size()));
+  std::size_t bytes = 0;
+  for (unsigned i = 0; i < answers.size(); ++i) {
+    const std::size_t size = calls[i]->results().totalSize().wordCount * sizeof(capnp::word);
+    if (bytes + size > kSharedBytesMax) {
+      answers[i].setLarge(kj::heap<KeptAnswer<Call>>(std::move(calls[i])));
+      continue;
+    }
+    bytes += size;
+    answers[i].initResults().template setAs<Results>(calls[i]->results());
+  }
+}
+
+template class Relay<schema::Kv::WriteParams, schema::Kv::WriteResults>;
+template class Relay<schema::Lease::RenewParams, schema::Lease::RenewResults>;
+
+}  // namespace coord::service

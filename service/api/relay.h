@@ -1,0 +1,74 @@
+// Carries the writes or the renewals of a follower's clients to the leader. The small calls of one
+// turn share a request, whoever sent them. That request is only an envelope: the leader serves each
+// call as if it had come alone, with its own origin, deadline, limits and outcome.
+//
+// The calls of a connection leave in the order of forward(). Loop thread.
+#pragma once
+
+#include <capnp/capability.h>
+#include <kj/async.h>
+
+#include <cstddef>
+#include <functional>
+#include <memory>
+
+#include "raft/base/result.h"
+#include "schema/peer.capnp.h"
+#include "schema/rpc/task.h"
+#include "service/api/direct_calls.h"
+#include "service/replica/scheduler.h"
+
+namespace coord::service {
+
+struct Context;
+
+using SharedCall = capnp::CallContext<schema::SharedCalls, schema::SharedAnswers>;
+
+template <class Params, class Results>
+class Relay final {
+ public:
+  struct Outgoing {
+    Instant deadline = {};
+    const Flow* flow = nullptr;  // of its connection; null if its order does not matter
+    std::size_t bytes = 0;       // of its parameters
+    // False if the leader may queue the call, because the others would have to wait for it.
+    bool may_share = true;
+  };
+  // Sets the parameters for the leader.
+  using Fill = std::function<void(typename Params::Builder)>;
+
+  explicit Relay(Context& api) : api_(api) {}
+  ~Relay() noexcept {}
+
+  // As forward_call(). Calls `fill` before it returns, and throws if that throws. A shared request
+  // is cancelled when the tasks of all its calls are dropped.
+  rpc::Task<Status> forward(schema::Forward::Client leader, CallRef<Params, Results> call,
+                            const Outgoing& outgoing, const Fill& fill);
+  // Must be called at the end of every turn of the loop.
+  void flush();
+  bool needs_flush() const { return !unsent_.expired(); }
+
+  // The leader's side. `connection` is that of the peer, and must outlive the task.
+  static rpc::Task<void> serve(Context& api, DirectCalls& connection, SharedCall shared);
+
+ private:
+  class Batch;
+  using Answer = schema::SharedAnswers::Answer::Reader;
+
+  bool leader_can_share(schema::Forward::Client& leader);
+  rpc::Task<Status> await_answer(std::shared_ptr<Batch> batch, kj::Promise<Answer> answered,
+                                 CallRef<Params, Results> call, Instant deadline);
+
+  Context& api_;
+  std::weak_ptr<Batch> unsent_;  // the tasks of its calls own a batch
+  // An older leader lacks shared requests, and finding that out with real calls would reorder them.
+  // So each term's leader gets an empty request first. Until it has answered, calls go alone.
+  Term probed_term_;
+  bool can_share_ = false;
+  kj::Promise<void> probe_ = nullptr;
+};
+
+using WriteRelay = Relay<schema::Kv::WriteParams, schema::Kv::WriteResults>;
+using RenewalRelay = Relay<schema::Lease::RenewParams, schema::Lease::RenewResults>;
+
+}  // namespace coord::service

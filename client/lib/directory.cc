@@ -8,6 +8,9 @@ namespace {
 
 // The next endpoint is tried if the previous one has not responded within this time.
 constexpr Duration kStagger = milliseconds(30);
+// The same for a client with a session, for each pending attempt. Its whole fleet may be dialling,
+// and one connection is enough to renew.
+constexpr Duration kSessionStagger = seconds(1);
 // How long a connection that has failed to log in again stays open for the calls in flight.
 constexpr Duration kDrainTime = seconds(1);
 constexpr Duration kReconnectDelay = milliseconds(20);
@@ -161,6 +164,14 @@ void Directory::connect_next() {
 
 Directory::Endpoint* Directory::next_candidate() {
   const Instant now = environment_.clock();
+  int pending = 0;
+  Instant latest{};
+  for (const auto& endpoint : endpoints_) {
+    if (!endpoint->connecting || endpoint->withdrawn != nullptr) continue;
+    ++pending;
+    latest = std::max(latest, endpoint->connecting_since);
+  }
+  if (has_session_ && now < latest + pending * kSessionStagger) return nullptr;
   bool voters = false;  // connected, or about to be
   for (const bool last_resort : {false, true}) {
     if (last_resort && voters) break;

@@ -2,8 +2,8 @@
 // thread.
 //
 // Endpoints are configured or discovered from members. A request that finds no connection starts
-// staggered attempts. After the loss of the last connection all endpoints are tried at once. While
-// a connection remains, requests use it, and others are made later: see directory_spares.cc.
+// staggered attempts, and so does the loss of the last connection. While a connection remains,
+// requests use it, and others are made later: see directory_spares.cc.
 //
 // New connections and rejections identify the leader. While it is unknown or unconnected, requests
 // go to any member, which forwards them.
@@ -251,7 +251,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   MemberId elected_;                // the leader of term_
   bool wanted_ = false;             // a request is waiting for a connection
   bool racing_ = false;             // a timer will start the next attempt
-  bool urgent_ = false;             // no voter is left: try all endpoints at once
+  bool urgent_ = false;             // no voter is left: do not wait for kStagger
   bool asking_ = false;             // a leader lookup is in progress
   bool waiting_for_voter_ = false;  // a timer will wake the waiters
   bool closed_ = false;

@@ -42,14 +42,10 @@ Directory::Endpoint* Directory::connected_to(MemberId member) {
 // quorum, so more connections than that would not help.
 void Directory::reach_majority(const Connection& stuck) {
   if (closed_ || (voters() > 0 && 2 * reached() > voters())) return;
-  for (auto& endpoint : endpoints_) {
-    if (endpoint->may_connect(environment_.clock())) {
-      start_connecting(*endpoint);
-    } else if (endpoint->address == stuck.address() && may_be_balancer(*endpoint) &&
-               !stuck.congested()) {
-      tasks_.add(redial(*endpoint));
-    }
-  }
+  connect_to_others();
+  Endpoint* endpoint = find(stuck.address());
+  if (endpoint != nullptr && may_be_balancer(*endpoint) && !stuck.congested())
+    tasks_.add(redial(*endpoint));
 }
 
 void Directory::keep_spares() {

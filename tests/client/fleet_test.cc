@@ -183,6 +183,29 @@ TEST_F(FleetTest, SlowLogins_AreFinished_AndNotBegunAgain) {
   EXPECT_EQ(dials, 3u);
 }
 
+TEST_F(FleetTest, Holder_ReconnectsToOneMemberFirst_WhenAllHaveRestarted) {
+  const Lock held = hold();
+  const std::size_t before = accepted();
+  refuse_new_connections();
+  cluster.cut_all();
+  pass(seconds(1));
+  cluster.on(kLogin).always = Fault{.response_delay = milliseconds(900)};
+  for (std::size_t i = 0; i < 3; ++i) member(i).up = true;
+  pass(milliseconds(900));
+  EXPECT_EQ(accepted(), before + 1);
+  pass(seconds(15));
+  EXPECT_EQ(accepted(), before + 3);
+  EXPECT_TRUE(held.held());
+}
+
+TEST_F(FleetTest, Holder_GetsPastTwoHungAddresses_WhenItHasNoConnection) {
+  const Lock held = hold();
+  member(1).mute = member(2).mute = true;
+  cluster.cut_all();
+  pass(seconds(15));
+  EXPECT_TRUE(held.held());
+}
+
 TEST_F(FleetTest, SlowLoginBehindABalancer_IsFinished) {
   use_balancer();
   cluster.on(kLogin).always = Fault{.response_delay = seconds(6)};

@@ -11,8 +11,8 @@ from argparse import Namespace
 from typing import Any
 
 import coord
-from driver import Measurements, alternate, as_flags, build, new_cluster, run_load, say
-from harness import BIN
+from driver import Measurements, alternate, as_flags, build, new_cluster, run_load, say, security_of, used_s
+from harness import BIN, ROOT
 from results import Figures
 
 # The system that Coord is compared with, for each protocol.
@@ -23,7 +23,8 @@ def on_new_cluster(options: Namespace, system: str, protocol: str, load: str, co
     flags: dict[str, Any] = {"warmup": f"{options.jvm_warmup * 1000:.0f}ms"} if system == "zookeeper" else {}
     for _ in range(3):
         with new_cluster(options, system) as cluster:
-            time.sleep(1)  # keeps the remaining startup work out of the measurement
+            if options.login == "none":  # otherwise adding the users has taken as long
+                time.sleep(1)  # keeps the remaining startup work out of the measurement
             figures = run_load(options, cluster, protocol, load, connections, **flags)
         if figures["ops_s"]:
             return figures
@@ -63,8 +64,24 @@ def followers(options: Namespace) -> None:
 def handshakes(options: Namespace) -> None:
     """New TLS connections a second, each with one small request: Coord against etcd."""
     def measure(system: str) -> Measurements:
-        yield "connect", on_new_cluster(options, system, "http", f"connect@{options.clients}", options.clients)
-    build("load-bench")
+        with new_cluster(options, system) as cluster:
+            leader, security = cluster.leader(), security_of(options)
+            assert leader.process and security
+            user = security.users[0]
+            command = [str(generator), *as_flags(endpoint=getattr(leader, "http_address", leader.address),
+                                                 tls_cert=security.certificate(user), tls_key=security.key(user),
+                                                 clients=options.clients)]
+            for seconds in options.warmup, options.duration:
+                server_s, client_s = used_s(leader.process.pid), sum(os.times()[2:4])
+                counts = json.loads(subprocess.check_output([*command, f"--duration={seconds}s"],
+                                                            env=os.environ | {"GOGC": "400"}))
+            server_s, client_s = used_s(leader.process.pid) - server_s, sum(os.times()[2:4]) - client_s
+        assert counts["done"], "no connection succeeded"
+        yield "connect", {"ops_s": counts["done"] / counts["seconds"], "leader_cpu_us": server_s / counts["done"] * 1e6,
+                          "client_cpu_us": client_s / counts["done"] * 1e6, "fails": counts["fails"]}
+    build(packages=True)
+    generator = ROOT / "build/handshakes"
+    subprocess.run(["go", "build", "-o", generator, ROOT / "tests/bench/handshakes/main.go"], check=True)
     alternate(options, ["coord", "etcd"], measure)
 
 

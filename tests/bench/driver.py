@@ -79,6 +79,12 @@ def anonymous_mib(cluster: Cluster) -> float:
     return max(member.process_figure("RssAnon") for member in cluster.members if member.running()) / 1024
 
 
+def used_s(pid: int) -> float:
+    """A process's processor time so far, user and system."""
+    ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
+    return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
+
+
 def leader_first(cluster: Cluster) -> list[Member]:
     leader = cluster.leader()
     return sorted(cluster.members, key=lambda member: member is not leader)
@@ -89,14 +95,16 @@ def load_command(options: Namespace, cluster: Cluster, protocol: str, op: str, *
     flags = {"warmup": f"{options.warmup * 1000:.0f}ms", "duration": f"{options.duration * 1000:.0f}ms", **flags}
     if security := security_of(options):
         user = security.users[0] if protocol == "libcoord" else "user{}"
-        flags |= {"tls_ca": security.ca} | ({"user": user} if security.login == "password" else
-                                            {"tls_cert": security.certificate(user), "tls_key": security.key(user)})
+        flags["tls_ca"] = security.ca
+        if security.login == "password":
+            flags["user"] = user
+        else:
+            flags |= {"tls_cert": security.certificate(user), "tls_key": security.key(user)}
     if protocol == "libcoord":
         return [str(cluster.binaries / "coord-bench"), op, "--json", *as_flags(endpoints=cluster.endpoints, **flags)]
     members = leader_first(cluster)
     called = {"leader": members[:1], "follower": members[1:2], "followers": members[1:], "all": members}[options.at]
-    addresses = [protocol == "http" and getattr(member, "http_address", None) or member.address for member in called]
-    flags |= {"endpoints": ",".join(addresses), "users": options.users,
+    flags |= {"endpoints": ",".join(member.address for member in called), "users": options.users,
               "processes": ",".join(str(member.process.pid) for member in members if member.process)}
     return [str(BIN / "load-bench"), op, "--json", *as_flags(protocol=protocol, **flags)]
 
@@ -126,7 +134,7 @@ def run_load(options: Namespace, cluster: Cluster, protocol: str, load: str, cli
 def note_other_load() -> None:
     """Other processes distort a measurement, because every wake-up waits for them."""
     before = Path("/proc/stat").read_text().split()[1:9]
-    time.sleep(1)  # the sampling interval
+    time.sleep(0.5)  # the sampling interval
     ticks = [int(new) - int(old) for old, new in zip(before, Path("/proc/stat").read_text().split()[1:9])]
     if (busy := 1 - (ticks[3] + ticks[4]) / max(sum(ticks), 1)) >= 0.1:
         say(f"Note: other programs use {busy:.0%} of the processors")

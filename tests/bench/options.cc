@@ -76,7 +76,7 @@ Options parse_options(int argc, const char* const* argv, const OptionsFormat& fo
 }
 
 bool uses_keys(const Options& options) {
-  return !options.op.starts_with("lock") && options.op != "watch" && options.op != "connect";
+  return !options.op.starts_with("lock") && options.op != "watch";
 }
 
 std::string key_name(std::uint64_t number) {

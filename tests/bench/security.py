@@ -27,9 +27,9 @@ class Security:
         self.folder = Path(self._temporary.name) / "pki"
         self.ca = self.folder / "ca.crt"
         holders = ["root", *(self.users if login == "certificate" else [])]
-        issue = ["--member", "n1=127.0.0.1,n2=127.0.0.1,n3=127.0.0.1", *(f"--user={each}" for each in holders)]
-        for command, flags in ("init", []), ("issue", issue):
-            subprocess.run([BIN / "coordctl", "cert", command, self.folder, *flags], check=True, capture_output=True)
+        subjects = ["--member", "n1=127.0.0.1,n2=127.0.0.1,n3=127.0.0.1", "--user", ",".join(holders)]
+        for command in ["init", str(self.folder)], ["issue", str(self.folder), *subjects]:
+            subprocess.run([BIN / "coordctl", "cert", *command], check=True, capture_output=True)
 
     def certificate(self, name: str) -> Path:
         return self.folder / f"{name}.crt"
@@ -78,9 +78,9 @@ class Security:
                        lambda: cluster.coordctl("role", "add", "bench", "--ensure", check=False).returncode == 0)
             cluster.coordctl("role", "allow", "bench", "read,write,lock", PREFIX, "--prefix")
             cluster.coordctl("role", "allow", "bench", "read,write", f"_coord/zk/{PREFIX}", "--prefix")
-        secret = {"password": self.password} if self.login == "password" else {"options": {"no_password": True}}
+        password = self.password if self.login == "password" else ""
         for user in "root", *self.users:
-            call("user/add", name=user, **secret)
+            call("user/add", name=user, password=password, options={"no_password": not password})
             call("user/grant", user=user, role="root" if user == "root" else "bench")
         call("enable")
         connection.close()

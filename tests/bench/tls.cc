@@ -25,10 +25,8 @@ TlsContext::TlsContext(const Settings& settings)
   SSL_CTX_set_mode(context, SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_NO_AUTO_CHAIN);
   SSL_CTX_set_options(context, SSL_OP_IGNORE_UNEXPECTED_EOF);
   SSL_CTX_set_read_ahead(context, 1);  // one recv() for a record's header and body
-  if (const std::string& file = settings.ca_file; !file.empty()) {
-    check(SSL_CTX_load_verify_file(context, file.c_str()) == 1, file);
-    SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
-  }
+  check(SSL_CTX_load_verify_file(context, settings.ca_file.c_str()) == 1, settings.ca_file);
+  SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
   if (const std::string& file = settings.cert_file; !file.empty()) {
     check(SSL_CTX_use_certificate_chain_file(context, file.c_str()) == 1, file);
     check(SSL_CTX_use_PrivateKey_file(context, settings.key_file.c_str(), SSL_FILETYPE_PEM) == 1,

@@ -15,7 +15,7 @@ namespace coord::bench {
 class TlsContext final {
  public:
   struct Settings {
-    std::string ca_file;    // empty: the server is not verified
+    std::string ca_file;
     std::string cert_file;  // empty: the client has no certificate
     std::string key_file;
     bool http2 = false;  // offer "h2" by ALPN

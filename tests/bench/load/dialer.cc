@@ -22,8 +22,7 @@ Dialer::Dialer(Loop& loop, const Options& options, Dial& dial)
     User& user = users_.emplace_back();
     user.name = with_number(options.user, number);
     if (options.tls_ca.empty()) continue;
-    // Where handshakes are measured, verifying would take processor time from the server.
-    user.tls.emplace(TlsContext::Settings{.ca_file = options.op == "connect" ? "" : options.tls_ca,
+    user.tls.emplace(TlsContext::Settings{.ca_file = options.tls_ca,
                                           .cert_file = with_number(options.tls_cert, number),
                                           .key_file = with_number(options.tls_key, number),
                                           .http2 = options.protocol == "etcd"});

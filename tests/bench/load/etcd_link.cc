@@ -75,7 +75,6 @@ class EtcdLink final : public Link {
       case Verb::kUnlock:
         return begin("/v3lockpb.Lock/Unlock", Message().add(1, session.claim));
       case Verb::kAwait:
-      case Verb::kVersion:
         fail("this load is not for etcd's protocol");
     }
   }

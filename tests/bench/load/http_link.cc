@@ -81,8 +81,6 @@ class HttpLink final : public Link, private Socket {
         return numbered(fmt::format("DELETE /v1/locks/?name={}&session={}&token={}",
                                     escaped(session.lock), session.id, session.token),
                         session, "");
-      case Verb::kVersion:
-        return plain("GET /version");
     }
   }
 
@@ -154,7 +152,6 @@ class HttpLink final : public Link, private Socket {
                               "the session neither holds nor awaits its lock");
       case Verb::kClose:
       case Verb::kUnlock:
-      case Verb::kVersion:
         return;
     }
   }

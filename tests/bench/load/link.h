@@ -27,7 +27,6 @@ enum class Verb : std::uint8_t {
   kLock,  // may leave the session queued, without a token
   kAwait,
   kUnlock,
-  kVersion,  // HTTP only; it needs no session
 };
 
 // A session or a lease, with at most one write outstanding, and its lock.

@@ -114,32 +114,6 @@ class LoadSlot final : public Slot {
   std::string& last_error_;
 };
 
-// Each operation is a new connection with one small request.
-class ConnectSlot final : public Slot {
- public:
-  ConnectSlot(const Place& place, const Dialer& dialer)
-      : Slot(place), dialer_(dialer), client_(place.number) {
-    request_.done = [this] {
-      dialer_.loop().at(Clock::now(), [this] {
-        link_.reset();
-        ended(request_.error.empty());
-      });
-    };
-  }
-
- private:
-  void begin(Action) override {
-    link_ = dialer_.dial(client_);
-    link_->start(request_, Verb::kVersion);
-  }
-
-  const Dialer& dialer_;
-  const std::size_t client_;
-  Session session_;
-  Request request_{session_};
-  std::unique_ptr<Link> link_;
-};
-
 // Commits a write ten times a second, on its own session. The loop must not turn after its end.
 //
 // A ZooKeeper 3.8 leader sometimes loses track of a sync, and then answers neither it nor later
@@ -176,20 +150,29 @@ void fill(const Dialer& dialer, const Options& options) {
   crowd.close();
 }
 
-// Runs `count` slots through the warm-up and the window, until all have stopped.
-Measurement run_slots(Loop& loop, const Options& options, std::size_t count,
-                      const std::function<std::unique_ptr<Slot>(const Slot::Place&)>& new_slot) {
+Measurement measure(const Options& options, Dial& dial) {
+  Loop loop;
+  const Dialer dialer(loop, options, dial);
+  if (uses_keys(options)) fill(dialer, options);
+  Crowd crowd(dialer, options, {.clients = options.clients, .outstanding = options.outstanding});
+  std::optional<BackgroundWriter> writer;
+  if (options.protocol == "zookeeper" && (options.op == "get" || options.op == "mixed")) {
+    writer.emplace(dialer, options);
+  }
   const Clock::time_point begin = Clock::now() + options.warmup;
   const Window window{begin, begin + options.duration};
   Meter meter;
   meter.open(window);
-  std::latch done(static_cast<std::ptrdiff_t>(count));
-  std::vector<std::unique_ptr<Slot>> slots;
-  while (slots.size() < count) {
-    slots.emplace_back(new_slot({options, meter, done, slots.size()}))->start();
+  std::latch done(std::ssize(crowd.callers));
+  std::string last_error;
+  std::deque<LoadSlot> slots;
+  for (Caller& caller : crowd.callers) {
+    slots.emplace_back(Slot::Place{options, meter, done, slots.size()}, caller, last_error).start();
   }
   const ProcessorTime used(loop, window, options.processes);
   while (!done.try_wait()) loop.turn();
+  if (!last_error.empty()) fmt::print(stderr, "load-bench: the last failure: {}\n", last_error);
+  crowd.close();
 
   Measurement result{.latencies = meter.latencies(), .fails = meter.fails()};
   if (result.latencies.count() == 0) return result;
@@ -200,30 +183,6 @@ Measurement run_slots(Loop& loop, const Options& options, std::size_t count,
     result.cpu_us.emplace_back("leader", used.leader_s / used.elapsed_s / ops_us);
   }
   result.cpu_us.emplace_back("client", used.client_s / used.elapsed_s / ops_us);
-  return result;
-}
-
-Measurement measure(const Options& options, Dial& dial) {
-  Loop loop;
-  const Dialer dialer(loop, options, dial);
-  if (options.op == "connect") {
-    return run_slots(loop, options, options.clients, [&](const Slot::Place& place) {
-      return std::make_unique<ConnectSlot>(place, dialer);
-    });
-  }
-  if (uses_keys(options)) fill(dialer, options);
-  Crowd crowd(dialer, options, {.clients = options.clients, .outstanding = options.outstanding});
-  std::optional<BackgroundWriter> writer;
-  if (options.protocol == "zookeeper" && (options.op == "get" || options.op == "mixed")) {
-    writer.emplace(dialer, options);
-  }
-  std::string last_error;
-  Measurement result =
-      run_slots(loop, options, crowd.callers.size(), [&](const Slot::Place& place) {
-        return std::make_unique<LoadSlot>(place, crowd.callers[place.number], last_error);
-      });
-  if (!last_error.empty()) fmt::print(stderr, "load-bench: the last failure: {}\n", last_error);
-  crowd.close();
   return result;
 }
 
@@ -240,7 +199,7 @@ int main(int argc, char** argv) {
   OptionsFormat format{
       .program = "load-bench",
       .description = "Many clients on one thread, spread evenly over the endpoints",
-      .ops = {"put", "get", "get-stale", "mixed", "alternate", "lock", "lock-contended", "connect"},
+      .ops = {"put", "get", "get-stale", "mixed", "alternate", "lock", "lock-contended"},
       .security = true};
   for (const auto& protocol : protocols) format.protocols.push_back(protocol.first);
   const Options options = parse_options(argc, argv, format);

@@ -127,8 +127,6 @@ class NativeLink final : public Link, private Socket {
       }
       case Verb::kUnlock:
         return with_lock(numbered_write(call, session).initLockRelease()).setToken(session.token);
-      case Verb::kVersion:
-        fail("this load is only for HTTP");
     }
   }
 
@@ -221,8 +219,6 @@ class NativeLink final : public Link, private Socket {
         if (succeeded(request, await)) note_standing(request, await.getResult());
         return;
       }
-      case Verb::kVersion:
-        return;
     }
   }
 

@@ -107,8 +107,6 @@ class ZooKeeperLink final : public Link, private Socket {
         return post(request, kGetData, JuteWriter().path(request.key).number(1, 1));
       case Verb::kUnlock:
         return post(request, kDelete, JuteWriter().path(session.claim).number(kAnyVersion));
-      case Verb::kVersion:
-        fail("this load is only for HTTP");
     }
   }
 

@@ -9,7 +9,6 @@ package coord
 import (
 	"context"
 	"fmt"
-	"math"
 	"net"
 	"net/http"
 	"sync"
@@ -27,7 +26,6 @@ const (
 // A Client is safe for concurrent use. Share one in a process.
 type Client struct {
 	config    *Config // a pointer, so that printing a Client shows no secret
-	transport *http.Transport
 	dialer    *dialer
 	directory *directory
 	login     *login
@@ -67,15 +65,6 @@ func New(config Config) (*Client, error) {
 	c.login = newLogin(c, passwordFile)
 	c.pool = sessionPool{client: c, open: map[*session]struct{}{}, withdrawn: map[*session]claim{},
 		gathering: map[time.Duration]*renewalBatch{}}
-	// Without a Proxy: the variables HTTP_PROXY and the like are meant for the web, and coordctl
-	// ignores them too.
-	c.transport = &http.Transport{
-		DialContext:         c.connect,
-		DisableCompression:  true,
-		MaxIdleConnsPerHost: math.MaxInt, // the renewals of many locks come in bursts
-		IdleConnTimeout:     time.Minute, // a member closes them after two
-	}
-	c.spawn(c.directory.refresh)
 	c.spawn(c.login.keepAlive)
 	return c, nil
 }
@@ -100,7 +89,7 @@ func (c *Client) Close() {
 		c.stopBackground()
 		c.mu.Unlock()
 		c.goroutines.Wait()
-		c.transport.CloseIdleConnections()
+		c.directory.close()
 	})
 }
 

@@ -230,7 +230,7 @@ func parseEndpoints(list string) ([]string, error) {
 	return endpoints, nil
 }
 
-// loadTLS returns the settings for one new connection, or nil without TLS.
+// loadTLS returns the settings for new connections, or nil without TLS.
 func (c *Config) loadTLS() (*tls.Config, *Error) {
 	if c.TLS == nil && c.CAFile == "" && c.CertFile == "" {
 		return nil, nil
@@ -261,7 +261,17 @@ func (c *Config) loadTLS() (*tls.Config, *Error) {
 	return settings, nil
 }
 
-func contains(list []string, wanted string) bool {
+// without removes an element in place. It looks from the end.
+func without[T comparable](list []T, unwanted T) []T {
+	for i := len(list) - 1; i >= 0; i-- {
+		if list[i] == unwanted {
+			return append(list[:i], list[i+1:]...)
+		}
+	}
+	return list
+}
+
+func contains[T comparable](list []T, wanted T) bool {
 	for _, each := range list {
 		if each == wanted {
 			return true

@@ -1,122 +1,58 @@
 package coord
 
-// The greeting: a request for the member list on a new connection, which shows that the member is
-// alive, accepts this client, and belongs to the right cluster.
+// HTTP/1.1 on one socket. net/http's Transport does not fit a fleet: it closes the connection of a
+// request that times out, dials once for each waiting request, and hides which connections are ready.
 
 import (
 	"bufio"
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"time"
 )
 
-// The limit for connecting and greeting, on top of Config.Timeout. Callers do not wait for its end.
+// The limit for connecting and greeting, and for a response that is overdue, on top of
+// Config.Timeout. Callers do not wait for its end.
 const connectTimeout = 5 * time.Second
 
+// A connection has one user at a time. While it is idle, that is the directory.
 type connection struct {
-	client   *Client
-	address  string
-	known    *view  // of the cluster, if that is decided
-	checks   bool   // see target
-	onChecks func() // optional; called when a response shows that
+	client *Client
+	target *target
 
-	socket net.Conn // nil before the first exchange, and after "Connection: close"
-}
+	socket   net.Conn // nil after a failure, and after "Connection: close"
+	reader   *bufio.Reader
+	readable chan error // gets a value when a response begins or the socket fails
+	greeted  bool       // there are older members, and its address has named the right cluster
 
-// A greetedSocket leads to an address that has just named the right cluster.
-type greetedSocket struct{ net.Conn }
-
-// connect opens a connection for the transport. It outlasts the attempt that asked, and then serves
-// the next one: a slow member would never catch up with handshakes that keep starting again.
-func (c *Client) connect(_ context.Context, _, address string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(c.background, connectTimeout+c.config.Timeout)
-	defer cancel()
-	if !c.directory.greets() {
-		socket, err := c.dialer.dial(ctx, address)
-		return socket, asError(err)
-	}
-	link := &connection{client: c, address: address, known: c.directory.known()}
-	_, err := link.greet(ctx)
-	if err == nil {
-		err = link.open(ctx)
-	}
-	if err != nil {
-		link.close()
-		return nil, err
-	}
-	return greetedSocket{link.socket}, nil
-}
-
-// greet also logs in if the client must. The password goes only to where a member has responded.
-func (link *connection) greet(ctx context.Context) (seen *view, err *Error) {
-	login := link.client.login
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout+link.client.config.Timeout)
-	defer cancel()
-	seen = &view{address: link.address}
-	token, ready := login.current()
-	if ready || !link.checks {
-		err = link.exchange(ctx, viewRequest(), token, seen)
-	} else {
-		err = link.open(ctx) // first, so that an address that is down delays no other login
-	}
-	refused := err != nil && err.Code == ErrUnauthenticated && login.forget(token)
-	if refused || (err == nil && !ready) {
-		if token, err = login.logIn(ctx, link); err == nil {
-			err = link.exchange(ctx, viewRequest(), token, seen)
-		}
-	}
-	switch {
-	case err != nil:
-		err.Outcome = NotApplied // nothing of the caller's was sent
-	case seen.Cluster == "":
-		err = newError(ErrUnsupported, "%s is not a member's client port", link.address)
-		err.stranger = true
-	case seen.Cluster == "0":
-		err = networkError(ErrNoQuorum, link.address, errors.New("it has not joined a cluster yet"))
-	case link.known != nil && seen.Cluster != link.known.Cluster:
-		err = foreignError(seen, link.known)
-	default:
-		link.client.directory.noteVersion(link.checks)
-	}
-	return seen, err
-}
-
-func (link *connection) exchange(ctx context.Context, r *request, token string, result any) *Error {
-	if err := link.open(ctx); err != nil {
-		return err
-	}
-	socket, reusable := link.socket, false
-	stop := onDone(ctx, func() { socket.Close() })
-	defer func() {
-		if stop(); !reusable || ctx.Err() != nil {
-			link.close()
-		}
-	}()
-	encoded := r.encode(ctx, link.address, token, link.known)
-	if err := encoded.Write(socket); err != nil {
-		return socketError(ErrUnreachable, link.address, err)
-	}
-	response, err := http.ReadResponse(bufio.NewReader(socket), encoded)
-	if err != nil && ctx.Err() != nil {
-		err = errors.New("it did not respond in time")
-	}
-	if err != nil {
-		return socketError(ErrUnreachable, link.address, err)
-	}
-	if link.checks = response.Header.Get(clusterHeader) != ""; link.checks && link.onChecks != nil {
-		link.onChecks()
-	}
-	reusable = !response.Close
-	return decode(link.address, response, result)
+	// Under the directory's mutex.
+	idle         bool
+	servedAt     time.Duration // when it was opened, or last had a response that was no failure
+	probedAt     time.Duration
+	awaitedUntil time.Duration // until when it holds back other attempts to connect
 }
 
 func (link *connection) open(ctx context.Context) (err *Error) {
 	if link.socket == nil {
-		link.socket, err = link.client.dialer.dial(ctx, link.address)
+		if link.socket, err = link.client.dialer.dial(ctx, link.target.address); err == nil {
+			link.reader, link.readable = bufio.NewReader(link.socket), make(chan error, 1)
+			link.listen()
+		}
 	}
 	return err
+}
+
+// listen waits in the background for the next response, or for the end of an idle connection.
+func (link *connection) listen() {
+	socket, reader, readable := link.socket, link.reader, link.readable
+	socket.SetDeadline(time.Time{})
+	go func() {
+		_, err := reader.Peek(1)
+		socket.SetWriteDeadline(time.Now()) // a member may refuse a body without reading it
+		link.client.directory.noteReadable(link, readable, err)
+	}()
 }
 
 func (link *connection) close() {
@@ -124,4 +60,120 @@ func (link *connection) close() {
 		link.socket.Close()
 		link.socket = nil
 	}
+}
+
+// roundTrip returns a response whose body fails after the given silence. If none has begun within
+// the patience, it calls overdue, which returns whether to wait on.
+func (link *connection) roundTrip(ctx context.Context, encoded *http.Request, patience, silence time.Duration,
+	overdue func() bool) (*http.Response, *Error) {
+	timer := time.NewTimer(patience)
+	defer timer.Stop()
+	link.socket.SetWriteDeadline(time.Now().Add(patience))
+	unsent := encoded.Write(link.socket)
+	for extended := false; ; extended = true {
+		select {
+		case err := <-link.readable:
+			link.socket.SetReadDeadline(time.Now().Add(silence))
+			var response *http.Response
+			for err == nil && (response == nil || response.StatusCode < http.StatusOK) {
+				response, err = http.ReadResponse(link.reader, encoded)
+			}
+			if err != nil {
+				link.close()
+				return nil, socketError(ErrConnectionLost, link.target.address, err).inDoubt()
+			}
+			response.Close = response.Close || unsent != nil
+			response.Body = io.NopCloser(&watchedBody{response.Body, link.socket, silence})
+			return response, nil
+		case <-timer.C:
+			if !extended && overdue() && unsent == nil {
+				timer.Reset(link.client.lingering())
+				continue
+			}
+		case <-ctx.Done():
+		}
+		link.close()
+		return nil, timeoutError(link.target.address)
+	}
+}
+
+// finish reads the body, and leaves the connection ready for another request, or closed.
+func (link *connection) finish(response *http.Response) ([]byte, *Error) {
+	body, err := io.ReadAll(response.Body)
+	if err != nil || response.Close {
+		link.close()
+	} else {
+		link.listen()
+	}
+	if err != nil {
+		return nil, networkError(ErrConnectionLost, link.target.address, err).inDoubt()
+	}
+	return body, refusalIn(link.target.address, response, body)
+}
+
+// greet asks for the member list, which shows that the member is alive, accepts this client, and
+// belongs to the right cluster. It also logs in if the client must. The password goes only to where
+// a member has responded, which isMember says of earlier connections.
+func (link *connection) greet(ctx context.Context, isMember bool) (seen *view, err *Error) {
+	login, address, known := link.client.login, link.target.address, link.client.directory.known()
+	seen = &view{address: address}
+	members := &request{method: http.MethodGet, path: "members", query: arguments{"progress": false}}
+	token, ready := login.current()
+	if ready || !isMember {
+		err = link.exchange(ctx, members, token, seen)
+	}
+	refused := err != nil && err.Code == ErrUnauthenticated && login.forget(token)
+	if refused || (err == nil && !ready) {
+		if token, err = login.logIn(ctx, link); err == nil {
+			err = link.exchange(ctx, members, token, seen)
+		}
+	}
+	switch {
+	case err != nil:
+		err.Outcome = NotApplied // nothing of the caller's was sent
+	case seen.Cluster == "":
+		err = newError(ErrUnsupported, "%s is not a member's client port", address)
+		err.stranger = true
+	case seen.Cluster == "0":
+		err = networkError(ErrNoQuorum, address, errors.New("it has not joined a cluster yet"))
+	case known != nil && seen.Cluster != known.Cluster:
+		err = foreignError(seen, known)
+	}
+	return seen, err
+}
+
+// exchange sends a request of the greeting.
+func (link *connection) exchange(ctx context.Context, r *request, token string, result any) *Error {
+	if err := link.open(ctx); err != nil {
+		return err
+	}
+	c, address := link.client, link.target.address
+	encoded := r.encode(address, token, c.directory.known())
+	response, err := link.roundTrip(ctx, encoded, c.lingering(), silenceMax, func() bool { return false })
+	if err != nil {
+		if err.transient {
+			err.Code = ErrUnreachable
+		}
+		return err
+	}
+	c.directory.noteResponse(link, response)
+	body, err := link.finish(response)
+	if err != nil {
+		return err
+	}
+	return decode(address, response, body, result)
+}
+
+func (c *Client) lingering() time.Duration { return connectTimeout + c.config.Timeout }
+
+// A watchedBody is a response's body whose Read fails if the member stays silent.
+type watchedBody struct {
+	body   io.Reader
+	socket net.Conn
+	limit  time.Duration
+}
+
+func (b *watchedBody) Read(into []byte) (int, error) {
+	b.socket.SetReadDeadline(time.Now().Add(b.limit))
+	return b.body.Read(into)
 }

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"sync"
 	"time"
 )
@@ -18,6 +19,8 @@ const (
 	lookupGrace = 50 * time.Millisecond
 	// After this long, a host's next address is dialled too.
 	nextAddressAfter = 200 * time.Millisecond
+	// The kernel's pauses between SYNs double, and starting again costs a member nothing.
+	synTimeout = 2500 * time.Millisecond
 )
 
 type dialer struct {
@@ -26,6 +29,7 @@ type dialer struct {
 
 	mu       sync.Mutex
 	settings *tls.Config // nil without TLS
+	parsed   [3]string   // the contents of the files that settings are from
 	hosts    map[string]*host
 }
 
@@ -71,11 +75,17 @@ func (d *dialer) dial(ctx context.Context, address string) (net.Conn, *Error) {
 }
 
 func (d *dialer) currentTLS() *tls.Config {
-	settings, err := d.client.config.loadTLS()
+	config, contents := d.client.config, [3]string{}
+	for i, file := range [...]string{config.CAFile, config.CertFile, config.KeyFile} {
+		content, _ := os.ReadFile(file)
+		contents[i] = string(content)
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err == nil {
-		d.settings = settings
+	if contents != d.parsed {
+		if settings, err := config.loadTLS(); err == nil {
+			d.settings, d.parsed = settings, contents
+		}
 	}
 	return d.settings.Clone()
 }
@@ -134,7 +144,7 @@ func (d *dialer) update(name string, h *host) {
 func dialAny(ctx context.Context, addresses []string, port string) (socket net.Conn, err error) {
 	var mu sync.Mutex
 	race(ctx, len(addresses), nextAddressAfter, func(ctx context.Context, i int) bool {
-		opened, failure := new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(addresses[i], port))
+		opened, failure := (&net.Dialer{Timeout: synTimeout}).DialContext(ctx, "tcp", net.JoinHostPort(addresses[i], port))
 		mu.Lock()
 		defer mu.Unlock()
 		if socket == nil {

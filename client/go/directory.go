@@ -1,13 +1,11 @@
 package coord
 
-// The choice of an address. All requests go to one address until it fails, and then to the best of
-// those that have ever responded. That may be the same one: an address can be a balancer, where one
-// request says nothing about the next. So a retry does not depend on a survey (survey.go).
+// The choice of an address and a connection. All requests go to one address until it fails, and then
+// to the best of those that have ever responded, over a connection that is open already (standby.go).
+// That may be the same address: it can be a balancer, where one request says nothing about the next.
 
 import (
 	"context"
-	"errors"
-	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -15,10 +13,10 @@ import (
 )
 
 const (
-	// For this long after a failure, a successful probe does not restore an address's rank.
-	quarantine = 3 * time.Second
-	// An address that leaves a probe unanswered for this long comes last.
+	// An address that leaves a probe or an attempt to connect unanswered for this long comes last.
 	silentAfter = time.Second
+	// How long a request waits for a new connection before it takes one that may lead to a fault.
+	replacementGrace = 50 * time.Millisecond
 	// After this many refusals in a row, it is not just one member behind a balancer that refuses.
 	refusalsMax = 5
 )
@@ -30,33 +28,43 @@ type directory struct {
 
 	mu      sync.Mutex
 	origin  *view             // decided the cluster; nil until then, and never replaced
-	targets []*target         // the configured and the listed addresses
+	targets []*target         // the configured and the listed addresses; shuffled once origin is set
 	chosen  *target           // set with origin
 	roams   bool              // addresses that are not configured may be chosen
 	listed  map[string]string // the members' endpoints, by id
-	changed chan struct{}     // closed and replaced when a probe ends
+	leader  string            // by the last view that named one
+	waiting int               // requests in take
+	changed chan struct{}     // closed and replaced when they may go on
 
 	firstViewAt time.Duration
-	refusal     *Error // for the calls that were waiting in pick at refusedAt
+	refusal     *Error // for the calls that were waiting in take at refusedAt
 	refusedAt   time.Duration
 
 	olderAt time.Duration // see greets
+
+	standby
 }
 
 // A target is what is known of one address, under the directory's mutex.
 type target struct {
 	address  string
-	seen     *view         // by the last successful probe
-	checks   bool          // a probe has met a member that checks clusterHeader
-	err      *Error        // of the last attempt or probe
-	refusals int           // errors in a row that are not transient
-	failedAt time.Duration // of an attempt
-	wroteAt  time.Duration // the last success that took a quorum
+	seen     *view  // by the last successful probe
+	checks   bool   // a member that checks clusterHeader has responded
+	err      *Error // of the last attempt or probe
+	refusals int    // errors in a row that are not transient
 
-	probeFailed bool          // and nothing has succeeded since
-	askedAt     time.Duration // the start of the first probe since the last result
-	resultOf    time.Duration // the start of the newest probe that has ended
-	nextProbe   time.Duration
+	failingSince time.Duration // the first of the errors in a row
+	failedAt     time.Duration // the last failure; it outlasts successes, until a probe clears it
+	doubtedAt    time.Duration // the last failure that other connections may share
+	servedAt     time.Duration // the last success
+	wroteAt      time.Duration // the last success that took a quorum
+	askedAt      time.Duration // since when it owes a response
+
+	open      int           // connections, idle or in use
+	idle      []*connection // the one to take next comes last
+	preparing []*connection // connecting or greeting
+	opened    int           // connections since the last failure
+	nextProbe time.Duration
 }
 
 func newDirectory(c *Client, configured []string) *directory {
@@ -67,50 +75,90 @@ func newDirectory(c *Client, configured []string) *directory {
 	return d
 }
 
-// pick returns the address and the token for an attempt. It waits for probes while the cluster is
-// unknown, a login is needed, or nothing accepts connections.
-func (d *directory) pick(ctx context.Context) (*target, string, *Error) {
-	for began := uptime(); ; {
+// take returns the connection and the token for an attempt, or nothing once an earlier attempt has a
+// late answer. The connection must be given to release.
+func (d *directory) take(ctx context.Context, r *request, late chan answer) (*connection, string, *Error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.waiting++
+	defer func() { d.waiting-- }()
+	for began := uptime(); len(late) == 0; {
 		if err := d.client.login.refused(); err != nil {
 			return nil, "", err
 		}
 		token, ready := d.client.login.current()
-		d.mu.Lock()
 		if d.origin == nil {
 			d.decideCluster()
 		}
-		if d.refusedAt >= began {
-			defer d.mu.Unlock()
+		waited := uptime() - began
+		switch {
+		case d.refusedAt >= began:
 			return nil, "", d.refusal.clone()
+		case ctx.Err() != nil && ready && d.origin != nil && d.chosen.err == nil:
+			return nil, "", contextError(ctx, nil)
+		case ctx.Err() != nil:
+			return nil, "", contextError(ctx, d.explain())
+		case d.origin == nil || !ready:
+			d.survey(func(t *target) bool { return d.origin != nil || t.seen == nil })
+		default:
+			if link := d.find(r, waited); link != nil {
+				return link, token, nil
+			}
 		}
-		blocked := d.origin == nil || !ready || d.chosen.isDown()
-		if blocked {
-			d.survey(nil)
-		} else if d.chosen.askedAt == 0 || d.chosen.silence() > surveyGrace {
-			defer d.mu.Unlock()
-			return d.chosen, token, nil
-		}
-		changed := d.changed
+		// Pauses and graces end without a signal.
+		changed, timer := d.changed, time.NewTimer(clamp(waited/4, probePause/4, overlapAfter))
 		d.mu.Unlock()
 		select {
 		case <-changed:
-		case <-time.After(probePause):
+		case <-timer.C:
 		case <-ctx.Done():
-			if !blocked {
-				return nil, "", contextError(ctx, nil)
-			}
-			return nil, "", contextError(ctx, d.explain())
 		}
+		timer.Stop()
+		d.mu.Lock()
+	}
+	return nil, "", nil
+}
+
+// release takes a connection back, with the failure of its member, if any.
+func (d *directory) release(link *connection, failure *Error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.put(link, failure)
+}
+
+// noteReadable passes on the start of a response. An idle connection can only have ended.
+func (d *directory) noteReadable(link *connection, readable chan error, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if readable <- err; link.idle && link.readable == readable {
+		d.put(link.target.remove(link), nil)
+	}
+}
+
+// noteResponse records what the head of any response shows.
+func (d *directory) noteResponse(link *connection, response *http.Response) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	t, checks := link.target, response.Header.Get(clusterHeader) != ""
+	if t.askedAt, t.checks = 0, t.checks || checks; !d.isBalanced(t) {
+		link.awaitedUntil = forever // the member is only slow, and another connection would not help
+	}
+	if response.Header.Get("Coord-Draining") != "" && !isTransient(response.StatusCode) { // which is for fail
+		t.failedAt, d.roams = uptime(), true
+		d.noteTrouble()
+	}
+	if !checks && isResult(response) && t.seen != nil {
+		d.olderAt = uptime()
+	} else if checks && d.olderAt != 0 && uptime()-d.olderAt > time.Minute {
+		d.olderAt = 0
 	}
 }
 
 // succeed records that a member has served a request.
-func (d *directory) succeed(t *target, r *request) {
+func (d *directory) succeed(t *target, wrote bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	t.note(nil)
-	t.probeFailed = false
-	if r.method != http.MethodGet {
+	if t.note(nil); wrote {
 		t.wroteAt = uptime()
 	}
 }
@@ -118,36 +166,23 @@ func (d *directory) succeed(t *target, r *request) {
 // fail records the failure of an attempt, and reports whether another can succeed.
 func (d *directory) fail(t *target, sent time.Duration, err *Error) bool {
 	d.mu.Lock()
-	// A member that still commits is only slow. Moving all connections would add to the load.
-	isSlow := err.Code == ErrDeadlineExceeded && t.wroteAt > (sent+uptime())/2
-	isNews := !isSlow && sent >= t.failedAt // one fault fails all attempts in progress
-	wasChosen := t == d.chosen
-	if isNews {
-		t.note(err)
-		t.failedAt, d.roams = uptime(), true
-		// Without an alternative, a probe would only take the retry's turn in a round robin.
-		if d.count(func(other *target) bool { return other != t && other.seen != nil }) == 0 {
-			d.survey(t)
-		} else {
-			d.survey(nil)
-		}
-		d.choose()
-	}
-	hopeless := d.allRefuse()
-	d.mu.Unlock()
-	// They may be dead too, or a balancer may have tied them to the same member.
-	if isNews && wasChosen && (err.Code != ErrNoQuorum || d.mayBeBalanced()) {
-		d.client.transport.CloseIdleConnections()
-	}
-	return err.transient || !hopeless
-}
-
-// moveOn looks for a better member than one that still serves.
-func (d *directory) moveOn() {
-	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.roams = true
-	d.survey(nil)
+	// A member that still commits is only slow. Moving all connections would add to the load.
+	now, timedOut := uptime(), err.Code == ErrDeadlineExceeded
+	isSlow := timedOut && t.wroteAt > (sent+now)/2
+	if !isSlow && sent >= t.failedAt { // one fault fails all attempts in progress
+		t.note(err)
+		t.failedAt, d.roams = now, true
+		if timedOut && t.askedAt == 0 {
+			t.askedAt = now - silentAfter
+		}
+		// A proxy that responds routes each request, and the connections to a dead member end.
+		if !err.stranger && err.Code != ErrConnectionLost {
+			t.doubtedAt = now
+		}
+		d.noteTrouble()
+	}
+	return err.transient || !d.allRefuse()
 }
 
 func (d *directory) known() *view {
@@ -160,7 +195,7 @@ func (d *directory) known() *view {
 func (d *directory) mayBeBalanced() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.chosen != nil && len(d.chosen.seen.Members) > 1 && d.chosen.seen.membersAt(d.chosen.address) != 1
+	return d.chosen != nil && d.isBalanced(d.chosen)
 }
 
 // greets reports whether there are older members, which ignore clusterHeader. Each new connection
@@ -171,21 +206,79 @@ func (d *directory) greets() bool {
 	return d.olderAt != 0
 }
 
-// noteVersion records whether a member's response had clusterHeader.
-func (d *directory) noteVersion(checks bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if !checks {
-		d.olderAt = uptime()
-	} else if d.olderAt != 0 && uptime()-d.olderAt > time.Minute {
-		d.olderAt = 0
+// The rest of this file needs the mutex.
+
+// find returns an idle connection for the request. If it returns none, one is being opened.
+func (d *directory) find(r *request, waited time.Duration) *connection {
+	d.choose()
+	chosen, from := d.chosen, d.chosen
+	if chosen.err != nil { // so all have failed that can be chosen
+		d.survey(func(t *target) bool {
+			return t != chosen && (t.seen == nil || t.isSilent()) && (t.open == 0 || len(t.idle) > 0)
+		})
+	}
+	d.busy = d.busy || (!r.renews && !r.lasts())
+	if r.renews && len(chosen.idle) == 0 {
+		from = d.best(func(t *target) bool { return t.isReady() && !t.isSilent() })
+	}
+	if from == nil || len(from.idle) == 0 {
+		d.connect(chosen)
+		return nil
+	}
+	if r.lasts() && d.hasSessions && len(from.idle) == 1 && d.count((*target).isReady) == 1 {
+		// The last connection is for renewals. Another member's is worth more than a second to this one.
+		if other := d.best(func(t *target) bool { return t.seen != nil && t.open == 0 && !t.isDown() && !t.isSilent() }); other != nil {
+			chosen = other
+		}
+		d.connect(chosen)
+		return nil
+	}
+	link := from.idle[len(from.idle)-1]
+	// A balancer may have tied the connection to the member that has failed, or the path may be dead.
+	doubted := link.servedAt < from.doubtedAt && (d.isBalanced(from) || from.isSilent())
+	if doubted || (from != chosen && from.err != nil) {
+		if d.connect(chosen); waited < replacementGrace {
+			return nil
+		}
+	}
+	return from.remove(link)
+}
+
+// put makes a connection idle, or forgets it if it has ended or is of no more use.
+func (d *directory) put(link *connection, failure *Error) {
+	t, lost := link.target, len(link.readable) > 0 || (link.socket == nil && failure != nil)
+	switch {
+	case lost || link.socket == nil || d.client.background.Err() != nil || !contains(d.targets, t) || (failure != nil && d.condemns(failure)):
+		link.close()
+		if t.open--; lost && t.open == 0 {
+			t.failedAt, t.opened = uptime(), 0
+		}
+		if lost {
+			d.noteTrouble()
+		}
+	case failure != nil:
+		link.idle, t.idle = true, append([]*connection{link}, t.idle...)
+	default:
+		link.idle, link.servedAt, t.idle = true, uptime(), append(t.idle, link)
+	}
+	d.signal()
+}
+
+// condemns reports whether a failure will recur on its connection, which has a fixed peer and certificate.
+func (d *directory) condemns(failure *Error) bool {
+	byCertificate := d.client.config.Password == "" && d.client.config.Token == ""
+	return failure.Code == ErrWrongCluster || (failure.Code == ErrUnauthenticated && byCertificate)
+}
+
+func (d *directory) signal() {
+	if d.waiting > 0 {
+		close(d.changed)
+		d.changed = make(chan struct{})
 	}
 }
 
-// explain says why pick has found no address.
+// explain says why take has found no connection.
 func (d *directory) explain() *Error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
 	code, messages := ErrUnreachable, []string(nil)
 	for _, t := range d.targets {
 		if t.err == nil {
@@ -200,14 +293,41 @@ func (d *directory) explain() *Error {
 	return newError(code, "%s", strings.Join(messages, "; "))
 }
 
-// The rest of this file needs the mutex.
-
 func (d *directory) choose() {
+	d.roams = d.roams || (d.chosen != nil && (d.chosen.isDown() || d.chosen.isSilent()))
+	if best := d.best(d.mayChoose); d.chosen == nil || d.beats(best, d.chosen) {
+		d.chosen = best
+	}
+}
+
+func (d *directory) mayChoose(t *target) bool {
+	return t.seen != nil && (d.roams || contains(d.configured, t.address))
+}
+
+// best returns nil if no target matches.
+func (d *directory) best(matches func(*target) bool) (best *target) {
 	for _, t := range d.targets {
-		if t.seen != nil && (d.roams || contains(d.configured, t.address)) && (d.chosen == nil || t.beats(d.chosen)) {
-			d.chosen = t
+		if matches(t) && (best == nil || d.beats(t, best)) {
+			best = t
 		}
 	}
+	return best
+}
+
+func (d *directory) beats(t, other *target) bool {
+	switch {
+	case t == other:
+		return false
+	case t.isDown() != other.isDown():
+		return other.isDown()
+	case t.isSilent() != other.isSilent():
+		return other.isSilent()
+	case t.failedAt != other.failedAt:
+		return t.failedAt < other.failedAt
+	case (t.open == 0) != (other.open == 0):
+		return other.open == 0
+	}
+	return t.seen.rank(d.leader) > other.seen.rank(d.leader)
 }
 
 func (d *directory) count(matches func(*target) bool) (n int) {
@@ -224,18 +344,11 @@ func (d *directory) allRefuse() bool {
 	return d.count(func(t *target) bool { return t.refusals < refusalsMax }) == 0
 }
 
-func (t *target) beats(other *target) bool {
-	switch {
-	case t.isDown() != other.isDown():
-		return other.isDown()
-	case t.isSuspect() != other.isSuspect():
-		return other.isSuspect()
-	case t.failedAt != other.failedAt:
-		return t.failedAt < other.failedAt
-	case t.seen.rank() != other.seen.rank():
-		return t.seen.rank() > other.seen.rank()
+func (d *directory) isBalanced(t *target) bool {
+	if t.seen == nil {
+		return len(d.targets) == 1
 	}
-	return t.askedAt == 0 && other.askedAt != 0
+	return len(t.seen.Members) > 1 && t.seen.membersAt(t.address) != 1
 }
 
 func (t *target) note(err *Error) {
@@ -243,17 +356,24 @@ func (t *target) note(err *Error) {
 	if t.refusals++; err == nil || err.transient {
 		t.refusals = 0
 	}
-}
-
-func (t *target) isDown() bool {
-	if t.err == nil {
-		return false
+	if err == nil {
+		t.failingSince, t.nextProbe, t.servedAt = 0, 0, uptime()
+	} else if t.opened = 0; t.failingSince == 0 {
+		t.failingSince = uptime()
 	}
-	var failure *net.OpError
-	return errors.As(t.err, &failure) && failure.Op == "dial"
 }
 
-func (t *target) isSuspect() bool { return t.probeFailed || t.silence() > silentAfter }
+func (t *target) remove(link *connection) *connection {
+	link.idle, t.idle = false, without(t.idle, link)
+	return link
+}
+
+func (t *target) isReady() bool { return t.seen != nil && len(t.idle) > 0 }
+
+// isDown reports whether the target can get no connection until its pause ends.
+func (t *target) isDown() bool { return t.open+len(t.preparing) == 0 && uptime() < t.nextProbe }
+
+func (t *target) isSilent() bool { return t.silence() >= silentAfter }
 
 func (t *target) silence() time.Duration {
 	if t.askedAt == 0 {

@@ -135,6 +135,12 @@ func networkError(code Code, address string, cause error) *Error {
 	return err
 }
 
+func timeoutError(address string) *Error {
+	err := newError(ErrDeadlineExceeded, "%s did not respond in time", address)
+	err.transient = true
+	return err.inDoubt()
+}
+
 // contextError describes a call whose context has ended. The error of its last attempt, if there
 // is one, explains a timeout best.
 func contextError(ctx context.Context, last *Error) *Error {

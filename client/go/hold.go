@@ -138,7 +138,7 @@ func (h *hold) broken() {
 // verify asks whether the lock or each shard is still held. Until that is known, a renewal must not count.
 func (h *hold) verify(ctx context.Context, limit time.Duration) *Error {
 	r := h.claim.request(http.MethodGet, arguments{})
-	r.limit, r.urgent = limit, true
+	r.limit, r.urgent, r.renews = limit, true, true
 	if h.claim.worker != nil {
 		return h.claim.worker.verify(ctx, h, r)
 	}

@@ -1,6 +1,6 @@
 package coord
 
-// The client's token. The password is exchanged for one on a new connection, and again whenever
+// The client's token. The password is exchanged for one in the greeting of a connection, and again whenever
 // a member refuses the token.
 
 import (
@@ -28,8 +28,9 @@ type login struct {
 	refusal               *Error
 	refusedSince, retryAt time.Time
 
-	running   int       // logins in progress
-	startedAt time.Time // of the last one
+	running   int           // logins in progress
+	startedAt time.Time     // of the last one
+	ended     chan struct{} // closed and replaced when one ends
 }
 
 type loginResponse struct {
@@ -38,7 +39,7 @@ type loginResponse struct {
 }
 
 func newLogin(c *Client, file string) *login {
-	l := &login{client: c, file: file, password: c.config.Password, token: c.config.Token,
+	l := &login{client: c, file: file, password: c.config.Password, token: c.config.Token, ended: make(chan struct{}),
 		ready: c.config.Token != "" || c.config.Password == ""}
 	if !c.config.IgnoreEnvironment {
 		l.tokenUpdates = os.Getenv("COORDCTL_TOKEN_UPDATES")
@@ -101,25 +102,32 @@ func (l *login) logIn(ctx context.Context, link *connection) (string, *Error) {
 		if err := l.refused(); err != nil {
 			return "", err
 		}
-		if password, ok := l.takeTurn(); ok {
+		password, ended := l.takeTurn()
+		if ended == nil {
 			if err := l.try(ctx, link, password); err != nil && err.Code != ErrUnauthenticated {
 				return "", err
 			}
-		} else if !sleep(ctx, backoffMin) {
-			return "", networkError(ErrUnreachable, link.address, ctx.Err())
+			continue
+		}
+		select {
+		case <-ended:
+		case <-time.After(overlapAfter / 4):
+		case <-ctx.Done():
+			return "", networkError(ErrUnreachable, link.target.address, ctx.Err())
 		}
 	}
 }
 
 // Each login costs a member a hash, so one joins others only if their members may be hung.
-func (l *login) takeTurn() (password string, ok bool) {
+// Without a turn, it returns what to wait for.
+func (l *login) takeTurn() (password string, ended chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ready || time.Since(l.startedAt) < time.Duration(l.running)*overlapAfter {
-		return "", false
+		return "", l.ended
 	}
 	l.running, l.startedAt = l.running+1, time.Now()
-	return l.password, true
+	return l.password, nil
 }
 
 // try ends the turn.
@@ -131,6 +139,8 @@ func (l *login) try(ctx context.Context, link *connection, password string) *Err
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.running--
+	close(l.ended)
+	l.ended = make(chan struct{})
 	switch {
 	case l.ready:
 	case err == nil:
@@ -148,7 +158,7 @@ func (l *login) try(ctx context.Context, link *connection, password string) *Err
 
 func (r loginResponse) renewAfter() time.Duration {
 	if r.TTLMs == 0 { // access control is off, for now
-		return refreshInterval
+		return 10 * time.Second
 	}
 	return time.Duration(r.TTLMs) * time.Millisecond / 3
 }
@@ -159,13 +169,12 @@ func (l *login) keepAlive() {
 	if c.config.Password == "" && c.config.Token == "" {
 		return
 	}
-	// A third of the shortest TTL. Polling also notices a new token, and the end of a suspend.
-	const interval = 300 * time.Millisecond
-	for pause := time.Duration(0); sleep(c.background, pause); pause = interval {
+	for pause := time.Duration(0); sleep(c.background, pause); {
 		l.mu.Lock()
-		token, due := l.token, uptime() >= l.renewAt
+		token, left := l.token, l.renewAt-uptime()
 		l.mu.Unlock()
-		if token == "" || !due {
+		// At least a third of the shortest TTL. Polling notices a new token, and the end of a suspend.
+		if pause = clamp(left, 300*time.Millisecond, 3*time.Second); token == "" || left > 0 {
 			continue
 		}
 		var renewed loginResponse

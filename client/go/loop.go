@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"log"
-	"math/rand"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -48,7 +47,7 @@ func (l *loop) repeat(ctx context.Context, attempt func() error) bool {
 		case ctx.Err() != nil && (errors.Is(err, ctx.Err()) || isInterruption(err)):
 		case errors.As(err, &passing) && l.outlasts(passing):
 			l.note(passing)
-			sleep(ctx, passing.retryAfter+retryPause+time.Duration(rand.Int63n(int64(retryPause/4))))
+			sleep(ctx, passing.retryAfter+retryPause+random(retryPause/4))
 		default:
 			l.fail(err)
 			return false

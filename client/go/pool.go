@@ -14,9 +14,6 @@ import (
 	"time"
 )
 
-// Timers do not count suspend, so this bounds how late a context ends after a resume.
-const expiryCheckInterval = 100 * time.Millisecond
-
 type sessionPool struct {
 	client *Client
 
@@ -25,7 +22,6 @@ type sessionPool struct {
 	idle      []*session                      // the most recently used last
 	withdrawn map[*session]claim              // open sessions that are discarded, with the claim that each may have
 	gathering map[time.Duration]*renewalBatch // by TTL
-	watching  bool                            // watchDeadlines runs
 	closed    bool
 }
 
@@ -66,7 +62,7 @@ func (p *sessionPool) create(ctx context.Context, ttl time.Duration) (*session, 
 		err.Outcome = NotApplied
 		return nil, err
 	}
-	s := &session{client: c, id: granted.ID, requested: ttl, ttl: granted.ttl(),
+	s := &session{client: c, id: granted.ID, requested: ttl, ttl: granted.ttl(), unconfirmed: make(chan struct{}, 1),
 		discarded: make(chan struct{}), finished: make(chan struct{}), tried: make(chan struct{})}
 	s.validUntil = r.sent + s.validFor()
 	s.renewing, s.stop = context.WithCancel(c.background)
@@ -77,29 +73,11 @@ func (p *sessionPool) create(ctx context.Context, ttl time.Duration) (*session, 
 		s.stop()
 		return nil, newError(ErrCancelled, "the client was closed")
 	}
-	p.open[s] = struct{}{}
+	if p.open[s] = struct{}{}; len(p.open) == 1 {
+		c.directory.noteSessions(true)
+	}
 	c.spawn(func() { s.run(r.sent) })
-	if !p.watching {
-		p.watching = true
-		c.spawn(p.watchDeadlines)
-	}
 	return s, nil
-}
-
-// watchDeadlines ends the sessions that were not renewed in time. It runs while there are any.
-func (p *sessionPool) watchDeadlines() {
-	for pause, more := time.Duration(0), true; more && sleep(p.client.background, pause); {
-		pause = expiryCheckInterval
-		p.mu.Lock()
-		for s := range p.open {
-			if left, err := s.remaining(); err == nil && left < pause {
-				pause = left
-			}
-		}
-		more = len(p.open) > 0
-		p.watching = more
-		p.mu.Unlock()
-	}
 }
 
 // put takes back a session that holds nothing and waits for nothing.

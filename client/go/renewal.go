@@ -62,8 +62,8 @@ func (s *session) renew(last time.Duration) time.Duration {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.validUntil, s.renewErr = renewed.sent+s.validFor(), nil
-		if renewed.Queued {
-			s.queuedAt = uptime()
+		if !renewed.Queued && len(s.unconfirmed) == 0 {
+			s.unconfirmed <- struct{}{}
 		}
 		return renewed.sent
 	case hasEnded(err):
@@ -103,7 +103,7 @@ func (s *session) sendRenewal(ctx context.Context) (renewed renewal, err *Error)
 
 func renewalRequest(path string, ttl time.Duration) *request {
 	return &request{method: http.MethodPost, path: path, sent: uptime(),
-		limit: clamp(ttl/6, 250*time.Millisecond, 5*time.Second), urgent: true}
+		limit: clamp(ttl/6, 250*time.Millisecond, 5*time.Second), urgent: true, renews: true}
 }
 
 // renewWithOthers returns false if the session needs a request of its own: there are few sessions,

@@ -4,22 +4,15 @@ package coord
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
-	"math/rand"
-	"net"
 	"net/http"
-	"net/http/httptrace"
 	"strconv"
-	"sync"
-	"sync/atomic"
 	"time"
 )
 
 const (
-	// How long a first attempt may take to connect, and then how long the member may be silent. It
-	// doubles with each attempt that times out.
+	// How long a member may be silent before the next attempt begins. It doubles with each one.
 	attemptTimeout = time.Second
 	// A member that has not responded in this time when the caller's deadline passes counts as
 	// failed. Otherwise callers with short deadlines would never fail over.
@@ -27,8 +20,10 @@ const (
 	// An attempt gets another second for each of these in its body.
 	uploadBytesPerSecond = 256 << 10
 
-	backoffMin = 5 * time.Millisecond
-	backoffMax = 200 * time.Millisecond
+	// Beyond backoffShort, the backoff is a quarter of the time for which the request has failed.
+	backoffMin   = 5 * time.Millisecond
+	backoffShort = 200 * time.Millisecond
+	backoffMax   = time.Second
 	// Before a holder or a waiter repeats a call that has failed.
 	retryPause = 250 * time.Millisecond
 )
@@ -42,8 +37,8 @@ type request struct {
 	stream bool          // a watch, whose result is an *io.ReadCloser
 	wait   time.Duration // how long the member may delay the response on purpose
 	limit  time.Duration // instead of attemptTimeout
-	urgent bool          // a claim depends on it: see sendUrgently
-	spare  bool          // one attempt for each limit, which does not double
+	urgent bool          // a claim depends on it: see limitAfter
+	renews bool          // a renewal or a check after it, which takes a connection to any member
 	// The caller has another route, so a proxy's error page is final.
 	optional bool
 
@@ -53,70 +48,46 @@ type request struct {
 	revision uint64        // the header Coord-Revision
 }
 
+// An answer is the end of an attempt, or its timeout.
+type answer struct {
+	target   *target // nil if nothing was sent
+	sent     time.Duration
+	response *http.Response
+	body     []byte
+	err      *Error
+}
+
+// lasts reports whether the request occupies its connection for long.
+func (r *request) lasts() bool { return r.stream || r.wait > 0 }
+
+// limitAfter returns the limit of an attempt after that many timeouts. Few doublings fit into a TTL,
+// and a balancer may give them all to a hung member, so urgent attempts keep their pace at first.
+func (c *Client) limitAfter(r *request, timeouts int) time.Duration {
+	first := r.limit
+	if first == 0 {
+		first = attemptTimeout
+	}
+	if r.urgent && c.directory.mayBeBalanced() {
+		first, timeouts = first/2, timeouts-4
+	} else if r.urgent {
+		timeouts--
+	}
+	return clamp(first<<clamp(timeouts, 0, 16), 0, first+c.config.Timeout)
+}
+
 // send repeats the request until it succeeds, fails for good, or the context ends. The request
-// must be numbered or safe to repeat.
+// must be numbered or safe to repeat. An attempt that has timed out goes on, and the first answer counts.
 func (c *Client) send(ctx context.Context, r *request, result any) *Error {
-	if r.urgent {
-		return c.sendUrgently(ctx, r, result)
-	}
 	return c.sendUntil(ctx, ctx, r, result)
-}
-
-// sendUrgently overlaps the attempts. Few fit into a TTL in sequence, and a balancer may give them
-// all to a hung member. At a member's own address, an early second attempt would only add load.
-func (c *Client) sendUrgently(ctx context.Context, r *request, result any) (err *Error) {
-	if _, _, err := c.directory.pick(ctx); err != nil {
-		return err
-	}
-	count, gap := 2, 2*r.firstLimit()
-	if c.directory.mayBeBalanced() {
-		count, gap = 3, r.firstLimit()/2
-	}
-	var first sync.Once
-	var inDoubt atomic.Bool
-	var body json.RawMessage
-	original := *r
-	race(ctx, count, gap, func(ctx context.Context, i int) bool {
-		var response json.RawMessage
-		own := original
-		own.spare = i > 0
-		failure := c.sendUntil(ctx, ctx, &own, &response)
-		if failure != nil && failure.Outcome != NotApplied {
-			inDoubt.Store(true)
-		}
-		first.Do(func() { *r, body, err = own, response, failure })
-		return true
-	})
-	switch {
-	case err == nil && result != nil && json.Unmarshal(body, result) != nil:
-		return newError(ErrInternal, "%s sent a malformed response", r.target.address).inDoubt()
-	case err != nil && inDoubt.Load() && err.Outcome == NotApplied && !err.Code.isVerdict():
-		err.Outcome = Unknown
-	}
-	return err
-}
-
-func (r *request) firstLimit() time.Duration {
-	if r.limit != 0 {
-		return r.limit
-	}
-	return attemptTimeout
 }
 
 // sendUntil is send with a longer context for the attempts, which a stream needs.
 func (c *Client) sendUntil(ctx, attempts context.Context, r *request, result any) *Error {
 	var last *Error
 	inDoubt := false // an attempt may have been applied
-	limit, backoff := r.firstLimit(), backoffMin
-	limitMax := limit + c.config.Timeout
+	began, timeouts, backoff, late := uptime(), 0, backoffMin, make(chan answer, 1)
 	for ctx.Err() == nil {
-		chosen, token, err := c.directory.pick(ctx)
-		if deadline, ok := ctx.Deadline(); ok && r.stream {
-			limit = clamp(time.Until(deadline), 0, limit)
-		}
-		if err == nil {
-			err = c.attempt(attempts, chosen, token, r, limit, result)
-		}
+		err := c.accept(r, c.attempt(ctx, attempts, r, timeouts, late), result)
 		if err == nil {
 			return nil
 		}
@@ -135,13 +106,11 @@ func (c *Client) sendUntil(ctx, attempts context.Context, r *request, result any
 		if last == nil || ctx.Err() == nil || (err.Code == ErrUnreachable && last.Code == ErrUnreachable) {
 			last = err
 		}
-		if r.spare {
-			sleep(ctx, r.sent+limit-uptime())
-		} else if err.Code == ErrDeadlineExceeded {
-			limit = clamp(2*limit, 0, limitMax)
+		if err.Code == ErrDeadlineExceeded {
+			timeouts++
 		}
-		sleep(ctx, err.retryAfter+time.Duration(rand.Int63n(int64(backoff))))
-		backoff = clamp(2*backoff, backoffMin, backoffMax)
+		sleep(ctx, err.retryAfter+random(backoff))
+		backoff = clamp(2*backoff, backoffMin, clamp((uptime()-began)/4, backoffShort, backoffMax))
 	}
 	err := contextError(ctx, last)
 	if inDoubt {
@@ -155,104 +124,131 @@ func (c *Client) mayPass(err *Error) bool {
 	return err.isLocal() || (err.Code == ErrUnauthenticated && c.login.mayRecover())
 }
 
-// attempt sends the request once, and reports a failure of the member to the directory.
-func (c *Client) attempt(ctx context.Context, chosen *target, token string, r *request, limit time.Duration, result any) *Error {
-	r.target, r.sent = chosen, uptime()
-	err := c.roundTrip(ctx, token, r, limit, result)
-	switch {
-	case err == nil:
-		c.directory.succeed(chosen, r)
-	case err.Code == ErrOverloaded:
-	case ctx.Err() != nil:
-		if ctx.Err() == context.DeadlineExceeded && uptime()-r.sent > r.wait+suspectAfter {
-			c.directory.fail(chosen, r.sent, err)
+// attempt sends the request once, and returns its answer, its timeout, or an earlier attempt's answer.
+func (c *Client) attempt(ctx, attempts context.Context, r *request, timeouts int, late chan answer) answer {
+	link, token, err := c.directory.take(ctx, r, late)
+	if err != nil {
+		return answer{err: err}
+	} else if link == nil {
+		return <-late
+	}
+	// Cancelling closes the connection, so a request that will end soon is left to end.
+	if !r.stream && r.wait <= lockPoll {
+		attempts = c.background
+	}
+	own, t, limit := *r, link.target, c.limitAfter(r, timeouts)
+	patience := limit + r.wait + time.Duration(len(r.body))*time.Second/uploadBytesPerSecond
+	encoded, sent, current := r.encode(t.address, token, c.directory.known()), uptime(), make(chan answer, 1)
+	timeout := func() answer {
+		c.directory.fail(t, sent, timeoutError(t.address))
+		return answer{target: t, sent: sent, err: timeoutError(t.address)}
+	}
+	go func() {
+		to, a := current, answer{target: t, sent: sent}
+		a.response, a.err = link.roundTrip(attempts, encoded, patience, clamp(limit, silenceMax, forever), func() bool {
+			current <- timeout()
+			to = late
+			return !own.stream
+		})
+		if a.err == nil {
+			a.body, a.err = c.receive(attempts, link, &own, a.response)
 		}
-	case err.Code == ErrUnauthenticated:
+		var failure *Error
+		if a.err == nil || attempts.Err() == nil {
+			failure = c.judge(&own, a, token)
+		}
+		if to == late && failure == nil && attempts.Err() == nil {
+			select {
+			case late <- a:
+			default:
+			}
+		}
+		if !own.stream || a.err != nil {
+			c.directory.release(link, failure.clone())
+		}
+		if to == current {
+			current <- a
+		}
+	}()
+	select {
+	case a := <-current:
+		return a
+	case a := <-late:
+		return a
+	case <-ctx.Done():
+		if ctx.Err() == context.DeadlineExceeded && uptime()-sent > r.wait+suspectAfter {
+			return timeout()
+		}
+		return answer{target: t, sent: sent, err: timeoutError(t.address)}
+	}
+}
+
+// receive reads a response. A stream keeps its connection until it is closed or the context ends.
+func (c *Client) receive(ctx context.Context, link *connection, r *request, response *http.Response) ([]byte, *Error) {
+	c.directory.noteResponse(link, response)
+	// It may be from an older member of another cluster.
+	if isResult(response) && response.Header.Get(clusterHeader) == "" && !link.greeted {
+		link.close()
+		return nil, networkError(ErrConnectionLost, link.target.address, errors.New("the response does not name its cluster")).inDoubt()
+	}
+	if !r.stream || response.StatusCode >= 300 {
+		return link.finish(response)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	response.Body = &stream{response.Body, cancel}
+	go func() {
+		<-ctx.Done()
+		link.close()
+		c.directory.release(link, nil)
+	}()
+	return nil, nil
+}
+
+// judge reports an answer to the directory. It returns the error unless that is the cluster's verdict.
+func (c *Client) judge(r *request, a answer, token string) *Error {
+	switch err := a.err; {
+	case err != nil && err.Code == ErrOverloaded:
+	case err != nil && err.Code == ErrUnauthenticated:
 		err.transient = c.login.forget(token)
-	case err.unwelcome || err.Code == ErrTLS || err.Code == ErrWrongCluster:
-		err.transient = c.directory.fail(chosen, r.sent, err)
-	case err.isLocal():
-		c.directory.fail(chosen, r.sent, err)
+	case err != nil && (err.unwelcome || err.Code == ErrTLS || err.Code == ErrWrongCluster):
+		err.transient = c.directory.fail(a.target, a.sent, err)
+	case err != nil && err.isLocal():
+		c.directory.fail(a.target, a.sent, err)
+	default:
+		c.directory.succeed(a.target, err == nil && r.method != http.MethodGet)
+		return nil
+	}
+	return a.err
+}
+
+// accept stores an answer in the request and in the result.
+func (c *Client) accept(r *request, a answer, result any) *Error {
+	if a.target != nil {
+		r.target, r.sent = a.target, a.sent
+	}
+	if a.response != nil {
+		r.revision, _ = strconv.ParseUint(a.response.Header.Get("Coord-Revision"), 10, 64)
+	}
+	if a.err != nil {
+		return a.err
+	} else if r.stream {
+		*result.(*io.ReadCloser) = a.response.Body
+		return nil
+	}
+	err := decode(a.target.address, a.response, a.body, result)
+	if err != nil {
+		c.directory.fail(a.target, a.sent, err)
 	}
 	return err
 }
 
-func (c *Client) roundTrip(ctx context.Context, token string, r *request, limit time.Duration, result any) *Error {
-	address := r.target.address
-	attempt, cancel := context.WithCancel(ctx)
-	timer := time.AfterFunc(limit, cancel)
-	patience := limit + r.wait + time.Duration(len(r.body))*time.Second/uploadBytesPerSecond
-	var socket atomic.Pointer[net.Conn]
-	attempt = httptrace.WithClientTrace(attempt, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
-		socket.Store(&got.Conn)
-		timer.Reset(patience)
-	}})
-	// Not through an http.Client, which would follow redirects.
-	response, failure := c.transport.RoundTrip(r.encode(attempt, address, token, c.directory.known()))
-	timer.Stop()
-	if failure != nil {
-		defer cancel()
-		err, refused := failure.(*Error) // by connect
-		switch {
-		case attempt.Err() != nil || ctx.Err() != nil:
-			err = newError(ErrDeadlineExceeded, "%s did not respond in time", address)
-			err.transient = true
-		case refused:
-			err.unwelcome = true
-		default:
-			err = socketError(ErrConnectionLost, address, failure)
-		}
-		if socket.Load() != nil {
-			err.Outcome = Unknown
-		}
-		return err
-	}
-	if err := c.checkSource(response, *socket.Load()); err != nil {
-		response.Body.Close()
-		cancel()
-		return networkError(ErrConnectionLost, address, err).inDoubt()
-	}
-	if response.Header.Get("Coord-Draining") != "" {
-		c.directory.moveOn()
-	}
-	r.revision, _ = strconv.ParseUint(response.Header.Get("Coord-Revision"), 10, 64)
-	if r.stream && response.StatusCode == http.StatusOK {
-		*result.(*io.ReadCloser) = &watchedBody{response.Body, silenceMax, timer, cancel}
-		return nil
-	}
-	response.Body = &watchedBody{response.Body, limit, timer, cancel}
-	return decode(address, response, result)
-}
-
-// checkSource refuses a result or a "not found" that may be from an older member of another cluster.
-func (c *Client) checkSource(response *http.Response, socket net.Conn) error {
-	if response.StatusCode >= 300 && response.StatusCode != http.StatusNotFound {
-		return nil
-	}
-	checks := response.Header.Get(clusterHeader) != ""
-	c.directory.noteVersion(checks)
-	if _, greeted := socket.(greetedSocket); checks || greeted {
-		return nil
-	}
-	socket.Close()
-	return errors.New("the response does not name its cluster")
-}
-
-// A watchedBody is a response's body whose Read fails if the member stays silent.
-type watchedBody struct {
-	body   io.ReadCloser
-	limit  time.Duration
-	timer  *time.Timer // calls cancel
+// A stream is the body of a watch.
+type stream struct {
+	io.Reader
 	cancel context.CancelFunc
 }
 
-func (b *watchedBody) Read(into []byte) (int, error) {
-	b.timer.Reset(b.limit)
-	defer b.timer.Stop()
-	return b.body.Read(into)
-}
-
-func (b *watchedBody) Close() error {
-	defer b.cancel()
-	return b.body.Close()
+func (s *stream) Close() error {
+	s.cancel()
+	return nil
 }

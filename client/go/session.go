@@ -27,10 +27,10 @@ type session struct {
 	finished    chan struct{} // closed when its goroutine has ended
 	tried       chan struct{} // closed after the first call to close it in the cluster, or with finished
 	revokeErr   *Error        // of that call
+	unconfirmed chan struct{} // gets an element when a renewal does not show that the session only waits
 
 	mu         sync.Mutex
 	validUntil time.Duration // by uptime
-	queuedAt   time.Duration // when a renewal last showed that the session only waits; or 0
 	err        *Error        // why it has ended; never reset
 	renewErr   *Error        // of the last renewal
 	hold       *hold         // what ends with it; cleared by a release in time
@@ -58,10 +58,12 @@ func (s *session) check() *Error {
 	return err
 }
 
-func (s *session) remaining() (time.Duration, *Error) {
+func (s *session) remaining() (time.Duration, *Error) { return s.remainingAt(uptime()) }
+
+func (s *session) remainingAt(now time.Duration) (time.Duration, *Error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	left := s.validUntil - uptime()
+	left := s.validUntil - now
 	if left <= 0 && s.err == nil {
 		cause := newError(ErrSessionExpired, "session %d was not renewed in time", s.id)
 		if s.renewErr != nil {
@@ -123,10 +125,13 @@ func (s *session) run(opened time.Duration) {
 	defer func() {
 		c.pool.mu.Lock()
 		defer c.pool.mu.Unlock()
-		delete(c.pool.open, s)
+		if delete(c.pool.open, s); len(c.pool.open) == 0 {
+			c.directory.noteSessions(false)
+		}
 		delete(c.pool.withdrawn, s)
 		close(s.finished)
 	}()
+	deadlines.add(s)
 	for sent := opened; s.awaitDue(sent); {
 		c.pool.retire(s, s.ttl)
 		sent = s.renew(sent)

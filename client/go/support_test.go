@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -168,9 +169,10 @@ type fault func(w http.ResponseWriter, r *http.Request, forward http.Handler)
 // A proxy hides the members' own addresses, so that a client cannot bypass it.
 type proxy struct {
 	*httptest.Server
-	address string
-	target  atomic.Value // an address
-	fault   atomic.Pointer[fault]
+	address        string
+	target         atomic.Value // an address
+	fault          atomic.Pointer[fault]
+	opened, closed atomic.Int32 // connections of clients
 }
 
 func startProxy(t *testing.T, target string) *proxy {
@@ -191,16 +193,29 @@ func startProxy(t *testing.T, target string) *proxy {
 			return err
 		},
 	}
-	p.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	p.Server = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if inject := p.fault.Load(); inject != nil && *inject != nil {
 			(*inject)(w, r, forward)
 		} else {
 			forward.ServeHTTP(w, r)
 		}
 	}))
+	p.Config.ConnState = func(_ net.Conn, state http.ConnState) {
+		if state == http.StateNew {
+			p.opened.Add(1)
+		} else if state == http.StateClosed {
+			p.closed.Add(1)
+		}
+	}
+	p.Start()
 	p.address = p.Listener.Addr().String()
-	t.Cleanup(p.Close)
+	t.Cleanup(p.kill)
 	return p
+}
+
+func (p *proxy) kill() {
+	p.Listener.Close()
+	p.CloseClientConnections()
 }
 
 // inject applies the fault to the requests whose "METHOD URL" contains the pattern. Nil heals.

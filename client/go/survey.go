@@ -1,26 +1,26 @@
 package coord
 
-// Discovery. A survey probes all addresses at once: it connects, logs in if the client must, and
-// asks for the member list. Each result counts when it arrives, so a distant member is found and a
-// silent one delays nothing.
+// Discovery, and the opening of connections. A probe greets an address, over an idle connection if
+// there is one, and its connection is kept. Each result counts when it arrives, so a distant member is
+// found and a silent one delays nothing.
 
 import (
 	"context"
-	"net/http"
-	"reflect"
 	"time"
 )
 
 const (
-	// How long a call waits for a probe that may change the choice; and the same while fewer than
-	// a majority of the endpoints have confirmed the cluster.
+	// How long a new client waits for the other endpoints once a majority has confirmed the
+	// cluster; and the same before that.
 	surveyGrace      = 50 * time.Millisecond
 	firstSurveyGrace = 500 * time.Millisecond
-	// Between two probes of an address. Without a quorum, every member fails at once.
-	probePause = 50 * time.Millisecond
+	// The bounds of the pause at an address that keeps failing.
+	probePause    = 50 * time.Millisecond
+	probePauseMax = 2 * time.Second
 	// After this long, a probe or a login gets a rival: it may have hit a balancer's hung member.
-	overlapAfter    = 500 * time.Millisecond
-	refreshInterval = 10 * time.Second
+	overlapAfter = 500 * time.Millisecond
+	// For this long after a failure, a successful probe does not restore an address's rank.
+	quarantine = 3 * time.Second
 )
 
 // A view is one member's knowledge of its cluster.
@@ -32,92 +32,147 @@ type view struct {
 	address string // where the member was reached
 }
 
-func viewRequest() *request {
-	return &request{method: http.MethodGet, path: "members", query: arguments{"progress": false}}
-}
+// The directory's methods in this file need the mutex.
 
-// refresh follows changes of the leader and of the members. Over time, all configured endpoints
-// may be replaced.
-func (d *directory) refresh() {
-	for c := d.client; sleep(c.background, refreshInterval); {
-		if d.known() == nil {
-			continue
-		}
-		ctx, cancel := context.WithTimeout(c.background, c.config.Timeout)
-		var seen view
-		err := c.send(ctx, viewRequest(), &seen)
-		cancel()
-		d.mu.Lock()
-		differs := !reflect.DeepEqual(seen.Members, d.chosen.seen.Members)
-		d.mu.Unlock()
-		if err == nil && differs {
-			d.moveOn()
-		}
-	}
-}
-
-// The directory's methods below need the mutex.
-
-func (d *directory) survey(except *target) {
+func (d *directory) survey(matches func(*target) bool) {
 	for _, t := range d.targets {
-		if t != except && uptime() >= t.nextProbe && (d.origin != nil || t.seen == nil) {
+		if matches(t) {
 			d.probe(t)
 		}
 	}
 }
 
 func (d *directory) probe(t *target) {
-	began := uptime()
+	switch {
+	case !t.mayPrepare(1):
+	case len(t.idle) > 0:
+		d.prepare(t.remove(t.idle[len(t.idle)-1]), true)
+	default:
+		d.prepare(d.newConnection(t), true)
+	}
+}
+
+// connect opens a connection for the waiting requests. After a failure, it opens one at a time. Each
+// success allows one more, or a client with many watches would take long to reach a distant member.
+func (d *directory) connect(t *target) {
+	if t.mayPrepare(clamp(t.opened, 1, clamp(d.waiting, 1, concurrentCallsMax))) {
+		d.prepare(d.newConnection(t), t != d.chosen)
+	}
+}
+
+func (d *directory) newConnection(t *target) *connection {
+	return &connection{client: d.client, target: t}
+}
+
+// mayPrepare reports whether the pause is over, and fewer connections than the limit are awaited.
+func (t *target) mayPrepare(limit int) bool {
+	now := uptime()
+	for _, link := range t.preparing {
+		if link.awaitedUntil > now {
+			limit--
+		}
+	}
+	return limit > 0 && now >= t.nextProbe
+}
+
+// prepare opens a connection if it is new, greets if that is wanted or needed, and makes it idle. That
+// outlasts the request that asked: a slow member would never catch up with handshakes that keep
+// starting again.
+func (d *directory) prepare(link *connection, greets bool) {
+	t, began, isNew := link.target, uptime(), link.socket == nil
 	if t.askedAt == 0 {
 		t.askedAt = began
 	}
-	t.nextProbe = began + overlapAfter + t.silence()/4
-	link := &connection{client: d.client, address: t.address, known: d.origin, checks: t.checks}
-	link.onChecks = func() {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		t.checks = true
+	t.pause()
+	t.preparing = append(t.preparing, link)
+	patience := overlapAfter + clamp(t.silence(), 0, connectTimeout)
+	if link.awaitedUntil = began + patience; !d.isBalanced(t) {
+		link.awaitedUntil, patience = forever, patience+silentAfter
 	}
 	d.client.spawn(func() {
-		seen, err := link.greet(d.client.background)
-		link.close()
+		ctx, cancel := context.WithTimeout(d.client.background, d.client.lingering())
+		defer cancel()
+		var seen *view
+		err := link.open(ctx)
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		if err == nil && d.origin != nil && seen.Cluster != d.origin.Cluster {
+		opened, isMember := err == nil, t.checks
+		if opened && isNew {
+			t.open, t.opened = t.open+1, t.opened+1
+		}
+		// A member closes a new connection that stays silent.
+		if opened && (greets || d.olderAt != 0 || d.waiting == 0) {
+			link.awaitedUntil, link.probedAt = uptime()+patience, uptime()
+			d.mu.Unlock()
+			if seen, err = link.greet(ctx, isMember); err == nil && d.greets() {
+				err = link.open(ctx) // if a proxy has closed it, the greeting vouches for the next
+			}
+			d.mu.Lock()
+			link.greeted = err == nil && (d.olderAt != 0 || !t.checks)
+		}
+		t.preparing = without(t.preparing, link)
+		if err == nil && seen != nil && d.origin != nil && seen.Cluster != d.origin.Cluster {
 			err = foreignError(seen, d.origin)
 		}
-		if began > t.resultOf || (err == nil && t.seen == nil) {
-			t.resultOf = began
-			d.record(t, seen, err)
+		if err != nil && began >= t.servedAt { // else the failure is old news
+			d.recordFailure(t, err, uptime()-began > silentAfter)
 		}
-		close(d.changed)
-		d.changed = make(chan struct{})
+		if err != nil && err.Code != ErrOverloaded && err.Code != ErrUnauthenticated && d.isBalanced(t) {
+			link.close() // the next one may reach another member
+		}
+		if isNew && len(t.idle) >= standingMax && t.idle[0].servedAt < t.doubtedAt {
+			t.discard(t.idle[0]) // which this one replaces
+		}
+		if opened {
+			d.put(link, err)
+		}
+		if err == nil && seen != nil {
+			d.recordView(t, seen)
+		}
+		d.signal()
 	})
 }
 
-func (d *directory) record(t *target, seen *view, err *Error) {
-	now := uptime()
+// pause delays the next probe or connection by up to half the time for which the target has failed.
+func (t *target) pause() {
+	if t.failingSince != 0 {
+		longest := clamp((uptime()-t.failingSince)/2, probePause, probePauseMax)
+		t.nextProbe = uptime() + longest/2 + random(longest/2)
+	}
+}
+
+func (d *directory) recordFailure(t *target, err *Error, timedOut bool) {
 	t.note(err)
-	t.askedAt, t.nextProbe = 0, now+probePause
-	t.probeFailed = err != nil && err.Code != ErrOverloaded
-	switch {
-	case err == nil:
-		if t.seen = seen; seen.Leader != "" && now-t.failedAt > quarantine {
-			t.failedAt = 0
-		}
-		if d.firstViewAt == 0 {
-			d.firstViewAt = now
-		}
-	case err.Code == ErrOverloaded:
-		t.nextProbe += err.retryAfter
+	t.pause()
+	if t.nextProbe += err.retryAfter; err.Code != ErrOverloaded {
+		t.failedAt = uptime()
+	}
+	if !timedOut {
+		t.askedAt = 0
 	}
 	// A new client reports a refusal even if other addresses are down.
 	mayRespond := func(t *target) bool { return t.seen != nil || (t.err == nil && t.silence() < 2*silentAfter) }
 	if t.refusals >= refusalsMax && (d.allRefuse() || (d.origin == nil && d.count(mayRespond) == 0)) {
-		d.refusal, d.refusedAt = err, now
+		d.refusal, d.refusedAt = err, uptime()
+	}
+}
+
+func (d *directory) recordView(t *target, seen *view) {
+	if t.note(nil); !t.checks {
+		d.olderAt = uptime()
+	}
+	if t.seen = seen; seen.Leader != "" {
+		if uptime()-t.failedAt > quarantine {
+			t.failedAt = 0
+		}
+		d.roams = d.roams || (d.origin != nil && d.leader != "" && d.leader != seen.Leader)
+		d.leader = seen.Leader
+	}
+	if d.firstViewAt == 0 {
+		d.firstViewAt = uptime()
 	}
 	if d.origin != nil {
-		if d.choose(); err == nil && t == d.chosen {
+		if d.choose(); t == d.chosen || seen.Leader != "" {
 			d.remember(seen)
 		}
 	}
@@ -145,13 +200,19 @@ func (d *directory) decideCluster() {
 			t.seen = nil
 		}
 	}
+	d.closeIdle(func(link *connection) bool { return link.target.seen == nil && link.target.err == nil })
 	if err != nil {
 		d.refusal, d.refusedAt, d.firstViewAt = err, uptime(), 0
 		return
 	}
-	d.origin = main
+	d.origin, d.leader = main, main.Leader
 	d.choose()
 	d.remember(d.chosen.seen)
+	for i := range d.targets { // so that a fleet's clients fail over to different members
+		j := random(i + 1)
+		d.targets[i], d.targets[j] = d.targets[j], d.targets[i]
+	}
+	d.schedule()
 }
 
 // remember updates the targets. A member that has just restarted may know no endpoints, and one
@@ -184,6 +245,7 @@ func (d *directory) remember(seen *view) {
 		targets = append(targets, added)
 		d.probe(added) // now, because DNS may be down when it is needed
 	}
+	d.closeIdle(func(link *connection) bool { return !contains(targets, link.target) })
 	d.targets = targets
 }
 
@@ -217,16 +279,21 @@ func (v *view) membersAt(address string) (count int) {
 
 // rank prefers the leader, which forwards nothing, to a voter that knows a leader, and that to the
 // rest. A learner may have no data yet. A draining member comes after all that know a leader.
-func (v *view) rank() int {
+func (v *view) rank(leader string) int {
+	switch {
+	case v == nil || v.Leader == "":
+		return 0
+	case v.Draining:
+		return 1
+	case v.Member == leader:
+		return 4
+	}
 	for _, member := range v.Members {
-		if member.ID == v.Member && v.Leader != "" {
-			if v.Draining {
-				return 1
-			}
-			return 2 + map[string]int{"leader": 2, "voter": 1}[member.Role]
+		if member.ID == v.Member && member.Role != "learner" {
+			return 3
 		}
 	}
-	return 0
+	return 2
 }
 
 func foreignError(other, own *view) *Error {

@@ -2,9 +2,13 @@ package coord
 
 import (
 	"context"
+	"hash/maphash"
+	"math"
 	"sync"
 	"time"
 )
+
+const forever = time.Duration(math.MaxInt64)
 
 // race runs up to count rivals, until one returns true. The next starts after the gap, or when one
 // returns false. The first always runs, and all have ended when race returns.
@@ -58,7 +62,13 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-func clamp(d, least, most time.Duration) time.Duration {
+// random returns a number from 0 up to the limit, exclusive. Before Go 1.20, math/rand gives every
+// process the same numbers.
+func random[T int | time.Duration](limit T) T {
+	return T(new(maphash.Hash).Sum64() % uint64(limit))
+}
+
+func clamp[T int | time.Duration](d, least, most T) T {
 	if d < least {
 		return least
 	}

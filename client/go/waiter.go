@@ -4,7 +4,6 @@ package coord
 
 import (
 	"context"
-	"errors"
 	"math"
 	"net/http"
 	"time"
@@ -16,8 +15,6 @@ const (
 	// Up to that TTL, renewals show soon enough that a grant was missed, and a poll can be longer.
 	confirmedPoll    = 50 * time.Second
 	confirmingTTLMax = 30 * time.Second
-	// Of a renewal, before such a poll no longer relies on it.
-	latenessMax = 500 * time.Millisecond
 	// How long after the limit of a wait its last response may arrive.
 	waitGrace = 500 * time.Millisecond
 )
@@ -90,7 +87,7 @@ func (w *waiter) await(ctx context.Context, s *session) (uint64, *Error) {
 		// A read costs the cluster no log entry. Older members refuse it.
 		reads := hasPlace && mayRead && w.left() > lockPoll && !w.client.directory.greets()
 		if reads {
-			if token := w.pollWhileConfirmed(polling, s); token != 0 {
+			if token := w.pollLong(polling, s); token != 0 {
 				return token, nil
 			}
 			reads = w.left() > lockPoll
@@ -139,39 +136,42 @@ func (w *waiter) poll(ctx context.Context, s *session, r *request) (uint64, *Err
 	return state.Token, nil
 }
 
-// pollWhileConfirmed waits for as long as renewals show that the session is still queued. If it
-// returns no token, a short poll follows, which also reports any error. A balancer may limit the
-// length of a request, so there all polls are short.
-func (w *waiter) pollWhileConfirmed(ctx context.Context, s *session) uint64 {
-	validity := s.ttl/4 + latenessMax
-	confirmed := func() time.Duration {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if s.queuedAt == 0 {
-			return 0
-		}
-		return s.queuedAt + validity - uptime()
-	}
-	for s.ttl <= confirmingTTLMax && confirmed() > 0 && w.left() > 2*lockPoll && !w.client.directory.mayBeBalanced() {
+// pollLong polls while the wait has time left. If it returns no token, a short poll follows, which
+// also reports any error. A balancer may limit the length of a request, so there all polls are short.
+func (w *waiter) pollLong(ctx context.Context, s *session) uint64 {
+	for s.ttl <= confirmingTTLMax && w.left() > 2*lockPoll && !w.client.directory.mayBeBalanced() {
 		r := w.readRequest(s, clamp(w.left()-lockPoll, lockPoll, confirmedPoll))
 		polling, cancel := context.WithCancel(ctx)
 		w.client.spawn(func() {
-			defer cancel()
-			for confirmed() > 0 && sleep(polling, confirmed()) {
-			}
+			w.awaitMiss(polling, s)
+			cancel()
 		})
 		token, err := w.poll(polling, s, r)
-		cancel()
-		if err != nil && confirmed() <= 0 && r.target != nil {
-			// This has no effect if the member has served a renewal meanwhile.
-			silent := networkError(ErrDeadlineExceeded, r.target.address, errors.New("it did not respond in time"))
-			w.client.directory.fail(r.target, uptime()-validity, silent)
+		if err != nil && polling.Err() != nil && ctx.Err() == nil && r.target != nil {
+			w.client.directory.fail(r.target, uptime()-attemptTimeout, timeoutError(r.target.address))
 		}
-		if token != 0 || err != nil {
+		if cancel(); token != 0 || err != nil {
 			return token
 		}
 	}
 	return 0
+}
+
+// awaitMiss returns when the session is no longer queued, which a poll at a hung member misses.
+// Ending a poll closes its connection, so a renewal that is late, or from a member that lags, must not.
+func (w *waiter) awaitMiss(ctx context.Context, s *session) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.unconfirmed:
+		}
+		r := w.readRequest(s, attemptTimeout)
+		r.renews = true
+		if token, err := w.poll(ctx, s, r); token != 0 || (err != nil && !w.client.mayPass(err)) {
+			return
+		}
+	}
 }
 
 // left returns how much of the wait remains, or more than a poll if it has no limit.

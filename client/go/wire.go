@@ -3,7 +3,6 @@ package coord
 // The encoding of requests and responses, as client/docs/http.md describes it.
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -59,7 +58,7 @@ func jsonBody(fields arguments) string {
 	return string(body)
 }
 
-func (r *request) encode(ctx context.Context, address, token string, known *view) *http.Request {
+func (r *request) encode(address, token string, known *view) *http.Request {
 	query := url.Values{}
 	for name, value := range r.query {
 		query.Set(name, fmt.Sprint(value))
@@ -80,14 +79,12 @@ func (r *request) encode(ctx context.Context, address, token string, known *view
 		encoded.Header.Set("Authorization", "Bearer "+token)
 	}
 	if r.number != "" {
-		// In the canonical spelling, this header lets net/http repeat the request unseen, and the
-		// outcome would then miss an attempt.
-		encoded.Header["idempotency-key"] = []string{r.number}
+		encoded.Header.Set("Idempotency-Key", r.number)
 	}
 	if r.body != "" {
 		encoded.Body, encoded.ContentLength = io.NopCloser(strings.NewReader(r.body)), int64(len(r.body))
 	}
-	return encoded.WithContext(ctx)
+	return encoded
 }
 
 // A problem is the body of an error response.
@@ -118,19 +115,25 @@ func isTransient(status int) bool {
 	return false
 }
 
-// decode reads a whole response into result, which may be nil.
-func decode(address string, response *http.Response, result any) *Error {
-	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	if err != nil {
-		return networkError(ErrConnectionLost, address, err).inDoubt()
+// isResult reports whether a response has a result or a "not found".
+func isResult(response *http.Response) bool {
+	return response.StatusCode < 300 || response.StatusCode == http.StatusNotFound
+}
+
+// decode reads the body of a success into result, which may be nil.
+func decode(address string, response *http.Response, body []byte, result any) *Error {
+	if (result == nil && json.Valid(body)) || json.Unmarshal(body, result) == nil {
+		return nil
 	}
+	return strangerError(address, response, body)
+}
+
+// refusalIn returns nil for a success.
+func refusalIn(address string, response *http.Response, body []byte) *Error {
 	var refusal problem
 	switch {
 	case response.StatusCode < 300:
-		if (result == nil && json.Valid(body)) || json.Unmarshal(body, result) == nil {
-			return nil
-		}
+		return nil
 	case json.Unmarshal(body, &refusal) == nil && refusal.Code != "" && refusal.Outcome != "":
 		return refusal.toError()
 	case strings.Contains(string(body), "accepts only TLS"):
@@ -140,6 +143,10 @@ func decode(address string, response *http.Response, result any) *Error {
 		page.stranger = true
 		return page.inDoubt()
 	}
+	return strangerError(address, response, body)
+}
+
+func strangerError(address string, response *http.Response, body []byte) *Error {
 	strange := newError(ErrUnsupported, "%s answers %s with %.100q: is it a member's client port?",
 		address, response.Status, body)
 	strange.stranger = true

@@ -1,0 +1,155 @@
+package coord
+
+// The upkeep of connections. A client with sessions stays connected to three members, so that a
+// failure costs no handshake, even while a lock wait occupies one connection. Whatever a whole fleet
+// would do at the same moment, such as replacing a connection or moving to the leader, waits for a
+// round of upkeep, and each client has its rounds at random times.
+
+import "time"
+
+const (
+	standingMax = 3
+	// The longest pause between two rounds; and the same while one more failure would hurt.
+	roundPauseMax  = 16 * time.Second
+	urgentPauseMax = 4 * time.Second
+	// For this long after a failure, rounds can be urgent.
+	troubleTime = 10 * time.Second
+	// A connection is then probed, or else closed. A member closes it after two minutes, and many
+	// proxies after one.
+	idleMax = 30 * time.Second
+)
+
+// A standby is part of the directory, and under its mutex.
+type standby struct {
+	hasSessions bool
+	busy        bool // a call was made since the last round, so it matters who leads
+	troubledAt  time.Duration
+	round       *time.Timer
+	roundAt     time.Duration
+}
+
+func (d *directory) noteSessions(exist bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.hasSessions = exist; exist {
+		d.noteTrouble()
+	}
+}
+
+func (d *directory) runRound() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.client.background.Err() != nil {
+		return
+	}
+	d.choose()
+	standing, missing := d.standing()
+	d.closeIdle(func(link *connection) bool { return !contains(standing, link) && uptime()-link.servedAt > idleMax })
+	if missing > 0 {
+		d.replenish(standing)
+	} else if leader := d.best(func(t *target) bool { return d.mayChoose(t) && t.seen.Member == d.leader }); leader != nil && leader.open == 0 {
+		d.probe(leader)
+	}
+	for i, link := range standing {
+		if link.idle && (uptime()-link.probedAt > idleMax || (i == 0 && d.busy)) {
+			d.prepare(link.target.remove(link), true)
+		}
+	}
+	d.busy, d.roundAt = false, forever
+	d.schedule()
+}
+
+func (d *directory) close() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.round != nil {
+		d.round.Stop()
+	}
+	d.closeIdle(func(*connection) bool { return true })
+}
+
+// The rest of this file needs the mutex.
+
+func (d *directory) noteTrouble() {
+	d.troubledAt = uptime()
+	d.schedule()
+	d.signal()
+}
+
+// schedule draws the time of the next round, unless that is soon enough.
+func (d *directory) schedule() {
+	if d.origin == nil || d.client.background.Err() != nil {
+		return
+	}
+	now, longest := uptime(), roundPauseMax
+	if standing, missing := d.standing(); now-d.troubledAt < troubleTime && ((missing > 0 && len(standing) < 2) || d.chosen.err != nil) {
+		longest = urgentPauseMax
+	}
+	pause := longest/8 + random(longest*7/8)
+	if d.round == nil {
+		d.round, d.roundAt = time.AfterFunc(pause, d.runRound), now+pause
+	} else if d.roundAt > now+longest {
+		d.round.Reset(pause)
+		d.roundAt = now + pause
+	}
+}
+
+// standing returns the idle connections to keep, and how many more there should be. Each leads to
+// another member, as far as that is known: a balancer decides for itself.
+func (d *directory) standing() (links []*connection, missing int) {
+	for _, t := range append([]*target{d.chosen}, d.targets...) {
+		if t.isReady() && !reaches(links, t) {
+			links = append(links, t.idle[len(t.idle)-1])
+		}
+	}
+	for i := len(d.chosen.idle) - 2; i >= 0 && len(links) < standingMax && d.isBalanced(d.chosen); i-- {
+		links = append(links, d.chosen.idle[i])
+	}
+	wanted := 1
+	if d.hasSessions {
+		wanted = clamp(len(d.chosen.seen.Members), 1, standingMax)
+	}
+	links = links[:clamp(len(links), 0, wanted)]
+	return links, wanted - len(links)
+}
+
+// replenish connects to a further member. If that may be down, it also adds a connection to a
+// member whose others are in use, or to a balancer.
+func (d *directory) replenish(standing []*connection) {
+	further := d.best(func(t *target) bool { return (t.open == 0 || t.seen == nil) && !reaches(standing, t) })
+	if further != nil {
+		d.probe(further)
+	}
+	if further == nil || further.err != nil || further.isSilent() {
+		if t := d.best(func(t *target) bool {
+			return t.seen != nil && !t.isSilent() && ((t.open > 0 && !reaches(standing, t)) || (t == d.chosen && d.isBalanced(t)))
+		}); t != nil && t.mayPrepare(1) {
+			d.prepare(d.newConnection(t), true)
+		}
+	}
+}
+
+func (d *directory) closeIdle(matches func(*connection) bool) {
+	for _, t := range d.targets {
+		for i := len(t.idle) - 1; i >= 0; i-- {
+			if matches(t.idle[i]) {
+				t.discard(t.idle[i])
+			}
+		}
+	}
+}
+
+func (t *target) discard(link *connection) {
+	t.remove(link).close()
+	t.open--
+}
+
+// reaches reports whether one of the connections leads to the target's member.
+func reaches(links []*connection, t *target) bool {
+	for _, link := range links {
+		if t.seen != nil && link.target.seen.Member == t.seen.Member {
+			return true
+		}
+	}
+	return false
+}

@@ -29,6 +29,11 @@ class Test(unittest.TestCase):
     def connect(self, timeout=30, **options):
         return self.enterContext(coord.Client(self.front.address, timeout=timeout, **options))
 
+    def hold_elsewhere(self):
+        session = self.leader.served("POST", "/v1/sessions?ttl=600s").json()["id"]
+        self.leader.served("POST", f"/v1/locks/l?session={session}")
+        return session
+
     def review_after_loss(self, seconds):
         self.enterContext(mock.patch("coord._directory._REVIEW_AFTER_LOSS", (seconds, seconds)))
 
@@ -100,6 +105,21 @@ class SecondMember(Test):
         waiting.result(2).release()
 
     @timing
+    def test_long_waiter_pauses_before_it_polls_again_and_still_gets_the_lock(self):
+        self.start(1)
+        self.enterContext(mock.patch("random.uniform", max))
+        pool, client = self.enterContext(ThreadPoolExecutor(1)), self.connect()
+        session = self.hold_elsewhere()
+        waiting = pool.submit(client.lock("l", ttl=4).acquire)
+        time.sleep(5.5)
+        self.front.lose_response_to = b"GET /v1/locks"
+        self.front.drop_connections()
+        time.sleep(1)
+        self.assertIsNotNone(self.front.lose_response_to)
+        self.leader.served("DELETE", f"/v1/sessions/{session}")
+        waiting.result(2.5).release()
+
+    @timing
     def test_client_follows_the_leader(self):
         self.start(3, ["--election-ms", "250"])
         with self.connect().lock("l", ttl=4):
@@ -107,11 +127,22 @@ class SecondMember(Test):
             self.await_renewal([self.proxies[successor]])
 
     @timing
+    def test_connection_of_an_overtaken_renewal_is_used_again(self):
+        self.review_after_loss(1)
+        self.start(3)
+        with self.connect().lock("l", ttl=4):
+            self.await_seconds(1)
+            self.front.delay, self.front.accepts = 0.9, False
+            self.await_renewal(self.others)
+            self.front.delay = 0.01
+            self.await_renewal([self.front])
+            self.front.accepts = True
+
+    @timing
     def test_poll_leaves_a_silent_member_with_the_calls(self):
         self.start(3)
         pool, client = self.enterContext(ThreadPoolExecutor(1)), self.connect(timeout=2)
-        session = self.leader.served("POST", "/v1/sessions?ttl=600s").json()["id"]
-        self.leader.served("POST", f"/v1/locks/l?session={session}")
+        session = self.hold_elsewhere()
         waiting = pool.submit(client.lock("l", ttl=600).acquire)
         self.await_seconds(1)
         self.front.silent = True
@@ -157,7 +188,7 @@ class Retries(Test):
         client.get("k")
 
     @timing
-    def test_slow_responses_and_errors_close_no_connection(self):
+    def test_errors_close_no_connection(self):
         self.start(3, ["--election-ms", "250"])
         client = self.connect(timeout=1)
         client.get("k")

@@ -10,7 +10,7 @@ import contextlib
 import math
 import random
 from collections.abc import AsyncIterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from . import _gil
 from ._directory import Directory
@@ -25,6 +25,7 @@ from ._values import to_duration
 _PATIENCE = 2.0  # a live member responds or refuses sooner
 _PATIENCE_MAX = 600.0
 _PAUSE_MIN, _PAUSE_MAX = 0.01, 0.2  # between two attempts, doubling
+_LONG_WAIT = 5.0  # only the polls for locks last longer
 _HEDGES_MAX = 16  # for each Use, so that they add little to an overload
 _TOKEN_CHECK_INTERVAL = 10.0  # timers do not count suspend
 
@@ -44,6 +45,7 @@ class Call:
 
     sent_at: float | None = None  # when the attempt that ended last was sent; None if it was not
     in_doubt: bool = False  # an attempt without a result may have taken effect, or still may
+    started_at: float = field(default_factory=now)
     tries: int = 0
     logged_in_again: bool = False
     pause: float = _PAUSE_MIN
@@ -142,10 +144,11 @@ class Cluster:
         while now() < call.deadline and (attempts or next_at < call.deadline or not failure.retry_after):
             if now() >= next_at:
                 stagger = math.inf if call.use is Use.POLL else self.settings.timeout / 5
+                needs_dial = bool(attempts) and not self._directory.has_alternative()
                 if call.eager or call.use is Use.RENEWAL:  # an election is no reason for a handshake
-                    stagger = patience / (2 if attempts and not self._directory.has_alternative() else 4)
+                    stagger = patience * (0.75 if needs_dial else 0.25)
                 next_at = max((each.silent_since + stagger for each in attempts.values()), default=-math.inf)
-                next_at += self.lag.of_request
+                next_at += self.lag.of_dial if needs_dial else self.lag.of_request
                 if now() >= next_at:
                     self._start_attempt(call, attempts)
                     next_at = now() + stagger
@@ -228,6 +231,9 @@ class Cluster:
         if failure.code == "deadlineExceeded" or (unusable and now() >= attempt.started_at + attempt.patience):
             call.patience = min(2 * attempt.patience, _PATIENCE_MAX)
         pause, call.pause = call.pause * random.uniform(0.5, 1), min(2 * call.pause, _PAUSE_MAX)
+        # The handshakes for a fleet's renewals go first. Meanwhile the session's checks find a grant.
+        if call.started_at + _LONG_WAIT < now() < call.wait_until - _LONG_WAIT:
+            pause += random.uniform(0, _LONG_WAIT)
         return pause + (0.0 if call.use is Use.RENEWAL else failure.retry_after)
 
     async def _renew_token(self) -> None:

@@ -160,7 +160,7 @@ class Directory:
     async def _await_next(self, visits: _Visits, seconds: float) -> bool:
         """Returns whether a further one has ended in time."""
         pending, started_at = [visit for visit in visits if not visit.done()], now()
-        while pending and (left := started_at + seconds + self._pool.lag.of_request - now()) > 0:
+        while pending and (left := started_at + seconds + self._pool.lag.of_dial - now()) > 0:
             if (await asyncio.wait(pending, timeout=left, return_when=asyncio.FIRST_COMPLETED))[0]:
                 return True
         return False

@@ -43,6 +43,10 @@ class Lag:
     def of_request(self) -> float:
         return _SYSTEM_CALLS * self.seconds
 
+    @property
+    def of_dial(self) -> float:
+        return 2 * self.of_request
+
     async def watch(self, seconds: float) -> None:
         """Sleeps, but only until the thread is late for a tick. That includes a suspend, which timers do not count."""
         self.changed.clear()

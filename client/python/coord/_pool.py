@@ -96,8 +96,7 @@ class Endpoint:
 
     def is_stalled(self) -> bool:
         """Whether a new connection will probably not be ready soon."""
-        stalled_at = min(self._dials.values(), default=now()) + STALL + self._pool.lag.of_request
-        return not self._paused_until <= now() < stalled_at
+        return self._paused_until > now() + STALL / 2 or self._has_dialed_for(STALL)
 
     def explain_stall(self) -> Error:
         if self._failure and now() < self._paused_until:
@@ -137,7 +136,7 @@ class Endpoint:
                     dial.result()
                 if self._failure and self._failure is not earlier and self._failure.code in PATH_FAILURES:
                     raise self._failure
-                silent = now() > max(started_at, min(self._dials.values(), default=now())) + silence
+                silent = now() > started_at + silence and self._has_dialed_for(silence)
                 if silent or (use is not Use.LOGIN and self is not self._pool.current):
                     raise Error("unreachable", f"{self.address} did not accept a connection in time")
                 if use < Use.CALL or not scarce:
@@ -188,12 +187,15 @@ class Endpoint:
             if use is Use.POLL and max(connection.used_at, self._responded_at) < since:
                 connection.close()
 
+    def _has_dialed_for(self, seconds: float) -> bool:
+        return any(now() > start + seconds + self._pool.lag.of_dial for start in self._dials.values())
+
     def _dial(self, use: Use, *, again: bool = False) -> asyncio.Task[None] | None:
         """Starts to add an idle connection, unless that is under way."""
         if not self._dials:
             self._stall = STALL * len(self._pool.settings.endpoints)  # with others to try, there is less hurry
         elif again or not self._closes or now() >= self._trusted_until:  # else each request needs its own
-            if not self.may_be_balancer or now() < max(self._dials.values()) + self._stall + self._pool.lag.of_request:
+            if not self.may_be_balancer or now() < max(self._dials.values()) + self._stall + self._pool.lag.of_dial:
                 return None
             self._stall *= 1.5
             if len(self._dials) >= _BALANCER_DIALS_MAX:  # the older ones stay, in case the members are only slow

@@ -167,7 +167,8 @@ Directory::Endpoint* Directory::next_candidate() {
   int pending = 0;
   Instant latest{};
   for (const auto& endpoint : endpoints_) {
-    if (!endpoint->connecting || endpoint->withdrawn != nullptr) continue;
+    // An address that has never responded may be out of reach, as behind a balancer.
+    if (!endpoint->connecting || !endpoint->belongs || endpoint->withdrawn != nullptr) continue;
     ++pending;
     latest = std::max(latest, endpoint->connecting_since);
   }

@@ -206,6 +206,17 @@ TEST_F(FleetTest, Holder_GetsPastTwoHungAddresses_WhenItHasNoConnection) {
   EXPECT_TRUE(held.held());
 }
 
+TEST_F(FleetTest, Balancer_IsDialledAtOnce_WhenTheMembersOwnAddressesHang) {
+  options.endpoints = {"balancer:1"};
+  member(2).mute = true;
+  network().route = [this](const std::string& address) {
+    return member(address == "balancer:1" ? 0 : 2).address;
+  };
+  const Lock held = hold();
+  member(0).cut();
+  EXPECT_TRUE(put("a", "1", {.timeout = milliseconds(500)}).ok());
+}
+
 TEST_F(FleetTest, SlowLoginBehindABalancer_IsFinished) {
   use_balancer();
   cluster.on(kLogin).always = Fault{.response_delay = seconds(6)};

@@ -599,7 +599,7 @@ struct LeaseInfo {
 interface Lease {
   renew @0 (ids :List(UInt64), urgent :Bool)
         -> (header :Header, results :List(RenewResult), failure :Failure);
-  # Answered when the renewals have been committed. They wait up to 100 ms to share a log entry with
+  # Answered when the renewals have been committed. They wait up to 110 ms to share a log entry with
   # others; with `urgent`, only while an earlier entry is in flight. A member may ignore `urgent`.
   get @1 (id :UInt64, withoutKeys :Bool, limit :UInt32, after :Data)
       -> (header :Header, info :LeaseInfo, keys :List(Data), failure :Failure, more :Bool);

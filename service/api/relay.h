@@ -1,6 +1,6 @@
 // Carries the writes or the renewals of a follower's clients to the leader. The small calls of one
-// turn share a request, whoever sent them. That request is only an envelope: the leader serves each
-// call as if it had come alone, with its own origin, deadline, limits and outcome.
+// turn share a request, across connections and users. That request is only an envelope: the leader
+// serves each call as if it had come alone, with its own origin, deadline, limits and outcome.
 //
 // The calls of a connection leave in the order of forward(). Loop thread.
 #pragma once

@@ -38,6 +38,8 @@ LIMITS = {"kill": {"new_connections": 1.0}, "restart": {"all_lead_s": 60.0}}
 def idle(options: Namespace) -> None:
     """Thousands of real clients hold or await a lock while members fail. Fails if one loses its lock or place."""
     fleets = [(kind, int(size)) for kind, size in (each.split("@") for each in options.fleets)]
+    if options.require:
+        sys.exit("--require: idle has fixed limits")
     systems = options.systems or ["coord"]
     if set(systems) - {"coord", "etcd"}:
         sys.exit("--systems: choose from coord,etcd")

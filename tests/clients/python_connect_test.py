@@ -169,6 +169,7 @@ class Security(Test):
         loopback = socket.getaddrinfo("127.0.0.1", member.port, type=socket.SOCK_STREAM)
         self.enterContext(mock.patch("socket.getaddrinfo", return_value=loopback))
         login = {"user": "app", "password": "sécret", "timeout": 20}
+        self.enterContext(mock.patch("random.random", return_value=0.5))  # keeps the endpoints in their order
         client = self.connect(f"other.test:{member.port},db.test.:{member.port}", tls_ca=folder / "middle.crt", **login)
         self.assertTrue(client.put("k", "v"))
 

@@ -198,6 +198,13 @@ class Retries(Test):
         self.assertLessEqual(self.front.dials, 3)  # for a call, its hedge and a greeting
 
     @timing
+    def test_first_call_opens_one_connection(self):
+        self.start(3)
+        with coord.Client([proxy.address for proxy in self.proxies.values()]) as client:
+            client.get("k")
+        self.assertEqual(self.dials(self.proxies.values()), 1)
+
+    @timing
     def test_login_leaves_its_connection_to_the_calls(self):
         self.start(1)
         self.cluster.coordctl("user", "add", "root", "--role", "admin", "--password-stdin", stdin="secret")

@@ -70,7 +70,7 @@ class Directory:
                     raise
                 return error
         # A configured address may be a balancer, and the only way to the members, so it gets an early second try.
-        endpoints = sorted(self._endpoints, key=lambda each: self._suspects.get(each, 0.0))
+        endpoints = self._suspects_last()
         first = [each for each in endpoints if each in self._configured or self._is_usable(each)]
         order = [*first, first[0], *(each for each in endpoints if each not in first)]
         if isinstance(result := await first_success(send, order, _NEXT_LOGIN_AFTER), Error):
@@ -82,8 +82,8 @@ class Directory:
         while True:
             current, had_second = self._pool.current, self._has_second()
             due = now() + interval * random.uniform(0.5, 1.5)
-            while now() < due:
-                await asyncio.sleep(min(_LOSS_CHECK_INTERVAL, due - now()))
+            while (left := due + self._pool.lag.of_dial - now()) > 0:  # a starved client has more urgent work
+                await asyncio.sleep(min(_LOSS_CHECK_INTERVAL, left))
                 if not (current and self._is_usable(current)) or had_second > self._has_second():
                     await asyncio.sleep(random.uniform(*_REVIEW_AFTER_LOSS))  # other clients have had the same loss
                     break
@@ -108,28 +108,28 @@ class Directory:
             await self._visit_together([current, current])  # a second connection probably leads to another member
 
     async def _search(self) -> Endpoint:
+        order = self._suspects_last()
         if self._pool.cluster is None:
-            errors = await self._elect_cluster()
+            errors = await self._elect_cluster(order)
         else:
-            order = sorted(self._ranked(), key=lambda each: self._suspects.get(each, 0.0))
             errors = await self._visit_in_turn(order, lambda: any(map(self._is_fit, order)), Use.RENEWAL)
         if not self._is_usable(best := self._ranked()[0]):
             raise _summarize(errors or [best.explain_stall()])
         self._pool.current = best
         return best
 
-    async def _elect_cluster(self) -> list[Error]:
-        """Visits all configured endpoints, which may belong to several clusters."""
+    async def _elect_cluster(self, order: list[Endpoint]) -> list[Error]:
+        """The configured endpoints may belong to several clusters. A member with a leader speaks for its peers."""
         def clusters() -> dict[str, str]:
-            return {each.address: each.view["cluster"] for each in self._configured if self._is_usable(each)}
+            listed = {member["endpoint"]: each.view["cluster"] for each in filter(self._is_fit, self._configured)
+                      for member in each.view["members"] if member["endpoint"] in self._settings.endpoints}
+            return listed | {each.address: each.view["cluster"] for each in filter(self._is_usable, self._configured)}
 
         def majority() -> str | None:
             counts = Counter(clusters().values())
             return next((cluster for cluster in counts if 2 * counts[cluster] > len(self._configured)), None)
-        visits = {spawn(self._visit(endpoint, Use.RENEWAL)): endpoint for endpoint in self._configured}
-        while await self._await_next(visits, _GRACE if majority() and self._has_second() else STALL):
-            pass
-        errors, found = _errors(visits), clusters()
+        errors = await self._visit_in_turn(order, lambda: all([majority(), any(map(self._is_fit, order))]), Use.RENEWAL)
+        found = clusters()
         if not found or any(error.code == "unauthenticated" for error in errors):
             for address in found:  # the next login must go to a member that demands one
                 self.failed(self._pool.endpoint(address))
@@ -152,15 +152,16 @@ class Directory:
             if not enough():
                 visits[spawn(self._visit(endpoint, use))] = endpoint
                 if endpoint is not endpoints[-1] and not endpoint.is_stalled():
-                    await self._await_next(visits, STALL)
-        while not enough() and await self._await_next(visits, STALL):
+                    await self._await_next(visits)
+        while not enough() and await self._await_next(visits):
             pass
-        return _errors(visits)
+        errors = [visit.result() if visit.done() else endpoint.explain_stall() for visit, endpoint in visits.items()]
+        return [error for error in errors if error]
 
-    async def _await_next(self, visits: _Visits, seconds: float) -> bool:
+    async def _await_next(self, visits: _Visits) -> bool:
         """Returns whether a further one has ended in time."""
         pending, started_at = [visit for visit in visits if not visit.done()], now()
-        while pending and (left := started_at + seconds + self._pool.lag.of_dial - now()) > 0:
+        while pending and (left := started_at + STALL + self._pool.lag.of_dial - now()) > 0:
             if (await asyncio.wait(pending, timeout=left, return_when=asyncio.FIRST_COMPLETED))[0]:
                 return True
         return False
@@ -205,6 +206,9 @@ class Directory:
     def _others(self) -> list[Endpoint]:
         return [each for each in self._ranked() if each is not self._pool.current]
 
+    def _suspects_last(self) -> list[Endpoint]:
+        return sorted(self._ranked(), key=lambda each: self._suspects.get(each, 0.0))
+
     def _ranked(self) -> list[Endpoint]:
         """The best is first."""
         def rank(each: Endpoint) -> tuple[float, ...]:
@@ -222,10 +226,6 @@ def _may_rotate(endpoint: Endpoint) -> bool:
 
 def _is_leader(endpoint: Endpoint, leader: str | None) -> bool:
     return endpoint.members == {leader}
-
-
-def _errors(visits: _Visits) -> list[Error]:
-    return [error for visit, at in visits.items() if (error := visit.result() if visit.done() else at.explain_stall())]
 
 
 def _summarize(errors: list[Error]) -> Error:

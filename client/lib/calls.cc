@@ -1,5 +1,6 @@
 #include "client/lib/calls.h"
 
+#include <algorithm>
 #include <cstddef>
 #include <optional>
 
@@ -146,7 +147,9 @@ rpc::Task<Status> Calls::retry(Call call, Send send) {
   InDoubtAttempts in_doubt;
   const Duration whole = call.deadline - environment_.clock();
   Error last = make_error(ErrorCode::kUnreachable, "no member was reached");
-  Backoff backoff(milliseconds(5), milliseconds(320));
+  // A long pause would waste the time of a short call, such as the renewal of a short TTL.
+  Backoff backoff(milliseconds(5),
+                  std::clamp<Duration>(whole / 16, milliseconds(40), milliseconds(320)));
   std::shared_ptr<Connection> suspected;  // where an attempt last timed out
   for (unsigned tries = 0;; ++tries) {
     const Duration delay = environment_.jittered(backoff.next());

@@ -141,7 +141,7 @@ class Calls final {
   ErrorCode connect_error_code() const { return directory_.connect_error_code(); }
   bool connected() const { return directory_.has_connection(); }
   bool ever_connected() const { return directory_.ever_connected(); }
-  void set_has_session(bool has) { directory_.set_has_session(has); }
+  void set_shortest_ttl(Duration ttl) { directory_.set_shortest_ttl(ttl); }
 
  private:
   rpc::Task<Result<std::shared_ptr<Connection>>> to_endpoint(std::string endpoint,

@@ -9,8 +9,8 @@ namespace {
 // The next endpoint is tried if the previous one has not responded within this time.
 constexpr Duration kStagger = milliseconds(30);
 // The same for a client with a session, for each pending attempt. Its whole fleet may be dialling,
-// and one connection is enough to renew.
-constexpr Duration kSessionStagger = seconds(1);
+// and one connection is enough to renew. A tenth of the TTL, if that is less.
+constexpr Duration kSessionStaggerMax = seconds(1);
 // How long a connection that has failed to log in again stays open for the calls in flight.
 constexpr Duration kDrainTime = seconds(1);
 constexpr Duration kReconnectDelay = milliseconds(20);
@@ -172,7 +172,7 @@ Directory::Endpoint* Directory::next_candidate() {
     ++pending;
     latest = std::max(latest, endpoint->connecting_since);
   }
-  if (has_session_ && now < latest + pending * kSessionStagger) return nullptr;
+  if (now < latest + pending * std::min(kSessionStaggerMax, shortest_ttl_ / 10)) return nullptr;
   bool voters = false;  // connected, or about to be
   for (const bool last_resort : {false, true}) {
     if (last_resort && voters) break;
@@ -234,6 +234,7 @@ void Directory::connected(Endpoint& endpoint, std::shared_ptr<Connection> connec
   endpoint.foreign = false;
   endpoint.unusable = false;
   endpoint.connection = connection;
+  endpoint.member = connection->member();
   if (std::exchange(endpoint.withdrawn, nullptr) != connection)
     tasks_.add(watch_connection(connection));
   const auto& login_info = connection->login_info();

@@ -82,8 +82,8 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   rpc::Task<void> keep_suspecting(std::shared_ptr<Connection> connection, Route route);
   // Connects to more endpoints, because the connected members cannot serve a request right now.
   void connect_to_others();
-  // A client with a session keeps spare connections.
-  void set_has_session(bool has) { has_session_ = has; }
+  // Of the open sessions; zero if there is none. A client with a session keeps spare connections.
+  void set_shortest_ttl(Duration ttl) { shortest_ttl_ = ttl; }
 
   bool knows_leader() const { return leader_ != nullptr; }
   // A message that explains why nothing is connected; empty if something is.
@@ -109,6 +109,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
 
   struct Endpoint {
     std::string address;
+    MemberId member;  // the one that is expected at this address
     bool configured = false;
     bool connecting = false;
     Instant connecting_since{};
@@ -245,7 +246,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   // The leader is known but not connected, so lookups are of no use until the term changes.
   bool leader_unreachable_ = false;
   unsigned forwarded_ = 0;  // counts the picks in that state
-  bool has_session_ = false;
+  Duration shortest_ttl_{0};
   bool refreshing_ = false;         // a membership refresh is in progress
   Term term_;                       // newest term seen; leaders of older terms are ignored
   MemberId elected_;                // the leader of term_

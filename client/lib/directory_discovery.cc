@@ -70,6 +70,7 @@ void Directory::update_members(const ClusterView& view) {
     if (connected_to(member.id) != nullptr) continue;
     endpoints_.push_back(std::make_unique<Endpoint>());
     endpoints_.back()->address = address;
+    endpoints_.back()->member = member.id;
     dialer_.prefetch(address);
   }
 }

@@ -38,18 +38,22 @@ void Directory::redial_slow_endpoints() {
 }
 
 rpc::Task<void> Directory::redial(Endpoint& endpoint) {
-  // Only a configured endpoint is never removed. A second password login would slow the first down.
+  // One endpoint redials for each address. A second password login would slow the first down.
   const Instant now = environment_.clock();
-  if (!endpoint.configured || now < endpoint.next_redial || logins_.password_in_flight()) co_return;
+  const std::string address = endpoint.address;
+  if (find(address) != &endpoint || now < endpoint.next_redial || logins_.password_in_flight())
+    co_return;
   endpoint.next_redial = now + environment_.jittered(endpoint.redial_backoff.next());
   // The older attempts stay, because all members may be slow.
   kj::Canceler& slot = endpoint.attempts[endpoint.attempts[1].isEmpty() ? 1 : 2];
   slot.cancel("replaced");
-  auto opening = slot.wrap(open_another(endpoint.address).promise()).catch_([](kj::Exception&&) {
+  auto opening = slot.wrap(open_another(address).promise()).catch_([](kj::Exception&&) {
     return std::shared_ptr<Connection>();
   });
   auto connection = co_await kj::mv(opening);
-  if (connection == nullptr || closed_ || !admit(endpoint, *connection).ok()) co_return;
+  // A discovered endpoint may have been removed meanwhile.
+  if (connection == nullptr || closed_ || find(address) != &endpoint) co_return;
+  if (!admit(endpoint, *connection).ok()) co_return;
   if (endpoint.connection == nullptr) {
     if (endpoint.withdrawn != nullptr) endpoint.withdrawn->close();
     connected(endpoint, std::move(connection));
@@ -57,7 +61,7 @@ rpc::Task<void> Directory::redial(Endpoint& endpoint) {
     endpoint.redial_backoff.reset();
     endpoint.spare_backoff.reset();
     endpoints_.push_back(std::make_unique<Endpoint>());
-    endpoints_.back()->address = endpoint.address;
+    endpoints_.back()->address = address;
     connected(*endpoints_.back(), std::move(connection));
   }
 }

@@ -54,13 +54,15 @@ void Directory::keep_spares() {
     keep_spares();
     if (!check_passed_ || !has_connection()) return;
     move_to_leader();
-    if (!has_session_) return;
+    if (shortest_ttl_ == Duration(0)) return;
     std::size_t expected = reached();
     for (const auto& each : endpoints_) expected += each->connecting && each->failures == 0;
     const std::size_t first = environment_.random() % endpoints_.size();
     for (std::size_t i = 0; i < endpoints_.size(); ++i) {
       if (expected >= std::min(kMembersWanted, voters())) break;
       Endpoint& endpoint = *endpoints_[(first + i) % endpoints_.size()];
+      // A member may have two addresses. With only one member reached, this may be a balancer.
+      if (reached() > 1 && connected_to(endpoint.member) != nullptr) continue;
       if (!is_last_resort(endpoint) && connect_spare(endpoint)) expected += endpoint.failures == 0;
     }
   });
@@ -72,7 +74,7 @@ bool Directory::connect_spare(Endpoint& endpoint) {
   if (now < endpoint.next_spare) return false;
   if (endpoint.may_connect(now)) {
     start_connecting(endpoint);
-  } else if (endpoint.connection != nullptr && may_be_balancer(endpoint) && reached() < 2) {
+  } else if (endpoint.connection != nullptr && may_be_balancer(endpoint)) {
     tasks_.add(redial(endpoint));
   } else {
     return false;

@@ -46,6 +46,10 @@ Duration renew_timeout(milliseconds ttl) {
   return std::max(Duration(ttl) / 6, std::min(kRenewTimeoutMin, room / 2));
 }
 
+Duration shortest_ttl(const std::vector<std::shared_ptr<LiveSession>>& sessions) {
+  return sessions.empty() ? Duration(0) : std::ranges::min(sessions, {}, &LiveSession::ttl)->ttl;
+}
+
 struct Opened {
   LeaseId id;
   milliseconds ttl{0};
@@ -247,7 +251,7 @@ void Sessions::begin(std::shared_ptr<LiveSession> session, Instant sent) {
                                 std::memory_order_release);
   session->last_used = sent;
   open_.push_back(session);
-  calls_.set_has_session(true);
+  calls_.set_shortest_ttl(shortest_ttl(open_));
   tasks_.add(renew(session));
   if (!std::exchange(expiring_, true)) tasks_.add(expire());
 }
@@ -515,7 +519,7 @@ void Sessions::end(LiveSession& session) {
     if (is_it(other)) keep = other;
   }
   std::erase_if(open_, is_it);
-  calls_.set_has_session(!open_.empty());
+  calls_.set_shortest_ttl(shortest_ttl(open_));
   for (auto& [token, weak] : std::exchange(session.locks, {})) {
     if (auto hold = weak.lock()) hold->lose();
   }

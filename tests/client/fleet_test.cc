@@ -206,6 +206,68 @@ TEST_F(FleetTest, Holder_GetsPastTwoHungAddresses_WhenItHasNoConnection) {
   EXPECT_TRUE(held.held());
 }
 
+TEST_F(FleetTest, ShortTtl_OutlastsHungAddresses) {
+  options.session_ttl = seconds(2);
+  const Lock held = hold();
+  for (std::size_t round = 0; round < 6; ++round) {
+    for (std::size_t i = 0; i < 3; ++i) member(i).mute = i != round % 3;
+    cluster.elect(round % 3);
+    cluster.cut_all();
+    pass(seconds(2));
+    ASSERT_TRUE(held.held()) << round;
+    for (std::size_t i = 0; i < 3; ++i) member(i).mute = false;
+    pass(seconds(20));
+  }
+}
+
+TEST_F(FleetTest, ShortTtl_OutlastsALongElection) {
+  options.session_ttl = seconds(2);
+  const Lock held = hold();
+  Script& renewals = cluster.on(kRenew);
+  for (int round = 0; round < 20; ++round) {
+    const std::size_t before = renewals.calls;
+    renewals.always = refuse(ErrorCode::kNoQuorum);
+    ASSERT_TRUE(pass_until([&] { return renewals.calls > before; }, seconds(1)));
+    pass(milliseconds(900));
+    renewals.always.reset();
+    pass(seconds(2));
+    ASSERT_TRUE(held.held()) << round;
+  }
+}
+
+TEST_F(FleetTest, MemberWithAnAlias_GetsNoSecondConnection_WhenAnotherDies) {
+  options.endpoints = {"alias1:1", "alias2:1", "alias3:1"};
+  network().route = [](const std::string& address) {
+    return address.starts_with("alias") ? "member" + address.substr(5) : address;
+  };
+  const Lock held = hold();
+  for (std::size_t dead = 0; dead < 3; ++dead) {
+    const std::size_t before = accepted();
+    kill(dead);
+    cluster.elect((dead + 1) % 3);
+    pass(seconds(20));
+    EXPECT_EQ(accepted(), before) << dead;
+    member(dead).up = true;
+    pass(seconds(20));
+  }
+  EXPECT_TRUE(held.held());
+}
+
+TEST_F(FleetTest, DiscoveredMember_IsDialledAgain_WhenAFirewallDropsItsConnection) {
+  options.endpoints = {"member1:1"};
+  const Lock held = hold();
+  kill(0);
+  cluster.elect(1);
+  pass(seconds(20));
+  member(1).stopped = member(2).stopped = true;
+  network().route = [this](const std::string& address) {
+    for (std::size_t i = 1; i < 3; ++i) member(i).stopped &= address != member(i).address;
+    return address;
+  };
+  pass(seconds(20));
+  EXPECT_TRUE(held.held());
+}
+
 TEST_F(FleetTest, Balancer_IsDialledAtOnce_WhenTheMembersOwnAddressesHang) {
   options.endpoints = {"balancer:1"};
   member(2).mute = true;

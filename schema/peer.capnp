@@ -104,15 +104,14 @@ interface Forward extends(Api.Kv, Api.Lease, Api.Maintenance, Api.Membership) {
 
   writeEach @9 SharedCalls -> SharedAnswers;
   renewEach @10 SharedCalls -> SharedAnswers;
-  # Several calls of Kv.write or of Lease.renew. They begin in order, and each is served as if it had
-  # come alone. Returns when all have ended. Version 0.4 implements neither.
+  # Several calls of Kv.write or of Lease.renew. They begin in order, and each is served by
+  # itself. Returns when all have ended. Version 0.4 implements neither.
 }
 
 struct SharedCalls {
-  calls @0 :List(Call);
-  struct Call {
-    params @0 :AnyPointer;
-  }
+  calls @0 :List(Data);
+  # The parameters of each, as a flat message. So each has its own limits on traversal and nesting,
+  # which one client cannot use up for the others.
 }
 
 struct SharedAnswers {

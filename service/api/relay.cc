@@ -1,6 +1,7 @@
 #include "service/api/relay.h"
 
-#include <capnp/orphan.h>
+#include <capnp/message.h>
+#include <capnp/serialize.h>
 
 #include <algorithm>
 #include <type_traits>
@@ -8,6 +9,7 @@
 #include <vector>
 
 #include "service/api/forward.h"
+#include "service/replica/commands.h"
 
 namespace coord::service {
 
@@ -26,19 +28,33 @@ using LargeAnswer = schema::SharedAnswers::LargeAnswer;
 template <class Params>
 constexpr bool kIsWrite = std::is_same_v<Params, schema::Kv::WriteParams>;
 
+// With room for the pointers and headers around that many bytes.
+capnp::MessageSize size_for(std::size_t bytes) {
+  return {bytes / sizeof(capnp::word) + 16, 0};
+}
+
 template <class Params>
 auto request_for_one(schema::Forward::Client& leader, std::size_t bytes) {
-  const capnp::MessageSize size{bytes / sizeof(capnp::word) + 8, 0};
   if constexpr (kIsWrite<Params>) {
-    return leader.writeRequest(size);
+    return leader.writeRequest(size_for(bytes));
   } else {
-    return leader.renewRequest(size);
+    return leader.renewRequest(size_for(bytes));
   }
 }
 
 template <class Params>
-SharedRequest request_for_many(schema::Forward::Client& leader) {
-  return kIsWrite<Params> ? leader.writeEachRequest() : leader.renewEachRequest();
+SharedRequest request_for_many(schema::Forward::Client& leader, std::size_t bytes) {
+  return kIsWrite<Params> ? leader.writeEachRequest(size_for(bytes))
+                          : leader.renewEachRequest(size_for(bytes));
+}
+
+// Throws if the parameters are malformed. The limit allows for a few passes over the largest call.
+template <class Params, class Results>
+auto read_call(capnp::Data::Reader flat) {
+  capnp::FlatArrayMessageReader message(
+      {reinterpret_cast<const capnp::word*>(flat.begin()), flat.size() / sizeof(capnp::word)},
+      {.traversalLimitInWords = 8 * kSharingCallBytesMax / sizeof(capnp::word)});
+  return std::make_unique<DirectCall<Params, Results>>(message.getRoot<Params>());
 }
 
 template <class Results>
@@ -73,8 +89,7 @@ class KeptAnswer final : public LargeAnswer::Server {
 template <class Params, class Results>
 class Relay<Params, Results>::Batch final {
  public:
-  Batch(schema::Forward::Client& leader, Term term)
-      : term_(term), request_(request_for_many<Params>(leader)) {}
+  Batch(schema::Forward::Client leader, Term term) : leader_(kj::mv(leader)), term_(term) {}
   ~Batch() noexcept {}
 
   bool accepts(const Outgoing& outgoing, Term term) const {
@@ -87,25 +102,23 @@ class Relay<Params, Results>::Batch final {
 
   // The answer is valid as long as the batch.
   kj::Promise<Answer> add(const Outgoing& outgoing, const Fill& fill) {
-    bytes_ += outgoing.bytes;
-    auto params = capnp::Orphanage::getForMessageContaining<schema::SharedCalls::Builder>(request_)
-                      .template newOrphan<Params>();
-    fill(params.get());
+    capnp::MallocMessageBuilder message(static_cast<unsigned>(size_for(outgoing.bytes).wordCount));
+    fill(message.initRoot<Params>());
     auto pair = kj::newPromiseAndFulfiller<Answer>();
-    parts_.push_back({outgoing.flow, kj::mv(params), kj::mv(pair.fulfiller)});
+    parts_.push_back({outgoing.flow, to_flat_bytes(message), kj::mv(pair.fulfiller)});
+    bytes_ += parts_.back().params.size() + sizeof(capnp::word);
     return kj::mv(pair.promise);
   }
 
   void send() {
     std::erase_if(parts_, [](Part& part) { return !part.answer->isWaiting(); });
-    auto calls = request_.initCalls(list_size(parts_.size()));
-    for (unsigned i = 0; i < calls.size(); ++i)
-      calls[i].getParams().adopt(kj::mv(parts_[i].params));
-    sent_ = kj::evalNow([this] {
-              return kj::Promise<SharedResponse>(request_.send());
-            }).then([this](SharedResponse response) {
-                distribute(kj::mv(response));
-              }).eagerlyEvaluate([this](kj::Exception&& exception) {
+    SharedRequest request = request_for_many<Params>(leader_, bytes_);
+    auto calls = request.initCalls(list_size(parts_.size()));
+    for (unsigned i = 0; i < calls.size(); ++i) calls.set(i, to_data(parts_[i].params.view()));
+    auto sending = kj::evalNow([&request] { return kj::Promise<SharedResponse>(request.send()); });
+    auto answering =
+        sending.then([this](SharedResponse response) { distribute(kj::mv(response)); });
+    sent_ = answering.eagerlyEvaluate([this](kj::Exception&& exception) {
       for (Part& part : parts_) part.answer->reject(kj::cp(exception));
     });
   }
@@ -113,7 +126,7 @@ class Relay<Params, Results>::Batch final {
  private:
   struct Part {
     const Flow* flow;
-    capnp::Orphan<Params> params;  // in request_, until it is sent
+    Bytes params;
     kj::Own<kj::PromiseFulfiller<Answer>> answer;
   };
 
@@ -123,8 +136,8 @@ class Relay<Params, Results>::Batch final {
     for (unsigned i = 0; i < answers.size(); ++i) parts_[i].answer->fulfill(answers[i]);
   }
 
+  schema::Forward::Client leader_;
   const Term term_;
-  SharedRequest request_;
   std::vector<Part> parts_;
   std::size_t bytes_ = 0;
   kj::Maybe<SharedResponse> response_;
@@ -145,7 +158,7 @@ rpc::Task<Status> Relay<Params, Results>::forward(schema::Forward::Client leader
   }
   if (!batch || !batch->accepts(outgoing, term)) {
     flush();
-    unsent_ = batch = std::make_shared<Batch>(leader, term);
+    unsent_ = batch = std::make_shared<Batch>(kj::mv(leader), term);
   }
   auto answered = batch->add(outgoing, fill);
   return await_answer(std::move(batch), kj::mv(answered), call, outgoing.deadline);
@@ -161,7 +174,7 @@ bool Relay<Params, Results>::leader_can_share(schema::Forward::Client& leader) {
   if (std::exchange(probed_term_, api_.deps.node.term()) == api_.deps.node.term())
     return can_share_;
   can_share_ = false;
-  probe_ = request_for_many<Params>(leader)
+  probe_ = request_for_many<Params>(leader, 0)
                .send()
                .then([this](SharedResponse&&) { can_share_ = true; })
                .eagerlyEvaluate([this](kj::Exception&& exception) {
@@ -203,9 +216,8 @@ rpc::Task<void> Relay<Params, Results>::serve(Context& api, DirectCalls& connect
   serving.reserve(received.size());
   for (const auto each : received) {
     try {
-      calls.push_back(std::make_unique<Call>(each.getParams().getAs<Params>()));
+      calls.push_back(read_call<Params, Results>(each));
     } catch (const kj::Exception& exception) {
-      // The envelope deepens the nesting, which a client may have taken to the limit.
       CallRef<Params, Results> refused(*calls.emplace_back(std::make_unique<Call>(0)));
       refuse(api, refused, malformed(exception));
       continue;

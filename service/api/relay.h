@@ -1,6 +1,7 @@
 // Carries the writes or the renewals of a follower's clients to the leader. The small calls of one
 // turn share a request, across connections and users. That request is only an envelope: the leader
-// serves each call as if it had come alone, with its own origin, deadline, limits and outcome.
+// serves each call by itself, with its own origin, deadline, limits and outcome. But it answers
+// only when all have ended, so a call that it may queue must go alone.
 //
 // The calls of a connection leave in the order of forward(). Loop thread.
 #pragma once
@@ -31,7 +32,6 @@ class Relay final {
     Instant deadline = {};
     const Flow* flow = nullptr;  // of its connection; null if its order does not matter
     std::size_t bytes = 0;       // of its parameters
-    // False if the leader may queue the call, because the others would have to wait for it.
     bool may_share = true;
   };
   // Sets the parameters for the leader.

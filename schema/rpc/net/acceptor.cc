@@ -243,6 +243,9 @@ Task<bool> Acceptor::shake_hands(Id id, Stream& stream, bool& is_queued) {
     co_await kj::mv(step);
     is_queued = false;
     if (stream.finish_step()) co_return true;
+    using Answered = HandshakeWorkers::Handshake::Answered;
+    handshake.await_client(stream.sent_bytes() + stream.unsent_bytes() > 0 ? Answered::kYes
+                                                                           : Answered::kNotYet);
     const bool has_data = co_await stream.fill();
     if (!has_data) co_return false;
   }

@@ -36,10 +36,9 @@ void HandshakeWorkers::begin_waiting() {
 }
 
 bool HandshakeWorkers::make_room() {
-  if (begun_.size() < limits_.begun_max) return true;
-  Handshake& oldest = *begun_.front();
-  const kj::TimePoint stalled = to_kj(oldest.began_ + kStalledAfter);
-  if (timer_.now() < stalled) {
+  if (begun_.size() + unanswered_.size() < limits_.begun_max) return true;
+  Handshake& oldest = *(unanswered_.empty() ? begun_ : unanswered_).front();
+  if (unanswered_.empty() && timer_.now() < to_kj(oldest.began_ + kStalledAfter)) {
     if (!stall_check_ || stall_check_->done()) stall_check_.emplace(check_stalls());
     return false;
   }
@@ -74,13 +73,9 @@ kj::Promise<void> HandshakeWorkers::Handshake::begin() {
 
 kj::Promise<void> HandshakeWorkers::Handshake::run(std::function<void()> step) {
   set_busy(true);
+  if (list_ == &workers_.unanswered_) move_to(&workers_.begun_);
   auto finish = [weak = std::weak_ptr(self_)] {
-    const auto self = weak.lock();
-    if (self == nullptr) return;
-    Handshake& handshake = **self;
-    handshake.set_busy(false);
-    handshake.ready_.notify();
-    handshake.workers_.begin_waiting();
+    if (const auto self = weak.lock()) (*self)->ready_.notify();
   };
   asio::post(workers_.threads_,
              [weak = std::weak_ptr(self_), &loop = loop_, step = std::move(step), finish] {
@@ -90,6 +85,12 @@ kj::Promise<void> HandshakeWorkers::Handshake::run(std::function<void()> step) {
                loop.post(finish);
              });
   return ready_.wait();
+}
+
+void HandshakeWorkers::Handshake::await_client(Answered answered) {
+  set_busy(false);
+  if (answered == Answered::kNotYet && list_ != nullptr) move_to(&workers_.unanswered_);
+  workers_.begin_waiting();
 }
 
 void HandshakeWorkers::Handshake::move_to(std::list<Handshake*>* list) {

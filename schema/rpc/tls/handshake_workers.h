@@ -29,7 +29,8 @@ namespace coord::rpc {
 class HandshakeWorkers final {
  public:
   // At HandshakeLimits::begun_max, a handshake that began this long ago is evicted for a new one.
-  static constexpr Duration kStalledAfter = seconds(2);
+  // Strangers who stall can thus limit the rate, but only to about that of the threads.
+  static constexpr Duration kStalledAfter = seconds(1);
   // Enough to keep a thread busy during a long turn of the loop.
   static constexpr std::size_t kStepsPerThread = 16;
 
@@ -50,6 +51,10 @@ class HandshakeWorkers final {
     kj::Promise<void> begin();
     // Resolves when a worker has run the step, which must own all that it uses and not throw.
     kj::Promise<void> run(std::function<void()> step);
+    // Call it between two steps. A handshake that is not answered yet has cost nearly nothing, and
+    // may be evicted at once.
+    enum class Answered : bool { kNotYet, kYes };
+    void await_client(Answered answered);
 
    private:
     friend class HandshakeWorkers;
@@ -62,7 +67,7 @@ class HandshakeWorkers final {
     std::list<Handshake*>* list_ = nullptr;  // null before begin(), and after an eviction
     std::list<Handshake*>::iterator place_;
     Instant began_;
-    bool is_busy_ = false;  // the workers have a step of it, or are about to get the first
+    bool is_busy_ = false;  // from the end of begin() or from run(), until await_client()
     Signal ready_;
     const std::shared_ptr<Handshake*> self_ = std::make_shared<Handshake*>(this);  // for weak_ptr
   };
@@ -75,8 +80,10 @@ class HandshakeWorkers final {
   kj::Timer& timer_;
   const HandshakeLimits limits_;
   std::size_t busy_ = 0;
-  std::list<Handshake*> waiting_;  // both with the oldest first
+  // Each with the oldest first.
+  std::list<Handshake*> waiting_;
   std::list<Handshake*> begun_;
+  std::list<Handshake*> unanswered_;  // begun, and waiting for the rest of the first message
   std::optional<Task<void>> stall_check_;
   asio::thread_pool threads_;
 };

@@ -131,7 +131,7 @@ class TlsContext {
 // The limits of a port's handshakes: see handshake_workers.h.
 struct HandshakeLimits {
   std::size_t threads = 1;
-  std::size_t begun_max = 1024;  // OpenSSL holds up to 100 KiB for each
+  std::size_t begun_max = 2048;  // OpenSSL holds up to 100 KiB for each
 };
 
 // What to do when the other side does not speak TLS at all. A refused certificate never leads to

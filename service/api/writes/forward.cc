@@ -55,6 +55,10 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
     outgoing.bytes = size.wordCount * sizeof(capnp::word);
     outgoing.may_share = size.capCount == 0;
     writes = params.getWrites();
+    // A few bytes can stand for millions of empty writes.
+    if (Status count = api.validator.check_call_size(writes.size(), 0); !count.ok()) {
+      co_return count;
+    }
     for (const auto write : writes) {
       may_queue = may_queue || may_be_bulk(write);
       // On a short disk, a delete waits for room.

@@ -5,6 +5,7 @@
 #include <sys/resource.h>
 
 #include <algorithm>
+#include <functional>
 #include <future>
 #include <memory>
 #include <string>
@@ -25,15 +26,18 @@ class HandshakeWorkersTest : public testing::Test {
   // Gives the thread all the steps that it may have. They wait for `go_`.
   void saturate() {
     while (handshakes_.size() < HandshakeWorkers::kStepsPerThread) {
-      Handshake& handshake = add();
-      handshake.begin().wait(loop_.wait_scope());
-      steps_.push_back(handshake.run([went = went_] { went.wait(); }));
+      steps_.push_back(first_step(add(), [went = went_] { went.wait(); }));
+      loop_.wait_scope().poll();
     }
   }
-  Task<void> first_step(Handshake& handshake, char name) {
+  static Task<void> first_step(Handshake& handshake, std::function<void()> work) {
     co_await handshake.begin();
-    auto step = handshake.run([this, name] { order_ += name; });
+    auto step = handshake.run(std::move(work));
     co_await kj::mv(step);
+    handshake.await_client(Handshake::Answered::kYes);
+  }
+  Task<void> first_step(Handshake& handshake, char name) {
+    return first_step(handshake, [this, name] { order_ += name; });
   }
   void finish() {
     go_.set_value();

@@ -6,6 +6,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <array>
 #include <deque>
 #include <filesystem>
 #include <optional>
@@ -340,7 +341,15 @@ class QueuedHandshakes : public TlsTest {
     for (int turn = 0; turn < 4; ++turn) one_turn();
     return stream;
   }
-  Own stall() { return send_hello("\x16\x03\x01"); }
+  Own stall() {
+    BlockPool pool(TlsSession::kRecordBytes, 0);
+    TlsSession client(**TlsContext::load({.ca = authority_.ca()}), {.host = "localhost"}, pool);
+    client.handshake_step({})();
+    client.finish_step();
+    std::array<iovec, 1> hello{};
+    client.output().front(hello);
+    return send_hello({static_cast<const char*>(hello[0].iov_base), hello[0].iov_len});
+  }
   void pass(Duration time) {
     for (; time > Duration::zero(); time -= milliseconds(50)) {
       manual_timer_.advanceTo(manual_timer_.now() + 50 * kj::MILLISECONDS);
@@ -371,9 +380,16 @@ TEST_F(QueuedHandshakes, EvictAStalledOne_ButNoneThatIsOnlySlow) {
   pass(HandshakeWorkers::kStalledAfter - milliseconds(100));
   EXPECT_EQ(acceptor_->stats().refused, 0u);
   pass(milliseconds(300));
-  EXPECT_EQ(read(*stalled, 1), "");
   run_until([&] { return !logged_.empty(); });
   EXPECT_EQ(acceptor_->stats().refused, 1u);
+}
+
+TEST_F(QueuedHandshakes, EvictOneWithoutAWholeHello_AtOnce) {
+  start_with({});
+  Own stalled = send_hello("\x16");
+  client_ = send_hello(garbage_);
+  run_until([&] { return !logged_.empty(); });
+  EXPECT_EQ(read(*stalled, 1), "");
 }
 
 TEST_F(QueuedHandshakes, WhoseClientHasGivenUp_CostNothing) {
@@ -381,7 +397,7 @@ TEST_F(QueuedHandshakes, WhoseClientHasGivenUp_CostNothing) {
   Own stalled = stall();
   send_hello(garbage_);
   pass(milliseconds(50));
-  stalled = nullptr;
+  stalled->shutdownWrite();
   run_until([&] { return acceptor_->connections() == 0; });
   EXPECT_EQ(logged_, "");
 }

@@ -53,6 +53,20 @@ class Relayed : public ::testing::Test {
     request.setUrgent(urgent);
     return request.send();
   }
+  static Bytes flat_call(const commands::WriteFill& write) {
+    capnp::MallocMessageBuilder message;
+    auto params = message.initRoot<schema::Kv::WriteParams>();
+    params.initOrigin().setUser("root");
+    write(params.initWrites(1)[0]);
+    return to_flat_bytes(message);
+  }
+  // As a follower would.
+  capnp::Response<schema::SharedAnswers> share(const std::vector<Bytes>& calls) {
+    auto request = secured_.leader.forward().writeEachRequest();
+    auto list = request.initCalls(list_size(calls.size()));
+    for (unsigned i = 0; i < list.size(); ++i) list.set(i, to_data(calls[i].view()));
+    return cluster_.wait(request.send());
+  }
   void start_of_tick() {
     while (cluster_.now().time_since_epoch() % milliseconds(10) != milliseconds(1)) cluster_.step();
   }
@@ -70,14 +84,14 @@ TEST_F(Relayed, WritesOfSeveralUsers_ShareARequest_AndKeepTheirRightsAuthorsAndO
   auto denied = send_writes(guest(), {commands::put("app/k", "3")});
   auto beyond = send_writes(worker(), {commands::put("other", "4")});
   auto failing = send_writes(root(), {commands::in_session(99, 1, commands::put("other", "5"))});
-  auto too_many = send_writes(
-      root(), std::vector(limits::kCallOperationsMax + 1, commands::WriteFill([](auto) {})));
+  auto too_large =
+      send_writes(root(), {commands::put(std::string(limits::kKeyBytesMax + 1, 'k'), "")});
   auto last = send_writes(root(), {commands::put("other", "6")});
   EXPECT_EQ(verdict(kj::mv(allowed)), "ok");
   EXPECT_EQ(verdict(kj::mv(denied)), "permissionDenied");
   EXPECT_EQ(verdict(kj::mv(beyond)), "permissionDenied");
   EXPECT_EQ(verdict(kj::mv(failing)), "sessionExpired");
-  EXPECT_EQ(verdict(kj::mv(too_many)), "tooManyOperations");
+  EXPECT_EQ(verdict(kj::mv(too_large)), "keyTooLarge");
   EXPECT_EQ(verdict(kj::mv(last)), "ok");
   EXPECT_THAT(authors_, ElementsAre("worker", "root", "root"));
   EXPECT_EQ(requests_, 1u);
@@ -113,16 +127,31 @@ TEST_F(Relayed, LargeAnswers_ArriveWhole_ButOutsideTheSharedResponse) {
     EXPECT_EQ(view(response.getResults()[0].getPut().getPrevious().getValue()), value);
   }
 
-  auto request = secured_.leader.forward().writeEachRequest();
-  for (auto call : request.initCalls(2)) {
-    auto params = call.getParams().initAs<schema::Kv::WriteParams>();
-    params.initOrigin().setUser("root");
-    commands::txn({.then = {commands::op_put("a", value),
-                            commands::op_get(commands::single("a"))}})(params.initWrites(1)[0]);
-  }
-  const auto response = cluster_.wait(request.send());
+  const auto get = commands::txn({.then = {commands::op_get(commands::single("a"))}});
+  ASSERT_EQ(clients_[0].write(commands::put("a", value)), "ok");
+  const auto response = share({flat_call(get), flat_call(get)});
   EXPECT_TRUE(response.getAnswers()[0].isResults());
   EXPECT_TRUE(response.getAnswers()[1].isLarge());
+}
+
+TEST_F(Relayed, CallThatExhaustsItsReadLimit_FailsAlone) {
+  capnp::MallocMessageBuilder message;
+  auto pointers = message.getRoot<capnp::AnyPointer>().initAsAnyStruct(0, 8).getPointerSection();
+  pointers[7].initAsListOfAnyStruct(0, 0, 1 << 20);  // one word, but each element counts as one
+  const auto response = share({to_flat_bytes(message), flat_call(commands::put("k", "1"))});
+  const auto verdict_at = [&response](unsigned i) {
+    return last_verdict(response.getAnswers()[i].getResults().getAs<schema::Kv::WriteResults>());
+  };
+  ASSERT_TRUE(response.getAnswers()[0].getResults().getAs<schema::Kv::WriteResults>().hasFailure());
+  EXPECT_EQ(verdict_at(0), "invalidArgument");
+  EXPECT_EQ(verdict_at(1), "ok");
+}
+
+TEST_F(Relayed, TooManyWrites_AreRefusedByTheFollower) {
+  auto request = root().writeRequest();
+  request.initWrites(limits::kCallOperationsMax + 1);
+  EXPECT_EQ(verdict(request.send()), "tooManyOperations");
+  EXPECT_EQ(requests_, 0u);
 }
 
 TEST_F(Relayed, ShortDeadline_EndsOnlyItsOwnCall) {

@@ -24,7 +24,6 @@ HERE = Path(__file__).parent
 GOPATH = Path("/usr/share/gocode")  # where Debian installs Go libraries
 # Clients in one process: within its limit on open files, and for Python few enough to share one interpreter lock.
 KINDS = {"go": 1000, "libcoord": 250, "python": 25, "etcd": 1000}
-ARRIVALS_MAX = 16  # holders that start at a time
 
 
 class Claims(NamedTuple):
@@ -91,8 +90,9 @@ class Fleet:
             self.processes.append(subprocess.Popen(command, env=environment, text=True, stdin=subprocess.PIPE,
                                                    stdout=subprocess.PIPE))
             threading.Thread(target=self.read, args=[self.processes[-1]], daemon=True).start()
+        arrivals_max = 2 if self.kind == "python" else 16  # more would time out behind one interpreter lock
         for started, number in enumerate(self.holders):
-            if not wait_until(lambda: started - len(self.held) < ARRIVALS_MAX or self.lost, 30) or self.lost:
+            if not wait_until(lambda: started - len(self.held) < arrivals_max or self.lost, 30) or self.lost:
                 break
             self.add(number, number)
 

@@ -94,10 +94,8 @@ func (d *directory) take(ctx context.Context, r *request, late chan answer) (*co
 		switch {
 		case d.refusedAt >= began:
 			return nil, "", d.refusal.clone()
-		case ctx.Err() != nil && ready && d.origin != nil && d.chosen.err == nil:
-			return nil, "", contextError(ctx, nil)
 		case ctx.Err() != nil:
-			return nil, "", contextError(ctx, d.explain())
+			return nil, "", d.explain(ready)
 		case d.origin == nil || !ready:
 			d.survey(func(t *target) bool { return d.origin != nil || t.seen == nil })
 		default:
@@ -198,6 +196,12 @@ func (d *directory) mayBeBalanced() bool {
 	return d.chosen != nil && d.isBalanced(d.chosen)
 }
 
+func (d *directory) hasPlenty(t *target) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return t.open > concurrentCallsMax
+}
+
 // greets reports whether there are older members, which ignore clusterHeader. Each new connection
 // must then be asked for its cluster first.
 func (d *directory) greets() bool {
@@ -277,8 +281,11 @@ func (d *directory) signal() {
 	}
 }
 
-// explain says why take has found no connection.
-func (d *directory) explain() *Error {
+// explain says why take has found no connection in time.
+func (d *directory) explain(loggedIn bool) *Error {
+	if loggedIn && d.origin != nil && d.chosen.err == nil {
+		return &Error{Code: ErrDeadlineExceeded, Outcome: NotApplied, Message: "the call timed out", transient: true}
+	}
 	code, messages := ErrUnreachable, []string(nil)
 	for _, t := range d.targets {
 		if t.err == nil {
@@ -290,7 +297,7 @@ func (d *directory) explain() *Error {
 			}
 		}
 	}
-	return newError(code, "%s", strings.Join(messages, "; "))
+	return &Error{Code: code, Outcome: NotApplied, Message: strings.Join(messages, "; "), transient: true}
 }
 
 func (d *directory) choose() {

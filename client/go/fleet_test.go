@@ -4,6 +4,7 @@ package coord_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -273,4 +274,39 @@ func TestSlowHandshake_OutlastsItsCalls_AndIsUsed(t *testing.T) {
 	eventually(t, "a call succeeds", func() bool { return failure(client.Count(ctx, coord.Key("a"))) == nil })
 	// The pauses at the endpoint that fails have grown.
 	equal(t, []any{accepted.Load(), down.opened.Load() < 30}, []any{int32(1), true})
+}
+
+func TestCancelledCalls_AtAHungMember_LeaveFewConnections(t *testing.T) {
+	t.Parallel()
+	p := startProxy(t, shared)
+	client := connect(t, coord.Config{Endpoints: p.address, Timeout: time.Hour})
+	for i := 0; i < 150; i++ {
+		call, cancel := context.WithCancel(ctx)
+		p.inject("/v1/kv/", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+			cancel()
+			silence(w, r, forward)
+		})
+		matches(t, failure(client.Get(call, "a")), coord.ErrCancelled)
+	}
+	eventually(t, "most are closed", func() bool { return p.opened.Load()-p.closed.Load() < 100 })
+}
+
+func TestOlderMember_ThatFailsItsGreeting_GetsNoRequest(t *testing.T) {
+	t.Parallel()
+	p := startProxy(t, shared)
+	p.inject("", olderMember)
+	client := connect(t, coord.Config{Endpoints: p.address})
+	must(client.Count(ctx, coord.Key("a")))
+	var greetings, others atomic.Int32
+	p.inject("", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		if r.URL.Path == "/v1/members" {
+			greetings.Add(1)
+		} else {
+			others.Add(1)
+		}
+		refuse(503, "noQuorum")(w, r, forward)
+	})
+	go client.Count(ctx, coord.Key("a"))
+	eventually(t, "it has greeted thrice", func() bool { return greetings.Load() > 2 || others.Load() > 0 })
+	equal(t, others.Load(), 0)
 }

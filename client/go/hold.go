@@ -30,7 +30,10 @@ type hold struct {
 // newHold fails if the session has ended.
 func newHold(parent context.Context, s *session, wanted claim, token uint64) (*hold, *Error) {
 	h := &hold{session: s, claim: wanted, token: token, confirmed: token}
-	h.ctx, h.cancel = context.WithCancel(parent)
+	// Leaving the parent calls its methods, which are the user's code. No deadline may wait for that.
+	attached, detach := context.WithCancel(parent)
+	ctx, cancel := context.WithCancel(attached)
+	h.ctx, h.cancel = ctx, func() { cancel(); go detach() }
 	s.check()
 	s.mu.Lock()
 	err := s.err

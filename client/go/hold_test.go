@@ -2,6 +2,7 @@ package coord
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"time"
 )
@@ -35,5 +36,56 @@ func TestHold_WhoseDeadlineJumps_IsEndedInTheBackground(t *testing.T) {
 	case <-h.ctx.Done():
 	case <-time.After(30 * time.Second):
 		t.Error("the context has not ended")
+	}
+}
+
+// A stalledContext blocks in Value while its user holds the mutex.
+type stalledContext struct {
+	context.Context
+	sync.Mutex
+}
+
+func (c *stalledContext) Value(key any) any {
+	c.Lock()
+	defer c.Unlock()
+	return c.Context.Value(key)
+}
+
+func TestHold_WhoseParentContextBlocks_DelaysNoOtherLoss(t *testing.T) {
+	cancellable, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	stalled := &stalledContext{Context: cancellable}
+	var holds []*hold
+	for _, parent := range []context.Context{stalled, context.Background()} {
+		h, _ := newHold(parent, &session{validUntil: forever, stop: func() {}}, claim{}, 0)
+		holds = append(holds, h)
+	}
+	stalled.Lock()
+	defer stalled.Unlock()
+	for _, h := range holds {
+		h.session.validUntil = uptime()
+		go deadlines.add(h.session)
+		select {
+		case <-h.ctx.Done():
+		case <-time.After(30 * time.Second):
+			t.Fatal("the context has not ended")
+		}
+	}
+}
+
+// Renewals need the directory's mutex.
+func TestCancelledCall_RunsNoCodeOfItsContextInTheDirectory(t *testing.T) {
+	client, err := New(Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	cancelled, cancel := context.WithCancel(context.Background())
+	cancel()
+	stalled := &stalledContext{Context: cancelled}
+	stalled.Lock()
+	defer time.AfterFunc(10*time.Second, stalled.Unlock).Stop()
+	if _, _, err := client.directory.take(stalled, &request{}, nil); err == nil || stalled.TryLock() {
+		t.Error("it has waited for the context, or has not failed:", err)
 	}
 }

@@ -132,8 +132,9 @@ func (c *Client) attempt(ctx, attempts context.Context, r *request, timeouts int
 	} else if link == nil {
 		return <-late
 	}
-	// Cancelling closes the connection, so a request that will end soon is left to end.
-	if !r.stream && r.wait <= lockPoll {
+	// Cancelling closes the connection, so a request that will end soon is left to end. But at a hung
+	// member, callers that give up early would pile up connections.
+	if !r.stream && r.wait <= lockPoll && !c.directory.hasPlenty(link.target) {
 		attempts = c.background
 	}
 	own, t, limit := *r, link.target, c.limitAfter(r, timeouts)

@@ -117,8 +117,8 @@ func (d *directory) prepare(link *connection, greets bool) {
 		if err != nil && began >= t.servedAt { // else the failure is old news
 			d.recordFailure(t, err, uptime()-began > silentAfter)
 		}
-		if err != nil && err.Code != ErrOverloaded && err.Code != ErrUnauthenticated && d.isBalanced(t) {
-			link.close() // the next one may reach another member
+		if err != nil && (d.olderAt != 0 || (err.Code != ErrOverloaded && err.Code != ErrUnauthenticated && d.isBalanced(t))) {
+			link.close() // it may lead to another cluster, or the next one to another member
 		}
 		if isNew && len(t.idle) >= standingMax && t.idle[0].servedAt < t.doubtedAt {
 			t.discard(t.idle[0]) // which this one replaces

@@ -177,6 +177,14 @@ class Retries(Test):
         client.get("k")
         self.assertEqual(self.front.dials, 2)
 
+    def test_slow_members_get_one_dial_each_from_a_new_client(self):
+        self.start(3)
+        for proxy in self.proxies.values():
+            proxy.silent = True
+        client = self.enterContext(coord.Client([proxy.address for proxy in self.proxies.values()], timeout=1))
+        self.fail_for(client, 4)
+        self.assertLessEqual(self.dials(self.proxies.values()), 3)
+
     @timing
     def test_balancer_gets_further_dials_beside_a_silent_one(self):
         self.start(1)

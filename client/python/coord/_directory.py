@@ -23,6 +23,7 @@ _Visits = dict[asyncio.Task[Error | None], Endpoint]
 _GRACE = 0.05  # how long requests wait for a better endpoint than one that may work
 _NEXT_LOGIN_AFTER = 1.0
 _REVIEW_INTERVAL = 20.0  # on average, and at most half as long again; proxies close idle connections after 60 s
+_REVIEW_PATIENCE = 6.0  # for one visit, which may be slow because a fleet is connecting
 _LOSS_CHECK_INTERVAL = 2.0
 _REVIEW_AFTER_LOSS = 3.0, 20.0
 
@@ -103,7 +104,9 @@ class Directory:
             await self._visit_together([leader])
             if self._is_fit(leader) and _is_leader(leader, leader.view["leader"]):
                 self._pool.current = leader
-        await self._visit_in_turn(self._others(), self._has_second, Use.CALL)
+        for endpoint in self._others():
+            if not self._has_second():
+                await self._visit_together([endpoint])
         if not self._has_second() and current.may_be_balancer and len(self._listed) > 1:
             await self._visit_together([current, current])  # a second connection probably leads to another member
 
@@ -112,7 +115,7 @@ class Directory:
         if self._pool.cluster is None:
             errors = await self._elect_cluster(order)
         else:
-            errors = await self._visit_in_turn(order, lambda: any(map(self._is_fit, order)), Use.RENEWAL)
+            errors = await self._visit_in_turn(order, lambda: any(map(self._is_fit, order)))
         if not self._is_usable(best := self._ranked()[0]):
             raise _summarize(errors or [best.explain_stall()])
         self._pool.current = best
@@ -128,7 +131,7 @@ class Directory:
         def majority() -> str | None:
             counts = Counter(clusters().values())
             return next((cluster for cluster in counts if 2 * counts[cluster] > len(self._configured)), None)
-        errors = await self._visit_in_turn(order, lambda: all([majority(), any(map(self._is_fit, order))]), Use.RENEWAL)
+        errors = await self._visit_in_turn(order, lambda: all([majority(), any(map(self._is_fit, order))]))
         found = clusters()
         if not found or any(error.code == "unauthenticated" for error in errors):
             for address in found:  # the next login must go to a member that demands one
@@ -143,14 +146,14 @@ class Directory:
         return errors
 
     async def _visit_together(self, endpoints: list[Endpoint]) -> None:
-        await asyncio.wait([spawn(self._visit(endpoint, Use.CALL)) for endpoint in endpoints], timeout=2 * STALL)
+        await asyncio.wait([spawn(self._visit(each, Use.CALL)) for each in endpoints], timeout=_REVIEW_PATIENCE)
 
-    async def _visit_in_turn(self, endpoints: list[Endpoint], enough: Callable[[], bool], use: Use) -> list[Error]:
+    async def _visit_in_turn(self, endpoints: list[Endpoint], enough: Callable[[], bool]) -> list[Error]:
         """Goes on to the next when a visit ends or stalls. A stalled visit continues, and counts for later choices."""
         visits: _Visits = {}
         for endpoint in endpoints:
             if not enough():
-                visits[spawn(self._visit(endpoint, use))] = endpoint
+                visits[spawn(self._visit(endpoint, Use.RENEWAL))] = endpoint
                 if endpoint is not endpoints[-1] and not endpoint.is_stalled():
                     await self._await_next(visits)
         while not enough() and await self._await_next(visits):

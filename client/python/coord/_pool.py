@@ -75,7 +75,8 @@ class Endpoint:
         self.address = address
         self.view: Json = {}  # the response to the latest greeting
         self.draining = False
-        self.may_be_balancer = address in pool.settings.endpoints  # it is not known as the address of one member
+        # It is not the address of one member. Until a greeting shows that, a longer list counts as one of members.
+        self.may_be_balancer = address in pool.settings.endpoints and len(pool.settings.endpoints) <= 2
         self.members: set[str] = set()  # the ids that have responded there
         self._pool = pool
         self._idle: list[Connection] = []  # the next to be used is last

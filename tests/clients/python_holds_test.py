@@ -232,6 +232,17 @@ class Runtimes(Test):
         eventually("it is restored", lambda: interval() == 0.005)
 
     @slow
+    def test_many_clients_leave_the_switch_interval_alone(self):
+        for _ in range(20):
+            self.enterContext(coord.Client(python_test.member.address)).get("k")
+        proxy, client = self.behind_proxy(timeout=20)
+        with contextlib.suppress(coord.LockLost), client.lock("crowded", ttl=8):
+            proxy.silent = True
+            time.sleep(3)
+            proxy.silent = False
+            self.assertEqual(sys.getswitchinterval(), 0.005)
+
+    @slow
     def test_gevent(self):
         if not importlib.util.find_spec("gevent"):
             skip("needs gevent")

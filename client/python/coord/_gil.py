@@ -20,10 +20,11 @@ _SKIPS_MAX = 16
 _LAG_MIN, _LAG_MAX = 0.02, 0.4
 _LAG_DECAY = 0.6  # in a second
 _SYSTEM_CALLS = 6  # of one request, roughly
-_SHORT_INTERVAL = 0.00025
+_SHORT_INTERVAL = 0.00025  # for each I/O thread, because each wakes up at this interval while it waits for the GIL
 
 _hurried: set[object] = set()
-_usual_interval = sys.getswitchinterval()
+_selectors: set[object] = set()  # one for each I/O thread
+_usual_interval, _short_interval = sys.getswitchinterval(), 0.0
 
 
 class Lag:
@@ -75,6 +76,11 @@ class Selector(selectors.PollSelector):
     def __init__(self, lag: Lag) -> None:
         super().__init__()
         self._lag, self._skips = lag, 0
+        _selectors.add(self)
+
+    def close(self) -> None:
+        _selectors.discard(self)
+        super().close()
 
     def _selector_cls(self) -> Any:
         return original("select", "poll")()
@@ -92,18 +98,20 @@ class Selector(selectors.PollSelector):
 
 def hurry(who: object) -> None:
     """Shortens the interpreter's switch interval until all callers have called relax()."""
-    global _usual_interval
+    global _usual_interval, _short_interval
     _hurried.add(who)
-    if (interval := sys.getswitchinterval()) > _SHORT_INTERVAL:
-        _usual_interval = interval
-        sys.setswitchinterval(_SHORT_INTERVAL)
+    interval, wanted = sys.getswitchinterval(), _SHORT_INTERVAL * len(_selectors)
+    if interval != _short_interval and interval > wanted:
+        sys.setswitchinterval(wanted)
+        _usual_interval, _short_interval = interval, sys.getswitchinterval()
 
 
 def relax(*who: object) -> None:
     if _hurried:
         _hurried.difference_update(who)
-        if not _hurried and sys.getswitchinterval() == _SHORT_INTERVAL:  # else the application has set its own
+        if not _hurried and sys.getswitchinterval() == _short_interval:  # else the application has set its own
             sys.setswitchinterval(_usual_interval)
 
 
 os.register_at_fork(after_in_child=lambda: relax(*_hurried))
+os.register_at_fork(after_in_child=_selectors.clear)

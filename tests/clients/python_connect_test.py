@@ -99,6 +99,15 @@ class Members(Test):
         first, second = (self.enterContext(Cluster(1, STEADY)) for _ in range(2))
         self.assert_refused("wrongCluster", second.endpoints, [first.endpoints, second.endpoints])
 
+    def test_member_does_not_speak_for_an_address_that_another_cluster_has(self):
+        first, second = Cluster(1, STEADY), self.enterContext(Cluster(1, STEADY))
+        first.members[0].flags += ["--advertise-client", second.endpoints]
+        self.enterContext(first)
+        member = first.members[0]
+        eventually("it is advertised", lambda: second.endpoints in str(member.served("GET", "/v1/members").json()))
+        self.enterContext(mock.patch("random.random", return_value=0.5))  # keeps the endpoints in their order
+        self.assert_refused("wrongCluster", second.endpoints, [first.endpoints, second.endpoints])
+
     def test_client_keeps_to_one_cluster(self):
         first = self.enterContext(Cluster(1, STEADY))
         client, member = self.connect(first.endpoints), first.members[0]

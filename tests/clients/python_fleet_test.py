@@ -1,6 +1,8 @@
 """The Python package causes no stampede: it has a second connection beforehand, and its retries open few."""
 
+import asyncio
 import contextlib
+import os
 import signal
 import time
 import unittest
@@ -151,6 +153,59 @@ class SecondMember(Test):
         waiting.result(1.5).release()
 
 
+class SlowHandshakes(Test):
+    """A client without a second member, as during a rolling restart."""
+
+    def setUp(self):
+        self.enterContext(mock.patch("coord._directory.Directory._review"))
+        self.start(3)
+        self.client = self.connect()
+        self.client.get("k")
+
+    def lengthen_the_search(self):
+        """As the lag of a starved client does."""
+        self.enterContext(mock.patch("coord._directory.STALL", 20))
+        for proxy in self.others:
+            proxy.silent = True
+        self.await_renewal([self.front])
+        time.sleep(0.3)  # for its response
+
+    @timing
+    def test_renewal_uses_an_open_connection_during_the_search(self):
+        with self.client.lock("l", ttl=6) as lock:
+            self.lengthen_the_search()
+            self.front.accepts = False  # the watch gets no connection, which makes the member a suspect
+            self.addCleanup((pool := ThreadPoolExecutor(1)).shutdown, wait=False)
+            pool.submit(lambda: next(iter(self.client.watch("k"))))
+            self.assertFalse(lock.lost.wait(6))
+
+    @timing
+    def test_search_uses_a_dial_that_is_under_way(self):
+        with self.client.lock("l", ttl=8) as lock:
+            self.lengthen_the_search()
+            self.front.delay = 2.5
+            self.front.drop_connections()
+            eventually("it dials again", lambda: self.front.dials > 1)
+            time.sleep(0.5)
+            self.front.delay = 0
+            self.assertFalse(lock.lost.wait(6))
+
+    @timing
+    def test_two_slow_dials_delay_the_third(self):
+        self.client = self.enterContext(coord.Client([proxy.address for proxy in self.proxies.values()], timeout=30))
+        with self.client.lock("l"):
+            before = self.dials(self.proxies.values())
+            for proxy in self.proxies.values():
+                proxy.delay = 2.8
+                proxy.drop_connections()
+            eventually("it dials again", lambda: self.dials(self.proxies.values()) > before)
+            time.sleep(2.5)
+            for proxy in self.proxies.values():
+                proxy.delay = 0
+            self.await_renewal(self.proxies.values())
+            self.assertEqual(self.dials(self.proxies.values()) - before, 2)
+
+
 class Retries(Test):
     def fail_for(self, client, seconds):
         until = time.monotonic() + seconds
@@ -204,6 +259,21 @@ class Retries(Test):
             member.kill()
         self.fail_for(client, 6)
         self.assertLessEqual(self.front.dials, 3)  # for a call, its hedge and a greeting
+
+    @timing
+    def test_abandoned_calls_keep_few_connections(self):
+        async def abandon_calls():
+            async with coord.AsyncClient(self.leader.address) as client:
+                await client.get("k")
+                for member in self.proxies.keys() - {self.leader}:
+                    member.signal(signal.SIGSTOP)
+                before = len(os.listdir("/proc/self/fd"))
+                for _ in range(30):
+                    calls = [asyncio.wait_for(client.get("k"), 0.05) for _ in range(10)]
+                    await asyncio.gather(*calls, return_exceptions=True)
+                return len(os.listdir("/proc/self/fd")) - before
+        self.start(3)
+        self.assertLess(asyncio.run(abandon_calls()), 50)
 
     @timing
     def test_first_call_opens_one_connection(self):

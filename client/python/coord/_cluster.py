@@ -27,6 +27,7 @@ _PATIENCE_MAX = 600.0
 _PAUSE_MIN, _PAUSE_MAX = 0.01, 0.2  # between two attempts, doubling
 _LONG_WAIT = 5.0  # only the polls for locks last longer
 _HEDGES_MAX = 16  # for each Use, so that they add little to an overload
+_ABANDONED_MAX = 16  # attempts that outlive their calls; each keeps a connection outside the lanes
 _TOKEN_CHECK_INTERVAL = 10.0  # timers do not count suspend
 
 
@@ -106,6 +107,7 @@ class Cluster:
         self._directory = Directory(settings, self.pool)
         self._login = Login(settings, self._directory, self.pool)
         self._hedges: dict[Use, set[asyncio.Task[Response]]] = {use: set() for use in Use}
+        self._abandoned: set[asyncio.Task[Response]] = set()
         self._maintaining = False
 
     def deadline(self) -> float:
@@ -126,7 +128,10 @@ class Cluster:
             failure = error
         finally:
             for task, attempt in attempts.items():
-                if attempt.connection is None or attempt.connection.sends_much or call.use is Use.POLL:
+                self._abandoned.add(task)
+                task.add_done_callback(self._abandoned.discard)
+                if (attempt.connection is None or attempt.connection.sends_much or call.use is Use.POLL
+                        or len(self._abandoned) > _ABANDONED_MAX):
                     task.cancel()
                 if (left := attempt.endpoint) and left is not self.pool.current and call.tries > 1:
                     asyncio.get_running_loop().call_later(STALL, left.end_silent_polls, attempt.started_at)
@@ -201,6 +206,7 @@ class Cluster:
         headers = {"Idempotency-Key": call.number} if call.number else {}
         response = await endpoint.send(attempt.connection, request, headers, silence, call.use)
         self.failure = _no_response()
+        self._directory.served(endpoint, attempt.sent_at)
         if response.draining:  # the member still serves, so no request waits for the search
             self._directory.search.start()
         return response

@@ -21,6 +21,7 @@ from ._values import Json
 _Visits = dict[asyncio.Task[Error | None], Endpoint]
 
 _GRACE = 0.05  # how long requests wait for a better endpoint than one that may work
+_CROWD_STALL = 2.0
 _NEXT_LOGIN_AFTER = 1.0
 _REVIEW_INTERVAL = 20.0  # on average, and at most half as long again; proxies close idle connections after 60 s
 _REVIEW_PATIENCE = 6.0  # for one visit, which may be slow because a fleet is connecting
@@ -36,7 +37,7 @@ class Directory:
         self._endpoints = list(self._configured)  # and the discovered ones
         self._listed: dict[str, str] = {}  # the addresses that views have shown, by member id
         self._leader: str | None = None  # the id in the latest view that had one
-        self._suspects: dict[Endpoint, float] = {}  # since when; until a visit succeeds
+        self._suspects: dict[Endpoint, float] = {}  # since when; until a visit or a later request succeeds
         self._lots = defaultdict[Endpoint, float](random.random)  # spread a fleet over equal members
 
     async def choose(self) -> Endpoint:
@@ -44,14 +45,18 @@ class Directory:
         current = self._pool.current
         if current and current not in self._suspects and (current.is_connected() or not self._has_second()):
             return current
-        if current and current in self._suspects and _may_rotate(current):
-            # A balancer's next member may work, and the other addresses may be out of reach.
+        if current and current in self._suspects and (current.is_ready() or _may_rotate(current)):
+            # The next try may work, and the other addresses may be out of reach or slow to accept.
             await asyncio.wait([self.search.start()], timeout=self._suspects[current] + _GRACE - now())
             return self._pool.current or current
         return await self.search()
 
     def failed(self, endpoint: Endpoint) -> None:
         self._suspects.setdefault(endpoint, now())
+
+    def served(self, endpoint: Endpoint, sent_at: float) -> None:
+        if self._suspects.get(endpoint, sent_at) < sent_at:
+            del self._suspects[endpoint]
 
     def has_alternative(self) -> bool:
         """Whether another member may be reached without a search."""
@@ -111,7 +116,7 @@ class Directory:
             await self._visit_together([current, current])  # a second connection probably leads to another member
 
     async def _search(self) -> Endpoint:
-        order = self._suspects_last()
+        order = sorted(self._suspects_last(), key=lambda each: not each.is_dialing())  # those cost no handshake
         if self._pool.cluster is None:
             errors = await self._elect_cluster(order)
         else:
@@ -122,10 +127,11 @@ class Directory:
         return best
 
     async def _elect_cluster(self, order: list[Endpoint]) -> list[Error]:
-        """The configured endpoints may belong to several clusters. A member with a leader speaks for its peers."""
+        """The configured endpoints may belong to several clusters. If they are those of one, its leader has most."""
         def clusters() -> dict[str, str]:
-            listed = {member["endpoint"]: each.view["cluster"] for each in filter(self._is_fit, self._configured)
-                      for member in each.view["members"] if member["endpoint"] in self._settings.endpoints}
+            listed = {address: each.view["cluster"] for each in filter(self._is_fit, self._configured)
+                      if {member["endpoint"] for member in each.view["members"]} == set(self._settings.endpoints)
+                      for address in self._settings.endpoints}
             return listed | {each.address: each.view["cluster"] for each in filter(self._is_usable, self._configured)}
 
         def majority() -> str | None:
@@ -155,16 +161,19 @@ class Directory:
             if not enough():
                 visits[spawn(self._visit(endpoint, Use.RENEWAL))] = endpoint
                 if endpoint is not endpoints[-1] and not endpoint.is_stalled():
-                    await self._await_next(visits)
-        while not enough() and await self._await_next(visits):
+                    # If most members are silent, they are probably slow, and a further dial would make that worse.
+                    slow = (self._pool.cluster and 2 * sum(not each.done() for each in visits) > len(endpoints)
+                            and not any(each.may_be_balancer or each.is_connected() for each in endpoints))
+                    await self._await_next(visits, _CROWD_STALL if slow else STALL)
+        while not enough() and await self._await_next(visits, STALL):
             pass
         errors = [visit.result() if visit.done() else endpoint.explain_stall() for visit, endpoint in visits.items()]
         return [error for error in errors if error]
 
-    async def _await_next(self, visits: _Visits) -> bool:
+    async def _await_next(self, visits: _Visits, stall: float) -> bool:
         """Returns whether a further one has ended in time."""
         pending, started_at = [visit for visit in visits if not visit.done()], now()
-        while pending and (left := started_at + STALL + self._pool.lag.of_dial - now()) > 0:
+        while pending and (left := started_at + stall + self._pool.lag.of_dial - now()) > 0:
             if (await asyncio.wait(pending, timeout=left, return_when=asyncio.FIRST_COMPLETED))[0]:
                 return True
         return False

@@ -95,6 +95,13 @@ class Endpoint:
             return self._pool.cluster in (None, self.view["cluster"])
         return any(map(self._is_verified, [*self._idle, *self._busy]))
 
+    def is_ready(self) -> bool:
+        """Whether it has an idle connection, and owes no response."""
+        return any(map(self._is_verified, self._idle)) and all(use is Use.POLL for use in self._busy.values())
+
+    def is_dialing(self) -> bool:
+        return bool(self._dials)
+
     def is_stalled(self) -> bool:
         """Whether a new connection will probably not be ready soon."""
         return self._paused_until > now() + STALL / 2 or self._has_dialed_for(STALL)

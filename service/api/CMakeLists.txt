@@ -30,6 +30,7 @@ coord_library(
     writes/answer.cc
     writes/commit.cc
     writes/forward.cc
+    writes/merger.cc
     writes/serve.cc
   COLD
     auth_calls.cc

@@ -22,6 +22,7 @@
 #include "service/api/host.h"
 #include "service/api/relay.h"
 #include "service/api/validate.h"
+#include "service/api/writes/merger.h"
 #include "service/auth/audit_log.h"
 #include "service/auth/gate.h"
 #include "service/auth/login_throttle.h"
@@ -112,7 +113,7 @@ struct Context {
   // Sends the calls that this turn has gathered for the leader.
   void flush_relays();
   bool relays_need_flush() const {
-    return write_relay.needs_flush() || renewal_relay.needs_flush();
+    return merger.needs_flush() || write_relay.needs_flush() || renewal_relay.needs_flush();
   }
   // Fails all pending and future requests with kShuttingDown.
   void shut_down();
@@ -157,6 +158,7 @@ struct Context {
   Forwarder forwarder;
   WriteRelay write_relay{*this};
   RenewalRelay renewal_relay{*this};
+  WriteMerger merger{*this};
   ReadBarrier barrier;
   Scheduler scheduler;
   LockWaiters locks;

@@ -97,7 +97,9 @@ class Relay<Params, Results>::Batch final {
            bytes_ + outgoing.bytes <= kSharedBytesMax;
   }
   bool has_call_of(const Flow* flow) const {
-    return flow != nullptr && std::ranges::count(parts_, flow, &Part::flow) > 0;
+    return std::ranges::any_of(parts_, [flow](const Part& part) {
+      return part.flow == flow || part.flow == nullptr || flow == nullptr;
+    });
   }
 
   // The answer is valid as long as the batch.

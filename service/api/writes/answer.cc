@@ -17,14 +17,6 @@ namespace {
 // Limit on all results in one response. Connections accept only slightly larger messages.
 constexpr std::size_t kAnswerBytesMax = 2 * limits::kConfigurableRequestBytesMax;
 
-// Limit on the results of one call that say what blocks them.
-constexpr std::size_t kBlockedResultsMax = 16;
-
-// The approximate response size. A larger response takes another segment.
-capnp::MessageSize answer_size(std::size_t writes) {
-  return {writes * 16 + 24, 0};
-}
-
 Error too_large_to_answer() {
   Error error =
       make_error(ErrorCode::kRequestTooLarge,

@@ -3,8 +3,8 @@
 #include <utility>
 
 #include "service/api/forward.h"
-#include "service/api/relay.h"
 #include "service/api/write_costs.h"
+#include "service/api/writes/merger.h"
 #include "service/api/writes/steps.h"
 
 namespace coord::service {
@@ -76,14 +76,9 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
     may_queue = may_queue || needed.level > kAutomaticLevel;
   }
   if (may_queue) outgoing.may_share = false;
-  const auto fill = [&](schema::Kv::WriteParams::Builder params) {
-    params.setOrigin(*caller->origin);
-    params.setDeadlineMs(api.remaining_ms(deadline));
-    // As they are: only the leader has limits for them, and may know more of their fields.
-    params.setWrites(writes);
-  };
+  const WriteMerger::Writes forwarded{.caller = caller, .list = writes, .outgoing = outgoing};
   try {
-    auto sent = api.write_relay.forward(kj::mv(leader), request.call(), outgoing, std::cref(fill));
+    auto sent = api.merger.forward(kj::mv(leader), request.call(), forwarded);
     // Hold the order guard only if the leader may queue this call, where later ones would overtake.
     if (!may_queue) in_order->reset();
     const Status answered = co_await std::move(sent);

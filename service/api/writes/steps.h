@@ -83,6 +83,14 @@ rpc::Task<Status> finish_delete(Context& api, const WriteRequest& request,
 
 // --- answer.cc -----------------------------------------------------------------------------------
 
+// Limit on the results of one call that say what blocks them.
+constexpr std::size_t kBlockedResultsMax = 16;
+
+// The approximate response size. A larger response takes another segment.
+inline capnp::MessageSize answer_size(std::size_t writes) {
+  return {writes * 16 + 24, 0};
+}
+
 // Builds the response, and the records for the audit log.
 void answer_writes(Context& api, WriteRequest& request, const ValidatedWrites& validated,
                    std::span<const WriteResult> applied);

@@ -68,7 +68,7 @@ func (c *Client) limitAfter(r *request, timeouts int) time.Duration {
 		first = attemptTimeout
 	}
 	if r.urgent && c.directory.mayBeBalanced() {
-		first, timeouts = first/2, timeouts-4
+		first, timeouts = first/2, timeouts-8
 	} else if r.urgent {
 		timeouts--
 	}

@@ -102,6 +102,10 @@ func (d *directory) prepare(link *connection, greets bool) {
 		}
 		// A member closes a new connection that stays silent.
 		if opened && (greets || d.olderAt != 0 || d.waiting == 0) {
+			// A greeting that a balancer gives to a hung member must not use up a renewal's time.
+			if d.isBalanced(t) {
+				patience = overlapAfter
+			}
 			link.awaitedUntil, link.probedAt = uptime()+patience, uptime()
 			d.mu.Unlock()
 			if seen, err = link.greet(ctx, isMember); err == nil && d.greets() {

@@ -137,6 +137,8 @@ class Directory:
         def majority() -> str | None:
             counts = Counter(clusters().values())
             return next((cluster for cluster in counts if 2 * counts[cluster] > len(self._configured)), None)
+        for endpoint in order:  # DNS may be down when the others are needed
+            spawn(self._pool.network.resolve(endpoint.address))
         errors = await self._visit_in_turn(order, lambda: all([majority(), any(map(self._is_fit, order))]))
         found = clusters()
         if not found or any(error.code == "unauthenticated" for error in errors):

@@ -64,6 +64,7 @@ type target struct {
 	idle      []*connection // the one to take next comes last
 	preparing []*connection // connecting or greeting
 	opened    int           // connections since the last failure
+	dialedAt  time.Duration // the start of the last attempt to connect
 	nextProbe time.Duration
 }
 
@@ -229,12 +230,14 @@ func (d *directory) find(r *request, waited time.Duration) *connection {
 		d.connect(chosen)
 		return nil
 	}
-	if r.lasts() && d.hasSessions && len(from.idle) == 1 && d.count((*target).isReady) == 1 {
+	if r.lasts() && d.shortestTTL != 0 && len(from.idle) == 1 && d.count((*target).isReady) == 1 {
 		// The last connection is for renewals. Another member's is worth more than a second to this one.
 		if other := d.best(func(t *target) bool { return t.seen != nil && t.open == 0 && !t.isDown() && !t.isSilent() }); other != nil {
 			chosen = other
 		}
-		d.connect(chosen)
+		if r.wait <= lockPoll || uptime() >= d.calmAt { // during a long poll, renewals show a grant
+			d.connect(chosen)
+		}
 		return nil
 	}
 	link := from.idle[len(from.idle)-1]

@@ -73,9 +73,8 @@ func (p *sessionPool) create(ctx context.Context, ttl time.Duration) (*session, 
 		s.stop()
 		return nil, newError(ErrCancelled, "the client was closed")
 	}
-	if p.open[s] = struct{}{}; len(p.open) == 1 {
-		c.directory.noteSessions(true)
-	}
+	p.open[s] = struct{}{}
+	c.directory.noteSession(s.ttl)
 	c.spawn(func() { s.run(r.sent) })
 	return s, nil
 }

@@ -126,7 +126,7 @@ func (s *session) run(opened time.Duration) {
 		c.pool.mu.Lock()
 		defer c.pool.mu.Unlock()
 		if delete(c.pool.open, s); len(c.pool.open) == 0 {
-			c.directory.noteSessions(false)
+			c.directory.noteNoSessions()
 		}
 		delete(c.pool.withdrawn, s)
 		close(s.finished)

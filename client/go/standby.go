@@ -21,19 +21,27 @@ const (
 
 // A standby is part of the directory, and under its mutex.
 type standby struct {
-	hasSessions bool
-	busy        bool // a call was made since the last round, so it matters who leads
+	shortestTTL time.Duration // of the sessions since there were none; 0 while there are none
+	calmAt      time.Duration // after a slow handshake, the end of the pause for connections that can wait
+	busy        bool          // a call was made since the last round, so it matters who leads
 	troubledAt  time.Duration
 	round       *time.Timer
 	roundAt     time.Duration
 }
 
-func (d *directory) noteSessions(exist bool) {
+func (d *directory) noteSession(ttl time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.hasSessions = exist; exist {
+	if d.shortestTTL == 0 || ttl < d.shortestTTL {
+		d.shortestTTL = ttl
 		d.noteTrouble()
 	}
+}
+
+func (d *directory) noteNoSessions() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.shortestTTL = 0
 }
 
 func (d *directory) runRound() {
@@ -45,7 +53,9 @@ func (d *directory) runRound() {
 	d.choose()
 	standing, missing := d.standing()
 	d.closeIdle(func(link *connection) bool { return !contains(standing, link) && uptime()-link.servedAt > idleMax })
-	if missing > 0 {
+	if uptime() < d.calmAt {
+		// Other clients of the fleet may still have no connection at all.
+	} else if missing > 0 {
 		d.replenish(standing)
 	} else if leader := d.best(func(t *target) bool { return d.mayChoose(t) && t.seen.Member == d.leader }); leader != nil && leader.open == 0 {
 		d.probe(leader)
@@ -106,7 +116,7 @@ func (d *directory) standing() (links []*connection, missing int) {
 		links = append(links, d.chosen.idle[i])
 	}
 	wanted := 1
-	if d.hasSessions {
+	if d.shortestTTL != 0 {
 		wanted = clamp(len(d.chosen.seen.Members), 1, standingMax)
 	}
 	links = links[:clamp(len(links), 0, wanted)]

@@ -47,15 +47,27 @@ func (d *directory) probe(t *target) {
 	case !t.mayPrepare(1):
 	case len(t.idle) > 0:
 		d.prepare(t.remove(t.idle[len(t.idle)-1]), true)
-	default:
+	case d.mayDial(t):
 		d.prepare(d.newConnection(t), true)
 	}
+}
+
+// mayDial reports whether the dials of other members have had their time. If a client with a session
+// has to dial, so may its whole fleet, and a further handshake would only delay the first.
+func (d *directory) mayDial(t *target) bool {
+	var pending, latest time.Duration
+	for _, other := range d.targets {
+		if other != t && other.seen != nil && other.open == 0 && len(other.preparing) > 0 && !d.isBalanced(other) {
+			pending, latest = pending+1, clamp(other.dialedAt, latest, forever)
+		}
+	}
+	return t.open > 0 || uptime() >= latest+pending*d.shortestTTL/4
 }
 
 // connect opens a connection for the waiting requests. After a failure, it opens one at a time. Each
 // success allows one more, or a client with many watches would take long to reach a distant member.
 func (d *directory) connect(t *target) {
-	if t.mayPrepare(clamp(t.opened, 1, clamp(d.waiting, 1, concurrentCallsMax))) {
+	if t.mayPrepare(clamp(t.opened, 1, clamp(d.waiting, 1, concurrentCallsMax))) && d.mayDial(t) {
 		d.prepare(d.newConnection(t), t != d.chosen)
 	}
 }
@@ -83,6 +95,9 @@ func (d *directory) prepare(link *connection, greets bool) {
 	if t.askedAt == 0 {
 		t.askedAt = began
 	}
+	if isNew {
+		t.dialedAt = began
+	}
 	t.pause()
 	t.preparing = append(t.preparing, link)
 	patience := overlapAfter + clamp(t.silence(), 0, connectTimeout)
@@ -99,6 +114,9 @@ func (d *directory) prepare(link *connection, greets bool) {
 		opened, isMember := err == nil, t.checks
 		if opened && isNew {
 			t.open, t.opened = t.open+1, t.opened+1
+			if took := uptime() - began; took > overlapAfter {
+				d.calmAt = uptime() + 2*took + random(4*took)
+			}
 		}
 		// A member closes a new connection that stays silent.
 		if opened && (greets || d.olderAt != 0 || d.waiting == 0) {

@@ -101,7 +101,7 @@ def live_through_faults(options: Namespace, system: str, command: list[str], kin
             while due and not any(figures.get(name) for name in LOSSES):
                 fault, run = due.pop(0)
                 figures = settle(fleet, usual, options.settle)
-                figures |= restart_all(fleet) if fault == "restart" else outlast(fleet, fault)
+                figures |= restart_all(fleet) if fault == "restart" else outlast(fleet, fault, options.pause)
                 yield f"{fault} {run}", figures
             reasons = Counter(re.sub(r"\d+", "N", each) for each in fleet.lost.copy().values())
             for reason, count in reasons.most_common(3):
@@ -143,7 +143,7 @@ def wait_for_quiet(fleet: Fleet, usual: float, seconds: float) -> None:
     wait_until(quiet, seconds)
 
 
-def outlast(fleet: Fleet, fault: str) -> Figures:
+def outlast(fleet: Fleet, fault: str, pause: float) -> Figures:
     """A member that has failed stays away until the verdict, so that its return rescues nobody."""
     leader, survivor, _ = members = leader_first(fleet.cluster)
     with contextlib.closing(survivor.connect()) as probe:
@@ -153,6 +153,7 @@ def outlast(fleet: Fleet, fault: str) -> Figures:
         count.start()
         if fault == "rolling":
             for member in members:
+                time.sleep(0 if member is leader else pause)
                 member.stop()
                 fleet.cluster.start()
         else:

@@ -93,6 +93,7 @@ Endpoint Context::endpoint() {
               },
           .sends_clients_away = [this] { return drain.sends_clients_away(); },
           .streams_must_end = [this] { return drain.streams_must_end(); },
+          .has_fit_followers = [this] { return leader.is_local() && succession.others_are_fit(); },
           .list_connection = [this](ClientPeer& peer) { return activity->list(peer); },
           .open_tree = [this] { return tree->open(); },
           .tree_counts = [this] { return tree->counts(); },

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "raft/core/quorum.h"
+#include "service/api/activity/client_activity.h"
 #include "service/api/context.h"
 #include "service/watch/watch_hub.h"
 
@@ -17,6 +18,11 @@ constexpr milliseconds kHandOverTimeMax{1000};
 constexpr milliseconds kSendAwayTimeMin{600};
 constexpr kj::Duration kDrainStep = 2 * kj::MILLISECONDS;
 constexpr kj::Duration kDrainedPoll = 1 * kj::SECONDS;
+// Longer would not leave time for the rest of a stop, which has 10 s.
+constexpr seconds kReconnectionTime{5};
+constexpr kj::Duration kReconnectionPoll = 100 * kj::MILLISECONDS;
+// So few clients can all connect at the same moment.
+constexpr std::ptrdiff_t kFewConnections = 100;
 
 }  // namespace
 
@@ -47,9 +53,14 @@ void Drain::shut_down() {
 rpc::Task<void> Drain::run() {
   const Clock& clock = api_.deps.clock;
   for (bool first = true;; first = false) {
-    const Instant deadline = clock.now() + kDrainTimeMax;
+    Instant deadline = clock.now() + kDrainTimeMax;
     co_await hand_over();
-    if (!stopping_) co_await api_.succession.refresh();
+    if (!stopping_) {
+      co_await api_.succession.refresh();
+    } else if (!sends_clients_away_) {
+      const Duration waited = co_await await_reconnections();
+      deadline += waited;
+    }
     const bool sent_before =
         std::exchange(sends_clients_away_, stopping_ || api_.succession.others_serve());
     if (sends_clients_away_ && (first || !sent_before)) {
@@ -91,6 +102,30 @@ rpc::Task<void> Drain::hand_over() {
     }
     co_await api_.deps.clock.timer.afterDelay(kDrainStep);
   }
+}
+
+// A rolling restart could otherwise close all connections of a fleet within a few seconds, and the
+// handshakes for their replacements would take longer than a TTL. Returns the time that it paused.
+rpc::Task<Duration> Drain::await_reconnections() {
+  const Clock& clock = api_.deps.clock;
+  if (std::ssize(api_.activity->links()) <= kFewConnections) co_return Duration::zero();
+  co_await api_.succession.refresh();
+  if (!fleet_is_reconnecting()) co_return Duration::zero();
+  api_.deps.process.inform("waiting while the clients connect to a member that has just started");
+  const Instant began = clock.now();
+  while (fleet_is_reconnecting() && clock.now() < began + kReconnectionTime) {
+    co_await clock.timer.afterDelay(kReconnectionPoll);
+    co_await api_.succession.refresh();
+  }
+  co_return clock.now() - began;
+}
+
+bool Drain::fleet_is_reconnecting() const {
+  const std::optional<Instant> started = api_.succession.latest_start();
+  if (!started || api_.deps.clock.now() >= *started + kReconnectionTime) return false;
+  const auto is_older = [&](const auto& entry) { return entry.second->opened < *started; };
+  return reaches_quorum() &&
+         std::ranges::count_if(api_.activity->links(), is_older) > kFewConnections;
 }
 
 rpc::Task<void> Drain::send_clients_away(Instant deadline) {

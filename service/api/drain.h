@@ -29,7 +29,8 @@ class Drain final {
 
   explicit Drain(Context& api) : api_(api) {}
 
-  // Resolves when the member has drained, within 2 s. It then stays drained.
+  // Resolves when the member has drained, and it then stays drained. That takes up to 2 s, after a
+  // wait of up to 5 s in a rolling restart: see await_reconnections().
   kj::Promise<void> begin(Until until);
   // Has no effect on a member that is stopping.
   void undo();
@@ -52,6 +53,8 @@ class Drain final {
  private:
   rpc::Task<void> run();
   rpc::Task<void> hand_over();
+  rpc::Task<Duration> await_reconnections();
+  bool fleet_is_reconnecting() const;
   rpc::Task<void> send_clients_away(Instant deadline);
   bool reaches_quorum() const;
 

@@ -79,6 +79,8 @@ struct Endpoint {
   std::function<kj::Promise<void>()> streams_must_end = [] {
     return kj::Promise<void>(kj::NEVER_DONE);
   };
+  // Whether this member leads, and all other voters could serve its clients.
+  std::function<bool()> has_fit_followers = [] { return false; };
   // Shows a connection to operators until the promise is dropped, and sets `peer.link`, so that the
   // calls of all its logins count for it. Resolves when an operator closes it. ClientPort does this
   // for every protocol.

@@ -58,6 +58,9 @@ class Call {
   virtual kj::Promise<void> drained() = 0;
   // Charges the call for what its handler holds for later messages, in place of the last charge.
   virtual void hold(std::size_t /*bytes*/) {}
+  // Whether a stream that ends now is likely to be reopened at another member. The caller must end
+  // it if so.
+  virtual bool try_to_move() { return false; }
 
   schema::Services::Reader services() const { return login->services(); }
   // For calls of the services. 0, their default, if the client has set no deadline.

@@ -47,6 +47,7 @@ void Succession::note(MemberId member, std::optional<schema::MemberCondition::Re
             .stopping = condition->getStopping(),
             .full = condition->getRoom() == schema::MemberCondition::Room::NONE,
             .leader = MemberId(condition->getLeader())};
+  if (condition->getUptimeMs() > 0) report.started = started;
   if (is_fit(core, member, *condition)) report.fit_since = since;
 }
 
@@ -134,6 +135,20 @@ bool Succession::others_serve() const {
   return std::ranges::any_of(reports_, [this](const auto& entry) {
     return !entry.second.draining && deps_.peer_service(entry.first) != nullptr;
   });
+}
+
+bool Succession::others_are_fit() const {
+  const auto is_fit = [](const auto& entry) { return entry.second.fit_since.has_value(); };
+  return !reports_.empty() && std::ranges::all_of(reports_, is_fit) &&
+         reports_.size() + 1 == deps_.node.status().configuration.voters.size();
+}
+
+std::optional<Instant> Succession::latest_start() const {
+  std::optional<Instant> latest;
+  for (const auto& [member, report] : reports_) {
+    if (!report.draining) latest = std::max(latest, report.started);
+  }
+  return latest;
 }
 
 bool Succession::is_followed(MemberId leader) const {

@@ -53,6 +53,10 @@ class Succession final {
   bool is_full(MemberId member) const;
   // Whether another voter is connected and not draining.
   bool others_serve() const;
+  // Whether there are other voters, and all are fit to take over. Leader only.
+  bool others_are_fit() const;
+  // When the youngest of the other voters that are not draining was started.
+  std::optional<Instant> latest_start() const;
   // Whether a voter still takes `leader` for the leader, and so may forward requests to it.
   bool is_followed(MemberId leader) const;
 
@@ -65,6 +69,7 @@ class Succession final {
     bool stopping = false;
     bool full = false;
     MemberId leader = {};
+    std::optional<Instant> started = {};  // version 0.2 does not report it
     // Since when it has been running, caught up, connected and not draining, with room on its disk.
     std::optional<Instant> fit_since = {};
   };

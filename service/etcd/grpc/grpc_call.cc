@@ -111,6 +111,15 @@ void GrpcCall::hold(std::size_t bytes) {
   account();
 }
 
+// etcd's Go client reopens the streams that it keeps for itself, which require a leader, and takes
+// its addresses in turn. It may have only this one, so the attempts become rarer.
+bool GrpcCall::try_to_move() {
+  const Instant time = shared.now();
+  if (!head_.is_etcds_go_client || !requires_leader || !load_.moves.is_over(time)) return false;
+  load_.moves.begin(time, time);
+  return true;
+}
+
 // ---------------------------------------------------------------------------------------------
 // The request
 

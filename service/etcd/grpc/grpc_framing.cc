@@ -106,6 +106,8 @@ void RequestHead::add(std::string_view name, std::string_view value) {
     token = value.substr(value.starts_with(kBearer) ? kBearer.size() : 0);
   } else if (name == "hasleader") {
     requires_leader = value == "true";
+  } else if (name == "client-api-version") {
+    is_etcds_go_client = true;
   }
 }
 

@@ -32,6 +32,7 @@ struct RequestHead {
   std::string token = {};
   std::optional<Duration> timeout = {};
   bool requires_leader = false;
+  bool is_etcds_go_client = false;
   Encoding encoding = Encoding::kIdentity;  // of the messages that are marked as compressed
 };
 

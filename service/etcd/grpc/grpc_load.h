@@ -15,6 +15,7 @@
 #include <optional>
 #include <vector>
 
+#include "raft/base/backoff.h"
 #include "schema/rpc/sync.h"
 #include "service/etcd/call.h"
 #include "service/etcd/grpc/server.h"
@@ -72,6 +73,7 @@ class ConnectionLoad final {
   ServerLoad& server;
   rpc::ByteSemaphore large_requests;  // those that are arriving or in the RequestQueue
   rpc::FifoMutex inflating;
+  Cooldown<Instant::clock> moves{seconds(2), seconds(60)};  // see Call::try_to_move()
   bool logged_in = false;
   std::size_t calls = 0;
 

@@ -180,6 +180,11 @@ rpc::Task<CallStatus> keep_alive(Call& call) {
     if (!status.ok()) co_return status;
     co_await call.drained();
     answered = call.shared.now();
+    // etcd's Go client never leaves a member that hangs, so only its streams at the followers
+    // outlast a leader that does. They also cost the leader less there.
+    if (queue.ids.empty() && call.shared.endpoint.has_fit_followers() && call.try_to_move()) {
+      co_return CallStatus();
+    }
   }
 }
 

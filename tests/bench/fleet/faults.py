@@ -101,6 +101,8 @@ def live_through_faults(options: Namespace, system: str, command: list[str], kin
             while due and not any(figures.get(name) for name in LOSSES):
                 fault, run = due.pop(0)
                 figures = settle(fleet, usual, options.settle)
+                if kind == "etcd" and fault == "freeze":
+                    time.sleep(LOSS_SHOWS_S)  # a new leader moves their streams away, each at a renewal
                 figures |= restart_all(fleet) if fault == "restart" else outlast(fleet, fault, options.pause)
                 yield f"{fault} {run}", figures
             reasons = Counter(re.sub(r"\d+", "N", each) for each in fleet.lost.copy().values())

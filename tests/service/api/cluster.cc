@@ -307,7 +307,7 @@ kj::Promise<HostDisk::OpenSnapshot> TestMember::take_snapshot(SnapshotFormat) {
 }
 
 std::uint64_t TestMember::uptime_ms() const {
-  return static_cast<std::uint64_t>(cluster_.now().time_since_epoch() / milliseconds(1));
+  return static_cast<std::uint64_t>((cluster_.now() - started) / milliseconds(1));
 }
 
 // --- Requests ----------------------------------------------------------------------------------

@@ -79,6 +79,8 @@ class TestMember final : public raft::PeerLinks, HostPeers, HostDisk, HostProces
   std::optional<Error> refuse_writes;
   // If set, its store is nearly full.
   bool checkpoint_lags = false;
+  // What it reports as the start of its process.
+  Instant started;
   // The room on its disk.
   SpaceStatus space_status;
   // The contents of the member's snapshot, and the time that writing it takes.

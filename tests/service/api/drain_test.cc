@@ -50,6 +50,76 @@ TEST(Drain, DrainedMember_WithTheLongestLog_IsElectedAndHandsOver) {
   EXPECT_TRUE(other.node().confirmed_leader());
 }
 
+class RollingRestart : public testing::Test {
+ protected:
+  ~RollingRestart() noexcept override {}
+
+  void connect(int clients) {
+    for (int i = 0; i < clients; ++i) {
+      ClientPeer peer{.address = "test:1"};
+      connections_.add(stopping_.api().endpoint().list_connection(peer));
+    }
+    cluster_.run(seconds(1));
+  }
+  void restart_other() {
+    other_.started = cluster_.now();
+    cluster_.run(seconds(1));
+  }
+  int stop_seconds() {
+    const Instant began = cluster_.now();
+    cluster_.wait(stopping_.api().drain.begin(Drain::Until::kStop));
+    return static_cast<int>((cluster_.now() - began + milliseconds(500)) / seconds(1));
+  }
+
+  TestCluster cluster_{3};
+  TestMember& stopping_ = cluster_.leader();
+  TestMember& other_ = cluster_.follower();
+  kj::Vector<kj::Promise<void>> connections_;
+};
+
+TEST_F(RollingRestart, Stop_KeepsAFleet_UntilTheRestartedMemberHasRunForFiveSeconds) {
+  connect(101);
+  restart_other();
+  auto stopped = stopping_.api().drain.begin(Drain::Until::kStop);
+  cluster_.run(milliseconds(3800));
+  EXPECT_FALSE(stopping_.api().leader.is_local());
+  EXPECT_FALSE(stopping_.api().drain.sends_clients_away());
+  cluster_.run(milliseconds(400));
+  EXPECT_TRUE(stopped.poll(cluster_.scope()));
+}
+
+TEST_F(RollingRestart, Stop_DoesNotWait_ForFewClientsOrForThoseThatCameLater) {
+  connect(100);
+  restart_other();
+  connect(100);
+  EXPECT_EQ(stop_seconds(), 0);
+}
+
+TEST_F(RollingRestart, Stop_DoesNotWait_ForAMemberThatStopsToo) {
+  connect(101);
+  restart_other();
+  cluster_.wait(other_.api().drain.begin(Drain::Until::kStop));
+  EXPECT_EQ(stop_seconds(), 0);
+}
+
+TEST(FitFollowers, AreReportedByTheLeader_OnlyWhileAllOtherVotersServe) {
+  TestCluster cluster(3);
+  const Endpoint leader = cluster.leader().api().endpoint();
+  TestMember& follower = cluster.follower();
+  const auto settles_at = [&] {
+    cluster.run(seconds(3));
+    return leader.has_fit_followers();
+  };
+  EXPECT_TRUE(settles_at());
+  EXPECT_FALSE(follower.api().endpoint().has_fit_followers());
+  cluster.isolate(follower.id());
+  EXPECT_FALSE(settles_at());
+  cluster.heal();
+  EXPECT_TRUE(settles_at());
+  cluster.wait(follower.api().drain.begin(Drain::Until::kUndone));
+  EXPECT_FALSE(settles_at());
+}
+
 class Priority : public testing::Test {
  protected:
   // Member 3 has the highest.

@@ -141,12 +141,14 @@ class GrpcServer : public ::testing::Test {
   Endpoint endpoint() {
     Endpoint given = member_.api().endpoint();
     given.has_leader = [this] { return has_leader_; };
+    given.has_fit_followers = [this] { return has_fit_followers_; };
     return given;
   }
 
   TestCluster cluster_{1};
   TestMember& member_ = cluster_.leader();
   bool has_leader_ = true;
+  bool has_fit_followers_ = false;
   frontend::MemoryBudget memory_;
   Server server_;
   std::unique_ptr<Link> link_ = connect();
@@ -282,6 +284,25 @@ TEST_F(GrpcServer, Stream_CarriesMoreThanItsWindows) {
     ASSERT_EQ(response.id(), -i);
   }
   EXPECT_TRUE(finish(*stream).ok());
+}
+
+TEST_F(GrpcServer, KeepAlive_OfEtcdsGoClient_IsSentToAFollower_MoreAndMoreRarely) {
+  const GrpcHeaders go_client = {{"hasleader", "true"}, {"client-api-version", "3.4"}};
+  const auto ends_after_its_answer = [this](const GrpcHeaders& headers) {
+    const Calls calls = start(client_, kKeepAlive, pb::LeaseRef(), 1, headers);
+    pb::LeaseResponse response;
+    EXPECT_TRUE(cluster_.wait(calls[0]->read(response).promise()));
+    cluster_.run(seconds(3));
+    return calls[0]->ended() && finish(*calls[0]).status.ok();
+  };
+  EXPECT_FALSE(ends_after_its_answer(go_client));
+  has_fit_followers_ = true;
+  EXPECT_FALSE(ends_after_its_answer({go_client[0]}));
+  EXPECT_FALSE(ends_after_its_answer({go_client[1]}));
+  EXPECT_TRUE(ends_after_its_answer(go_client));
+  int moves = 0;
+  for (int i = 0; i < 20; ++i) moves += ends_after_its_answer(go_client) ? 1 : 0;
+  EXPECT_EQ(moves, 4);
 }
 
 TEST_F(GrpcServer, Stream_EndsWithoutALeader_WhenItRequiresOne) {

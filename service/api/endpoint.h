@@ -9,6 +9,7 @@
 
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -79,8 +80,8 @@ struct Endpoint {
   std::function<kj::Promise<void>()> streams_must_end = [] {
     return kj::Promise<void>(kj::NEVER_DONE);
   };
-  // Whether this member leads, and all other voters could serve its clients.
-  std::function<bool()> has_fit_followers = [] { return false; };
+  // This member's term, if it leads and all others could serve its clients.
+  std::function<std::optional<Term>()> term_with_fit_followers = [] { return std::nullopt; };
   // Shows a connection to operators until the promise is dropped, and sets `peer.link`, so that the
   // calls of all its logins count for it. Resolves when an operator closes it. ClientPort does this
   // for every protocol.

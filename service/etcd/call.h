@@ -60,7 +60,7 @@ class Call {
   virtual void hold(std::size_t /*bytes*/) {}
   // Whether a stream that ends now is likely to be reopened at another member. The caller must end
   // it if so.
-  virtual bool try_to_move() { return false; }
+  virtual bool try_to_move(std::uint64_t /*term*/) { return false; }
 
   schema::Services::Reader services() const { return login->services(); }
   // For calls of the services. 0, their default, if the client has set no deadline.

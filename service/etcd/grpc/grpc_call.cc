@@ -112,11 +112,12 @@ void GrpcCall::hold(std::size_t bytes) {
 }
 
 // etcd's Go client reopens the streams that it keeps for itself, which require a leader, and takes
-// its addresses in turn. It may have only this one, so the attempts become rarer.
-bool GrpcCall::try_to_move() {
-  const Instant time = shared.now();
-  if (!head_.is_etcds_go_client || !requires_leader || !load_.moves.is_over(time)) return false;
-  load_.moves.begin(time, time);
+// its addresses in turn. It may have only this one, so the attempts of a term become rarer.
+bool GrpcCall::try_to_move(std::uint64_t term) {
+  ConnectionLoad::Moves& moves = load_.moves;
+  if (moves.term != term) moves = {.term = term};
+  if (!head_.is_etcds_go_client || !requires_leader || shared.now() < moves.next) return false;
+  moves.next = shared.now() + moves.pauses.next();
   return true;
 }
 

@@ -54,7 +54,7 @@ class GrpcCall final : public Call, public Http2Session::Request {
   void send_joined(std::vector<std::string> parts, const Message& last) override;
   kj::Promise<void> drained() override;
   void hold(std::size_t bytes) override;
-  bool try_to_move() override;
+  bool try_to_move(std::uint64_t term) override;
 
   void on_header(std::string_view name, std::string_view value) override;
   void on_head_complete() override { has_head_ = true; }

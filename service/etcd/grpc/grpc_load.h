@@ -70,10 +70,17 @@ class ConnectionLoad final {
   // As ClientPeer::backlog.
   kj::Maybe<kj::Promise<void>> backlog();
 
+  // See Call::try_to_move().
+  struct Moves {
+    std::uint64_t term = 0;
+    Instant next = {};
+    Backoff pauses{seconds(2), std::chrono::hours(24)};
+  };
+
   ServerLoad& server;
   rpc::ByteSemaphore large_requests;  // those that are arriving or in the RequestQueue
   rpc::FifoMutex inflating;
-  Cooldown<Instant::clock> moves{seconds(2), seconds(60)};  // see Call::try_to_move()
+  Moves moves;
   bool logged_in = false;
   std::size_t calls = 0;
 

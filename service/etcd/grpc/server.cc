@@ -18,7 +18,9 @@ namespace coord::service::etcd {
 namespace {
 
 constexpr kj::Duration kLeaderCheckInterval = 1 * kj::SECONDS;
-// A connection without a login is then asked to go, and closed after as long again.
+// This long after its first call, a connection without a login is asked to go, and closed after as
+// long again. One without a call stays: etcd's clients keep one to each member for a failover, and
+// would replace it at once. It is the first to make room when the port is full.
 constexpr kj::Duration kLoginTimeout = 10 * kj::SECONDS;
 // etcd's three election timeouts.
 constexpr kj::Duration kNoLeaderTime = 3 * kj::SECONDS;
@@ -31,7 +33,6 @@ class GrpcConnection final : private Http2Session::Owner {
   GrpcConnection(kj::Own<kj::AsyncIoStream> stream, ClientPeer peer, Shared& shared,
                  ServerLoad& load)
       : shared_(shared),
-        opened_(shared.timer().now()),
         load_(std::make_shared<ConnectionLoad>(load)),
         logins_(shared, observed(std::move(peer))),
         session_(kj::mv(stream), shared.timer(), *this, shared.options.streams_max) {}
@@ -67,7 +68,7 @@ class GrpcConnection final : private Http2Session::Owner {
 
  private:
   void check_login() {
-    const kj::Duration age = shared_.timer().now() - opened_;
+    const kj::Duration age = shared_.timer().now() - first_call_.value_or(shared_.timer().now());
     session_.commit_close();
     if (load_->logged_in || age < kLoginTimeout) return;
     session_.announce_close();
@@ -89,6 +90,7 @@ class GrpcConnection final : private Http2Session::Owner {
   }
 
   Http2Session::Request& open(Http2Session::StreamId stream) override {
+    if (!first_call_) first_call_ = shared_.timer().now();
     const GrpcCall::Context context{shared_, logins_, session_, *load_};
     return calls_.try_emplace(calls_.end(), stream, context, stream)->second;
   }
@@ -106,7 +108,7 @@ class GrpcConnection final : private Http2Session::Owner {
   }
 
   Shared& shared_;
-  const kj::TimePoint opened_;
+  std::optional<kj::TimePoint> first_call_;
   const std::shared_ptr<ConnectionLoad> load_;
   Logins logins_;
   Http2Session session_;

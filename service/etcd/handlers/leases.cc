@@ -182,9 +182,9 @@ rpc::Task<CallStatus> keep_alive(Call& call) {
     answered = call.shared.now();
     // etcd's Go client never leaves a member that hangs, so only its streams at the followers
     // outlast a leader that does. They also cost the leader less there.
-    if (queue.ids.empty() && call.shared.endpoint.has_fit_followers() && call.try_to_move()) {
-      co_return CallStatus();
-    }
+    if (!queue.ids.empty()) continue;
+    const std::optional<Term> term = call.shared.endpoint.term_with_fit_followers();
+    if (term && call.try_to_move(term->value())) co_return CallStatus();
   }
 }
 

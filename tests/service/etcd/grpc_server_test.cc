@@ -141,14 +141,14 @@ class GrpcServer : public ::testing::Test {
   Endpoint endpoint() {
     Endpoint given = member_.api().endpoint();
     given.has_leader = [this] { return has_leader_; };
-    given.has_fit_followers = [this] { return has_fit_followers_; };
+    given.term_with_fit_followers = [this] { return term_with_fit_followers_; };
     return given;
   }
 
   TestCluster cluster_{1};
   TestMember& member_ = cluster_.leader();
   bool has_leader_ = true;
-  bool has_fit_followers_ = false;
+  std::optional<Term> term_with_fit_followers_;
   frontend::MemoryBudget memory_;
   Server server_;
   std::unique_ptr<Link> link_ = connect();
@@ -292,17 +292,25 @@ TEST_F(GrpcServer, KeepAlive_OfEtcdsGoClient_IsSentToAFollower_MoreAndMoreRarely
     const Calls calls = start(client_, kKeepAlive, pb::LeaseRef(), 1, headers);
     pb::LeaseResponse response;
     EXPECT_TRUE(cluster_.wait(calls[0]->read(response).promise()));
-    cluster_.run(seconds(3));
+    cluster_.run(seconds(5));
     return calls[0]->ended() && finish(*calls[0]).status.ok();
   };
   EXPECT_FALSE(ends_after_its_answer(go_client));
-  has_fit_followers_ = true;
+  term_with_fit_followers_ = Term(1);
   EXPECT_FALSE(ends_after_its_answer({go_client[0]}));
   EXPECT_FALSE(ends_after_its_answer({go_client[1]}));
   EXPECT_TRUE(ends_after_its_answer(go_client));
   int moves = 0;
   for (int i = 0; i < 20; ++i) moves += ends_after_its_answer(go_client) ? 1 : 0;
-  EXPECT_EQ(moves, 4);
+  EXPECT_EQ(moves, 5);
+  term_with_fit_followers_ = Term(2);
+  EXPECT_TRUE(ends_after_its_answer(go_client));
+}
+
+TEST_F(GrpcServer, SpareConnection_StaysOpen_UntilItsFirstCall) {
+  cluster_.run(seconds(25));
+  EXPECT_FALSE(link_->served.poll(cluster_.scope()));
+  EXPECT_TRUE(put(client_, 1).ok());
 }
 
 TEST_F(GrpcServer, Stream_EndsWithoutALeader_WhenItRequiresOne) {
@@ -395,6 +403,7 @@ TEST_F(GrpcServer, UnreadResponses_StayWithinTheBudget) {
 TEST_F(GrpcServer, Connection_IsClosed_WhenItNeverLogsInOrStopsReading) {
   ASSERT_TRUE(put(client_, 200'000).ok());
   const auto stranger = connect();
+  EXPECT_FALSE(finish(*start(*stranger->client, "/no.Such/Method", pb::LeaseRef())[0]).ok());
   const auto deaf = connect();
   ASSERT_TRUE(put(*deaf->client, 200'000).ok());
   deaf->pace.reads = false;

@@ -19,6 +19,8 @@ const (
 	probePauseMax = 2 * time.Second
 	// After this long, a probe or a login gets a rival: it may have hit a balancer's hung member.
 	overlapAfter = 500 * time.Millisecond
+	// How long a pending dial delays one to another member: see mayDial.
+	staggerMax = 2500 * time.Millisecond
 	// For this long after a failure, a successful probe does not restore an address's rank.
 	quarantine = 3 * time.Second
 )
@@ -61,7 +63,7 @@ func (d *directory) mayDial(t *target) bool {
 			pending, latest = pending+1, clamp(other.dialedAt, latest, forever)
 		}
 	}
-	return t.open > 0 || uptime() >= latest+pending*d.shortestTTL/4
+	return t.open > 0 || uptime() >= latest+pending*clamp(d.shortestTTL/4, 0, staggerMax)
 }
 
 // connect opens a connection for the waiting requests. After a failure, it opens one at a time. Each

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestFurtherDial_WaitsAQuarterOfTheTTL_ForEachPendingOne(t *testing.T) {
+func TestFurtherDial_WaitsItsTurn_ForEachPendingOne(t *testing.T) {
 	d := newDirectory(nil, []string{"a:1", "b:1", "c:1"})
 	for _, each := range d.targets {
 		each.seen = &view{}
@@ -22,13 +22,11 @@ func TestFurtherDial_WaitsAQuarterOfTheTTL_ForEachPendingOne(t *testing.T) {
 	}
 	dial(first, 0)
 	expect("without a session", true)
-	// So long that a stall of this test changes nothing.
-	const quarter = 10 * time.Second
-	d.shortestTTL = 4 * quarter
+	d.shortestTTL = time.Hour
 	expect("one dial has just begun", false)
-	dial(first, quarter)
+	dial(first, staggerMax)
 	expect("one dial has had its time", true)
-	dial(second, quarter)
+	dial(second, staggerMax)
 	expect("two dials have had the time of one", false)
 	second.open = 1
 	expect("the second has connected", true)

@@ -1,6 +1,7 @@
 // group join: a worker that runs a command for each of its shards.
 #include <fmt/format.h>
 
+#include <chrono>
 #include <csignal>
 #include <deque>
 #include <functional>
@@ -18,6 +19,8 @@
 namespace coord::ctl {
 
 namespace {
+
+constexpr milliseconds kSilenceMax{2'000};
 
 // Main thread, except for post().
 class CommandWorker final {
@@ -38,8 +41,13 @@ class CommandWorker final {
                        .stop = leave_.get_token(),
                        .on_joined = on_joined},
                       [this](const Status& status) { post([this, status] { ended_ = status; }); });
+    const auto began = std::chrono::steady_clock::now();
     while (!ended_) {
-      handle(signals_.wait(children_.poll_timeout()));
+      handle(signals_.wait(is_silent_ ? kSilenceMax : children_.poll_timeout()));
+      if (is_silent_ && std::chrono::steady_clock::now() >= began + kSilenceMax) {
+        is_silent_ = false;
+        context_.out().note("not joined yet; a cluster's first group needs all members to be up");
+      }
       children_.supervise();
       // One at a time: starting thousands of commands must not hold up the watchdogs' deadlines.
       if (const std::function<void()> event = take_event()) event();
@@ -79,7 +87,8 @@ class CommandWorker final {
     }
   }
 
-  void report(LeaseId session) const {
+  void report(LeaseId session) {
+    is_silent_ = false;
     if (!context_.globals().program.empty()) return;
     context_.out().result(json_object().bytes("name", arguments_.name).number("session", session),
                           fmt::format("{}\tsession {}", escape(arguments_.name), session));
@@ -151,6 +160,7 @@ class CommandWorker final {
   Children children_{signals_};
   Context::Variables environment_;  // of all commands; empty until the first starts
   std::stop_source leave_;
+  bool is_silent_ = true;          // it has neither joined nor said that it waits
   ExitCode code_ = ExitCode::kOk;  // of the failure that made the worker leave
   std::optional<Status> ended_;    // the worker's result, once no command is left
 

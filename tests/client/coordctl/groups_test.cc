@@ -118,6 +118,14 @@ TEST_F(CoordctlServices, FailedCommand_EndsTheWorker_WithItsExitCode) {
   expect_error("coordctl put k v --guard shard:g:7", 2, "shard:GROUP:NUMBER:TOKEN");
 }
 
+TEST_F(CoordctlServices, WorkerThatCannotJoin_SaysSo) {
+  cluster_->kill_all();
+  Process worker = join("a", "--timeout 60s");
+  EXPECT_TRUE(eventually([&] { return sh("grep 'not joined yet' log").exit_code == 0; }));
+  cluster_->start_all();
+  EXPECT_TRUE(reaches("a", 2));
+}
+
 TEST_F(CoordctlServices, SignalsToAStandby_DoNotReachItsLaterCommand) {
   for (const auto& [claim, is_queued] : std::map<std::string, std::string>{
            {"lock l", "coordctl lock --show l | grep '1 waiting'"},

@@ -74,7 +74,11 @@ Result<Remains> read_remains(const DataDirectory& data, const Identity& identity
         (!state.ok() || whole->last.index >= (*state)->applied().index)) {
       return Remains{StateView::empty(), std::move(*whole)};
     }
-    if (!state.ok()) return beyond_salvage(state.error());
+    if (!state.ok()) {
+      auto other = open_with_one_header(data.state());
+      if (!other) return beyond_salvage(state.error());
+      state = std::move(other);
+    }
   }
   auto tail = raft::read_log_tail(files, log, (*state)->applied(), (*state)->installed());
   if (!tail.ok()) return tail.error();

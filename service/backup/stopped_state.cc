@@ -1,6 +1,11 @@
 #include "service/backup/stopped_state.h"
 
+#include <unistd.h>
+
 #include <algorithm>
+#include <cstdlib>
+#include <fstream>
+#include <string>
 
 #include "service/state/records.h"
 #include "service/store/fault_guard.h"
@@ -42,6 +47,30 @@ Result<std::unique_ptr<StateView>> open_stopped_state(const std::filesystem::pat
                                         (directory / kDataFile).string()));
   }
   return state;
+}
+
+std::unique_ptr<StateView> open_with_one_header(const std::filesystem::path& directory) {
+  namespace fs = std::filesystem;
+  std::error_code error;
+  std::string copy = fs::temp_directory_path(error) / "coord-state-XXXXXX";
+  if (error || ::mkdtemp(copy.data()) == nullptr) return nullptr;
+  for (const auto& file : fs::directory_iterator(fs::absolute(directory), error)) {
+    const fs::path own = copy / file.path().filename();
+    if (own.filename() != kDataFile) fs::create_symlink(file, own, error);
+  }
+  std::unique_ptr<StateView> found;
+  std::ifstream original(directory / kDataFile, std::ios::binary);
+  std::ofstream mended(fs::path(copy) / kDataFile, std::ios::binary);
+  mended << original.rdbuf();
+  const std::streamsize page_bytes = ::sysconf(_SC_PAGESIZE);
+  std::string header(static_cast<std::size_t>(page_bytes), '\0');
+  for (original.seekg(0); !found && original.tellg() < 2 * page_bytes;) {
+    if (!original.read(header.data(), page_bytes)) break;
+    if (!(mended.seekp(0) << header << header << std::flush)) break;
+    if (auto state = open_stopped_state(copy); state.ok()) found = std::move(*state);
+  }
+  fs::remove_all(copy, error);  // the view keeps its files open
+  return found;
 }
 
 }  // namespace coord::service

@@ -142,6 +142,10 @@ struct MemberCondition {
   stopping @10 :Bool;
   leader @11 :UInt64;         # the one that it knows
   uptimeMs @12 :UInt64;
+  # Version 0.4 sends none of these. The first two are explained in service/replica/fitness.h.
+  stallMs @13 :UInt32;
+  logWriteMs @14 :UInt32;
+  wallMs @15 :UInt64;         # its machine's clock, since 1970
 
   enum Room { enough @0; short @1; none @2; }
 }

@@ -106,7 +106,7 @@ void Core::Impl::run_timers() {
   expire_asked_reads();
   if (Leader* leader = std::get_if<Leader>(&role_)) {
     if (leader->transfer && now_ >= leader->transfer->deadline) abort_transfer(*leader);
-    if (now_ >= leader->heartbeat_due) leader_tick(*leader);
+    if (role() == RoleName::kLeader && now_ >= leader->heartbeat_due) leader_tick(*leader);
   } else if (now_ >= deadline()) {
     election_timeout();
   }
@@ -133,7 +133,9 @@ void Core::Impl::on(Propose event) {
 }
 
 void Core::Impl::on(const Persisted& event) {
-  durability_.persisted(event.ticket);
+  const bool wrote_hard_state = durability_.writes_hard_state();
+  durability_.persisted(event.ticket, now_);
+  if (wrote_hard_state) allow_for_slow_disks();
   if (Candidate* candidate = std::get_if<Candidate>(&role_)) {
     if (candidate->own_vote <= event.ticket) {
       candidate->votes[options_.self] = true;
@@ -243,7 +245,9 @@ CoreStatus Core::Impl::status() const {
                     .configuration_index = configurations_.latest_index(),
                     .transferring_to = {},
                     .uncommitted_bytes = 0,
-                    .peers = {}};
+                    .peers = {},
+                    .writing_since = durability_.waiting_since(),
+                    .last_write = durability_.last_write()};
   if (const Leader* leader = std::get_if<Leader>(&role_)) {
     if (leader->transfer) status.transferring_to = leader->transfer->target;
     status.uncommitted_bytes = uncommitted_bytes();
@@ -278,6 +282,9 @@ std::variant<LogId, Refusal> Core::change_configuration(Instant now, Configurati
 }
 std::variant<LogId, Refusal> Core::transfer_leadership(Instant now, MemberId target) {
   return impl_->ask(now, TransferLeadership{ProposalId{}, target});
+}
+std::variant<LogId, Refusal> Core::give_way(Instant now, MemberId target) {
+  return impl_->ask(now, TransferLeadership{.id = {}, .target = target, .gives_way = true});
 }
 Output Core::take_output() {
   return impl_->take_output();

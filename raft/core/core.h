@@ -28,6 +28,9 @@ struct CoreOptions {
   // §3.4). CheckQuorum and leader stickiness use the minimum (Raft §4.2.3, §6.2).
   Duration election_timeout_min = milliseconds(500);
   Duration election_timeout_max = milliseconds(1000);
+  // How much longer a member without a leader may wait for votes that slow disks delay. Zero: the
+  // timeouts never grow.
+  Duration election_slack_max{0};
   // Range of the random delay between PeerClosed for the leader and the start of a PreVote.
   Duration closed_delay_min = milliseconds(1);
   Duration closed_delay_max = milliseconds(30);
@@ -93,7 +96,9 @@ struct CoreStatus {
   Index configuration_index;          // its log index
   MemberId transferring_to;           // leader only: the transfer target, or zero
   std::size_t uncommitted_bytes = 0;  // leader only: log size beyond the commit index
-  std::map<MemberId, PeerProgress> peers;  // leader only
+  std::map<MemberId, PeerProgress> peers;     // leader only
+  std::optional<Instant> writing_since = {};  // when the oldest incomplete batch was submitted
+  Duration last_write{0};                     // its duration, without the wait for earlier writes
 };
 
 // Returns the violated invariants, one sentence each. `before` is an earlier status of the same
@@ -116,6 +121,7 @@ class Core {
   // Likewise for ChangeConfiguration and TransferLeadership.
   std::variant<LogId, Refusal> change_configuration(Instant now, Configuration target);
   std::variant<LogId, Refusal> transfer_leadership(Instant now, MemberId target);
+  std::variant<LogId, Refusal> give_way(Instant now, MemberId target);
 
   // Returns the work accumulated since the last call.
   Output take_output();

@@ -57,7 +57,8 @@ struct EventDescriber {
     return fmt::format("change {} to {}", event.id, describe(event.target));
   }
   std::string operator()(const TransferLeadership& event) const {
-    return fmt::format("transfer {} to {}", event.id, event.target);
+    return fmt::format("transfer {} to {}{}", event.id, event.target,
+                       event.gives_way ? ", or step down" : "");
   }
   std::string operator()(const SnapshotRead& event) const {
     return fmt::format("snapshot {} for {}: bytes {} +{}", event.chunk.last, event.peer,

@@ -45,6 +45,7 @@ std::optional<Durable> Durability::submit(const MemoryLog& log, const HardState&
   durable.ticket = ++last_ticket_;
   durable.reset_to = std::exchange(reset_to_, std::nullopt);
   if (hard_state != hard_state_) durable.hard_state = hard_state_ = hard_state;
+  if (durable.hard_state) hard_state_ticket_ = durable.ticket;
   Batch batch{.ticket = durable.ticket, .through = {}, .since = now};
   if (log.last_index() > submitted_) {
     if (disk_last_ > submitted_) durable.truncate_from = submitted_.next();
@@ -57,8 +58,12 @@ std::optional<Durable> Durability::submit(const MemoryLog& log, const HardState&
   return durable;
 }
 
-void Durability::persisted(Ticket ticket) {
+void Durability::persisted(Ticket ticket, Instant now) {
   CHECK_LE(ticket, last_ticket_);
+  if (!batches_.empty() && batches_.front().ticket <= ticket) {
+    last_write_ = now - std::max(batches_.front().since, completed_at_);
+    completed_at_ = now;
+  }
   while (!batches_.empty() && batches_.front().ticket <= ticket) {
     durable_ = std::max(durable_, batches_.front().through);
     batches_.pop_front();
@@ -69,6 +74,10 @@ void Durability::persisted(Ticket ticket) {
 std::optional<Instant> Durability::waiting_since() const {
   if (batches_.empty()) return std::nullopt;
   return batches_.front().since;
+}
+
+bool Durability::writes_hard_state() const {
+  return !batches_.empty() && batches_.front().ticket <= hard_state_ticket_;
 }
 
 }  // namespace coord::raft

@@ -42,10 +42,14 @@ class Durability {
   // Returns all changes since the last call as one batch; nullopt if there are none.
   std::optional<Durable> submit(const MemoryLog& log, const HardState& hard_state, Instant now);
 
-  void persisted(Ticket ticket);
+  void persisted(Ticket ticket, Instant now);
 
   // When the oldest incomplete batch was submitted.
   std::optional<Instant> waiting_since() const;
+  // Whether an incomplete batch has a term or a vote.
+  bool writes_hard_state() const;
+  // How long the last write took, without its wait for earlier ones.
+  Duration last_write() const { return last_write_; }
 
   // The ticket of the batch that was submitted last.
   Ticket newest() const { return last_ticket_; }
@@ -65,7 +69,10 @@ class Durability {
   HardState hard_state_;           // as last submitted
   std::optional<LogId> reset_to_;  // to be submitted
   Ticket last_ticket_{};
-  std::deque<Batch> batches_;  // in flight, in order
+  Ticket hard_state_ticket_{};  // of the last batch that had one
+  std::deque<Batch> batches_;   // in flight, in order
+  Instant completed_at_{};      // the last completion
+  Duration last_write_{0};
 };
 
 }  // namespace coord::raft

@@ -113,9 +113,7 @@ void Core::Impl::become_follower(Term term, MemberId leader, Loss loss) {
     set_hard_state(term, {});
   }
   if (Leader* deposed = std::get_if<Leader>(&role_)) {
-    report(SteppedDown{.term = deposed_term,
-                       .quorum_lost = loss == Loss::kQuorum,
-                       .disk_stalled = loss == Loss::kDisk});
+    report(SteppedDown{.term = deposed_term, .quorum_lost = loss == Loss::kQuorum});
     refuse_reads(*deposed);
     for (const auto& [id, peer] : deposed->peers) {
       if (peer.in_snapshot()) out_.snapshot_transfers.push_back({.peer = id, .wanted = false});
@@ -131,7 +129,30 @@ void Core::Impl::become_follower(Term term, MemberId leader, Loss loss) {
   if (!leader.is_zero()) report(LeaderLearned{term, leader});
 }
 
+// Deviation: an election takes two writes in a row, the candidate's and the voter's. With fixed
+// timeouts, slow disks would start each election before the last one could end. So a member's timer
+// waits for its own write, and then allows the voter two such writes: it may have one queued.
+void Core::Impl::allow_for_slow_disks() {
+  const Duration write = durability_.last_write();
+  const Duration slack = std::min(2 * write, options_.election_slack_max);
+  if (!leader().is_zero() || slack < 2 * options_.heartbeat_interval) return;
+  election_slack_ = std::max(election_slack_, slack);
+  restart_election_timer();
+}
+
+void Core::Impl::restart_election_timer() {
+  std::visit(
+      [this](auto& role) {
+        if constexpr (requires { role.deadline; }) role.deadline = draw_election_deadline();
+      },
+      role_);
+}
+
 void Core::Impl::election_timeout() {
+  if (options_.election_slack_max > Duration(0) && leader().is_zero() &&
+      durability_.writes_hard_state()) {
+    return restart_election_timer();
+  }
   int quick_retries = 0;
   if (const auto* follower = std::get_if<Follower>(&role_)) {
     quick_retries = follower->quick_retries;
@@ -139,6 +160,11 @@ void Core::Impl::election_timeout() {
     quick_retries = std::max(0, pre_candidate->quick_retries - 1);
   } else if (const auto* candidate = std::get_if<Candidate>(&role_)) {
     quick_retries = std::max(0, candidate->quick_retries - 1);
+    // A refusal needs no write, so without one the voters' disks may be slower than this one.
+    if (std::ranges::all_of(candidate->votes, [](const auto& vote) { return vote.second; })) {
+      election_slack_ = std::min(2 * election_slack_ + options_.election_timeout_min,
+                                 options_.election_slack_max);
+    }
   }
   start_pre_vote(quick_retries);
 }
@@ -213,6 +239,7 @@ void Core::Impl::become_leader() {
   leader.first_of_term = log_.last_index().next();
   leader.heartbeat_due = now_ + options_.heartbeat_interval;
   take_over_asked_reads(leader);
+  election_slack_ = {};
   role_ = std::move(leader);
   report(BecameLeader{term()});
   // Commits the entries of earlier terms, and enables reads (Raft §3.6.2, §6.4).
@@ -240,7 +267,8 @@ void Core::Impl::ask_for_votes(const VoteRequest& request, Term term, bool when_
 Instant Core::Impl::draw_election_deadline() {
   const auto low = static_cast<std::uint64_t>(options_.election_timeout_min.count());
   const auto high = static_cast<std::uint64_t>(options_.election_timeout_max.count());
-  return now_ + Duration(static_cast<Duration::rep>(low + prng_.below(high - low)));
+  return now_ + election_slack_ +
+         Duration(static_cast<Duration::rep>(low + prng_.below(high - low)));
 }
 
 Instant Core::Impl::draw_closed_deadline() {

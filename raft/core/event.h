@@ -43,6 +43,8 @@ struct ChangeConfiguration {
 struct TransferLeadership {
   ProposalId id;
   MemberId target;
+  // For a leader that cannot serve: it steps down if the transfer fails, and need not be confirmed.
+  bool gives_way = false;
 };
 
 // Requests a read index: the index that must be applied before a linearizable read is served (Raft

@@ -48,7 +48,6 @@ void Durability::add_to(Fingerprint& fingerprint) const {
   for (const Batch& batch : batches_) {
     fingerprint.add(last_ticket_ - batch.ticket);
     fingerprint.add(batch.through);
-    fingerprint.add_since(batch.since);
   }
 }
 
@@ -144,7 +143,10 @@ class RoleFingerprint {
     leader.reads.add_to(fingerprint_);
     fingerprint_.add_until(leader.heartbeat_due);
     fingerprint_.add(leader.transfer ? leader.transfer->target : MemberId{});
-    if (leader.transfer) fingerprint_.add_until(leader.transfer->deadline);
+    if (leader.transfer) {
+      fingerprint_.add_until(leader.transfer->deadline);
+      fingerprint_.add(std::uint64_t{leader.transfer->gives_way});
+    }
     fingerprint_.add(std::uint64_t{leader.voted_out});
   }
 
@@ -171,6 +173,7 @@ class RoleFingerprint {
 
 std::uint64_t Core::Impl::fingerprint() const {
   CHECK(out_.empty(), "the output was not taken");
+  CHECK(options_.election_slack_max == Duration(0), "the slack has too many values for a search");
   // The longest look-back is the notice period for removed members.
   Fingerprint fingerprint(now_, options_.election_timeout_max * kRemovalNoticeTimeouts);
   // Draws from a range of one value do not depend on the generator.

@@ -13,6 +13,7 @@ bool Core::Impl::follow(const Message& message) {
   if (follower != nullptr && !follower->leader.is_zero() && follower->leader != message.from) {
     return false;
   }
+  election_slack_ = {};
   if (follower == nullptr) {
     become_follower(term(), message.from);
     return true;

@@ -92,7 +92,7 @@ class Core::Impl {
   void on(const Message& message, const TimeoutNow& request);
   void answer_pre_vote(const Message& message, const VoteRequest& request);
   // Why a leader steps down, if the member is one.
-  enum class Loss { kQuorum, kDisk, kOther };
+  enum class Loss { kQuorum, kOther };
   void become_follower(Term term, MemberId leader, Loss loss = Loss::kOther);
   void start_pre_vote(int quick_retries);
   void campaign(bool transfer, int quick_retries);
@@ -108,6 +108,8 @@ class Core::Impl {
   template <class Campaigner>
   bool has_won(const Campaigner& campaigner) const;
   void election_timeout();
+  void allow_for_slow_disks();
+  void restart_election_timer();
   bool sticks_to_leader() const;
   bool is_up_to_date(LogId last) const { return last >= log_.last(); }
   void set_hard_state(Term term, MemberId vote);
@@ -142,7 +144,6 @@ class Core::Impl {
   void count_replicas(Leader& leader);
   void leader_tick(Leader& leader);
   bool quorum_is_heard(const Leader& leader) const;
-  bool disk_is_stuck() const;
   Index match_of(const Leader& leader, MemberId id) const;
   Progress* peer_of_leader(MemberId id);
 
@@ -219,6 +220,7 @@ class Core::Impl {
   bool removed_ = false;  // and a later one does not
   bool unfit_ = false;    // stopped participating (old_copies.cc)
   bool has_campaigned_ = false;
+  Duration election_slack_{0};  // added to each election timeout, until a leader is known
   MemoryLog log_;
   Durability durability_;
   Index commit_;      // known to be committed; never decreases

@@ -202,10 +202,6 @@ void Core::Impl::leader_tick(Leader& leader) {
     become_follower(term(), {}, Loss::kQuorum);
     return;
   }
-  if (disk_is_stuck()) {
-    become_follower(term(), {}, Loss::kDisk);
-    return;
-  }
   leader.heartbeat_due = now_ + options_.heartbeat_interval;
   Index held = log_.last_index();
   for (const MemberId member : configuration().members()) {
@@ -236,13 +232,6 @@ bool Core::Impl::quorum_is_heard(const Leader& leader) const {
     return peer == leader.peers.end() ? now_ : peer->second.heard_at();
   });
   return now_ - heard < options_.election_timeout_min;
-}
-
-// Deviation: a leader also steps down if a disk write takes a full election timeout. It applies
-// only what is durable locally, so it could serve nothing while it kept others from being elected.
-bool Core::Impl::disk_is_stuck() const {
-  const std::optional<Instant> since = durability_.waiting_since();
-  return since && now_ - *since >= options_.election_timeout_max;
 }
 
 }  // namespace coord::raft

@@ -118,7 +118,6 @@ struct LeadershipConfirmed {
 struct SteppedDown {
   Term term;
   bool quorum_lost;
-  bool disk_stalled = false;
 };
 struct LeaderLearned {
   Term term;

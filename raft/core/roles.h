@@ -54,6 +54,7 @@ struct Candidate {
 struct LeadershipTransfer {
   MemberId target;
   Instant deadline;  // when the transfer is aborted
+  bool gives_way;    // see TransferLeadership
 };
 
 struct Leader {

@@ -1,6 +1,6 @@
 // Leadership transfer (Raft §3.10). The leader refuses proposals, brings the target up to date and
 // sends it TimeoutNow. If the target has not taken over within an election timeout, the transfer is
-// aborted.
+// aborted, or a leader that gives way steps down.
 #include <algorithm>
 
 #include "raft/core/impl.h"
@@ -12,10 +12,11 @@ void Core::Impl::on(const TransferLeadership& event) {
   Leader* leader = std::get_if<Leader>(&role_);
   if (leader == nullptr || leader->voted_out) return refuse_with(Refusal::kNotLeader);
   if (leader->transfer) return refuse_with(Refusal::kTransferring);
-  if (!leader->confirmed) return refuse_with(Refusal::kNotReady);
+  if (!leader->confirmed && !event.gives_way) return refuse_with(Refusal::kNotReady);
   const MemberId target = event.target.is_zero() ? best_transfer_target(*leader) : event.target;
   if (!may_lead(*leader, target)) return refuse_with(Refusal::kBadTarget);
-  leader->transfer = LeadershipTransfer{target, now_ + options_.election_timeout_min};
+  leader->transfer =
+      LeadershipTransfer{target, now_ + options_.election_timeout_min, event.gives_way};
   report(TransferStarted{target});
   out_.proposals.push_back({event.id, log_.last()});
   send_timeout_now(*leader);
@@ -48,6 +49,11 @@ void Core::Impl::send_timeout_now(Leader& leader) {
 }
 
 void Core::Impl::abort_transfer(Leader& leader) {
+  if (leader.transfer->gives_way) {
+    // On a slow link the target may have all entries, although it has not yet acknowledged them.
+    send(leader.transfer->target, term(), TimeoutNow{});
+    return become_follower(term(), {});
+  }
   report(TransferFailed{leader.transfer->target});
   leader.transfer.reset();
   finish_change(leader);

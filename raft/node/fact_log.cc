@@ -86,9 +86,7 @@ void FactLog::on(const LeadershipConfirmed& fact) {
 
 void FactLog::on(const SteppedDown& fact) {
   logger_.warn("term {}: this member no longer leads{}", fact.term,
-               fact.quorum_lost    ? ": it lost contact with a majority"
-               : fact.disk_stalled ? ": its disk stalled"
-                                   : "");
+               fact.quorum_lost ? ": it lost contact with a majority" : "");
 }
 
 void FactLog::on(const LeaderLearned& fact) {

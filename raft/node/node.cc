@@ -77,6 +77,12 @@ class Node::Impl {
     return result.ok() ? Status() : Status(result.error());
   }
 
+  Status give_way(MemberId target) {
+    wants_output_ = true;
+    const auto result = result_of(core_.give_way(time(), target));
+    return result.ok() ? Status() : Status(result.error());
+  }
+
   template <class E>
   void step(E event) {
     core_.step(time(), std::move(event));
@@ -413,6 +419,9 @@ Result<LogId> Node::change_configuration(Configuration target) {
 }
 Status Node::transfer_leadership(MemberId target) {
   return impl_->transfer_leadership(target);
+}
+Status Node::give_way(MemberId target) {
+  return impl_->give_way(target);
 }
 void Node::read_barrier(std::function<void(Status)> done) {
   read_index([done = std::move(done)](Result<Index> index) {

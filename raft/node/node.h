@@ -128,6 +128,8 @@ class Node {
   // It has succeeded when another member leads, and failed when the core reports that as a fact.
   // Errors: kNotLeader, kNoQuorum, kInvalidArgument.
   Status transfer_leadership(MemberId target);
+  // The same, but this member steps down if the transfer fails.
+  Status give_way(MemberId target);
 
   // Calls `done` once this member has applied everything that a linearizable read must see (Raft
   // §6.4), or with kNotLeader, kNoQuorum or kCancelled. Works on any member: followers and learners

@@ -168,12 +168,16 @@ class LogWriter::Impl {
         group.push_back(std::move(*batch));
         continue;
       }
+      // It comes last, because splitting the group would cost another sync.
+      if (std::holds_alternative<ScrubRequest>(request)) continue;
       write(group);
       if (auto* read = std::get_if<ReadRequest>(&request)) serve(std::move(*read));
       if (auto* cut = std::get_if<CutRequest>(&request)) serve(std::move(*cut));
-      if (auto* scrub = std::get_if<ScrubRequest>(&request)) serve(*scrub);
     }
     write(group);
+    for (Request& request : requests) {
+      if (auto* scrub = std::get_if<ScrubRequest>(&request)) serve(*scrub);
+    }
   }
 
   // Waits for requests; false if the writer is closing.

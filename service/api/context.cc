@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <array>
 #include <utility>
 
 #include "service/api/activity/client_activity.h"
@@ -19,6 +20,31 @@ auto peer_services(const ApiDependencies& deps) {
 }
 auto warning_log(const ApiDependencies& deps) {
   return [&process = deps.process](const std::string& line) { process.warn(line); };
+}
+
+LeaderCause cause_of(Ailment ailment) {
+  constexpr std::array kCauses = {LeaderCause::kUnknown, LeaderCause::kSlowDisk,
+                                  LeaderCause::kFullDisk, LeaderCause::kDisk,
+                                  LeaderCause::kUnreachable};
+  static_assert(kCauses.size() == static_cast<std::size_t>(Ailment::kUnreachable) + 1);
+  return kCauses.at(static_cast<std::size_t>(ailment));
+}
+
+void follow_fitness(Context& api) {
+  const Ailment ailment = api.fitness.ailment();
+  const std::string name = api.name_of(api.options.self);
+  if (ailment == Ailment::kNone) {
+    api.deps.process.inform("this member is fit again");
+    api.events.announce({.kind = event_kind::kFit, .member = name, .text = name + " is fit again"});
+  } else {
+    api.deps.process.warn("this member is unfit to lead: " + describe(ailment));
+    api.events.announce({.kind = event_kind::kUnfit,
+                         .member = name,
+                         .cause = to_string(cause_of(ailment)),
+                         .text = name + " is unfit to lead: " + describe(ailment),
+                         .warning = true});
+  }
+  api.drain.set_unfit(api.fitness.is_unfit());
 }
 
 }  // namespace
@@ -58,11 +84,11 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
                     deps.process.inform(fmt::format(
                         "handing over to {}, which has a higher leader-priority", name_of(member)));
                   },
-                  options.election_timeout},
+                  options.election_timeout, deps.peer_clocks},
                  options.leader_priority, options.leader_timeout),
       levels({deps.node, deps.state, deps.applier, deps.clock, peer_services(deps),
               [this](MemberId member) { return name_of(member); },
-              [this]() -> const SpaceStatus& { return deps.disk.space(); }, &succession}),
+              [this]() -> const SpaceStatus& { return deps.disk.space(); }}),
       finisher(deps.state, deps.applier, scheduler, levels, deps.clock,
                [this] { return deps.disk.store_is_nearly_full(); }),
       client_quotas(options.limits.clients, deps.clock.now),
@@ -75,6 +101,11 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
       throttle(deps.clock.now, deps.random),
       passwords(options.password_cost, {deps.post, deps.run, deps.random}),
       random(options.seed),
+      fitness({deps.node, succession, leader, barrier, deps.applier, deps.clock,
+               [this](auto condition) { encode_condition(*this, condition); },
+               [this] { follow_fitness(*this); },
+               [this] { leader_changes.hands_over(cause_of(fitness.ailment())); },
+               options.election_timeout}),
       tree(std::make_shared<TreeHub>(*this)) {
   deps.applier.after_apply([this] {
     locks.after_apply();
@@ -93,7 +124,10 @@ Endpoint Context::endpoint() {
               },
           .sends_clients_away = [this] { return drain.sends_clients_away(); },
           .streams_must_end = [this] { return drain.streams_must_end(); },
-          .has_fit_followers = [this] { return leader.is_local() && succession.others_are_fit(); },
+          .term_with_fit_followers = [this]() -> std::optional<Term> {
+            if (!leader.is_local() || !succession.others_are_fit()) return std::nullopt;
+            return deps.node.term();
+          },
           .list_connection = [this](ClientPeer& peer) { return activity->list(peer); },
           .open_tree = [this] { return tree->open(); },
           .tree_counts = [this] { return tree->counts(); },
@@ -126,6 +160,7 @@ void Context::shut_down() {
   watches.shut_down();
   leases.shut_down();
   compactor.shut_down();
+  fitness.shut_down();
   drain.shut_down();
   tree->end_all(shutting_down());
   leader.shut_down();

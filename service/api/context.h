@@ -35,6 +35,7 @@
 #include "service/replica/events/event_log.h"
 #include "service/replica/events/leader_changes.h"
 #include "service/replica/feature_levels.h"
+#include "service/replica/fitness_monitor.h"
 #include "service/replica/forwarder.h"
 #include "service/replica/leader_tracker.h"
 #include "service/replica/lease_keeper.h"
@@ -88,6 +89,8 @@ struct ApiDependencies {
   std::function<void(std::function<void()>)> run;
   // Unpredictable in coordd.
   std::function<std::uint64_t()> random;
+  // Corrects `clock`, unless it is null.
+  PeerClocks* peer_clocks = nullptr;
 };
 
 // Loop thread. Must outlive every capability that refers to it.
@@ -175,6 +178,7 @@ struct Context {
   Passwords passwords;
   Prng random;
   Drain drain{*this};
+  FitnessMonitor fitness;
   std::shared_ptr<TreeHub> tree = {};
   // The reserved places that this member has granted as the leader of a term: see claim_place().
   std::map<std::pair<Term, MemberId>, Incarnation> claims;

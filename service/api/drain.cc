@@ -39,9 +39,17 @@ kj::Promise<void> Drain::begin(Until until) {
 void Drain::undo() {
   if (stopping_ || !draining_) return;
   api_.deps.process.inform("no longer draining");
-  running_.reset();
-  draining_ = sends_clients_away_ = false;
+  draining_ = false;
+  set_unfit(unfit_);
   drained_.notify();
+}
+
+void Drain::set_unfit(bool unfit) {
+  unfit_ = unfit;
+  if (draining_) return;
+  running_.reset();
+  sends_clients_away_ = false;
+  if (unfit_) running_ = run();
 }
 
 void Drain::shut_down() {
@@ -80,6 +88,7 @@ rpc::Task<void> Drain::hand_over() {
   raft::Node& node = api_.deps.node;
   Succession& succession = api_.succession;
   handed_over_ = node.term();
+  if (!draining_) co_return;
   const Instant deadline = api_.deps.clock.now() + kHandOverTimeMax;
   // A new leader has not yet received a message from every voter.
   const bool may_give_up = node.confirmed_leader();
@@ -159,10 +168,11 @@ bool Drain::reaches_quorum() const {
 
 // Raft tolerates delayed and lost messages, and the next round passes.
 void Drain::withhold_campaign(std::vector<raft::Message>& messages) {
-  if (!draining_ || !api_.deps.node.leader().is_zero() || !api_.succession.others_serve()) return;
+  if (!is_draining() || !api_.deps.node.leader().is_zero() || !api_.succession.others_serve())
+    return;
   std::erase_if(messages, [this](const raft::Message& message) {
     const auto* reply = std::get_if<raft::VoteReply>(&message.body);
-    refused_pre_vote_ = refused_pre_vote_ || (reply != nullptr && !reply->granted);
+    refused_pre_vote_ = refused_pre_vote_ || (reply != nullptr && !reply->granted && !unfit_);
     const auto* request = std::get_if<raft::VoteRequest>(&message.body);
     return request != nullptr && request->pre_vote && !refused_pre_vote_ &&
            withheld_.emplace(message.to, message).second;

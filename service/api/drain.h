@@ -1,5 +1,5 @@
 // Draining: a member hands over leadership, sends its clients to other members, and finishes the
-// calls in flight. It does so before it stops, and at an operator's request.
+// calls in flight. It does so before it stops, at an operator's request, and while it is unfit.
 //
 // A draining member refuses no call, because most clients cannot repeat a write. It only ends what
 // they resume by themselves: watches, lock waits and other streams.
@@ -34,9 +34,13 @@ class Drain final {
   kj::Promise<void> begin(Until until);
   // Has no effect on a member that is stopping.
   void undo();
+  // An unfit member drains too, but FitnessMonitor makes it give way.
+  void set_unfit(bool unfit);
   void shut_down();
 
-  bool is_draining() const { return draining_; }
+  bool is_draining() const { return draining_ || unfit_; }
+  // Whether it would still drain if it were fit.
+  bool was_requested() const { return draining_; }
   bool is_stopping() const { return stopping_; }
   // False while the clients have nowhere else to go, unless this member is stopping.
   bool sends_clients_away() const { return sends_clients_away_; }
@@ -46,7 +50,7 @@ class Drain final {
   std::shared_ptr<void> track_call() const { return calls_; }
 
   // Must be called with all outgoing messages. Holds back a draining member's first PreVote round,
-  // so that another voter is elected, until it refuses that voter's PreVote for a shorter log.
+  // so that another voter is elected. A fit member lets it go on refusing a shorter log's PreVote.
   void withhold_campaign(std::vector<raft::Message>& messages);
   void on_fact(const raft::Fact& fact);
 
@@ -60,6 +64,7 @@ class Drain final {
 
   Context& api_;
   bool draining_ = false;
+  bool unfit_ = false;
   bool stopping_ = false;
   bool sends_clients_away_ = false;
   Term handed_over_;  // the last term in which this member tried to

@@ -71,7 +71,8 @@ rpc::Task<Result<MemberId>> transfer_leadership(Context& api, LeadershipTransfer
   if (target.is_zero()) target = api.succession.choose();
   if (api.succession.is_draining(target)) {
     co_return make_error(ErrorCode::kInvalidArgument,
-                         "{0} is draining: first run coordctl member drain {0} --undo",
+                         "{0} is draining: first run coordctl member drain {0} --undo, unless "
+                         "coordctl status shows that it is unfit",
                          api.name_of(target));
   }
   const Status begun = api.deps.node.transfer_leadership(target);

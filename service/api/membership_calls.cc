@@ -203,7 +203,12 @@ void encode_condition(const Context& api, schema::MemberCondition::Builder condi
   using Wire = schema::MemberCondition::Room;
   condition.setLevel(kFeatureLevel);
   api.deps.process.report(condition);
-  condition.setPriority(api.options.leader_priority);
+  condition.setPriority(api.fitness.is_resting() ? 0 : api.options.leader_priority);
+  const auto in_ms = [](Duration time) {
+    return static_cast<std::uint32_t>(std::min<std::int64_t>(time / milliseconds(1), UINT32_MAX));
+  };
+  condition.setStallMs(in_ms(api.fitness.stall_peak()));
+  condition.setLogWriteMs(in_ms(api.fitness.log_write()));
   condition.setDraining(api.drain.is_draining());
   condition.setStopping(api.drain.is_stopping());
   condition.setLeader(api.deps.node.leader().value());

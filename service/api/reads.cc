@@ -409,6 +409,23 @@ rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call, Caller
   co_await std::move(reading);
 }
 
+namespace {
+
+// The times of changes never decrease, so after one from the future it is unknown when the others
+// were made.
+Result<Revision> find_revision_at(const State& state, std::uint64_t time_ms, std::uint64_t now_ms) {
+  const auto found = state.revision_at(time_ms);
+  const auto dated = state.revision_at(now_ms + PeerClocks::kTolerance.count());
+  const auto newest = state.revision_at(UINT64_MAX);
+  if (!found || !dated || !newest || *found != *dated || *dated == *newest) return found;
+  return make_error(ErrorCode::kUnsupported,
+                    "the changes after revision {} have times in the future, because a member's "
+                    "clock was or is wrong: read by revision instead",
+                    *dated);
+}
+
+}  // namespace
+
 rpc::Task<void> serve_revision_at(Context& api, Flow&, RevisionAtCall call, CallerPtr caller) {
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto awaiting = await_level(api, 2, "reading by time", deadline);
@@ -419,12 +436,10 @@ rpc::Task<void> serve_revision_at(Context& api, Flow&, RevisionAtCall call, Call
   if (status.ok())
     status = api.gate.record(*caller, "Kv.revisionAt", api.gate.authenticate(*caller));
   if (!status.ok()) co_return refuse(api, call, status.error());
+  const std::uint64_t now_ms = api.deps.clock.wall_ms();
   std::uint64_t time_ms = call.getParams().getTimeMs();
-  if (call.getParams().getAgo()) {
-    const std::uint64_t now_ms = api.deps.clock.wall_ms();
-    time_ms = now_ms - std::min(now_ms, time_ms);
-  }
-  const auto found = api.deps.state.revision_at(time_ms);
+  if (call.getParams().getAgo()) time_ms = now_ms - std::min(now_ms, time_ms);
+  const auto found = find_revision_at(api.deps.state, time_ms, now_ms);
   if (!found) co_return refuse(api, call, found.error());
   auto out = respond(api, call);
   out.setRevision(found->value());

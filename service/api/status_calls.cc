@@ -241,6 +241,9 @@ void encode_status(const Context& api, schema::MemberStatus::Builder status) {
   status.setLevelWaitsFor(to_text(api.levels.behind()));
   status.setVersion(to_text(api.options.version));
   std::vector<std::string> warnings = api.deps.process.warnings();
+  if (const Ailment ailment = api.fitness.ailment(); ailment != Ailment::kNone) {
+    warnings.push_back("this member is unfit to lead: " + describe(ailment));
+  }
   if (!state.alarms().empty()) warnings.push_back(describe_alarms(api));
   encode(warnings, status.initWarnings(list_size(warnings.size())));
   encode_load(api.requests, status.initLoad());

@@ -211,7 +211,7 @@ Result<bool> DataDirectory::establish_identity(const Identity& wanted) const {
     if (Status same = same_identity(path_, **found, wanted); !same.ok()) return same.error();
     return false;
   }
-  for (const char* name : {"log", "state", "begun", "founding", "removed", "damaged"}) {
+  for (const char* name : {"log", "state", "begun", "founding", "damaged"}) {
     std::error_code error;
     if (!fs::exists(fs::symlink_status(root_.path() / name, error))) continue;
     return make_error(ErrorCode::kCorrupt,
@@ -219,6 +219,7 @@ Result<bool> DataDirectory::establish_identity(const Identity& wanted) const {
                       "unknown. If files were moved away, put them back",
                       path_.string(), name);
   }
+  ::unlinkat(root_.descriptor(), "removed", 0);  // see forget_removal_if_emptied()
   if (Status written = replace_file(root_.path() / "identity", to_text(wanted)); !written.ok()) {
     return written.error();
   }
@@ -327,7 +328,17 @@ Status DataDirectory::start_over(const Identity& identity) {
 }
 
 Status DataDirectory::mark_removed(const std::string& why) const {
-  return replace_file(root_.path() / "removed", why);
+  has_marked_removal_ = true;
+  const Status marked = replace_file(root_.path() / "removed", why);
+  return forget_removal_if_emptied() ? Status() : marked;
+}
+
+// kubeadm removes a member, empties its directory while it still runs, and refuses to join the next
+// time if a file was written meanwhile.
+bool DataDirectory::forget_removal_if_emptied() const {
+  if (::faccessat(root_.descriptor(), "identity", F_OK, 0) == 0 || errno != ENOENT) return false;
+  for (const char* name : {"removed", "cluster-events"}) ::unlinkat(root_.descriptor(), name, 0);
+  return true;
 }
 
 std::optional<Error> DataDirectory::why_unusable() const {
@@ -386,9 +397,13 @@ Status DataDirectory::check_reset() const {
                       path_.string(), files->foreign.front().string());
   }
   if (Status status = check_removable(path_, *files); !status.ok()) return status;
-  // The plan is written before any space is freed.
+  return check_writable();  // the plan is written before any space is freed
+}
+
+Status DataDirectory::check_writable() const {
   const fs::path draft = root_.path() / "rebuild.new";
   const Status written = write_and_sync(draft, "test\n");
+  std::error_code error;
   fs::remove(draft, error);
   return written;
 }
@@ -437,6 +452,7 @@ Status DataDirectory::unmark_damaged() const {
 
 // After a refused start, an empty directory would be in the way of the one that is moved back.
 DataDirectory::~DataDirectory() {
+  if (has_marked_removal_) forget_removal_if_emptied();
   for (const fs::path& path : created_) ::rmdir(path.c_str());
 }
 

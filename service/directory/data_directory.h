@@ -8,7 +8,7 @@
 //   begun      marker: the member takes part in consensus, so its log must exist
 //   removed    marker: the member was removed from its cluster; holds the error message
 //   damaged    marker: peers have shown the data to be wrong; holds the error message
-//   suspect    marker: the state had damage, so the next start reads all of it before it serves
+//   suspect    marker: after damage or a crash, the next start reads all of the state first
 //   rebuild    the plan of a rebuild in progress (rebuild.h)
 //   cluster-file.last  the last valid cluster file that lists this member (cluster_file.h)
 //   cluster-events     recent events (event_recorder.h)
@@ -157,6 +157,8 @@ class DataDirectory {
   Result<std::optional<RebuildPlan>> rebuild_plan() const;
   // Fails, naming the obstacle, if reset_for_rebuild() would. Changes nothing.
   [[nodiscard]] Status check_reset() const;
+  // Fails unless a small file can be written. Changes nothing.
+  [[nodiscard]] Status check_writable() const;
   // Deletes the member's files (member_files.h) and writes the new identity. If it is interrupted,
   // open() rejects the directory. `fill`, if given, runs between the two steps.
   [[nodiscard]] Status reset_for_rebuild(const Identity& identity, const RebuildPlan& plan,
@@ -168,6 +170,7 @@ class DataDirectory {
       : path_(root.given()), root_(std::move(root)), lock_(std::move(lock)) {}
 
   void anchor_subdirectories();
+  bool forget_removal_if_emptied() const;
   Status create_subdirectories();
   Status remove_files(std::vector<std::filesystem::path> paths) const;
   Result<bool> establish_identity(const Identity& wanted) const;
@@ -180,6 +183,7 @@ class DataDirectory {
   bool is_new_ = false;
   bool has_participated_ = false;
   bool is_being_rebuilt_ = false;
+  mutable bool has_marked_removal_ = false;  // read only by the destructor
   FoundingRecord founding_;
 };
 

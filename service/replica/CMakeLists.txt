@@ -11,10 +11,13 @@ coord_library(
     events/event_log.cc
     events/leader_changes.cc
     feature_levels.cc
+    fitness.cc
+    fitness_monitor.cc
     leader_tracker.cc
     lease_deadlines.cc
     lease_keeper.cc
     lock_waiters.cc
+    peer_clocks.cc
     prefix_quotas.cc
     read_barrier.cc
     request_stats.cc

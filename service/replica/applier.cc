@@ -205,6 +205,13 @@ bool Applier::sweep() {
   return !pending_.empty() || !readers_.empty() || !index_readers_.empty();
 }
 
+void Applier::give_up(const std::string& reason) {
+  Error error = make_error(ErrorCode::kNotLeader,
+                           "this member no longer leads, and cannot learn the outcome: {}", reason);
+  error.outcome = Outcome::kUnknown;
+  for (Pending& pending : std::exchange(pending_, {})) pending.answer->fulfill(Answer(error));
+}
+
 void Applier::shut_down() {
   shut_down_ = true;
   for (Pending& pending : pending_) {

@@ -16,6 +16,7 @@
 #include <functional>
 #include <map>
 #include <span>
+#include <string>
 #include <utility>
 #include <vector>
 
@@ -67,6 +68,8 @@ class Applier final : public raft::StateMachine, public Committer {
   // The same for a log entry.
   kj::Promise<Status> applied(Index index, Instant deadline);
 
+  // Fails the pending proposals with kNotLeader and outcome unknown.
+  void give_up(const std::string& reason);
   // Fails all pending and future calls with kShuttingDown. The outcome is unknown for entries that
   // were already proposed.
   void shut_down();

@@ -129,7 +129,6 @@ rpc::Task<void> FeatureLevels::run() {
     co_await deps_.clock.timer.afterDelay(to_kj(milliseconds(1)));
     co_await poll_all();
     update_majority_space_status();
-    if (deps_.succession != nullptr) deps_.succession->follow_priority();
     if (deps_.state.level() < kAutomaticLevel && deps_.node.confirmed_leader()) {
       auto raising = raise_automatically();
       co_await std::move(raising);
@@ -265,8 +264,6 @@ kj::Promise<void> FeatureLevels::poll(MemberId member) {
             [this, member](capnp::Response<schema::Forward::ConditionResults>&& answer) {
               known_[member] = std::max<std::uint16_t>(1, answer.getCondition().getLevel());
               space_statuses_[member] = decode(answer.getCondition());
-              if (deps_.succession != nullptr)
-                deps_.succession->note(member, answer.getCondition());
             },
             [this, member](kj::Exception&& broken) {
               mark_unresponsive(member);
@@ -282,7 +279,6 @@ kj::Promise<void> FeatureLevels::poll(MemberId member) {
 
 // Records that the member did not respond.
 void FeatureLevels::mark_unresponsive(MemberId member) {
-  if (deps_.succession != nullptr) deps_.succession->note(member, std::nullopt);
   known_.erase(member);
   space_statuses_[member] = {.amount = SpaceStatus::Amount::kNone, .reason = {}};
 }

@@ -22,10 +22,10 @@
 
 #include "raft/node/node.h"
 #include "schema/limits.h"
+#include "schema/peer.capnp.h"
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
 #include "service/replica/commands.h"
-#include "service/replica/succession.h"
 #include "service/state/state.h"
 
 namespace coord::service {
@@ -62,7 +62,6 @@ class FeatureLevels {
     std::function<std::string(MemberId)> name_of;
     // The room on this member's disk. Null: always enough.
     std::function<const SpaceStatus&()> space_status = {};
-    Succession* succession = nullptr;  // also gets the poll's results
   };
 
   explicit FeatureLevels(Dependencies dependencies) : deps_(std::move(dependencies)) {}

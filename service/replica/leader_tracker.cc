@@ -40,6 +40,18 @@ void LeaderTracker::update_leaderless_since() {
   }
 }
 
+void LeaderTracker::poll() {
+  if (satisfied(true) || deps_.node.leader().is_zero()) {
+    unreachable_since_.reset();
+  } else if (!unreachable_since_) {
+    unreachable_since_ = deps_.clock.now();
+  }
+}
+
+bool LeaderTracker::has_timed_out(const std::optional<Instant>& since) const {
+  return since && deps_.clock.now() - *since >= timeout_;
+}
+
 kj::ForkedPromise<void> LeaderTracker::next_change() {
   auto pair = kj::newPromiseAndFulfiller<void>();
   change_fulfiller_ = kj::mv(pair.fulfiller);
@@ -55,9 +67,8 @@ bool LeaderTracker::satisfied(bool reachable) {
 
 std::optional<Error> LeaderTracker::refusal(Instant deadline) {
   if (shut_down_) return shutting_down();
-  const Instant now = deps_.clock.now();
-  const bool timed_out = leaderless_since_ && now - *leaderless_since_ >= timeout_;
-  if (!timed_out && now < deadline) return std::nullopt;
+  const bool timed_out = has_timed_out(leaderless_since_ ? leaderless_since_ : unreachable_since_);
+  if (!timed_out && deps_.clock.now() < deadline) return std::nullopt;
   Error error = make_error(ErrorCode::kNoQuorum, "{}", failure_reason());
   error.retry_after = kRetryAfter;
   return error;

@@ -1,7 +1,8 @@
 // Tracks where the leader is: this member, a peer to forward requests to, or unknown.
 //
 // A request that needs the leader waits while an election may be in progress. Once there has been
-// no leader for `timeout`, quorum is considered lost and requests fail immediately.
+// no leader for `timeout`, or none that this member can connect to, requests fail immediately, so
+// that their clients try another member.
 //
 // Loop thread.
 #pragma once
@@ -48,8 +49,12 @@ class LeaderTracker {
   kj::Promise<void> changed() { return changed_.addBranch(); }
 
   bool is_local() const { return deps_.node.role() == raft::RoleName::kLeader; }
+  // Whether a leader is known, and has been unreachable for the timeout.
+  bool is_out_of_reach() const { return has_timed_out(unreachable_since_); }
   std::size_t waiting() const { return waiting_.size(); }
 
+  // Must be called a few times a second.
+  void poll();
   // Must be called for every fact that the node reports.
   void on_fact(const raft::Fact& fact);
   void shut_down();
@@ -67,6 +72,7 @@ class LeaderTracker {
   std::string failure_reason() const;
   kj::Promise<Status> wait(bool reachable, Instant deadline);
   void update_leaderless_since();
+  bool has_timed_out(const std::optional<Instant>& since) const;
   bool sweep();
 
   Dependencies deps_;
@@ -75,6 +81,8 @@ class LeaderTracker {
   std::size_t waiting_max_;
   // Unset while a leader is known.
   std::optional<Instant> leaderless_since_;
+  // Set while one is known, and not connected.
+  std::optional<Instant> unreachable_since_;
   std::list<Waiting> waiting_;
   kj::Own<kj::PromiseFulfiller<void>>
       change_fulfiller_;  // fulfills changed_; must be declared before it

@@ -17,9 +17,11 @@ Error not_confirmed() {
 }
 
 // Errors that a retry may resolve, at another leader or at the same one.
-bool is_transient(ErrorCode code) {
-  return code == ErrorCode::kNotLeader || code == ErrorCode::kNoQuorum ||
-         code == ErrorCode::kCancelled;
+// An error with a pause is for the client: see give_up().
+bool is_transient(const Error& error) {
+  return error.retry_after == milliseconds(0) &&
+         (error.code == ErrorCode::kNotLeader || error.code == ErrorCode::kNoQuorum ||
+          error.code == ErrorCode::kCancelled);
 }
 
 // Retry interval while the leader is known but does not serve reads yet.
@@ -93,13 +95,15 @@ rpc::Task<Status> ReadBarrier::wait(Instant deadline, Index* index) {
     const Instant started = batch_started_;
     auto confirming = kj::newAdaptedPromise<Result<Index>, Waiter>(*this, deadline);
     Result<Index> answer = co_await kj::mv(confirming);
-    if (answer.ok() && !fresh_as_of_ && !is_readable_()) answer = not_confirmed();
+    const bool is_too_early = answer.ok() && !fresh_as_of_ && !is_readable_();
+    if (is_too_early) answer = not_confirmed();
     if (answer.ok()) {
       fresh_as_of_ = std::max(fresh_as_of_.value_or(started), started);
       if (index != nullptr) *index = *answer;
       co_return Status::success();
     }
-    if (!is_transient(answer.error().code) || clock_.now() >= deadline) co_return answer.error();
+    const bool repeats = is_too_early || is_transient(answer.error());
+    if (!repeats || clock_.now() >= deadline) co_return answer.error();
     co_await clock_.timer.afterDelay(kRetryInterval.count() * kj::MILLISECONDS);
   }
 }
@@ -115,6 +119,12 @@ bool ReadBarrier::sweep() {
     if (waiter.deadline <= now) waiter.settle(not_confirmed());
   }
   return !waiters_.empty();
+}
+
+void ReadBarrier::give_up(const std::string& reason) {
+  Error error = make_error(ErrorCode::kNoQuorum, "this member cannot serve reads: {}", reason);
+  error.retry_after = milliseconds(200);
+  for (Waiter& waiter : waiters_) waiter.settle(error);
 }
 
 void ReadBarrier::shut_down() {

@@ -12,6 +12,7 @@
 #include <functional>
 #include <memory>
 #include <optional>
+#include <string>
 
 #include "raft/node/node.h"
 #include "schema/rpc/task.h"
@@ -41,6 +42,8 @@ class ReadBarrier {
 
   std::size_t waiting() const { return waiters_.size(); }
 
+  // Fails the present waits with kNoQuorum.
+  void give_up(const std::string& reason);
   void shut_down();
 
  private:

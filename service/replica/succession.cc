@@ -11,6 +11,7 @@ namespace {
 // The maximum lets a hand-over end within the time of a drain, even if a voter hangs.
 constexpr Duration kRefreshTimeoutMin = milliseconds(300);
 constexpr Duration kRefreshTimeoutMax = milliseconds(900);
+constexpr Duration kAnswerTimeMax = seconds(2);
 constexpr int kSettleDoublingsMax = 7;
 // The settle time returns to its base this long after the last transfer.
 constexpr std::chrono::minutes kTransferMemory{30};
@@ -20,65 +21,103 @@ bool is_active(const raft::CoreStatus& core, MemberId member) {
   return member == core.self || (peer != core.peers.end() && peer->second.recently_active);
 }
 
+bool is_caught_up(const raft::CoreStatus& core, MemberId member) {
+  return core.peers.contains(member) && core.peers.at(member).caught_up;
+}
+
 bool is_fit(const raft::CoreStatus& core, MemberId member,
             schema::MemberCondition::Reader condition) {
   for (const std::uint64_t other : condition.getUnreached()) {
     if (is_active(core, MemberId(other))) return false;
   }
-  return core.peers.contains(member) && core.peers.at(member).caught_up &&
-         !condition.getDraining() && condition.getRoom() == schema::MemberCondition::Room::ENOUGH;
+  return is_caught_up(core, member) && !condition.getDraining() &&
+         condition.getRoom() == schema::MemberCondition::Room::ENOUGH;
 }
 
 }  // namespace
 
-void Succession::note(MemberId member, std::optional<schema::MemberCondition::Reader> condition) {
-  const raft::CoreStatus core = deps_.node.status();
-  if (!condition || !core.configuration.is_voter(member)) {
-    reports_.erase(member);
-    return;
+Vitals decode_vitals(schema::MemberCondition::Reader condition) {
+  Vitals vitals{.stall = milliseconds(condition.getStallMs()),
+                .log_write = milliseconds(condition.getLogWriteMs())};
+  for (const std::uint64_t other : condition.getUnreached()) {
+    if (vitals.unreached.size() == 2 * limits::kVotersMax) break;
+    vitals.unreached.emplace_back(other);
   }
+  // The reason is given from the first warning on.
+  if (condition.getNoRoom().size() > 0) vitals.room = Vitals::Room::kLittle;
+  if (condition.getRoom() == schema::MemberCondition::Room::NONE) vitals.room = Vitals::Room::kNone;
+  return vitals;
+}
+
+void Succession::note(MemberId member, schema::MemberCondition::Reader condition, Instant asked) {
+  const raft::CoreStatus core = deps_.node.status();
+  if (!core.configuration.is_voter(member)) return;
   const Instant now = deps_.clock.now();
   Report& report = reports_[member];
   // A restart may fall between two polls. Older members report neither uptime nor priority.
-  const Instant started = now - milliseconds(condition->getUptimeMs());
+  const Instant started = now - milliseconds(condition.getUptimeMs());
   const Instant since = std::max(report.fit_since.value_or(now), started);
-  report = {.priority = condition->getPriority(),
-            .draining = condition->getDraining(),
-            .stopping = condition->getStopping(),
-            .full = condition->getRoom() == schema::MemberCondition::Room::NONE,
-            .leader = MemberId(condition->getLeader())};
-  if (condition->getUptimeMs() > 0) report.started = started;
-  if (is_fit(core, member, *condition)) report.fit_since = since;
+  report = {.priority = condition.getPriority(),
+            .draining = condition.getDraining(),
+            .stopping = condition.getStopping(),
+            .vitals = decode_vitals(condition),
+            .round_trip = now - asked,
+            .leader = MemberId(condition.getLeader())};
+  if (condition.getUptimeMs() > 0) report.started = started;
+  if (is_fit(core, member, condition) && report.round_trip < deps_.election_timeout)
+    report.fit_since = since;
+  // Of the disk of version 0.4, only its leader knows something: whether it keeps up.
+  if (condition.getWallMs() == 0) {
+    report.vitals.log_write = Duration::max();
+    if (!is_caught_up(core, member)) report.vitals.stall = Duration::max();
+  }
+  if (deps_.clocks == nullptr || report.round_trip > PeerClocks::kTolerance / 2) return;
+  deps_.clocks->note(member, {.wall_ms = condition.getWallMs(), .boot = deps_.clock.boot_clock()},
+                     core.configuration.voters);
+}
+
+kj::Promise<void> Succession::ask_voters(Duration timeout, const Failed& failed) {
+  const raft::CoreStatus core = deps_.node.status();
+  const raft::Configuration& configuration = core.configuration;
+  std::erase_if(reports_, [&](const auto& entry) { return !configuration.is_voter(entry.first); });
+  kj::Vector<kj::Promise<void>> answers;
+  for (const MemberId member : configuration.members()) {
+    known_.insert(member);
+    if (member == core.self || !configuration.is_voter(member)) continue;
+    auto service = deps_.peer_service(member);
+    KJ_IF_MAYBE (capability, service) {
+      const Instant now = deps_.clock.now();
+      auto asked = capability->castAs<schema::Forward>().conditionRequest().send();
+      answers.add(deps_.clock.timer.timeoutAfter(to_kj(timeout), kj::mv(asked))
+                      .then([this, member,
+                             now](auto&& answer) { note(member, answer.getCondition(), now); },
+                            [this, member, now, failed](kj::Exception&& broken) {
+                              // The first release does not implement this call.
+                              if (broken.getType() == kj::Exception::Type::UNIMPLEMENTED) {
+                                return note(member, {}, now);
+                              }
+                              reports_.erase(member);
+                              failed(member);
+                            })
+                      .eagerlyEvaluate(nullptr));
+    } else {
+      reports_.erase(member);
+    }
+  }
+  return kj::joinPromises(answers.releaseAsArray());
+}
+
+void Succession::poll() {
+  polls_.add(ask_voters(std::max(kAnswerTimeMax, deps_.election_timeout), [](MemberId) {}));
 }
 
 rpc::Task<bool> Succession::refresh() {
   const raft::CoreStatus core = deps_.node.status();
-  const Duration timeout =
-      std::clamp(deps_.election_timeout, kRefreshTimeoutMin, kRefreshTimeoutMax);
   bool complete = true;
-  std::erase_if(reports_,
-                [&](const auto& entry) { return !core.configuration.is_voter(entry.first); });
-  kj::Vector<kj::Promise<void>> answers;
-  for (const MemberId member : core.configuration.voters) {
-    if (member == core.self) continue;
-    auto service = deps_.peer_service(member);
-    KJ_IF_MAYBE (capability, service) {
-      auto asked = capability->castAs<schema::Forward>().conditionRequest().send();
-      answers.add(deps_.clock.timer.timeoutAfter(to_kj(timeout), kj::mv(asked))
-                      .then([this, member](auto&& answer) { note(member, answer.getCondition()); },
-                            [this, member, &core, &complete](kj::Exception&& broken) {
-                              // The first release does not implement this call.
-                              if (broken.getType() == kj::Exception::Type::UNIMPLEMENTED) {
-                                return note(member, schema::MemberCondition::Reader());
-                              }
-                              note(member, std::nullopt);
-                              complete = complete && !is_active(core, member);
-                            }));
-    } else {
-      note(member, std::nullopt);
-    }
-  }
-  co_await kj::joinPromises(answers.releaseAsArray());
+  const Failed failed = [&](MemberId member) { complete = complete && !is_active(core, member); };
+  auto asking = ask_voters(
+      std::clamp(deps_.election_timeout, kRefreshTimeoutMin, kRefreshTimeoutMax), failed);
+  co_await kj::mv(asking);
   co_return complete;
 }
 
@@ -89,16 +128,17 @@ bool Succession::can_take_over(const raft::CoreStatus& core, MemberId member) co
          (earlier == transfers_.end() || earlier->second.avoid_until <= deps_.clock.now());
 }
 
-MemberId Succession::choose() const {
+MemberId Succession::choose(const std::vector<MemberId>& among) const {
   const raft::CoreStatus core = deps_.node.status();
   const auto rank = [&](MemberId member) {
     const Report& report = reports_.at(member);
-    return std::tuple(!report.full, !report.draining, report.fit_since.has_value(), report.priority,
-                      core.peers.at(member).match);
+    return std::tuple(!is_full(member), !report.draining, report.fit_since.has_value(),
+                      report.priority, core.peers.at(member).match);
   };
   MemberId best;
   for (const auto& [member, report] : reports_) {
-    if (can_take_over(core, member) && (best.is_zero() || rank(member) > rank(best))) best = member;
+    if (std::ranges::count(among, member) == 0 || !can_take_over(core, member)) continue;
+    if (best.is_zero() || rank(member) > rank(best)) best = member;
   }
   return best;
 }
@@ -128,7 +168,7 @@ bool Succession::is_draining(MemberId member) const {
 }
 
 bool Succession::is_full(MemberId member) const {
-  return reports_.contains(member) && reports_.at(member).full;
+  return reports_.contains(member) && reports_.at(member).vitals.room == Vitals::Room::kNone;
 }
 
 bool Succession::others_serve() const {
@@ -137,10 +177,24 @@ bool Succession::others_serve() const {
   });
 }
 
+std::map<MemberId, Vitals> Succession::vitals() const {
+  std::map<MemberId, Vitals> all;
+  for (const auto& [member, report] : reports_) all.emplace(member, report.vitals);
+  return all;
+}
+
+Duration Succession::shortest_round_trip() const {
+  if (reports_.empty()) return {};
+  const auto round_trip = [](const auto& entry) { return entry.second.round_trip; };
+  return round_trip(*std::ranges::min_element(reports_, {}, round_trip));
+}
+
 bool Succession::others_are_fit() const {
+  const raft::CoreStatus core = deps_.node.status();
   const auto is_fit = [](const auto& entry) { return entry.second.fit_since.has_value(); };
-  return !reports_.empty() && std::ranges::all_of(reports_, is_fit) &&
-         reports_.size() + 1 == deps_.node.status().configuration.voters.size();
+  return !reports_.empty() && reports_.size() + 1 == core.configuration.voters.size() &&
+         std::ranges::all_of(reports_, is_fit) &&
+         std::ranges::all_of(known_, [&](MemberId member) { return is_active(core, member); });
 }
 
 std::optional<Instant> Succession::latest_start() const {

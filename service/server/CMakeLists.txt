@@ -3,7 +3,8 @@ find_package(CLI11 REQUIRED)
 coord_library(service_server
   SOURCES disk/checkpoints.cc disk/state_snapshots.cc disk/scrubber.cc disk/storage.cc client_port.cc
   COLD    disk/disk_policy.cc disk/disk_space.cc lifecycle.cc member.cc
-          disk/ballast.cc disk/full_follower.cc logging.cc member_tls.cc monitoring.cc resource_limits.cc
+          disk/ballast.cc disk/full_follower.cc member_tls.cc monitoring.cc resource_limits.cc
+          log/crash_handler.cc log/log_queue.cc log/logging.cc
           etcd_metrics.cc event_recorder.cc first_admin.cc server.cc tls_trial.cc
           tls_on_demand.cc zookeeper_monitoring.cc
           config/addresses.cc config/cluster_file.cc config/config.cc config/initial_cluster.cc

@@ -19,7 +19,7 @@
 
 #include "raft/storage/file_in_use.h"
 #include "service/directory/anchor.h"
-#include "service/server/logging.h"
+#include "service/server/log/logging.h"
 #include "service/server/resource_limits.h"
 
 namespace coord::service {
@@ -127,6 +127,7 @@ namespace {
   is_restarting = true;
   if (is_asked_to_stop) ::_exit(0);
   spdlog::info("restarting{}", drops_rebuild ? ", without --rebuild" : "");
+  flush_log();
   ::alarm(0);
   // Asio and LMDB leave descriptors open across an exec. Linux before 5.11 lacks this call.
   if (::close_range(STDERR_FILENO + 1, ~0U, CLOSE_RANGE_CLOEXEC) != 0) {
@@ -152,7 +153,6 @@ void die(const Error& error) {
   const std::unique_lock no_check_runs(raft::file_checks(), seconds(60));  // a broken disk may hang
   if (error.code == ErrorCode::kCorrupt) {
     spdlog::critical("{}", restarts_after(error) ? error.message : explain(error));
-    spdlog::default_logger()->flush();
     if (restarts_after(error)) {
       const std::string damage = inherited_damage ? with_given_paths(error.message) : "";
       restart_with(fmt::format("{}={}", kDamageVariable, damage).data());
@@ -160,7 +160,6 @@ void die(const Error& error) {
   } else {
     spdlog::critical("{}; exiting (this member can be restarted)", error.message);
   }
-  spdlog::default_logger()->flush();
   ::_exit(exit_code_of(error.code));
 }
 

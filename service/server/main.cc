@@ -30,7 +30,7 @@
 #include "service/server/config/config.h"
 #include "service/server/disk/ballast.h"
 #include "service/server/lifecycle.h"
-#include "service/server/logging.h"
+#include "service/server/log/logging.h"
 #include "service/server/membership/applicant.h"
 #include "service/server/resource_limits.h"
 #include "service/server/server.h"
@@ -247,7 +247,9 @@ std::optional<int> run(const ServerConfig& config, bool ignores_hangup, SpaceReb
     if (started.error().code == ErrorCode::kStorageFull && Ballast::remove(config.data_dir)) {
       return std::nullopt;
     }
-    std::fprintf(stderr, "coordd: %s\n", with_given_paths(explain(started.error())).c_str());
+    if (flush_log()) {
+      std::fprintf(stderr, "coordd: %s\n", with_given_paths(explain(started.error())).c_str());
+    }
     return exit_code_of(started.error().code);
   }
   server = std::move(*started);
@@ -290,5 +292,7 @@ int main(int argc, char** argv) {
   set_up_logging(config);
   if (!config.cluster_file.empty()) enable_restart(argv, Applicant::can_replace);
   for (const std::string& warning : config.warnings) spdlog::warn("{}", warning);
-  return run_until_exit(config, ignores_hangup);
+  const int code = run_until_exit(config, ignores_hangup);
+  if (!flush_log()) ::_exit(code);  // exit() would wait for the stream that is blocked
+  return code;
 }

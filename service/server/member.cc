@@ -6,6 +6,7 @@
 
 #include <utility>
 
+#include "raft/base/text.h"
 #include "raft/transport/transport.h"
 #include "service/api/codec.h"
 #include "service/api/reconfigure.h"
@@ -174,7 +175,8 @@ void Member::build_service() {
                                                                   .clock = clock(),
                                                                   .post = environment_.post,
                                                                   .run = environment_.run,
-                                                                  .random = environment_.random});
+                                                                  .random = environment_.random,
+                                                                  .peer_clocks = &peer_clocks_});
   keys_ = std::make_unique<KeyCounter>(*state_, environment_.timer);
   observers_->attach(*api_, membership_, *keys_);
   disk_policy_ = std::make_unique<DiskPolicy>(DiskPolicy::Dependencies{
@@ -341,7 +343,10 @@ void Member::shut_down() {
 }
 
 Clock Member::clock() const {
-  return {environment_.timer, environment_.now, environment_.wall_ms, environment_.boot_clock};
+  const auto wall_ms = [this] {
+    return peer_clocks_.corrected({environment_.wall_ms(), environment_.boot_clock()});
+  };
+  return {environment_.timer, environment_.now, wall_ms, environment_.boot_clock};
 }
 
 raft::CoreOptions Member::core_options(std::size_t cached_log_bytes) const {
@@ -351,6 +356,7 @@ raft::CoreOptions Member::core_options(std::size_t cached_log_bytes) const {
   options.heartbeat_interval = config_.heartbeat;
   options.election_timeout_min = config_.election;
   options.election_timeout_max = 2 * config_.election;
+  options.election_slack_max = 12 * config_.election;
   options.uncommitted_bytes_max = budget_.uncommitted_bytes;
   options.cached_log_bytes_max = cached_log_bytes;
   options.first_term_step_max = 1 << 16;
@@ -492,6 +498,13 @@ void Member::warn(const std::string& line) {
 std::vector<std::string> Member::warnings() {
   auto all = monitoring_ != nullptr ? monitoring_->warnings() : std::vector<std::string>();
   all.insert(all.end(), setting_warnings_.begin(), setting_warnings_.end());
+  const milliseconds skew = peer_clocks_.skew({environment_.wall_ms(), environment_.boot_clock()});
+  if (skew != milliseconds(0)) {
+    all.push_back(fmt::format(
+        "this machine's clock is {} {} a majority's, whose time the member uses instead",
+        format_duration(std::chrono::round<seconds>(std::chrono::abs(skew))),
+        skew > milliseconds(0) ? "ahead of" : "behind"));
+  }
   return all;
 }
 

@@ -36,7 +36,7 @@
 #include "service/server/disk/storage.h"
 #include "service/server/event_recorder.h"
 #include "service/server/key_counter.h"
-#include "service/server/logging.h"
+#include "service/server/log/logging.h"
 #include "service/server/loop_timing.h"
 #include "service/server/member_tls.h"
 #include "service/server/membership/incarnations.h"
@@ -198,6 +198,7 @@ class Member final : private HostPeers, private HostDisk, private HostProcess {
     if (monitoring_ != nullptr) monitoring_->report(out);
   }
   void report(schema::MemberCondition::Builder out) override {
+    out.setWallMs(environment_.wall_ms());
     if (monitoring_ != nullptr) monitoring_->report(out);
   }
   std::vector<std::string> warnings() override;
@@ -210,6 +211,7 @@ class Member final : private HostPeers, private HostDisk, private HostProcess {
   bool send_connections_away(Instant since) override { return clients_->send_away(since); }
 
   MemberEnvironment environment_;
+  PeerClocks peer_clocks_;
   ServerConfig config_;
   std::map<std::string, std::string> cluster_settings_;  // in force, over those of `config_`
   std::vector<std::string> setting_warnings_;

@@ -21,6 +21,7 @@
 #include "service/metrics/process.h"
 #include "service/server/config/config.h"
 #include "service/server/etcd_metrics.h"
+#include "service/server/log/logging.h"
 #include "service/server/zookeeper_monitoring.h"
 #include "service/state/access_control.h"
 #include "service/state/groups/groups.h"
@@ -315,6 +316,11 @@ std::string Monitoring::metrics(const http::PrefixFilter& may_see) const {
   add_consensus(out, core, deps_.node.counts());
   out.gauge("coord_draining", "1 if this member is draining or stopping.",
             deps_.api.drain.is_draining());
+  out.gauge("coord_unfit", "1 if this member is unfit to lead, and a majority is not.",
+            api.fitness.ailment() != Ailment::kNone);
+  out.counter("coord_log_lines_dropped_total",
+              "Log lines that were dropped because standard error was not read in time.",
+              dropped_log_lines());
   add_peers(out, core, deps_.transport, deps_.api);
   add_requests(out, api.requests);
   add_queues(out, api);
@@ -371,9 +377,14 @@ rpc::Task<std::vector<http::Check>> Monitoring::readiness() {
   if (const Status open = deps_.api.gate.check_open(); !open.ok()) {
     checks.push_back({.name = "first-admin", .status = open});
   }
+  // A long stall counts even if no other member is better off.
+  const FitnessMonitor& fitness = deps_.api.fitness;
+  if (fitness.is_unfit() || fitness.stall() >= deps_.api.options.leader_timeout) {
+    add("fit", describe(std::max(fitness.ailment(), Ailment::kStall)));
+  }
   const Drain& drain = deps_.api.drain;
   const bool stopping = drain.is_stopping();
-  add("drain", drain.is_draining() && !stopping
+  add("drain", drain.was_requested() && !stopping
                    ? std::optional<std::string>("this member is draining")
                    : std::nullopt);
   checks.push_back(

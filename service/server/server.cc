@@ -212,7 +212,11 @@ Result<Identity> identity_of(Dialer dialer, const ServerConfig& config) {
 Status join_as_reserved(rpc::Loop& loop, const ServerConfig& config, PeerPort port) {
   const auto found = DataDirectory::read_identity(config.data_dir);
   if (!found || *found) return {};
-  if (const auto locked = DataDirectory::lock(config.data_dir); !locked) return locked.error();
+  if (const auto locked = DataDirectory::lock(config.data_dir); !locked) {
+    return locked.error();
+  } else if (Status writable = locked->check_writable(); !writable.ok()) {
+    return writable;
+  }
   const auto identity =
       take_reserved_place(port, config, random_id<Incarnation>()).promise().wait(loop.wait_scope());
   if (!identity) return identity.error();

@@ -76,6 +76,8 @@ class Database {
     std::uint64_t free_bytes = 0;  // inside them, and reusable by records of any size
     std::size_t page_bytes = 0;    // LMDB takes it from the machine that created the file
     bool awaits_readers = false;   // after a failed commit: see WriteTransaction::commit()
+    std::uint64_t map_bytes = 0;   // the most that LMDB's file can have; 0: no limit
+    std::uint64_t map_room = 0;    // of that, what is free or not yet used
   };
   // Free space in the file system.
   struct Room {
@@ -92,6 +94,8 @@ class Database {
   // Fails if a file is missing, shorter or older than it must be: see raft::check_file_in_use(). It
   // counts as a writer.
   [[nodiscard]] virtual Status check_files() { return {}; }
+  // Verifies what the records' checksums do not cover. It counts as a reader.
+  virtual void check_structure() {}
   // Atomically replaces the database in that directory with this one, which stays open. A crash
   // leaves one of the two intact.
   [[nodiscard]] virtual Status move_to(const std::filesystem::path& directory) = 0;

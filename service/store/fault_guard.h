@@ -1,5 +1,6 @@
 // Survives reads of a damaged LMDB file. LMDB trusts its pages, so a damaged one can make it read
-// outside of the file, or fail an assertion.
+// outside of the file, or fail an assertion. For a start and for offline tools: no member may serve
+// after a fault.
 #pragma once
 
 #include <functional>

@@ -81,6 +81,7 @@ ErrorCode error_code_of(int lmdb_code) {
     case MDB_CORRUPTED:
     case MDB_PAGE_NOTFOUND:
     case MDB_CURSOR_FULL:
+    case MDB_BAD_TXN:
     case MDB_BAD_VALSIZE:
     case MDB_INCOMPATIBLE:
       return ErrorCode::kCorrupt;

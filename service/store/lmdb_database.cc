@@ -20,6 +20,7 @@
 #include "service/store/fault_guard.h"
 #include "service/store/layers.h"
 #include "service/store/lmdb_file.h"
+#include "service/store/lmdb_free_list.h"
 #include "service/store/shrinking.h"
 #include "service/store/value_files.h"
 
@@ -219,6 +220,7 @@ class LmdbDatabase final : public Database {
     return std::make_unique<LmdbWrite>(file_, file_.prepare_write());
   }
   Status check_files() override { return file_.check(); }
+  void check_structure() override { check_free_list(LmdbFile::Reader(file_).txn()); }
   Status move_to(const std::filesystem::path& directory) override {
     return file_.move_to(directory);
   }
@@ -244,7 +246,9 @@ class LmdbDatabase final : public Database {
     return {.file_bytes = pages * all.ms_psize,
             .free_bytes = pages > used ? (pages - used) * all.ms_psize : 0,
             .page_bytes = all.ms_psize,
-            .awaits_readers = file_.awaits_readers()};
+            .awaits_readers = file_.awaits_readers(),
+            .map_bytes = file_.map_bytes(),
+            .map_room = file_.map_bytes() - std::min(file_.map_bytes(), used * all.ms_psize)};
   }
 
  private:

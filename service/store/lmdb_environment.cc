@@ -1,17 +1,45 @@
 #include "service/store/lmdb_environment.h"
 
+#include <fcntl.h>
+#include <linux/magic.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
+#include <unistd.h>
 
 #include <cerrno>
 #include <memory>
 
 #include "raft/base/check.h"
+#include "raft/storage/files.h"
 #include "service/store/fault_guard.h"
 #include "service/store/lmdb_database.h"
-#include "service/store/lmdb_length.h"
-#include "service/store/lmdb_lock_file.h"
+#include "service/store/lmdb_free_list.h"
 
 namespace coord::service {
+
+namespace {
+
+bool is_on_btrfs(const std::filesystem::path& path) {
+  struct statfs system = {};
+  return ::statfs(path.c_str(), &system) == 0 &&
+         static_cast<std::uint32_t>(system.f_type) == BTRFS_SUPER_MAGIC;
+}
+
+// LMDB writes to this file through a mapping, where a full disk raises SIGBUS. So it gets its
+// blocks first. btrfs needs new ones for each change, so there this only shows that there is room
+// now.
+void allocate_lock_file(const std::filesystem::path& path) {
+  constexpr std::size_t kLockFileBytes = 8192;  // with the default number of readers
+  const int create = is_on_btrfs(path) ? 0 : O_CREAT | O_EXCL;
+  const FileDescriptor file(::open(path.c_str(), O_WRONLY | O_CLOEXEC | create, 0600));
+  if (!file.valid()) return;  // it has its blocks, or LMDB reports the error
+  const Status written = write_fully(file.get(), std::string(kLockFileBytes, '\0'), path);
+  if (written.ok()) return;
+  if (create != 0) ::unlink(path.c_str());
+  throw DatabaseFailure{written.error()};
+}
+
+}  // namespace
 
 LmdbEnvironment::~LmdbEnvironment() {
   if (env_ != nullptr) mdb_env_close(env_);
@@ -44,7 +72,8 @@ void LmdbEnvironment::open(const std::filesystem::path& directory, std::size_t m
     if (!opened.ok()) throw DatabaseFailure{(size_status_.ok() ? opened : size_status_).error()};
     return;
   }
-  open_with_lock_file(directory / kLockFile, [&] { return open_with(0); });
+  allocate_lock_file(directory / kLockFile);
+  lmdb_check(open_with(0), "env_open");
   check_size();
   open_databases();
   if (use_ == LmdbUse::kDraft) lmdb_check(mdb_env_set_flags(env_, MDB_NOSYNC, 1), "env_set_flags");

@@ -47,6 +47,7 @@ class LmdbFile final {
 
   LmdbFile(std::filesystem::path directory, LmdbUse use, std::size_t map_bytes);
   void open();
+  std::size_t map_bytes() const { return map_bytes_; }
   // Nothing was ever committed.
   bool is_new() const { return mark_.transaction == 0; }
 

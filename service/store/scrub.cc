@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "service/store/fault_guard.h"
-
 namespace coord::service {
 
 namespace {
@@ -37,6 +35,7 @@ std::int64_t scrub_bytes_per_second(Database::Space space, const StoredTables& t
 
 Status scrub(Database& database, const std::function<bool()>& keep_going) {
   try {
+    database.check_structure();
     for (Scrub pass; pass.table_ < kTableCount; ++pass.table_) {
       // One transaction per table, because an open one keeps freed space from being reused. The
       // large values may take minutes, so they are counted first, and then read in several.
@@ -68,13 +67,11 @@ Result<bool> Scrub::step(Database& database, std::uint64_t pass_seconds_max) {
     credit_ = std::min<std::int64_t>(credit_, 0) +
               scrub_bytes_per_second(database.space(), StoredTables(*read), pass_seconds_max);
     bool completed = false;
-    const Status intact = guard_faults([&] {
-      while (!completed && credit_ > 0 && continue_table(*read)) {
-        table_ = (table_ + 1) % kTableCount;
-        completed = table_ == 0;
-      }
-    });
-    if (!intact.ok()) return intact.error();
+    while (!completed && credit_ > 0 && continue_table(*read)) {
+      completed = table_ + 1 == kTableCount;
+      if (completed) database.check_structure();
+      table_ = (table_ + 1) % kTableCount;
+    }
     return completed;
   } catch (const DatabaseFailure& failure) {
     return failure.error;

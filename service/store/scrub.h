@@ -1,6 +1,7 @@
 // The scrub: reads the whole database, and verifies checksums, key order, and each table's record
-// count and sum. This finds damage that no read has hit yet, especially missing records. It takes
-// about a microsecond per record. Errors: kCorrupt, kIo.
+// count and sum, and the list of free pages. This finds damage that no read has hit yet, especially
+// missing records. It takes about a microsecond per record. Errors: kCorrupt, kIo. A damaged page
+// can also crash the process: see service/server/log/crash_handler.h.
 #pragma once
 
 #include <cstdint>

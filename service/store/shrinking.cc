@@ -32,6 +32,7 @@ class Shrinking final : public Database {
   std::unique_ptr<WriteTransaction> write() override { return std::make_unique<Write>(*this); }
   Space space() override { return current()->space(); }
   Status check_files() override { return current()->check_files(); }
+  void check_structure() override { current()->check_structure(); }
   Status move_to(const fs::path& directory) override {
     Status moved = current()->move_to(directory);
     if (moved.ok()) directory_ = directory;

@@ -180,6 +180,7 @@ class ValueFiles final : public Database {
     return space;
   }
   Status check_files() override;
+  void check_structure() override { inner_->check_structure(); }
   Status move_to(const fs::path& directory) override;
   void set_room(Room room) override {
     is_low_ = room.spare < room.available / 4 * 3;

@@ -165,7 +165,7 @@ service::TestClient Cluster::admin() {
 }
 
 void Cluster::write(const service::commands::WriteFill& fill) {
-  const service::Verdict verdict = admin().write(fill);
+  const service::Ruling verdict = admin().write(fill);
   CHECK(verdict == "ok", "{}", verdict);
   settle();
 }

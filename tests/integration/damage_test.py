@@ -267,7 +267,7 @@ class Scrub(Case):
         self.cluster.start()
         self.assertEqual(self.get("b"), "acknowledged")
 
-    def test_a_damaged_page_does_not_end_a_single_member(self):
+    def test_a_page_that_crashes_the_scrub_is_reported_by_the_next_start(self):
         self.fill(1)
         for number in range(120):
             self.put(f"k{number:03}", f"<k{number:03}>" + "." * 200)
@@ -275,8 +275,23 @@ class Scrub(Case):
         self.cluster.start()
         eventually("a pass ends", lambda: metric(self.member, "scrub_passes_total"))
         damage(self.database, b"<k060>", page=b"\0")
-        eventually("it is found", lambda: metric(self.member, "scrub_damage"))
-        self.assertEqual(self.get("a"), large("a"))
+        self.assertLess(self.member.process.wait(30), 0)
+        self.assertTrue((self.data / "suspect").exists())
+        self.expect_refusal("data.mdb")
+
+    def test_a_damaged_list_of_free_pages_is_found(self):
+        self.fill(1)
+        for number in range(3):
+            self.put("a", str(number))
+            self.checkpoint()
+        self.member.stop()
+        intact = self.database.read_bytes()
+        meta = max(0, PAGE, key=lambda at: struct.unpack_from("Q", intact, at + 144))  # by its transaction
+        root = struct.unpack_from("Q", intact, meta + 80)[0] * PAGE
+        first_number = root + struct.unpack_from("H", intact, root + 16)[0] + 24
+        for wrong in 1, len(intact) // PAGE + 1000, struct.unpack_from("Q", intact, first_number + 8)[0]:
+            self.database.write_bytes(intact[:first_number] + struct.pack("Q", wrong) + intact[first_number + 8:])
+            self.expect_refusal("the list of free pages is damaged")
 
     def test_a_large_state_that_had_damage_is_read_before_it_is_served_again(self):
         self.fill(1)
@@ -336,6 +351,19 @@ class Recover(Case):
         damage(self.segment, b"older")
         self.assertIn("the history of revisions", self.save_and_restore())
         self.assertEqual([self.get("a"), self.get("b")], [large("new"), "newer"])
+
+    def test_one_of_the_two_headers_suffices(self):
+        for page in 0, 1:
+            self.start_restored()
+            for key in "ab":
+                self.put(key, large(key))
+                self.checkpoint()
+            self.member.kill()
+            with self.database.open("r+b") as file:
+                file.seek(page * PAGE)
+                file.write(bytes(PAGE))
+            self.save_and_restore()
+            self.assertEqual([self.get(key) for key in "ab"], [large("a"), large("b")])
 
     def test_a_lost_value_takes_its_key_and_stops_the_replay_that_needs_it(self):
         self.start_restored()

@@ -4,7 +4,6 @@
 //   meta   a quota refuses the meta page, which LMDB writes synchronously
 //   sync   fdatasync() fails
 //   lock   the next mapping of the lock file raises SIGBUS; that removes this file
-#include <dlfcn.h>
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
@@ -15,13 +14,10 @@
 #include <cstdlib>
 #include <filesystem>
 #include <string>
-#include <utility>
 
 namespace {
 
 namespace fs = std::filesystem;
-
-thread_local char* faulty_mapping = nullptr;
 
 fs::path path_of(const char* fault) {
   return fs::path(std::getenv("FAILING_DISK")) / fault;
@@ -50,14 +46,7 @@ ssize_t pwrite(int file, const void* bytes, size_t size, off_t offset) {
 void* mmap(void* address, size_t size, int protection, int flags, int file, off_t offset) noexcept {
   constexpr off_t kPastTheEnd = 1 << 20;
   const bool faults = file >= 0 && fails("lock", file, "lock.mdb") && fs::remove(path_of("lock"));
-  void* mapping = ::mmap64(address, size, protection, flags, file, faults ? kPastTheEnd : offset);
-  if (faults) faulty_mapping = static_cast<char*>(mapping);
-  return mapping;
-}
-// Makes every version of LMDB write to that mapping when it closes, as 0.9.31 does.
-void mdb_env_close(void* environment) {
-  if (char* mapping = std::exchange(faulty_mapping, nullptr)) *mapping = 0;
-  reinterpret_cast<void (*)(void*)>(::dlsym(RTLD_NEXT, "mdb_env_close"))(environment);
+  return ::mmap64(address, size, protection, flags, file, faults ? kPastTheEnd : offset);
 }
 int fdatasync(int file) {
   if (!fails("sync", file)) return static_cast<int>(::syscall(SYS_fdatasync, file));

@@ -44,7 +44,7 @@ const std::vector<Row>& table() {
        {"lmdb", "absl", "posix", "fmt"}},
       {"service/migration",
        {"raft/base", "raft/core", "service/state", "service/store/layers.h",
-        "service/store/lmdb_length.h"},
+        "service/store/lmdb_free_list.h"},
        {"lmdb", "absl", "fmt"}},
       {"service/directory",
        {"raft/base", "schema/model.h", "schema/rpc/net/socket_address.h", "service/state/results.h",

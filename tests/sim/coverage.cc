@@ -64,8 +64,8 @@ std::string_view to_string(Situation situation) {
       return "a member unaware of its removal was refused";
     case Situation::kQuorumLost:
       return "a leader stepped down without a quorum";
-    case Situation::kDiskTooSlowToLead:
-      return "a leader stepped down because of its disk";
+    case Situation::kLeaderGaveWay:
+      return "a leader stepped down after it had failed to hand over";
     case Situation::kConnectionCloseHint:
       return "a follower saw its leader's connection close";
     case Situation::kFastFailover:

@@ -32,7 +32,7 @@ enum class Situation : std::uint8_t {
   kSnapshotInstalled,
   kSnapshotAmidAppends,
   kRemovedMemberRefused,
-  kDiskTooSlowToLead,
+  kLeaderGaveWay,
   kConnectionCloseHint,
   kFastFailover,
   kOldLeaderSawNewTerm,

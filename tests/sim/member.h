@@ -76,7 +76,8 @@ class Member final : private raft::PeerLinks,
   void read_barrier(std::function<void(Status)> done);
   // Operator calls.
   Result<raft::LogId> change(const raft::Configuration& target);
-  Status transfer(MemberId target);
+  enum class IfFailed { kStay, kStepDown };
+  Status transfer(MemberId target, IfFailed if_failed = IfFailed::kStay);
   const State& state() const { return state_; }
   // The applied index of the state on disk.
   Index flushed() const { return flushed_.applied().index; }

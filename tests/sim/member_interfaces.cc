@@ -53,7 +53,7 @@ void Member::on_fact(const raft::Fact& fact) {
     }
     stage_.reached(down->quorum_lost ? Situation::kQuorumLost
                    : told            ? Situation::kOldLeaderSawNewTerm
-                                     : Situation::kDiskTooSlowToLead);
+                                     : Situation::kLeaderGaveWay);
   } else if (std::holds_alternative<raft::Truncated>(fact)) {
     stage_.reached(Situation::kLogTruncated);
   } else if (const auto* taken = std::get_if<raft::SnapshotRestored>(&fact)) {
@@ -89,8 +89,9 @@ Result<raft::LogId> Member::change(const raft::Configuration& target) {
   return place;
 }
 
-Status Member::transfer(MemberId target) {
-  Status accepted = node_->transfer_leadership(target);
+Status Member::transfer(MemberId target, IfFailed if_failed) {
+  Status accepted = if_failed == IfFailed::kStepDown ? node_->give_way(target)
+                                                     : node_->transfer_leadership(target);
   check_after_events(1);
   request_turn();
   return accepted;

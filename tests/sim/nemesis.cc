@@ -405,7 +405,8 @@ void Nemesis::transfer(Prng rng) {
   const MemberId target =
       rng.chance(1, 3) ? MemberId{} : any_of(leader->node().status().configuration.voters, rng);
   stage_.log_event("{} is asked to transfer leadership to {}", leader->id(), target);
-  if (leader->transfer(target).ok()) transferred_from_ = leader->node().term();
+  const auto if_failed = rng.chance(1, 2) ? Member::IfFailed::kStay : Member::IfFailed::kStepDown;
+  if (leader->transfer(target, if_failed).ok()) transferred_from_ = leader->node().term();
 }
 
 // Replaces the leader that sent a snapshot before the snapshot is installed.

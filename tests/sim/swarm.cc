@@ -103,6 +103,7 @@ void draw_core(Prng& prng, Swarm& swarm) {
       std::min(swarm.core.uncommitted_bytes_max, 100 * swarm.core.inflight_bytes_max);
   swarm.core.seed = prng.next();
   swarm.core.first_term_step_max = swarm.core.seed % 2 == 0 ? 1 : 16;
+  if (swarm.core.seed % 3 != 0) swarm.core.election_slack_max = 6 * swarm.core.election_timeout_max;
   // A separate generator, so that these draws do not shift the later ones.
   Prng own(swarm.core.seed);
   if (own.chance(1, 4)) swarm.core.unapplied_bytes_max = own.between(1, 5000);

@@ -18,6 +18,8 @@ inline constexpr const char* kStarted = "started";
 inline constexpr const char* kStopped = "stopped";
 inline constexpr const char* kLost = "lost";
 inline constexpr const char* kFound = "found";
+inline constexpr const char* kUnfit = "unfit";
+inline constexpr const char* kFit = "fit";
 inline constexpr const char* kMembership = "membership";
 inline constexpr const char* kDisk = "disk";
 inline constexpr const char* kCertificate = "certificate";
@@ -41,6 +43,9 @@ enum class LeaderCause : std::uint8_t {
   kShutdown,
   kMembership,
   kDisk,
+  kSlowDisk,
+  kFullDisk,
+  kUnreachable,
 };
 std::string to_string(LeaderCause cause);
 LeaderCause parse_leader_cause(const std::string& name);

@@ -27,8 +27,11 @@ constexpr std::array kCauseTexts = {
     "{} handed over because it was drained",
     "{} handed over because it was shutting down",
     "{} handed over because it is leaving the cluster",
-    "{} stepped down because its disk stalled: a write to its log did not finish"};
-static_assert(kCauseTexts.size() == static_cast<std::size_t>(LeaderCause::kDisk) + 1);
+    "{} stepped down because its disk stalled: a write to its log or its state did not finish",
+    "{} handed over because its disk is much slower than the others'",
+    "{} handed over because its disk is full",
+    "{} stepped down because a majority cannot connect to it: check its firewall"};
+static_assert(kCauseTexts.size() == static_cast<std::size_t>(LeaderCause::kUnreachable) + 1);
 
 std::string in_words(Duration duration) {
   return format_duration(std::chrono::duration_cast<milliseconds>(duration));
@@ -113,11 +116,9 @@ void LeaderChanges::on_leader(Term term, MemberId leader) {
 
 void LeaderChanges::on_stepped_down(const raft::SteppedDown& fact) {
   on_turn(deps_.clock.boot_clock());  // a pause may have begun in this turn
-  // To the core, its own pause looks like silent peers or a stalled disk.
+  // To the core, its own pause looks like silent peers.
   if (pause_ > Duration(0) && last_turn_ - resumed_at_ < election_timeout_) {
     if (cause_ == LeaderCause::kUnknown) resign(LeaderCause::kPause);
-  } else if (fact.disk_stalled) {
-    resign(LeaderCause::kDisk);
   } else if (fact.quorum_lost) {
     resign(LeaderCause::kMajority);
   } else if (!deps_.node.status().configuration.is_voter(self_)) {
@@ -149,7 +150,7 @@ void LeaderChanges::record(ClusterEvent event, LeaderCause cause) {
   event.cause = to_string(cause);
   event.text += ": " + describe(cause);
   event.ended_term = term_;
-  event.warning = event.kind == event_kind::kNoLeader || cause == LeaderCause::kDisk ||
+  event.warning = event.kind == event_kind::kNoLeader || cause >= LeaderCause::kDisk ||
                   (cause != LeaderCause::kStart && cause < LeaderCause::kTransfer);
   deps_.events.add(std::move(event));
 }

@@ -13,7 +13,6 @@ namespace coord::service {
 
 namespace {
 
-constexpr const char* kBallastFile = "ballast";
 // The unit of allocation. btrfs frees an extent only as a whole.
 constexpr std::uint64_t kBallastStepBytes = 4 * limits::kMiB;
 // Never released while the member runs: a start or a rebuild must write a few small files.
@@ -43,7 +42,7 @@ std::uint64_t file_size_limit() {
 
 Ballast::Ballast(std::filesystem::path directory)
     : directory_(std::move(directory)),
-      file_(::open((directory_ / kBallastFile).c_str(), O_RDWR | O_NOFOLLOW | O_CLOEXEC)) {
+      file_(::open((directory_ / kFile).c_str(), O_RDWR | O_NOFOLLOW | O_CLOEXEC)) {
   struct stat status = {};
   if (!file_.valid() || ::fstat(file_.get(), &status) != 0) return;
   // A copy of the file may be sparse.
@@ -51,7 +50,7 @@ Ballast::Ballast(std::filesystem::path directory)
 }
 
 bool Ballast::remove(const std::filesystem::path& directory) {
-  return ::unlink((directory / kBallastFile).c_str()) == 0;
+  return ::unlink((directory / kFile).c_str()) == 0;
 }
 
 bool Ballast::is_spent() const {
@@ -114,8 +113,8 @@ std::optional<std::uint64_t> Ballast::resize(std::uint64_t bytes) {
   bytes = std::min(bytes, file_size_limit());
   int failure = 0;
   if (!file_.valid()) {
-    const int file = ::open((directory_ / kBallastFile).c_str(),
-                            O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    const int file =
+        ::open((directory_ / kFile).c_str(), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (file < 0) failure = errno;
     file_ = FileDescriptor(file);
   }

@@ -20,6 +20,8 @@ namespace coord::service {
 
 class Ballast final {
  public:
+  static constexpr const char* kFile = "ballast";
+
   explicit Ballast(std::filesystem::path directory);
   // For a member that is not running. Returns true if there was a file.
   static bool remove(const std::filesystem::path& directory);

@@ -52,7 +52,9 @@ void DiskPolicy::poll_space() {
                     .state_bytes = store.disk.file_bytes,
                     .log_bytes = deps_.log.stats().disk_bytes,
                     .ballast = deps_.ballast.bytes(),
-                    .quota = deps_.ballast.quota()},
+                    .quota = deps_.ballast.quota(),
+                    .map_bytes = store.disk.map_bytes,
+                    .map_room = store.disk.map_room},
                    has_history);
   deps_.ballast.poll(
       deps_.space,

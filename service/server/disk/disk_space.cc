@@ -21,6 +21,8 @@ namespace {
 // Once the file system has less free space than both this and an eighth of the reserve, the rest is
 // left to the log and to records that do not fit inside the state file.
 constexpr std::uint64_t kLogHeadroom = 2 * limits::kSegmentBytes;
+// Well above twice the largest default reserve, where the first warning comes.
+constexpr std::uint64_t kMapRoomShown = 2048 * limits::kMiB;
 
 std::uint64_t fraction_of(std::uint64_t disk_bytes, std::uint64_t part, std::uint64_t least,
                           std::uint64_t most) {
@@ -44,6 +46,10 @@ SpaceStatus::Amount amount_at(DiskLevel level) {
 // The limit that the file system's free space does not show, if there is one.
 std::string hidden_limit(const DiskUsage& usage) {
   if (usage.lacks_inodes) return "; the file system has no free inodes: remove other files from it";
+  if (usage.map_bytes != 0) {
+    return fmt::format("; data.mdb can grow to only {}: delete keys, or raise any ulimit -v",
+                       format_size(usage.map_bytes));
+  }
   if (usage.quota != 0) {
     return fmt::format("; a disk quota limits this member to about {}: raise it, or delete keys",
                        format_size(usage.quota));
@@ -140,7 +146,16 @@ void DiskSpace::poll(const DiskUsage& inside, bool has_history_to_compact) {
     usage_.available =
         std::min(usage_.available, excess(inside.quota, inside.state_bytes + inside.log_bytes));
   }
+  // A map that is nearly used up is treated as the disk.
+  if (inside.map_bytes != 0 && inside.map_room < std::min(usage_.free(), kMapRoomShown)) {
+    usage_.total = std::min(usage_.total, inside.map_bytes);
+    usage_.available = std::min(usage_.available, inside.map_room);
+    usage_.reusable = inside.map_room - usage_.available;
+  } else {
+    usage_.map_bytes = 0;
+  }
   reserve_ = configured_reserve_.value_or(disk_budget(usage_.total).reserve);
+  if (usage_.map_bytes != 0) reserve_ = std::min(reserve_, disk_budget(usage_.total).reserve);
   const DiskLevel before =
       std::exchange(level_, disk_level(usage_, reserve_, has_history_to_compact, level_));
   space_status_ = {.amount = amount_at(level_), .reason = {}};

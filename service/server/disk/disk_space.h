@@ -44,6 +44,9 @@ struct DiskUsage {
   std::uint64_t log_bytes = 0;
   std::uint64_t ballast = 0;
   std::uint64_t quota = 0;  // the measured limit on those three; 0: none is known
+  // As in Database::Space. DiskSpace::poll() clears the first unless the map is the nearer limit.
+  std::uint64_t map_bytes = 0;
+  std::uint64_t map_room = 0;
 
   std::uint64_t free() const { return available + reusable; }
 };

@@ -52,7 +52,8 @@ void Scrubber::on_step(const Result<bool>& completed) {
       "stop it, run coordctl snapshot recover FILE --data-dir DIR --salvage, and restore that file",
       with_given_paths(completed.error().message));
   spdlog::error("{}", warning_);
-  has_drained_ = deps_.node.status().configuration.voters.size() > 1 && !deps_.drain.is_draining();
+  has_drained_ =
+      deps_.node.status().configuration.voters.size() > 1 && !deps_.drain.was_requested();
   if (has_drained_) std::ignore = deps_.drain.begin(Drain::Until::kUndone);
 }
 

@@ -133,6 +133,7 @@ Status open_storage(rpc::Loop& loop, ClusterId cluster, MemberId self, MemberPar
   parts.state_files = std::make_unique<raft::PosixFileSystem>();
   parts.open_state = open_state;
   if (const std::size_t bytes = fitting_map_bytes(); bytes < kMapBytes) {
+    if (disk.ok() && bytes < disk->total) parts.shares = disk_budget(bytes);
     spdlog::warn("{} can grow to only {} MiB: the kernel or ulimit -v limits the address space",
                  kDataFile, bytes / limits::kMiB);
   }

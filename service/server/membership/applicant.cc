@@ -248,6 +248,11 @@ class Applicant::Impl {
       }
       spdlog::info("founding a cluster {}, because all listed members are blank",
                    restores ? "from " + facts_.file.restore_from.string() : "without data");
+      if (restores) {
+        spdlog::warn(
+            "the locks that were granted after the backup are free at once: their holders must "
+            "have stopped");
+      }
     } else {
       spdlog::info("joining the cluster {:016x} as a new member{}", step.cluster.value(),
                    facts_.is_blank ? "" : ", and erasing the old data");

@@ -221,15 +221,41 @@ TEST(Election, LeaderWithAMajority_Stays_WhenOneMemberIsIsolated) {
   EXPECT_EQ(cluster.core(1).term(), term) << "the isolated member did not raise the term";
 }
 
-TEST(Election, LeaderWithAStuckDisk_StepsDown) {
+TEST(Election, LeaderWithAStuckDisk_Stays_UntilItGivesWay) {
   Cluster cluster = with_new_leader({.members = 3, .core = {}, .fast_disk = false});
-  cluster.put_to_sleep(2);
-  cluster.put_to_sleep(3);
   cluster.propose(1, "a");
-  cluster.run(milliseconds(900));
+  cluster.run(seconds(3));
+  ASSERT_EQ(cluster.core(1).role(), RoleName::kLeader);
+  // The target's disk is stuck too, so the transfer cannot finish.
+  cluster.step(1, TransferLeadership{.id = {}, .target = MemberId(2), .gives_way = true});
+  cluster.run(milliseconds(450));
   EXPECT_EQ(cluster.core(1).role(), RoleName::kLeader);
-  cluster.run(milliseconds(200));
-  EXPECT_NE(cluster.core(1).role(), RoleName::kLeader);
+  cluster.run(milliseconds(100));
+  EXPECT_EQ(cluster.core(1).role(), RoleName::kFollower);
+  EXPECT_EQ(cluster.core(2).role(), RoleName::kCandidate);
+}
+
+TEST(Election, SlowDisks_ElectALeader_OnlyWithSlack) {
+  const auto elects = [](Duration slack, std::set<int> fast) {
+    CoreOptions options;
+    options.election_slack_max = slack;
+    Cluster cluster({.members = 3, .core = options, .fast_disk = false});
+    std::map<int, Instant> writing_since;
+    for (int step = 0; step < 3000 && !cluster.leader(); ++step) {
+      cluster.run(milliseconds(10));
+      for (const int member : {1, 2, 3}) {
+        if (!cluster.has_unpersisted(member)) continue;
+        const Instant since = writing_since.try_emplace(member, cluster.now()).first->second;
+        if (!fast.contains(member) && cluster.now() < since + milliseconds(1500)) continue;
+        cluster.persist(member, 1);
+        writing_since.erase(member);
+      }
+    }
+    return cluster.leader().has_value();
+  };
+  EXPECT_FALSE(elects(seconds(0), {}));
+  EXPECT_TRUE(elects(seconds(6), {}));
+  EXPECT_TRUE(elects(seconds(6), {1}));
 }
 
 TEST(Election, CrashedLeader_IsReplacedInTensOfMilliseconds_WhenItsConnectionsClose) {

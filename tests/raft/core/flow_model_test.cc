@@ -83,7 +83,7 @@ COORD_PROPERTY(DurabilityModel, DurableEntries_AreOnDisk_NowAndAfterEveryPending
           const Ticket ticket = batches[done - 1].ticket;
           for (std::size_t k = 0; k < done; ++k) write(disk, batches[k]);
           batches.erase(batches.begin(), batches.begin() + static_cast<std::ptrdiff_t>(done));
-          durability.persisted(ticket);
+          durability.persisted(ticket, Instant());
         }
         break;
     }
@@ -122,9 +122,9 @@ TEST(Durability, OverwrittenAndRestoredEntry_IsNotDurableByItsFirstWrite) {
   const Ticket first_write = put(1, 2);
   put(2, 2);
   const Ticket second_write = put(1, 2);
-  durability.persisted(first_write);
+  durability.persisted(first_write, Instant());
   EXPECT_EQ(durability.durable(), Index(1)) << "the next batch takes it off the disk again";
-  durability.persisted(second_write);
+  durability.persisted(second_write, Instant());
   EXPECT_EQ(durability.durable(), Index(2));
 }
 

@@ -306,6 +306,11 @@ kj::Promise<HostDisk::OpenSnapshot> TestMember::take_snapshot(SnapshotFormat) {
   });
 }
 
+void TestMember::report(schema::MemberCondition::Builder out) {
+  out.setUptimeMs(uptime_ms());
+  out.setWallMs(cluster_.clock().wall_ms());
+}
+
 std::uint64_t TestMember::uptime_ms() const {
   return static_cast<std::uint64_t>((cluster_.now() - started) / milliseconds(1));
 }

@@ -110,7 +110,7 @@ class TestMember final : public raft::PeerLinks, HostPeers, HostDisk, HostProces
     return make_error(ErrorCode::kUnsupported, "there is no log");
   }
   void report(schema::MemberStatus::Builder out) override { out.setUptimeMs(uptime_ms()); }
-  void report(schema::MemberCondition::Builder out) override { out.setUptimeMs(uptime_ms()); }
+  void report(schema::MemberCondition::Builder out) override;
   std::vector<std::string> warnings() override { return {}; }
   void list_settings(schema::Maintenance::SettingsResults::Builder) override {}
   Result<SettingChange> check_setting(const SettingChange& change) override { return change; }

@@ -53,13 +53,13 @@ class DirectCallsTest : public testing::Test {
   }
 
   template <class Call>
-  Verdict finish(kj::Promise<void>& sent, const Call& call) {
+  Ruling finish(kj::Promise<void>& sent, const Call& call) {
     cluster.wait(kj::mv(sent));
     if (call.results().hasFailure()) return verdict_of(call.results().getFailure());
     const auto result = call.results().getResults()[0];
     return result.isFailure() ? verdict_of(result.getFailure()) : "ok";
   }
-  Verdict finish_get(User& user) { return finish(user.reading, user.read); }
+  Ruling finish_get(User& user) { return finish(user.reading, user.read); }
 
   SecuredCluster secured{3};
   TestCluster& cluster = secured.cluster;

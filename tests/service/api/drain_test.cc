@@ -108,16 +108,25 @@ TEST(FitFollowers, AreReportedByTheLeader_OnlyWhileAllOtherVotersServe) {
   TestMember& follower = cluster.follower();
   const auto settles_at = [&] {
     cluster.run(seconds(3));
-    return leader.has_fit_followers();
+    return leader.term_with_fit_followers().has_value();
   };
   EXPECT_TRUE(settles_at());
-  EXPECT_FALSE(follower.api().endpoint().has_fit_followers());
+  EXPECT_FALSE(follower.api().endpoint().term_with_fit_followers());
   cluster.isolate(follower.id());
   EXPECT_FALSE(settles_at());
   cluster.heal();
   EXPECT_TRUE(settles_at());
   cluster.wait(follower.api().drain.begin(Drain::Until::kUndone));
   EXPECT_FALSE(settles_at());
+  follower.api().drain.undo();
+  EXPECT_TRUE(settles_at());
+
+  raft::Node& node = cluster.leader().node();
+  raft::Configuration smaller = node.status().configuration;
+  std::erase(smaller.voters, follower.id());
+  smaller.addresses.erase(follower.id());
+  ASSERT_TRUE(node.change_configuration(smaller).ok());
+  EXPECT_FALSE(settles_at()) << "a client may still have its address";
 }
 
 class Priority : public testing::Test {

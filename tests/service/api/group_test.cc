@@ -88,7 +88,7 @@ class GroupCalls : public testing::Test {
     return fmt::format("{} owned, {} wanted", response.getAssignment().getShards().size(),
                        wanted(response).size());
   }
-  Verdict release_wanted(std::uint64_t lease) {
+  Ruling release_wanted(std::uint64_t lease) {
     const Awaited response = current(lease);
     const auto shards = wanted(response);
     return worker_.write(change(lease, [&shards](schema::GroupWrite::Builder out) {

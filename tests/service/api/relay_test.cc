@@ -41,8 +41,8 @@ class Relayed : public ::testing::Test {
   schema::Kv::Client guest() { return clients_[2].services().getKv(); }
 
   // Of the call, or else of its last write.
-  Verdict verdict(Sent sent) { return last_verdict(cluster_.wait(kj::mv(sent))); }
-  static Verdict last_verdict(const auto& response) {
+  Ruling verdict(Sent sent) { return last_verdict(cluster_.wait(kj::mv(sent))); }
+  static Ruling last_verdict(const auto& response) {
     if (response.hasFailure()) return verdict_of(response.getFailure());
     const auto last = response.getResults()[response.getResults().size() - 1];
     return last.isFailure() ? verdict_of(last.getFailure()) : "ok";

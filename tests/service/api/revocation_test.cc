@@ -56,6 +56,7 @@ TEST_F(Revocation, LaggingMember_ServesNothing_ThatBeganAfterwards) {
                                  commands::acquire(commands::lock("app/l"), 7)}),
               ElementsAre("ok", "ok"));
   cluster_.run(milliseconds(100));
+  follower_.api().fitness.shut_down();  // or it would send its clients away
   follower_.lags = true;
   ASSERT_EQ(root_.revoke("worker", "app"), "ok");
   EXPECT_THAT(root_.unconfirmed, ElementsAre(follower_name_));

@@ -42,7 +42,7 @@ void find_interfaces(capnp::Type type, std::set<std::uint64_t>& seen,
 }
 
 // The failure of a call, or of its first part.
-Verdict verdict_in(capnp::DynamicStruct::Reader results) {
+Ruling verdict_in(capnp::DynamicStruct::Reader results) {
   const auto has = [&](const char* name) {
     return results.getSchema().findFieldByName(name) != nullptr && results.has(name);
   };
@@ -54,11 +54,11 @@ Verdict verdict_in(capnp::DynamicStruct::Reader results) {
 struct MethodRow {
   Allowed allowed;
   std::function<void(capnp::DynamicStruct::Builder)> fill = [](capnp::DynamicStruct::Builder) {};
-  Verdict if_allowed = "ok";
+  Ruling if_allowed = "ok";
 };
 
 template <class Params, class Fill>
-MethodRow row(Allowed allowed, Fill fill, Verdict if_allowed = "ok") {
+MethodRow row(Allowed allowed, Fill fill, Ruling if_allowed = "ok") {
   return {allowed, [fill](capnp::DynamicStruct::Builder params) { fill(params.as<Params>()); },
           std::move(if_allowed)};
 }
@@ -66,7 +66,7 @@ MethodRow row(Allowed allowed, Fill fill, Verdict if_allowed = "ok") {
 struct WriteRow {
   Allowed allowed;
   commands::WriteFill fill;
-  Verdict if_allowed = "ok";
+  Ruling if_allowed = "ok";
 };
 
 class Rights : public testing::TestWithParam<Allowed> {
@@ -76,7 +76,7 @@ class Rights : public testing::TestWithParam<Allowed> {
     const auto verdicts = worker.write_all(
         {commands::grant(kWorkersLease, {.ttl_ms = 60'000}), commands::put("app/key", "1"),
          commands::acquire(commands::lock("app/lock"), kWorkersLease)});
-    EXPECT_EQ(verdicts, std::vector<Verdict>(3, "ok"));
+    EXPECT_EQ(verdicts, std::vector<Ruling>(3, "ok"));
   }
   ~Rights() noexcept override {}
 
@@ -84,7 +84,7 @@ class Rights : public testing::TestWithParam<Allowed> {
     return std::vector<std::string>{"", "guest", "saver", "worker", "root"}.at(
         static_cast<std::size_t>(GetParam()));
   }
-  static Verdict expected(Allowed allowed, const Verdict& if_allowed) {
+  static Ruling expected(Allowed allowed, const Ruling& if_allowed) {
     const bool is_excepted = allowed == Allowed::kBackup && GetParam() == Allowed::kWorker;
     if (GetParam() >= allowed && !is_excepted) return if_allowed;
     return user().empty() ? "unauthenticated" : "permissionDenied";
@@ -253,7 +253,7 @@ TEST_P(Rights, EveryMethod_IsRefused_UnlessTheCallerHasTheRight) {
       ASSERT_FALSE(found.empty()) << name << " has no row";
       auto request = capabilities.at(short_name(interface)).newRequest(method);
       found.mapped().fill(request);
-      Verdict verdict = verdict_in(secured_.cluster.wait(request.send()));
+      Ruling verdict = verdict_in(secured_.cluster.wait(request.send()));
       if (name.starts_with("WatchHandle.")) verdict = watched->verdict;  // these have no results
       EXPECT_EQ(verdict, expected(found.mapped().allowed, found.mapped().if_allowed)) << name;
       if (name == "Auth.logout" && !user().empty()) {

@@ -28,9 +28,9 @@ class WatchedSink final : public schema::WatchSink::Server {
 };
 
 template <class Response>
-std::vector<Verdict> verdicts_of(const Response& response, std::size_t parts) {
-  if (response.hasFailure()) return std::vector<Verdict>(parts, verdict_of(response.getFailure()));
-  std::vector<Verdict> verdicts;
+std::vector<Ruling> verdicts_of(const Response& response, std::size_t parts) {
+  if (response.hasFailure()) return std::vector<Ruling>(parts, verdict_of(response.getFailure()));
+  std::vector<Ruling> verdicts;
   for (const auto result : response.getResults()) {
     verdicts.push_back(result.isFailure() ? verdict_of(result.getFailure()) : "ok");
   }
@@ -51,8 +51,8 @@ void fill_role(schema::AuthChange::Grant::Builder grant, const std::string& user
 
 }  // namespace
 
-Verdict verdict_of(schema::Failure::Reader failure) {
-  return Verdict(to_string(decode(failure).code));
+Ruling verdict_of(schema::Failure::Reader failure) {
+  return Ruling(to_string(decode(failure).code));
 }
 
 schema::WatchSink::Client sink_for(const std::shared_ptr<Watched>& watched) {
@@ -71,7 +71,7 @@ TestClient::CredentialsFill TestClient::token(const std::string& text) {
   return [text](auto credentials) { credentials.setToken(text); };
 }
 
-Verdict TestClient::log_in(const CredentialsFill& credentials) {
+Ruling TestClient::log_in(const CredentialsFill& credentials) {
   auto request = bootstrap.loginRequest();
   credentials(request.initCredentials());
   auto response = cluster_.wait(request.send());
@@ -83,7 +83,7 @@ Verdict TestClient::log_in(const CredentialsFill& credentials) {
   return "ok";
 }
 
-Verdict TestClient::change(const std::function<void(schema::AuthChange::Builder)>& fill) {
+Ruling TestClient::change(const std::function<void(schema::AuthChange::Builder)>& fill) {
   auto request = services().getAuth().changeRequest();
   fill(request.initChange());
   const auto response = cluster_.wait(request.send());
@@ -93,28 +93,28 @@ Verdict TestClient::change(const std::function<void(schema::AuthChange::Builder)
   return verdict_of_call(response);
 }
 
-Verdict TestClient::add_user(const std::string& user) {
+Ruling TestClient::add_user(const std::string& user) {
   return change([&](auto out) { fill_account(out.initAddUser(), user, {}); });
 }
-Verdict TestClient::grant(const std::string& user, const std::string& role) {
+Ruling TestClient::grant(const std::string& user, const std::string& role) {
   return change([&](auto out) { fill_role(out.initGrantRole(), user, role); });
 }
-Verdict TestClient::revoke(const std::string& user, const std::string& role) {
+Ruling TestClient::revoke(const std::string& user, const std::string& role) {
   return change([&](auto out) { fill_role(out.initRevokeRole(), user, role); });
 }
-Verdict TestClient::set_password(const std::string& user, const std::string& text) {
+Ruling TestClient::set_password(const std::string& user, const std::string& text) {
   return change([&](auto out) { fill_account(out.initSetPassword(), user, text); });
 }
-Verdict TestClient::enable() {
+Ruling TestClient::enable() {
   return change([](auto out) { out.setEnable(); });
 }
 
-std::vector<Verdict> TestClient::write_all(const std::vector<commands::WriteFill>& writes) {
+std::vector<Ruling> TestClient::write_all(const std::vector<commands::WriteFill>& writes) {
   return verdicts_of(cluster_.wait(send_writes(services().getKv(), writes)), writes.size());
 }
 
-std::vector<Verdict> TestClient::read_all(const std::vector<commands::RangeFill>& ranges,
-                                          bool local) {
+std::vector<Ruling> TestClient::read_all(const std::vector<commands::RangeFill>& ranges,
+                                         bool local) {
   auto request = services().getKv().readRequest();
   request.setDeadlineMs(300);
   if (local) request.initConsistency().setLocal();
@@ -123,7 +123,7 @@ std::vector<Verdict> TestClient::read_all(const std::vector<commands::RangeFill>
   return verdicts_of(cluster_.wait(request.send()), ranges.size());
 }
 
-std::vector<Verdict> TestClient::renew_all(const std::vector<std::uint64_t>& leases) {
+std::vector<Ruling> TestClient::renew_all(const std::vector<std::uint64_t>& leases) {
   auto request = services().getLease().renewRequest();
   auto list = request.initIds(list_size(leases.size()));
   for (unsigned i = 0; i < list.size(); ++i) list.set(i, leases[i]);
@@ -147,7 +147,7 @@ SecuredCluster::SecuredCluster(std::size_t members, std::function<void(ApiOption
       root(connect(leader, "")) {
   for (const char* user : {"root", "worker", "guest"}) EXPECT_EQ(root.add_user(user), "ok");
   EXPECT_EQ(root.change([](auto out) { out.setAddRole("app"); }), "ok");
-  const Verdict rules_set = root.change([](schema::AuthChange::Builder out) {
+  const Ruling rules_set = root.change([](schema::AuthChange::Builder out) {
     out.initSetRules().setName("app");
     auto rules = out.getSetRules().initRules(3);
     unsigned next = 0;

@@ -14,17 +14,17 @@
 namespace coord::service {
 
 // "ok", or the name of the error code.
-using Verdict = std::string;
-Verdict verdict_of(schema::Failure::Reader failure);
+using Ruling = std::string;
+Ruling verdict_of(schema::Failure::Reader failure);
 template <class Response>
-Verdict verdict_of_call(const Response& response) {
+Ruling verdict_of_call(const Response& response) {
   return response.hasFailure() ? verdict_of(response.getFailure()) : "ok";
 }
 
 // What a watch has delivered.
 struct Watched {
   std::vector<std::string> keys = {};
-  Verdict verdict = "ok";  // of opening it, or of its end
+  Ruling verdict = "ok";  // of opening it, or of its end
   std::optional<schema::WatchHandle::Client> handle = {};
 };
 schema::WatchSink::Client sink_for(const std::shared_ptr<Watched>& watched);
@@ -37,28 +37,28 @@ class TestClient {
   using CredentialsFill = std::function<void(schema::Credentials::Builder)>;
   static CredentialsFill password(const std::string& user, std::optional<std::string> text = {});
   static CredentialsFill token(const std::string& text);
-  Verdict log_in(const CredentialsFill& credentials = [](schema::Credentials::Builder) {});
+  Ruling log_in(const CredentialsFill& credentials = [](schema::Credentials::Builder) {});
 
-  Verdict change(const std::function<void(schema::AuthChange::Builder)>& fill);
-  Verdict add_user(const std::string& user);
-  Verdict grant(const std::string& user, const std::string& role);
-  Verdict revoke(const std::string& user, const std::string& role);
-  Verdict set_password(const std::string& user, const std::string& text);
-  Verdict enable();
+  Ruling change(const std::function<void(schema::AuthChange::Builder)>& fill);
+  Ruling add_user(const std::string& user);
+  Ruling grant(const std::string& user, const std::string& role);
+  Ruling revoke(const std::string& user, const std::string& role);
+  Ruling set_password(const std::string& user, const std::string& text);
+  Ruling enable();
 
   // These give one verdict for each part, or the call's for all of them.
-  std::vector<Verdict> write_all(const std::vector<commands::WriteFill>& writes);
-  std::vector<Verdict> read_all(const std::vector<commands::RangeFill>& ranges, bool local = false);
-  std::vector<Verdict> renew_all(const std::vector<std::uint64_t>& leases);
-  Verdict write(const commands::WriteFill& fill) { return write_all({fill}).front(); }
-  Verdict read(const std::string& key) { return read_all({commands::single(key)}).front(); }
-  Verdict read_local(const std::string& key) {
+  std::vector<Ruling> write_all(const std::vector<commands::WriteFill>& writes);
+  std::vector<Ruling> read_all(const std::vector<commands::RangeFill>& ranges, bool local = false);
+  std::vector<Ruling> renew_all(const std::vector<std::uint64_t>& leases);
+  Ruling write(const commands::WriteFill& fill) { return write_all({fill}).front(); }
+  Ruling read(const std::string& key) { return read_all({commands::single(key)}).front(); }
+  Ruling read_local(const std::string& key) {
     return read_all({commands::single(key)}, true).front();
   }
   std::shared_ptr<Watched> watch(const std::string& prefix);
 
   template <class Request>
-  Verdict send(Request request) {
+  Ruling send(Request request) {
     return verdict_of_call(cluster_.wait(request.send()));
   }
 

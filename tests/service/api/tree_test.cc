@@ -122,7 +122,7 @@ class NodeClient {
     };
   }
   // Returns once all members that are in reach have applied it.
-  Verdict write(std::vector<NodeOp> operations) {
+  Ruling write(std::vector<NodeOp> operations) {
     auto request = client.services().getKv().writeRequest();
     numbered(std::move(operations))(request.initWrites(1)[0]);
     request.getWrites()[0].setFirstOutstanding(sequence_);
@@ -164,7 +164,7 @@ class NodeClient {
     }
     return texts;
   }
-  Verdict feed_verdict() const {
+  Ruling feed_verdict() const {
     return feed->status().ok() ? "ok" : std::string(to_string(feed->status().error().code));
   }
 
@@ -447,6 +447,7 @@ TEST_F(TreeApi, OtherClients_CannotWriteNodes_EvenWithAnOriginOfTheirOwn) {
 
 TEST_F(TreeApi, FullDisk_RefusesWhatAddsData_ButNotDeletes) {
   ASSERT_EQ(writer_.write({make_node("/a")}), "ok");
+  leader_.api().fitness.shut_down();  // or it would give way
   leader_.space_status = {.amount = SpaceStatus::Amount::kNone, .reason = "the disk is full"};
   cluster_.run(milliseconds(1500));
   EXPECT_EQ(reader_.write({make_node("/b")}), "storageFull");
@@ -565,7 +566,7 @@ TEST_F(TreeApi, Acl_DecidesReadsEventsAndForwardedWrites_ByTheIdsThatTheConnecti
 class TreeRights : public testing::Test {
  protected:
   TreeRights() {
-    const Verdict set = secured_.root.change([](schema::AuthChange::Builder out) {
+    const Ruling set = secured_.root.change([](schema::AuthChange::Builder out) {
       out.initSetRules().setName("app");
       auto rules = out.getSetRules().initRules(2);
       commands::prefix("_coord/zk/app")(rules[0].initRange());

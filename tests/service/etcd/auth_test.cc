@@ -188,7 +188,7 @@ TEST_F(EtcdAuth, RulesThatEtcdCannotShow_SurviveItsChanges) {
   EXPECT_EQ(add_role("r"), "");
   service::TestClient native(cluster, member);
   ASSERT_EQ(native.log_in(), "ok");
-  const Verdict set = native.change([](schema::AuthChange::Builder out) {
+  const Ruling set = native.change([](schema::AuthChange::Builder out) {
     out.initSetRules().setName("r");
     auto rules = out.getSetRules().initRules(2);
     for (auto rule : rules) commands::prefix("p/")(rule.initRange());

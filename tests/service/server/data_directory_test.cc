@@ -82,6 +82,22 @@ TEST_F(DataDirectories, Open_FailsWithTheStoredReason_WhenMarkedRemoved) {
   EXPECT_EQ(again.error().message, "gone for good");
 }
 
+TEST_F(DataDirectories, RemovedMember_LeavesNoMarker_InADirectoryThatIsEmptied) {
+  for (const bool is_emptied_first : {true, false}) {
+    {
+      const auto holder = DataDirectory::open(path_, self_);
+      ASSERT_TRUE(holder.ok());
+      if (is_emptied_first) std::filesystem::remove(path_ / "identity");
+      ASSERT_TRUE(holder->mark_removed("gone").ok());
+      EXPECT_NE(std::filesystem::exists(path_ / "removed"), is_emptied_first);
+      std::filesystem::remove(path_ / "identity");
+    }
+    EXPECT_FALSE(std::filesystem::exists(path_ / "removed"));
+  }
+  ASSERT_TRUE(replace_file(path_ / "removed", "left by a crash").ok());
+  EXPECT_TRUE(DataDirectory::open(path_, self_).ok());
+}
+
 TEST_F(DataDirectories, Open_FailsWithTheStoredReason_WhenMarkedDamaged) {
   {
     auto holder = DataDirectory::open(path_, self_);

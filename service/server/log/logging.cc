@@ -1,13 +1,11 @@
-#include "service/server/logging.h"
+#include "service/server/log/logging.h"
 
 #include <spdlog/pattern_formatter.h>
 #include <spdlog/sinks/stdout_color_sinks.h>
 #include <spdlog/sinks/stdout_sinks.h>
 #include <spdlog/spdlog.h>
-#include <unistd.h>
 
 #include <algorithm>
-#include <csignal>
 #include <filesystem>
 #include <memory>
 #include <string>
@@ -17,6 +15,8 @@
 #include "raft/base/json_writer.h"
 #include "service/directory/anchor.h"
 #include "service/server/config/settings.h"
+#include "service/server/log/crash_handler.h"
+#include "service/server/log/log_queue.h"
 
 namespace coord::service {
 
@@ -55,36 +55,23 @@ constexpr const char* kRebuildAdvice =
     "run coordctl snapshot recover FILE --data-dir DIR --salvage, and restore that file";
 
 // Set once, before other threads start.
-std::filesystem::path data_directory;
-std::string sigbus_line;  // preformatted, because a signal handler cannot allocate
+std::weak_ptr<LogQueue> log_queue;
 
-// Uses only async-signal-safe calls. The raised signal is delivered on return and kills the process
-// with the default action.
-void on_bus_error(int signal) {
-  // A failed write cannot be handled here.
-  [[maybe_unused]] const ssize_t written =
-      ::write(STDERR_FILENO, sigbus_line.data(), sigbus_line.size());
-  ::raise(signal);
-}
-
-void install_sigbus_handler(const ServerConfig& config) {
-  std::error_code error;
-  data_directory = std::filesystem::absolute(config.data_dir, error);
+std::string sigbus_line(const ServerConfig& config, const std::filesystem::path& data_directory) {
   const std::string text = fmt::format(
       "cannot read a memory-mapped file in {}: it was truncated, or the disk has failed (SIGBUS). "
       "Exiting. Check the disk. If it is only full, free some space and start again. {}",
       data_directory.string(), kRebuildAdvice);
-  if (config.log_format == LogFormat::kJson) {
-    sigbus_line = fmt::format(R"({{"level":"critical","member":"{}","message":{}}})", config.name,
-                              json_string(text));
-  } else {
-    sigbus_line = fmt::format("coordd: {}", text);
-  }
-  sigbus_line += '\n';
-  struct sigaction action = {};
-  action.sa_handler = on_bus_error;
-  action.sa_flags = SA_RESETHAND;
-  ::sigaction(SIGBUS, &action, nullptr);
+  if (config.log_format == LogFormat::kText) return fmt::format("coordd: {}\n", text);
+  return fmt::format(R"({{"level":"critical","member":"{}","message":{}}})", config.name,
+                     json_string(text)) +
+         '\n';
+}
+
+std::shared_ptr<spdlog::logger> queued_logger(spdlog::sink_ptr target) {
+  const auto queue = std::make_shared<LogQueue>(std::move(target));
+  log_queue = queue;
+  return std::make_shared<spdlog::logger>("coordd", queue);
 }
 
 }  // namespace
@@ -92,23 +79,35 @@ void install_sigbus_handler(const ServerConfig& config) {
 void set_up_logging(const ServerConfig& config) {
   std::shared_ptr<spdlog::logger> logger;
   if (config.log_format == LogFormat::kJson) {
-    logger = std::make_shared<spdlog::logger>("coordd",
-                                              std::make_shared<spdlog::sinks::stderr_sink_mt>());
+    logger = queued_logger(std::make_shared<spdlog::sinks::stderr_sink_mt>());
     auto formatter = std::make_unique<spdlog::pattern_formatter>(spdlog::pattern_time_type::utc);
     formatter->add_flag<LogMessage>('*', config.log_format).set_pattern(json_pattern(config.name));
     logger->set_formatter(std::move(formatter));
   } else {
-    logger = std::make_shared<spdlog::logger>(
-        "coordd", std::make_shared<spdlog::sinks::stderr_color_sink_mt>());
+    logger = queued_logger(std::make_shared<spdlog::sinks::stderr_color_sink_mt>());
     auto formatter = std::make_unique<spdlog::pattern_formatter>();
     formatter->add_flag<LogMessage>('*', config.log_format)
         .set_pattern("%Y-%m-%d %H:%M:%S.%e %^%-5l%$ " + config.name + "  %*");
     logger->set_formatter(std::move(formatter));
   }
   logger->set_level(spdlog::level::from_str(config.log_level));
-  logger->flush_on(spdlog::level::info);
+  logger->flush_on(spdlog::level::critical);
   spdlog::set_default_logger(std::move(logger));
-  install_sigbus_handler(config);
+  std::error_code error;
+  const std::filesystem::path directory = std::filesystem::absolute(config.data_dir, error);
+  install_crash_handler(directory, sigbus_line(config, directory));
+}
+
+bool flush_log() {
+  const auto queue = log_queue.lock();
+  if (queue == nullptr) return true;
+  queue->flush();
+  return queue->is_empty();
+}
+
+std::uint64_t dropped_log_lines() {
+  const auto queue = log_queue.lock();
+  return queue != nullptr ? queue->dropped() : 0;
 }
 
 Result<std::string> change_log_level(std::string_view level) {

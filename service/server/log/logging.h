@@ -1,6 +1,7 @@
 // coordd's log: text or JSON lines on standard error.
 #pragma once
 
+#include <cstdint>
 #include <string>
 
 #include "raft/base/result.h"
@@ -8,8 +9,13 @@
 
 namespace coord::service {
 
-// Installs spdlog's default logger and the SIGBUS handler.
+// Installs spdlog's default logger and the crash handler.
 void set_up_logging(const ServerConfig& config);
+
+// Waits up to a second for the lines that are queued, and returns whether they were written. It
+// must precede an exit; a critical line waits too.
+bool flush_log();
+std::uint64_t dropped_log_lines();
 
 // Sets the log level, unless `level` is empty, and returns the level in effect. Error:
 // kInvalidArgument.

@@ -1,0 +1,102 @@
+#include "service/replica/fitness.h"
+
+#include <algorithm>
+#include <array>
+
+#include "raft/core/quorum.h"
+
+namespace coord::service {
+
+namespace {
+
+// By this factor, one time is clearly longer than another.
+constexpr int kClearly = 4;
+constexpr Duration kSlowLogMin = milliseconds(100);
+constexpr std::array kGravestFirst = {Ailment::kUnreachable, Ailment::kStall, Ailment::kFullDisk,
+                                      Ailment::kSlowLog};
+
+bool reaches(const Examination& facts, MemberId from, MemberId to) {
+  const auto vitals = facts.vitals.find(from);
+  return vitals != facts.vitals.end() && std::ranges::count(vitals->second.unreached, to) == 0;
+}
+
+bool has(const Examination& facts, MemberId member, Ailment ailment) {
+  const Vitals& vitals = facts.vitals.at(member);
+  const Duration load = kClearly * facts.round_trip;
+  switch (ailment) {
+    case Ailment::kUnreachable:
+      return !raft::reached_by_quorum(facts.configuration, false, [&](MemberId other) {
+        return other == member || (reaches(facts, other, member) && reaches(facts, member, other));
+      });
+    case Ailment::kStall:
+      return vitals.stall >= std::max(facts.election_timeout, load);
+    case Ailment::kFullDisk:
+      return vitals.room == Vitals::Room::kNone;
+    case Ailment::kSlowLog:
+      return vitals.log_write >= std::max(kSlowLogMin, load);
+    case Ailment::kNone:
+      break;
+  }
+  return false;
+}
+
+Ailment gravest(const Examination& facts, MemberId member) {
+  const auto* found = std::ranges::find_if(
+      kGravestFirst, [&](Ailment ailment) { return has(facts, member, ailment); });
+  return found == kGravestFirst.end() ? Ailment::kNone : *found;
+}
+
+bool is_clearly_free(const Examination& facts, MemberId member, Ailment ailment) {
+  if (!facts.vitals.contains(member) || gravest(facts, member) > ailment) return false;
+  const Vitals& theirs = facts.vitals.at(member);
+  const Vitals& own = facts.vitals.at(facts.self);
+  switch (ailment) {
+    case Ailment::kStall:
+      return theirs.stall <= own.stall / kClearly;
+    case Ailment::kFullDisk:
+      return theirs.room == Vitals::Room::kAmple;
+    case Ailment::kSlowLog:
+      // Zero: it has written too little to tell.
+      return theirs.log_write > Duration(0) && theirs.log_write <= own.log_write / kClearly;
+    case Ailment::kUnreachable:
+    case Ailment::kNone:
+      break;
+  }
+  return !has(facts, member, ailment);
+}
+
+}  // namespace
+
+Verdict judge(const Examination& examination) {
+  for (const Ailment ailment : kGravestFirst) {
+    const auto is_free = [&](MemberId id) { return is_clearly_free(examination, id, ailment); };
+    if (!has(examination, examination.self, ailment) ||
+        !raft::reached_by_quorum(examination.configuration, false, is_free)) {
+      continue;
+    }
+    std::map<Ailment, std::vector<MemberId>> ranks;
+    for (const MemberId voter : examination.configuration.voters) {
+      if (is_free(voter)) ranks[gravest(examination, voter)].push_back(voter);
+    }
+    return {.ailment = ailment, .successors = ranks.begin()->second};
+  }
+  return {};
+}
+
+std::string describe(Ailment ailment) {
+  switch (ailment) {
+    case Ailment::kUnreachable:
+      return "a majority cannot connect to its peer address";
+    case Ailment::kStall:
+      return "its disk has stalled";
+    case Ailment::kFullDisk:
+      return "its disk is full";
+    case Ailment::kSlowLog:
+      return "its disk is much slower than the others'";
+    case Ailment::kNone:
+      break;
+  }
+  return "";
+}
+
+}  // namespace coord::service

@@ -12,7 +12,7 @@ coord_library(sim_cluster
           cluster/operator.cc cluster/registers.cc cluster/run.cc cluster/simulation.cc
           cluster/swarm.cc cluster/transactions.cc cluster/truth.cc cluster/watchers.cc
           cluster/lost_disks.cc cluster/lock_terms.cc cluster/deployment.cc cluster/scenarios.cc
-          cluster/zookeeper_client.cc cluster/groups.cc
+          cluster/zookeeper_client.cc cluster/groups.cc cluster/ailments.cc cluster/majority.cc
   DEPS sim_core service_server coord memory_database test_grpc_client)
 
 add_executable(coord-sim coord_sim.cc)
@@ -41,11 +41,13 @@ if(COORD_SANITIZE)
   simulation_test(11_scenarios_violate_nothing sim 1 "--scenario each --seeds 11")
   simulation_test(2_zookeeper_seeds_violate_nothing sim 1 "--scenario zookeeper --seeds 2")
   simulation_test(2_group_seeds_violate_nothing sim 1 "--scenario groups --seeds 2")
+  simulation_test(10_majorities_serve sim 1 "--scenario majority --seeds 10")
 else()
   simulation_test(100_seeds_violate_nothing sim 2301 "--seeds 100 --seconds 30")
   simulation_test(8_cluster_seeds_violate_nothing sim 231 "--cluster --seeds 8")
   simulation_test(3_zookeeper_seeds_violate_nothing sim 16 "--scenario zookeeper --seeds 3")
   simulation_test(3_group_seeds_violate_nothing sim 16 "--scenario groups --seeds 3")
+  simulation_test(30_majorities_serve sim 1 "--scenario majority --seeds 30")
   simulation_test(blank_founders_listen_first sim 35 "--scenario founders-lost --seed 35")
 
   simulation_test(300_seeds_violate_nothing "sim;slow" 2001 "--seeds 300 --seconds 30")
@@ -53,6 +55,7 @@ else()
   simulation_test(22_scenarios_violate_nothing "sim;slow" 1 "--scenario each --seeds 22")
   simulation_test(15_zookeeper_seeds_violate_nothing "sim;slow" 1 "--scenario zookeeper --seeds 15")
   simulation_test(15_group_seeds_violate_nothing "sim;slow" 1 "--scenario groups --seeds 15")
+  simulation_test(200_majorities_serve "sim;slow" 101 "--scenario majority --seeds 200")
   # Only these run enough seeds to require that every situation is reached.
   simulation_test(2000_seeds_violate_nothing "sim;slow;slow-seeds" 1 "--seeds 2000 --seconds 30")
   simulation_test(200_cluster_seeds_violate_nothing "sim;slow;slow-seeds" 1 "--cluster --seeds 200")

@@ -26,7 +26,7 @@ void Disk::work() {
   job();
   in_job_ = false;
   const bool idle = files.operations() == before;
-  simulation_.after(idle ? Duration(0) : exponential(simulation_.disk_rng, mean),
+  simulation_.after(idle ? Duration(0) : extra + exponential(simulation_.disk_rng, mean),
                     [this, generation = generation_] {
                       if (generation == generation_) done();
                     });

@@ -32,6 +32,7 @@ class Disk {
   raft::testing::FaultFileSystem files;
   // Mean duration of a job.
   Duration mean = milliseconds(1);
+  Duration extra{0};  // added to each job
 
  private:
   void work();

@@ -207,6 +207,11 @@ void Member::set_suspended(bool suspended) {
   process_->set_clock(suspended ? kAlmostStopped : options_.clock_drift);
 }
 
+void Member::deschedule(Duration time) {
+  network_.impairments[host()].deaf_until = simulation_.now() + time;
+  if (has_process()) process_->deschedule_until(simulation_.now() + time);
+}
+
 service::ServerConfig Member::config() const {
   service::ServerConfig config = options_.config;
   config.name = name(host());
@@ -234,6 +239,7 @@ void Member::start() {
   }
   const Status opened = open(config(), identity);
   if (opened.ok()) return;
+  if (has_bad_disk) return restart_soon();
   // It crashed between recording its removal and exiting.
   removed_ = opened.error().code == ErrorCode::kMemberRemoved;
   damage_found_ = undo_damage_ && opened.error().code == ErrorCode::kCorrupt;
@@ -420,8 +426,14 @@ bool Member::awaits_first_start() const {
   return runs() && is_initial() && !process_->data->has_participated();
 }
 
+void Member::restart_soon() {
+  end(Disk::End::kKilled);
+  simulation_.after(seconds(1), [this] { start(); });
+}
+
 void Member::stopped(const Error& error) {
   simulation_.log_event("{} exits: {}", name(options_.host), error.message);
+  if (has_bad_disk) return restart_soon();
   if (!options_.config.cluster_file.empty()) {
     if (error.code != ErrorCode::kCancelled && !is_replaceable(error)) {
       return simulation_.fail("{} exits: {}", name(host()), error.message);

@@ -85,6 +85,12 @@ class Member {
   MemberId id() const { return id_; }
   Host host() const { return options_.host; }
   void set_disk_mean(Duration mean) { log_disk_.mean = state_disk_.mean = mean; }
+  Disk& log_disk() { return log_disk_; }
+  Disk& state_disk() { return state_disk_; }
+  // It may then exit or fail to start, and a supervisor restarts it.
+  bool has_bad_disk = false;
+  // Its process gets no processor for that long.
+  void deschedule(Duration time);
   void set_wall_offset(Duration offset) { wall_offset_ = offset; }
   // A suspended machine has no network, and its monotonic clock almost stops.
   void set_suspended(bool suspended);
@@ -100,6 +106,7 @@ class Member {
   bool is_replaceable(const Error& error) const;
   Result<service::MemberParts> open_parts(Running& process, const service::Identity& identity);
   void stopped(const Error& error);
+  void restart_soon();
 
   Simulation& simulation_;
   Network& network_;

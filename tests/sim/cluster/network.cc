@@ -41,6 +41,7 @@ struct Network::Connection {
     std::vector<kj::byte> received;
     std::size_t taken = 0;  // bytes of `received` that have been read
     std::size_t bytes = 0;  // in flight, or received and unread
+    int losses = 0;         // in a row; each doubles the retransmission timeout
     bool ended = false;
     bool broken = false;
     bool closed = false;  // this end's stream has been destroyed
@@ -50,7 +51,8 @@ struct Network::Connection {
     std::size_t take(kj::byte* target, std::size_t max_bytes);
     void release_writers();
   };
-  Side sides[2];
+  Side sides[2];        // the second one has accepted it
+  std::string address;  // that was dialled
 };
 
 std::size_t Network::Connection::Side::take(kj::byte* target, std::size_t max_bytes) {
@@ -192,6 +194,22 @@ Duration Network::delay() {
   return Duration(1000) + exponential(simulation_.network_rng, delay_mean);
 }
 
+Network::Impairment Network::impairment_of(Host from, Host to) const {
+  Impairment sum;
+  for (const auto& [host, impairment] : impairments) {
+    if (host != from && host != to) continue;
+    sum.delay += impairment.delay;
+    sum.loss_percent = std::max(sum.loss_percent, impairment.loss_percent);
+    if (host == to) sum.deaf_until = impairment.deaf_until;
+  }
+  return sum;
+}
+
+bool Network::loses(const Impairment& impairment) {
+  return impairment.loss_percent > 0 &&
+         simulation_.network_rng.chance(impairment.loss_percent, 100);
+}
+
 // Schedules the next arrival. Only one is scheduled at a time, which keeps the order.
 void Network::send(const ConnectionPtr& connection, int to) {
   auto& side = connection->sides[to];
@@ -205,18 +223,29 @@ void Network::arrive(const ConnectionPtr& connection, int to) {
   auto& other = connection->sides[1 - to];
   side.arriving = false;
   if (side.broken) return side.in_flight.clear();
-  if (!reachable(other.host, side.host)) {
+  const auto retry_after = [&](Duration pause) {
     side.arriving = true;
-    return simulation_.after(kRetransmitDelay + delay(),
-                             [this, connection, to] { arrive(connection, to); });
+    simulation_.after(pause + delay(), [this, connection, to] { arrive(connection, to); });
+  };
+  if (!reachable(other.host, side.host) ||
+      (to == 1 && is_walled(other.host, connection->address))) {
+    return retry_after(kRetransmitDelay);
   }
+  const Impairment impairment = impairment_of(other.host, side.host);
+  if (side.in_flight.empty()) return;
+  const Instant due =
+      std::max(side.in_flight.front().sent + impairment.delay, impairment.deaf_until);
+  if (due > simulation_.now()) return retry_after(due - simulation_.now());
+  if (loses(impairment)) return retry_after(kRetransmitDelay * (1 << std::min(side.losses++, 8)));
+  side.losses = 0;
   if (side.closed) {
     // Data for a closed socket: the host replies with a reset.
     side.in_flight.clear();
     if (!other.closed) break_side(connection, 1 - to);
     return;
   }
-  while (!side.in_flight.empty() && side.in_flight.front().sent < simulation_.now()) {
+  while (!side.in_flight.empty() &&
+         side.in_flight.front().sent + impairment.delay < simulation_.now()) {
     auto piece = kj::mv(side.in_flight.front());
     side.in_flight.pop_front();
     simulation_.trace.mix(piece.bytes.size() << 8 | side.host);
@@ -304,13 +333,14 @@ class Receiver final : public kj::ConnectionReceiver {
 void Network::dial(
     Host from, std::string address,
     std::shared_ptr<kj::Own<kj::PromiseFulfiller<kj::Own<kj::AsyncIoStream>>>> dialling) {
-  const Duration round_trip = delay() + delay();
-  simulation_.after(round_trip, [this, from, address = kj::mv(address), dialling]() mutable {
+  // The host's number is in its name: see Member.
+  const Host to = static_cast<Host>(std::atoi(address.c_str() + 1));
+  const Duration round_trip = delay() + delay() + 2 * impairment_of(from, to).delay;
+  simulation_.after(round_trip, [this, from, to, address = kj::mv(address), dialling]() mutable {
     auto& fulfiller = **dialling;
     if (!fulfiller.isWaiting()) return;
-    // The host's number is in its name: see Member.
-    const Host to = static_cast<Host>(std::atoi(address.c_str() + 1));
-    if (!reachable(from, to) || !reachable(to, from)) {
+    if (!reachable(from, to) || !reachable(to, from) || is_walled(from, address) ||
+        loses(impairment_of(from, to))) {
       return simulation_.after(seconds(1), [this, from, address = kj::mv(address), dialling] {
         dial(from, address, dialling);
       });
@@ -318,6 +348,7 @@ void Network::dial(
     const auto receiver = receivers_.find(address);
     if (receiver == receivers_.end()) return fulfiller.reject(disconnected("connection refused"));
     const auto connection = std::make_shared<Connection>();
+    connection->address = address;
     connection->sides[0].host = from;
     connection->sides[1].host = to;
     connections_.push_back(connection);

@@ -30,6 +30,14 @@ class Network {
   // Mean one-way delay.
   Duration delay_mean = milliseconds(1);
 
+  // For the packets from and to a host.
+  struct Impairment {
+    Duration delay{0};
+    std::uint64_t loss_percent = 0;
+    Instant deaf_until = {};  // its process does not run, so nothing arrives before
+  };
+  std::map<Host, Impairment> impairments;
+
   // The kj::Network for processes on that host.
   kj::Own<kj::Network> at(Host host);
   // `address` is "HOST:PORT".
@@ -37,6 +45,9 @@ class Network {
 
   // Cuts one direction. Connections stay open, and bytes in flight wait.
   void cut(Host from, Host to) { cut_.insert({from, to}); }
+  // A firewall drops what that host sends to a listening address, on old connections too.
+  static constexpr Host kEverybody = 0;
+  void wall(Host from, std::string address) { walls_.emplace(from, std::move(address)); }
   void heal() { cut_.clear(); }
   void heal(Host host) {
     std::erase_if(cut_,
@@ -57,6 +68,12 @@ class Network {
   bool reachable(Host from, Host to) const {
     return !cut_.contains({from, to}) && !off_.contains(from) && !off_.contains(to);
   }
+  bool is_walled(Host from, const std::string& address) const {
+    return !walls_.empty() &&
+           (walls_.contains({from, address}) || walls_.contains({kEverybody, address}));
+  }
+  Impairment impairment_of(Host from, Host to) const;
+  bool loses(const Impairment& impairment);
   Duration delay();
   void send(const ConnectionPtr& connection, int to);
   void arrive(const ConnectionPtr& connection, int to);
@@ -66,6 +83,7 @@ class Network {
 
   Simulation& simulation_;
   std::set<std::pair<Host, Host>> cut_;
+  std::set<std::pair<Host, std::string>> walls_;
   std::set<Host> off_;
   std::map<std::string, class Receiver*> receivers_;
   std::vector<std::weak_ptr<Connection>> connections_;

@@ -14,6 +14,7 @@
 #include "tests/sim/cluster/leases.h"
 #include "tests/sim/cluster/lock_terms.h"
 #include "tests/sim/cluster/lost_disks.h"
+#include "tests/sim/cluster/majority.h"
 #include "tests/sim/cluster/nemesis.h"
 #include "tests/sim/cluster/zookeeper_client.h"
 
@@ -442,6 +443,12 @@ RunResult result_of(Simulation& simulation, const Run& run_it) {
 
 RunResult run(const Plan& plan, std::size_t trace_lines) {
   const Swarm swarm = draw_cluster_swarm(plan);
+  if (plan.scenario == "majority") {
+    spdlog::set_level(spdlog::level::off);
+    const Directory directory;
+    Simulation simulation(plan, trace_lines);
+    return result_of(simulation, [&] { judge_majority(simulation, directory.path()); });
+  }
   if (!plan.scenario.empty() && !swarm.zookeeper && swarm.shards == 0) {
     const Directory directory;
     Simulation simulation(plan, trace_lines);

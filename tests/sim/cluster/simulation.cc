@@ -54,13 +54,13 @@ std::optional<Instant> Process::next_timer() {
     Instant global = set_at_ + left / (kMillion + drift_) * kMillion +
                      left % (kMillion + drift_) * kMillion / (kMillion + drift_);
     while (local(global) < from_kj(*next)) global += Duration(1);
-    return std::max(global, simulation_.now());
+    return std::max({global, runs_from_, simulation_.now()});
   }
   return std::nullopt;
 }
 
 void Process::advance() {
-  timer_->advanceTo(to_kj(now()));
+  if (runs_from_ <= simulation_.now()) timer_->advanceTo(to_kj(now()));
 }
 
 // -------------------------------------------------------------------------------------------------
@@ -117,7 +117,9 @@ void Simulation::settle() {
   int turns = 0;
   do {
     scope_.poll();
-    for (std::size_t i = 0; i < processes_.size(); ++i) processes_[i]->end_turn();
+    for (std::size_t i = 0; i < processes_.size(); ++i) {
+      if (processes_[i]->runs_from_ <= now_) processes_[i]->end_turn();
+    }
     CHECK(++turns < kTurnsMax, "the event loop never becomes idle");
   } while (loop_.isRunnable());
   if (violation_) throw Violation(*violation_);

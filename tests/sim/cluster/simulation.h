@@ -38,6 +38,8 @@ class Process {
 
   // Called when all runnable events have run.
   virtual void end_turn() {}
+  // Until then, its timers do not fire and its turns do not end.
+  void deschedule_until(Instant global) { runs_from_ = global; }
 
  protected:
   // In ppm, relative to virtual time.
@@ -53,6 +55,7 @@ class Process {
   Instant set_at_;  // when the clock showed `shown_`
   Instant shown_;
   std::int64_t drift_ = 0;
+  Instant runs_from_;
   kj::Own<kj::TimerImpl> timer_;
 };
 

@@ -329,8 +329,8 @@ Status DataDirectory::start_over(const Identity& identity) {
 
 Status DataDirectory::mark_removed(const std::string& why) const {
   has_marked_removal_ = true;
-  const Status marked = replace_file(root_.path() / "removed", why);
-  return forget_removal_if_emptied() ? Status() : marked;
+  if (forget_removal_if_emptied()) return {};
+  return replace_file(root_.path() / "removed", why);
 }
 
 // kubeadm removes a member, empties its directory while it still runs, and refuses to join the next

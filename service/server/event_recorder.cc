@@ -90,6 +90,10 @@ Status EventRecorder::load() {
 
 bool EventRecorder::save() {
   if (saving_ || file_.empty() || saved_version_ == log_.version()) return saving_;
+  // A member that leaves creates no file: see DataDirectory::forget_removal_if_emptied().
+  raft::CoreStatus core = deps_.node.status();
+  core.configuration.outgoing.clear();
+  if (!core.configuration.contains(core.self)) return false;
   saving_ = true;
   saved_version_ = log_.version();
   deps_.disk.run([file = file_, identity = deps_.identity,

@@ -297,12 +297,14 @@ void LocalMembership::stop(Error error) {
 
 rpc::Task<void> LocalMembership::mark_and_stop(Error error) {
   const kj::TimePoint earliest = timer_.now() + kShutdownDelay.count() * kj::MILLISECONDS;
+  // Whoever removed the member may be emptying its directory now, and would miss a new file.
+  const bool is_removed = error.code == ErrorCode::kMemberRemoved;
+  if (is_removed) co_await timer_.atTime(earliest);
   auto marked = kj::newPromiseAndFulfiller<Status>();
   marked_ = kj::mv(marked.fulfiller);
   disk_.run(
-      [&data = data_, error] {
-        return error.code == ErrorCode::kMemberRemoved ? data.mark_removed(error.message)
-                                                       : data.mark_damaged(error.message);
+      [&data = data_, error, is_removed] {
+        return is_removed ? data.mark_removed(error.message) : data.mark_damaged(error.message);
       },
       [this](Status status) { marked_->fulfill(std::move(status)); });
   const Status status = co_await kj::mv(marked.promise);
@@ -310,7 +312,7 @@ rpc::Task<void> LocalMembership::mark_and_stop(Error error) {
     handlers_.failed(status.error());
     co_return;
   }
-  co_await timer_.atTime(earliest);
+  if (!is_removed) co_await timer_.atTime(earliest);
   handlers_.ended(error);
 }
 

@@ -105,13 +105,15 @@ TEST_F(RestartedClusterOfOne, ShutsDown_OnlyWhenAMajorityKnowsAnotherDisk) {
   EXPECT_TRUE(ended_);
 }
 
-TEST_F(NewClusterOfOne, Removal_WritesTheMarkerThenShutsDownAfterADelay) {
+TEST_F(NewClusterOfOne, Removal_WritesTheMarkerAndShutsDown_AfterADelay) {
   membership_.on_fact(raft::Removed{Index(2)});
-  queue_.run_one();
   scope_.poll();
-  EXPECT_TRUE(marked());
+  EXPECT_FALSE(marked()) << "the directory may be being emptied";
   EXPECT_FALSE(ended_) << "pending responses must be sent first";
   pass();
+  queue_.run_one();
+  pass();
+  EXPECT_TRUE(marked());
   ASSERT_TRUE(ended_);
   EXPECT_EQ(ended_->code, ErrorCode::kMemberRemoved);
 }

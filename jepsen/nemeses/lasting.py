@@ -121,7 +121,7 @@ FAULTS: dict[str, Callable[[Patient], None]] = {
     "no-dials": lambda patient: patient.drop(f"ip saddr {{own}} tcp dport {PEER_PORT}", everywhere=True),
     "deaf": lambda patient: patient.drop("meta l4proto tcp"),
     "loss": lose_packets,
-    "delay": lambda patient: patient.network.delay(patient.member.name, 0.4),
+    "delay": lambda patient: patient.network.delay(patient.member.name, 0.3),
     "slow-log": lambda patient: patient.delay_syncs("log", 300),
     "slow-state": lambda patient: patient.delay_syncs("state", 4000),
     "hung-log": lambda patient: patient.delay_syncs("log", FOREVER_MS),

@@ -65,9 +65,26 @@ bool is_clearly_free(const Examination& facts, MemberId member, Ailment ailment)
   return !has(facts, member, ailment);
 }
 
+// A voter that does not answer this member, but that another one reaches, is presumed to be well.
+// Otherwise one broken link would hide the healthy majority from a sick leader.
+Examination with_presumptions(const Examination& facts) {
+  Examination completed = facts;
+  for (const MemberId voter : facts.configuration.members()) {
+    Vitals presumed{.log_write = milliseconds(1)};
+    for (const auto& [other, vitals] : facts.vitals) {
+      if (other == facts.self || !reaches(facts, other, voter)) presumed.unreached.push_back(other);
+    }
+    const bool is_reached = presumed.unreached.size() < facts.vitals.size();
+    if (is_reached && facts.configuration.is_voter(voter))
+      completed.vitals.emplace(voter, presumed);
+  }
+  return completed;
+}
+
 }  // namespace
 
-Verdict judge(const Examination& examination) {
+Verdict judge(const Examination& reported) {
+  const Examination examination = with_presumptions(reported);
   for (const Ailment ailment : kGravestFirst) {
     const auto is_free = [&](MemberId id) { return is_clearly_free(examination, id, ailment); };
     if (!has(examination, examination.self, ailment) ||
@@ -76,9 +93,10 @@ Verdict judge(const Examination& examination) {
     }
     std::map<Ailment, std::vector<MemberId>> ranks;
     for (const MemberId voter : examination.configuration.voters) {
-      if (is_free(voter)) ranks[gravest(examination, voter)].push_back(voter);
+      if (!is_free(voter) || !reported.vitals.contains(voter)) continue;
+      ranks[gravest(examination, voter)].push_back(voter);
     }
-    return {.ailment = ailment, .successors = ranks.begin()->second};
+    if (!ranks.empty()) return {.ailment = ailment, .successors = ranks.begin()->second};
   }
   return {};
 }

@@ -34,6 +34,12 @@ bool is_fit(const raft::CoreStatus& core, MemberId member,
          condition.getRoom() == schema::MemberCondition::Room::ENOUGH;
 }
 
+void double_settling(auto& transfers, Instant now) {
+  if (now - std::exchange(transfers.last_for_priority, now) > kTransferMemory)
+    transfers.doublings = 0;
+  transfers.doublings = std::min(transfers.doublings + 1, kSettleDoublingsMax);
+}
+
 }  // namespace
 
 Vitals decode_vitals(schema::MemberCondition::Reader condition) {
@@ -80,6 +86,14 @@ kj::Promise<void> Succession::ask_voters(Duration timeout, const Failed& failed)
   const raft::CoreStatus core = deps_.node.status();
   const raft::Configuration& configuration = core.configuration;
   std::erase_if(reports_, [&](const auto& entry) { return !configuration.is_voter(entry.first); });
+  // A crash doubles the settle time at all members, unless this run has had a transfer, which did.
+  const auto lose = [this](MemberId member) {
+    const auto lost = reports_.extract(member);
+    if (!lost || lost.mapped().draining) return;
+    Transfers& earlier = transfers_[member];
+    if (lost.mapped().started > earlier.last_for_priority)
+      double_settling(earlier, deps_.clock.now());
+  };
   kj::Vector<kj::Promise<void>> answers;
   for (const MemberId member : configuration.members()) {
     known_.insert(member);
@@ -91,17 +105,17 @@ kj::Promise<void> Succession::ask_voters(Duration timeout, const Failed& failed)
       answers.add(deps_.clock.timer.timeoutAfter(to_kj(timeout), kj::mv(asked))
                       .then([this, member,
                              now](auto&& answer) { note(member, answer.getCondition(), now); },
-                            [this, member, now, failed](kj::Exception&& broken) {
+                            [this, member, now, failed, lose](kj::Exception&& broken) {
                               // The first release does not implement this call.
                               if (broken.getType() == kj::Exception::Type::UNIMPLEMENTED) {
                                 return note(member, {}, now);
                               }
-                              reports_.erase(member);
+                              lose(member);
                               failed(member);
                             })
                       .eagerlyEvaluate(nullptr));
     } else {
-      reports_.erase(member);
+      lose(member);
     }
   }
   return kj::joinPromises(answers.releaseAsArray());
@@ -157,9 +171,7 @@ void Succession::follow_priority() {
     highest = report.priority;
   }
   if (best.is_zero() || !deps_.node.transfer_leadership(best).ok()) return;
-  Transfers& transfers = transfers_[best];
-  transfers.doublings = std::min(transfers.doublings + 1, kSettleDoublingsMax);
-  transfers.last_for_priority = now;
+  double_settling(transfers_[best], now);
   deps_.yielding(best);
 }
 

@@ -41,9 +41,15 @@ TEST(Fitness, Ailment_Counts_OnlyIfAMajorityIsFreeOfIt) {
     EXPECT_EQ(verdict_on({sick, kWell, kWell}).ailment, ailment);
     EXPECT_EQ(verdict_on({sick, sick, kWell, kWell, kWell}, 5).ailment, ailment);
     EXPECT_EQ(verdict_on({sick, sick, kWell}).ailment, Ailment::kNone);
-    EXPECT_EQ(verdict_on({sick, kWell}).ailment, Ailment::kNone);
     EXPECT_EQ(verdict_on({kWell, sick, kWell}).ailment, Ailment::kNone);
   }
+}
+
+TEST(Fitness, SilentVoter_IsPresumedWell_IfAnotherReachesIt) {
+  EXPECT_EQ(verdict_on({kFull, {}}).successors, std::vector{kTwo});
+  EXPECT_EQ(verdict_on({kFull, {.unreached = {kThree}}}).ailment, Ailment::kNone);
+  EXPECT_EQ(verdict_on({kFull, kFull}).ailment, Ailment::kNone);
+  EXPECT_EQ(verdict_on({{}, {.unreached = {kOne}}}).ailment, Ailment::kUnreachable);
 }
 
 TEST(Fitness, OthersThatAreOnlyALittleBetter_DoNotTakeOver) {

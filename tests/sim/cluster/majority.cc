@@ -58,6 +58,7 @@ class MajorityWorld final {
   // Most patients lead. Odd seeds give each patient one ailment, and even seeds up to three.
   void sicken_minority() {
     const std::size_t patients = members_.size() == 5 ? rng_.between(1, 2) : 1;
+    outage_max_ = kOutageMax * static_cast<int>(patients);  // a call may meet one after the other
     std::vector<Member*> sick;
     while (sick.size() < patients) {
       Member* member = rng_.chance(3, 4) ? &leader() : members_[rng_.below(members_.size())].get();
@@ -148,7 +149,7 @@ class MajorityWorld final {
         done = status.ok();
         const Duration took = simulation_.now() - began;
         slowest_ = std::max(slowest_, took);
-        if (has_majority_ && (took > kOutageMax || !lock->held())) {
+        if (has_majority_ && (took > outage_max_ || !lock->held())) {
           simulation_.fail("client {} {} after {} ms{}; {}", host.host(),
                            lock->held() ? "is not served" : "has lost its lock",
                            took / milliseconds(1), done ? "" : ": " + status.error().message,
@@ -204,6 +205,7 @@ class MajorityWorld final {
   std::vector<std::unique_ptr<Member>> members_;
   std::vector<std::unique_ptr<ClientHost>> clients_;
   std::vector<std::string> faults_;
+  Duration outage_max_ = kOutageMax;
   bool has_majority_ = true;
   Host holders_ = 0;
   Term term_;  // these two of the last leader that has committed

@@ -146,16 +146,9 @@ void DiskSpace::poll(const DiskUsage& inside, bool has_history_to_compact) {
     usage_.available =
         std::min(usage_.available, excess(inside.quota, inside.state_bytes + inside.log_bytes));
   }
-  // A map that is nearly used up is treated as the disk.
-  if (inside.map_bytes != 0 && inside.map_room < std::min(usage_.free(), kMapRoomShown)) {
-    usage_.total = std::min(usage_.total, inside.map_bytes);
-    usage_.available = std::min(usage_.available, inside.map_room);
-    usage_.reusable = inside.map_room - usage_.available;
-  } else {
-    usage_.map_bytes = 0;
-  }
   reserve_ = configured_reserve_.value_or(disk_budget(usage_.total).reserve);
-  if (usage_.map_bytes != 0) reserve_ = std::min(reserve_, disk_budget(usage_.total).reserve);
+  for_files_ = usage_.available;
+  follow_map(has_history_to_compact);
   const DiskLevel before =
       std::exchange(level_, disk_level(usage_, reserve_, has_history_to_compact, level_));
   space_status_ = {.amount = amount_at(level_), .reason = {}};
@@ -168,6 +161,23 @@ void DiskSpace::poll(const DiskUsage& inside, bool has_history_to_compact) {
   space_status_.delete_bytes_max =
       std::max(SpaceStatus::kDeleteBytesMin, usage_.free() / (level_ >= DiskLevel::kLow ? 8 : 4));
   if (level_ != before) log_change(before);
+}
+
+// A map that is nearly used up stands in for the disk, unless the disk is worse off.
+void DiskSpace::follow_map(bool has_history_to_compact) {
+  DiskUsage map = usage_;
+  usage_.map_bytes = 0;
+  if (map.map_bytes == 0 || map.map_room >= std::min(usage_.free(), kMapRoomShown)) return;
+  map.total = std::min(map.total, map.map_bytes);
+  map.available = std::min(map.available, map.map_room);
+  map.reusable = map.map_room - map.available;
+  const std::uint64_t reserve = std::min(reserve_, disk_budget(map.total).reserve);
+  if (disk_level(map, reserve, has_history_to_compact, level_) <
+      disk_level(usage_, reserve_, has_history_to_compact, level_)) {
+    return;
+  }
+  usage_ = map;
+  reserve_ = reserve;
 }
 
 bool DiskSpace::log_has_room() const {
@@ -191,17 +201,17 @@ std::uint64_t DiskSpace::working_bytes() const {
 
 std::uint64_t DiskSpace::temporary_bytes_max() const {
   if (usage_.total == 0) return UINT64_MAX;  // unknown
-  return excess(usage_.available, working_bytes());
+  return excess(for_files_, working_bytes());
 }
 
 // It may borrow from the reserve what the replaced state gives back.
 std::uint64_t DiskSpace::snapshot_bytes_max() const {
   if (usage_.total == 0) return UINT64_MAX;
-  return std::min(state_bytes_max(), excess(usage_.available, working_bytes() / 16));
+  return std::min(state_bytes_max(), excess(for_files_, working_bytes() / 16));
 }
 
 std::uint64_t DiskSpace::state_bytes_max() const {
-  return excess(usage_.available + usage_.state_bytes, working_bytes());
+  return excess(for_files_ + usage_.state_bytes, working_bytes());
 }
 
 std::string DiskSpace::describe_space() const {

@@ -112,6 +112,7 @@ class DiskSpace {
   std::uint64_t state_bytes_max() const;
 
  private:
+  void follow_map(bool has_history_to_compact);
   std::string describe_space() const;
   void log_change(DiskLevel before) const;
 
@@ -120,6 +121,7 @@ class DiskSpace {
   const std::optional<std::uint64_t> configured_reserve_;
   std::uint64_t reserve_ = 0;
   DiskUsage usage_;
+  std::uint64_t for_files_ = 0;  // what is available whatever room the map has
   DiskLevel level_ = DiskLevel::kEnough;
   SpaceStatus space_status_;
 };

@@ -114,6 +114,21 @@ TEST(DiskSpace, Reason_NamesMemberDirectoryAndSizes) {
   EXPECT_NE(space.space_status().reason.find("writes resume once 1.1 EiB"), std::string::npos);
 }
 
+TEST(DiskSpace, SmallMap_LimitsNewData_ButNeitherSnapshotsNorTheReserve) {
+  const test::TemporaryDirectory directory;
+  const DiskUsage roomy{.map_bytes = 16 * kMiB, .map_room = 15 * kMiB};
+  DiskSpace space(directory.path(), "n1", 8 * kMiB);
+  space.poll(roomy, false);
+  EXPECT_EQ(space.level(), DiskLevel::kEnough);
+  EXPECT_GT(space.snapshot_bytes_max(), roomy.map_bytes);
+  space.poll({.map_bytes = 16 * kMiB, .map_room = kMiB}, false);
+  EXPECT_GE(space.level(), DiskLevel::kFull);
+
+  DiskSpace reserved(directory.path(), "n1", std::uint64_t{1} << 60);
+  reserved.poll(roomy, false);
+  EXPECT_GE(reserved.level(), DiskLevel::kFull);
+}
+
 TEST(DiskSpace, RoomToResume_IsWhereTheFullLevelEnds) {
   constexpr std::uint64_t kReserved = 32 * kMiB;
   const auto is_full = [](const DiskUsage& usage) {

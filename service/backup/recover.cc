@@ -76,7 +76,8 @@ Result<Remains> read_remains(const DataDirectory& data, const Identity& identity
     }
     if (!state.ok()) {
       auto other = open_with_one_header(data.state());
-      if (!other) return beyond_salvage(state.error());
+      if (!other.ok()) return other.error();
+      if (*other == nullptr) return beyond_salvage(state.error());
       state = std::move(other);
     }
   }

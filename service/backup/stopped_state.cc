@@ -49,11 +49,15 @@ Result<std::unique_ptr<StateView>> open_stopped_state(const std::filesystem::pat
   return state;
 }
 
-std::unique_ptr<StateView> open_with_one_header(const std::filesystem::path& directory) {
+Result<std::unique_ptr<StateView>> open_with_one_header(const std::filesystem::path& directory) {
   namespace fs = std::filesystem;
+  const Error no_copy = make_error(ErrorCode::kIo,
+                                   "{} cannot be opened, and a copy is needed to mend it: set "
+                                   "TMPDIR to a folder with room for that",
+                                   (directory / kDataFile).string());
   std::error_code error;
   std::string copy = fs::temp_directory_path(error) / "coord-state-XXXXXX";
-  if (error || ::mkdtemp(copy.data()) == nullptr) return nullptr;
+  if (error || ::mkdtemp(copy.data()) == nullptr) return no_copy;
   for (const auto& file : fs::directory_iterator(fs::absolute(directory), error)) {
     const fs::path own = copy / file.path().filename();
     if (own.filename() != kDataFile) fs::create_symlink(file, own, error);
@@ -61,15 +65,17 @@ std::unique_ptr<StateView> open_with_one_header(const std::filesystem::path& dir
   std::unique_ptr<StateView> found;
   std::ifstream original(directory / kDataFile, std::ios::binary);
   std::ofstream mended(fs::path(copy) / kDataFile, std::ios::binary);
-  mended << original.rdbuf();
   const std::streamsize page_bytes = ::sysconf(_SC_PAGESIZE);
-  std::string header(static_cast<std::size_t>(page_bytes), '\0');
+  std::string page(static_cast<std::size_t>(page_bytes), '\0');
+  while (mended && original.read(page.data(), page_bytes)) mended << page;
+  original.clear();
   for (original.seekg(0); !found && original.tellg() < 2 * page_bytes;) {
-    if (!original.read(header.data(), page_bytes)) break;
-    if (!(mended.seekp(0) << header << header << std::flush)) break;
+    if (!original.read(page.data(), page_bytes)) break;
+    if (!(mended.seekp(0) << page << page << std::flush)) break;
     if (auto state = open_stopped_state(copy); state.ok()) found = std::move(*state);
   }
   fs::remove_all(copy, error);  // the view keeps its files open
+  if (!mended) return no_copy;
   return found;
 }
 

@@ -15,6 +15,6 @@ Result<std::unique_ptr<StateView>> open_stopped_state(const std::filesystem::pat
 // For a state that cannot be opened. LMDB has two header pages, for its last two commits, and needs
 // both. This opens a temporary copy of data.mdb in which one stands in for the other. Null if that
 // does not help either.
-std::unique_ptr<StateView> open_with_one_header(const std::filesystem::path& directory);
+Result<std::unique_ptr<StateView>> open_with_one_header(const std::filesystem::path& directory);
 
 }  // namespace coord::service

@@ -247,10 +247,12 @@ std::optional<int> run(const ServerConfig& config, bool ignores_hangup, SpaceReb
     if (started.error().code == ErrorCode::kStorageFull && Ballast::remove(config.data_dir)) {
       return std::nullopt;
     }
+    exit_code = exit_code_of(started.error().code);
+    arm_shutdown_timeout();  // standard error may be full
     if (flush_log()) {
       std::fprintf(stderr, "coordd: %s\n", with_given_paths(explain(started.error())).c_str());
     }
-    return exit_code_of(started.error().code);
+    return exit_code;
   }
   server = std::move(*started);
   notify_supervisor();

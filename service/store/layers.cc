@@ -84,9 +84,8 @@ ErrorCode error_code_of(int lmdb_code) {
     case MDB_BAD_TXN:
     case MDB_BAD_VALSIZE:
     case MDB_INCOMPATIBLE:
+    case MDB_VERSION_MISMATCH:  // all of LMDB 0.9 writes one version
       return ErrorCode::kCorrupt;
-    case MDB_VERSION_MISMATCH:
-      return ErrorCode::kUnsupported;
     default:
       return ErrorCode::kIo;
   }

@@ -92,11 +92,12 @@ class Case(unittest.TestCase):
         self.assertEqual(contents(self.data), before)
         self.assertIn("snapshot recover", self.member.log())
 
-    def recover(self, *flags):
+    def recover(self, *flags, **variables):
         before = contents(self.data)
         self.backup.unlink(missing_ok=True)
         done = self.ctl("snapshot", "recover", str(self.backup), "--data-dir", str(self.data), "--yes", *flags,
-                        check=False, environment={"ASAN_OPTIONS": "detect_leaks=0"})  # a fault skips destructors
+                        check=False,
+                        environment={"ASAN_OPTIONS": "detect_leaks=0", **variables})  # a fault skips destructors
         self.assertEqual(contents(self.data), before)
         self.assertEqual(done.returncode, 0 if self.backup.exists() else 1, done.stderr)
         return done
@@ -362,6 +363,7 @@ class Recover(Case):
             with self.database.open("r+b") as file:
                 file.seek(page * PAGE)
                 file.write(bytes(PAGE))
+            self.assertIn("set TMPDIR", self.recover(TMPDIR="/nowhere").stderr)
             self.save_and_restore()
             self.assertEqual([self.get(key) for key in "ab"], [large("a"), large("b")])
 

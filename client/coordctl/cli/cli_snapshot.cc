@@ -100,8 +100,8 @@ void add_recover(CLI::App& snapshot, Action& action) {
   command.footer(
       "Use this only if the other members will never come back: writes that only they had are\n"
       "lost. It reports which entries may be uncommitted and asks for confirmation. If several\n"
-      "disks survive, use the one with the newest last entry. Then create a new cluster from\n"
-      "the file with coordctl snapshot restore.\n\n"
+      "disks survive, use the one whose last entry has the highest term, and then the highest\n"
+      "index. Then create a new cluster from the file with coordctl snapshot restore.\n\n"
       "  coordctl snapshot recover FILE --data-dir /var/lib/coord");
 }
 

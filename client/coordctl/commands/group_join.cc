@@ -46,7 +46,9 @@ class CommandWorker final {
       handle(signals_.wait(is_silent_ ? kSilenceMax : children_.poll_timeout()));
       if (is_silent_ && std::chrono::steady_clock::now() >= began + kSilenceMax) {
         is_silent_ = false;
-        context_.out().note("not joined yet; a cluster's first group needs all members to be up");
+        context_.out().note(
+            "not joined yet: no quorum answers, or this is the cluster's first group, which needs "
+            "all members");
       }
       children_.supervise();
       // One at a time: starting thousands of commands must not hold up the watchdogs' deadlines.

@@ -37,9 +37,9 @@ type Client struct {
 	stopBackground context.CancelFunc
 	closeOnce      sync.Once
 
+	// Renewals need it. Cancelling a context runs its parent's code, so that happens outside.
 	mu         sync.Mutex
-	closed     bool
-	calls      map[*context.CancelFunc]struct{} // of the calls and watches in progress
+	calls      map[*context.CancelFunc]struct{} // of the calls and watches in progress; nil after Close
 	goroutines sync.WaitGroup
 }
 
@@ -74,11 +74,12 @@ func New(config Config) (*Client, error) {
 func (c *Client) Close() {
 	c.closeOnce.Do(func() {
 		c.mu.Lock()
-		c.closed = true
-		for cancel := range c.calls {
+		calls := c.calls
+		c.calls = nil
+		c.mu.Unlock()
+		for cancel := range calls {
 			(*cancel)()
 		}
-		c.mu.Unlock()
 
 		ctx, cancel := context.WithTimeout(c.background, closeTimeout)
 		defer cancel()
@@ -97,11 +98,12 @@ func (c *Client) Close() {
 func (c *Client) bind(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closed {
-		cancel()
+	if c.calls == nil {
+		defer cancel()
+	} else {
+		c.calls[&cancel] = struct{}{}
 	}
-	c.calls[&cancel] = struct{}{}
+	c.mu.Unlock()
 	return ctx, func() {
 		cancel()
 		c.mu.Lock()

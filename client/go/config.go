@@ -70,6 +70,9 @@ func (c *Config) complete() ([]string, error) {
 	if c.TTL == 0 {
 		c.TTL = 10 * time.Second
 	}
+	if c.ErrorLog == nil {
+		c.ErrorLog = log.Default()
+	}
 	if c.Name == "" && len(os.Args) > 0 {
 		c.Name = strings.ToValidUTF8(filepath.Base(os.Args[0]), "?")
 	}

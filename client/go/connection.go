@@ -55,9 +55,10 @@ func (link *connection) listen() {
 	}()
 }
 
+// close does not block. With TLS, closing writes an alert, which waits while the send buffer is full.
 func (link *connection) close() {
 	if link.socket != nil {
-		link.socket.Close()
+		go link.socket.Close()
 		link.socket = nil
 	}
 }

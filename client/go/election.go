@@ -32,7 +32,7 @@ func (c *Client) Lead(ctx context.Context, name, value string, work func(context
 		return err
 	}
 	l := c.newLoop(ctx, wanted.String())
-	defer l.stop()
+	defer l.close()
 	finished := false
 	term := func() error {
 		leadership, err := c.Campaign(l.ctx, name, value, options...)

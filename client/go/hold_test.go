@@ -2,6 +2,7 @@ package coord
 
 import (
 	"context"
+	"net"
 	"sync"
 	"testing"
 	"time"
@@ -87,5 +88,66 @@ func TestCancelledCall_RunsNoCodeOfItsContextInTheDirectory(t *testing.T) {
 	defer time.AfterFunc(10*time.Second, stalled.Unlock).Stop()
 	if _, _, err := client.directory.take(stalled, &request{}, nil); err == nil || stalled.TryLock() {
 		t.Error("it has waited for the context, or has not failed:", err)
+	}
+}
+
+// Renewals need the client's mutex for new connections and for shared requests.
+func TestClose_RunsNoCodeOfAContextUnderTheClientsMutex(t *testing.T) {
+	t.Parallel()
+	client, _ := New(Config{})
+	cancellable, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	stalled := &stalledContext{Context: cancellable}
+	bound, _ := client.bind(stalled)
+	stalled.Lock()
+	defer stalled.Unlock()
+	go client.Close()
+	<-bound.Done()
+	finishes(t, func() { client.spawn(func() {}) })
+}
+
+func TestLoop_RunsNoCodeOfAContextUnderItsMutex(t *testing.T) {
+	t.Parallel()
+	client, _ := New(Config{})
+	defer client.Close()
+	cancellable, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	stalled := &stalledContext{Context: cancellable}
+	l := client.newLoop(stalled, "")
+	stalled.Lock()
+	defer stalled.Unlock()
+	go l.fail(ErrInternal)
+	<-l.ctx.Done()
+	finishes(t, func() { l.err(l.ctx) })
+}
+
+// A stalledSocket is like one with TLS and a full send buffer: Close waits to send an alert.
+type stalledSocket struct {
+	net.Conn
+	drained chan struct{}
+}
+
+func (s stalledSocket) Close() error {
+	<-s.drained
+	return nil
+}
+
+func TestSocket_WhoseCloseBlocks_DoesNotBlockTheDirectory(t *testing.T) {
+	t.Parallel()
+	client, _ := New(Config{})
+	defer client.Close()
+	socket := stalledSocket{drained: make(chan struct{})}
+	defer close(socket.drained)
+	finishes(t, func() { client.directory.release(&connection{target: &target{}, socket: socket}, nil) })
+}
+
+func finishes(t *testing.T, task func()) {
+	t.Helper()
+	done := make(chan struct{})
+	go func() { task(); close(done) }()
+	select {
+	case <-done:
+	case <-time.After(20 * time.Second):
+		t.Error("it is blocked")
 	}
 }

@@ -35,7 +35,7 @@ func (c *Client) Join(ctx context.Context, name, value string, shards int, work 
 		return newError(ErrInvalidArgument, "a group with shards needs a work")
 	}
 	l := c.newLoop(ctx, wanted.String())
-	defer l.stop()
+	defer l.close()
 	for {
 		w := &worker{loop: l, work: work, shards: map[int]*Shard{}, stopped: make(chan *Shard)}
 		if !l.repeat(l.ctx, func() error { return asError(w.join(wanted)) }) {

@@ -6,14 +6,20 @@ package coord
 import (
 	"context"
 	"errors"
-	"log"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// A loop logs at most one error in this time. In an outage, every shard has one.
-const logInterval = 10 * time.Second
+const (
+	// A loop logs at most one passing error in this time. In an outage, every shard has one.
+	logInterval = 10 * time.Second
+	// While the log blocks, further lines are dropped.
+	logBacklogMax = 1024
+	// How long a loop that ends waits for its last lines, because the process may end next.
+	logFlushTimeout = time.Second
+)
 
 // A loop is safe for concurrent use.
 type loop struct {
@@ -23,8 +29,10 @@ type loop struct {
 	stop    context.CancelFunc
 	// The loop's own request has succeeded once, so the client's settings are right.
 	accepted atomic.Bool
+	backlog  atomic.Int32                  // lines that wait for the log
+	written  atomic.Pointer[chan struct{}] // closed when the latest line is in the log
 
-	mu       sync.Mutex
+	mu       sync.Mutex // no code of the user's runs under it: no logger, error or context
 	failure  error
 	last     *Error // that it has outlasted
 	loggedAt time.Time
@@ -71,37 +79,66 @@ func (l *loop) outlasts(err *Error) bool {
 
 func (l *loop) note(err *Error) {
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.last = err; time.Since(l.loggedAt) < logInterval {
+	due := time.Since(l.loggedAt) >= logInterval
+	if l.last = err; due {
+		l.loggedAt = time.Now()
+	}
+	l.mu.Unlock()
+	if due {
+		l.logf("%v; retrying for %s", err, l.subject)
+	}
+}
+
+// logf does not block. The user's writer may, and must not delay a hand-over or a view.
+func (l *loop) logf(format string, arguments ...any) {
+	if l.backlog.Add(1) > logBacklogMax {
+		l.backlog.Add(-1)
 		return
 	}
-	l.loggedAt = time.Now()
-	logger := l.client.config.ErrorLog
-	if logger == nil {
-		logger = log.Default()
+	line, written := fmt.Sprintf(format, arguments...), make(chan struct{})
+	previous := l.written.Swap(&written)
+	go func() {
+		if previous != nil {
+			<-*previous
+		}
+		l.client.config.ErrorLog.Print(line)
+		l.backlog.Add(-1)
+		close(written)
+	}()
+}
+
+// close must follow the loop's last work.
+func (l *loop) close() {
+	l.stop()
+	if written := l.written.Load(); written != nil {
+		select {
+		case <-*written:
+		case <-time.After(logFlushTimeout):
+		}
 	}
-	logger.Printf("%v; retrying for %s", err, l.subject)
 }
 
 // fail ends the loop. The first error stays.
 func (l *loop) fail(err error) {
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	if l.failure == nil {
 		l.failure = err
 	}
+	l.mu.Unlock()
 	l.stop()
 }
 
 // err returns the loop's failure, or else why ctx has ended, or nil.
 func (l *loop) err(ctx context.Context) error {
+	ended := ctx.Err() != nil // first, because a failure ends the loop's context
 	l.mu.Lock()
-	defer l.mu.Unlock()
+	failure, last := l.failure, l.last
+	l.mu.Unlock()
 	switch {
-	case l.failure != nil || ctx.Err() == nil:
-		return l.failure
+	case failure != nil || !ended:
+		return failure
 	case l.accepted.Load(): // the last error may be days old
 		return contextError(ctx, nil)
 	}
-	return contextError(ctx, l.last)
+	return contextError(ctx, last)
 }

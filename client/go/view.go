@@ -135,6 +135,7 @@ func (v *View) takeChange() (change Change, differs bool) {
 
 // run is the only goroutine that changes the copy.
 func (v *View) run() {
+	defer v.loop.close()
 	start := ListFirst()
 	v.loop.repeat(v.loop.ctx, func() error {
 		err := v.follow(&start)

@@ -19,8 +19,8 @@ type Leader struct {
 // start. The work's context ends at a loss, and once the work has returned, Lead campaigns again.
 // The options are TTL and Delay.
 //
-// The work may return the error of its context or of a loss. After an *Error that waiting can mend,
-// such as ErrUnreachable, it is called again. Lead resigns and returns
+// After a loss or the end of ctx, an error of the work is only logged. After an *Error that waiting
+// can mend, such as ErrUnreachable, the work is called again. Lead resigns and returns
 //   - any other error of the work or the cluster,
 //   - nil, if the work returns nil while it leads or after it has called Release,
 //   - an error that matches ctx.Err(), when ctx has ended and the work has returned.
@@ -42,8 +42,11 @@ func (c *Client) Lead(ctx context.Context, name, value string, work func(context
 		defer leadership.Release() // after a failure, the client keeps trying
 		l.accepted.Store(true)
 		working := leadership.Context()
-		finished = l.repeat(working, func() error { return work(working, leadership) }) &&
-			!errors.Is(leadership.Err(), ErrLockLost) && l.ctx.Err() == nil
+		// The work's own Release also ends its context, but is no signal.
+		signalled := func() bool { return errors.Is(leadership.Err(), ErrLockLost) || l.ctx.Err() != nil }
+		finished = l.repeat(working, func() error {
+			return l.runWork(working, leadership, l.subject, signalled, func() error { return work(working, leadership) })
+		}) && !signalled()
 		return nil
 	}
 	for l.repeat(l.ctx, term) {

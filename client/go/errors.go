@@ -18,6 +18,7 @@ type Error struct {
 	Revision uint64
 
 	cause      error
+	guard      string        // that the cluster has refused
 	transient  bool          // a later attempt may succeed
 	unwelcome  bool          // the address refuses this client, whatever it asks
 	stranger   bool          // the response was not a member's

@@ -134,7 +134,7 @@ func TestJoin_WhosePollsHang_FindsABreakAtARenewal(t *testing.T) {
 
 func TestJoin_WhenAWorkFails_StopsTheOthers_AndFreesAll(t *testing.T) {
 	t.Parallel()
-	client := connect(t, coord.Config{TTL: time.Hour})
+	client := connect(t, coord.Config{TTL: time.Hour, ErrorLog: quiet})
 	run := func(fail func() error) error {
 		var started, working atomic.Int32
 		defer func() {

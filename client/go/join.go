@@ -208,7 +208,10 @@ func (w *worker) own(ctx context.Context, shard, previous *Shard) {
 	}
 	if s := w.hold.session; s.awaitRenewal(shard.ctx) == nil {
 		working := holdContext{shard.ctx, s, shard}
-		w.loop.repeat(working, func() error { return w.work(working, shard) })
+		signalled := func() bool { return working.Err() != nil }
+		w.loop.repeat(working, func() error {
+			return w.loop.runWork(working, shard, shard.String(), signalled, func() error { return w.work(working, shard) })
+		})
 	}
 	returned = true
 }

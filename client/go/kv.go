@@ -147,7 +147,7 @@ func (c *Client) write(ctx context.Context, r *request, options []Option, result
 	err := c.call(ctx, r, result)
 	if guard != nil && err != nil && err.Code == ErrStaleToken {
 		guard.broken()
-		err.cause = ErrLockLost
+		err.cause, err.guard = ErrLockLost, guard.guard()
 	}
 	return asError(err)
 }

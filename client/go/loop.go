@@ -64,6 +64,23 @@ func (l *loop) repeat(ctx context.Context, attempt func() error) bool {
 	return false
 }
 
+// runWork calls the work once, and returns its error unless that follows the signal to stop. Work
+// that is interrupted fails in ways that cannot be recognized, such as "signal: killed".
+func (l *loop) runWork(ctx context.Context, held Guardian, subject string, signalled func() bool, work func() error) error {
+	err := work()
+	var refusal *Error
+	if errors.As(err, &refusal) && refusal.guard == held.guard() { // also if it was given as a token
+		held.broken()
+	}
+	if err == nil || !signalled() {
+		return err
+	}
+	if !errors.Is(err, ctx.Err()) && !isInterruption(err) {
+		l.logf("coord: the work for %s has failed after its context ended: %v", subject, err)
+	}
+	return nil
+}
+
 func isInterruption(err error) bool {
 	return errors.Is(err, context.Canceled) || errors.Is(err, ErrLockLost) ||
 		errors.Is(err, ErrStaleToken) || errors.Is(err, ErrLockNotHeld)

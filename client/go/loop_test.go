@@ -4,11 +4,14 @@ package coord_test
 
 import (
 	"context"
+	"fmt"
 	"log"
 	"strings"
 	"testing"
+	"time"
 
 	"coord"
+	"coord/coordtest"
 )
 
 // A journal is a log's writer. Without a buffer, it blocks until the test takes the line.
@@ -57,4 +60,68 @@ func TestView_WhoseLogBlocks_StaysReadable_AndCloses(t *testing.T) {
 	})
 	matches(t, receive(t, result), nil)
 	lines.await(t, "storageFull")
+}
+
+func TestJoin_AfterTheSignal_OnlyLogsTheWorksError(t *testing.T) {
+	t.Parallel()
+	lines, started := make(journal, 16), make(chan int, 16)
+	client := connect(t, coord.Config{TTL: time.Hour, ErrorLog: lines.logger()})
+	leave, left := background(t, func(ctx context.Context) error {
+		return client.Join(ctx, t.Name(), "", 2, func(ctx context.Context, shard *coord.Shard) error {
+			started <- shard.Number()
+			<-ctx.Done()
+			return errWork
+		})
+	})
+	receive(t, started)
+	receive(t, started)
+	second, _, _ := join(t, client, "second", 2)
+	moved := receive(t, second)
+	leave()
+	matches(t, receive(t, left), context.Canceled)
+	equal(t, len(lines), 2) // before Join returns, because the process may end then
+	lines.await(t, fmt.Sprint("shard ", moved.Number()), errWork.Error())
+}
+
+func TestLead_AfterALoss_OnlyLogsTheWorksError_ButNotAfterItsOwnRelease(t *testing.T) {
+	t.Parallel()
+	server, lines, terms := coordtest.Start(t), make(journal, 16), 0
+	client := connect(t, coord.Config{Endpoints: server.Endpoint, ErrorLog: lines.logger()})
+	matches(t, client.Lead(ctx, "l", "", func(ctx context.Context, leadership *coord.Leadership) error {
+		if terms++; terms == 1 {
+			server.BreakElection("l")
+			return fmt.Errorf("flattened: %v", failure(client.Put(ctx, "k", nil, coord.Guard(leadership))))
+		}
+		defer leadership.Release()
+		return errWork
+	}), errWork)
+	equal(t, terms, 2)
+	lines.await(t, "flattened")
+}
+
+func TestLoops_OutlastARefusalOfTheirOwnToken_ButNotOfAnother(t *testing.T) {
+	t.Parallel()
+	server := coordtest.Start(t)
+	proxy := startProxy(t, server.Endpoint)
+	proxy.inject("version=", inTurn(silence)) // so that only the write shows the break
+	client := connect(t, coord.Config{Endpoints: proxy.address, TTL: time.Hour, ErrorLog: quiet})
+	writer := connect(t, coord.Config{Endpoints: server.Endpoint})
+	runs := 0
+	work := func(own coord.Guardian, breakIt func()) error {
+		if runs++; runs%2 == 0 {
+			own = coord.LockToken("another", 1)
+		} else {
+			breakIt()
+		}
+		return fmt.Errorf("saving: %w", failure(writer.Put(ctx, "k", nil, coord.Guard(own))))
+	}
+	matches(t, client.Lead(ctx, "l", "", func(_ context.Context, leadership *coord.Leadership) error {
+		return work(coord.ElectionToken("l", leadership.Token()), func() { server.BreakElection("l") })
+	}), coord.ErrStaleToken)
+	equal(t, runs, 2)
+	matches(t, client.Join(ctx, "g", "", 1, func(_ context.Context, shard *coord.Shard) error {
+		defer proxy.CloseClientConnections()
+		return work(coord.ShardToken("g", 0, shard.Token()), func() { server.BreakShard("g", 0) })
+	}), coord.ErrStaleToken)
+	equal(t, runs, 4)
 }

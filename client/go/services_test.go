@@ -82,7 +82,7 @@ func TestLead_AfterAPassingError_RepeatsTheWorkUnderTheSameGrant(t *testing.T) {
 
 func TestLead_HoweverItEnds_ResignsWithoutTheDelay(t *testing.T) {
 	t.Parallel()
-	client := connect(t, coord.Config{TTL: time.Hour})
+	client := connect(t, coord.Config{TTL: time.Hour, ErrorLog: quiet})
 	lead := func(work func(stop func()) error) error {
 		running, stop := context.WithCancel(ctx)
 		defer stop()
@@ -91,7 +91,7 @@ func TestLead_HoweverItEnds_ResignsWithoutTheDelay(t *testing.T) {
 			coord.Delay(time.Minute))
 	}
 	matches(t, lead(func(func()) error { return errWork }), errWork)
-	matches(t, lead(func(stop func()) error { stop(); return errWork }), errWork)
+	matches(t, lead(func(stop func()) error { stop(); return errWork }), context.Canceled)
 	matches(t, lead(func(stop func()) error { stop(); return nil }), context.Canceled)
 	equal[any](t, panicOf(func() { lead(func(func()) error { panic(errWork) }) }), errWork)
 }

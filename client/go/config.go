@@ -41,8 +41,9 @@ type Config struct {
 	// Makes New read no variable.
 	IgnoreEnvironment bool
 
-	// Gets the errors that Lead, Join and View outlast, at most one in 10 s from each. The default is
-	// the standard logger.
+	// Gets the errors that Lead, Join and View retry, at most one in 10 s from each. It also gets a
+	// work's error after its signal to stop, and reports of work that ignores that signal. While it
+	// blocks, they go on, and lines may be dropped. The default is the standard logger.
 	ErrorLog *log.Logger
 }
 

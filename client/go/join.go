@@ -5,7 +5,6 @@ package coord
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"runtime/debug"
@@ -24,8 +23,9 @@ const releasesMax = 4096 // in one request: a member's limit
 // wanted back or lost, and with ctx. The shard is released when that context has ended and the work
 // has returned. Outages, losses and errors are treated as by Lead.
 //
-// Join returns after all work has ended and the worker has left, always with an error: that of
-// a work or the cluster, or one that matches ctx.Err(). If a work panics, Join panics at that point.
+// Join returns after all work has ended and the worker has left, always with an error: the
+// cluster's, one that wraps a work's and names its shard, or one that matches ctx.Err(). If a work
+// panics, Join panics at that point.
 func (c *Client) Join(ctx context.Context, name, value string, shards int, work func(context.Context, *Shard) error, options ...LockOption) error {
 	wanted := claim{kind: "group", names: []string{name}, more: arguments{"value": blob(value), "shards": shards}}
 	if err := wanted.applyForLoop(c, options); err != nil {
@@ -192,7 +192,7 @@ func (w *worker) own(ctx context.Context, shard, previous *Shard) {
 			w.panicked.CompareAndSwap(nil, &report)
 		}
 		if !returned {
-			w.loop.fail(errors.New("coord: a work has ended its goroutine without returning"))
+			w.loop.fail(fmt.Errorf("coord: the work for %s has ended its goroutine without returning", shard))
 		}
 		<-shard.ctx.Done()
 		held := shard.giveUp()
@@ -210,7 +210,11 @@ func (w *worker) own(ctx context.Context, shard, previous *Shard) {
 		working := holdContext{shard.ctx, s, shard}
 		signalled := func() bool { return working.Err() != nil }
 		w.loop.repeat(working, func() error {
-			return w.loop.runWork(working, shard, shard.String(), signalled, func() error { return w.work(working, shard) })
+			err := w.loop.runWork(working, shard, shard.String(), signalled, func() error { return w.work(working, shard) })
+			if err != nil {
+				err = fmt.Errorf("%s: %w", shard, err)
+			}
+			return err
 		})
 	}
 	returned = true

@@ -15,6 +15,8 @@ import (
 const (
 	// A loop logs at most one passing error in this time. In an outage, every shard has one.
 	logInterval = 10 * time.Second
+	// Work that ignores its signal is logged after Config.Timeout, and then at this interval.
+	hangLogInterval = time.Minute
 	// While the log blocks, further lines are dropped.
 	logBacklogMax = 1024
 	// How long a loop that ends waits for its last lines, because the process may end next.
@@ -67,6 +69,9 @@ func (l *loop) repeat(ctx context.Context, attempt func() error) bool {
 // runWork calls the work once, and returns its error unless that follows the signal to stop. Work
 // that is interrupted fails in ways that cannot be recognized, such as "signal: killed".
 func (l *loop) runWork(ctx context.Context, held Guardian, subject string, signalled func() bool, work func() error) error {
+	returned, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	go l.reportHang(ctx, returned, subject)
 	err := work()
 	var refusal *Error
 	if errors.As(err, &refusal) && refusal.guard == held.guard() { // also if it was given as a token
@@ -79,6 +84,17 @@ func (l *loop) runWork(ctx context.Context, held Guardian, subject string, signa
 		l.logf("coord: the work for %s has failed after its context ended: %v", subject, err)
 	}
 	return nil
+}
+
+func (l *loop) reportHang(working, returned context.Context, subject string) {
+	select {
+	case <-working.Done():
+	case <-returned.Done():
+	}
+	for began, pause := time.Now(), l.client.config.Timeout; sleep(returned, pause); pause = hangLogInterval {
+		l.logf("coord: the work for %s has not returned %v after its context ended; until it does, this process "+
+			"cannot hand that over, run it again, or rejoin after a lost session", subject, time.Since(began).Round(time.Second))
+	}
 }
 
 func isInterruption(err error) bool {

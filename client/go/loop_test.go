@@ -4,6 +4,7 @@ package coord_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"strings"
@@ -124,4 +125,32 @@ func TestLoops_OutlastARefusalOfTheirOwnToken_ButNotOfAnother(t *testing.T) {
 		return work(coord.ShardToken("g", 0, shard.Token()), func() { server.BreakShard("g", 0) })
 	}), coord.ErrStaleToken)
 	equal(t, runs, 4)
+}
+
+func TestJoin_NamesTheShardThatHasFailed(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{})
+	err := client.Join(ctx, t.Name(), "", 4, func(ctx context.Context, shard *coord.Shard) error {
+		if shard.Number() != 2 {
+			return nil
+		}
+		return failure(client.Get(ctx, "no such key"))
+	})
+	var cause *coord.Error
+	matches(t, err, coord.ErrNotFound)
+	equal(t, []bool{errors.As(err, &cause), strings.Contains(err.Error(), "shard 2 of")}, []bool{true, true})
+}
+
+func TestJoin_WhoseWorkHangs_SaysSo(t *testing.T) {
+	t.Parallel()
+	lines := make(journal, 16)
+	client := connect(t, coord.Config{Timeout: time.Second, ErrorLog: lines.logger()})
+	jobs, _, _ := join(t, client, "", 1)
+	hung := receive(t, jobs)
+	other := connect(t, coord.Config{})
+	group := must(other.Group(ctx, t.Name()))
+	matches(t, other.RevokeLease(ctx, must(group.Workers())[0].Session), nil)
+	lines.await(t, "shard 0 of", "has not returned")
+	close(hung.finish)
+	close(receive(t, jobs).finish)
 }

@@ -5,6 +5,7 @@ package coord
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -49,10 +50,24 @@ func (link *connection) listen() {
 	socket, reader, readable := link.socket, link.reader, link.readable
 	socket.SetDeadline(time.Time{})
 	go func() {
-		_, err := reader.Peek(1)
+		err := awaitFinalResponse(reader)
 		socket.SetWriteDeadline(time.Now()) // a member may refuse a body without reading it
 		link.client.directory.noteReadable(link, readable, err)
 	}()
+}
+
+// awaitFinalResponse skips a proxy's 1xx responses. They can come long before the member's, and while
+// the request is being sent, so they must not start the limits of a response.
+func awaitFinalResponse(reader *bufio.Reader) error {
+	for {
+		start, err := reader.Peek(len("HTTP/1.1 1"))
+		if err != nil || !bytes.HasSuffix(start, []byte(" 1")) {
+			return err
+		}
+		if _, err = http.ReadResponse(reader, nil); err != nil {
+			return err
+		}
+	}
 }
 
 // close does not block. With TLS, closing writes an alert, which waits while the send buffer is full.
@@ -76,7 +91,7 @@ func (link *connection) roundTrip(ctx context.Context, encoded *http.Request, pa
 		case err := <-link.readable:
 			link.socket.SetReadDeadline(time.Now().Add(silence))
 			var response *http.Response
-			for err == nil && (response == nil || response.StatusCode < http.StatusOK) {
+			if err == nil {
 				response, err = http.ReadResponse(link.reader, encoded)
 			}
 			if err != nil {

@@ -275,3 +275,26 @@ func TestRotatedFiles_CostNoCall(t *testing.T) {
 	matches(t, failure(byPassword.Get(ctx, "a")), nil)
 	matches(t, failure(byToken.Get(ctx, "a")), nil)
 }
+
+func TestInterimResponse_OfAProxy_IsNotTheStartOfTheResponse(t *testing.T) {
+	t.Parallel()
+	for name, pause := range map[string]time.Duration{"prompt": 0, "slow": 3 * time.Second} {
+		pause := pause
+		t.Run(name, func(t *testing.T) {
+			if t.Parallel(); pause > 0 {
+				slow(t)
+			}
+			proxy := startProxy(t, shared)
+			proxy.inject("", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+				w.WriteHeader(http.StatusProcessing)
+				w.WriteHeader(http.StatusEarlyHints)
+				if r.URL.Path == "/v1/members" {
+					time.Sleep(pause)
+				}
+				forward.ServeHTTP(w, r)
+			})
+			client := connect(t, coord.Config{Endpoints: proxy.address})
+			matches(t, failure(client.Put(ctx, t.Name(), make([]byte, 1<<20))), nil)
+		})
+	}
+}

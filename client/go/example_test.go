@@ -103,17 +103,23 @@ func ExampleClient_Join() {
 		poll := func(context.Context, int) []byte { leave(); return nil }
 
 		err := client.Join(ctx, "indexers", "10.0.0.7:8080", 64, func(ctx context.Context, shard *coord.Shard) error {
-			for { // until ctx ends: the shard is wanted back, or lost
+			for ctx.Err() == nil { // until the shard is wanted back, or lost
 				offset := poll(ctx, shard.Number())
-				if _, err := client.Put(ctx, fmt.Sprint("offsets/", shard.Number()), offset, coord.Guard(shard)); err != nil {
+				saving := context.Background() // the last offset is saved after ctx has ended
+				if _, err := client.Put(saving, fmt.Sprint("offsets/", shard.Number()), offset, coord.Guard(shard)); err != nil {
 					return err
 				}
 			}
+			return nil
 		})
 		fmt.Println("left:", errors.Is(err, context.Canceled))
-		return nil
+		saved, err := client.Count(context.Background(), coord.Prefix("offsets/"))
+		fmt.Println("saved:", saved > 0)
+		return err
 	})
-	// Output: left: true
+	// Output:
+	// left: true
+	// saved: true
 }
 
 func ExampleClient_Group() {

@@ -19,6 +19,8 @@ const (
 	replacementGrace = 50 * time.Millisecond
 	// After this many refusals in a row, it is not just one member behind a balancer that refuses.
 	refusalsMax = 5
+	// After this long with responses only from another cluster, the client's own counts as replaced.
+	replacedAfter = 30 * time.Second
 )
 
 // Its times are by uptime, and 0 means never.
@@ -39,6 +41,9 @@ type directory struct {
 	firstViewAt time.Duration
 	refusal     *Error // for the calls that were waiting in take at refusedAt
 	refusedAt   time.Duration
+
+	// The first and the last of the responses from another cluster since the last from the origin's.
+	foreignSince, foreignAt time.Duration
 
 	olderAt time.Duration // see greets
 
@@ -142,6 +147,9 @@ func (d *directory) noteResponse(link *connection, response *http.Response) {
 	if t.askedAt, t.checks = 0, t.checks || checks; !d.isBalanced(t) {
 		link.awaitedUntil = forever // the member is only slow, and another connection would not help
 	}
+	if d.origin != nil && response.Header.Get(clusterHeader) == d.origin.Cluster {
+		d.foreignAt = 0
+	}
 	if response.Header.Get("Coord-Draining") != "" && !isTransient(response.StatusCode) { // which is for fail
 		t.failedAt, d.roams = uptime(), true
 		d.noteTrouble()
@@ -181,7 +189,7 @@ func (d *directory) fail(t *target, sent time.Duration, err *Error) bool {
 		}
 		d.noteTrouble()
 	}
-	return err.transient || !d.allRefuse()
+	return err.transient || !(d.noteForeign(err) || d.allRefuse())
 }
 
 func (d *directory) known() *view {
@@ -352,6 +360,24 @@ func (d *directory) count(matches func(*target) bool) (n int) {
 // A running client outlasts members that refuse it while others are only down.
 func (d *directory) allRefuse() bool {
 	return d.count(func(t *target) bool { return t.refusals < refusalsMax }) == 0
+}
+
+// noteForeign records an error from another cluster, and reports whether waiting is futile. After a
+// restore, an address that stays dead must not keep the client waiting for the old cluster.
+func (d *directory) noteForeign(err *Error) bool {
+	if err.Code != ErrWrongCluster {
+		return false
+	}
+	now := uptime()
+	if d.foreignAt == 0 || now-d.foreignAt > replacedAfter { // a total outage shows nothing
+		d.foreignSince = now
+	}
+	d.foreignAt = now
+	// An idle client may not have asked its own members at all.
+	mayServe := func(t *target) bool {
+		return (t.failingSince == 0 || now-t.failingSince < replacedAfter) && t.silence() < replacedAfter
+	}
+	return now-d.foreignSince >= replacedAfter && d.count(mayServe) == 0
 }
 
 func (d *directory) isBalanced(t *target) bool {

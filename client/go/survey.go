@@ -176,7 +176,7 @@ func (d *directory) recordFailure(t *target, err *Error, timedOut bool) {
 	}
 	// A new client reports a refusal even if other addresses are down.
 	mayRespond := func(t *target) bool { return t.seen != nil || (t.err == nil && t.silence() < 2*silentAfter) }
-	if t.refusals >= refusalsMax && (d.allRefuse() || (d.origin == nil && d.count(mayRespond) == 0)) {
+	if d.noteForeign(err) || (t.refusals >= refusalsMax && (d.allRefuse() || (d.origin == nil && d.count(mayRespond) == 0))) {
 		d.refusal, d.refusedAt = err, uptime()
 	}
 }

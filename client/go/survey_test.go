@@ -1,6 +1,8 @@
 package coord
 
 import (
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 )
@@ -30,4 +32,32 @@ func TestFurtherDial_WaitsItsTurn_ForEachPendingOne(t *testing.T) {
 	expect("two dials have had the time of one", false)
 	second.open = 1
 	expect("the second has connected", true)
+}
+
+func TestForeignAddress_BesideADeadOne_IsFinalAfterAWhile(t *testing.T) {
+	const long = replacedAfter + time.Second
+	own := &http.Response{Header: http.Header{clusterHeader: {"own"}}}
+	for name, change := range map[string]func(d *directory, other *target){
+		"final: dead":                     func(*directory, *target) {},
+		"final: hung":                     func(_ *directory, other *target) { other.failingSince, other.askedAt = 0, uptime()-long },
+		"the other has just failed":       func(_ *directory, other *target) { other.failingSince = uptime() },
+		"the other was not asked":         func(_ *directory, other *target) { other.note(nil) },
+		"the other only lacks the quorum": func(d *directory, other *target) { d.noteResponse(&connection{target: other}, own) },
+		"none has responded meanwhile":    func(d *directory, _ *target) { d.foreignAt -= long },
+	} {
+		d := newDirectory(nil, []string{"a:1", "b:1"})
+		foreign, other, err := d.targets[0], d.targets[1], newError(ErrWrongCluster, "")
+		if !d.fail(foreign, uptime(), err) {
+			t.Fatal("the first response is final")
+		}
+		d.origin = &view{Cluster: "own"}
+		d.foreignSince, foreign.failingSince, other.failingSince = uptime()-long, uptime()-long, uptime()-long
+		change(d, other)
+		d.origin = nil // or failures would schedule rounds
+		d.recordFailure(foreign, err, false)
+		final := strings.HasPrefix(name, "final")
+		if waiting, attempt := d.refusal != nil, !d.fail(foreign, uptime(), err); waiting != final || attempt != final {
+			t.Errorf("%s: final for waiting calls: %t, for an attempt: %t", name, waiting, attempt)
+		}
+	}
 }

@@ -205,7 +205,7 @@ class Client(BaseClient):
         an exception, or when `until` is set.
         """
         terms = _holds.for_election(name, value, ttl=ttl, wait=None, delay=delay)
-        Worker(self._engines, _service.Service(terms, _service.lead, until), work)._lead()
+        Worker(self._engines, _service.Service(terms, _service.lead), work, until)._lead()
 
     def join(self, name: Data, value: Data, *, shards: int = 0, work: Callable[[Shard], object] | None = None,
              ttl: float = 10, delay: float = 0, wait: float | None = None,
@@ -216,7 +216,7 @@ class Client(BaseClient):
         raises an exception, or when `until` is set. Raises TimeoutError unless it has joined within `wait`.
         """
         terms = _shards.for_group(name, value, shards=shards, work=work, ttl=ttl, delay=delay)
-        return Worker(self._engines, _service.Service(terms, _shards.serve, until), work)._join(wait)
+        return Worker(self._engines, _service.Service(terms, _shards.serve), work, until)._join(wait)
 
     def view(self, prefix: Data, *, wait: float | None = None) -> View:
         """A local copy of the prefix that stays current. Raises TimeoutError unless it has arrived within `wait`."""

@@ -16,10 +16,11 @@ from . import _gil
 from ._directory import Directory
 from ._errors import PATH_FAILURES, TRANSIENT, VERDICTS, Error, Outcome, make_error
 from ._http import Connection, Request, Response
+from ._log import log
 from ._login import Login
 from ._pool import STALL, Endpoint, Pool, Use
 from ._settings import Settings
-from ._tasks import log, now, spawn
+from ._tasks import now, spawn
 from ._values import to_duration
 
 _PATIENCE = 2.0  # a live member responds or refuses sooner

@@ -16,6 +16,7 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 from . import _gil, _settings
 from ._core import Core
 from ._errors import Error
+from ._log import log
 from ._settings import File, Settings
 from ._tasks import now
 from ._threads import Signal, original, start_thread
@@ -24,6 +25,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 _CLOSE_TIMEOUT = 2.0  # for closing the sessions and logging out; what is left then expires
+_LOG_WAIT = 1.0  # after close(), a process may end without its exit handlers
 
 
 class Job(Generic[T]):
@@ -68,6 +70,9 @@ class Engine:
                 raise Error("cancelled", "the client was closed")
             if self._loop is None:
                 loop = asyncio.SelectorEventLoop(_gil.Selector(self._core.cluster.lag))
+                # Otherwise asyncio calls the application's log handlers on this loop.
+                loop.set_debug(False)
+                loop.set_exception_handler(lambda _, it: log.error("%s", it["message"], failure=it.get("exception")))
                 start_thread("coord", lambda: self._serve(loop))
                 self._loop = loop
             job: Job[T] = Job(self._loop)
@@ -85,7 +90,7 @@ class Engine:
             self._closed = True
 
     def refuse_own_thread(self) -> None:
-        """A finalizer or a log handler may run on the I/O thread, where waiting would stop all renewals."""
+        """A finalizer may run on the I/O thread, where waiting would stop all renewals."""
         with contextlib.suppress(RuntimeError):
             if asyncio.get_running_loop() is self._loop:
                 raise Error("invalidArgument", "the client's own thread cannot wait for it", "unknown")
@@ -109,6 +114,7 @@ class Engine:
             loop.run_until_complete(loop.shutdown_asyncgens())
         finally:
             loop.close()
+            log.flush(_LOG_WAIT)
             self.stopped.set()
 
     async def _run_until_closed(self) -> None:

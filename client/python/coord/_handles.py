@@ -176,8 +176,10 @@ def handle_of(argument: Any) -> Any:
 
 
 def bind(operation: Callable[..., T], /, *args: Any, **kwargs: Any) -> Callable[[Core], T]:
-    """Looks the handles up in the caller's thread, for an operation that runs on the I/O thread."""
-    values, named = [handle_of(each) for each in args], {name: handle_of(each) for name, each in kwargs.items()}
+    """Looks the handles up and runs generators in the caller's thread, for an operation on the I/O thread."""
+    def resolve(argument: Any) -> Any:
+        return list(argument) if isinstance(argument, Iterator) else handle_of(argument)
+    values, named = [resolve(each) for each in args], {name: resolve(each) for name, each in kwargs.items()}
     return lambda core: operation(core, *values, **named)
 
 

@@ -14,9 +14,10 @@ from ._cluster import Call, Lane
 from ._core import Core
 from ._errors import Error, LockBusy, LockLost, invalid
 from ._http import Request
+from ._log import log
 from ._pool import Use
 from ._session import Claim, Session, not_renewed
-from ._tasks import log, now, spawn
+from ._tasks import now, spawn
 from ._values import Data, Json, to_bytes, to_duration, to_json
 
 _LEAVE_WAIT = 1.0  # for how long the removal of an abandoned claim delays its caller, or the next claim

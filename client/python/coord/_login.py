@@ -6,9 +6,10 @@ import os
 from ._directory import Directory
 from ._errors import Error
 from ._http import Request
+from ._log import log
 from ._pool import Pool
 from ._settings import Settings, read_password, read_token_update
-from ._tasks import SingleFlight, log, now
+from ._tasks import SingleFlight, now
 from ._values import to_json
 
 _PAUSE_MIN, _PAUSE_MAX = 1.0, 60.0  # before a refused password is sent again

@@ -12,8 +12,9 @@ import ssl
 from typing import Any
 
 from ._errors import Error
+from ._log import log
 from ._settings import Tls
-from ._tasks import first_success, log, now
+from ._tasks import first_success, now
 from ._threads import original, start_thread
 
 _Target = tuple[int, Any]  # an address family and a socket address

@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from ._core import Core
 from ._errors import TRANSIENT, Error
-from ._tasks import log
+from ._log import log
 
 T = TypeVar("T")
 

@@ -6,7 +6,6 @@ work may still be running.
 
 import asyncio
 import contextlib
-import threading
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from typing import Any
@@ -15,11 +14,10 @@ from . import _holds
 from ._core import Core
 from ._errors import Error, LockLost
 from ._holds import Hold, Terms
+from ._log import log
 from ._retries import PASSING, Retries, pause_after
-from ._tasks import log, spawn
+from ._tasks import spawn
 from ._threads import Signal, until_set
-
-_UNTIL_INTERVAL = 0.05  # a threading.Event has no callbacks
 
 
 class Duty(Hold):
@@ -55,14 +53,14 @@ Round = Callable[[Core, "Service", Duty], Awaitable[None]]
 class Service:
     """Its coroutines run on the I/O thread. Any thread may use the rest."""
 
-    def __init__(self, terms: Terms, each_round: Round, until: threading.Event | None = None) -> None:
+    def __init__(self, terms: Terms, each_round: Round) -> None:
         self.retries = Retries(str(terms))
         self.started = Signal()  # the cluster has accepted it, or it has ended
         self.leaving = Signal()
         self.changed = Signal()  # there are new duties
         self.deserted = Signal()  # no work runs, and the worker takes no more duties
         self.failure: BaseException | None = None  # the first
-        self._terms, self._round, self._until = terms, each_round, until
+        self._terms, self._round = terms, each_round
         self._duties: deque[Duty] = deque()
 
     def take_duties(self) -> Iterator[Duty]:
@@ -91,8 +89,6 @@ class Service:
             self.fail(failure)
 
     async def run(self, core: Core) -> None:
-        if self._until is not None:
-            spawn(self._leave_when_set(self._until))
         while not self.leaving.is_set():
             claim = Duty(self._terms)
             with self.catching():
@@ -121,11 +117,6 @@ class Service:
                 self._duties.append(duty)
                 self.changed.set()
                 await until_set(duty.done, self.deserted)
-
-    async def _leave_when_set(self, event: threading.Event) -> None:
-        while not event.is_set() and not self.leaving.is_set():
-            await asyncio.sleep(_UNTIL_INTERVAL)
-        self.leaving.set()
 
 
 async def lead(_: Core, service: Service, leadership: Duty) -> None:

@@ -1,18 +1,15 @@
 """The clock, and helpers for the tasks of the I/O thread."""
 
 import asyncio
-import logging
 import time
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Generic, TypeVar
 
 from ._errors import TRANSIENT, Error
+from ._log import log
 
 A = TypeVar("A")
 T = TypeVar("T")
-
-log = logging.getLogger("coord")
-log.addHandler(logging.NullHandler())
 
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 _running: set[asyncio.Task[Any]] = set()  # an event loop has only weak references to its tasks
@@ -34,7 +31,7 @@ def spawn(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
 def _forget(task: asyncio.Task[Any]) -> None:
     _running.discard(task)
     if not task.cancelled() and (failure := task.exception()) and not isinstance(failure, Error):
-        log.error("a task of the client failed", exc_info=failure)
+        log.error("a task of the client failed", failure=failure)
 
 
 async def first_success(function: Callable[[A], Coroutine[Any, Any, T]], choices: Sequence[A], stagger: float) -> T:

@@ -13,10 +13,12 @@ from typing import Any
 
 from ._engine import Engines
 from ._handles import Block, LockHandle
+from ._log import logger
 from ._service import Duty, Service
 from ._shards import ShardDuty
-from ._tasks import log
-from ._threads import Signal, on_this_loop, until_set
+from ._threads import Signal, on_this_loop, original, start_thread, until_set
+
+_UNTIL_INTERVAL = 0.05  # a threading.Event has no callbacks
 
 
 class _Grant(LockHandle):
@@ -60,8 +62,9 @@ class AsyncShard(_Numbered, _AsyncGrant):
 class Worker:
     """This process's place in a group. The end of its `with` block calls leave() and wait()."""
 
-    def __init__(self, engines: Engines, service: Service, work: Callable[[Any], object] | None) -> None:
-        self._engines, self._service, self._work = engines, service, work
+    def __init__(self, engines: Engines, service: Service, work: Callable[[Any], object] | None,
+                 until: threading.Event | None) -> None:
+        self._engines, self._service, self._work, self._until = engines, service, work, until
         self._ended, self._pid = Signal(), os.getpid()
         self._awaited = False  # a failure reaches the caller at once
 
@@ -118,7 +121,7 @@ class Worker:
             thread.join()
         # Nothing can interrupt the caller's block, which may last for months.
         if service.failure is not None and service.retries.accepted and not self._awaited:
-            log.error("the %s has left after a failure", service.retries.subject, exc_info=service.failure)
+            logger.error("the %s has left after a failure", service.retries.subject, exc_info=service.failure)
             if not logging.getLogger().handlers:
                 traceback.print_exception(service.failure)
         self._ended.set()
@@ -128,6 +131,8 @@ class Worker:
         service = self._service
         job = self._engines.submit(service.run)
         try:
+            if self._until is not None:
+                start_thread("coord-until", self._leave_when_set)
             with job.done.calling(service.changed.set):
                 while not job.done.is_set():
                     service.changed.wait()
@@ -140,6 +145,13 @@ class Worker:
                 job.done.wait()
         with service.catching():
             job.result()
+
+    def _leave_when_set(self) -> None:
+        """Not on the I/O thread, because is_set() may block, as that of multiprocessing does."""
+        with self._service.catching():
+            while self._until is not None and not self._until.is_set() and not self._service.leaving.is_set():
+                original("time", "sleep")(_UNTIL_INTERVAL)
+        self.leave()
 
     def _perform(self, duty: Duty, grant: _Grant) -> None:
         while self._work is not None and duty.may_run():

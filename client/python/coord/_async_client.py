@@ -27,9 +27,12 @@ H = TypeVar("H", bound="_Handle")
 
 class _Handle(Handle):
     lost: asyncio.Event
+    _timer: _holds.DeadlineTimer | None = None
 
     async def release(self) -> None:
         """Ends this use, from any task. Raises LockLost if it was lost."""
+        if self._timer:
+            self._timer.close()
         with self._reporting_loss():
             job = self._start_release()
             await until_set(job.done)  # the release continues after a cancellation
@@ -43,6 +46,7 @@ class _Handle(Handle):
             await _wait(self._start_acquire())
             if self._hold.loss is not None:
                 raise self._hold.loss
+            self._timer = _holds.DeadlineTimer(self._hold)
         except BaseException:
             with contextlib.suppress(Error):
                 await self.release()

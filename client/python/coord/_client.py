@@ -16,7 +16,6 @@ from ._errors import Error
 from ._groups import Group, mirror_of
 from ._handles import BaseAcquirer, Handle, LeaseHandle, LockHandle, bind
 from ._tasks import now
-from ._threads import Signal
 from ._values import Data, Event, Leader, to_bytes
 from ._views import View
 from ._workers import Leadership, Shard, Worker
@@ -38,7 +37,7 @@ class _Handle(Handle):
             job.result()
 
     def _acquire(self) -> None:
-        self.lost = Signal()
+        self.lost = _holds.Alarm(self._hold)
         self._hold.on_loss = self.lost.set
         try:
             _wait(self._start_acquire())

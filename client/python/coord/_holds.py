@@ -18,6 +18,7 @@ from ._log import log
 from ._pool import Use
 from ._session import Claim, Session, not_renewed
 from ._tasks import now, spawn
+from ._threads import Signal
 from ._values import Data, Json, to_bytes, to_duration, to_json
 
 _LEAVE_WAIT = 1.0  # for how long the removal of an abandoned claim delays its caller, or the next claim
@@ -74,6 +75,49 @@ class Hold(Claim):
             self.loss, self.since = LockLost(cause.code, f"the {self} was lost: {cause.message}"), 0
             self.on_loss()
             log.warning("%s", self.loss)
+
+    def time_left(self) -> float:
+        """Until it is lost, unless it is renewed."""
+        return self.session.valid_until - now() if self.session and self.held() else math.inf
+
+
+class Alarm(Signal):
+    """A signal that the hold's loss sets. Its readers check the deadline themselves.
+
+    The I/O thread can be blocked, because the garbage collector runs the application's finalizers on any thread. And a
+    forked child has no I/O thread.
+    """
+
+    def __init__(self, hold: Hold) -> None:
+        super().__init__()
+        self._hold = hold
+
+    def is_set(self) -> bool:
+        self._hold.held()
+        return super().is_set()
+
+    def wait(self, timeout: float | None = None) -> bool:
+        until = now() + (math.inf if timeout is None else timeout)
+        while not super().wait(min(until - now(), self._hold.time_left())):
+            if now() >= until:
+                return self.is_set()
+        return True
+
+
+class DeadlineTimer:
+    """Like Alarm, it checks the deadline without the I/O thread: on the application's event loop, until close()."""
+
+    def __init__(self, hold: Hold) -> None:
+        self._hold = hold
+        self._check()
+
+    def close(self) -> None:
+        if self._timer:
+            self._timer.cancel()
+
+    def _check(self) -> None:
+        left = self._hold.time_left()
+        self._timer = asyncio.get_running_loop().call_later(left, self._check) if left < math.inf else None
 
 
 def for_lock(names: Sequence[Data], *, ttl: float, wait: float | None, shared: bool, permits: int, take: int,

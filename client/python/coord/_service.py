@@ -13,7 +13,7 @@ from typing import Any
 from . import _holds
 from ._core import Core
 from ._errors import Error, LockLost
-from ._holds import Hold, Terms
+from ._holds import Alarm, Hold, Terms
 from ._log import log
 from ._retries import PASSING, Retries, pause_after
 from ._tasks import spawn
@@ -25,7 +25,7 @@ class Duty(Hold):
 
     def __init__(self, terms: Terms) -> None:
         super().__init__(terms)
-        self.stop, self.lost = Signal(), Signal()
+        self.stop, self.lost = Alarm(self), Alarm(self)
         self.done = Signal()  # its work has ended
         self.on_loss = self._signal_loss
 

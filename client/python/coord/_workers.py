@@ -13,6 +13,7 @@ from typing import Any
 
 from ._engine import Engines
 from ._handles import Block, LockHandle
+from ._holds import DeadlineTimer
 from ._log import logger
 from ._service import Duty, Service
 from ._shards import ShardDuty
@@ -245,7 +246,8 @@ class AsyncWorker:
                 task.cancel()
         grant = AsyncShard(duty) if isinstance(duty, ShardDuty) else AsyncLeadership(duty)
         task, listener = asyncio.current_task(), on_this_loop(interrupt)
-        with duty.stop.calling(listener), duty.lost.calling(listener), contextlib.suppress(asyncio.CancelledError):
+        with duty.stop.calling(listener), duty.lost.calling(listener), contextlib.closing(DeadlineTimer(duty)), \
+                contextlib.suppress(asyncio.CancelledError):
             while self._work is not None and duty.may_run():
                 try:
                     await self._work(grant)

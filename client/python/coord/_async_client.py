@@ -71,15 +71,17 @@ class AsyncAcquirer(BaseAcquirer[H]):
     def __aenter__(self) -> Coroutine[Any, Any, H]:
         return self._acquire(self._new_handle(), sys._getframe(1))
 
-    async def release(self) -> None:
-        await self._pop().release()
+    def release(self) -> Coroutine[Any, Any, None]:
+        async def release(uses: list[H]) -> None:
+            await self._pop(uses).release()
+        return release(self._acquired())
 
     @property
     def lost(self) -> asyncio.Event:
         return self._own().lost
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        handle = self._pop(sys._getframe(1))
+        handle = self._pop(self._entered(sys._getframe(1)))
         interrupted = handle._block.leave() and kind is asyncio.CancelledError
         try:
             await handle.release()

@@ -69,7 +69,7 @@ class Acquirer(BaseAcquirer[H]):
 
     def release(self) -> None:
         """Ends the caller's latest acquire(), never another thread's. Raises LockLost if it was lost."""
-        self._pop().release()
+        self._pop(self._acquired()).release()
 
     @property
     def lost(self) -> threading.Event:
@@ -82,7 +82,7 @@ class Acquirer(BaseAcquirer[H]):
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         try:
-            self._pop(sys._getframe(1)).release()
+            self._pop(self._entered(sys._getframe(1))).release()
         except Error:
             if kind is None:
                 raise

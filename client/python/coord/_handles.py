@@ -21,11 +21,13 @@ H = TypeVar("H", bound="Handle")
 
 # The uses that the current thread, greenlet or task has begun. A new task inherits those of its creator.
 _begun: ContextVar[tuple["weakref.ref[Handle]", ...]] = ContextVar("coord.begun", default=())
+_mark: ContextVar[None] = ContextVar("coord.mark")  # only its tokens matter
 
 
 class Handle:
-    def __init__(self, engines: Engines, terms: Terms) -> None:
-        self._engines, self._hold = engines, Hold(terms)
+    def __init__(self, engines: Engines, terms: Terms, acquirer_id: int) -> None:
+        self._engines, self._hold, self._acquirer_id = engines, Hold(terms), acquirer_id
+        self._origin = _mark.set(None)
 
     @property
     def held(self) -> bool:
@@ -34,6 +36,15 @@ class Handle:
 
     def __repr__(self) -> str:
         return f"<{self._hold}, {'held' if self.held else 'not held'}>"
+
+    def _is_callers(self) -> bool:
+        """Whether the caller has begun this use, and not inherited it. A copy of a context refuses its tokens."""
+        try:
+            _mark.reset(self._origin)
+        except (ValueError, RuntimeError):
+            return False
+        self._origin = _mark.set(None)
+        return True
 
     def _start_acquire(self) -> Job[None]:
         self._hold.client = self._engines
@@ -101,8 +112,12 @@ class BaseAcquirer(Generic[H]):
         return type(self), (self._engines, self._handle_type, self._terms)
 
     def _new_handle(self, wait: float | None | EllipsisType = ...) -> H:
-        handle = self._handle_type(self._engines, self._terms if wait is ... else replace(self._terms, wait=wait))
-        _begun.set((*(each for each in _begun.get() if each()), weakref.ref(handle)))
+        terms = self._terms if wait is ... else replace(self._terms, wait=wait)
+        handle = self._handle_type(self._engines, terms, id(self))
+        # A caller that asks for a grant of its own must not take its creator's for it.
+        kept = [each for each in _begun.get()
+                if (use := each()) and (use._acquirer_id != id(self) or use._is_callers())]
+        _begun.set((*kept, weakref.ref(handle)))
         return handle
 
     def _add(self, handle: H, frame: FrameType | None = None) -> H:
@@ -112,20 +127,26 @@ class BaseAcquirer(Generic[H]):
             weakref.finalize(handle, _release_forgotten, weakref.ref(handle._hold)).atexit = False
         return handle
 
-    def _pop(self, frame: FrameType | None = None) -> H:
-        """The use that ends with a block in the frame, or without a frame with release()."""
+    def _acquired(self) -> list[H]:
+        """The uses that the caller's release() may end."""
         self._forget_released()
-        uses = {handle: at for handle, at in self._uses.copy().items() if (at is None) == (frame is None)}
+        return [handle for handle, frame in self._uses.copy().items() if frame is None and handle._is_callers()]
+
+    def _entered(self, frame: FrameType) -> list[H]:
+        """The uses that may end with a block in the frame."""
+        uses = {handle: at for handle, at in self._uses.copy().items() if at is not None}
         # The frame comes first, because generators interleave in one thread, and move between threads.
-        own = ([handle for handle, at in uses.items() if frame is not None and at is frame]
-               or [handle for handle in self._callers_uses() if handle in uses])
-        # A block may be left from elsewhere. But release() after a failed acquire() must not end the holder's use.
-        if not own and (frame is None or len(uses) != 1):
+        return ([handle for handle, at in uses.items() if at is frame]
+                or [handle for handle in self._callers_uses() if handle in uses]
+                or (list(uses) if len(uses) == 1 else []))  # a block may be left from elsewhere
+
+    def _pop(self, uses: list[H]) -> H:
+        """The latest of them that has not ended."""
+        if not (uses := [handle for handle in uses if handle in self._uses]):
             raise RuntimeError(f"this thread or task has not acquired the {self._terms}: call release() on the result "
                                "of acquire()")
-        handle = (own or list(uses))[-1]
-        self._uses.pop(handle, None)
-        return handle
+        self._uses.pop(uses[-1], None)
+        return uses[-1]
 
     def _forget_released(self) -> None:
         for handle, frame in self._uses.copy().items():

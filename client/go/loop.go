@@ -27,6 +27,7 @@ const (
 type loop struct {
 	client  *Client
 	subject string
+	caller  context.Context
 	ctx     context.Context // ends with the caller's, with the client, and at the first failure
 	stop    context.CancelFunc
 	// The loop's own request has succeeded once, so the client's settings are right.
@@ -41,7 +42,7 @@ type loop struct {
 }
 
 func (c *Client) newLoop(ctx context.Context, subject string) *loop {
-	l := &loop{client: c, subject: subject}
+	l := &loop{client: c, subject: subject, caller: ctx}
 	l.ctx, l.stop = c.bind(ctx)
 	return l
 }
@@ -73,6 +74,9 @@ func (l *loop) runWork(ctx context.Context, held Guardian, subject string, signa
 	defer cancel()
 	go l.reportHang(ctx, returned, subject)
 	err := work()
+	if l.caller.Err() != nil { // work that uses the caller's context can notice its end first
+		<-ctx.Done()
+	}
 	var refusal *Error
 	if errors.As(err, &refusal) && refusal.guard == held.guard() { // also if it was given as a token
 		held.broken()

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -153,4 +154,41 @@ func TestJoin_WhoseWorkHangs_SaysSo(t *testing.T) {
 	lines.await(t, "shard 0 of", "has not returned")
 	close(hung.finish)
 	close(receive(t, jobs).finish)
+}
+
+// A lateContext has ended, but the contexts that derive from it do not know yet.
+type lateContext struct {
+	context.Context
+	ended atomic.Bool
+}
+
+func (c *lateContext) Err() error {
+	if c.ended.Load() {
+		return context.Canceled
+	}
+	return nil
+}
+
+func TestLoops_TakeTheEndOfTheCallersContextAsTheSignal_BeforeItReachesTheWork(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{ErrorLog: quiet})
+	for _, run := range []func(context.Context, func() error) error{
+		func(ctx context.Context, work func() error) error {
+			return client.Lead(ctx, t.Name(), "", func(context.Context, *coord.Leadership) error { return work() })
+		},
+		func(ctx context.Context, work func() error) error {
+			return client.Join(ctx, t.Name(), "", 1, func(context.Context, *coord.Shard) error { return work() })
+		},
+	} {
+		inner, cancel := context.WithCancel(ctx)
+		caller := &lateContext{Context: inner}
+		_, result := background(t, func(context.Context) error {
+			return run(caller, func() error {
+				caller.ended.Store(true)
+				time.AfterFunc(100*time.Millisecond, cancel)
+				return errWork
+			})
+		})
+		matches(t, receive(t, result), context.Canceled)
+	}
 }

@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from ._engine import Engines
+from ._executors import outlast_calls, track_calls
 from ._handles import Block, LockHandle
 from ._holds import DeadlineTimer
 from ._log import logger
@@ -246,6 +247,7 @@ class AsyncWorker:
                 task.cancel()
         grant = AsyncShard(duty) if isinstance(duty, ShardDuty) else AsyncLeadership(duty)
         task, listener = asyncio.current_task(), on_this_loop(interrupt)
+        track_calls()
         with duty.stop.calling(listener), duty.lost.calling(listener), contextlib.closing(DeadlineTimer(duty)), \
                 contextlib.suppress(asyncio.CancelledError):
             while self._work is not None and duty.may_run():
@@ -256,6 +258,8 @@ class AsyncWorker:
                     raise
                 except BaseException as failure:
                     pause = self._service.work_failed(duty, failure)
+                await outlast_calls()
                 if duty.may_run():
                     await asyncio.sleep(pause)
+            await outlast_calls()
         duty.done.set()

@@ -198,6 +198,7 @@ class AsyncWorker:
             raise RuntimeError("a worker joins only once: call join() again")
         self._block = Block(asyncio.Event())
         self._dispatching = asyncio.create_task(self._dispatch())
+        self._dispatching.add_done_callback(self._end)
         async with contextlib.AsyncExitStack() as on_failure:
             on_failure.push_async_exit(self)
             try:
@@ -217,24 +218,31 @@ class AsyncWorker:
         await self.wait()  # leaving continues after another cancellation
 
     async def _dispatch(self) -> None:
+        """Only a cancellation of all tasks reaches it, as at the end of asyncio.run(). The worker then leaves."""
+        def start(duty: Duty) -> None:
+            tasks.add(task := asyncio.create_task(self._perform(duty)))
+            task.add_done_callback(tasks.discard)
+            task.add_done_callback(lambda _: duty.done.set())  # also if it is cancelled before its start
         service, tasks = self._service, set[asyncio.Task[None]]()
-        try:
-            with service.catching():
-                job = self._engines.submit(service.run)
-                while not job.done.is_set():
-                    await until_set(service.changed, job.done)
-                    for duty in service.take_duties():
-                        tasks.add(task := asyncio.create_task(self._perform(duty)))
-                        task.add_done_callback(tasks.discard)
-                job.result()
-        finally:  # also when asyncio.run() cancels all tasks
-            service.leaving.set()
-            if tasks:
-                await asyncio.wait(tasks)
-            service.deserted.set()
-            self._ended.set()
-            if service.failure is not None:
-                self._block.interrupt()
+        with service.catching():
+            job = self._engines.submit(service.run)
+            while not job.done.is_set() or tasks:
+                try:
+                    await (asyncio.wait(tasks) if job.done.is_set() else until_set(service.changed, job.done))
+                except asyncio.CancelledError:
+                    self.leave()
+                for duty in service.take_duties():
+                    start(duty)
+            job.result()
+
+    def _end(self, _: object) -> None:
+        self.leave()
+        self._ended.set()
+        if self._service.failure is not None:
+            self._block.interrupt()
+
+    def _is_shutting_down(self) -> bool:
+        return self._dispatching is not None and self._dispatching.cancelling() > 0
 
     async def _perform(self, duty: Duty) -> None:
         def interrupt() -> None:
@@ -244,7 +252,9 @@ class AsyncWorker:
                 if duty.lost.is_set():
                     grant.lost.set()
                 assert task is not None
-                task.cancel()
+                # After a shutdown's cancellation, another would end the work's `finally` clause.
+                if grant.lost.is_set() or not (self._is_shutting_down() and task.cancelling()):
+                    task.cancel()
         grant = AsyncShard(duty) if isinstance(duty, ShardDuty) else AsyncLeadership(duty)
         task, listener = asyncio.current_task(), on_this_loop(interrupt)
         track_calls()
@@ -257,9 +267,10 @@ class AsyncWorker:
                 except GeneratorExit:  # the event loop was closed
                     raise
                 except BaseException as failure:
+                    if self._is_shutting_down():  # this task may run before the dispatcher
+                        self.leave()
                     pause = self._service.work_failed(duty, failure)
                 await outlast_calls()
                 if duty.may_run():
                     await asyncio.sleep(pause)
             await outlast_calls()
-        duty.done.set()

@@ -13,6 +13,7 @@ from collections.abc import Callable
 
 from ._errors import PATH_FAILURES, TRANSIENT, Error, make_error
 from ._http import Request, Response
+from ._log import log
 from ._pool import STALL, Endpoint, Pool, Use
 from ._settings import Settings
 from ._tasks import SingleFlight, first_success, now, spawn
@@ -27,6 +28,7 @@ _REVIEW_INTERVAL = 20.0  # on average, and at most half as long again; proxies c
 _REVIEW_PATIENCE = 6.0  # for one visit, which may be slow because a fleet is connecting
 _LOSS_CHECK_INTERVAL = 2.0
 _REVIEW_AFTER_LOSS = 3.0, 20.0
+_FOREIGN_MAX = 30.0  # for how long only other clusters may respond before the silent addresses no longer count
 
 
 class Directory:
@@ -39,6 +41,7 @@ class Directory:
         self._leader: str | None = None  # the id in the latest view that had one
         self._suspects: dict[Endpoint, float] = {}  # since when; until a visit or a later request succeeds
         self._lots = defaultdict[Endpoint, float](random.random)  # spread a fleet over equal members
+        self._foreign_since: float | None = None  # searches have found another cluster, and no member of this one
 
     async def choose(self) -> Endpoint:
         """The endpoint for the next request: the leader's, or that of a member which forwards to it."""
@@ -55,6 +58,7 @@ class Directory:
         self._suspects.setdefault(endpoint, now())
 
     def served(self, endpoint: Endpoint, sent_at: float) -> None:
+        self._foreign_since = None
         if self._suspects.get(endpoint, sent_at) < sent_at:
             del self._suspects[endpoint]
 
@@ -122,9 +126,21 @@ class Directory:
         else:
             errors = await self._visit_in_turn(order, lambda: any(map(self._is_fit, order)))
         if not self._is_usable(best := self._ranked()[0]):
-            raise _summarize(errors or [best.explain_stall()])
+            raise _summarize(self._decisive(errors) or [best.explain_stall()])
         self._pool.current = best
         return best
+
+    def _decisive(self, errors: list[Error]) -> list[Error]:
+        """Of a failed search. After a restore on fewer machines, the other addresses stay silent for ever."""
+        foreign = [error for error in errors if error.code == "wrongCluster"]
+        if any(error.code == "overloaded" for error in errors):  # that may be a member
+            self._foreign_since = None
+        elif foreign and self._foreign_since is None:
+            self._foreign_since = now()
+            log.warning("only another cluster responds: %s", foreign[0])
+        elif foreign and self._foreign_since is not None and now() >= self._foreign_since + _FOREIGN_MAX:
+            return foreign
+        return errors
 
     async def _elect_cluster(self, order: list[Endpoint]) -> list[Error]:
         """The configured endpoints may belong to several clusters. If they are those of one, its leader has most."""
@@ -190,6 +206,7 @@ class Directory:
                 self._suspects.pop(endpoint, None)  # its open connections still carry renewals
             return error
         self._suspects.pop(endpoint, None)
+        self._foreign_since = None
         if self._pool.cluster:
             self._remember(endpoint.view)
         return None

@@ -10,6 +10,7 @@ import contextlib
 import math
 import random
 from collections.abc import AsyncIterator
+from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 
 from . import _gil
@@ -30,6 +31,9 @@ _LONG_WAIT = 5.0  # only the polls for locks last longer
 _HEDGES_MAX = 16  # for each Use, so that they add little to an overload
 _ABANDONED_MAX = 16  # attempts that outlive their calls; each keeps a connection outside the lanes
 _TOKEN_CHECK_INTERVAL = 10.0  # timers do not count suspend
+
+# Set by a task without a deadline, whose calls must not time out while a large response arrives on a slow link.
+outlasts_transfers = ContextVar("coord.outlasts_transfers", default=False)
 
 
 @dataclass
@@ -169,6 +173,9 @@ class Cluster:
                     return task.result()
                 except Error as error:
                     failure, next_at = error, now() + self._prepare_retry(call, attempt, error)
+            for each in attempts.values() if outlasts_transfers.get() else ():
+                if each.connection and each.connection.received_at > (each.sent_at or math.inf):
+                    call.deadline = max(call.deadline, each.connection.received_at + self.settings.timeout)
         raise failure
 
     def _start_attempt(self, call: Call, attempts: dict[asyncio.Task[Response], _Attempt]) -> None:

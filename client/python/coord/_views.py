@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Self
 
+from ._cluster import outlasts_transfers
 from ._core import Core
 from ._engine import Engines, Job
 from ._errors import Error
@@ -53,11 +54,13 @@ class _Copy:
     def __init__(self, prefix: bytes) -> None:
         self.state = Snapshot({}, 0), False  # and whether it is current; one attribute, so that they change together
         self.changed = Signal()
+        self.tried = Signal()  # this process has caught up once, or failed to
         self.retries = Retries(f"view of {to_text(prefix)!r}")
         self._subject = Subject(prefix, prefix=True)
         self._needs_list = True
 
     async def follow(self, core: Core) -> None:
+        outlasts_transfers.set(True)
         while True:
             await self.retries.run(core, lambda: self._advance(core))
 
@@ -79,6 +82,7 @@ class _Copy:
             self.state = snapshot, False
             raise
         finally:
+            self.tried.set()
             self.changed.set()
 
     async def _next(self, core: Core, snapshot: Snapshot, *, wait: bool) -> Snapshot:
@@ -125,6 +129,7 @@ class BaseView:
     def _follow(self) -> Job[None]:
         """Starts the job, also in a forked child, and raises the error that has ended it."""
         if self._job is None or (self._pid != os.getpid() and not self._closed):
+            self._copy.tried.clear()
             self._pid, self._copy.state = os.getpid(), (self._copy.state[0], False)
             self._job = self._engines.submit(self._copy.follow)
         if self._job.done.is_set() and not self._closed:
@@ -189,6 +194,15 @@ class View(BaseView):
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def _state(self) -> tuple[Snapshot, bool]:
+        """In a forked child the copy is as old as the fork, so the first read waits for one attempt to catch up."""
+        job, tried = self._follow(), self._copy.tried
+        if not tried.is_set():
+            with job.done.calling(tried.set):
+                if not job.done.is_set():
+                    tried.wait()
+        return super()._state()
 
     def _start(self) -> Self:
         with self._starting():

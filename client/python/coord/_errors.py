@@ -21,6 +21,7 @@ class Error(Exception):
     """
 
     retry_after = 0.0  # seconds, if a member asked for a pause
+    _guard = ""  # that has refused a write
 
     def __init__(self, code: str, message: str, outcome: Outcome = "notApplied") -> None:
         super().__init__(code, message, outcome)

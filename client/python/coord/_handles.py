@@ -14,7 +14,6 @@ from ._core import Core
 from ._engine import Engines, Job
 from ._errors import Error
 from ._holds import Hold, Terms
-from ._values import to_text
 
 T = TypeVar("T")
 H = TypeVar("H", bound="Handle")
@@ -74,7 +73,7 @@ class LockHandle(Handle):
     @property
     def guard(self) -> str:
         """Text that another process can pass as `guard`, such as "lock:NAME:TOKEN"."""
-        return f"{self._hold.kind}:{to_text(self._hold.names[0])}:{self.token}"
+        return self._hold.guard
 
 
 class LeaseHandle(Handle):

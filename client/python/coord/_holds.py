@@ -19,7 +19,7 @@ from ._pool import Use
 from ._session import Claim, Session, not_renewed
 from ._tasks import now, spawn
 from ._threads import Signal
-from ._values import Data, Json, to_bytes, to_duration, to_json
+from ._values import Data, Json, to_bytes, to_duration, to_json, to_text
 
 _LEAVE_WAIT = 1.0  # for how long the removal of an abandoned claim delays its caller, or the next claim
 _POLL = 1800.0  # a grant that a silent member holds back is found by the session's checks
@@ -62,6 +62,10 @@ class Hold(Claim):
 
     def __str__(self) -> str:
         return str(self.terms)
+
+    @property
+    def guard(self) -> str:
+        return f"{self.kind}:{to_text(self.names[0])}:{self.token}"
 
     def held(self) -> bool:
         if os.getpid() != self.pid:

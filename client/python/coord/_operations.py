@@ -9,7 +9,7 @@ from ._errors import Error, LockLost, invalid
 from ._handles import AnyLease, BaseAcquirer, LeaseHandle, LockHandle, handle_of
 from ._http import Request, Response
 from ._values import (Claims, Data, Item, Json, Leader, Page, Result, read_bytes, read_claimant, read_item,
-                      read_result, to_bytes, to_duration, to_json)
+                      read_result, to_bytes, to_duration, to_json, to_text)
 
 # The clients replace an acquirer by its caller's handle before an operation starts.
 Guard = LockHandle | BaseAcquirer[Any] | Data | None  # or "lock:NAME:TOKEN" from another process
@@ -159,7 +159,9 @@ async def _write(core: Core, request: Request, guard: Guard) -> Result:
     try:
         json = (await core.write(request)).json
     except Error as error:
-        if hold is not None and error.code == "staleToken":
-            hold.lose(error)
+        if guard is not None and error.code == "staleToken":
+            error._guard = to_text(guard)
+            if hold is not None:
+                hold.lose(error)
         raise
     return read_result(json, int(json["revision"]))

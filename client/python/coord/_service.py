@@ -36,6 +36,8 @@ class Duty(Hold):
         """Whether the loop continues after the work has raised this."""
         if isinstance(failure, BaseExceptionGroup):
             return all(map(self.excuses, failure.exceptions))
+        if isinstance(failure, LockLost) and failure._guard == self.guard:  # it was passed as text
+            self.lose(failure)
         code = failure.code if isinstance(failure, Error) else None
         if code in PASSING - {"cancelled"}:
             return True

@@ -16,8 +16,10 @@ from ._errors import Error, LockLost
 from ._holds import Alarm, Hold, Terms
 from ._log import log
 from ._retries import PASSING, Retries, pause_after
-from ._tasks import spawn
+from ._tasks import now, spawn
 from ._threads import Signal, until_set
+
+_STOP_PATIENCE = 10.0  # before work that ignores its signal is reported; doubles with each report
 
 
 class Duty(Hold):
@@ -73,6 +75,9 @@ class Service:
     def work_failed(self, duty: Duty, failure: BaseException) -> float:
         """Returns the pause before the work runs again, unless it is stopped."""
         if not duty.excuses(failure):
+            if self.failure is None and duty.kind == "shard":
+                with contextlib.suppress(Exception):  # an exception may be immutable
+                    failure.add_note(f"raised by the work for the {duty}")
             self.fail(failure)
         elif duty.may_run():
             log.warning("the work for the %s will run again: %r", duty, failure)
@@ -118,7 +123,19 @@ class Service:
             if duty.may_run() and not self.leaving.is_set():
                 self._duties.append(duty)
                 self.changed.set()
-                await until_set(duty.done, self.deserted)
+                await until_set(duty.done, self.deserted, duty.stop)
+                await self._await_stopped(duty)
+
+    async def _await_stopped(self, duty: Duty) -> None:
+        stopped_at, patience = now(), _STOP_PATIENCE
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(patience):
+                    return await until_set(duty.done, self.deserted)
+            blocked = "its hand-over" if duty.held() else "its next run, and a new start after a lost session"
+            log.warning("the work for the %s has not ended %.0f s after its signal to stop, which blocks %s", duty,
+                        now() - stopped_at, blocked)
+            patience *= 2
 
 
 async def lead(_: Core, service: Service, leadership: Duty) -> None:

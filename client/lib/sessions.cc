@@ -275,6 +275,11 @@ rpc::Task<Status> Sessions::close(std::shared_ptr<LiveSession> session, Instant 
   co_return status;
 }
 
+void Sessions::protect_work(const std::shared_ptr<LiveLock>& hold) {
+  std::erase_if(working_, [](const auto& each) { return each.expired(); });
+  working_.push_back(hold);
+}
+
 rpc::Task<void> Sessions::close_all(Instant deadline) {
   closed_ = true;
   for (auto& session : std::vector(open_)) lose_if_expired(*session);
@@ -284,7 +289,10 @@ rpc::Task<void> Sessions::close_all(Instant deadline) {
     leases.push_back(session->id);
     end(*session);
   }
-  std::erase_if(leases, [this](LeaseId id) { return working.contains(id); });
+  for (const auto& each : working_) {
+    const std::shared_ptr<LiveLock> hold = each.lock();
+    if (hold && hold->in_use.load()) std::erase(leases, hold->session->id);
+  }
   if (leases.empty()) co_return;
   (void)co_await revoke(std::move(leases), deadline);
 }

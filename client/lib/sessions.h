@@ -121,8 +121,8 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   // Revokes all open and lost sessions. Called when the client closes.
   rpc::Task<void> close_all(Instant deadline);
   bool closed() const { return closed_; }
-  // The sessions of workers. close_all() leaves them to expire, because their work may still run.
-  std::set<LeaseId> working;
+  // While that hold is in use, close_all() leaves its session to expire: its work may still run.
+  void protect_work(const std::shared_ptr<LiveLock>& hold);
 
   // The connection on which the leader itself acknowledged the last renewal. Null if that was
   // forwarded, or if an attempt has failed since. A call that waits there needs no short timeout.
@@ -163,6 +163,7 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   // Extra sessions for concurrent requests for one lock, which a session cannot hold twice.
   std::vector<std::shared_ptr<LiveSession>> extra_;
   std::set<LeaseId> lost_;  // sessions whose revocation is delayed or unconfirmed
+  std::vector<std::weak_ptr<LiveLock>> working_;
   std::weak_ptr<Connection> proven_;
   rpc::Broadcast proof_changed_;  // also when a session ends
   kj::TaskSet tasks_;

@@ -154,6 +154,15 @@ TEST_F(ServicesTest, DestroyedClient_StopsTheWork_AndLeavesTheSessionToExpire) {
   EXPECT_EQ(wait(a.ended).error().code, ErrorCode::kCancelled);
 }
 
+TEST_F(ServicesTest, DestroyedClient_DoesNotResign_WhileTheLeadersWorkRuns) {
+  const Result<Leadership> leadership = perform(op::Campaign{"e", "a", {}, /*runs_work=*/true});
+  ASSERT_TRUE(leadership.ok());
+  destroy_client();
+  pass(seconds(1));
+  EXPECT_TRUE(leadership->stop_token().stop_requested());
+  EXPECT_EQ(sessions().size(), 1u);
+}
+
 TEST_F(ServicesTest, Join_EndsWithAnErrorThatWaitingCannotMend) {
   Worker& a = join("a", {.shards = 2});
   ASSERT_TRUE(comes_to_run(a, 2));

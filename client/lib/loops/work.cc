@@ -170,7 +170,8 @@ Status Client::lead(std::string election, std::string value,
   const std::stop_token stop = options.stop.get();
   const op::Campaign request{std::move(election),
                              std::move(value),
-                             {.stop = stop, .delay = options.delay, .on_wait = options.on_wait}};
+                             {.stop = stop, .delay = options.delay, .on_wait = options.on_wait},
+                             /*runs_work=*/true};
   for (bool accepted = false; !stop.stop_requested();) {
     Result<Leadership> elected = internal::call(engine, request);
     if (elected.ok()) {

@@ -33,7 +33,7 @@ class SessionWorker final {
     const std::shared_ptr<LiveLock> whole = make_hold(LockToken());
     session_->locks.emplace(whole->token, whole);
     session_->names = whole->names;
-    core_.sessions().working.insert(session_->id);
+    core_.sessions().protect_work(whole);
     const std::function<void()> lose_all = [this] {
       for (auto& [number, hold] : holds_) hold->lose();
       wakeup_.notify();
@@ -46,7 +46,6 @@ class SessionWorker final {
       co_await wakeup_.wait(until);
     }
     if (core_.sessions().closed()) co_return client_closed();
-    core_.sessions().working.erase(session_->id);
     whole->in_use.store(false);
     if (failure_.ok() && session_->ended.load() && session_->refusal) co_return *session_->refusal;
     co_return failure_;

@@ -149,6 +149,7 @@ rpc::Task<Status> perform(Core& core, op::Campaign& op, Leadership& result) {
   auto hold =
       co_await acquire(core, std::move(wanted), op.options.session.get(), op.options.stop.get());
   if (!hold.ok()) co_return hold.error();
+  if (op.runs_work) core.sessions().protect_work(hold.value()->live);
   result = Access::leadership(std::move(hold).value());
   co_return Status();
 }

@@ -124,7 +124,7 @@ print("done")"""), "done\n")
 
 class ClientsThread(Application):
     def block_in_a_finalizer(self, client):
-        """The garbage collector runs on whichever thread allocates."""
+        """The garbage collector runs on any thread allocates."""
         class Garbage:
             def __del__(_):
                 self.go_on.wait(LONG)

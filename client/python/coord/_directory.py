@@ -131,7 +131,7 @@ class Directory:
         return best
 
     def _decisive(self, errors: list[Error]) -> list[Error]:
-        """Of a failed search. After a restore on fewer machines, the other addresses stay silent for ever."""
+        """Of a failed search. After a restore on fewer machines, the other addresses stay silent forever."""
         foreign = [error for error in errors if error.code == "wrongCluster"]
         if any(error.code == "overloaded" for error in errors):  # that may be a member
             self._foreign_since = None

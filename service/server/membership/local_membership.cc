@@ -297,7 +297,8 @@ void LocalMembership::stop(Error error) {
 
 rpc::Task<void> LocalMembership::mark_and_stop(Error error) {
   const kj::TimePoint earliest = timer_.now() + kShutdownDelay.count() * kj::MILLISECONDS;
-  // Whoever removed the member may be emptying its directory now, and would miss a new file.
+  // The program that removed the member may be emptying its directory now, and would miss a new
+  // file.
   const bool is_removed = error.code == ErrorCode::kMemberRemoved;
   if (is_removed) co_await timer_.atTime(earliest);
   auto marked = kj::newPromiseAndFulfiller<Status>();

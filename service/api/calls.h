@@ -90,6 +90,9 @@ rpc::Task<void> serve_settings(Context& api, Flow&, SettingsCall call, CallerPtr
 using UpgradeCall =
     capnp::CallContext<schema::Maintenance::UpgradeParams, schema::Maintenance::UpgradeResults>;
 
+// Renews a lease at the leader. The caller has checked the rights.
+rpc::Task<Status> renew_unchecked(Context& api, LeaseId lease, Instant deadline);
+
 // Raises the cluster to a level above kAutomaticLevel: see FeatureLevels::raise(). On the leader.
 rpc::Task<Status> request_level(Context& api, LevelRequest request, Instant deadline);
 rpc::Task<void> serve_upgrade(Context& api, Flow&, UpgradeCall call, CallerPtr caller);

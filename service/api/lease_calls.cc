@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "service/api/calls.h"
 #include "service/api/codec.h"
 #include "service/api/forward.h"
 #include "service/api/service.h"
@@ -246,6 +247,22 @@ rpc::Task<Status> list_own(Context& api, LeaseListCall call, const Caller& calle
   }
 }
 
+rpc::Task<Status> renew_at(Context& api, schema::Forward::Client leader, LeaseId lease,
+                           Instant deadline) {
+  try {
+    auto request = leader.renewRequest();
+    request.initIds(1).set(0, lease.value());
+    request.setUrgent(true);
+    auto sent = until<capnp::Response<schema::Lease::RenewResults>>(api, deadline, request.send());
+    const auto reply = co_await kj::mv(sent);
+    if (reply.hasFailure()) co_return decode(reply.getFailure());
+    const auto result = reply.getResults()[0];
+    co_return result.isFailure() ? Status(decode(result.getFailure())) : Status::success();
+  } catch (const kj::Exception& exception) {
+    co_return rpc_failure(exception);
+  }
+}
+
 // --- The service ---------------------------------------------------------------------------------
 
 rpc::Task<void> serve_renew(Context& api, Flow&, RenewCall call, CallerPtr caller) {
@@ -379,6 +396,16 @@ class LeaseService final : public Service<schema::Lease> {
 };
 
 }  // namespace
+
+rpc::Task<Status> renew_unchecked(Context& api, LeaseId lease, Instant deadline) {
+  auto remote = [&](schema::Forward::Client leader) -> rpc::Task<Status> {
+    return renew_at(api, kj::mv(leader), lease, deadline);
+  };
+  auto local = [&] { return remote(api.peer_capability()); };
+  auto done = api.forwarder.run_on_leader(deadline, forwarding_for(Caller()), std::ref(local),
+                                          std::ref(remote));
+  co_return co_await std::move(done);
+}
 
 kj::Promise<void> ApiConnection::send(DirectRenew& call) {
   return admit_renew(*this, RenewCall(call));

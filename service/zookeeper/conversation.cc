@@ -62,7 +62,7 @@ rpc::Task<void> Conversation::run(Handshake asked) {
   if (!opened.ok() && opened.error().code != ErrorCode::kSessionExpired) {
     co_return shared_.warn_of_closing(info_.address, opened.error().message);
   }
-  if (!session_.may_send() || (opened.ok() && !feed_->status().ok())) co_return;
+  if (opened.ok() && !(session_.may_send() && feed_->status().ok())) co_return;
   const Handshake expired{.password = std::string(kSessionPasswordBytes, '\0'),
                           .has_read_only = asked.has_read_only};
   encode_handshake(output_, opened.ok() ? session_.granted() : expired);

@@ -209,8 +209,13 @@ rpc::Task<Status> Session::open(const Handshake& asked, std::function<bool()> ha
     if (!known.ok()) co_return known;
     if (has_left()) co_return left_handshake();
   }
-  if (login_ == nullptr || login_->needs_user()) co_return Status::success();
-  co_return co_await establish();
+  if (login_ != nullptr && !login_->needs_user()) co_return co_await establish();
+  if (is_new_) co_return Status::success();
+  // The password follows the handshake's answer, which already tells the client that it is the
+  // holder of its locks.
+  renewed_at_ = boot_time();
+  auto renewing = feed_->renew_by_secret(LeaseId(granted_.session), shared_.now() + patience());
+  co_return co_await kj::mv(renewing);
 }
 
 rpc::Task<Status> Session::check_member(std::int64_t last_zxid) {
@@ -238,14 +243,14 @@ rpc::Task<Status> Session::check_password() {
   if (!found) co_return make_error(ErrorCode::kSessionExpired, "there is no such session");
   granted_.timeout_ms = static_cast<std::int32_t>(found->ttl.count());
   attachments_ = found->attaches;
-  // Nothing renews the session until the login, and the client must notice if it expires.
+  // Until the login, the client must notice if the session ends.
   feed_->follow_session(id, Sequence(attachments_ << kAttachmentShift));
   co_return Status::success();
 }
 
 rpc::Task<Status> Session::establish() {
   const std::string hash = hash_of(EVP_sha256(), granted_.password);
-  const std::uint64_t nonce = random_id(shared_.dependencies.random);
+  const std::uint64_t nonce = feed_->session_nonce();
   Called<DirectWrite> called(kSmallCallBytes);
   auto write = called.params().initWrites(1)[0];
   if (is_new_) {
@@ -413,7 +418,7 @@ void Session::end_silence() {
 }
 
 bool Session::may_send() const {
-  return !established_ || closing_ || boot_time() - renewed_at_ <= patience();
+  return (is_new_ && !established_) || closing_ || boot_time() - renewed_at_ <= patience();
 }
 
 }  // namespace coord::service::zookeeper

@@ -44,8 +44,8 @@ class Session final {
   ~Session() noexcept {}
 
   // Decides on a handshake. Fails with kSessionExpired if the client must learn that. If access
-  // control needs a password first, it commits nothing, and authenticate() does. It resumes no
-  // session for a client that `has_left`.
+  // control needs a password first, it only renews a resumed session, and authenticate() does the
+  // rest. It resumes no session for a client that `has_left`.
   rpc::Task<Status> open(const Handshake& asked, std::function<bool()> has_left);
   // The answer to that handshake.
   const Handshake& granted() const { return granted_; }

@@ -4,13 +4,14 @@ The operations and words are taken from the sources, so a new one fails here unt
 """
 
 import itertools
+import json
 import re
 import ssl
 import subprocess
 import unittest
 
 import raw_client as zk
-from harness import BIN, ROOT, STEADY
+from harness import BIN, ROOT, STEADY, eventually
 
 # The rights of each user on the whole tree.
 USERS = {"stranger": "", "reader": "read", "blind": "write", "writer": "read,write"}
@@ -156,6 +157,22 @@ class Access(unittest.TestCase):
         self.cluster.coordctl("user", "passwd", "former", "--password-stdin", stdin="another-password")
         self.connect("root").ok(zk.set_data("/", ""))
         self.assertRaises(ConnectionError, client.receive)
+
+    def test_ResumedSession_IsRenewedBeforeItsLogin_OrIsExpired_AfterAChangeOfThePassword(self):
+        client = self.log_in_with_rules("resuming", "allow _coord/zk/")
+        session = {"session": client.session, "password": client.password}
+
+        def left_ms():
+            shown = self.cluster.coordctl("lease", "ttl", str(client.session), "-o", "json")
+            return json.loads(shown)["remaining_ms"]
+        eventually("some of its time has passed", lambda: left_ms() < client.timeout_ms - 1000)
+        before = left_ms()
+        self.assertGreater(self.connect(None, **session).timeout_ms, 0)
+        self.assertGreater(left_ms(), before)
+        self.cluster.coordctl("user", "passwd", "resuming", "--password-stdin", stdin="another-password")
+        # As a renewal that was admitted just before the change.
+        self.cluster.coordctl("lease", "keepalive", "--once", str(client.session))
+        self.assertEqual(self.connect(None, **session).timeout_ms, 0)
 
     def test_Password_LogsIn_OnlyIfItIsRight(self):
         client = self.connect(None)

@@ -112,6 +112,25 @@ std::optional<TreeFeed::SessionCheck> TreeConnection::check_session(
                       static_cast<std::uint32_t>(api_.deps.state.session_attachments(session))};
 }
 
+// The log index, because that is how the time of a password is stored. Session ids are random, so
+// the nonce need not be.
+std::uint64_t TreeConnection::session_nonce() const {
+  return api_.deps.state.position().applied.index.value();
+}
+
+kj::Promise<Status> TreeConnection::renew_by_secret(LeaseId session, Instant deadline) {
+  const auto lease = api_.deps.state.lease_without_locks(session);
+  const UserRecord* owner = lease ? api_.deps.state.access().user(lease->owner) : nullptr;
+  // The nonce of a session from version 0.4 is random, so there only its last renewal tells.
+  const bool is_current =
+      owner != nullptr && owner->added_at == lease->owner_added_at &&
+      owner->password_set_at <= std::min(Index(lease->nonce), lease->renewed_at);
+  if (!is_current && !(lease && lease->owner == kAnyWriter)) {
+    return Status(make_error(ErrorCode::kSessionExpired, "the login of the session has ended"));
+  }
+  return renew_unchecked(api_, session, deadline).promise();
+}
+
 void TreeConnection::follow_session(LeaseId session, Sequence first) {
   if (!status_.ok()) return;
   hub_.by_session_.erase({session_, watcher_->number});

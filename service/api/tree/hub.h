@@ -54,6 +54,8 @@ class TreeConnection final : public TreeFeed {
   kj::Promise<Status> catch_up() override;
   std::optional<SessionCheck> check_session(LeaseId session,
                                             std::string_view password_hash) const override;
+  kj::Promise<Status> renew_by_secret(LeaseId session, Instant deadline) override;
+  std::uint64_t session_nonce() const override;
   void follow_session(LeaseId session, Sequence first) override;
 
   // Its login decides which events the feed gets.

@@ -292,6 +292,7 @@ struct Proclaim {
 
 struct GroupWrite {
   # The first join raises the cluster to level 5. Before that, the others fail with lockNotFound.
+  # `joinWithId` and `mark` raise it to level 6.
   name @0 :Data;              # groups have their own namespace
   lease @1 :UInt64;           # the worker, usually a session; unused by `breakShard`
   union {
@@ -301,20 +302,44 @@ struct GroupWrite {
     # All of the worker's shards are wanted back, and it is gone once it has released them. Succeeds
     # if the lease is no worker.
     breakShard @5 :Break;
+    joinWithId @6 :JoinWithId;  # not a field of `join`, which an older member would ignore
+    mark @7 :Mark;
   }
   struct Join {
     # A repetition publishes its value. Fails with lockModeMismatch if the group has another number
-    # of shards, or if the worker has another delay or is leaving.
+    # of shards, or if the worker has other terms or is leaving.
     shards @0 :UInt32;        # at most 4,096
     value @1 :Data;           # what the worker publishes, such as its address; at most 1 KiB
     delayMs @2 :UInt32;       # for each of its shards, as in LockAcquireWith
   }
+  struct JoinWithId {
+    # The workers with one id have one share. One of them is active; once it leaves or ends, the
+    # newest of the others gets its shards. Fails with permissionDenied if another user has the id.
+    join @0 :Join;
+    id @1 :Data;              # 1 to 256 bytes
+    returnWithinMs @2 :UInt32;  # how long each of its shards waits for the id's next worker; <= 1 h
+  }
   struct Break {
-    # As LockBreak.
+    # As LockBreak. `skipDelay` also ends a shard's wait for its worker.
     number @0 :UInt32;
     token @1 :UInt64;
     skipDelay @2 :Bool;
   }
+  struct Mark {
+    # Lasts until the next mark, or until the hold ends. Skipped like a release.
+    number @0 :UInt32;
+    token @1 :UInt64;
+    trouble @2 :ShardTrouble; # not `waiting`
+    reason @3 :Data;          # at most 256 bytes
+  }
+}
+
+enum ShardTrouble {
+  # Why a shard's work does not run.
+  none @0;
+  failing @1;                 # as marked by its owner
+  hung @2;                    # as marked, or wanted back for 10 s or more
+  waiting @3;                 # unowned, and kept for a worker's id
 }
 
 struct Shard {
@@ -684,6 +709,9 @@ struct GroupWorker {
   holder @0 :LockHolder;      # its lease, name, host, pid, user and delayMs
   value @1 :Data;
   leaving @2 :Bool;
+  id @3 :Data;
+  returnWithinMs @4 :UInt32;
+  standby @5 :Bool;           # another worker with its id is active
 }
 struct ShardInfo {
   lease @0 :UInt64;           # of its owner; 0: none
@@ -691,6 +719,10 @@ struct ShardInfo {
   wanted @2 :Bool;
   wantedMs @3 :UInt64;        # for how long it has been wanted back
   delayMs @4 :UInt32;         # what is left of its delay
+  trouble @5 :ShardTrouble;
+  troubleMs @6 :UInt64;       # for how long it has failed or hung; what is left of its wait
+  reason @7 :Data;            # from its owner
+  workerId @8 :Data;          # of the share that it belongs to
 }
 struct GroupInfo {
   name @0 :Data;
@@ -698,9 +730,13 @@ struct GroupInfo {
   workerCount @2 :UInt32;
   moving @3 :UInt32;          # shards that are wanted back
   unowned @4 :UInt32;
+  failing @7 :UInt32;         # these three by ShardTrouble
+  hung @8 :UInt32;
+  waiting @9 :UInt32;
   # Not in a list:
   workers @5 :List(GroupWorker);  # by lease
-  shards @6 :List(ShardInfo);     # indexed by number
+  shards @6 :List(ShardInfo);     # by number, from `firstShard`
+  firstShard @10 :UInt32;
 }
 
 interface Group {
@@ -708,8 +744,11 @@ interface Group {
         -> (header :Header, assignment :Assignment, failure :Failure);
   # Returns the lease's assignment as soon as it does not have `version`, and otherwise at the
   # deadline. It reflects every write that was acknowledged before the call.
-  show @1 (name :Data) -> (header :Header, info :GroupInfo, failure :Failure);
-  # Fails with lockNotFound for a group without a worker or a delay.
+  show @1 (name :Data, limit :UInt32, cursor :Data)
+       -> (header :Header, info :GroupInfo, failure :Failure, cursor :Data);
+  # Fails with lockNotFound for a group without a worker, a delay or a waiting shard. Returns up to
+  # `limit` workers and as many shards (0: all), and a cursor if there are more. A member of 0.4
+  # returns all. Each page has its own revision.
   list @2 (prefix :Data, cursor :Data)
        -> (header :Header, groups :List(GroupInfo), more :Bool, cursor :Data, failure :Failure);
 }

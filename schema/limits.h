@@ -45,6 +45,9 @@ inline constexpr std::uint32_t kLockDelayMsMax = 3600 * 1000;
 inline constexpr std::uint32_t kGroupShardsMax = 4096;
 inline constexpr std::size_t kGroupWorkersMax = 1024;
 inline constexpr std::size_t kWorkerValueBytesMax = 1 * kKiB;  // all values fit in one response
+inline constexpr std::size_t kWorkerIdBytesMax = 256;          // a DNS name fits
+inline constexpr std::uint32_t kReturnWithinMsMax = 3600 * 1000;
+inline constexpr std::size_t kShardReasonBytesMax = 256;
 
 // For the tree of nodes. Also enforced on apply. With its prefix, a node's key fits
 // kConfigurableKeyBytesMax.

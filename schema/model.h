@@ -2,6 +2,7 @@
 // keys, ranges, reserved names and feature levels. Pure.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -25,7 +26,8 @@ namespace coord::service {
 //      names and delays, and leases record their losses; the first administrator; the backup
 //      right, the time of the last backup, and the cluster's settings; the tree of nodes
 //   5  groups
-inline constexpr std::uint16_t kFeatureLevel = 5;
+//   6  workers have ids, and mark their shards
+inline constexpr std::uint16_t kFeatureLevel = 6;
 // A cluster rises to this level by itself, and further only on request, so that an upgrade can be
 // taken back.
 inline constexpr std::uint16_t kAutomaticLevel = 4;
@@ -39,11 +41,13 @@ inline constexpr std::uint16_t kBackupLevel = 4;
 inline constexpr std::uint16_t kSettingsLevel = 4;
 inline constexpr std::uint16_t kTreeLevel = 4;
 inline constexpr std::uint16_t kGroupsLevel = 5;
+inline constexpr std::uint16_t kWorkerIdsLevel = 6;
 
 // The first release that supports a level.
 constexpr const char* oldest_version(std::uint16_t level) {
-  static_assert(kFeatureLevel == 5, "add the new level's release");
-  return level >= 5 ? "0.4" : level == 4 ? "0.3" : level >= 2 ? "0.2" : "0.1";
+  constexpr const char* kVersions[] = {"0.1", "0.1", "0.2", "0.2", "0.3", "0.4", "0.5"};
+  static_assert(std::size(kVersions) == kFeatureLevel + 1, "add the new level's release");
+  return kVersions[level < kFeatureLevel ? level : kFeatureLevel];
 }
 
 // While the cluster has this setting, only an operator raises the level beyond kAutomaticLevel. It
@@ -164,6 +168,10 @@ inline constexpr std::string_view kGroupNameEnd = "/@";  // no name of a group c
 inline std::string group_mirror_prefix(std::string_view name) {
   return std::string(kGroupMirrorPrefix).append(name).append(kGroupNameEnd);
 }
+
+// By the values of ShardTrouble in schema/coord.capnp.
+inline constexpr std::array<std::string_view, 4> kShardTroubleNames = {"none", "failing", "hung",
+                                                                       "waiting"};
 
 inline bool is_reserved(std::string_view key) {
   return key.starts_with(kReservedPrefix);

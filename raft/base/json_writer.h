@@ -59,6 +59,9 @@ class JsonWriter final {
   JsonWriter& optional_number(std::string_view name, std::uint64_t value);
   JsonWriter& optional_id(std::string_view name, std::uint64_t value);
   JsonWriter& optional_text(std::string_view name, std::string_view value);
+  JsonWriter& optional_bytes(std::string_view name, std::string_view value) {
+    return value.empty() ? null(name) : bytes(name, value);
+  }
   JsonWriter& optional_label(std::string_view name, std::string_view value);
   JsonWriter& optional_time(std::string_view name, std::uint64_t since_1970_ms);
 

@@ -13,6 +13,7 @@
 #include "raft/base/printable.h"
 #include "service/api/codec.h"
 #include "service/api/service.h"
+#include "service/state/encoding.h"
 #include "service/state/groups/groups.h"
 
 namespace coord::service {
@@ -69,51 +70,95 @@ class OwnedShards {
   const WorkerRecord* worker_ = nullptr;  // null: the lease is no worker
 };
 
-void encode_group_counts(const GroupRecord& group, schema::GroupInfo::Builder out) {
+void encode_group_counts(const GroupRecord& group, const State& state,
+                         schema::GroupInfo::Builder out) {
   GroupCounts counts;
-  counts.add(group);
+  counts.add(group, state.clock_ms());
   out.setName(to_data(group.name));
   out.setShardCount(group.shard_count);
   out.setWorkerCount(list_size(counts.workers));
   out.setMoving(list_size(counts.moving));
   out.setUnowned(list_size(counts.unowned));
+  out.setFailing(list_size(counts.failing));
+  out.setHung(list_size(counts.hung));
+  out.setWaiting(list_size(counts.waiting));
 }
 
-void encode_group(const GroupRecord& group, const State& state, schema::GroupInfo::Builder out) {
-  encode_group_counts(group, out);
-  auto next = group.workers.begin();
-  for (auto entry : out.initWorkers(list_size(group.workers.size()))) {
+// Where a page of Group.show begins. Its cursor holds both numbers.
+struct ShowPosition {
+  LeaseId after_worker;
+  std::uint32_t shard = 0;
+};
+
+// These two advance the position, and return whether there are more.
+bool encode_workers(const GroupRecord& group, const State& state, std::size_t limit,
+                    ShowPosition& position, schema::GroupInfo::Builder out) {
+  auto next = group.workers.upper_bound(position.after_worker);
+  const auto left = static_cast<std::size_t>(std::distance(next, group.workers.end()));
+  for (auto entry : out.initWorkers(list_size(std::min(left, limit)))) {
     const auto& [lease, worker] = *next++;
     encode(lease, state, entry.initHolder());
     entry.getHolder().setDelayMs(worker.delay_ms);
     entry.setValue(to_data(state.groups().value_of(group.name, lease)));
     entry.setLeaving(worker.leaving);
+    if (worker.share != 0) entry.setId(to_data(group.id_of(worker.share)));
+    entry.setReturnWithinMs(worker.return_within_ms);
+    entry.setStandby(worker.standby_since != 0);
+    position.after_worker = lease;
   }
-  const std::uint64_t now_ms = state.clock_ms();
-  auto shards = out.initShards(group.shard_count);
-  for (unsigned i = 0; i < shards.size(); ++i) {
-    const ShardRecord& shard = group.shards()[i];
-    if (shard.is_free()) continue;
-    auto entry = shards[i];
+  return left > limit;
+}
+
+bool encode_shards(const GroupRecord& group, std::uint64_t now_ms, std::size_t limit,
+                   ShowPosition& position, schema::GroupInfo::Builder out) {
+  position.shard = std::min(position.shard, group.shard_count);
+  out.setFirstShard(position.shard);
+  const std::size_t left = group.shard_count - position.shard;
+  for (auto entry : out.initShards(list_size(std::min(left, limit)))) {
+    const ShardRecord& shard = group.shards()[position.shard];
+    const TroubledShard troubled = group.trouble(position.shard++, now_ms);
     entry.setLease(shard.owner.value());
     entry.setToken(shard.token.value());
     entry.setWanted(shard.wanted);
     if (shard.wanted) entry.setWantedMs(now_ms - std::min(shard.wanted_at_ms, now_ms));
     entry.setDelayMs(static_cast<std::uint32_t>(shard.until_ms - std::min(shard.until_ms, now_ms)));
+    entry.setTrouble(troubled.trouble);
+    entry.setTroubleMs(troubled.ms);
+    if (!troubled.reason.empty()) entry.setReason(to_data(troubled.reason));
+    if (shard.share != 0) entry.setWorkerId(to_data(group.id_of(shard.share)));
   }
+  return left > limit;
 }
 
 // These two return how many records were read.
 std::size_t answer_group_show(const Context& api, GroupShowCall& call) {
-  const std::string_view name = view(call.getParams().getName());
-  const GroupRecord* group = api.deps.state.groups().find(name);
+  const auto params = call.getParams();
+  const State& state = api.deps.state;
+  const std::string_view name = view(params.getName());
+  const GroupRecord* group = state.groups().find(name);
+  Decoder cursor(view(params.getCursor()));
+  ShowPosition position{LeaseId(cursor.u64()), cursor.u32()};
+  if (params.getCursor().size() != 0 && !cursor.complete()) {
+    refuse(api, call,
+           make_error(ErrorCode::kInvalidArgument, "the cursor is not from an earlier page"));
+    return 1;
+  }
   if (group == nullptr) {
     refuse(api, call,
            make_error(ErrorCode::kLockNotFound, "the group {} has no workers", printable(name)));
     return 1;
   }
-  encode_group(*group, api.deps.state, respond(api, call).initInfo());
-  return 2 * group->workers.size() + group->shard_count / kShardsPerRecord;
+  auto out = respond(api, call);
+  auto info = out.initInfo();
+  const std::size_t limit = params.getLimit() == 0 ? SIZE_MAX : params.getLimit();
+  encode_group_counts(*group, state, info);
+  const bool more_workers = encode_workers(*group, state, limit, position, info);
+  if (encode_shards(*group, state.clock_ms(), limit, position, info) || more_workers) {
+    std::string next;
+    Encoder(next).u64(position.after_worker.value()).u32(position.shard);
+    out.setCursor(to_data(next));
+  }
+  return 2 * info.getWorkers().size() + group->shard_count / kShardsPerRecord;
 }
 
 std::size_t answer_group_list(const Context& api, GroupListCall& call) {
@@ -129,7 +174,7 @@ std::size_t answer_group_list(const Context& api, GroupListCall& call) {
   std::size_t records = 1;
   auto list = out.initGroups(list_size(groups.size()));
   for (unsigned i = 0; i < list.size(); ++i) {
-    encode_group_counts(*groups[i], list[i]);
+    encode_group_counts(*groups[i], api.deps.state, list[i]);
     records += 1 + groups[i]->shard_count / kShardsPerRecord;
   }
   return records;

@@ -59,6 +59,9 @@ bool is_for_tree(schema::Write::Reader write) {
 }
 
 NeededLevel needed_level(schema::Write::Reader write) {
+  if (write.isGroup() && write.getGroup().which() > schema::GroupWrite::BREAK_SHARD) {
+    return {kWorkerIdsLevel, write.getGroup().isMark() ? "marking a shard" : "a worker's id"};
+  }
   if (write.isGroup() || write.getGuard().hasShard()) return {kGroupsLevel, "a group"};
   if (is_for_tree(write)) return {kTreeLevel, "ZooKeeper's protocol"};
   if (write.isLockAcquireWith()) {
@@ -442,7 +445,7 @@ Status RequestValidator::check_acquire_with(schema::Write::Reader write) const {
 }
 
 Status RequestValidator::check_group(schema::GroupWrite::Reader write) const {
-  if (write.which() > schema::GroupWrite::BREAK_SHARD) return unknown_operation();
+  if (write.which() > schema::GroupWrite::MARK) return unknown_operation();
   RETURN_IF_FAILED(check_group_name(view(write.getName())));
   if (write.isBreakShard()) {
     write.getBreakShard();  // throws if its pointer is malformed

@@ -236,6 +236,26 @@ void add_security(Exposition& out, const Context& api, const MemberTls& tls) {
               "Audit records lost to a full queue or a failed write.", api.audit.dropped());
 }
 
+// Limited, because each is a series of its own. `coord_shards_troubled` counts all.
+void add_troubled_shards(Exposition& out, const State& state) {
+  constexpr std::size_t kSeriesMax = 1000;
+  constexpr std::size_t kSeriesPerGroupMax = 100;
+  std::size_t series = 0;
+  for (const GroupRecord* group : state.groups().list({}, {}, SIZE_MAX)) {
+    const std::size_t end = std::min(kSeriesMax, series + kSeriesPerGroupMax);
+    for (std::uint32_t number = 0; number < group->shard_count && series < end; ++number) {
+      const schema::ShardTrouble trouble = group->trouble(number, state.clock_ms()).trouble;
+      if (trouble == schema::ShardTrouble::NONE) continue;
+      out.gauge("coord_shard_trouble", "1 for a shard that fails, hangs or waits for its worker.",
+                1,
+                {{"group", group->name},
+                 {"shard", std::to_string(number)},
+                 {"trouble", kShardTroubleNames.at(static_cast<std::size_t>(trouble))}});
+      ++series;
+    }
+  }
+}
+
 void add_groups(Exposition& out, const State& state) {
   const GroupCounts counts = state.groups().counts();
   out.gauge("coord_groups", "Groups that have a worker or a delay.", counts.groups);
@@ -243,6 +263,12 @@ void add_groups(Exposition& out, const State& state) {
   out.gauge("coord_shards", "Shards of all groups.", counts.shards);
   out.gauge("coord_shards_moving", "Shards that are wanted back from their owner.", counts.moving);
   out.gauge("coord_shards_unowned", "Shards without an owner.", counts.unowned);
+  for (const auto& [trouble, count] :
+       {std::pair("failing", counts.failing), {"hung", counts.hung}, {"waiting", counts.waiting}}) {
+    out.gauge("coord_shards_troubled", "Shards that fail, hang or wait for their worker.", count,
+              {{"trouble", trouble}});
+  }
+  add_troubled_shards(out, state);
   const std::uint64_t now_ms = state.clock_ms();
   out.gauge("coord_shard_handover_max_seconds",
             "The longest time for which a shard has been wanted back and not released.",

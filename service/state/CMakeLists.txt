@@ -1,6 +1,6 @@
 coord_library(service_state
   SOURCES access_control.cc accesses.cc accounts.cc alarms.cc command_reader.cc compare.cc draft.cc
-          groups/assignment.cc groups/group_records.cc groups/groups.cc
+          groups/assignment.cc groups/group_records.cc groups/groups.cc groups/shares.cc
           history.cc keyspace.cc leases.cc locks/lock_queries.cc locks/locks.cc members.cc
           range.cc records.cc
           removals.cc rules.cc sessions.cc state.cc tokens.cc tree/acl.cc tree/node_records.cc

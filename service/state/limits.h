@@ -17,6 +17,8 @@ inline constexpr std::size_t kLockStepsMax = 2 * kLockHoldersMax;
 inline constexpr std::size_t kLockHoldersMirrored = 32;
 // The shards of all groups together. They are in memory, and one small write creates thousands.
 inline constexpr std::size_t kShardsMax = 64 * kGroupShardsMax;
+inline constexpr std::size_t kGroupsMax =
+    kShardsMax;  // which only groups without shards can exceed
 // Mirror keys that one command changes, or work of that size: to move shards, and to remove the
 // workers whose leases have ended.
 inline constexpr std::size_t kGroupStepsMax = 256;

@@ -50,7 +50,7 @@
 //              space u8 (4), set u64 ->
 //                                 version u8, names u32 times name bytes
 //              terms are          take u32, delay u32 (ms), set u64
-//              space u8 (5 to 7)  see groups/group_records.cc
+//              space u8 (5 to 8)  see groups/group_records.cc
 //   kSessions  session u64        see sessions.h
 //   kMembers   member u64         version u8, name bytes, peer address bytes, client address
 //                                 bytes; with a URL the version is 2, and client URL bytes follow

@@ -462,7 +462,8 @@ class Groups(Case):
         shown = call("GET", path)
         self.assertEqual({each["session"]: each["value"] for each in shown["workers"]}, {first: "one", second: "two"})
         self.assertEqual(call("GET", "/v1/groups?prefix=moves/")["groups"],
-                         [{"name": "moves/a:1", "shard_count": 2, "worker_count": 2, "moving": 1, "unowned": 0}])
+                         [{"name": "moves/a:1", "shard_count": 2, "worker_count": 2, "moving": 1, "unowned": 0,
+                           "failing": 0, "hung": 0, "waiting": 0}])
         (moving,) = (shard for shard in shown["shards"] if shard["wanted"])
         guarded = "/v1/kv/offset?guard=shard:moves/a:1:{number}:{token}".format(**moving)
         call("PUT", guarded, "1")
@@ -497,6 +498,32 @@ class Groups(Case):
         call("DELETE", f"{path}?break&shard=0&skip_delay")
         self.assertEqual(call("GET", path)["shards"][0]["session"], worker)
 
+    def test_shards_of_an_id_are_marked_and_then_wait_for_it(self):
+        path = "/v1/groups/ids"
+        worker = self.join(path, shards=2, id="pod-0", return_within="10m")
+        token = call("GET", path)["shards"][1]["token"]
+        call("PUT", path, {"session": worker, "mark": "failing", "shard": 1, "token": token, "reason": "<b>\n"})
+        self.assertEqual([(each["trouble"], each["reason"]) for each in call("GET", path)["shards"]],
+                         [(None, None), ("failing", "<b>\n")])
+        call("DELETE", f"{path}?session={worker}")
+        self.release_wanted(path, worker)
+        self.assertEqual({(each["trouble"], each["worker_id"]) for each in call("GET", path)["shards"]},
+                         {("waiting", "pod-0")})
+        active, standby = (self.join(path, shards=2, id="pod-0") for _ in range(2))
+        shown = call("GET", path)
+        self.assertEqual({each["session"]: each["standby"] for each in shown["workers"]}, {active: False, standby: True})
+        self.assertEqual({each["session"] for each in shown["shards"]}, {active})
+
+    def test_pages_of_a_group_have_each_worker_and_shard_once(self):
+        path = "/v1/groups/paged"
+        for _ in range(5):
+            self.join(path, shards=3)
+        pages = [call("GET", f"{path}?limit=2")]
+        while pages[-1]["more"]:
+            pages.append(call("GET", f"{path}?limit=2&cursor={pages[-1]['cursor']}"))
+        self.assertEqual([[shard["number"] for shard in page["shards"]] for page in pages], [[0, 1], [2], []])
+        self.assertEqual([each for page in pages for each in page["workers"]], call("GET", path)["workers"])
+
     def test_refusals_name_their_cause(self):
         path = "/v1/groups/refusing"
         own = f"session={self.join(path, shards=4)}"
@@ -504,6 +531,10 @@ class Groups(Case):
                 ("POST", f"{own}&shards=5", 409, "has 4 shards"), ("POST", f"{own}&shards=4097", 400, "4096"),
                 ("POST", own, 400, "shards"), ("POST", f"{own}&shards=4&value={'v' * 1025}", 413, "1024"),
                 ("DELETE", "break&shard=0", 400, "token"), ("DELETE", f"{own}&shard=0", 400, "shard"),
+                ("POST", f"{own}&shards=4&return_within=1s", 400, "id"), ("POST", f"{own}&shards=4&id=", 400, "empty"),
+                ("POST", f"{own}&shards=4&id={'i' * 257}", 413, "256"), ("GET", "cursor=00", 400, "cursor"),
+                ("PUT", f"{own}&mark=waiting&shard=0&token=1", 400, "failing"),
+                ("PUT", f"{own}&mark=hung&shard=0&token=1&reason={'r' * 257}", 413, "256"),
                 ("DELETE", "break&shard=4&token=1", 409, "only 4 shards"),
                 ("DELETE", f"{own}&guard=shard:refusing:7", 400, "shard:GROUP:NUMBER:TOKEN"),
                 *(("PUT", f"{own}&release={text}", 400, "NUMBER:TOKEN") for text in ("1", "1:0", "1:2,", "4096:2"))]:

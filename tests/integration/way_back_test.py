@@ -23,9 +23,9 @@ class WayBack(unittest.TestCase):
         status = json.loads(self.ctl("-o", "json", "status").stdout)
         return status["feature_level"], status["oldest_version"], status["upgrade_held"], data_format(self.member)
 
-    def join(self, headers=None):
+    def join(self, headers=None, more=""):
         session = self.member.request("POST", "/v1/sessions?ttl=1m", headers=headers).json()["id"]
-        return self.member.request("POST", f"/v1/groups/g?session={session}&shards=2", headers=headers)
+        return self.member.request("POST", f"/v1/groups/g?session={session}&shards=2{more}", headers=headers)
 
     def restart(self):
         self.member.kill()
@@ -45,6 +45,8 @@ class WayBack(unittest.TestCase):
         self.assertLess(self.join().status, 300)
         self.assertEqual(self.status(), (5, "0.4", False, 7))
         self.assertIn("raised the feature level to 5", self.ctl("events").stdout)
+        self.assertLess(self.join(more="&id=a").status, 300)
+        self.assertEqual(self.status(), (6, "0.5", False, 8))
 
     @slow
     def test_a_user_without_the_right_does_not_raise_the_level(self):
@@ -61,17 +63,17 @@ class WayBack(unittest.TestCase):
     def test_finish_ends_a_hold_and_marks_a_restored_directory_too(self):
         self.ctl("upgrade", "hold")
         for _ in range(2):
-            self.assertIn("can run this cluster is 0.4", self.ctl("upgrade", "finish").stdout)
+            self.assertIn("can run this cluster is 0.5", self.ctl("upgrade", "finish").stdout)
         eventually("it is audited", lambda: "step = finish" in (self.member.data / "audit.log").read_text())
         self.restart()
-        self.assertEqual(self.status(), (5, "0.4", False, 7))
+        self.assertEqual(self.status(), (6, "0.5", False, 8))
         backup = str(self.cluster.directory / "backup")
         self.ctl("snapshot", "save", backup)
         self.member.kill()
         shutil.rmtree(self.member.data)
         self.ctl("snapshot", "restore", backup, "--data-dir", str(self.member.data), "--name", "n1",
                  "--initial-cluster", self.cluster.member_list)
-        self.assertEqual(data_format(self.member), 7)
+        self.assertEqual(data_format(self.member), 8)
         self.restart()
 
 

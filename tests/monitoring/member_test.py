@@ -1,6 +1,7 @@
 """What real members report about themselves: /metrics, /readyz and their logs."""
 
 import contextlib
+import json
 import re
 import signal
 import time
@@ -122,6 +123,18 @@ class HealthyCluster(unittest.TestCase):
         eventually("the hand-over lingers", lingers)
         self.leader.request("DELETE", f"/v1/sessions/{owner}")
         becomes(self.follower, "coord_shard_handover_max_seconds", 0)
+
+    def test_FailingShard_IsNamed_UntilItsHoldEnds(self):
+        worker, path = self.session(), "/v1/groups/a%22b"
+        eventually("it joins", lambda: self.leader.request("POST", f"{path}?session={worker}&shards=2").status == 200)
+        token = json.loads(self.leader.request("GET", path).body)["shards"][1]["token"]
+        mark = f"{path}?session={worker}&mark=failing&shard=1&token={token}"
+        eventually("it marks", lambda: self.leader.request("PUT", mark).status == 200)
+        becomes(self.follower, "coord_shard_trouble", 1, group=r'a\"b', shard="1", trouble="failing")
+        becomes(self.follower, "coord_shards_troubled", 1, trouble="failing")
+        self.leader.request("DELETE", f"/v1/sessions/{worker}")
+        becomes(self.follower, "coord_shards_troubled", 0, trouble="failing")
+        self.assertEqual(Scrape(self.follower).all("coord_shard_trouble"), [])
 
     def test_Watch_IsCountedWithItsConnection_UntilItCloses(self):
         with contextlib.closing(self.follower.connect()) as watching:

@@ -6,6 +6,7 @@
 #include "service/api/writes/steps.h"
 #include "service/state/access_control.h"
 #include "service/state/command_reader.h"
+#include "service/state/groups/groups.h"
 
 namespace coord::service {
 
@@ -44,7 +45,9 @@ bool adds_data(schema::Write::Reader write) {
     case schema::Write::TREE:
       return adds_data(write.getTree());
     case schema::Write::GROUP:
-      return write.getGroup().isJoin();
+      return write.getGroup().isMark()
+                 ? write.getGroup().getMark().getTrouble() != schema::ShardTrouble::NONE
+                 : join_of(write.getGroup()).has_value();
     case schema::Write::LEASE_GRANT:
       return !write.getLeaseGrant().getSession();
     case schema::Write::DELETE:
@@ -97,6 +100,9 @@ Status check_room(Context& api, const SpaceStatus& space_status, schema::Write::
   if (!api.deps.state.alarms().empty() && adds_data(write)) {
     status = make_error(ErrorCode::kStorageFull, "{}", describe_alarms(api));
   }
+  if (status.ok() && write.isGroup() && join_of(write.getGroup())) {
+    status = api.deps.state.groups().check_room(view(write.getGroup().getName()));
+  }
   if (!validated.postponed.ok()) status = validated.postponed;
   if (status.ok()) {
     auto reserved = api.prefix_quotas.reserve(write);
@@ -131,7 +137,8 @@ Status check_write_level(const Context& api, schema::Write::Reader write, const 
   const NeededLevel needed = level < kFeatureLevel ? needed_level(write) : NeededLevel();
   if (needed.level <= level) return Status::success();
   const bool has_shard_guard = write.getGuard().hasShard();
-  if (has_shard_guard || (write.isGroup() && !write.getGroup().isJoin())) {
+  const bool needs_group = has_shard_guard || (write.isGroup() && !join_of(write.getGroup()));
+  if (needs_group && level < kGroupsLevel) {
     // This can have no effect, so it must not raise the level. A request for the current level only
     // confirms that no other leader has raised it.
     if (!validated.wanted_level) validated.wanted_level = LevelRequest{.level = level};

@@ -8,6 +8,7 @@
 #include "raft/base/ascii.h"
 #include "schema/codec.h"
 #include "schema/limits.h"
+#include "schema/model.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 
@@ -19,6 +20,8 @@ void write_group_counts(JsonWriter& json, schema::GroupInfo::Reader group) {
   json.bytes("name", view(group.getName())).number("shard_count", group.getShardCount());
   json.number("worker_count", group.getWorkerCount());
   json.number("moving", group.getMoving()).number("unowned", group.getUnowned());
+  json.number("failing", group.getFailing()).number("hung", group.getHung());
+  json.number("waiting", group.getWaiting());
 }
 
 void write_group_worker(JsonWriter& json, schema::GroupWorker::Reader worker) {
@@ -27,16 +30,24 @@ void write_group_worker(JsonWriter& json, schema::GroupWorker::Reader worker) {
   json.boolean("leaving", worker.getLeaving()).bytes("name", view(holder.getName()));
   json.bytes("host", view(holder.getHost())).number("pid", holder.getPid());
   json.optional_text("user", view(holder.getUser())).number("delay_ms", holder.getDelayMs());
+  json.optional_bytes("id", view(worker.getId()));
+  json.number("return_within_ms", worker.getReturnWithinMs());
+  json.boolean("standby", worker.getStandby());
 }
 
 void write_group(JsonWriter& json, schema::GroupInfo::Reader group) {
   write_group_counts(json, group);
   json.objects("workers", group.getWorkers(), write_group_worker).array("shards");
-  std::uint64_t number = 0;
+  std::uint64_t number = group.getFirstShard();
   for (const auto shard : group.getShards()) {
     json.object().number("number", number++).optional_id("session", shard.getLease());
     json.optional_number("token", shard.getToken()).boolean("wanted", shard.getWanted());
     json.number("wanted_ms", shard.getWantedMs()).number("delay_ms", shard.getDelayMs());
+    const auto trouble = static_cast<std::size_t>(shard.getTrouble());
+    json.optional_text("trouble", trouble == 0 ? "" : kShardTroubleNames.at(trouble));
+    json.number("trouble_ms", shard.getTroubleMs());
+    json.optional_bytes("reason", view(shard.getReason()));
+    json.optional_bytes("worker_id", view(shard.getWorkerId()));
     json.end_object();
   }
   json.end_array();
@@ -59,9 +70,21 @@ std::uint32_t read_shard_number(Arguments& arguments, std::string_view name) {
   return static_cast<std::uint32_t>(number.value_or(0));
 }
 
+schema::GroupWrite::Join::Builder read_id(Arguments& arguments, schema::GroupWrite::Builder write) {
+  const auto within = arguments.duration("return_within", milliseconds(limits::kReturnWithinMsMax));
+  const auto within_ms = static_cast<std::uint32_t>(within.value_or(milliseconds(0)).count());
+  if (within_ms != 0) arguments.require("id");
+  const auto id = arguments.bytes("id");
+  if (!id) return write.initJoin();
+  auto with_id = write.initJoinWithId();
+  with_id.setId(to_data(*id));
+  with_id.setReturnWithinMs(within_ms);
+  return with_id.initJoin();
+}
+
 void read_join(Arguments& arguments, schema::GroupWrite::Builder write) {
   write.setLease(read_worker(arguments));
-  auto join = write.initJoin();
+  auto join = read_id(arguments, write);
   join.setShards(read_shard_number(arguments, "shards"));
   join.setValue(to_data(arguments.bytes("value").value_or("")));
   const auto delay = arguments.duration("delay", milliseconds(limits::kLockDelayMsMax));
@@ -82,8 +105,19 @@ bool parse_released(std::string_view text, schema::GroupWrite::Builder write) {
   return true;
 }
 
-void read_release(Arguments& arguments, schema::GroupWrite::Builder write) {
+void read_mark(Arguments& arguments, schema::GroupWrite::Mark::Builder mark) {
+  const auto trouble =
+      arguments.choice("mark", {kShardTroubleNames.begin(), kShardTroubleNames.end() - 1});
+  mark.setTrouble(static_cast<schema::ShardTrouble>(trouble.value_or(0)));
+  mark.setNumber(read_shard_number(arguments, "shard"));
+  arguments.require("token");
+  mark.setToken(arguments.positive("token").value_or(0));
+  mark.setReason(to_data(arguments.bytes("reason").value_or("")));
+}
+
+void read_release_or_mark(Arguments& arguments, schema::GroupWrite::Builder write) {
   write.setLease(read_worker(arguments));
+  if (arguments.has("mark")) return read_mark(arguments, write.initMark());
   arguments.require("release");
   if (const auto text = arguments.text("release"); text && !parse_released(*text, write)) {
     arguments.reject("release", fmt::format("must be 1 to {} of NUMBER:TOKEN, separated by commas",
@@ -147,8 +181,11 @@ rpc::Task<Response> get_group(Exchange& exchange) {
   if (exchange.arguments->has("session")) return await_assignment(exchange);
   auto call = exchange.services().getGroup().showRequest();
   call.setName(to_data(read_subject(exchange, "name")));
+  call.setLimit(read_limit(*exchange.arguments));
+  call.setCursor(to_data(read_cursor(*exchange.arguments)));
   return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
     write_group(json, reply.getInfo());
+    write_cursor(json, view(reply.getCursor()));
     return at_revision(json, reply.getHeader().getRevision());
   });
 }
@@ -170,7 +207,7 @@ const RouteTable kGroupRoutes = {
     {Method::GET, "/v1/groups", with_timeout<list_groups>},
     {Method::GET, "/v1/groups/{name}", with_timeout<get_group>},
     {Method::POST, "/v1/groups/{name}", change_group<read_join>},
-    {Method::PUT, "/v1/groups/{name}", change_group<read_release>},
+    {Method::PUT, "/v1/groups/{name}", change_group<read_release_or_mark>},
     {Method::DELETE, "/v1/groups/{name}", change_group<read_leave_or_break>},
 };
 

@@ -176,6 +176,14 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a shard has been wanted back for {{ $value | humanizeDuration }}"
           description: A worker does not stop its work. Find it with `coordctl group list` and `coordctl group show`.
+      # Looks back, because work that fails now and then clears its mark in between.
+      - alert: CoordShardDoesNotRun
+        expr: max by (job, group, shard, trouble) (max_over_time(coord_shard_trouble[2m])) > 0
+        for: 7m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: shard {{ $labels.shard }} of the group {{ $labels.group }} is {{ $labels.trouble }}"
+          description: "`coordctl group show` names its worker, and the reason."
 
   - name: coord-backups
     rules:

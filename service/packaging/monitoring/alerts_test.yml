@@ -155,11 +155,14 @@ tests:
     input_series:
       - {series: 'coord_shard_handover_max_seconds{job="good",instance="a"}', values: 0+60x4 0+60x5}
       - {series: 'coord_shard_handover_max_seconds{job="bad",instance="a"}', values: 0+60x10}
+      - {series: 'coord_shard_trouble{job="good",group="g",shard="3",trouble="waiting"}', values: _x5 1x2 stale}
+      - {series: 'coord_shard_trouble{job="bad",group="g",shard="3",trouble="failing"}', values: 1x4 stale 1x4}
     promql_expr_test:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples:
           - {value: 1, labels: '{alertname="CoordHandOverLingers",job="bad"}'}
+          - {value: 1, labels: '{alertname="CoordShardDoesNotRun",job="bad"}'}
 
   - name: backups
     interval: 5m

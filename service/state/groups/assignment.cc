@@ -1,84 +1,151 @@
 #include "service/state/groups/assignment.h"
 
 #include <algorithm>
+#include <functional>
 #include <utility>
 
 namespace coord::service {
 
 namespace {
 
-// Two workers never have the same weight for a shard, because each step is a bijection. Inline
-// arithmetic, because one log entry can need 250,000 weights.
-std::uint64_t rendezvous_weight(LeaseId worker, std::size_t shard) {
-  constexpr std::uint64_t kOdd = 0x9e3779b97f4a7c15u;
-  std::uint64_t n = worker.value() * kOdd + shard;
-  n = (n ^ (n >> 32)) * kOdd;
-  return (n ^ (n >> 29)) * kOdd;
-}
-
-// Appends the shards that the worker keeps beyond `share`: those with its lowest weights.
-void want_back(const WorkerRecords::value_type& entry, std::size_t share,
-               std::span<const ShardRecord> shards, std::vector<std::uint32_t>& wanted) {
-  const auto& [lease, worker] = entry;
-  if (worker.kept() <= share) return;
-  std::vector<std::pair<std::uint64_t, std::uint32_t>> kept;
-  for (const std::uint32_t number : worker.shards) {
-    if (!shards[number].wanted) kept.emplace_back(rendezvous_weight(lease, number), number);
-  }
-  std::ranges::sort(kept);
-  for (std::size_t i = 0; i + share < kept.size(); ++i) wanted.push_back(kept[i].second);
-}
-
+// An active worker, and the shards that count as its own.
 struct WorkerLoad {
   LeaseId lease;
+  ShareId share = 0;
   std::size_t kept = 0;
+  std::vector<std::uint32_t> shared = {};  // the shards of its share
+
+  // Two workers without ids never have the same weight for a shard, because each step is a
+  // bijection. Inline arithmetic, because one log entry can need 250,000 weights.
+  std::uint64_t rendezvous_weight(std::size_t shard) const {
+    constexpr std::uint64_t kOdd = 0x9e3779b97f4a7c15u;
+    std::uint64_t n = (share != 0 ? share : lease.value()) * kOdd + shard;
+    n = (n ^ (n >> 32)) * kOdd;
+    return (n ^ (n >> 29)) * kOdd;
+  }
 };
 
-std::vector<ShardMoves::Grant> grant_free(std::vector<WorkerLoad> loads,
-                                          std::span<const ShardRecord> shards, std::size_t max) {
-  std::vector<ShardMoves::Grant> granted;
-  for (std::uint32_t number = 0; number < shards.size() && granted.size() < max; ++number) {
-    if (!shards[number].is_free()) continue;
-    WorkerLoad* best = &loads.front();
+// One call of assign_shards().
+class Assigner final {
+ public:
+  Assigner(const WorkerRecords& workers, std::span<const ShardRecord> shards)
+      : workers_(workers), shards_(shards), heirs_(shards.size()), waits_(shards.size()) {}
+
+  ShardMoves run(std::size_t grants_max) && {
+    for (const auto& [lease, worker] : workers_) {
+      if (worker.is_active()) {
+        loads_.push_back({lease, worker.share, worker.share == 0 ? worker.kept() : 0});
+      } else {
+        give_back({.lease = lease, .kept = worker.kept()}, 0);
+      }
+    }
+    const std::size_t count = shards_.size() - count_shares();
+    if (count < loads_.size() && std::ranges::all_of(loads_, &WorkerLoad::share)) {
+      std::ranges::sort(loads_, std::greater(), &WorkerLoad::share);
+      for (; loads_.size() > count; loads_.pop_back()) give_back(loads_.back(), 0);
+    }
+    if (loads_.empty()) return std::move(moves_);
+    balance(count);
+    grant_free(grants_max);
+    return std::move(moves_);
+  }
+
+ private:
+  // Adds the shards of shares to their active workers' loads. Returns how many have no such worker.
+  std::size_t count_shares() {
+    std::map<ShareId, WorkerLoad*> active;
+    for (WorkerLoad& load : loads_) {
+      if (load.share != 0) active.emplace(load.share, &load);
+    }
+    std::size_t waiting = 0;
+    for (std::uint32_t number = 0; number < shards_.size(); ++number) {
+      if (shards_[number].share == 0) continue;
+      if (const auto heir = active.find(shards_[number].share); heir != active.end()) {
+        heirs_[number] = heir->second->lease;
+        heir->second->shared.push_back(number);
+        ++heir->second->kept;
+      } else {
+        waits_[number] = true;
+        ++waiting;
+      }
+    }
+    return waiting;
+  }
+
+  void balance(std::size_t count) {
+    const std::size_t smaller = count / loads_.size();
+    std::size_t larger_left = count % loads_.size();
+    for (WorkerLoad& load : loads_) {
+      if (load.kept <= smaller) continue;
+      const std::size_t quota = larger_left > 0 ? smaller + 1 : smaller;
+      larger_left -= quota - smaller;
+      give_back(load, quota);
+      load.kept = quota;
+    }
+  }
+
+  // Takes the shards that the worker keeps beyond `quota`: those with its lowest weights.
+  void give_back(const WorkerLoad& load, std::size_t quota) {
+    if (load.kept <= quota) return;
+    std::vector<std::pair<std::uint64_t, std::uint32_t>> kept;
+    const auto add = [&](std::uint32_t shard) {
+      kept.emplace_back(load.rendezvous_weight(shard), shard);
+    };
+    const WorkerRecord& worker = workers_.at(load.lease);
+    if (load.share != 0) {
+      std::ranges::for_each(load.shared, add);
+    } else {
+      for (const std::uint32_t number : worker.shards) {
+        if (!shards_[number].wanted) add(number);
+      }
+    }
+    std::ranges::sort(kept);
+    for (std::size_t i = 0; i + quota < kept.size(); ++i) {
+      const std::uint32_t number = kept[i].second;
+      if (shards_[number].owner == load.lease) moves_.wanted.push_back(number);
+      if (load.share == 0) continue;
+      moves_.unshared.push_back(number);
+      heirs_[number] = LeaseId();
+    }
+  }
+
+  void grant_free(std::size_t max) {
+    for (std::uint32_t number = 0; number < shards_.size() && moves_.granted.size() < max;
+         ++number) {
+      if (!shards_[number].is_free() || waits_[number]) continue;
+      const LeaseId heir = heirs_[number];
+      moves_.granted.push_back({number, heir.is_zero() ? add_to_least_loaded(number) : heir});
+    }
+  }
+
+  LeaseId add_to_least_loaded(std::uint32_t number) {
+    WorkerLoad* best = &loads_.front();
     std::uint64_t best_weight = 0;
-    for (WorkerLoad& load : loads) {
+    for (WorkerLoad& load : loads_) {
       if (load.kept > best->kept) continue;
-      const std::uint64_t weight = rendezvous_weight(load.lease, number);
+      const std::uint64_t weight = load.rendezvous_weight(number);
       if (load.kept == best->kept && weight < best_weight) continue;
       best = &load;
       best_weight = weight;
     }
     ++best->kept;
-    granted.push_back({.number = number, .worker = best->lease});
+    return best->lease;
   }
-  return granted;
-}
+
+  const WorkerRecords& workers_;
+  const std::span<const ShardRecord> shards_;
+  std::vector<WorkerLoad> loads_;
+  // By shard: the active worker of its share, or whether its share has none.
+  std::vector<LeaseId> heirs_;
+  std::vector<bool> waits_;
+  ShardMoves moves_;
+};
 
 }  // namespace
 
 ShardMoves assign_shards(const WorkerRecords& workers, std::span<const ShardRecord> shards,
                          std::size_t grants_max) {
-  ShardMoves moves;
-  std::vector<WorkerLoad> loads;
-  for (const auto& entry : workers) {
-    if (entry.second.leaving) {
-      want_back(entry, 0, shards, moves.wanted);
-    } else {
-      loads.push_back({.lease = entry.first, .kept = entry.second.kept()});
-    }
-  }
-  if (loads.empty()) return moves;
-  const std::size_t smaller = shards.size() / loads.size();
-  std::size_t larger_left = shards.size() % loads.size();
-  for (WorkerLoad& load : loads) {
-    if (load.kept <= smaller) continue;
-    const std::size_t share = larger_left > 0 ? smaller + 1 : smaller;
-    larger_left -= share - smaller;
-    if (load.kept > share) want_back(*workers.find(load.lease), share, shards, moves.wanted);
-    load.kept = share;
-  }
-  moves.granted = grant_free(std::move(loads), shards, grants_max);
-  return moves;
+  return Assigner(workers, shards).run(grants_max);
 }
 
 }  // namespace coord::service

@@ -12,27 +12,45 @@
 
 namespace coord::service {
 
+// The hash of a worker's id and its group's name. Zero: no id.
+using ShareId = std::uint64_t;
+
 // A shard is owned, in the delay of its former owner, or free. Times are State::clock_ms().
 struct ShardRecord {
   LeaseId owner{};    // zero: none
   LockToken token{};  // during a delay, that of the former owner
   std::uint64_t wanted_at_ms = 0;
   std::uint64_t until_ms = 0;  // the end of its delay; zero: there is none
-  bool wanted = false;         // stays set until the hold ends, because the work may have stopped
-  bool mirrored = false;       // its mirror key exists, possibly still for a former owner
+  // Set by a grant to a worker with an id, and kept beyond that hold. While it is set, only that
+  // id's active worker gets the shard.
+  ShareId share = 0;
+  std::uint64_t waits_until_ms = 0;  // unowned, it then leaves a share that has no active worker
+  bool wanted = false;    // stays set until the hold ends, because the work may have stopped
+  bool mirrored = false;  // its mirror key exists, possibly still for a former owner
 
   bool is_delayed() const { return until_ms != 0; }
   bool is_free() const { return owner.is_zero() && !is_delayed(); }
+  bool is_waiting() const { return owner.is_zero() && share != 0; }
+  void end_delay() {
+    token = LockToken();
+    until_ms = 0;
+  }
+  void leave_share() { share = waits_until_ms = 0; }
 };
 
 struct WorkerRecord {
   std::uint32_t delay_ms = 0;
   bool leaving = false;
+  ShareId share = 0;
+  std::uint32_t return_within_ms = 0;
+  // The revision of its join, while another worker of its share is active. Otherwise zero.
+  std::uint64_t standby_since = 0;
   // Derived from the shards.
   std::set<std::uint32_t> shards{};  // those that it owns
   std::size_t wanted = 0;            // how many of those are wanted back
 
   std::size_t kept() const { return shards.size() - wanted; }
+  bool is_active() const { return !leaving && standby_since == 0; }
 };
 using WorkerRecords = std::map<LeaseId, WorkerRecord>;
 
@@ -41,14 +59,19 @@ struct ShardMoves {
     std::uint32_t number = 0;
     LeaseId worker{};
   };
-  std::vector<std::uint32_t> wanted;  // newly wanted back
-  std::vector<Grant> granted;         // the first `grants_max` free shards, if a worker stays
+  std::vector<std::uint32_t> wanted;    // newly wanted back
+  std::vector<std::uint32_t> unshared;  // no longer part of their share
+  std::vector<Grant> granted;           // the first `grants_max` free shards that have a taker
 };
 
-// The next step towards counts that differ by at most one among the workers that stay:
-// - A worker must give back what it keeps beyond its share. The larger shares go to workers that
+// The next step towards counts that differ by at most one among the active workers:
+// - A worker must give back what it keeps beyond its quota. The larger quotas go to workers that
 //   already fill them, so no balanced assignment is fewer moves away.
-// - A free shard goes to a worker that keeps the fewest, which never exceeds that worker's share.
+// - A free shard goes to a worker that keeps the fewest, which never exceeds that worker's quota.
+// - A worker with an id keeps all shards of its share, whoever owns them. The shards of a share
+//   without an active worker are left out of the counts.
+// - If workers outnumber the shards and all have ids, those with the highest ids work. Otherwise
+//   the first process to start would keep the shards of all its small groups.
 // Rendezvous hashing picks the shards and that worker. The result is part of what a log entry
 // means.
 ShardMoves assign_shards(const WorkerRecords& workers, std::span<const ShardRecord> shards,

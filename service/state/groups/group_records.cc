@@ -3,11 +3,16 @@
 //   space u8 (5), 0 u64, name rest ->
 //       version u8, shards u32, slots u32, is due u8, due u64 (ms)
 //   space u8 (6), lease u64, name rest ->
-//       version u8, delay u32 (ms), leaving u8
+//       version u8, delay u32 (ms), leaving u8,
+//       in version 2: share u64, return within u32 (ms), standby since u64
 //   space u8 (7), page u64, name rest ->
 //       version u8, slots u32 times owner u64, token u64, wanted at u64 (ms), until u64 (ms),
-//       wanted u8, mirrored u8
+//       wanted u8, mirrored u8,
+//       in version 2: share u64, waits until u64 (ms), trouble u8, since u64 (ms), reason bytes
+//   space u8 (8), share u64, name rest ->
+//       version u8, user added at u64, id rest
 //
+// Version 2 is written only for a record with a share or a mark, so only from level 6 on.
 // A slot without a record is free. A worker's value is only in its mirror key.
 #include <algorithm>
 
@@ -19,8 +24,10 @@ namespace coord::service {
 namespace {
 
 constexpr std::uint8_t kGroupRecordVersion = 1;
+constexpr std::uint8_t kSharesVersion = 2;
 constexpr char kWorkerSpace = kGroupSpace + 1;
 constexpr char kShardPageSpace = kGroupSpace + 2;
+constexpr char kShareSpace = kGroupSpace + 3;
 // Pages keep the number of writes small when thousands of holds end at once.
 constexpr std::size_t kPageSlots = 32;
 
@@ -29,18 +36,30 @@ std::string group_table_key(char space, std::uint64_t number, const GroupRecord&
 }
 
 std::string encode_shard_page(const GroupRecord& group, std::size_t page) {
-  const std::size_t count = std::min(kPageSlots, group.slots.size() - page * kPageSlots);
+  auto number = static_cast<std::uint32_t>(page * kPageSlots);
+  const std::size_t count = std::min(kPageSlots, group.slots.size() - number);
+  const auto shards = std::span(group.slots).subspan(number, count);
+  auto mark = group.marks.lower_bound(number);
+  const bool extended = std::ranges::any_of(shards, &ShardRecord::share) ||
+                        (mark != group.marks.end() && mark->first < number + count);
+  const ShardMark unmarked;
   std::string record;
   Encoder out(record);
-  out.u8(kGroupRecordVersion).u32(static_cast<std::uint32_t>(count));
-  for (const ShardRecord& shard : std::span(group.slots).subspan(page * kPageSlots, count)) {
+  out.u8(extended ? kSharesVersion : kGroupRecordVersion).u32(static_cast<std::uint32_t>(count));
+  for (const ShardRecord& shard : shards) {
     out.u64(shard.owner.value()).u64(shard.token.value());
     out.u64(shard.wanted_at_ms).u64(shard.until_ms).u8(shard.wanted).u8(shard.mirrored);
+    if (!extended) continue;
+    const bool is_marked = mark != group.marks.end() && mark->first == number;
+    const ShardMark& own = is_marked ? (mark++)->second : unmarked;
+    out.u64(shard.share).u64(shard.waits_until_ms);
+    out.u8(static_cast<std::uint8_t>(own.trouble)).u64(own.since_ms).bytes(own.reason);
+    ++number;
   }
   return record;
 }
 
-bool decode_shard_page(Decoder& in, std::size_t page, GroupRecord& group) {
+bool decode_shard_page(Decoder& in, std::uint8_t version, std::size_t page, GroupRecord& group) {
   const std::size_t end = page * kPageSlots + in.u32();
   if (end > group.slots.size()) return false;
   for (std::size_t number = page * kPageSlots; number < end; ++number) {
@@ -51,6 +70,14 @@ bool decode_shard_page(Decoder& in, std::size_t page, GroupRecord& group) {
     shard.until_ms = in.u64();
     shard.wanted = in.u8() == 1;
     shard.mirrored = in.u8() == 1;
+    if (version == kSharesVersion) {
+      shard.share = in.u64();
+      shard.waits_until_ms = in.u64();
+      const ShardMark mark{schema::ShardTrouble{in.u8()}, in.u64(), std::string(in.bytes())};
+      if (mark.trouble != schema::ShardTrouble::NONE) {
+        group.marks.emplace(static_cast<std::uint32_t>(number), mark);
+      }
+    }
     if (shard.owner.is_zero()) continue;
     const auto worker = group.workers.find(shard.owner);
     if (worker == group.workers.end()) return false;
@@ -76,7 +103,8 @@ bool Groups::load_record(std::string_view table_key, std::string_view bytes) {
   const std::string name(key.rest());
   GroupRecord& group = groups_[name];
   Decoder in(bytes);
-  if (in.u8() != kGroupRecordVersion) return false;
+  const std::uint8_t version = in.u8();
+  if (version != kGroupRecordVersion && version != kSharesVersion) return false;
   if (space == kGroupSpace) {
     group.name = name;
     group.shard_count = in.u32();
@@ -91,8 +119,17 @@ bool Groups::load_record(std::string_view table_key, std::string_view bytes) {
     WorkerRecord& worker = group.workers[LeaseId(number)];
     worker.delay_ms = in.u32();
     worker.leaving = in.u8() == 1;
+    if (version == kSharesVersion) {
+      worker.share = in.u64();
+      worker.return_within_ms = in.u32();
+      worker.standby_since = in.u64();
+    }
     leases_.count_claim(LeaseId(number));
-  } else if (space != kShardPageSpace || !decode_shard_page(in, number, group)) {
+  } else if (space == kShareSpace) {
+    ShareRecord& share = group.shares[number];
+    share.user_added_at = Index(in.u64());
+    share.id = in.rest();
+  } else if (space != kShardPageSpace || !decode_shard_page(in, version, number, group)) {
     return false;
   }
   return in.complete() && !group.name.empty();
@@ -120,10 +157,27 @@ void Groups::save(GroupRecord& group) {
 
 void Groups::save_worker(const GroupRecord& group, LeaseId lease) {
   const std::string key = group_table_key(kWorkerSpace, lease.value(), group);
-  const auto worker = group.workers.find(lease);
-  if (worker == group.workers.end()) return writer_.erase(Table::kLocks, key);
+  const auto found = group.workers.find(lease);
+  if (found == group.workers.end()) return writer_.erase(Table::kLocks, key);
+  const WorkerRecord& worker = found->second;
   std::string record;
-  Encoder(record).u8(kGroupRecordVersion).u32(worker->second.delay_ms).u8(worker->second.leaving);
+  Encoder out(record);
+  out.u8(worker.share != 0 ? kSharesVersion : kGroupRecordVersion);
+  out.u32(worker.delay_ms).u8(worker.leaving);
+  if (worker.share != 0)
+    out.u64(worker.share).u32(worker.return_within_ms).u64(worker.standby_since);
+  writer_.put(Table::kLocks, key, record);
+}
+
+void Groups::save_share(const GroupRecord& group, ShareId share) {
+  const std::string key = group_table_key(kShareSpace, share, group);
+  const auto found = group.shares.find(share);
+  if (found == group.shares.end()) return writer_.erase(Table::kLocks, key);
+  std::string record;
+  Encoder(record)
+      .u8(kSharesVersion)
+      .u64(found->second.user_added_at.value())
+      .rest(found->second.id);
   writer_.put(Table::kLocks, key, record);
 }
 

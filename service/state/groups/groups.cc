@@ -41,7 +41,41 @@ Error stale_shard_token(std::string_view group, std::uint32_t number, LockToken 
                     token, number, printable(group));
 }
 
+Status check_size(std::string_view what, capnp::Data::Reader text, std::size_t max) {
+  if (text.size() <= max) return Status::success();
+  return make_error(ErrorCode::kValueTooLarge, "the {} has {} bytes, at most {} are allowed", what,
+                    text.size(), max);
+}
+
+Status validate_id(schema::GroupWrite::JoinWithId::Reader join) {
+  if (join.getId().size() == 0) {
+    return make_error(ErrorCode::kInvalidArgument, "the worker's id is empty or missing");
+  }
+  if (join.getReturnWithinMs() > limits::kReturnWithinMsMax) {
+    return make_error(ErrorCode::kInvalidArgument, "a worker must promise to return within {} s",
+                      limits::kReturnWithinMsMax / 1000);
+  }
+  return check_size("worker's id", join.getId(), limits::kWorkerIdBytesMax);
+}
+
+Status validate_mark(schema::GroupWrite::Mark::Reader mark) {
+  if (mark.getTrouble() > schema::ShardTrouble::HUNG) {
+    return make_error(ErrorCode::kInvalidArgument, "a shard can be marked only as failing or hung");
+  }
+  return check_size("reason", mark.getReason(), limits::kShardReasonBytesMax);
+}
+
+std::optional<std::uint64_t> earlier(std::optional<std::uint64_t> one_ms,
+                                     std::optional<std::uint64_t> other_ms) {
+  return one_ms && (!other_ms || *one_ms < *other_ms) ? one_ms : other_ms;
+}
+
 }  // namespace
+
+std::optional<schema::GroupWrite::Join::Reader> join_of(schema::GroupWrite::Reader write) {
+  if (write.isJoinWithId()) return write.getJoinWithId().getJoin();
+  return write.isJoin() ? std::optional(write.getJoin()) : std::nullopt;
+}
 
 Status validate_group_write(schema::GroupWrite::Reader write) {
   const std::string_view name = to_view(write.getName());
@@ -51,7 +85,8 @@ Status validate_group_write(schema::GroupWrite::Reader write) {
     return make_error(ErrorCode::kInvalidArgument, "the name of a group must not contain {}",
                       kGroupNameEnd);
   }
-  const std::uint32_t shards = write.isJoin()      ? write.getJoin().getShards()
+  const auto join = join_of(write);
+  const std::uint32_t shards = join                ? join->getShards()
                                : write.isRelease() ? write.getRelease().size()
                                                    : 0;
   if (shards > limits::kGroupShardsMax) {
@@ -59,18 +94,18 @@ Status validate_group_write(schema::GroupWrite::Reader write) {
                       "the request has {} shards, at most {} are allowed", shards,
                       limits::kGroupShardsMax);
   }
-  if (!write.isJoin()) return Status::success();
-  if (write.getJoin().getValue().size() > limits::kWorkerValueBytesMax) {
-    return make_error(ErrorCode::kValueTooLarge,
-                      "the worker's value has {} bytes, at most {} are allowed",
-                      write.getJoin().getValue().size(), limits::kWorkerValueBytesMax);
-  }
-  return validate_delay(write.getJoin().getDelayMs());
+  if (!join) return write.isMark() ? validate_mark(write.getMark()) : Status::success();
+  Status status = check_size("worker's value", join->getValue(), limits::kWorkerValueBytesMax);
+  if (status.ok() && write.isJoinWithId()) status = validate_id(write.getJoinWithId());
+  return status.ok() ? validate_delay(join->getDelayMs()) : status;
 }
 
 // --- Writes --------------------------------------------------------------------------------------
 
 Status Groups::write(schema::GroupWrite::Reader write) {
+  if (origin_.level < kWorkerIdsLevel && write.which() > schema::GroupWrite::BREAK_SHARD) {
+    return unsupported("write to a group");
+  }
   if (Status status = validate_group_write(write); !status.ok()) return status;
   const std::string_view name = to_view(write.getName());
   const LeaseId lease(write.getLease());
@@ -78,7 +113,11 @@ Status Groups::write(schema::GroupWrite::Reader write) {
   const bool is_worker = group != groups_.end() && group->second.workers.contains(lease);
   switch (write.which()) {
     case schema::GroupWrite::JOIN:
-      return join(name, lease, write.getJoin());
+    case schema::GroupWrite::JOIN_WITH_ID:
+      return join(write);
+    case schema::GroupWrite::MARK:
+      if (is_worker) mark(group->second, lease, write.getMark());
+      return Status::success();
     case schema::GroupWrite::RELEASE:
       if (is_worker) release(group->second, lease, write.getRelease());
       return Status::success();
@@ -92,24 +131,25 @@ Status Groups::write(schema::GroupWrite::Reader write) {
   return unsupported("write to a group");
 }
 
-Status Groups::check_join(std::string_view name, LeaseId lease,
-                          schema::GroupWrite::Join::Reader join) const {
+Status Groups::check_join(std::string_view name, LeaseId lease, std::uint32_t shards,
+                          const WorkerRecord& terms) const {
   if (!leases_.exists(lease)) return lease_not_found(lease);
   const GroupRecord* group = find(name);
   if (group == nullptr) {
     const auto former = groups_.find(name);
     const std::size_t others =
         slot_count_ - (former == groups_.end() ? 0 : former->second.slots.size());
-    if (others + join.getShards() <= limits::kShardsMax) return Status::success();
+    if (others + shards <= limits::kShardsMax) return Status::success();
     return make_error(ErrorCode::kTooManyOperations,
                       "the other groups have {} shards, and all groups together may have {}",
                       others, limits::kShardsMax);
   }
-  if (group->shard_count != join.getShards()) {
+  if (group->shard_count != shards) {
     return make_error(ErrorCode::kLockModeMismatch,
                       "the group {} has {} shards, and this request has {}: the number can change "
-                      "only when the group has no worker and no delay",
-                      printable(name), group->shard_count, join.getShards());
+                      "only when the group has no worker and no delay{}",
+                      printable(name), group->shard_count, shards,
+                      group->shares.empty() ? "" : ", and no shard waits for its worker");
   }
   const auto worker = group->workers.find(lease);
   if (worker == group->workers.end()) {
@@ -118,14 +158,30 @@ Status Groups::check_join(std::string_view name, LeaseId lease,
                       "the group {} already has {} workers, which is the limit", printable(name),
                       group->workers.size());
   }
-  const bool leaving = worker->second.leaving;
-  if (!leaving && worker->second.delay_ms == join.getDelayMs()) return Status::success();
-  return make_error(ErrorCode::kLockModeMismatch, "lease {} {} the group {}", lease,
-                    leaving ? "is still leaving" : "has another delay in", printable(name));
+  const WorkerRecord& known = worker->second;
+  const char* conflict = known.leaving                      ? "is still leaving"
+                         : known.delay_ms != terms.delay_ms ? "has another delay in"
+                         : known.share != terms.share       ? "has another id in"
+                         : known.return_within_ms != terms.return_within_ms
+                             ? "has promised another time for its return to"
+                             : nullptr;
+  if (conflict == nullptr) return Status::success();
+  return make_error(ErrorCode::kLockModeMismatch, "lease {} {} the group {}", lease, conflict,
+                    printable(name));
 }
 
-Status Groups::join(std::string_view name, LeaseId lease, schema::GroupWrite::Join::Reader join) {
-  if (Status status = check_join(name, lease, join); !status.ok()) return status;
+Status Groups::join(schema::GroupWrite::Reader write) {
+  const std::string_view name = to_view(write.getName());
+  const LeaseId lease(write.getLease());
+  const auto join = *join_of(write);
+  const auto with_id =
+      write.isJoinWithId() ? write.getJoinWithId() : schema::GroupWrite::JoinWithId::Reader();
+  const std::string_view id = to_view(with_id.getId());
+  const WorkerRecord terms{.delay_ms = join.getDelayMs(),
+                           .share = share_of(name, id),
+                           .return_within_ms = with_id.getReturnWithinMs()};
+  if (Status status = check_join(name, lease, join.getShards(), terms); !status.ok()) return status;
+  if (Status status = check_share(name, lease, id); !status.ok()) return status;
   GroupRecord& group = groups_[std::string(name)];
   group.name = name;
   group.shard_count = join.getShards();
@@ -135,12 +191,29 @@ Status Groups::join(std::string_view name, LeaseId lease, schema::GroupWrite::Jo
   }
   publish(shard_count_key(name), std::to_string(group.shard_count), LeaseId());
   publish(worker_key(name, lease), to_view(join.getValue()), lease);
-  if (group.workers.emplace(lease, WorkerRecord{.delay_ms = join.getDelayMs()}).second) {
+  if (group.workers.emplace(lease, terms).second) {
+    if (!id.empty()) enter_share(group, lease, id);
     leases_.add_group(lease, name);
     save_worker(group, lease);
     finish_write(group, lease);
   }
   return Status::success();
+}
+
+void Groups::mark(GroupRecord& group, LeaseId lease, schema::GroupWrite::Mark::Reader mark) {
+  const std::uint32_t number = mark.getNumber();
+  if (!is_held(group, number, LockToken(mark.getToken())) || group.slots[number].owner != lease) {
+    return;
+  }
+  change(group, number);
+  unsaved_.insert(group.name);
+  if (mark.getTrouble() == schema::ShardTrouble::NONE) {
+    group.marks.erase(number);
+    return;
+  }
+  ShardMark& stored = group.marks[number];
+  if (stored.trouble != mark.getTrouble()) stored = {mark.getTrouble(), origin_.clock_ms};
+  stored.reason = to_view(mark.getReason());
 }
 
 void Groups::release(GroupRecord& group, LeaseId lease, capnp::List<schema::Shard>::Reader shards) {
@@ -154,9 +227,16 @@ void Groups::release(GroupRecord& group, LeaseId lease, capnp::List<schema::Shar
 }
 
 void Groups::leave(GroupRecord& group, LeaseId lease) {
-  group.workers.at(lease).leaving = true;
+  deactivate(group, lease);
   save_worker(group, lease);
   finish_write(group, lease);
+}
+
+void Groups::deactivate(GroupRecord& group, LeaseId lease) {
+  WorkerRecord& worker = group.workers.at(lease);
+  const bool was_active = worker.is_active();
+  worker.leaving = true;
+  if (was_active && worker.share != 0) activate_standby(group, worker.share);
 }
 
 Status Groups::break_hold(GroupRecord& group, schema::GroupWrite::Break::Reader request) {
@@ -176,7 +256,7 @@ Status Groups::break_hold(GroupRecord& group, schema::GroupWrite::Break::Reader 
     finish_write(group, shard.owner);
     return Status::success();
   }
-  if (!request.getSkipDelay() || !shard.is_delayed() ||
+  if (!request.getSkipDelay() || !(shard.is_delayed() || shard.is_waiting()) ||
       (!token.is_zero() && token != shard.token)) {
     return stale_shard_token(group.name, number, token);
   }
@@ -194,7 +274,7 @@ void Groups::drop(LeaseId lease, Locks::Delay delay) {
     WorkerRecord& worker = group.workers.at(lease);
     drop_steps_ += 1 + worker.shards.size() / kShardsMarkedPerStep;
     while (!worker.shards.empty()) end_hold(group, *worker.shards.begin(), delay);
-    worker.leaving = true;
+    deactivate(group, lease);
     finish_write(group, lease);
   }
 }
@@ -205,6 +285,9 @@ void Groups::end_hold(GroupRecord& group, std::uint32_t number, Locks::Delay del
   WorkerRecord& worker = group.workers.at(held.owner);
   worker.shards.erase(number);
   if (held.wanted) --worker.wanted;
+  group.marks.erase(number);
+  shard.share = held.share;
+  if (held.share != 0) shard.waits_until_ms = origin_.clock_ms + worker.return_within_ms;
   if (delay == Locks::Delay::kSkip || worker.delay_ms == 0) return;
   shard.token = held.token;
   shard.until_ms = Locks::delay_end_ms(origin_, worker.delay_ms);
@@ -258,8 +341,10 @@ void Groups::advance() {
   while (steps < limits::kGroupStepsMax && due_ms() && *due_ms() <= origin_.clock_ms) {
     GroupRecord& group = groups_.at(due_.begin()->second);
     const std::optional<std::uint64_t> next_delay_ms = end_delays(group);
+    const std::optional<std::uint64_t> next_ms = earlier(next_delay_ms, end_waits(group));
     steps += move_shards(group, limits::kGroupStepsMax - steps);
-    schedule(group, steps == limits::kGroupStepsMax ? origin_.clock_ms : next_delay_ms);
+    erase_unused_shares(group);
+    schedule(group, steps == limits::kGroupStepsMax ? origin_.clock_ms : next_ms);
     steps += 1 + group.unsaved_pages.size() +
              (group.slots.size() + group.workers.size()) / kShardsScannedPerStep;
     unsaved_.insert(group.name);
@@ -283,7 +368,7 @@ std::optional<std::uint64_t> Groups::end_delays(GroupRecord& group) {
     if (shard.until_ms > origin_.clock_ms) {
       next_ms = std::min(next_ms.value_or(UINT64_MAX), shard.until_ms);
     } else if (shard.is_delayed()) {
-      change(group, number) = {.mirrored = shard.mirrored};
+      change(group, number).end_delay();
     }
   }
   return next_ms;
@@ -300,12 +385,15 @@ std::size_t Groups::move_shards(GroupRecord& group, std::size_t changes_max) {
     ++group.workers.at(shard.owner).wanted;
     affected.insert(shard.owner);
   }
+  for (const std::uint32_t number : moves.unshared) change(group, number).leave_share();
   std::deque<std::string> keys;  // the keyspace has views of both until finish()
   std::deque<std::string> values;
   const LockToken token(keys_.next_revision().value());
   for (const auto& [number, lease] : moves.granted) {
-    change(group, number) = {.owner = lease, .token = token, .mirrored = true};
-    group.workers.at(lease).shards.insert(number);
+    WorkerRecord& worker = group.workers.at(lease);
+    change(group, number) = {
+        .owner = lease, .token = token, .share = worker.share, .mirrored = true};
+    worker.shards.insert(number);
     affected.insert(lease);
     keys_.recreate(keys.emplace_back(shard_owner_key(group.name, number)),
                    values.emplace_back(std::to_string(lease.value())), lease);
@@ -324,14 +412,34 @@ std::size_t Groups::move_shards(GroupRecord& group, std::size_t changes_max) {
 // --- Queries -------------------------------------------------------------------------------------
 
 bool GroupRecord::exists() const {
-  return !workers.empty() || std::ranges::any_of(slots, &ShardRecord::is_delayed);
+  return !workers.empty() || !shares.empty() ||
+         std::ranges::any_of(slots, &ShardRecord::is_delayed);
 }
 
-void GroupCounts::add(const GroupRecord& group) {
+TroubledShard GroupRecord::trouble(std::uint32_t number, std::uint64_t now_ms) const {
+  const auto difference = [](std::uint64_t a, std::uint64_t b) { return a - std::min(a, b); };
+  const ShardRecord& shard = slots[number];
+  if (shard.is_waiting() && shard.waits_until_ms > now_ms) {
+    return {schema::ShardTrouble::WAITING, shard.waits_until_ms - now_ms};
+  }
+  if (shard.wanted && difference(now_ms, shard.wanted_at_ms) >= kHungAfterMs) {
+    return {schema::ShardTrouble::HUNG, now_ms - shard.wanted_at_ms};
+  }
+  const auto mark = marks.find(number);
+  if (mark == marks.end()) return {};
+  return {mark->second.trouble, difference(now_ms, mark->second.since_ms), mark->second.reason};
+}
+
+void GroupCounts::add(const GroupRecord& group, std::uint64_t now_ms) {
   ++groups;
   workers += group.workers.size();
   shards += group.shard_count;
-  for (const ShardRecord& shard : group.shards()) {
+  for (std::uint32_t number = 0; number < group.shard_count; ++number) {
+    const ShardRecord& shard = group.slots[number];
+    const schema::ShardTrouble trouble = group.trouble(number, now_ms).trouble;
+    if (trouble == schema::ShardTrouble::FAILING) ++failing;
+    if (trouble == schema::ShardTrouble::HUNG) ++hung;
+    if (trouble == schema::ShardTrouble::WAITING) ++waiting;
     if (shard.owner.is_zero()) ++unowned;
     if (!shard.wanted) continue;
     ++moving;
@@ -367,8 +475,14 @@ std::string Groups::value_of(std::string_view name, LeaseId worker) const {
 
 GroupCounts Groups::counts() const {
   GroupCounts sums;
-  for (const GroupRecord* group : list({}, {}, SIZE_MAX)) sums.add(*group);
+  for (const GroupRecord* group : list({}, {}, SIZE_MAX)) sums.add(*group, origin_.clock_ms);
   return sums;
+}
+
+Status Groups::check_room(std::string_view name) const {
+  if (groups_.size() < limits::kGroupsMax || groups_.contains(name)) return Status::success();
+  return make_error(ErrorCode::kTooManyOperations, "the cluster has {} groups, which is the limit",
+                    groups_.size());
 }
 
 std::optional<std::uint64_t> Groups::due_ms() const {

@@ -6,8 +6,10 @@
 // - advance() does the rest, once at the end of the command: it asks for shards back, grants the
 //   free ones, and updates their mirror keys (schema/model.h). Its grants in one group share a
 //   revision, which is their token. Beyond limits::kGroupStepsMax, Command.advanceLocks continues.
-// - A group exists while it has a worker or a delay. Its records stay until its mirror keys are
-//   gone.
+// - A group exists while it has a worker, a delay or a share. Its records stay until its mirror
+//   keys are gone.
+// - The workers with one id (level 6) have one share, which lasts while it has a worker or a shard.
+//   Unless all of them are leaving, exactly one is active.
 //
 // All groups are in memory, and in Table::kLocks (group_records.cc). An Error means that nothing
 // changed.
@@ -31,17 +33,43 @@
 
 namespace coord::service {
 
+struct ShareRecord {
+  std::string id;
+  Index user_added_at;  // identifies the user whose lease took the id; zero: it had no owner
+};
+
+// What the owner of a shard reports. It ends with the hold.
+struct ShardMark {
+  schema::ShardTrouble trouble = schema::ShardTrouble::NONE;
+  std::uint64_t since_ms = 0;
+  std::string reason = {};
+};
+
+// Valid until the state changes.
+struct TroubledShard {
+  schema::ShardTrouble trouble = schema::ShardTrouble::NONE;
+  std::uint64_t ms = 0;  // as ShardInfo.troubleMs
+  std::string_view reason = {};
+};
+
 struct GroupRecord {
+  // A shard that is wanted back for this long counts as hung, whatever its worker reports.
+  static constexpr std::uint64_t kHungAfterMs = 10'000;
+
   std::string name;
   std::uint32_t shard_count = 0;
   WorkerRecords workers;
+  std::map<ShareId, ShareRecord> shares;
   // The shards. Further slots remain from a larger group of this name that still had mirror keys.
   std::vector<ShardRecord> slots;
-  std::optional<std::uint64_t> due_ms;  // the cluster clock from which advance() has work here
-  std::set<std::size_t> unsaved_pages;  // of `slots`; empty between commands
+  std::map<std::uint32_t, ShardMark> marks;  // by shard
+  std::optional<std::uint64_t> due_ms;       // the cluster clock from which advance() has work here
+  std::set<std::size_t> unsaved_pages;       // of `slots` and `marks`; empty between commands
 
   std::span<const ShardRecord> shards() const { return std::span(slots).first(shard_count); }
   bool exists() const;
+  std::string_view id_of(ShareId share) const;  // empty if there is none
+  TroubledShard trouble(std::uint32_t number, std::uint64_t now_ms) const;
 };
 
 // Sums over one or more groups.
@@ -51,13 +79,21 @@ struct GroupCounts {
   std::size_t shards = 0;
   std::size_t moving = 0;  // wanted back
   std::size_t unowned = 0;
+  std::size_t failing = 0;
+  std::size_t hung = 0;
+  std::size_t waiting = 0;
   std::optional<std::uint64_t> oldest_wanted_at_ms;
 
-  void add(const GroupRecord& group);
+  void add(const GroupRecord& group, std::uint64_t now_ms);
 };
+
+// Of `join` or `joinWithId`; nothing for the other writes.
+std::optional<schema::GroupWrite::Join::Reader> join_of(schema::GroupWrite::Reader write);
 
 // Errors: kEmptyKey, kInvalidArgument, kValueTooLarge.
 Status validate_group_write(schema::GroupWrite::Reader write);
+
+ShareId share_of(std::string_view group, std::string_view id);
 
 class Groups {
  public:
@@ -69,7 +105,7 @@ class Groups {
   }
 
   // Errors: those of validate_group_write(). A join: kLeaseNotFound, kLockModeMismatch,
-  // kTooManyOperations. A break: kLockNotFound, kStaleToken.
+  // kTooManyOperations, kPermissionDenied. A break: kLockNotFound, kStaleToken.
   Status write(schema::GroupWrite::Reader write);
   // Removes a lease that has ended from its groups, or from as many as fit in this command.
   void drop(LeaseId lease, Locks::Delay delay);
@@ -89,14 +125,19 @@ class Groups {
   // What the worker has published.
   std::string value_of(std::string_view name, LeaseId worker) const;
   GroupCounts counts() const;  // visits every shard
+  // Errors: kTooManyOperations, if there is no room for this group to begin. For the leader: a log
+  // entry is not subject to it, because version 0.4 has no such limit.
+  Status check_room(std::string_view name) const;
   std::optional<std::uint64_t> due_ms() const;
 
  private:
-  Status check_join(std::string_view name, LeaseId lease,
-                    schema::GroupWrite::Join::Reader join) const;
-  Status join(std::string_view name, LeaseId lease, schema::GroupWrite::Join::Reader join);
+  Status check_join(std::string_view name, LeaseId lease, std::uint32_t shards,
+                    const WorkerRecord& terms) const;
+  Status join(schema::GroupWrite::Reader write);
+  void mark(GroupRecord& group, LeaseId lease, schema::GroupWrite::Mark::Reader mark);
   void release(GroupRecord& group, LeaseId lease, capnp::List<schema::Shard>::Reader shards);
   void leave(GroupRecord& group, LeaseId lease);
+  void deactivate(GroupRecord& group, LeaseId lease);
   Status break_hold(GroupRecord& group, schema::GroupWrite::Break::Reader request);
   void end_hold(GroupRecord& group, std::uint32_t number, Locks::Delay delay);
   void finish_write(GroupRecord& group, LeaseId lease);
@@ -107,6 +148,14 @@ class Groups {
   void publish(std::string_view key, std::string_view value, LeaseId lease);
   void unpublish(std::string_view key);
 
+  // shares.cc
+  Status check_share(std::string_view name, LeaseId lease, std::string_view id) const;
+  void enter_share(GroupRecord& group, LeaseId lease, std::string_view id);
+  void activate_standby(GroupRecord& group, ShareId share);
+  // Frees the shards whose wait is over, and returns the end of the next wait.
+  std::optional<std::uint64_t> end_waits(GroupRecord& group);
+  void erase_unused_shares(GroupRecord& group);
+
   // group_records.cc
   void load();
   bool load_record(std::string_view table_key, std::string_view bytes);
@@ -115,6 +164,8 @@ class Groups {
   void save(GroupRecord& group);
   // Erases the record of a lease that is no worker.
   void save_worker(const GroupRecord& group, LeaseId lease);
+  // Erases the record of a share that the group does not have.
+  void save_share(const GroupRecord& group, ShareId share);
   void erase(const GroupRecord& group);
 
   TableWriter& writer_;

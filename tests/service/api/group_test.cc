@@ -226,6 +226,15 @@ TEST_F(GroupCalls, OnlyAValidJoin_RaisesTheLevel) {
   EXPECT_EQ(secured_.leader.state().level(), kGroupsLevel);
 }
 
+TEST_F(GroupCalls, FirstMark_RaisesTheLevelAgain) {
+  const auto mark = change(1, [](auto out) { out.initMark().setToken(1); });
+  EXPECT_EQ(worker_.write(mark), "lockNotFound");
+  ASSERT_THAT(worker_.write_all({join(1), leave(1)}), testing::Each("ok"));
+  EXPECT_EQ(secured_.leader.state().level(), kGroupsLevel);
+  EXPECT_EQ(worker_.write(mark), "ok");
+  EXPECT_EQ(secured_.leader.state().level(), kWorkerIdsLevel);
+}
+
 TEST_F(GroupCalls, DeposedLeader_DoesNotCallTheFirstTokenStale) {
   cluster_.isolate(secured_.leader.id());
   EXPECT_THAT(secured_.root.write(put_guarded_by_first(1)),

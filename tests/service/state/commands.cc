@@ -340,7 +340,12 @@ WriteFill guarded(LockName name, std::uint64_t token, WriteFill write) {
 WriteFill join_group(std::string group, std::uint64_t lease, WorkerOptions options) {
   return [group = std::move(group), lease,
           options = std::move(options)](schema::Write::Builder builder) {
-    auto join = init_group(builder, group, lease).initJoin();
+    auto write = init_group(builder, group, lease);
+    auto join = options.id.empty() ? write.initJoin() : write.initJoinWithId().initJoin();
+    if (!options.id.empty()) {
+      write.getJoinWithId().setId(data(options.id));
+      write.getJoinWithId().setReturnWithinMs(options.return_within_ms);
+    }
     join.setShards(options.shards);
     join.setValue(data(options.value));
     join.setDelayMs(options.delay_ms);
@@ -359,6 +364,17 @@ WriteFill release_shards(std::string group, std::uint64_t lease, std::vector<Hel
       list[i].setNumber(shards[i].number);
       list[i].setToken(shards[i].token);
     }
+  };
+}
+WriteFill mark_shard(std::string group, std::uint64_t lease, HeldShard shard,
+                     schema::ShardTrouble trouble, std::string reason) {
+  return [group = std::move(group), lease, shard, trouble,
+          reason = std::move(reason)](schema::Write::Builder builder) {
+    auto mark = init_group(builder, group, lease).initMark();
+    mark.setNumber(shard.number);
+    mark.setToken(shard.token);
+    mark.setTrouble(trouble);
+    mark.setReason(data(reason));
   };
 }
 WriteFill break_shard(std::string group, HeldShard shard) {

@@ -81,6 +81,8 @@ struct WorkerOptions {
   std::uint32_t shards = 0;
   std::string value = {};
   std::uint32_t delay_ms = 0;
+  std::string id = {};
+  std::uint32_t return_within_ms = 0;
 };
 struct HeldShard {
   std::uint32_t number = 0;
@@ -89,6 +91,8 @@ struct HeldShard {
 WriteFill join_group(std::string group, std::uint64_t lease, WorkerOptions options);
 WriteFill leave_group(std::string group, std::uint64_t lease);
 WriteFill release_shards(std::string group, std::uint64_t lease, std::vector<HeldShard> shards);
+WriteFill mark_shard(std::string group, std::uint64_t lease, HeldShard shard,
+                     schema::ShardTrouble trouble, std::string reason = {});
 WriteFill break_shard(std::string group, HeldShard shard);
 WriteFill shard_guarded(std::string group, HeldShard shard, WriteFill write);
 

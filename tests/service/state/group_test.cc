@@ -2,6 +2,7 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <map>
 #include <string>
 #include <vector>
 
@@ -297,6 +298,208 @@ TEST_F(GroupTest, RandomCommands_GiveTheSameState_WithAndWithoutRestarts) {
   expect_nothing_left();
 }
 
+class WorkerIds : public GroupTest {
+ protected:
+  using Trouble = schema::ShardTrouble;
+
+  WorkerIds() {
+    m.apply(raise_level(kWorkerIdsLevel));
+    for (std::uint64_t id = 5; id <= 9; ++id) m.write(grant(id, {.session = true}));
+  }
+  void join(std::uint64_t lease, std::string id, std::uint32_t return_within_ms = 0) {
+    expect<GroupResult>(m.write(join_group(
+        "g", lease,
+        {.shards = shards_, .id = std::move(id), .return_within_ms = return_within_ms})));
+    hand_over_all();
+  }
+  void leave(std::uint64_t lease) {
+    m.write(leave_group("g", lease));
+    hand_over_all();
+  }
+  void hand_over_all() {
+    for (std::uint64_t lease = 1; lease <= 9; ++lease) m.write(hand_over(lease));
+  }
+  // The id that each shard belongs to.
+  std::string ids() {
+    std::string text;
+    for (const ShardRecord& shard : group()->shards()) text += group()->id_of(shard.share);
+    return text;
+  }
+  Trouble trouble(std::uint32_t number) {
+    return group()->trouble(number, m.state().clock_ms()).trouble;
+  }
+
+  std::uint32_t shards_ = 7;
+};
+
+TEST_F(GroupTest, IdsAndMarks_NeedTheirLevel) {
+  m.write(join_group("g", 1, {.shards = 1}));
+  EXPECT_EQ(error_of(m.write(join_group("g", 2, {.shards = 1, .id = "a"}))),
+            ErrorCode::kUnsupported);
+  EXPECT_EQ(error_of(m.write(mark_shard("g", 1, held(0), schema::ShardTrouble::HUNG))),
+            ErrorCode::kUnsupported);
+}
+
+TEST_F(WorkerIds, SessionsOfOneId_HaveOneShare_WhichTheNewestInherits) {
+  shards_ = 4;
+  join(1, "a");
+  join(5, "b");
+  const HeldShard old = held(*group()->workers.at(LeaseId(5)).shards.begin());
+  for (const std::uint64_t lease : {9u, 2u, 4u}) join(lease, "b");
+  EXPECT_EQ(who(), "1:2 2:0 4:0 5:2 9:0");
+  m.restart();
+  m.apply(expire({m.expiry(5)}));
+  EXPECT_EQ(who(), "1:2 2:0 4:2 9:0");
+  EXPECT_GT(held(old.number).token, old.token);
+  m.apply(expire({m.expiry(9)}));
+  EXPECT_EQ(who(), "1:2 2:0 4:2");
+}
+
+TEST_F(WorkerIds, RollingDeploy_MovesNoShardToAnotherId_InEitherOrder) {
+  for (std::uint64_t i = 0; i < 3; ++i) join(1 + i, std::string(1, "abc"[i]), 100);
+  const std::string before = ids();
+  for (std::uint64_t i = 0; i < 3; ++i) {
+    leave(1 + i);
+    EXPECT_EQ(ids(), before);
+    EXPECT_EQ(counts().waiting, std::size_t(std::ranges::count(before, "abc"[i])));
+    join(4 + i, std::string(1, "abc"[i]));
+    join(7 + i, std::string(1, "abc"[i]));
+    leave(4 + i);
+    EXPECT_EQ(ids(), before);
+    EXPECT_EQ(counts().unowned, 0u);
+  }
+}
+
+TEST_F(WorkerIds, Heir_GetsAShard_OnlyAfterItsRelease_OrItsDelay) {
+  const WorkerOptions terms{.shards = 2, .delay_ms = 50, .id = "a"};
+  for (const std::uint64_t lease : {1u, 2u}) m.write(join_group("g", lease, terms));
+  m.write(leave_group("g", 1));
+  EXPECT_EQ(who(), "1:2-2 2:0");
+  m.write(release_shards("g", 1, {held(0)}));
+  m.apply(expire({m.expiry(1)}));
+  EXPECT_EQ(who(), "2:1");
+  advance_to(51);
+  EXPECT_EQ(who(), "2:2");
+}
+
+TEST_F(WorkerIds, WorkerThatDoesNotReturn_LosesItsShare_OnTime) {
+  shards_ = 4;
+  join(1, "a", 100);
+  join(2, "");
+  m.set_clock(10);
+  m.apply(expire({m.expiry(1)}));
+  m.restart();
+  EXPECT_EQ(m.state().locks_due_ms(), 110u);
+  advance_to(109);
+  EXPECT_EQ(who(), "2:2");
+  advance_to(110);
+  EXPECT_EQ(who(), "2:4");
+  EXPECT_TRUE(group()->shares.empty());
+}
+
+TEST_F(WorkerIds, WaitingShards_KeepTheGroup_UntilAnOperatorEndsTheirWait) {
+  shards_ = 1;
+  join(1, "a", 100);
+  leave(1);
+  EXPECT_EQ(trouble(0), Trouble::WAITING);
+  EXPECT_EQ(error_of(m.write(join_group("g", 2, {.shards = 2}))), ErrorCode::kLockModeMismatch);
+  expect<GroupResult>(m.write(skipping_delay(break_shard("g", {0, 0}))));
+  expect_nothing_left();
+}
+
+TEST_F(WorkerIds, SmallGroups_SpreadOverTheirWorkers) {
+  std::map<LeaseId, int> owned;
+  for (int i = 0; i < 30; ++i) {
+    const std::string name = fmt::format("small/{}", i);
+    for (std::uint64_t lease = 1; lease <= 3; ++lease) {
+      m.write(join_group(name, lease, {.shards = 1, .id = std::to_string(lease)}));
+      const ShardRecord shard = m.state().groups().find(name)->slots[0];
+      if (shard.wanted)
+        m.write(release_shards(name, shard.owner.value(), {{0, shard.token.value()}}));
+    }
+    ++owned[m.state().groups().find(name)->slots[0].owner];
+  }
+  for (std::uint64_t lease = 1; lease <= 3; ++lease) EXPECT_GE(owned[LeaseId(lease)], 5);
+}
+
+TEST_F(WorkerIds, Mark_IsOnlyTheOwners_AndEndsWithTheHold) {
+  shards_ = 1;
+  join(1, "");
+  join(2, "");
+  m.write(mark_shard("g", 2, held(0), Trouble::FAILING));
+  m.write(mark_shard("g", 1, {0, held(0).token + 1}, Trouble::FAILING));
+  EXPECT_EQ(trouble(0), Trouble::NONE);
+  m.write(mark_shard("g", 1, held(0), Trouble::FAILING, "first"));
+  m.set_clock(70);
+  m.write(mark_shard("g", 1, held(0), Trouble::FAILING, "second"));
+  m.restart();
+  EXPECT_EQ(group()->trouble(0, 70).ms, 70u);
+  EXPECT_EQ(group()->trouble(0, 70).reason, "second");
+  m.write(break_shard("g", held(0)));
+  EXPECT_EQ(trouble(0), Trouble::NONE);
+}
+
+TEST_F(GroupTest, ShardThatStaysWanted_CountsAsHung_WithoutAMark) {
+  m.write_all({join_group("g", 1, {.shards = 1}), grant(5)});
+  m.write(leave_group("g", 1));
+  advance_to(GroupRecord::kHungAfterMs - 1);
+  EXPECT_EQ(counts().hung, 0u);
+  advance_to(GroupRecord::kHungAfterMs);
+  EXPECT_EQ(counts().hung, 1u);
+}
+
+TEST_F(WorkerIds, RandomCommands_KeepOneActiveWorker_AndEndInBalance_WithAndWithoutRestarts) {
+  Prng prng(2);
+  Machine restarted;
+  restarted.become(m);
+  std::uint64_t now = 0;
+  const auto apply = [&](const CommandFill& command) {
+    m.set_clock(++now);
+    restarted.set_clock(now);
+    restarted.restart();
+    ASSERT_EQ(show(m.apply(command)), show(restarted.apply(command))) << now;
+    ASSERT_EQ(m.state().position().digest, restarted.state().position().digest) << now;
+  };
+  for (const std::uint32_t shards : {2u, 37u}) {
+    for (int i = 1; i <= 600; ++i) {
+      const std::uint64_t lease = 1 + prng.below(9);
+      const WorkerOptions terms{.shards = shards,
+                                .delay_ms = lease % 2 == 0 ? 0u : 5u,
+                                .id = shards > 2 && lease == 9 ? "" : std::to_string(lease % 4),
+                                .return_within_ms = lease % 3 == 0 ? 0u : 9u};
+      const CommandFill joining = writes({grant(lease), join_group("g", lease, terms)});
+      std::vector<CommandFill> choices = {joining, joining, writes({hand_over(lease)}),
+                                          writes({leave_group("g", lease)})};
+      if (m.state().lease(LeaseId(lease))) choices.push_back(expire({m.expiry(lease)}));
+      if (group() != nullptr) {
+        const HeldShard any = held(static_cast<std::uint32_t>(prng.below(shards)));
+        choices.push_back(writes({break_shard("g", any)}));
+        choices.push_back(writes({mark_shard("g", lease, any, Trouble::FAILING, "why")}));
+      }
+      ASSERT_NO_FATAL_FAILURE(apply(choices[prng.below(choices.size())]));
+      if (i % 30 != 0) continue;
+      for (std::uint64_t step = 0; step < 36; ++step) {
+        apply(step % 2 == 0 ? writes({hand_over(1 + step / 2 % 9)}) : advance_locks());
+      }
+      if (group() == nullptr) continue;
+      std::map<std::string_view, int> active;
+      std::vector<std::size_t> loads;
+      for (const auto& [each, worker] : group()->workers) {
+        active[group()->id_of(worker.share)] += worker.is_active();
+        if (worker.is_active()) loads.push_back(worker.shards.size());
+        EXPECT_TRUE(worker.is_active() || worker.shards.empty());
+      }
+      for (const auto& [id, count] : active) EXPECT_EQ(count, 1) << id;
+      EXPECT_EQ(counts().unowned + counts().moving, 0u) << now;
+      EXPECT_LE(std::ranges::max(loads), std::ranges::min(loads) + 1) << who();
+    }
+    for (std::uint64_t lease = 1; lease <= 9; ++lease) apply(writes({revoke(lease)}));
+    now += 100;
+    apply(advance_locks());
+    expect_nothing_left();
+  }
+}
+
 class GroupRights : public AccessFixture {
  protected:
   GroupRights() { administer({allow("ann", Right::kLock, single("g"))}); }
@@ -317,6 +520,22 @@ TEST_F(GroupRights, Worker_NeedsTheLockRight_AlsoToRenew) {
   EXPECT_EQ(code(access().check_renewal({.user = "ann"}, LeaseId(1))), "ok");
   administer({deny("ann", Right::kLock, single("g"))});
   EXPECT_EQ(code(access().check_renewal({.user = "ann"}, LeaseId(1))), "permissionDenied");
+}
+
+TEST_F(GroupRights, Id_BelongsToItsUser_WhileItsShardsWait) {
+  m_.apply(raise_level(kWorkerIdsLevel));
+  administer({allow("bob", Right::kLock, single("g"))});
+  write_as("ann", grant(1));
+  write_as("ann", grant(2));
+  write_as("bob", grant(3));
+  const WorkerOptions terms{.shards = 1, .id = "a", .return_within_ms = 100};
+  EXPECT_EQ(code(write_as("ann", join_group("g", 1, terms))), "ok");
+  EXPECT_EQ(code(write_as("bob", join_group("g", 3, terms))), "permissionDenied");
+  write_as("ann", revoke(1));
+  EXPECT_EQ(code(write_as("bob", join_group("g", 3, terms))), "permissionDenied");
+  EXPECT_EQ(code(write_as("ann", join_group("g", 2, {.shards = 1, .id = "a"}))), "ok");
+  write_as("ann", revoke(2));
+  EXPECT_EQ(code(write_as("bob", join_group("g", 3, terms))), "ok");
 }
 
 TEST_F(GroupRights, LockRight_ReadsTheMirrorKeysOfThatGroup_ExceptInAWrite) {

@@ -55,7 +55,8 @@ int main(int argc, char** argv) {
   say(name, "campaigns");
   const coord::Status status = client.lead(
       election, name, [&](coord::Leadership& leadership) { return beat(leadership, name); },
-      {.stop = signals.token()});
+      {.stop = signals.token(),
+       .on_error = [&](const coord::Error& error) { say(name, "has failed: " + error.message); }});
   if (!status.ok()) say(name, "gives up: " + status.error().message);
   return status.ok() ? 0 : 1;
 }

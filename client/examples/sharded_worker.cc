@@ -38,21 +38,30 @@ int main(int argc, char** argv) {
   std::string group = "demo/indexers";
   int shards = 6;
   int ttl_ms = 2'000;
+  int return_ms = 0;
   const std::string name = coord::example::parse(
       argc, argv, "NAME", "A service whose instances share shards.",
       {coord::example::text("--endpoints", "HOST:PORT,... of the cluster", endpoints),
        coord::example::text("--group", "name of the group", group),
        coord::example::number("--shards", "number of shards, the same for all instances", shards),
        coord::example::number("--ttl-ms", "session TTL: how long a dead worker keeps its shards",
-                              ttl_ms)});
+                              ttl_ms),
+       coord::example::number("--return-ms", "how long its shards then wait for the same NAME",
+                              return_ms)});
 
   coord::example::StopOnSignal signals;
   coord::Client client(coord::example::client_options(endpoints));
+  const auto report = [](const coord::Shard& shard, const coord::Error& error) {
+    std::fprintf(stderr, "shard %u: %s\n", shard.number(), error.message.c_str());
+  };
   const coord::Status status = client.join(
       group, name, [&](coord::Shard& shard) { return advance_offset(client, group, shard); },
       {.shards = static_cast<std::uint32_t>(shards),
        .ttl = milliseconds(ttl_ms),
-       .stop = signals.token()});
+       .stop = signals.token(),
+       .on_error = report,
+       .worker_id = name,
+       .return_within = milliseconds(return_ms)});
   if (!status.ok()) std::fprintf(stderr, "%s\n", status.error().message.c_str());
   return status.ok() ? 0 : 1;
 }

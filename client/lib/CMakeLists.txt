@@ -26,6 +26,7 @@ coord_library(coord SOURCES
   write_codec.cc
   writes.cc
   COLD
+  deadline_watchdog.cc
   directory_cluster_check.cc
   directory_discovery.cc
   directory_redial.cc

@@ -93,15 +93,25 @@ LockInfo to_lock_info(schema::LockInfo::Reader info) {
 
 GroupInfo to_group_info(schema::GroupInfo::Reader info) {
   const auto to_worker = [](schema::GroupWorker::Reader worker) {
-    return GroupInfo::Worker{to_holder(worker.getHolder()), to_string(worker.getValue()),
-                             worker.getLeaving()};
+    return GroupInfo::Worker{.holder = to_holder(worker.getHolder()),
+                             .value = to_string(worker.getValue()),
+                             .leaving = worker.getLeaving(),
+                             .id = to_string(worker.getId()),
+                             .return_within = milliseconds(worker.getReturnWithinMs()),
+                             .standby = worker.getStandby()};
   };
   const auto to_slot = [](schema::ShardInfo::Reader shard) {
     return GroupInfo::Slot{.session = LeaseId(shard.getLease()),
                            .token = LockToken(shard.getToken()),
                            .wanted = shard.getWanted(),
                            .wanted_for = milliseconds(shard.getWantedMs()),
-                           .delay = milliseconds(shard.getDelayMs())};
+                           .delay = milliseconds(shard.getDelayMs()),
+                           .trouble = shard.getTrouble() > schema::ShardTrouble::WAITING
+                                          ? ShardTrouble::kFailing
+                                          : static_cast<ShardTrouble>(shard.getTrouble()),
+                           .trouble_time = milliseconds(shard.getTroubleMs()),
+                           .reason = to_string(shard.getReason()),
+                           .worker_id = to_string(shard.getWorkerId())};
   };
   return {.name = to_string(info.getName()),
           .shard_count = info.getShardCount(),
@@ -109,7 +119,10 @@ GroupInfo to_group_info(schema::GroupInfo::Reader info) {
           .moving = info.getMoving(),
           .unowned = info.getUnowned(),
           .workers = decode_all(info.getWorkers(), to_worker),
-          .shards = decode_all(info.getShards(), to_slot)};
+          .shards = decode_all(info.getShards(), to_slot),
+          .failing = info.getFailing(),
+          .hung = info.getHung(),
+          .waiting = info.getWaiting()};
 }
 
 LockStatus to_lock_status(schema::LockAcquireResult::Reader result,

@@ -232,15 +232,16 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   std::function<void()> changed_;
   std::vector<std::unique_ptr<Endpoint>> endpoints_;
   Endpoint* leader_ = nullptr;
-  ClusterId cluster_;                // the only cluster used; zero until the first login
-  Instant first_login_at_{};         // time of that login
-  bool check_started_ = false;       // the check of the configured endpoints has started
-  bool check_passed_ = false;        // that check has passed: requests may be sent
-  std::optional<Error> refusal_;     // see refusal()
-  std::vector<MemberInfo> members_;  // the newest known membership
-  Index members_version_;            // version of members_
-  Index members_version_seen_;       // newest version seen in a header
-  // Set if check_rejection() caused refusal_. Nothing connects until a request comes after this
+  ClusterId cluster_;                       // the only cluster used; zero until the first login
+  Instant first_login_at_{};                // time of that login
+  bool check_started_ = false;              // the check of the configured endpoints has started
+  bool check_passed_ = false;               // that check has passed: requests may be sent
+  std::optional<Error> refusal_;            // see refusal()
+  std::vector<MemberInfo> members_;         // the newest known membership
+  Index members_version_;                   // version of members_
+  Index members_version_seen_;              // newest version seen in a header
+  Instant foreign_since_ = Instant::max();  // only other clusters have responded since then
+  // Set if refusal_ is temporary. Nothing connects until a request comes after this
   // time.
   std::optional<Instant> rejected_until_;
   // The leader is known but not connected, so lookups are of no use until the term changes.

@@ -14,6 +14,10 @@ namespace {
 // the endpoints agree, and otherwise.
 constexpr Duration kWaitWithMajority = milliseconds(50);
 constexpr Duration kWaitWithoutMajority = milliseconds(500);
+// A restore may omit a machine. So once only another cluster has responded for this long, the dead
+// addresses no longer count. The refusal then lasts a while, because they may still return.
+constexpr Duration kForeignTimeMax = seconds(30);
+constexpr Duration kForeignRefusalTime = seconds(5);
 
 bool has_address(const std::vector<MemberInfo>& members, const std::string& address) {
   return std::any_of(members.begin(), members.end(),
@@ -132,6 +136,13 @@ void Directory::update_refusal() {
     return std::all_of(endpoints_.begin(), endpoints_.end(),
                        [&](const auto& endpoint) { return holds(*endpoint); });
   };
+  const Instant now = environment_.clock();
+  const bool is_replaced = !all([](const Endpoint& endpoint) {
+    return !endpoint.foreign;
+  }) && all([](const Endpoint& endpoint) {
+    return endpoint.foreign || (endpoint.connection == nullptr && endpoint.failures > 0);
+  });
+  foreign_since_ = is_replaced ? std::min(foreign_since_, now) : Instant::max();
   if (endpoints_.empty()) {
     refusal_ = make_error(ErrorCode::kInvalidArgument,
                           "no endpoint is given: ClientOptions::endpoints is empty");
@@ -142,6 +153,9 @@ void Directory::update_refusal() {
     refusal_ = make_error(ErrorCode::kUnreachable, "{}", connect_error());
   } else if (all([](const Endpoint& endpoint) { return endpoint.foreign; })) {
     refusal_ = make_error(ErrorCode::kWrongCluster, "{}", connect_error());
+  } else if (foreign_since_ <= now - kForeignTimeMax) {
+    refusal_ = make_error(ErrorCode::kWrongCluster, "{}", connect_error());
+    rejected_until_ = now + kForeignRefusalTime;
   } else {
     check_rejection();
   }

@@ -98,6 +98,7 @@ const std::optional<Error>& Directory::refusal() {
     endpoint->failures = 0;
     endpoint->connect_error.clear();
   }
+  foreign_since_ = Instant::max();
   update_refusal();
   return refusal_;
 }

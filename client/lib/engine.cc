@@ -1,12 +1,12 @@
 #include "client/lib/engine.h"
 
 #include <pthread.h>
-#include <signal.h>
 #include <time.h>
 #include <unistd.h>
 
 #include <random>
 
+#include "client/lib/signals_blocked.h"
 #include "schema/rpc/net/network.h"
 
 namespace coord::internal {
@@ -48,20 +48,6 @@ std::string program_name() {
   const std::string_view whole(path, static_cast<std::size_t>(size));
   return std::string(whole.substr(whole.rfind('/') + 1));
 }
-
-// Blocks all signals while the I/O thread is created, so that only user threads receive them.
-class SignalsBlocked {
- public:
-  SignalsBlocked() {
-    sigset_t all;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before_);
-  }
-  ~SignalsBlocked() { pthread_sigmask(SIG_SETMASK, &before_, nullptr); }
-
- private:
-  sigset_t before_;
-};
 
 }  // namespace
 
@@ -128,6 +114,12 @@ void Engine::run(ClientOptions options) {
     loop_ = nullptr;
   }
   core_.reset();
+  watchdog_.stop();
+}
+
+void Engine::enforce_deadline(const std::shared_ptr<LiveLock>& hold) {
+  if (io_thread_.load() == std::thread::id() || forked() || hold->is_watched.load()) return;
+  if (!hold->is_watched.exchange(true)) watchdog_.watch(hold);
 }
 
 bool Engine::forked() const {

@@ -13,6 +13,7 @@
 #include <thread>
 
 #include "client/lib/core.h"
+#include "client/lib/deadline_watchdog.h"
 #include "client/lib/job.h"
 #include "coord/client.h"
 #include "schema/rpc/loop.h"
@@ -44,6 +45,8 @@ class Engine final : public std::enable_shared_from_this<Engine> {
   // Whether a loop (lead, join, view) should wait for the error to pass. `accepted`: its request
   // has succeeded before, so the client's settings are right.
   bool may_pass(ErrorCode code, bool accepted);
+  // Call it when the user takes the hold's stop token: see deadline_watchdog.h.
+  void enforce_deadline(const std::shared_ptr<LiveLock>& hold);
   // Completes all operations and joins the thread. On that thread itself, returns immediately.
   void stop();
 
@@ -73,6 +76,7 @@ class Engine final : public std::enable_shared_from_this<Engine> {
   std::thread thread_;
   std::atomic<std::thread::id> io_thread_{};
   std::optional<Core> core_;  // I/O thread
+  DeadlineWatchdog watchdog_;
 };
 
 }  // namespace coord::internal

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "client/lib/loops/failures.h"
 #include "coord/operations.h"
 
 namespace coord {
@@ -71,7 +72,9 @@ bool held(const auto& state) {
   return state != nullptr && !state->engine->forked() && state->live->held(state->engine->now());
 }
 std::stop_token stop_token_of(const auto& state) {
-  return state == nullptr ? std::stop_token() : state->live->stop.get_token();
+  if (state == nullptr) return {};
+  state->engine->enforce_deadline(state->live);
+  return state->live->stop.get_token();
 }
 
 }  // namespace
@@ -188,6 +191,13 @@ bool Shard::held() const {
 }
 std::stop_token Shard::stop_token() const {
   return internal::stop_token_of(state_);
+}
+milliseconds Shard::report_failure(std::string_view reason) const {
+  if (state_ == nullptr) return {};
+  const milliseconds pause =
+      state_->failures->add(reason, state_->engine->now(), state_->engine->random());
+  state_->wake_worker();
+  return pause;
 }
 
 // ------------------------------------------------------------------------------------------------

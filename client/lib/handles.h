@@ -17,6 +17,8 @@
 
 namespace coord::internal {
 
+class Failures;
+
 class SessionState final {
  public:
   SessionState(EnginePtr engine, std::shared_ptr<LiveSession> live)
@@ -43,10 +45,11 @@ class HoldState final {
 class ShardState final {
  public:
   ShardState(EnginePtr engine, std::shared_ptr<LiveLock> live, std::uint32_t number,
-             std::function<void()> wake_worker)
+             std::shared_ptr<Failures> failures, std::function<void()> wake_worker)
       : engine(std::move(engine)),
         live(std::move(live)),
         number(number),
+        failures(std::move(failures)),
         wake_worker(std::move(wake_worker)) {}
   ~ShardState() {
     live->in_use.store(false);
@@ -56,6 +59,7 @@ class ShardState final {
   const EnginePtr engine;
   const std::shared_ptr<LiveLock> live;
   const std::uint32_t number;
+  const std::shared_ptr<Failures> failures;
   const std::function<void()> wake_worker;
 };
 

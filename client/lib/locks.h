@@ -41,6 +41,7 @@ class LiveLock final {
   // The holder has not released it or destroyed its handle, so its work may run even after a loss.
   std::atomic<bool> in_use{true};
   std::stop_source stop;
+  std::atomic<bool> is_watched{false};  // by the DeadlineWatchdog
 
   void lose() {
     if (!gone.exchange(true)) stop.request_stop();

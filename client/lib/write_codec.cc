@@ -322,11 +322,22 @@ void encode(schema::Write::Builder target, const GroupWrite& op) {
   group.setName(to_data(op.group));
   group.setLease(op.lease.value());
   if (const auto* terms = std::get_if<GroupWrite::Join>(&op.what)) {
-    auto join = group.initJoin();
+    const auto to_ms = [](milliseconds time) {
+      return static_cast<std::uint32_t>(std::min<std::int64_t>(time.count(), UINT32_MAX));
+    };
+    auto join = terms->id.empty() ? group.initJoin() : group.initJoinWithId().initJoin();
     join.setShards(terms->shards);
     join.setValue(to_data(terms->value));
-    join.setDelayMs(
-        static_cast<std::uint32_t>(std::min<std::int64_t>(terms->delay.count(), UINT32_MAX)));
+    join.setDelayMs(to_ms(terms->delay));
+    if (terms->id.empty()) return;
+    group.getJoinWithId().setId(to_data(terms->id));
+    group.getJoinWithId().setReturnWithinMs(to_ms(terms->return_within));
+  } else if (const auto* wanted = std::get_if<GroupWrite::Mark>(&op.what)) {
+    auto mark = group.initMark();
+    mark.setNumber(wanted->number);
+    mark.setToken(wanted->token.value());
+    mark.setTrouble(static_cast<schema::ShardTrouble>(wanted->trouble));
+    mark.setReason(to_data(wanted->reason));
   } else if (const auto* shards = std::get_if<GroupWrite::Release>(&op.what)) {
     auto release = group.initRelease(static_cast<unsigned>(shards->size()));
     for (unsigned i = 0; i < release.size(); ++i) {
@@ -382,7 +393,10 @@ std::size_t bytes_of(const op::BreakShard& op) {
 std::size_t bytes_of(const GroupWrite& op) {
   const auto* terms = std::get_if<GroupWrite::Join>(&op.what);
   const auto* shards = std::get_if<GroupWrite::Release>(&op.what);
-  return kWriteOverhead + op.group.size() + (terms == nullptr ? 0 : terms->value.size()) +
+  const auto* mark = std::get_if<GroupWrite::Mark>(&op.what);
+  return kWriteOverhead + op.group.size() +
+         (terms == nullptr ? 0 : terms->value.size() + terms->id.size()) +
+         (mark == nullptr ? 0 : mark->reason.size()) +
          (shards == nullptr ? 0 : shards->size() * 2 * sizeof(capnp::word));
 }
 

@@ -60,10 +60,20 @@ struct GroupWrite {
     std::uint32_t shards;
     std::string value;
     milliseconds delay;
+    std::string id;
+    milliseconds return_within;
+  };
+  struct Mark {
+    std::uint32_t number = 0;
+    LockToken token = {};
+    ShardTrouble trouble = ShardTrouble::kNone;
+    std::string reason = {};
+
+    friend bool operator==(const Mark&, const Mark&) = default;
   };
   using Release = std::vector<std::pair<std::uint32_t, LockToken>>;  // numbers and tokens
   struct Leave {};
-  using What = std::variant<Join, Release, Leave>;
+  using What = std::variant<Join, Release, Leave, Mark>;
   std::string group;
   LeaseId lease;
   What what;

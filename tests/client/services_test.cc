@@ -47,6 +47,7 @@ class ServicesTest : public SimulatedClientTest {
   bool comes_to_run(const Worker& worker, std::size_t count) {
     return pass_until([&] { return worker.shards.size() == count; });
   }
+  GroupInfo shown() { return perform(op::ShowGroup{"g", {}}).value(); }
   void set_reachable(bool reachable) {
     for (std::size_t i = 0; i < 3; ++i) member(i).up = reachable;
     if (!reachable) cluster.cut_all();
@@ -127,6 +128,83 @@ TEST_F(ServicesTest, BrokenShard_IsLostAlone_AndStartsAgainAfterItsOldWork) {
   a.end_stopped_work();
   ASSERT_TRUE(comes_to_run(a, 2));
   EXPECT_GT(a.shards.at(1).token(), token);
+}
+
+TEST_F(ServicesTest, FailingShard_IsMarkedOnce_PausesEverLonger_AndRecovers) {
+  Worker& a = join("a", {.shards = 2});
+  ASSERT_TRUE(comes_to_run(a, 2));
+  const std::string reason = std::string(255, 'x') + "ä";
+  milliseconds pause = a.shards.at(1).report_failure(reason);
+  EXPECT_LE(pause, milliseconds(250));
+  ASSERT_TRUE(pass_until([&] { return shown().failing == 1; }));
+  EXPECT_EQ(shown().shards.at(1).reason, std::string(255, 'x'));
+  const std::size_t writes = cluster.on(kWrite).calls;
+  for (int i = 0; i < 9; ++i) {
+    pass(pause);
+    pause = a.shards.at(1).report_failure(reason);
+  }
+  EXPECT_TRUE(pause > seconds(20) && pause <= seconds(30)) << pause.count();
+  pass(pause + seconds(9));
+  EXPECT_EQ(cluster.on(kWrite).calls, writes);
+  pass(seconds(2));
+  EXPECT_EQ(shown().failing, 0u);
+  EXPECT_LE(a.shards.at(1).report_failure(""), milliseconds(250));
+}
+
+TEST_F(ServicesTest, GrantBehindHungWork_IsMarked_IfFailuresAreHandled) {
+  Worker& a = join("a", {.shards = 2, .on_error = [](const Shard&, const Error&) {}});
+  ASSERT_TRUE(comes_to_run(a, 2));
+  ASSERT_TRUE(perform(op::BreakShard{"g", 1, a.shards.at(1).token(), {}}).ok());
+  pass(seconds(11));
+  EXPECT_EQ(shown().shards.at(1).trouble, ShardTrouble::kHung);
+  EXPECT_EQ(a.stopping(), 1u);
+  a.end_stopped_work();
+  ASSERT_TRUE(comes_to_run(a, 2));
+  EXPECT_TRUE(pass_until([&] { return shown().hung == 0; }));
+}
+
+TEST_F(ServicesTest, GrantBehindHungWork_OtherwiseMakesTheWorkerLeave_UntilThatEnds) {
+  Worker& a = join("a", {.shards = 1});
+  ASSERT_TRUE(comes_to_run(a, 1));
+  ASSERT_TRUE(perform(op::BreakShard{"g", 0, a.shards.at(0).token(), {}}).ok());
+  pass(seconds(1));
+  Worker& b = join("b", {.shards = 1});
+  pass(seconds(10));
+  EXPECT_EQ(b.starts, 1u);
+  EXPECT_EQ(cluster.state().level(), service::kGroupsLevel);
+  a.end_stopped_work();
+  EXPECT_TRUE(pass_until([&] { return shown().worker_count == 2; }));
+}
+
+TEST_F(ServicesTest, LargeGroup_IsShownWhole) {
+  ASSERT_TRUE(comes_to_run(join("a", {.shards = 1025, .worker_id = "pod"}), 1025));
+  const GroupInfo group = shown();
+  EXPECT_EQ(group.workers.size(), 1u);
+  EXPECT_EQ(std::ranges::count(group.shards, "pod", &GroupInfo::Slot::worker_id), 1025);
+}
+
+TEST_F(ServicesTest, Worker_ReportsTheOutageThatItOutlasts) {
+  set_reachable(false);
+  auto errors = std::make_shared<int>();
+  Worker& a = join("a", {.shards = 1, .on_retry = [errors](const Error&) { ++*errors; }});
+  pass(seconds(20));
+  EXPECT_GT(*errors, 0);
+  set_reachable(true);
+  EXPECT_TRUE(comes_to_run(a, 1));
+}
+
+TEST_F(ServicesTest, Worker_Ends_WhenOnlyAnotherClusterResponds_BesideADeadAddress) {
+  Worker& a = join("a", {.shards = 0});
+  pass(seconds(5));
+  member(2).up = false;
+  cluster.restart_alone(0);
+  cluster.restart_alone(1);
+  cluster.cut_all();
+  pass(seconds(20));
+  EXPECT_FALSE(a.ended.has_value());
+  pass(seconds(30));
+  ASSERT_TRUE(a.ended.has_value());
+  EXPECT_EQ(a.ended->error().code, ErrorCode::kWrongCluster);
 }
 
 TEST_F(ServicesTest, CutOffWorker_StopsBeforeItsLeaseEnds_AndJoinsAgainAfterItsWork) {

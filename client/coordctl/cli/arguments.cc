@@ -163,9 +163,9 @@ void ArgumentSorter::take_dashes() {
   }
 }
 
-// An unset variable in `lock $NAME -- $COMMAND` must not take another lock, or hold one forever.
-// But `lock -- NAME COMMAND` is valid too, and differs only in what its first word is.
-void ArgumentSorter::check_words_around_dashes() const {
+// An unset variable in `lock $NAME -- $COMMAND` must not hold a lock forever, or take another one
+// unnoticed. But `lock -- NAME COMMAND` is valid too, and differs only in what its first word is.
+void ArgumentSorter::check_words_around_dashes() {
   const bool is_last = next_ == words_.size();
   if (is_last && !texts_.empty()) refuse("no command follows --: is a variable unset?");
   if (is_last || !texts_.empty() || !looks_like_program(words_[next_])) return;
@@ -173,8 +173,13 @@ void ArgumentSorter::check_words_around_dashes() const {
   for (std::size_t i = next_ + 1; i <= next_ + positionals().size() && i < words_.size(); ++i) {
     if (words_[i] == "--") return;
   }
-  refuse(fmt::format("NAME is required before --, because {} is a program: is a variable unset?",
-                     brief(words_[next_])));
+  const std::string name = brief(words_[next_]);
+  if (next_ + 1 == words_.size()) {
+    refuse(fmt::format("NAME is required before --, because {} is a program: is a variable unset?",
+                       name));
+  }
+  notes_.push_back(fmt::format(
+      "warning: {} is taken as NAME, but is also a program: is a variable unset before --?", name));
 }
 
 // Warns about the command's own flags after a program without the --: up to 0.1.0, coordctl

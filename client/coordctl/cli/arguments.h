@@ -42,7 +42,7 @@ class ArgumentSorter final {
   void take_text(const std::string& word);
   void take_command(const std::string& name);
   void take_dashes();
-  void check_words_around_dashes() const;
+  void check_words_around_dashes();
   void note_flags_of_program();
   Words rest();
   void check_texts() const;

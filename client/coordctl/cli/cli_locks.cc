@@ -307,6 +307,13 @@ void add_group_join(CLI::App& group, Action& action) {
                "After an expiry or a break, admit no next owner for this long; at most 1h");
   add_duration(join, "--grace", arguments->grace,
                "Time from SIGTERM to SIGKILL, which a loss can shorten; default: 5s");
+  join.add_flag("--keep-going", arguments->keep_going,
+                "Run a failed command again after growing pauses, and keep the other shards");
+  CLI::Option* const id = join.add_option(
+      "--id", arguments->id, "Identifies the worker across restarts, such as by its pod's name");
+  add_duration(join, "--return-within", arguments->return_within,
+               "How long its shards wait for the next worker with this --id; at most 1h");
+  join.get_option("--return-within")->needs(id);
   join.footer(
       "The command's environment has COORD_SHARD_GROUP, COORD_SHARD_NUMBER (from 0),\n"
       "COORD_SHARD_COUNT, COORD_SHARD_TOKEN (the fencing token) and COORD_SHARD_SESSION.\n"
@@ -315,8 +322,10 @@ void add_group_join(CLI::App& group, Action& action) {
       "then SIGKILL, from the same watchdog as under lock. The shard moves when they have ended.\n"
       "coordctl waits through outages, joins again after a loss, and leaves on SIGINT or SIGTERM.\n"
       "If a command exits by itself with 0, its shard stays here, idle. With any other code,\n"
-      "coordctl stops the other commands, leaves the group, and exits with that code.\n\n"
-      "  coordctl group join indexers 10.0.0.7:8080 --shards 64 -- ./index.sh\n"
+      "coordctl stops the other commands, leaves the group, and exits with that code, unless\n"
+      "there is --keep-going. Of several workers with one --id, only one runs commands.\n\n"
+      "  coordctl group join indexers 10.0.0.7:8080 --shards 64 --keep-going \\\n"
+      "    --id \"$POD_NAME\" --return-within 30s -- ./index.sh\n"
       "  coordctl group join frontends 10.0.0.7:8080 --shards 0");
 }
 
@@ -328,7 +337,8 @@ void add_group(CLI::App& app, Action& action) {
   CLI::App& list = *group.add_subcommand("list", "List the groups");
   list.add_option("PREFIX", *bind_arguments<std::string>(list, action, group_list),
                   "Only the names with this prefix");
-  CLI::App& show = *group.add_subcommand("show", "Show who owns which shards, and what is moving");
+  CLI::App& show =
+      *group.add_subcommand("show", "Show who owns which shards, and which do not run");
   show.add_option("NAME", *bind_arguments<std::string>(show, action, group_show), "The group")
       ->required();
   CLI::App& take =
@@ -336,7 +346,8 @@ void add_group(CLI::App& app, Action& action) {
   auto broken = bind_arguments<GroupBreakArguments>(take, action, group_break);
   take.add_option("NAME", broken->name, "The group")->required();
   add_shard_number(take, "SHARD", broken->shard, "The shard's number");
-  take.add_flag("--skip-delay", broken->skip_delay, "Also end the owner's --delay");
+  take.add_flag("--skip-delay", broken->skip_delay,
+                "Also end the owner's --delay, or the wait for its return");
   take.footer(
       "The next owner may start before the old one notices.\n\n  coordctl group break indexers 17");
   list.footer("  coordctl group list billing/");

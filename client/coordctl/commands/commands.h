@@ -191,6 +191,9 @@ struct JoinArguments {
   milliseconds ttl{10'000};
   milliseconds delay{0};
   milliseconds grace{5'000};
+  bool keep_going = false;
+  std::optional<std::string> id;
+  milliseconds return_within{0};
 };
 ExitCode group_join(Context& context, const JoinArguments& arguments);
 ExitCode group_list(Context& context, const std::string& prefix);

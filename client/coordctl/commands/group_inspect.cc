@@ -6,6 +6,7 @@
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/io/text.h"
 #include "raft/base/text.h"
+#include "schema/model.h"
 
 namespace coord::ctl {
 
@@ -15,12 +16,21 @@ JsonWriter group_summary_json(const GroupInfo& group) {
   JsonWriter json = json_object().bytes("name", group.name);
   json.number("shard_count", group.shard_count).number("worker_count", group.worker_count);
   json.number("moving", group.moving).number("unowned", group.unowned);
+  json.number("failing", group.failing).number("hung", group.hung).number("waiting", group.waiting);
   return json;
 }
 
 std::string group_summary_text(const GroupInfo& group) {
-  return fmt::format("{}\t{} shards\t{} workers\t{} moving\t{} unowned", escape(group.name),
-                     group.shard_count, group.worker_count, group.moving, group.unowned);
+  std::string text =
+      fmt::format("{}\t{} shards\t{} workers\t{} moving\t{} unowned", escape(group.name),
+                  group.shard_count, group.worker_count, group.moving, group.unowned);
+  if (group.failing + group.hung + group.waiting == 0) return text;
+  return fmt::format("{}\t{} failing\t{} hung\t{} waiting", text, group.failing, group.hung,
+                     group.waiting);
+}
+
+std::string_view name_of(ShardTrouble trouble) {
+  return service::kShardTroubleNames.at(static_cast<std::size_t>(trouble));
 }
 
 JsonWriter group_json(const GroupInfo& group) {
@@ -30,6 +40,8 @@ JsonWriter group_json(const GroupInfo& group) {
     json.number("session", holder.session).bytes("value", worker.value);
     json.boolean("leaving", worker.leaving).bytes("name", holder.name).bytes("host", holder.host);
     json.number("pid", holder.pid).integer("delay_ms", holder.delay.count());
+    json.optional_bytes("id", worker.id).integer("return_within_ms", worker.return_within.count());
+    json.boolean("standby", worker.standby);
   });
   result.objects("shards", group.shards, [&group](JsonWriter& json, const GroupInfo::Slot& shard) {
     json.integer("number", &shard - group.shards.data());
@@ -37,11 +49,35 @@ JsonWriter group_json(const GroupInfo& group) {
     shard.token.is_zero() ? json.null("token") : json.number("token", shard.token);
     json.boolean("wanted", shard.wanted).integer("wanted_ms", shard.wanted_for.count());
     json.integer("delay_ms", shard.delay.count());
+    json.optional_text("trouble",
+                       shard.trouble == ShardTrouble::kNone ? "" : name_of(shard.trouble));
+    json.integer("trouble_ms", shard.trouble_time.count()).optional_bytes("reason", shard.reason);
+    json.optional_bytes("worker_id", shard.worker_id);
   });
   return result;
 }
 
-// One line for the group, one per worker, and one per shard that is wanted back or delayed.
+// Empty if the shard runs, or is about to.
+std::string shard_text(const GroupInfo::Slot& shard) {
+  const std::string time = format_duration(shard.trouble_time);
+  std::string text;
+  if (shard.wanted) {
+    text = fmt::format("  wanted back from session {} for {}", shard.session,
+                       format_duration(shard.wanted_for));
+  } else if (shard.delay.count() != 0) {
+    text = fmt::format("  delay ends in {}", format_duration(shard.delay));
+  }
+  if (shard.trouble == ShardTrouble::kNone) return text;
+  if (shard.trouble == ShardTrouble::kWaiting) {
+    return fmt::format("{}  waiting for {}, at most {} more", text, quote(shard.worker_id), time);
+  }
+  if (shard.wanted && shard.reason.empty())
+    return fmt::format("{}  {}", text, name_of(shard.trouble));
+  return fmt::format("{}  {} in session {} for {}: {}", text, name_of(shard.trouble), shard.session,
+                     time, quote(shard.reason));
+}
+
+// One line for the group, one per worker, and one per shard that does not simply run.
 std::string group_text(const GroupInfo& group) {
   std::map<LeaseId, std::string> owned;
   std::string unsettled;
@@ -49,19 +85,18 @@ std::string group_text(const GroupInfo& group) {
     const GroupInfo::Slot& shard = group.shards[number];
     std::string& list = owned[shard.session];
     list += fmt::format("{}{}", list.empty() ? "  shards " : ",", number);
-    if (shard.wanted) {
-      unsettled += fmt::format("\n  shard {}  wanted back from session {} for {}", number,
-                               shard.session, format_duration(shard.wanted_for));
-    } else if (shard.delay.count() != 0) {
-      unsettled +=
-          fmt::format("\n  shard {}  delay ends in {}", number, format_duration(shard.delay));
+    if (const std::string text = shard_text(shard); !text.empty()) {
+      unsettled += fmt::format("\n  shard {}{}", number, text);
     }
   }
   std::string text = group_summary_text(group);
-  for (const auto& [holder, value, leaving] : group.workers) {
-    text += fmt::format("\n  {}  session {}  {}:{} ({}){}{}", quote(value), holder.session,
-                        escape(holder.host), holder.pid, escape(holder.name),
-                        leaving ? "  leaving" : "", owned[holder.session]);
+  for (const GroupInfo::Worker& worker : group.workers) {
+    const LockHolder& holder = worker.holder;
+    text += fmt::format("\n  {}  session {}  {}:{} ({}){}{}{}{}", quote(worker.value),
+                        holder.session, escape(holder.host), holder.pid, escape(holder.name),
+                        worker.id.empty() ? "" : "  id " + quote(worker.id),
+                        worker.standby ? "  standby" : "", worker.leaving ? "  leaving" : "",
+                        owned[holder.session]);
   }
   return text + unsettled;
 }
@@ -93,10 +128,11 @@ ExitCode group_break(Context& context, const GroupBreakArguments& arguments) {
         fmt::format("{} has {} shards, numbered from 0", brief(name), group->shard_count));
   }
   const GroupInfo::Slot& shard = group->shards[number];
-  const bool delayed = shard.delay.count() != 0;
+  const bool delayed = shard.delay.count() != 0 || shard.trouble == ShardTrouble::kWaiting;
   if (shard.session.is_zero() && !(delayed && skip_delay)) {
     return context.out().fail(make_error(ErrorCode::kLockNotFound, "shard {} has no owner{}",
-                                         number, delayed ? "; --skip-delay ends its delay" : ""));
+                                         number,
+                                         delayed ? "; --skip-delay ends its delay or wait" : ""));
   }
   // Break by token, so that a worker that has only just got the shard keeps it.
   const Status broken =

@@ -1,13 +1,16 @@
 // group join: a worker that runs a command for each of its shards.
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <chrono>
 #include <csignal>
 #include <deque>
 #include <functional>
+#include <map>
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <set>
 #include <stop_token>
 #include <utility>
 
@@ -15,12 +18,17 @@
 #include "client/coordctl/commands/outage_note.h"
 #include "client/coordctl/io/text.h"
 #include "client/coordctl/process/child.h"
+#include "raft/base/text.h"
 
 namespace coord::ctl {
 
 namespace {
 
+using Clock = std::chrono::steady_clock;
+
 constexpr milliseconds kSilenceMax{2'000};
+// How long a hand-over may wait for a shard whose command has failed.
+constexpr milliseconds kPausePollMax{100};
 
 // Main thread, except for post().
 class CommandWorker final {
@@ -33,24 +41,29 @@ class CommandWorker final {
       post([this, shared = std::make_shared<Shard>(std::move(shard))] { start(shared); });
     };
     const auto on_joined = [this](LeaseId session) { post([this, session] { report(session); }); };
+    const auto on_retry = [this](const Error& error) { post([this, error] { note(error); }); };
     Client& client = context_.client(arguments_.ttl);
     note_outage_at_start(client, context_.out());
     client.async_join(arguments_.name, std::move(value), on_shard,
                       {.shards = arguments_.shards,
                        .delay = arguments_.delay,
                        .stop = leave_.get_token(),
-                       .on_joined = on_joined},
+                       .on_joined = on_joined,
+                       .on_retry = on_retry,
+                       .worker_id = arguments_.id.value_or(""),
+                       .return_within = arguments_.return_within},
                       [this](const Status& status) { post([this, status] { ended_ = status; }); });
-    const auto began = std::chrono::steady_clock::now();
+    const auto began = Clock::now();
     while (!ended_) {
-      handle(signals_.wait(is_silent_ ? kSilenceMax : children_.poll_timeout()));
-      if (is_silent_ && std::chrono::steady_clock::now() >= began + kSilenceMax) {
+      handle(signals_.wait(is_silent_ ? kSilenceMax : poll_timeout()));
+      if (is_silent_ && Clock::now() >= began + kSilenceMax) {
         is_silent_ = false;
         context_.out().note(
             "not joined yet: no quorum answers, or this is the cluster's first group, which needs "
             "all members");
       }
       children_.supervise();
+      restart_next();
       // One at a time: starting thousands of commands must not hold up the watchdogs' deadlines.
       if (const std::function<void()> event = take_event()) event();
     }
@@ -79,6 +92,26 @@ class CommandWorker final {
     return event;
   }
 
+  std::optional<milliseconds> poll_timeout() const {
+    if (pausing_.empty()) return children_.poll_timeout();
+    const auto left = std::chrono::ceil<milliseconds>(pausing_.begin()->first - Clock::now());
+    const milliseconds longest = children_.poll_timeout().value_or(kPausePollMax);
+    return std::clamp(left, milliseconds(0), std::min(longest, kPausePollMax));
+  }
+
+  // Also drops the pausing shards that must stop, which releases them.
+  void restart_next() {
+    std::erase_if(pausing_, [](auto& each) { return each.second->stop_token().stop_requested(); });
+    if (pausing_.empty() || pausing_.begin()->first > Clock::now()) return;
+    start(pausing_.extract(pausing_.begin()).mapped());
+  }
+
+  // An outage is reported once, until the worker has joined again or the cause changes.
+  void note(const Error& error) {
+    if (!noted_.insert(error.code).second) return;
+    context_.out().note(fmt::format("{}; trying again", error.message));
+  }
+
   void handle(int signal) {
     if (is_stop_signal(signal)) {
       signals_.stop_process();
@@ -91,6 +124,7 @@ class CommandWorker final {
 
   void report(LeaseId session) {
     is_silent_ = false;
+    noted_.clear();
     if (!context_.globals().program.empty()) return;
     context_.out().result(json_object().bytes("name", arguments_.name).number("session", session),
                           fmt::format("{}\tsession {}", escape(arguments_.name), session));
@@ -120,10 +154,11 @@ class CommandWorker final {
                      .remaining = remaining,
                      .notice = notice_for(session.ttl()),
                      .has_input = false},
-                    [this, shard](const Result<ChildResult>& child) { finish(*shard, child); });
+                    [this, shard](const Result<ChildResult>& child) { finish(shard, child); });
   }
 
-  void finish(const Shard& shard, const Result<ChildResult>& child) {
+  void finish(const std::shared_ptr<Shard>& shared, const Result<ChildResult>& child) {
+    const Shard& shard = *shared;
     if (child && child->lost) {
       // The watchdog acts before the session's deadline, so a renewal could still keep the shard.
       if (!shard.stop_token().stop_requested()) (void)shard.session().abandon();
@@ -131,9 +166,19 @@ class CommandWorker final {
         context_.out().note(
             fmt::format("shard {} was lost; its command was terminated", shard.number()));
       }
+    } else if (child && arguments_.keep_going && child->failure.empty()) {
+      if (child->exit_code != 0 && !leave_.stop_requested()) pause(shared, child->exit_code);
     } else if ((!child || has_failed(shard, *child)) && leave_.request_stop()) {
       code_ = child ? report_failure(shard, *child) : context_.out().fail(child.error());
     }
+  }
+
+  void pause(const std::shared_ptr<Shard>& shard, int exit_code) {
+    const std::string reason = fmt::format("the command exited with {}", exit_code);
+    const milliseconds time = shard->report_failure(reason);
+    pausing_.emplace(Clock::now() + time, shard);
+    context_.out().note(fmt::format("shard {}: {}; running it again in {}", shard->number(), reason,
+                                    format_duration(time)));
   }
 
   // A command can notice a break first, by a refused write. That must not end the worker.
@@ -161,6 +206,8 @@ class CommandWorker final {
   SignalWaiter signals_{SignalWaiter::Signals::kAll};
   Children children_{signals_};
   Context::Variables environment_;  // of all commands; empty until the first starts
+  std::multimap<Clock::time_point, std::shared_ptr<Shard>> pausing_;  // by their next start
+  std::set<ErrorCode> noted_;
   std::stop_source leave_;
   bool is_silent_ = true;          // it has neither joined nor said that it waits
   ExitCode code_ = ExitCode::kOk;  // of the failure that made the worker leave
@@ -177,6 +224,7 @@ ExitCode group_join(Context& context, const JoinArguments& arguments) {
     return context.out().usage(arguments.shards == 0 ? "with --shards 0 the command would never run"
                                                      : "shards need a command: add -- COMMAND");
   }
+  if (arguments.id == "") return context.out().usage("--id is empty: is a variable unset?");
   Result<std::string> value = value_of(arguments.value);
   if (!value) return context.out().fail(value.error());
   return CommandWorker(context, arguments).run(std::move(*value));

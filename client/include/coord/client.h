@@ -324,13 +324,15 @@ class Client {
   // Campaigns, runs `work` on this thread, and campaigns again after each loss. The work must end
   // when the leadership's stop token is triggered. Resigns and returns after `options.stop`, or if
   // the work succeeds while it leads. The work runs again if it returns the error of an outage. Any
-  // other error, or an exception, reaches the caller after the resignation.
+  // other error, or an exception, reaches the caller after the resignation, unless there is
+  // `options.on_error`.
   Status lead(std::string election, std::string value, std::function<Status(Leadership&)> work,
               LeadOptions options = {});
 
   // Joins the group, publishes `value`, and runs `work` on a thread for each shard that it gets.
   // Returns after `options.stop`, when all work has ended. Errors and exceptions are as for lead(),
-  // and stop all shards. If the work succeeds early, its shard stays with this worker.
+  // and stop all shards, unless there is `options.on_error`. If the work succeeds early, its shard
+  // stays with this worker.
   Status join(std::string group, std::string value, std::function<Status(Shard&)> work,
               JoinOptions options);
   // The same without threads. `on_shard` runs on the I/O thread, and must not block or throw. It
@@ -357,7 +359,8 @@ class Client {
 
   // ---- Administration of groups
 
-  // kLockNotFound: the group has no worker and no running delay.
+  // kLockNotFound: the group has no worker, and no shard is delayed or waits. A group with more
+  // than 512 workers or shards is read in pages, between which it may change.
   Result<GroupInfo> group_show(std::string name, milliseconds timeout = {});
   Result<std::vector<GroupInfo>> group_list(std::string prefix = {}, milliseconds timeout = {});
   // Takes a shard from the owner that has this token, as lock_break() does.

@@ -21,15 +21,30 @@ namespace internal {
 class ShardState;
 }
 
+class Shard;
+
+// The callbacks must not throw. Under join() they run on its caller's thread, except `on_error`.
+// Under async_join() they run on the client's I/O thread, and must not block.
 struct JoinOptions {
   // At most 4,096, and the same for all workers (kLockModeMismatch). Zero: a service registry.
   std::uint32_t shards = 0;
   milliseconds ttl{0};    // of the worker's own session; zero: ClientOptions::session_ttl
   milliseconds delay{0};  // for each shard, as in LockOptions
   OptionValue<std::stop_token> stop = {};  // makes the worker leave
-  // Gets the session each time that the cluster accepts the worker. Runs on the client's I/O
-  // thread, and must not block or throw.
+  // Gets the session each time that the cluster accepts the worker.
   OptionValue<std::function<void(LeaseId)>> on_joined = {};
+  // Gets each error that the worker outlasts, such as that of an outage.
+  OptionValue<std::function<void(const Error&)>> on_retry = {};
+
+  // The rest needs feature level 6.
+  // Keeps a failure in its shard: join() calls this on the shard's thread, and runs the work again
+  // after growing pauses. An exception arrives as kInternal. If this throws, the worker leaves.
+  OptionValue<std::function<void(const Shard&, const Error&)>> on_error = {};
+  // Identifies the worker across restarts, such as by its pod's name; at most 256 bytes. The
+  // workers with one id have one share, and only one of them works.
+  OptionValue<std::string> worker_id = {};
+  // How long its shards wait for the next worker with its id; at most 1 h.
+  milliseconds return_within{0};
 };
 
 // One grant of a shard. Destroying it declares that its work has ended. The shard is released when
@@ -51,6 +66,10 @@ class [[nodiscard]] Shard {
   bool held() const;
   // Stop is requested when the shard is wanted back or lost, or the worker leaves.
   std::stop_token stop_token() const;
+
+  // For async_join(). Shows the shard as failing, and returns the pause before its work should run
+  // again. The mark ends 10 s after that pause, unless the work fails again.
+  milliseconds report_failure(std::string_view reason) const;
 
  private:
   friend struct internal::Access;
@@ -90,11 +109,22 @@ class [[nodiscard]] Group {
   View view_;
 };
 
+// Why a shard's work does not run.
+enum class ShardTrouble : std::uint8_t {
+  kNone,
+  kFailing,
+  kHung,     // it does not stop, so the shard cannot move or start again
+  kWaiting,  // for the next worker with its id
+};
+
 struct GroupInfo {
   struct Worker {
     LockHolder holder = {};  // its session, name, host, pid and delay
     std::string value = {};
     bool leaving = false;
+    std::string id = {};
+    milliseconds return_within{0};
+    bool standby = false;  // another worker with its id is active
   };
   struct Slot {
     LeaseId session = {};  // zero: no owner
@@ -102,6 +132,10 @@ struct GroupInfo {
     bool wanted = false;
     milliseconds wanted_for{0};
     milliseconds delay{0};  // what is left
+    ShardTrouble trouble = ShardTrouble::kNone;
+    milliseconds trouble_time{0};  // since it began to fail or hang; what is left of a wait
+    std::string reason = {};       // from its worker
+    std::string worker_id = {};    // of the share that it belongs to
   };
 
   std::string name = {};
@@ -112,6 +146,10 @@ struct GroupInfo {
   // Only from Client::group_show():
   std::vector<Worker> workers = {};
   std::vector<Slot> shards = {};  // by number
+  // Shards, by their trouble. Also in a list.
+  std::uint32_t failing = 0;
+  std::uint32_t hung = 0;
+  std::uint32_t waiting = 0;
 };
 
 struct BreakShardOptions {

@@ -69,6 +69,12 @@ struct LeadOptions {
   OptionValue<std::stop_token> stop = {};
   milliseconds delay{0};
   OptionValue<WaitCallback> on_wait = {};
+  // These two run on the caller's thread. The first gets each error that lead() outlasts, such as
+  // that of an outage.
+  OptionValue<std::function<void(const Error&)>> on_retry = {};
+  // With this, a failure of the work does not end lead(): it resigns, calls this, and campaigns
+  // again after growing pauses. An exception arrives as kInternal. If this throws, lead() does.
+  OptionValue<std::function<void(const Error&)>> on_error = {};
 };
 
 class [[nodiscard]] Lock {

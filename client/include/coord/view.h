@@ -6,6 +6,7 @@
 //   if (const KeyValue* mode = config->find("config/mode")) ...
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <optional>
 #include <stop_token>
@@ -22,10 +23,13 @@ class LiveView;
 class ViewState;
 }  // namespace internal
 
-// Both end the wait for the first copy, with kDeadlineExceeded and kCancelled.
 struct ViewOptions {
+  // Both end the wait for the first copy, with kDeadlineExceeded and kCancelled.
   std::optional<milliseconds> wait = {};
   OptionValue<std::stop_token> stop = {};
+  // Gets each error that the view outlasts. Runs on the client's I/O thread, possibly until the
+  // client is destroyed, and must not block or throw.
+  OptionValue<std::function<void(const Error&)>> on_retry = {};
 };
 
 // The keys at one revision. Immutable, and cheap to copy.

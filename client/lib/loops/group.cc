@@ -11,12 +11,25 @@
 namespace coord {
 namespace {
 
+constexpr std::uint32_t kShowPageEntries = 512;
+
 // Zero if the text is no number.
 template <class Number>
 Number mirrored_number(std::string_view text) {
   Number number = 0;
   std::from_chars(text.data(), text.data() + text.size(), number);
   return number;
+}
+
+// The counts are those of the last page. A member of version 0.4 ignores the cursor, and returns
+// the whole group.
+void add_page(GroupInfo& group, GroupInfo page, std::uint32_t first_shard) {
+  if (first_shard != 0 || page.workers.size() != page.worker_count) {
+    group.shards.resize(first_shard);
+    page.shards.insert(page.shards.begin(), group.shards.begin(), group.shards.end());
+    page.workers.insert(page.workers.begin(), group.workers.begin(), group.workers.end());
+  }
+  group = std::move(page);
 }
 
 }  // namespace
@@ -76,11 +89,16 @@ rpc::Task<Status> perform(Core& core, op::OpenGroup& op, Group& result) {
 }
 
 rpc::Task<Status> perform(Core& core, op::ShowGroup& op, GroupInfo& result) {
-  return core.calls().retry({.deadline = core.deadline(op.timeout)}, [&](Attempt attempt) {
+  const Call call{.deadline = core.deadline(op.timeout)};
+  return core.calls().read_pages(call, [&](Attempt attempt, Calls::Position& position) {
     auto request = attempt.connection.group().showRequest();
     request.setName(to_data(op.name));
-    return attempt.send(kj::mv(request),
-                        [&](auto answer) { result = to_group_info(answer.getInfo()); });
+    request.setLimit(kShowPageEntries);
+    if (!position.cursor.empty()) request.setCursor(to_data(position.cursor));
+    return attempt.send(kj::mv(request), [&](auto answer) {
+      position = {.cursor = to_string(answer.getCursor()), .more = answer.hasCursor()};
+      add_page(result, to_group_info(answer.getInfo()), answer.getInfo().getFirstShard());
+    });
   });
 }
 

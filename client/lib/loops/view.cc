@@ -7,6 +7,7 @@
 #include <mutex>
 #include <utility>
 
+#include "client/lib/loops/failures.h"
 #include "client/lib/loops/wakeup.h"
 #include "client/lib/perform/perform.h"
 
@@ -48,7 +49,8 @@ class LiveView final {
   explicit LiveView(const std::shared_ptr<Wakeup>& wakeup) : wakeup_(wakeup) {}
 
   // Opens one watch after another, until the view ends. It owns the Wakeup.
-  static rpc::Task<void> follow(Core& core, std::shared_ptr<LiveView> view, std::string prefix) {
+  static rpc::Task<void> follow(Core& core, std::shared_ptr<LiveView> view, std::string prefix,
+                                std::function<void(const Error&)> on_retry) {
     const std::shared_ptr<Wakeup> wakeup = view->wakeup_.lock();
     KJ_DEFER(view->end(client_closed()));
     while (!view->error_ && !core.sessions().closed()) {
@@ -59,6 +61,7 @@ class LiveView final {
       if (view->error_ || core.sessions().closed()) break;
       const Error error = *std::exchange(view->broken_, std::nullopt);
       if (!core.engine()->may_pass(error.code, view->has_copy())) co_return view->end(error);
+      report_retry(on_retry, error);
       co_await wakeup->wait(core.environment().clock() + pause_after(error));
     }
   }
@@ -196,7 +199,7 @@ EnginePtr engine_of(const std::shared_ptr<ViewState>& state) {
 rpc::Task<Status> perform(Core& core, op::OpenView& op, View& result) {
   const auto wakeup = std::make_shared<Wakeup>(core);
   const auto view = std::make_shared<LiveView>(wakeup);
-  core.spawn(LiveView::follow(core, view, op.prefix));
+  core.spawn(LiveView::follow(core, view, op.prefix, op.options.on_retry));
   const std::stop_callback on_stop(op.options.stop.get(), wakeup->notifier());
   const Instant until = end_of_wait(core, op.options.wait);
   while (!view->error() && !view->has_copy()) {

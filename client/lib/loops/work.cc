@@ -9,16 +9,31 @@
 #include <vector>
 
 #include "client/lib/handles.h"
+#include "client/lib/loops/failures.h"
 #include "coord/client.h"
 
 namespace coord {
 namespace internal {
 namespace {
 
-void sleep_after(const Error& error, const std::stop_token& stop) {
+using ErrorCallback = std::function<void(const Error&)>;
+
+void sleep_for(Duration pause, const std::stop_token& stop) {
   std::mutex mutex;
   std::unique_lock lock(mutex);
-  std::condition_variable_any().wait_for(lock, stop, pause_after(error), [] { return false; });
+  std::condition_variable_any().wait_for(lock, stop, pause, [] { return false; });
+}
+
+// For work whose failures go to an `on_error`.
+template <class Work, class Grant>
+Status catching(const Work& work, Grant& grant) {
+  try {
+    return work(grant);
+  } catch (const std::exception& exception) {
+    return make_error(ErrorCode::kInternal, "{}", exception.what());
+  } catch (...) {
+    return make_error(ErrorCode::kInternal, "the work has thrown an exception");
+  }
 }
 
 bool reports_loss(ErrorCode code) {
@@ -28,7 +43,7 @@ bool reports_loss(ErrorCode code) {
 // Runs the work of one grant, and again while an outage interrupts it. Returns its error, unless
 // that is due to an outage or to the end of the grant.
 Status run_work(const EnginePtr& engine, LiveLock& hold, const Guard& guard,
-                const std::function<Status()>& work) {
+                const std::function<Status()>& work, const ErrorCallback& on_retry) {
   const auto is_over = [&] { return hold.stop.stop_requested() || !hold.held(engine->now()); };
   while (!is_over()) {
     const Status status = work();
@@ -42,7 +57,8 @@ Status run_work(const EnginePtr& engine, LiveLock& hold, const Guard& guard,
       return status;
     } else if (engine->may_pass(code, /*accepted=*/is_undecided(code))) {
       // The grant proves the credentials, but kInternal and kUnsupported are the work's own.
-      sleep_after(status.error(), hold.stop.get_token());
+      if (!is_over()) report_retry(on_retry, status.error());
+      sleep_for(pause_after(status.error()), hold.stop.get_token());
     } else {
       return status;
     }
@@ -52,14 +68,17 @@ Status run_work(const EnginePtr& engine, LiveLock& hold, const Guard& guard,
 
 // Runs the work and resigns. Returns whether the work was interrupted by a loss or by `stop`.
 Result<bool> lead_once(Leadership leadership, const std::function<Status(Leadership&)>& work,
-                       const std::stop_token& stop) {
+                       const LeadOptions& options) {
   const std::shared_ptr<HoldState> state = Access::state(leadership);
   LiveLock& hold = *state->live;
-  const std::stop_callback forward(stop, [&hold] { hold.stop.request_stop(); });
+  const std::stop_callback forward(options.stop.get(), [&hold] { hold.stop.request_stop(); });
   const auto resign = [&state] { return call(state->engine, op::Release{state}); };
   Status status;
   try {
-    status = run_work(state->engine, hold, leadership.guard(), [&] { return work(leadership); });
+    const auto run = [&] {
+      return options.on_error.get() ? catching(work, leadership) : work(leadership);
+    };
+    status = run_work(state->engine, hold, leadership.guard(), run, options.on_retry);
   } catch (...) {
     (void)resign();
     throw;
@@ -81,6 +100,9 @@ class ShardThreads final {
   Status run(const EnginePtr& engine, op::Join op) {
     const std::stop_callback forward(op.options.stop.get(), [this] { leave_.request_stop(); });
     op.options.stop = leave_.get_token();
+    on_error_ = op.options.on_error;
+    op.options.on_joined = on_this_thread(op.options.on_joined.get(), joined_);
+    op.options.on_retry = on_retry_ = on_this_thread(op.options.on_retry.get(), retried_);
     if (work_) {
       op.on_shard = [this](Shard shard) { update([&] { granted_.push_back(std::move(shard)); }); };
     }
@@ -95,15 +117,33 @@ class ShardThreads final {
  private:
   using Threads = std::list<std::jthread>;
 
+  // Returns a callback for any thread, which makes the caller's thread call `callback`. While that
+  // thread is busy, only the last call is kept.
+  template <class Value>
+  std::function<void(Value)> on_this_thread(const std::function<void(Value)>& callback,
+                                            std::function<void()>& pending) {
+    if (!callback) return {};
+    return [this, callback, &pending](Value value) {
+      update([&] { pending = [callback, value]() noexcept { callback(value); }; });
+    };
+  }
+
   // Returns false when the worker and all threads have ended.
   bool start_and_join_threads() {
     std::unique_lock lock(mutex_);
     const auto is_over = [this] { return ended_.has_value() && threads_.empty(); };
-    changed_.wait(lock, [&] { return is_over() || !granted_.empty() || !finished_.empty(); });
-    if (is_over()) return false;
+    changed_.wait(lock, [&] {
+      return is_over() || !granted_.empty() || !finished_.empty() || joined_ || retried_;
+    });
+    const bool goes_on = !is_over();
+    const auto callbacks = {std::exchange(joined_, {}), std::exchange(retried_, {})};
     std::vector<Shard> granted = std::exchange(granted_, {});
     const std::vector<Threads::iterator> finished = std::exchange(finished_, {});
     lock.unlock();
+    for (const auto& callback : callbacks) {
+      if (callback) callback();
+    }
+    if (!goes_on) return false;
     for (const Threads::iterator thread : finished) threads_.erase(thread);
     for (Shard& shard : granted) {
       const auto thread = threads_.emplace(threads_.end());
@@ -123,9 +163,15 @@ class ShardThreads final {
   void work_on(Shard shard) {
     const std::shared_ptr<ShardState> state = Access::state(shard);
     try {
-      const Status status =
-          run_work(state->engine, *state->live, shard.guard(), [&] { return work_(shard); });
-      if (!status.ok()) fail(status, nullptr);
+      const auto run = [&] { return on_error_ ? catching(work_, shard) : work_(shard); };
+      while (true) {
+        const Status status = run_work(state->engine, *state->live, shard.guard(), run, on_retry_);
+        if (status.ok()) return;
+        if (!on_error_) return fail(status, nullptr);
+        const milliseconds pause = shard.report_failure(status.error().message);
+        on_error_(shard, status.error());
+        sleep_for(pause, state->live->stop.get_token());
+      }
     } catch (...) {
       fail({}, std::current_exception());
     }
@@ -148,6 +194,8 @@ class ShardThreads final {
   }
 
   const std::function<Status(Shard&)> work_;
+  std::function<void(const Shard&, const Error&)> on_error_;
+  ErrorCallback on_retry_;
   std::stop_source leave_;
   Threads threads_;  // the caller's thread only
 
@@ -155,7 +203,9 @@ class ShardThreads final {
   std::condition_variable changed_;
   std::vector<Shard> granted_;               // without a thread yet
   std::vector<Threads::iterator> finished_;  // not joined yet
-  std::optional<Status> ended_;              // the worker's result
+  std::function<void()> joined_;             // these two: see on_this_thread()
+  std::function<void()> retried_;
+  std::optional<Status> ended_;  // the worker's result
   // The first failure of any work is in one of these.
   Status failure_;
   std::exception_ptr exception_;
@@ -172,15 +222,21 @@ Status Client::lead(std::string election, std::string value,
                              std::move(value),
                              {.stop = stop, .delay = options.delay, .on_wait = options.on_wait},
                              /*runs_work=*/true};
+  internal::Failures failures;
   for (bool accepted = false; !stop.stop_requested();) {
     Result<Leadership> elected = internal::call(engine, request);
     if (elected.ok()) {
       accepted = true;
-      const Result<bool> interrupted = internal::lead_once(std::move(elected).value(), work, stop);
-      if (!interrupted.ok()) return interrupted.error();
-      if (!*interrupted) break;
+      const Result<bool> interrupted =
+          internal::lead_once(std::move(elected).value(), work, options);
+      if (interrupted.ok() && !*interrupted) break;
+      if (interrupted.ok()) continue;
+      if (!options.on_error.get()) return interrupted.error();
+      options.on_error.get()(interrupted.error());
+      internal::sleep_for(failures.add({}, engine->now(), engine->random()), stop);
     } else if (engine != nullptr && engine->may_pass(elected.error().code, accepted)) {
-      internal::sleep_after(elected.error(), stop);
+      if (!stop.stop_requested()) internal::report_retry(options.on_retry, elected.error());
+      internal::sleep_for(internal::pause_after(elected.error()), stop);
     } else {
       return elected.error();
     }

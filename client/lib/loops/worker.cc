@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "client/lib/long_poll.h"
+#include "client/lib/loops/failures.h"
 #include "client/lib/loops/wakeup.h"
 #include "client/lib/perform/perform.h"
 #include "client/lib/typed_request.h"
@@ -18,6 +19,10 @@ constexpr milliseconds kAssignmentPollMin{1'000};
 constexpr milliseconds kAssignmentPollMax{2'000};
 // Delay after a call that failed, and between checks of an overdue session.
 constexpr Duration kWorkerRetryDelay = milliseconds(100);
+// How long a grant may wait for the work of the shard's last grant, which was broken.
+constexpr seconds kHungAfter{10};
+// A refused mark is repeated rarely, because a cluster may stay below its level for good.
+constexpr seconds kMarkRetryDelay{5};
 
 // A worker during one session.
 class SessionWorker final {
@@ -35,15 +40,15 @@ class SessionWorker final {
     session_->names = whole->names;
     core_.sessions().protect_work(whole);
     const std::function<void()> lose_all = [this] {
-      for (auto& [number, hold] : holds_) hold->lose();
+      for (auto& [number, grant] : holds_) grant.hold->lose();
       wakeup_.notify();
     };
     const std::stop_callback on_loss(session_->stop.get_token(), lose_all);
     const auto following = follow();
     const auto releasing = send_releases();
+    const auto marking = send_marks();
     for (reconcile(); !is_over(); reconcile()) {
-      const Instant until = session_->is_fresh(now()) ? Instant::max() : now() + kWorkerRetryDelay;
-      co_await wakeup_.wait(until);
+      co_await wakeup_.wait(session_->is_fresh(now()) ? next_check_ : now() + kWorkerRetryDelay);
     }
     if (core_.sessions().closed()) co_return client_closed();
     whole->in_use.store(false);
@@ -61,40 +66,85 @@ class SessionWorker final {
     std::uint64_t version = 0;
     std::map<std::uint32_t, Assigned> shards = {};
   };
+  struct Grant {
+    std::shared_ptr<LiveLock> hold;
+    std::shared_ptr<Failures> failures = std::make_shared<Failures>();
+    Instant blocks_since = Instant::max();  // its work has kept a later grant from starting
+    LockToken blocked = {};                 // that grant
+    LockToken released = {};                // the same, once it is released
+  };
 
   Instant now() const { return core_.environment().clock(); }
-  bool is_leaving() const { return op_.options.stop->stop_requested() || !failure_.ok(); }
+  bool is_leaving() const {
+    return op_.options.stop->stop_requested() || !failure_.ok() || is_hung_;
+  }
   bool is_over() const {
-    const auto works = [](const auto& each) { return each.second->in_use.load(); };
+    const auto works = [](const auto& each) { return each.second.hold->in_use.load(); };
     return core_.sessions().closed() ||
            ((is_leaving() || session_->ended.load()) && std::ranges::none_of(holds_, works));
   }
 
   // Brings the holds in line with the assignment.
   void reconcile() {
+    next_check_ = Instant::max();
+    marks_.clear();
     for (auto each = holds_.begin(); each != holds_.end();) {
-      LiveLock& hold = *each->second;
+      LiveLock& hold = *each->second.hold;
       const auto assigned = assignment_.shards.find(each->first);
       const bool ours =
           assigned != assignment_.shards.end() && assigned->second.token == hold.token;
       if (!ours) hold.lose();
-      each = ours || hold.in_use.load() ? std::next(each) : holds_.erase(each);
+      if (!ours && !hold.in_use.load()) {
+        each = holds_.erase(each);
+        continue;
+      }
+      if (assigned != assignment_.shards.end()) {
+        note_trouble(each->first, assigned->second.token, each->second);
+      }
+      ++each;
     }
     for (const auto& [number, assigned] : assignment_.shards) {
       const bool must_stop = assigned.wanted || is_leaving();
       if (!holds_.contains(number)) {
         if (!must_stop && !session_->is_fresh(now())) continue;
-        const auto& added = holds_[number] = make_hold(assigned.token);
-        added->in_use.store(!must_stop);
+        const Grant& added = holds_[number] = {make_hold(assigned.token)};
+        added.hold->in_use.store(!must_stop);
         if (!must_stop) start_work(number, added);
       }
-      LiveLock& hold = *holds_.at(number);
+      Grant& grant = holds_.at(number);
+      LiveLock& hold = *grant.hold;
       if (must_stop) hold.stop.request_stop();
+      // A grant that could not start has no work to wait for.
+      if (must_stop && hold.token != assigned.token && grant.released != assigned.token) {
+        releases_.emplace_back(number, grant.released = assigned.token);
+      }
       if (hold.stop.stop_requested() && !hold.in_use.load() && !hold.gone.exchange(true)) {
         releases_.emplace_back(number, hold.token);
       }
     }
     has_writes_.notify();
+    has_marks_.notify();
+  }
+
+  // Adds the mark that the shard should have. `token` is that of its latest grant.
+  void note_trouble(std::uint32_t number, LockToken token, Grant& grant) {
+    GroupWrite::Mark mark{number, token};
+    if (std::exchange(grant.blocked, token) != token) grant.blocks_since = now();
+    if (grant.hold->token == token) {
+      if (auto streak = grant.failures->streak(now())) {
+        mark = {number, token, ShardTrouble::kFailing, std::move(streak->reason)};
+        next_check_ = std::min(next_check_, streak->until);
+      }
+    } else if (now() < grant.blocks_since + kHungAfter) {
+      next_check_ = std::min(next_check_, grant.blocks_since + kHungAfter);
+    } else if (op_.options.on_error.get()) {
+      mark = {number, token, ShardTrouble::kHung, "the work of its last grant has not ended"};
+    } else if (!std::exchange(is_hung_, true)) {
+      report_retry(op_.options.on_retry,
+                   make_error(ErrorCode::kDeadlineExceeded,
+                              "the work for shard {} does not stop: leaving until it has", number));
+    }
+    if (mark.trouble != ShardTrouble::kNone) marks_.emplace(number, std::move(mark));
   }
 
   std::shared_ptr<LiveLock> make_hold(LockToken token) const {
@@ -102,10 +152,10 @@ class SessionWorker final {
                                       LockTerms{.delay = op_.options.delay}, token);
   }
 
-  void start_work(std::uint32_t number, const std::shared_ptr<LiveLock>& hold) {
+  void start_work(std::uint32_t number, const Grant& grant) {
     try {
-      op_.on_shard(Access::shard(
-          std::make_shared<ShardState>(core_.engine(), hold, number, wakeup_.notifier())));
+      op_.on_shard(Access::shard(std::make_shared<ShardState>(core_.engine(), grant.hold, number,
+                                                              grant.failures, wakeup_.notifier())));
     } catch (...) {
       abort_on_exception("the callback for the shards of " + op_.group);
     }
@@ -113,7 +163,8 @@ class SessionWorker final {
 
   // Joins, and then keeps one poll in flight, so that assignments arrive in order.
   rpc::Task<void> follow() {
-    GroupWrite::Join terms{op_.options.shards, op_.value, op_.options.delay};
+    GroupWrite::Join terms{op_.options.shards, op_.value, op_.options.delay, op_.options.worker_id,
+                           op_.options.return_within};
     auto joining = write(std::move(terms));
     const Status joined = co_await kj::mv(joining);
     if (!joined.ok()) co_return fail(joined);
@@ -130,6 +181,7 @@ class SessionWorker final {
       const Status polled =
           co_await polls.next(wait, wait + kAttemptTimeout, 2 * (wait + kAttemptTimeout));
       if (!polled.ok() && !is_retried(polled.error())) co_return fail(polled);
+      if (!polled.ok()) report_retry(op_.options.on_retry, polled.error());
       if (polled.ok() && !assignment_.joined) {
         // Its session is over, unless it has left and released everything.
         if (!left_) core_.sessions().lose(*session_, Sessions::Loss::kByServer);
@@ -182,7 +234,37 @@ class SessionWorker final {
       const Status written = co_await kj::mv(writing);
       if (written.ok() || is_definitive(written.error().code)) co_return;
       if (!is_retried(written.error())) co_return fail(written);
+      report_retry(op_.options.on_retry, written.error());
       co_await pause();
+    }
+  }
+
+  // Apart from the releases, which a mark must never delay. No error here ends the worker.
+  rpc::Task<void> send_marks() {
+    std::map<std::uint32_t, GroupWrite::Mark> shown;  // what the cluster may have
+    while (!session_->ended.load()) {
+      std::vector<GroupWrite::Mark> changes;
+      for (const auto& [number, mark] : shown) {
+        if (!marks_.contains(number)) changes.push_back({number, mark.token});
+      }
+      for (const auto& [number, mark] : marks_) {
+        if (!shown.contains(number) || shown.at(number) != mark) changes.push_back(mark);
+      }
+      if (changes.empty()) co_await has_marks_.wait();
+      for (const GroupWrite::Mark& mark : changes) {
+        auto writing = write(mark);
+        const Status written = co_await kj::mv(writing);
+        if (!written.ok()) {
+          if (written.error().outcome != Outcome::kNotApplied) {
+            shown[mark.number] = {mark.number, mark.token};
+          }
+          report_retry(op_.options.on_retry, written.error());
+          co_await core_.environment().timer.afterDelay(to_kj(kMarkRetryDelay));
+          break;
+        }
+        shown[mark.number] = mark;
+        if (mark.trouble == ShardTrouble::kNone) shown.erase(mark.number);
+      }
     }
   }
 
@@ -210,9 +292,15 @@ class SessionWorker final {
   Assignment assignment_;  // the latest
   // By number. A hold stays until its work has ended and the assignment no longer has its token,
   // so no grant starts twice, and none beside the work of an earlier one.
-  std::map<std::uint32_t, std::shared_ptr<LiveLock>> holds_;
+  std::map<std::uint32_t, Grant> holds_;
   GroupWrite::Release releases_;  // not sent yet
   rpc::Signal has_writes_;
+  std::map<std::uint32_t, GroupWrite::Mark> marks_;  // what the group should show
+  rpc::Signal has_marks_;
+  Instant next_check_ = Instant::max();  // when time alone changes the result of reconcile()
+  // Without `on_error` the worker writes no marks, so it leaves to let a blocked shard run
+  // elsewhere. It joins again when all its work has ended.
+  bool is_hung_ = false;
   bool left_ = false;  // the request to leave has been sent
   Status failure_;     // the first; the worker then leaves
 };
@@ -249,6 +337,11 @@ rpc::Task<Status> perform(Core& core, op::Join& op, NoValue&) {
         ErrorCode::kInvalidArgument,
         "shards need a function for their work, and the delay must not be negative");
   }
+  const milliseconds return_within = op.options.return_within;
+  if (return_within.count() < 0 || (return_within.count() > 0 && op.options.worker_id->empty())) {
+    co_return make_error(ErrorCode::kInvalidArgument,
+                         "return_within needs a worker_id, and must not be negative");
+  }
   const auto wakeup = std::make_shared<Wakeup>(core);
   const std::stop_callback on_stop(op.options.stop.get(), wakeup->notifier());
   bool accepted = false;
@@ -257,6 +350,7 @@ rpc::Task<Status> perform(Core& core, op::Join& op, NoValue&) {
     if (core.sessions().closed()) co_return client_closed();
     if (status.ok()) continue;
     if (!core.engine()->may_pass(status.error().code, accepted)) co_return status;
+    report_retry(op.options.on_retry, status.error());
     co_await wakeup->wait(core.environment().clock() + pause_after(status.error()));
   }
   co_return Status();

@@ -118,6 +118,31 @@ TEST_F(CoordctlServices, FailedCommand_EndsTheWorker_WithItsExitCode) {
   expect_error("coordctl put k v --guard shard:g:7", 2, "shard:GROUP:NUMBER:TOKEN");
 }
 
+TEST_F(CoordctlServices, FailedCommand_RunsAgainAlone_WithKeepGoing_AndItsShardWaitsForTheId) {
+  Process a = join("a", "--ttl 60s --keep-going --id 'pod\t0' --return-within 10m",
+                   "test $COORD_SHARD_NUMBER = 0 || exit 7; echo >>healthy; exec sleep 1000");
+  ASSERT_TRUE(reaches("a", 4)) << file_text(path("log"));
+  ASSERT_TRUE(
+      eventually([&] { return sh("coordctl group list | grep '1 failing'").exit_code == 0; }));
+  EXPECT_THAT(out("coordctl group show g"),
+              ::testing::ContainsRegex("shard 1  failing in .*: \"the command exited with 7\""));
+  a.signal(SIGTERM);
+  EXPECT_EQ(a.wait(kExitWait), 0);
+  EXPECT_EQ(file_text(path("healthy")), "\n");
+  EXPECT_THAT(out("coordctl group show g"),
+              ::testing::HasSubstr("shard 1  waiting for \"pod\\t0\""));
+  out("coordctl group break g 0 --skip-delay; coordctl group break g 1 --skip-delay");
+  EXPECT_EQ(out("coordctl group list"), "");
+  expect_error("coordctl group join g --shards 0 --return-within 1s", 2, "--id");
+  expect_error("coordctl group join g --shards 0 --id ''", 2, "is empty");
+}
+
+TEST_F(CoordctlServices, LockNamedLikeAProgram_Works_WithAWarning) {
+  EXPECT_THAT(out("coordctl lock -- sync sh -c 'echo $COORD_LOCK_NAME' 2>&1"),
+              ::testing::ContainsRegex("is also a program.*\nsync\n"));
+  expect_error("coordctl lock -- sync", 2, "NAME is required");
+}
+
 TEST_F(CoordctlServices, WorkerThatCannotJoin_SaysSo) {
   cluster_->kill_all();
   Process worker = join("a", "--timeout 60s");

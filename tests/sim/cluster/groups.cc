@@ -24,9 +24,12 @@ std::string shard_key(std::uint32_t shard) {
 }  // namespace
 
 void GroupWorkload::add_worker(ClientHost& host) {
+  const bool has_id = ids_ > 0 && host.rng().chance(9, 10);
   workers_.push_back({.host = host,
                       .value = fmt::format("worker {} of client {}", workers_.size(), host.host()),
-                      .delay = milliseconds(host.rng().chance(1, 3) ? 2000 : 0)});
+                      .delay = milliseconds(host.rng().chance(1, 3) ? 2000 : 0),
+                      .id = has_id ? fmt::format("id {}", host.rng().below(ids_)) : "",
+                      .return_within = milliseconds(has_id && host.rng().chance(1, 2) ? 1500 : 0)});
   host.begin(observe(workers_.back()));
   host.begin(join_and_leave(workers_.back()));
 }
@@ -50,7 +53,12 @@ rpc::Task<void> GroupWorkload::join_and_leave(Worker& worker) {
       host.client().async_join(
           kGroupName, worker.value,
           [this, &worker](Shard shard) { worker.host.begin(work(worker, std::move(shard))); },
-          {.shards = shards_, .ttl = kWorkerTtl, .delay = worker.delay, .stop = leave.get_token()},
+          {.shards = shards_,
+           .ttl = kWorkerTtl,
+           .delay = worker.delay,
+           .stop = leave.get_token(),
+           .worker_id = worker.id,
+           .return_within = worker.return_within},
           std::move(handler));
     });
     auto staying = use_guards(worker);
@@ -89,6 +97,11 @@ rpc::Task<void> GroupWorkload::work(Worker& worker, Shard granted) {
   if (token_at(shard.number(), Revision(shard.token().value())) != shard.token()) {
     simulation_.fail("token {} was not granted for '{}' at that revision", shard.token(), key);
   }
+  if (std::exchange(started_[shard.number()], shard.token()) >= shard.token() &&
+      !broken_.contains(grant)) {
+    simulation_.fail("the token {} of '{}' has not grown", shard.token(), key);
+  }
+  if (!worker.id.empty() && worker.host.rng().chance(1, 10)) shard.report_failure(worker.value);
   HolderChecker& holders = worker.host.holder_checker();
   holders.granted(key, shard.session().id());
   const HolderChecker::Belief holds(holders, "", shard.session().id(),
@@ -119,9 +132,13 @@ LockToken GroupWorkload::token_at(std::uint64_t shard, Revision revision) const 
 std::optional<std::string> GroupWorkload::imbalance() const {
   std::vector<const Worker*> live;
   std::map<std::uint32_t, std::string_view> owners;
+  std::map<std::string_view, std::size_t> shares;  // by id, or by value
   for (const Worker& worker : workers_) {
     if (worker.host.stopped()) continue;
     live.push_back(&worker);
+    std::size_t& share = shares[worker.id.empty() ? worker.value : worker.id];
+    if (share > 0 && !worker.running.empty()) return "two workers run with the " + worker.id;
+    share += worker.running.size();
     for (const auto& [shard, token] : worker.running) {
       if (token != token_at(shard, truth_.newest())) return worker.value + " works on a lost shard";
       owners[shard] = worker.value;
@@ -129,11 +146,12 @@ std::optional<std::string> GroupWorkload::imbalance() const {
   }
   if (owners.size() != shards_)
     return fmt::format("{} of {} shards are worked on", owners.size(), shards_);
-  for (const Worker* worker : live) {
-    const std::size_t count = worker->running.size();
-    if (count < shards_ / live.size() || count > shards_ / live.size() + 1) {
-      return fmt::format("one of {} workers has {} of {} shards", live.size(), count, shards_);
+  for (const auto& [name, count] : shares) {
+    if (count < shards_ / shares.size() || count > shards_ / shares.size() + 1) {
+      return fmt::format("one of {} shares has {} of {} shards", shares.size(), count, shards_);
     }
+  }
+  for (const Worker* worker : live) {
     if (!worker->observer) return worker->value + " has no copy of the group";
     const auto listed = worker->observer->workers();
     const auto routed = worker->observer->owner_of(worker->value);

@@ -1,5 +1,5 @@
 // A workload for one group, and its checks. Workers join and leave, write under their shards'
-// guards, and break shards. HolderChecker finds work that overlaps.
+// guards, mark and break shards. HolderChecker finds work that overlaps.
 #pragma once
 
 #include <cstdint>
@@ -18,8 +18,9 @@ namespace coord::sim::cluster {
 // Must outlive the clients.
 class GroupWorkload {
  public:
-  GroupWorkload(Simulation& simulation, const Truth& truth, std::uint32_t shards)
-      : simulation_(simulation), truth_(truth), shards_(shards) {}
+  // With `ids`, most workers have one of that many, so live ones share them.
+  GroupWorkload(Simulation& simulation, const Truth& truth, std::uint32_t shards, std::uint32_t ids)
+      : simulation_(simulation), truth_(truth), shards_(shards), ids_(ids) {}
 
   // The worker stays once the cluster has healed, and leaves when its host stops.
   void add_worker(ClientHost& host);
@@ -34,6 +35,8 @@ class GroupWorkload {
     ClientHost& host;
     std::string value;
     milliseconds delay;
+    std::string id;
+    milliseconds return_within;
     std::map<std::uint32_t, LockToken> running = {};  // work that has not been stopped, by shard
     std::vector<Guard> grants = {};
     std::optional<Group> observer = {};
@@ -49,6 +52,8 @@ class GroupWorkload {
   Simulation& simulation_;
   const Truth& truth_;
   const std::uint32_t shards_;
+  const std::uint32_t ids_;
+  std::map<std::uint32_t, LockToken> started_;  // the last token whose work began, by shard
   std::list<Worker> workers_;
   std::set<std::pair<std::uint32_t, LockToken>> broken_;  // from when the break is requested
 };

@@ -297,8 +297,9 @@ class World {
 
   // A damaged member stays down, and the feature level cannot rise without it.
   bool has_group() const {
-    return swarm_.shards > 0 && (truth_.level >= service::kGroupsLevel ||
-                                 std::ranges::none_of(members_, &Member::damage_found));
+    const auto level = swarm_.worker_ids > 0 ? service::kWorkerIdsLevel : service::kGroupsLevel;
+    return swarm_.shards > 0 &&
+           (truth_.level >= level || std::ranges::none_of(members_, &Member::damage_found));
   }
 
   void expect_agreement() {
@@ -409,7 +410,7 @@ class World {
   std::vector<std::unique_ptr<Member>> members_;
   LostDisks lost_disks_{simulation_, network_};
   LeaseChecker lease_checker_{simulation_, truth_, members_};
-  GroupWorkload group_{simulation_, truth_, swarm_.shards};
+  GroupWorkload group_{simulation_, truth_, swarm_.shards, swarm_.worker_ids};
   std::vector<std::unique_ptr<ClientHost>> clients_;
   // Powered off, so without a network. Kept because their coroutines still use their clocks.
   std::vector<std::unique_ptr<ClientHost>> crashed_;

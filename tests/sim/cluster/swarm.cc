@@ -50,6 +50,7 @@ Swarm draw_cluster_swarm(const Plan& plan) {
     // From fewer than there are workers to more than one entry grants.
     constexpr std::array<std::uint32_t, 5> kShardCounts = {1, 7, 16, 41, 300};
     swarm.shards = kShardCounts[rng.below(kShardCounts.size())];
+    swarm.worker_ids = plan.seed % 3 == 0 ? 0 : 4;
     swarm.client_crash_every = sometimes(60, seconds(3), seconds(8));
     swarm.client_cut_every = sometimes(60, seconds(3), seconds(10));
   }
@@ -76,7 +77,7 @@ std::string describe(const Swarm& swarm) {
       swarm.large ? "; large requests" : "", swarm.access ? "; access control" : "",
       swarm.lock_terms ? "; locks with terms" : "", swarm.etcd ? "; etcd clients" : "",
       swarm.zookeeper ? "; ZooKeeper clients" : "",
-      swarm.shards > 0 ? fmt::format("; {} shards", swarm.shards) : "");
+      swarm.shards > 0 ? fmt::format("; {} shards, {} ids", swarm.shards, swarm.worker_ids) : "");
 }
 
 }  // namespace coord::sim::cluster

@@ -52,6 +52,7 @@ struct Swarm {
   bool zookeeper = false;
   // If not zero, every client also runs two workers of a group with this many shards.
   std::uint32_t shards = 0;
+  std::uint32_t worker_ids = 0;  // how many ids those workers share; zero: they have none
   // At the end, disks are emptied.
   bool lost_disks = false;
 };

@@ -1,0 +1,61 @@
+// What the loops do about errors: those that they outlast, and those of the caller's work.
+#pragma once
+
+#include <functional>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "raft/base/backoff.h"
+#include "raft/base/result.h"
+#include "schema/limits.h"
+
+namespace coord::internal {
+
+// Calls an option `on_retry`, if it is set.
+inline void report_retry(const std::function<void(const Error&)>& on_retry,
+                         const Error& error) noexcept {
+  if (on_retry) on_retry(error);
+}
+
+// The recent failures of one work. Thread-safe.
+class Failures final {
+ public:
+  struct Streak {
+    std::string reason;  // of the last failure
+    Instant until;       // it ends then, unless the work fails again
+  };
+
+  // Returns the pause before the work runs again.
+  milliseconds add(std::string_view reason, Instant now, std::uint64_t random) {
+    const std::lock_guard lock(mutex_);
+    if (now >= streak_.until) backoff_.reset();
+    const Duration longest = backoff_.next();
+    const auto pause = std::chrono::ceil<milliseconds>(longest - longest * (random % 26) / 100);
+    streak_ = {std::string(shorten(reason)), now + pause + kRecoveryTime};
+    return pause;
+  }
+
+  std::optional<Streak> streak(Instant now) const {
+    const std::lock_guard lock(mutex_);
+    return now < streak_.until ? std::optional(streak_) : std::nullopt;
+  }
+
+ private:
+  static constexpr seconds kRecoveryTime{10};
+
+  // Cuts before a character of UTF-8, not within one.
+  static std::string_view shorten(std::string_view text) {
+    std::size_t size = limits::kShardReasonBytesMax;
+    if (text.size() <= size) return text;
+    while (size > 0 && (static_cast<unsigned char>(text[size]) & 0xC0) == 0x80) --size;
+    return text.substr(0, size);
+  }
+
+  mutable std::mutex mutex_;
+  Backoff backoff_{milliseconds(250), seconds(30)};
+  Streak streak_{.reason = {}, .until = Instant::min()};
+};
+
+}  // namespace coord::internal

@@ -18,7 +18,7 @@ from ._handles import BaseAcquirer, Block, Handle, LeaseHandle, LockHandle, bind
 from ._threads import on_this_loop, until_set
 from ._values import Data, Event, Leader, to_bytes
 from ._views import AsyncView
-from ._workers import AsyncLeadership, AsyncShard, AsyncWorker
+from ._workers import AsyncLeadership, AsyncShard, AsyncWorker, lead_async
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -189,18 +189,22 @@ class AsyncClient(BaseClient):
         return AsyncWatch(self._engines, _watches.leaders_of(election), None)
 
     async def lead(self, name: Data, value: Data, work: Callable[[AsyncLeadership], Awaitable[object]], *,
-                   ttl: float = 10, delay: float = 0) -> None:
+                   ttl: float = 10, delay: float = 0,
+                   on_error: Callable[[AsyncLeadership, BaseException], object] | None = None) -> None:
         """Like Client.lead(). The work is a task, which a loss cancels. Cancel the call to resign."""
         terms = _holds.for_election(name, value, ttl=ttl, wait=None, delay=delay)
-        async with AsyncWorker(self._engines, _service.Service(terms, _service.lead), work) as worker:
-            await worker.wait()
+        service = _service.Service(terms, _service.lead, reports=on_error is not None)
+        await lead_async(self._engines, service, work, on_error)
 
     def join(self, name: Data, value: Data, *, shards: int = 0,
              work: Callable[[AsyncShard], Awaitable[object]] | None = None, ttl: float = 10, delay: float = 0,
-             wait: float | None = None) -> AsyncWorker:
+             wait: float | None = None, on_error: Callable[[AsyncShard, BaseException], object] | None = None,
+             worker_id: Data | None = None, return_within: float = 0) -> AsyncWorker:
         """Like Client.join(). Each shard's work is a task, which is cancelled when the shard is wanted back or lost."""
-        terms = _shards.for_group(name, value, shards=shards, work=work, ttl=ttl, delay=delay)
-        return AsyncWorker(self._engines, _service.Service(terms, _shards.serve), work, wait)
+        terms = _shards.for_group(name, value, shards=shards, work=work, ttl=ttl, delay=delay, worker_id=worker_id,
+                                  return_within=return_within)
+        service = _service.Service(terms, _shards.serve, reports=on_error is not None)
+        return AsyncWorker(self._engines, service, work, wait, on_error)
 
     def view(self, prefix: Data, *, wait: float | None = None) -> AsyncView:
         return AsyncView(self._engines, to_bytes(prefix), wait)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Coroutine
 from types import EllipsisType
 from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
-from . import _holds, _operations, _service, _shards, _watches
+from . import _holds, _operations, _service, _shards, _watches, _workers
 from ._core import Core
 from ._engine import BaseClient, Job
 from ._errors import Error
@@ -197,25 +197,34 @@ class Client(BaseClient):
         return Watch(self._engines, _watches.leaders_of(election), None)._start()
 
     def lead(self, name: Data, value: Data, work: Callable[[Leadership], object], *, ttl: float = 10, delay: float = 0,
-             until: threading.Event | None = None) -> None:
+             until: threading.Event | None = None,
+             on_error: Callable[[Leadership, Exception], object] | None = None) -> None:
         """Calls `work` in this thread whenever it leads the election, through losses and outages.
 
         The work must return when its `stop` is set. The call resigns and ends when the work returns earlier or raises
-        an exception, or when `until` is set.
+        an exception, or when `until` is set. With `on_error`, it resigns at an exception, passes that to the handler,
+        and campaigns again after a pause.
         """
         terms = _holds.for_election(name, value, ttl=ttl, wait=None, delay=delay)
-        Worker(self._engines, _service.Service(terms, _service.lead), work, until)._lead()
+        service = _service.Service(terms, _service.lead, reports=on_error is not None)
+        _workers.lead(self._engines, service, work, until, on_error)
 
     def join(self, name: Data, value: Data, *, shards: int = 0, work: Callable[[Shard], object] | None = None,
-             ttl: float = 10, delay: float = 0, wait: float | None = None,
-             until: threading.Event | None = None) -> Worker:
+             ttl: float = 10, delay: float = 0, wait: float | None = None, until: threading.Event | None = None,
+             on_error: Callable[[Shard, Exception], object] | None = None, worker_id: Data | None = None,
+             return_within: float = 0) -> Worker:
         """Joins the group, and calls `work` in a thread for each shard that it gets, through losses and outages.
 
         The work must return when its `stop` is set. The worker leaves at the end of its `with` block, when the work
         raises an exception, or when `until` is set. Raises TimeoutError unless it has joined within `wait`.
+
+        With `on_error`, an exception goes to that handler instead, and the shard's work runs again after a pause. All
+        workers with one `worker_id` have one share, whose shards wait `return_within` for the next of them.
         """
-        terms = _shards.for_group(name, value, shards=shards, work=work, ttl=ttl, delay=delay)
-        return Worker(self._engines, _service.Service(terms, _shards.serve), work, until)._join(wait)
+        terms = _shards.for_group(name, value, shards=shards, work=work, ttl=ttl, delay=delay, worker_id=worker_id,
+                                  return_within=return_within)
+        service = _service.Service(terms, _shards.serve, reports=on_error is not None)
+        return Worker(self._engines, service, work, until, on_error)._join(wait)
 
     def view(self, prefix: Data, *, wait: float | None = None) -> View:
         """A local copy of the prefix that stays current. Raises TimeoutError unless it has arrived within `wait`."""

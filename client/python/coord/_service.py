@@ -15,9 +15,10 @@ from ._core import Core
 from ._errors import Error, LockLost
 from ._holds import Alarm, Hold, Terms
 from ._log import log
-from ._retries import PASSING, Retries, pause_after
+from ._retries import PASSING, Retries
 from ._tasks import now, spawn
-from ._threads import Signal, until_set
+from ._threads import Signal, set_within, until_set
+from ._trouble import Trouble
 
 _STOP_PATIENCE = 10.0  # before work that ignores its signal is reported; doubles with each report
 
@@ -29,20 +30,23 @@ class Duty(Hold):
         super().__init__(terms)
         self.stop, self.lost = Alarm(self), Alarm(self)
         self.done = Signal()  # its work has ended
+        self.trouble = Trouble()
         self.on_loss = self._signal_loss
 
     def may_run(self) -> bool:
         return self.held() and not self.stop.is_set()
 
-    def excuses(self, failure: BaseException) -> bool:
+    def excuses(self, failure: BaseException, may_pass: Callable[[Error], bool]) -> bool:
         """Whether the loop continues after the work has raised this."""
         if isinstance(failure, BaseExceptionGroup):
-            return all(map(self.excuses, failure.exceptions))
+            return all(self.excuses(each, may_pass) for each in failure.exceptions)
         if isinstance(failure, LockLost) and failure._guard == self.guard:  # it was passed as text
             self.lose(failure)
         code = failure.code if isinstance(failure, Error) else None
         if code in PASSING - {"cancelled"}:
             return True
+        if isinstance(failure, Error) and code in ("tls", "unauthenticated"):  # the grant proves the settings
+            return may_pass(failure)
         return not self.may_run() and (code == "cancelled" or isinstance(failure, (LockLost, asyncio.CancelledError)))
 
     def _signal_loss(self) -> None:
@@ -57,34 +61,53 @@ Round = Callable[[Core, "Service", Duty], Awaitable[None]]
 class Service:
     """Its coroutines run on the I/O thread. Any thread may use the rest."""
 
-    def __init__(self, terms: Terms, each_round: Round) -> None:
+    def __init__(self, terms: Terms, each_round: Round, *, reports: bool) -> None:
+        self.reports = reports  # the application has a handler for the failures of its work
         self.retries = Retries(str(terms))
         self.started = Signal()  # the cluster has accepted it, or it has ended
         self.leaving = Signal()
         self.changed = Signal()  # there are new duties
+        self.troubled = Signal()  # a duty has a new mark
         self.deserted = Signal()  # no work runs, and the worker takes no more duties
         self.failure: BaseException | None = None  # the first
         self._terms, self._round = terms, each_round
         self._duties: deque[Duty] = deque()
+        self._trouble, self._first_pause = Trouble(), 0.0  # of lead(), over all its terms
+
+    def successor(self) -> "Service":
+        """Campaigns again, after a leader has resigned for a failure of its work."""
+        successor = Service(self._terms, self._round, reports=True)
+        successor.retries, successor._trouble = self.retries, self._trouble
+        successor._first_pause = self._trouble.next_pause()
+        return successor
 
     def take_duties(self) -> Iterator[Duty]:
         self.changed.clear()
         while self._duties:
             yield self._duties.popleft()
 
-    def work_failed(self, duty: Duty, failure: BaseException) -> float:
-        """Returns the pause before the work runs again, unless it is stopped."""
-        if not duty.excuses(failure):
-            if self.failure is None and duty.kind == "shard":
+    def work_failed(self, duty: Duty, failure: BaseException) -> bool:
+        """Returns whether the failure is for the handler. A leader then resigns."""
+        if duty.excuses(failure, self._may_pass):
+            if duty.may_run():
+                log.warning("the work for the %s will run again: %r", duty, failure)
+            return False
+        if not self.reports or not isinstance(failure, (Exception, asyncio.CancelledError)):  # such as an exit
+            self.fail(failure, duty)
+            return False
+        if duty.kind == "shard":
+            duty.trouble.add_failure(failure)
+            self.troubled.set()
+        else:
+            self._trouble.add_failure(failure)
+            self.leaving.set()
+        return True
+
+    def fail(self, failure: BaseException, duty: Duty | None = None) -> None:
+        if self.failure is None:
+            if duty and duty.kind == "shard":
                 with contextlib.suppress(Exception):  # an exception may be immutable
                     failure.add_note(f"raised by the work for the {duty}")
-            self.fail(failure)
-        elif duty.may_run():
-            log.warning("the work for the %s will run again: %r", duty, failure)
-        return pause_after(failure)
-
-    def fail(self, failure: BaseException) -> None:
-        if self.failure is None:
             self.failure = failure
         self.leaving.set()
 
@@ -96,6 +119,9 @@ class Service:
             self.fail(failure)
 
     async def run(self, core: Core) -> None:
+        self._may_pass = core.cluster.may_pass
+        if self._first_pause:
+            await set_within(self._first_pause, self.leaving)
         while not self.leaving.is_set():
             claim = Duty(self._terms)
             with self.catching():
@@ -128,10 +154,7 @@ class Service:
 
     async def _await_stopped(self, duty: Duty) -> None:
         stopped_at, patience = now(), _STOP_PATIENCE
-        while True:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(patience):
-                    return await until_set(duty.done, self.deserted)
+        while not await set_within(patience, duty.done, self.deserted):
             blocked = "its hand-over" if duty.held() else "its next run, and a new start after a lost session"
             log.warning("the work for the %s has not ended %.0f s after its signal to stop, which blocks %s", duty,
                         now() - stopped_at, blocked)

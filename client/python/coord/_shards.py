@@ -7,13 +7,18 @@ from ._core import Core
 from ._errors import Error, invalid
 from ._holds import Terms, for_election
 from ._http import Request
+from ._log import log
 from ._pool import Use
 from ._service import Duty, Service
 from ._tasks import now, spawn
-from ._threads import Signal, until_set
-from ._values import Data, Json, read_bytes, read_key
+from ._threads import Signal, set_within, until_set
+from ._trouble import UNMARKED, Mark
+from ._values import Data, Json, read_bytes, read_key, to_duration, to_json
 
 _POLL = 5.0  # a silent member delays a hand-over by this and the call's patience
+_HUNG_AFTER = 10.0  # for how long a grant may wait for the work of the shard's last grant, which was broken
+_MARK_REVIEW = 0.5  # marks end without a signal
+_MARK_RETRY = 5.0  # long, because a cluster may stay below the level of marks for good
 
 Grant = tuple[int, int]  # a shard's number and token
 
@@ -25,10 +30,17 @@ class GroupTerms(Terms):
         return f"worker of {read_key(self.arguments['name'])!r}"
 
 
-def for_group(name: Data, value: Data, *, shards: int, work: object, ttl: float, delay: float) -> Terms:
+def for_group(name: Data, value: Data, *, shards: int, work: object, ttl: float, delay: float, worker_id: Data | None,
+              return_within: float) -> Terms:
     if bool(shards) != (work is not None):
         raise invalid("shards and work go together: pass both, or neither to only register")
     arguments = for_election(name, value, ttl=ttl, wait=None, delay=delay).arguments
+    if worker_id is not None:
+        arguments["id"] = to_json(worker_id)
+    if return_within:
+        if worker_id is None:
+            raise invalid("return_within needs a worker_id")
+        arguments["return_within"] = to_duration(return_within)
     return GroupTerms("group", [], ttl, None, arguments | {"shards": shards})
 
 
@@ -38,6 +50,7 @@ class ShardDuty(Duty):
         super().__init__(Terms("shard", [b"%s:%d" % (group, grant[0])], worker.ttl, None, {}))
         self.number, self.token = grant
         self.session, self.active = worker.session, True
+        self.shown: Mark | None = UNMARKED  # what the cluster has; None if that is unknown
 
 
 async def serve(core: Core, service: Service, worker: Duty) -> None:
@@ -57,6 +70,7 @@ class _Assignment:
         self._owning: dict[int, asyncio.Task[None]] = {}  # for the latest grant of each shard
         self._releases: list[str] = []
         self._has_releases = Signal()
+        self._hung = Signal()  # it leaves, and joins again when all its work has ended
         worker.on_loss, worker.verify = self._lose_all, self._verify
 
     async def run(self) -> None:
@@ -66,7 +80,7 @@ class _Assignment:
             return
         service.retries.accepted = True
         service.started.set()
-        helpers = spawn(self._follow()), spawn(self._send_releases())
+        helpers = spawn(self._follow()), spawn(self._send_releases()), spawn(self._send_marks())
         try:
             await until_set(worker.stop, service.leaving)
             if self._owning:  # later grants start no work
@@ -102,7 +116,7 @@ class _Assignment:
 
     async def _own(self, duty: ShardDuty, earlier: asyncio.Task[None] | None) -> None:
         if earlier is not None:  # a broken shard can return while its work still runs
-            await asyncio.wait([earlier])
+            await self._await_earlier(duty, earlier)
         while duty.may_run() and not self._session.is_fresh() and not self._service.leaving.is_set():
             await asyncio.sleep(0.05)  # or it could be lost at once
         await self._service.perform(duty)
@@ -112,19 +126,59 @@ class _Assignment:
             self._has_releases.set()
         duty.active = False
         duty.stop.set()
+        if earlier is not None:  # the next grant, and the end of the session, wait only for this task
+            await asyncio.wait([earlier])
+
+    async def _await_earlier(self, duty: ShardDuty, earlier: asyncio.Task[None]) -> None:
+        """Returns when that has ended, or the duty must not start."""
+        ended = Signal()
+        earlier.add_done_callback(lambda _: ended.set())
+        if await set_within(_HUNG_AFTER, ended, duty.stop, self._service.leaving):
+            return
+        if self._service.reports:
+            duty.trouble.show(("hung", "the work of its last grant has not ended"))
+            self._service.troubled.set()
+            await until_set(ended, duty.stop, self._service.leaving)
+            return duty.trouble.show(UNMARKED)
+        # Without a handler it writes no marks, so that the cluster keeps its feature level.
+        log.warning("the %s leaves until its work has ended: that for the %s does not stop", self._worker, duty)
+        self._hung.set()
+        for each in self._worker, *self._duties.values():
+            each.stop.set()
 
     async def _send_releases(self) -> None:
-        unannounced = [self._service.leaving]
+        unannounced = [self._service.leaving, self._hung]
         with self._service.catching():
             while True:
                 await until_set(self._has_releases, *unannounced)
-                if unannounced and self._service.leaving.is_set():  # first, or the released shards would come back
+                if any(each.is_set() for each in unannounced):  # first, or the released shards would come back
                     await self._write("DELETE", {})
                     unannounced = []
                 self._has_releases.clear()
                 releases, self._releases = self._releases, []
                 if releases:
                     await self._write("PUT", {"release": ",".join(releases)})
+
+    async def _send_marks(self) -> None:
+        """Outside the lane of the releases, which a mark must not delay. No error here ends the worker."""
+        while True:
+            marked = any(duty.shown != UNMARKED for duty in self._duties.values())
+            await set_within(_MARK_REVIEW if marked else None, self._service.troubled)
+            self._service.troubled.clear()
+            for duty in list(self._duties.values()):
+                if (mark := duty.trouble.mark()) == duty.shown or not duty.held():
+                    continue
+                body = {"mark": mark[0], "shard": duty.number, "token": duty.token, "reason": to_json(mark[1])}
+                try:
+                    request = Request("PUT", "groups/", self._query, body)
+                    await self._core.cluster.call(Call(request, self._core.cluster.deadline(), writes=True))
+                    duty.shown = mark
+                except Error as error:
+                    duty.shown = duty.shown if error.outcome == "notApplied" else None
+                    log.warning("the %s cannot be marked as %s: %s", duty, mark[0], _explain(error))
+                    await asyncio.sleep(_MARK_RETRY)
+                    self._service.troubled.set()
+                    break
 
     async def _write(self, method: str, arguments: Json) -> None:
         """Each of these writes is safe to repeat."""
@@ -134,7 +188,7 @@ class _Assignment:
                 await self._core.cluster.call(call, self._core.sessions.lanes.claims)
             except Error as error:
                 if error.code not in ("sessionExpired", "leaseNotFound"):
-                    raise
+                    raise _explain(error) from None
                 self._session.end(Error("sessionExpired", error.message))
         body = {name: value for name, value in arguments.items() if name != "name"}
         request = Request(method, "groups/", self._query, body or None)
@@ -157,6 +211,13 @@ class _Assignment:
 def _read_grants(assignment: Json) -> dict[Grant, bool]:
     """Whether each is wanted back."""
     return {(int(shard["number"]), int(shard["token"])): shard["wanted"] for shard in assignment["shards"]}
+
+
+def _explain(error: Error) -> Error:
+    """An older member refuses the fields that it does not know."""
+    if error.code == "invalidArgument" and "is not a field of this request" in error.message:
+        return Error("unsupported", "a member is too old for worker ids and marks: upgrade the cluster")
+    return error
 
 
 def _taken() -> Error:

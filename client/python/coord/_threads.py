@@ -92,6 +92,15 @@ async def until_set(*signals: Signal) -> None:
             await event.wait()
 
 
+async def set_within(seconds: float | None, *signals: Signal) -> bool:
+    """Like until_set(). False if none is set in time."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await until_set(*signals)
+            return True
+    return False
+
+
 def _is_patched() -> bool:
     return bool(getattr(sys.modules.get("gevent.monkey"), "saved", None))
 

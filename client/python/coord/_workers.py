@@ -16,11 +16,14 @@ from ._executors import outlast_calls, track_calls
 from ._handles import Block, LockHandle
 from ._holds import DeadlineTimer
 from ._log import logger
+from ._retries import pause_after
 from ._service import Duty, Service
 from ._shards import ShardDuty
 from ._threads import Signal, on_this_loop, original, start_thread, until_set
 
 _UNTIL_INTERVAL = 0.05  # a threading.Event has no callbacks
+
+Handler = Callable[[Any, Any], object]  # on_error: it gets a grant and an exception
 
 
 class _Grant(LockHandle):
@@ -61,12 +64,44 @@ class AsyncShard(_Numbered, _AsyncGrant):
     """Like Shard. The work is cancelled when `stop` is set, and again if a loss follows."""
 
 
+def lead(engines: Engines, service: Service, work: Callable[[Any], object], until: threading.Event | None,
+         on_error: Handler | None) -> None:
+    """After a failure for `on_error`, one worker resigns and ends, and the next one campaigns."""
+    while True:
+        worker = Worker(engines, service, work, until, None)
+        try:
+            worker._lead()
+        finally:
+            if on_error and worker._unreported:
+                _call(on_error, *worker._unreported)
+        if not worker._unreported or (until and until.is_set()):
+            return
+        service = service.successor()
+
+
+async def lead_async(engines: Engines, service: Service, work: Callable[[Any], Awaitable[object]],
+                     on_error: Handler | None) -> None:
+    while True:
+        worker = AsyncWorker(engines, service, work, None, None)
+        try:
+            async with worker:
+                await worker.wait()
+        finally:  # a cancellation must not hide a failure to save
+            if on_error and worker._unreported and inspect.isawaitable(result := on_error(*worker._unreported)):
+                await result
+        if not worker._unreported:
+            return
+        service = service.successor()
+
+
 class Worker:
     """This process's place in a group. The end of its `with` block calls leave() and wait()."""
 
     def __init__(self, engines: Engines, service: Service, work: Callable[[Any], object] | None,
-                 until: threading.Event | None) -> None:
+                 until: threading.Event | None, on_error: Handler | None) -> None:
         self._engines, self._service, self._work, self._until = engines, service, work, until
+        self._on_error = on_error  # of shards
+        self._unreported: tuple[_Grant, BaseException] | None = None  # of a leadership
         self._ended, self._pid = Signal(), os.getpid()
         self._awaited = False  # a failure reaches the caller at once
 
@@ -158,15 +193,34 @@ class Worker:
     def _perform(self, duty: Duty, grant: _Grant) -> None:
         while self._work is not None and duty.may_run():
             try:
-                if inspect.iscoroutine(result := self._work(grant)):
-                    result.close()
-                    raise TypeError("an async function as the work needs an AsyncClient")
+                _call(self._work, grant)
                 break
             except BaseException as failure:
                 if self._pid != os.getpid():  # such as the exit of a child that the work has forked
                     raise
-                duty.stop.wait(self._service.work_failed(duty, failure))
+                reported = self._service.work_failed(duty, failure)
+                pause = self._report(duty, grant, failure) if reported else pause_after(failure)
+            duty.stop.wait(pause)
         duty.done.set()
+
+    def _report(self, duty: Duty, grant: _Grant, failure: BaseException) -> float:
+        """Returns the pause before the work runs again."""
+        try:
+            if self._on_error is None:
+                self._unreported = grant, failure
+            else:
+                _call(self._on_error, grant, failure)
+        except BaseException as raised:
+            if self._pid != os.getpid():
+                raise
+            self._service.fail(raised, duty)
+        return duty.trouble.next_pause()
+
+
+def _call(function: Callable[..., object], *arguments: object) -> None:
+    if inspect.iscoroutine(result := function(*arguments)):
+        result.close()
+        raise TypeError("an async function as the work or as on_error needs an AsyncClient")
 
 
 def _start_thread(name: str, function: Callable[[], None]) -> threading.Thread:
@@ -180,8 +234,10 @@ class AsyncWorker:
     """Like Worker, for one `async with` block. A failure cancels the block, which then raises it."""
 
     def __init__(self, engines: Engines, service: Service, work: Callable[[Any], Awaitable[object]] | None,
-                 wait: float | None = None) -> None:
+                 wait: float | None, on_error: Handler | None) -> None:
         self._engines, self._service, self._work, self._wait = engines, service, work, wait
+        self._on_error = on_error
+        self._unreported: tuple[_AsyncGrant, BaseException] | None = None
         self._ended = Signal()
         self._dispatching: asyncio.Task[None] | None = None
 
@@ -269,8 +325,25 @@ class AsyncWorker:
                 except BaseException as failure:
                     if self._is_shutting_down():  # this task may run before the dispatcher
                         self.leave()
-                    pause = self._service.work_failed(duty, failure)
+                    reported = self._service.work_failed(duty, failure)
+                    pause = await self._report(duty, grant, failure) if reported else pause_after(failure)
                 await outlast_calls()
                 if duty.may_run():
                     await asyncio.sleep(pause)
             await outlast_calls()
+
+    async def _report(self, duty: Duty, grant: _AsyncGrant, failure: BaseException) -> float:
+        """Like the work, an async handler is cancelled by the signal to stop."""
+        try:
+            if self._on_error is None:
+                self._unreported = grant, failure
+            elif inspect.isawaitable(result := self._on_error(grant, failure)):
+                await result
+        except GeneratorExit:
+            raise
+        except BaseException as raised:
+            if self._is_shutting_down():
+                self.leave()
+            if duty.may_run() or not isinstance(raised, asyncio.CancelledError):
+                self._service.fail(raised, duty)
+        return duty.trouble.next_pause()

@@ -17,11 +17,11 @@ type Leader struct {
 
 // Lead calls work whenever this caller leads the election. It waits through any outage, also at its
 // start. The work's context ends at a loss, and once the work has returned, Lead campaigns again.
-// The options are TTL and Delay.
+// The options are TTL, Delay and OnError.
 //
 // After a loss or the end of ctx, an error of the work is only logged. After an *Error that waiting
 // can mend, such as ErrUnreachable, the work is called again. Lead resigns and returns
-//   - any other error of the work or the cluster,
+//   - any other error of the cluster or, without OnError, of the work,
 //   - nil, if the work returns nil while it leads or after it has called Release,
 //   - an error that matches ctx.Err(), when ctx has ended and the work has returned.
 //
@@ -33,7 +33,11 @@ func (c *Client) Lead(ctx context.Context, name, value string, work func(context
 	}
 	l := c.newLoop(ctx, wanted.String())
 	defer l.close()
-	finished := false
+	l.onError = wanted.onError
+	options = append(options[:len(options):len(options)], OnError(nil)) // for Campaign
+	var finished bool
+	var failure error
+	var recent trouble
 	term := func() error {
 		leadership, err := c.Campaign(l.ctx, name, value, options...)
 		if err != nil {
@@ -44,14 +48,22 @@ func (c *Client) Lead(ctx context.Context, name, value string, work func(context
 		working := leadership.Context()
 		// The work's own Release also ends its context, but is no signal.
 		signalled := func() bool { return errors.Is(leadership.Err(), ErrLockLost) || l.ctx.Err() != nil }
-		finished = l.repeat(working, func() error {
+		finished, failure = l.retry(working, func() error {
 			return l.runWork(working, leadership, l.subject, signalled, func() error { return work(working, leadership) })
-		}) && !signalled()
+		})
+		finished = finished && !signalled()
 		return nil
 	}
 	for l.repeat(l.ctx, term) {
-		if finished {
+		switch {
+		case finished:
 			return nil
+		case failure != nil && l.onError == nil:
+			l.fail(failure)
+		case failure != nil:
+			recent.addFailure(failure)
+			l.onError(failure)
+			sleep(l.ctx, recent.nextPause())
 		}
 	}
 	return l.err(l.ctx)

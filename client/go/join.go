@@ -1,7 +1,7 @@
 package coord
 
-// A worker of a group. One goroutine follows its assignment, one sends its writes, and each shard
-// has one for its work.
+// A worker of a group. One goroutine follows its assignment, one sends its releases, one its marks,
+// and each shard has one for its work.
 
 import (
 	"context"
@@ -11,21 +11,22 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 const releasesMax = 4096 // in one request: a member's limit
 
 // Join is a worker of a group until ctx ends, and publishes the value, such as its address. All
 // workers must name the same number of shards. With 0 the group is a registry, and work may be nil.
-// The options are TTL and Delay.
+// The options are TTL, Delay, OnError, WorkerID and ReturnWithin.
 //
 // It runs work in a goroutine for each shard that it gets. The work's context ends when the shard is
 // wanted back or lost, and with ctx. The shard is released when that context has ended and the work
 // has returned. Outages, losses and errors are treated as by Lead.
 //
 // Join returns after all work has ended and the worker has left, always with an error: the
-// cluster's, one that wraps a work's and names its shard, or one that matches ctx.Err(). If a work
-// panics, Join panics at that point.
+// cluster's, or one that matches ctx.Err(). Without OnError, a work's failure also ends it, with a
+// *ShardError, and if a work panics, Join panics at that point.
 func (c *Client) Join(ctx context.Context, name, value string, shards int, work func(context.Context, *Shard) error, options ...LockOption) error {
 	wanted := claim{kind: "group", names: []string{name}, more: arguments{"value": blob(value), "shards": shards}}
 	if err := wanted.applyForLoop(c, options); err != nil {
@@ -36,8 +37,9 @@ func (c *Client) Join(ctx context.Context, name, value string, shards int, work 
 	}
 	l := c.newLoop(ctx, wanted.String())
 	defer l.close()
+	l.onError = wanted.onError
 	for {
-		w := &worker{loop: l, work: work, shards: map[int]*Shard{}, stopped: make(chan *Shard)}
+		w := &worker{loop: l, work: work, shards: map[int]*Shard{}, stopped: make(chan *Shard), troubled: make(chan struct{}, 1)}
 		if !l.repeat(l.ctx, func() error { return asError(w.join(wanted)) }) {
 			return l.err(l.ctx)
 		}
@@ -50,8 +52,9 @@ func (c *Client) Join(ctx context.Context, name, value string, shards int, work 
 type worker struct {
 	loop     *loop
 	work     func(context.Context, *Shard) error
-	hold     *hold       // its context ends when the worker is lost or must leave
-	stopped  chan *Shard // to be released
+	hold     *hold         // its context ends when the worker is lost or must leave
+	stopped  chan *Shard   // to be released
+	troubled chan struct{} // has an element if a shard has a new mark
 	panicked atomic.Pointer[string]
 
 	mu sync.Mutex
@@ -87,6 +90,17 @@ func (w *worker) join(wanted claim) *Error {
 		if err.Code == "unknownRoute" {
 			return newError(ErrUnsupported, "a member is too old for groups: upgrade the cluster")
 		}
+		return explainOldMember(err)
+	}
+	return nil
+}
+
+// An older member refuses the fields that it does not know.
+func explainOldMember(err *Error) *Error {
+	for _, field := range []string{"id", "mark"} {
+		if err.Code == ErrInvalidArgument && strings.Contains(err.Message, `"`+field+`" is not a field`) {
+			return newError(ErrUnsupported, "a member is too old for worker ids and marks: upgrade the cluster")
+		}
 	}
 	return err
 }
@@ -96,15 +110,10 @@ func (w *worker) serve() {
 	requests, cancel := context.WithCancel(w.hold.session.renewing)
 	go w.follow(requests)
 	go w.handOver(requests)
+	go w.sendMarks(requests)
 	<-w.hold.ctx.Done()
 
-	w.mu.Lock()
-	var started []*Shard // a later grant starts no work, because its context has ended
-	for _, shard := range w.shards {
-		started = append(started, shard)
-	}
-	w.mu.Unlock()
-	for _, shard := range started {
+	for _, shard := range w.grants() { // a later grant starts no work, because its context has ended
 		<-shard.done
 	}
 	cancel()
@@ -112,6 +121,15 @@ func (w *worker) serve() {
 	if report := w.panicked.Load(); report != nil {
 		panic(*report)
 	}
+}
+
+func (w *worker) grants() (all []*Shard) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, shard := range w.shards {
+		all = append(all, shard)
+	}
+	return all
 }
 
 func (w *worker) follow(ctx context.Context) {
@@ -196,7 +214,13 @@ func (w *worker) own(ctx context.Context, shard, previous *Shard) {
 		}
 		<-shard.ctx.Done()
 		held := shard.giveUp()
-		if close(shard.done); held {
+		go func() { // a grant that never started is released before that
+			if previous != nil {
+				<-previous.done
+			}
+			close(shard.done)
+		}()
+		if held {
 			select {
 			case w.stopped <- shard:
 			case <-ctx.Done():
@@ -204,20 +228,56 @@ func (w *worker) own(ctx context.Context, shard, previous *Shard) {
 		}
 	}()
 	if previous != nil {
-		<-previous.done
+		w.awaitPrevious(shard, previous)
 	}
-	if s := w.hold.session; s.awaitRenewal(shard.ctx) == nil {
-		working := holdContext{shard.ctx, s, shard}
-		signalled := func() bool { return working.Err() != nil }
-		w.loop.repeat(working, func() error {
-			err := w.loop.runWork(working, shard, shard.String(), signalled, func() error { return w.work(working, shard) })
-			if err != nil {
-				err = fmt.Errorf("%s: %w", shard, err)
-			}
-			return err
-		})
+	if w.hold.session.awaitRenewal(shard.ctx) == nil {
+		w.run(shard)
 	}
 	returned = true
+}
+
+// awaitPrevious returns when the work of a broken grant has ended, or the next must not start.
+func (w *worker) awaitPrevious(shard, previous *Shard) {
+	timer := time.NewTimer(hungAfter)
+	defer timer.Stop()
+	defer shard.trouble.show(mark{})
+	for {
+		select {
+		case <-previous.done:
+			return
+		case <-shard.ctx.Done():
+			return
+		case <-timer.C:
+		}
+		if w.loop.onError != nil {
+			shard.trouble.show(mark{"hung", "the work of its last grant has not ended"})
+			w.noteTrouble()
+		} else { // it writes no marks, so that the cluster keeps its feature level
+			w.loop.logf("coord: the work for %s does not return; the worker leaves until all its work has", shard)
+			w.hold.cancel()
+		}
+	}
+}
+
+// run calls the work, and with OnError again after each failure.
+func (w *worker) run(shard *Shard) {
+	l, working := w.loop, holdContext{shard.ctx, w.hold.session, shard}
+	signalled := func() bool { return working.Err() != nil }
+	for {
+		_, err := l.retry(working, func() error {
+			return l.runWork(working, shard, shard.String(), signalled, func() error { return w.work(working, shard) })
+		})
+		if err == nil {
+			return
+		} else if l.onError == nil {
+			l.fail(&ShardError{shard, err})
+			return
+		}
+		shard.trouble.addFailure(err)
+		w.noteTrouble()
+		l.onError(&ShardError{shard, err})
+		sleep(working, shard.trouble.nextPause())
+	}
 }
 
 // handOver releases the shards whose work has ended. A worker that leaves says so first, or they

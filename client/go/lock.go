@@ -26,7 +26,9 @@ type claim struct {
 	delay time.Duration
 	more  arguments
 
-	worker *worker // of a group
+	onError      func(error)
+	returnWithin time.Duration
+	worker       *worker // of a group
 }
 
 // Wait limits the wait, after which the call fails with ErrLockBusy. With 0 it does not wait.
@@ -49,6 +51,14 @@ func Take(k int) LockOption { return func(c *claim) { c.more["take"] = k } }
 // Delay keeps the lock free for that long if it is lost instead of released. It protects a
 // resource that cannot check a fencing token.
 func Delay(delay time.Duration) LockOption { return func(c *claim) { c.delay = delay } }
+
+// WorkerID gives Join an id that outlasts the process, such as its pod's name. All workers with one
+// id have one share. One of them is active, and the newest of the others takes over from it.
+func WorkerID(id string) LockOption { return func(c *claim) { c.more["id"] = blob(id) } }
+
+// ReturnWithin makes the shards of a worker with a WorkerID wait that long for the next one with
+// that id, before they go to others.
+func ReturnWithin(limit time.Duration) LockOption { return func(c *claim) { c.returnWithin = limit } }
 
 // Lock waits for a lock, in the order of arrival. Two goroutines exclude each other like two
 // processes. Once the request may have reached the cluster, the wait outlasts any outage.
@@ -101,6 +111,12 @@ func (c *claim) apply(client *Client, options []LockOption) error {
 	}
 	if c.delay != 0 && c.delay < time.Millisecond {
 		return newError(ErrInvalidArgument, "Delay must be positive and needs a unit, as in 30 * time.Second")
+	}
+	if c.returnWithin != 0 {
+		if c.returnWithin < time.Millisecond || c.more["id"] == nil {
+			return newError(ErrInvalidArgument, "ReturnWithin needs a WorkerID, and a unit, as in 30 * time.Second")
+		}
+		c.more["return_within"] = formatDuration(c.returnWithin)
 	}
 	return nil
 }

@@ -27,6 +27,7 @@ const (
 type loop struct {
 	client  *Client
 	subject string
+	onError func(error)
 	caller  context.Context
 	ctx     context.Context // ends with the caller's, with the client, and at the first failure
 	stop    context.CancelFunc
@@ -47,24 +48,32 @@ func (c *Client) newLoop(ctx context.Context, subject string) *loop {
 	return l
 }
 
-// repeat calls attempt until it succeeds, which it reports, fails for good, or ctx ends.
+// repeat is retry for an attempt whose failure ends the loop.
 func (l *loop) repeat(ctx context.Context, attempt func() error) bool {
+	succeeded, err := l.retry(ctx, attempt)
+	if err != nil {
+		l.fail(err)
+	}
+	return succeeded
+}
+
+// retry calls attempt until it succeeds, fails for good, or ctx ends.
+func (l *loop) retry(ctx context.Context, attempt func() error) (succeeded bool, failure error) {
 	for ctx.Err() == nil {
 		err := attempt()
 		var passing *Error
 		switch {
 		case err == nil:
-			return true
+			return true, nil
 		case ctx.Err() != nil && (errors.Is(err, ctx.Err()) || isInterruption(err)):
 		case errors.As(err, &passing) && l.outlasts(passing):
 			l.note(passing)
 			sleep(ctx, passing.retryAfter+retryPause+random(retryPause/4))
 		default:
-			l.fail(err)
-			return false
+			return false, err
 		}
 	}
-	return false
+	return false, nil
 }
 
 // runWork calls the work once, and returns its error unless that follows the signal to stop. Work
@@ -73,7 +82,12 @@ func (l *loop) runWork(ctx context.Context, held Guardian, subject string, signa
 	returned, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	go l.reportHang(ctx, returned, subject)
-	err := work()
+	var err error
+	if l.onError == nil {
+		err = work()
+	} else {
+		err = recovering(work)
+	}
 	if l.caller.Err() != nil { // work that uses the caller's context can notice its end first
 		<-ctx.Done()
 	}
@@ -81,7 +95,7 @@ func (l *loop) runWork(ctx context.Context, held Guardian, subject string, signa
 	if errors.As(err, &refusal) && refusal.guard == held.guard() { // also if it was given as a token
 		held.broken()
 	}
-	if err == nil || !signalled() {
+	if _, panicked := err.(workPanic); err == nil || panicked || !signalled() {
 		return err
 	}
 	if !errors.Is(err, ctx.Err()) && !isInterruption(err) {

@@ -16,6 +16,9 @@ type Shard struct {
 	stop  context.CancelFunc
 	done  chan struct{}         // closed when its work, and that of earlier grants, has ended
 	ended atomic.Pointer[Error] // why it is no longer held; set once
+
+	trouble trouble
+	shown   mark // what the cluster has; only for sendMarks
 }
 
 // Number returns the shard's number, from 0.

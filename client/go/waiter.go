@@ -31,6 +31,8 @@ type waiter struct {
 func (c *Client) acquire(parent context.Context, wanted claim, options []LockOption) (*Lock, error) {
 	if err := wanted.apply(c, options); err != nil {
 		return nil, err
+	} else if wanted.onError != nil {
+		return nil, newError(ErrInvalidArgument, "only Lead and Join take OnError")
 	}
 	ctx, unbind := c.bind(parent)
 	defer unbind()

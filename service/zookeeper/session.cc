@@ -268,9 +268,10 @@ rpc::Task<Status> Session::establish() {
     attach.setPasswordHash(to_data(hash));
     attach.setAttachments(attachments_);
   }
+  Instant began;
   auto attempt = [&](std::uint32_t deadline_ms) {
     // A repeated grant does not renew the lease.
-    if (!may_be_applied(called.status)) renewed_at_ = boot_time();
+    if (!may_be_applied(called.status)) began = boot_time();
     return send(called, deadline_ms);
   };
   feed_->follow_session({}, {});
@@ -278,6 +279,7 @@ rpc::Task<Status> Session::establish() {
   co_await std::move(calling);
   if (Status status = only_result(called); !status.ok()) co_return status;
 
+  renewed_at_ = began;
   const auto result = called.results().getResults()[0];
   if (!is_new_) sequence_ = result.getSessionAttach().getFirstSequence();
   sequence_end_ = ((sequence_ >> kAttachmentShift) + 1) << kAttachmentShift;

@@ -328,6 +328,16 @@ TEST_F(ServicesTest, View_BecomesEmpty_WhenItMissedTheLastDelete) {
   EXPECT_TRUE(view.snapshot()->items().empty());
 }
 
+TEST_F(ServicesTest, View_NamesTheOutageThatItOutlasts) {
+  View view = perform(op::OpenView{"v/", {}}).value();
+  set_reachable(false);
+  pass(seconds(5));
+  EXPECT_TRUE(view.last_error().has_value());
+  set_reachable(true);
+  ASSERT_TRUE(pass_until([&] { return view.current(); }));
+  EXPECT_FALSE(view.last_error().has_value());
+}
+
 TEST_F(ServicesTest, View_ShowsNoPartOfARevision) {
   View view = perform(op::OpenView{"v/", {}}).value();
   cluster.on(capnp::typeId<schema::WatchSink::DeliverParams>()).next = {

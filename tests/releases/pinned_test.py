@@ -11,7 +11,10 @@ from harness import BIN
 from releases import HERE, LEVELS, NEWEST, PINNED, REVERSIBLE
 
 # Fields and enumerants that are newer than every release, such as "Write.put".
-UNRELEASED = set()
+UNRELEASED = {
+    "GroupWrite.joinWithId", *(f"GroupWrite.JoinWithId.{name}" for name in ("join", "id", "returnWithinMs")),
+    "GroupWrite.mark", *(f"GroupWrite.Mark.{name}" for name in ("number", "token", "trouble", "reason")),
+    *(f"ShardTrouble.{name}" for name in ("none", "failing", "hung", "waiting"))}
 
 
 def unpacked(release, name):

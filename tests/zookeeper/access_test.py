@@ -158,13 +158,13 @@ class Access(unittest.TestCase):
         self.connect("root").ok(zk.set_data("/", ""))
         self.assertRaises(ConnectionError, client.receive)
 
-    def test_ResumedSession_IsRenewedBeforeItsLogin_OrIsExpired_AfterAChangeOfThePassword(self):
+    def test_ResumedSession_IsRenewedBeforeItsLogin_OrIsRefused_AfterAChangeOfThePassword(self):
         client = self.log_in_with_rules("resuming", "allow _coord/zk/")
         session = {"session": client.session, "password": client.password}
 
         def left_ms():
             shown = self.cluster.coordctl("lease", "ttl", str(client.session), "-o", "json")
-            return json.loads(shown)["remaining_ms"]
+            return json.loads(shown.stdout)["remaining_ms"]
         eventually("some of its time has passed", lambda: left_ms() < client.timeout_ms - 1000)
         before = left_ms()
         self.assertGreater(self.connect(None, **session).timeout_ms, 0)
@@ -172,7 +172,7 @@ class Access(unittest.TestCase):
         self.cluster.coordctl("user", "passwd", "resuming", "--password-stdin", stdin="another-password")
         # As a renewal that was admitted just before the change.
         self.cluster.coordctl("lease", "keepalive", "--once", str(client.session))
-        self.assertEqual(self.connect(None, **session).timeout_ms, 0)
+        self.assertRaises(ConnectionError, self.connect, None, **session)
 
     def test_Password_LogsIn_OnlyIfItIsRight(self):
         client = self.connect(None)

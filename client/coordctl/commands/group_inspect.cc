@@ -6,7 +6,6 @@
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/io/text.h"
 #include "raft/base/text.h"
-#include "schema/model.h"
 
 namespace coord::ctl {
 
@@ -29,10 +28,6 @@ std::string group_summary_text(const GroupInfo& group) {
                      group.waiting);
 }
 
-std::string_view name_of(ShardTrouble trouble) {
-  return service::kShardTroubleNames.at(static_cast<std::size_t>(trouble));
-}
-
 JsonWriter group_json(const GroupInfo& group) {
   JsonWriter result = group_summary_json(group);
   result.objects("workers", group.workers, [](JsonWriter& json, const GroupInfo::Worker& worker) {
@@ -50,7 +45,7 @@ JsonWriter group_json(const GroupInfo& group) {
     json.boolean("wanted", shard.wanted).integer("wanted_ms", shard.wanted_for.count());
     json.integer("delay_ms", shard.delay.count());
     json.optional_text("trouble",
-                       shard.trouble == ShardTrouble::kNone ? "" : name_of(shard.trouble));
+                       shard.trouble == ShardTrouble::kNone ? "" : to_string(shard.trouble));
     json.integer("trouble_ms", shard.trouble_time.count()).optional_bytes("reason", shard.reason);
     json.optional_bytes("worker_id", shard.worker_id);
   });
@@ -72,9 +67,9 @@ std::string shard_text(const GroupInfo::Slot& shard) {
     return fmt::format("{}  waiting for {}, at most {} more", text, quote(shard.worker_id), time);
   }
   if (shard.wanted && shard.reason.empty())
-    return fmt::format("{}  {}", text, name_of(shard.trouble));
-  return fmt::format("{}  {} in session {} for {}: {}", text, name_of(shard.trouble), shard.session,
-                     time, quote(shard.reason));
+    return fmt::format("{}  {}", text, to_string(shard.trouble));
+  return fmt::format("{}  {} in session {} for {}: {}", text, to_string(shard.trouble),
+                     shard.session, time, quote(shard.reason));
 }
 
 // One line for the group, one per worker, and one per shard that does not simply run.

@@ -16,6 +16,7 @@
 
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/commands/outage_note.h"
+#include "client/coordctl/io/note_queue.h"
 #include "client/coordctl/io/text.h"
 #include "client/coordctl/process/child.h"
 #include "raft/base/text.h"
@@ -58,7 +59,7 @@ class CommandWorker final {
       handle(signals_.wait(is_silent_ ? kSilenceMax : poll_timeout()));
       if (is_silent_ && Clock::now() >= began + kSilenceMax) {
         is_silent_ = false;
-        context_.out().note(
+        notes_.add(
             "not joined yet: no quorum answers, or this is the cluster's first group, which needs "
             "all members");
       }
@@ -109,7 +110,7 @@ class CommandWorker final {
   // An outage is reported once, until the worker has joined again or the cause changes.
   void note(const Error& error) {
     if (!noted_.insert(error.code).second) return;
-    context_.out().note(fmt::format("{}; trying again", error.message));
+    notes_.add(fmt::format("{}; trying again", error.message));
   }
 
   void handle(int signal) {
@@ -163,8 +164,7 @@ class CommandWorker final {
       // The watchdog acts before the session's deadline, so a renewal could still keep the shard.
       if (!shard.stop_token().stop_requested()) (void)shard.session().abandon();
       if (!shard.held()) {
-        context_.out().note(
-            fmt::format("shard {} was lost; its command was terminated", shard.number()));
+        notes_.add(fmt::format("shard {} was lost; its command was terminated", shard.number()));
       }
     } else if (child && arguments_.keep_going && child->failure.empty()) {
       if (child->exit_code != 0 && !leave_.stop_requested()) pause(shared, child->exit_code);
@@ -177,8 +177,8 @@ class CommandWorker final {
     const std::string reason = fmt::format("the command exited with {}", exit_code);
     const milliseconds time = shard->report_failure(reason);
     pausing_.emplace(Clock::now() + time, shard);
-    context_.out().note(fmt::format("shard {}: {}; running it again in {}", shard->number(), reason,
-                                    format_duration(time)));
+    notes_.add(fmt::format("shard {}: {}; running it again in {}", shard->number(), reason,
+                           format_duration(time)));
   }
 
   // A command can notice a break first, by a refused write. That must not end the worker.
@@ -189,21 +189,22 @@ class CommandWorker final {
     return probe || probe.error().code != ErrorCode::kStaleToken;
   }
 
-  ExitCode report_failure(const Shard& shard, const ChildResult& child) const {
+  ExitCode report_failure(const Shard& shard, const ChildResult& child) {
     const auto code = static_cast<ExitCode>(child.exit_code);
     if (!child.failure.empty()) {
       return context_.out().fail(
           code, "cannotRun",
           fmt::format("cannot run {}: {}", context_.globals().program.front(), child.failure));
     }
-    context_.out().note(fmt::format("the command of shard {} exited with {}; leaving the group",
-                                    shard.number(), child.exit_code));
+    notes_.add(fmt::format("the command of shard {} exited with {}; leaving the group",
+                           shard.number(), child.exit_code));
     return code;
   }
 
   Context& context_;
   const JoinArguments& arguments_;
   SignalWaiter signals_{SignalWaiter::Signals::kAll};
+  NoteQueue notes_{context_.out()};
   Children children_{signals_};
   Context::Variables environment_;  // of all commands; empty until the first starts
   std::multimap<Clock::time_point, std::shared_ptr<Shard>> pausing_;  // by their next start

@@ -23,8 +23,9 @@ class ShardState;
 
 class Shard;
 
-// The callbacks must not throw. Under join() they run on its caller's thread, except `on_error`.
-// Under async_join() they run on the client's I/O thread, and must not block.
+// Under join(), `on_joined` and `on_retry` run on its caller's thread, which also starts the work.
+// So while one blocks, new shards wait, and only its last call is kept. Under async_join() they run
+// on the client's I/O thread, and must not block. They must never throw.
 struct JoinOptions {
   // At most 4,096, and the same for all workers (kLockModeMismatch). Zero: a service registry.
   std::uint32_t shards = 0;
@@ -35,13 +36,11 @@ struct JoinOptions {
   OptionValue<std::function<void(LeaseId)>> on_joined = {};
   // Gets each error that the worker outlasts, such as that of an outage.
   OptionValue<std::function<void(const Error&)>> on_retry = {};
-
-  // The rest needs feature level 6.
   // Keeps a failure in its shard: join() calls this on the shard's thread, and runs the work again
   // after growing pauses. An exception arrives as kInternal. If this throws, the worker leaves.
   OptionValue<std::function<void(const Shard&, const Error&)>> on_error = {};
   // Identifies the worker across restarts, such as by its pod's name; at most 256 bytes. The
-  // workers with one id have one share, and only one of them works.
+  // workers with one id have one share, and only one of them works. Needs feature level 6.
   OptionValue<std::string> worker_id = {};
   // How long its shards wait for the next worker with its id; at most 1 h.
   milliseconds return_within{0};
@@ -116,6 +115,7 @@ enum class ShardTrouble : std::uint8_t {
   kHung,     // it does not stop, so the shard cannot move or start again
   kWaiting,  // for the next worker with its id
 };
+std::string_view to_string(ShardTrouble trouble);
 
 struct GroupInfo {
   struct Worker {

@@ -6,7 +6,6 @@
 //   if (const KeyValue* mode = config->find("config/mode")) ...
 #pragma once
 
-#include <functional>
 #include <memory>
 #include <optional>
 #include <stop_token>
@@ -23,13 +22,10 @@ class LiveView;
 class ViewState;
 }  // namespace internal
 
+// Both end the wait for the first copy, with kDeadlineExceeded and kCancelled.
 struct ViewOptions {
-  // Both end the wait for the first copy, with kDeadlineExceeded and kCancelled.
   std::optional<milliseconds> wait = {};
   OptionValue<std::stop_token> stop = {};
-  // Gets each error that the view outlasts. Runs on the client's I/O thread, possibly until the
-  // client is destroyed, and must not block or throw.
-  OptionValue<std::function<void(const Error&)>> on_retry = {};
 };
 
 // The keys at one revision. Immutable, and cheap to copy.
@@ -68,6 +64,8 @@ class [[nodiscard]] View {
   Result<ViewSnapshot> snapshot() const;
   // False while the view is cut off or catching up. Its last copy stays readable.
   bool current() const;
+  // The last error that the view has outlasted since it was last current, such as an outage's.
+  std::optional<Error> last_error() const;
 
   // Waits until the keys or current() have changed. Changes that the caller has not asked for yet
   // are merged. Every error but the timeout's kDeadlineExceeded is final.

@@ -37,6 +37,12 @@ class Failures final {
     return pause;
   }
 
+  // Replaces the time at which add() expected the work to run again. Nothing: not known yet.
+  void set_next_run(std::optional<Instant> time) {
+    const std::lock_guard lock(mutex_);
+    streak_.until = time ? *time + kRecoveryTime : Instant::max();
+  }
+
   std::optional<Streak> streak(Instant now) const {
     const std::lock_guard lock(mutex_);
     return now < streak_.until ? std::optional(streak_) : std::nullopt;

@@ -7,7 +7,6 @@
 #include <mutex>
 #include <utility>
 
-#include "client/lib/loops/failures.h"
 #include "client/lib/loops/wakeup.h"
 #include "client/lib/perform/perform.h"
 
@@ -49,19 +48,25 @@ class LiveView final {
   explicit LiveView(const std::shared_ptr<Wakeup>& wakeup) : wakeup_(wakeup) {}
 
   // Opens one watch after another, until the view ends. It owns the Wakeup.
-  static rpc::Task<void> follow(Core& core, std::shared_ptr<LiveView> view, std::string prefix,
-                                std::function<void(const Error&)> on_retry) {
+  static rpc::Task<void> follow(Core& core, std::shared_ptr<LiveView> view, std::string prefix) {
     const std::shared_ptr<Wakeup> wakeup = view->wakeup_.lock();
     KJ_DEFER(view->end(client_closed()));
     while (!view->error_ && !core.sessions().closed()) {
       const std::shared_ptr<LiveWatch> watch = make_watch(view, prefix);
       core.watches().open(watch);
-      while (!view->broken_ && !view->error_) co_await wakeup->wait();
+      while (!view->broken_ && !view->error_) {
+        // The watch waits for a connection without an error.
+        if (const std::string cause = view->current() ? "" : core.calls().connect_error();
+            !cause.empty()) {
+          view->set_last_error(make_error(core.calls().connect_error_code(), "{}", cause));
+        }
+        co_await wakeup->wait(view->current() ? Instant::max()
+                                              : core.environment().clock() + kViewProgress);
+      }
       core.watches().cancel(*watch);
       if (view->error_ || core.sessions().closed()) break;
       const Error error = *std::exchange(view->broken_, std::nullopt);
       if (!core.engine()->may_pass(error.code, view->has_copy())) co_return view->end(error);
-      report_retry(on_retry, error);
       co_await wakeup->wait(core.environment().clock() + pause_after(error));
     }
   }
@@ -79,6 +84,10 @@ class LiveView final {
     return snapshot_;
   }
   bool current() const { return current_.load(); }
+  std::optional<Error> last_error() {
+    const std::lock_guard lock(mutex_);
+    return current() ? std::nullopt : last_error_;
+  }
 
   bool has_copy() const { return reported_.has_value(); }
   const std::optional<Error>& error() const { return error_; }
@@ -142,6 +151,7 @@ class LiveView final {
     snapshot_.revision_ = last.revision;
     if (replaces || !pending_.empty()) snapshot_.items_ = nullptr;
     if (replaces) keys_.clear();
+    last_error_.reset();
     for (WatchEvent& event : std::exchange(pending_, {})) {
       keys_.erase(event.current.key);
       if (event.deleted) continue;
@@ -153,6 +163,11 @@ class LiveView final {
   void break_off(const Error& error) {
     broken_ = error;
     set_current(false);
+    set_last_error(error);
+  }
+  void set_last_error(const Error& error) {
+    const std::lock_guard lock(mutex_);
+    last_error_ = error;
   }
   void set_current(bool current) {
     current_.store(current && !broken_ && !error_);
@@ -174,6 +189,7 @@ class LiveView final {
   std::map<std::string_view, std::shared_ptr<const KeyValue>> keys_;  // each key is in its record
   ViewSnapshot snapshot_;  // its items are null from a change until the next read
   std::optional<Error> error_;
+  std::optional<Error> last_error_;
 };
 
 class ViewState final {
@@ -199,7 +215,7 @@ EnginePtr engine_of(const std::shared_ptr<ViewState>& state) {
 rpc::Task<Status> perform(Core& core, op::OpenView& op, View& result) {
   const auto wakeup = std::make_shared<Wakeup>(core);
   const auto view = std::make_shared<LiveView>(wakeup);
-  core.spawn(LiveView::follow(core, view, op.prefix, op.options.on_retry));
+  core.spawn(LiveView::follow(core, view, op.prefix));
   const std::stop_callback on_stop(op.options.stop.get(), wakeup->notifier());
   const Instant until = end_of_wait(core, op.options.wait);
   while (!view->error() && !view->has_copy()) {
@@ -249,6 +265,10 @@ Result<ViewSnapshot> View::snapshot() const {
 }
 bool View::current() const {
   return state_ != nullptr && !state_->engine->forked() && state_->live->current();
+}
+std::optional<Error> View::last_error() const {
+  if (state_ == nullptr || state_->engine->forked()) return std::nullopt;
+  return state_->live->last_error();
 }
 Result<ViewUpdate> View::next(std::optional<milliseconds> timeout) {
   return internal::call(internal::engine_of(state_), op::ViewNext{state_, timeout});

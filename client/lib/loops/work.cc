@@ -169,7 +169,11 @@ class ShardThreads final {
         if (status.ok()) return;
         if (!on_error_) return fail(status, nullptr);
         const milliseconds pause = shard.report_failure(status.error().message);
+        // The mark must outlast a handler that blocks.
+        state->failures->set_next_run(std::nullopt);
         on_error_(shard, status.error());
+        state->failures->set_next_run(state->engine->now() + pause);
+        state->wake_worker();
         sleep_for(pause, state->live->stop.get_token());
       }
     } catch (...) {

@@ -96,7 +96,7 @@ class TreeFeed {
   virtual std::optional<SessionCheck> check_session(LeaseId session,
                                                     std::string_view password_hash) const = 0;
   // Renews a session that check_session() has found, for a client that has not logged in yet.
-  // kSessionExpired: its owner's password is not the one with which it began.
+  // kUnauthenticated: its owner's password is not the one with which it began.
   virtual kj::Promise<Status> renew_by_secret(LeaseId session, Instant deadline) = 0;
   // The nonce for a session's grant. It tells renew_by_secret() when the session began.
   virtual std::uint64_t session_nonce() const = 0;

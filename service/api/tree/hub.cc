@@ -125,8 +125,10 @@ kj::Promise<Status> TreeConnection::renew_by_secret(LeaseId session, Instant dea
   const bool is_current =
       owner != nullptr && owner->added_at == lease->owner_added_at &&
       owner->password_set_at <= std::min(Index(lease->nonce), lease->renewed_at);
-  if (!is_current && !(lease && lease->owner == kAnyWriter)) {
-    return Status(make_error(ErrorCode::kSessionExpired, "the login of the session has ended"));
+  // Not "expired": the client would begin a new session, and call itself connected again.
+  if (lease && !is_current && lease->owner != kAnyWriter) {
+    return Status(make_error(ErrorCode::kUnauthenticated,
+                             "its session began without a login, or with a former password"));
   }
   return renew_unchecked(api_, session, deadline).promise();
 }

@@ -131,6 +131,12 @@ Status check_rights(const Context& api, const WriteRequest& request, schema::Wri
   return status;
 }
 
+bool is_stray_mark(const State& state, schema::Write::Reader write) {
+  if (!write.isGroup() || !write.getGroup().isMark()) return false;
+  const GroupRecord* group = state.groups().find(view(write.getGroup().getName()));
+  return group == nullptr || !group->workers.contains(LeaseId(write.getGroup().getLease()));
+}
+
 Status check_write_level(const Context& api, schema::Write::Reader write, const Status& raised,
                          ValidatedWrites& validated) {
   const std::uint16_t level = api.deps.state.level();
@@ -138,12 +144,13 @@ Status check_write_level(const Context& api, schema::Write::Reader write, const 
   if (needed.level <= level) return Status::success();
   const bool has_shard_guard = write.getGuard().hasShard();
   const bool needs_group = has_shard_guard || (write.isGroup() && !join_of(write.getGroup()));
-  if (needs_group && level < kGroupsLevel) {
+  if (needs_group && (level < kGroupsLevel || is_stray_mark(api.deps.state, write))) {
     // This can have no effect, so it must not raise the level. A request for the current level only
     // confirms that no other leader has raised it.
     if (!validated.wanted_level) validated.wanted_level = LevelRequest{.level = level};
-    return make_error(has_shard_guard ? ErrorCode::kStaleToken : ErrorCode::kLockNotFound,
-                      "no worker has ever joined a group in this cluster");
+    return make_error(has_shard_guard ? ErrorCode::kStaleToken : ErrorCode::kLockNotFound, "{}",
+                      level < kGroupsLevel ? "no worker has ever joined a group in this cluster"
+                                           : "the session is no worker of that group");
   }
   if (needed.level > kAutomaticLevel) {
     if (!raised.ok()) return raised;

@@ -68,7 +68,8 @@ struct ShardMoves {
 // - A worker must give back what it keeps beyond its quota. The larger quotas go to workers that
 //   already fill them, so no balanced assignment is fewer moves away.
 // - A free shard goes to a worker that keeps the fewest, which never exceeds that worker's quota.
-// - A worker with an id keeps all shards of its share, whoever owns them. The shards of a share
+// - A worker with an id keeps all shards of its share, also those that it does not own. The shards
+// of a share
 //   without an active worker are left out of the counts.
 // - If workers outnumber the shards and all have ids, those with the highest ids work. Otherwise
 //   the first process to start would keep the shards of all its small groups.

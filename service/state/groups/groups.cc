@@ -253,6 +253,7 @@ Status Groups::break_hold(GroupRecord& group, schema::GroupWrite::Break::Reader 
     unpublish(shard_owner_key(group.name, number));
     change(group, number).mirrored = false;
     end_hold(group, number, request.getSkipDelay() ? Locks::Delay::kSkip : Locks::Delay::kStart);
+    if (request.getSkipDelay()) change(group, number).leave_share();
     finish_write(group, shard.owner);
     return Status::success();
   }
@@ -419,7 +420,7 @@ bool GroupRecord::exists() const {
 TroubledShard GroupRecord::trouble(std::uint32_t number, std::uint64_t now_ms) const {
   const auto difference = [](std::uint64_t a, std::uint64_t b) { return a - std::min(a, b); };
   const ShardRecord& shard = slots[number];
-  if (shard.is_waiting() && shard.waits_until_ms > now_ms) {
+  if (shard.is_waiting() && !shard.is_delayed() && shard.waits_until_ms > now_ms) {
     return {schema::ShardTrouble::WAITING, shard.waits_until_ms - now_ms};
   }
   if (shard.wanted && difference(now_ms, shard.wanted_at_ms) >= kHungAfterMs) {

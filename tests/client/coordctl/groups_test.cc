@@ -137,6 +137,14 @@ TEST_F(CoordctlServices, FailedCommand_RunsAgainAlone_WithKeepGoing_AndItsShardW
   expect_error("coordctl group join g --shards 0 --id ''", 2, "is empty");
 }
 
+TEST_F(CoordctlServices, FailedCommand_RunsAgain_WhileStandardErrorIsBlocked) {
+  out("mkfifo full");
+  Process a = start(
+      "group join g --shards 1 --ttl 60s --keep-going 2<>full -- sh -c 'echo >>runs; "
+      "dd if=/dev/zero of=full bs=1 oflag=nonblock 2>/dev/null; exit 7'");
+  EXPECT_TRUE(reaches("runs", 3));
+}
+
 TEST_F(CoordctlServices, LockNamedLikeAProgram_Works_WithAWarning) {
   EXPECT_THAT(out("coordctl lock -- sync sh -c 'echo $COORD_LOCK_NAME' 2>&1"),
               ::testing::ContainsRegex("is also a program.*\nsync\n"));

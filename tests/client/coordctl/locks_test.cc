@@ -302,7 +302,7 @@ TEST_F(CoordctlLocks, Elect_WaitsNoLongerThanAsked) {
 TEST_F(CoordctlLocks, MissingNameOrCommand_IsAUsageError) {
   for (const char* verb : {"lock", "elect"}) {
     for (const char* command : {"env", "/bin/sh", "./missing"}) {
-      EXPECT_EQ(ctl({verb, "--", command, "nice", "true"}).exit_code, 2) << command;
+      EXPECT_EQ(ctl({verb, "--", command}).exit_code, 2) << command;
     }
     EXPECT_EQ(ctl({verb, "--"}).exit_code, 2);
     EXPECT_EQ(ctl({verb, "l", "--"}).exit_code, 2);

@@ -407,6 +407,15 @@ TEST_F(WorkerIds, WaitingShards_KeepTheGroup_UntilAnOperatorEndsTheirWait) {
   expect_nothing_left();
 }
 
+TEST_F(WorkerIds, BrokenShard_DoesNotWait_ForAnActiveWorker_OrWithoutItsDelay) {
+  m.write(join_group("g", 1, {.shards = 2, .delay_ms = 50, .id = "a", .return_within_ms = 100}));
+  m.write(break_shard("g", held(0)));
+  EXPECT_EQ(trouble(0), Trouble::NONE);
+  m.write_all({leave_group("g", 1), join_group("g", 2, {.shards = 2})});
+  m.write(skipping_delay(break_shard("g", held(1))));
+  EXPECT_EQ(who(), "2:1");
+}
+
 TEST_F(WorkerIds, SmallGroups_SpreadOverTheirWorkers) {
   std::map<LeaseId, int> owned;
   for (int i = 0; i < 30; ++i) {

@@ -105,6 +105,15 @@ logging.basicConfig()
 lose("a")
 print("done")"""), "done\n")
 
+    def test_one_thread_writes_all_lines(self):
+        """Under gevent, each further thread would leak the descriptors of its hub."""
+        threads = queue.Queue()
+        self.handle_logs(lambda _: threads.put(threading.current_thread()))
+        for name in "ab":
+            self.lose(name)
+            self.assertTrue(coord._log.log.flush(SOON))
+        self.assertIs(threads.get_nowait(), threads.get_nowait())
+
     def test_hung_work_is_reported(self):
         lines = queue.Queue()
         self.handle_logs(lambda record: lines.put(record.getMessage()))
@@ -252,6 +261,85 @@ class Tasks(Application):
                     left, _ = await asyncio.wait([asyncio.create_task(worker.wait())], timeout=0.5)
                     self.go_on.set()
                 self.assertEqual((left, self.grants.qsize(), self.workers()), (set(), 0, []))
+
+    def test_loss_is_visible_while_the_event_loop_is_blocked(self):
+        @self.run_async
+        async def _(client):
+            async def work(shard):
+                self.grants.put(shard)
+                await asyncio.Future()
+            async with client.join("g", "a", shards=1, work=work, ttl=LONG):
+                shard, lock = await asyncio.to_thread(self.started), await client.lock("l", ttl=LONG).acquire()
+                events = shard.stop, shard.lost, lock.lost
+                self.assertEqual([each.is_set() for each in events], [False] * 3)
+                shard._hold.session.ended = lock._hold.session.ended = True  # as at their deadlines
+                self.assertEqual([each.is_set() for each in events], [True] * 3)
+
+    def test_stop_is_not_visible_before_its_cancellation_which_would_end_the_save(self):
+        @self.run_async
+        async def _(client):
+            async def work(shard):
+                try:
+                    worker.leave()
+                    eventually("the client has the signal", shard._hold.stop.is_set, SOON)
+                    while not shard.stop.is_set():
+                        await asyncio.sleep(0)
+                finally:
+                    self.assertTrue(shard.held)
+                    await client.put("saved", "", guard=shard)
+            async with (worker := client.join("g", "a", shards=1, work=work, ttl=LONG)):
+                await worker.wait()
+            self.assertTrue(await client.get("saved"))
+
+    def test_thread_that_checks_only_held_ends_before_the_release(self):
+        def batch(grant):
+            self.grants.put(grant)
+            eventually("it is not held", lambda: not grant.held, SOON)
+            self.client.put(grant.guard, "", guard=grant)
+
+        async def return_early(grant):
+            asyncio.get_running_loop().run_in_executor(None, batch, grant)
+
+        @self.run_async
+        async def _(client):
+            for work in return_early, lambda shard: asyncio.to_thread(batch, shard):
+                async with client.join("g", "a", shards=1, work=work, ttl=LONG):
+                    self.assertTrue((shard := await asyncio.to_thread(self.started)).held)
+                self.assertTrue(await client.get(shard.guard))
+            await client.lead("e", "v", return_early, ttl=LONG)
+            self.assertTrue(await client.get(self.started().guard))
+
+    def test_call_of_a_task_that_outlives_the_work_delays_nothing(self):
+        def flush():
+            self.grants.put(None)
+            self.go_on.wait(SOON)
+
+        @self.run_async
+        async def _(client):
+            async def work(_):
+                tasks.append(asyncio.create_task(asyncio.to_thread(flush)))
+                await asyncio.Future()
+            tasks = []
+            async with client.join("g", "a", shards=1, work=work, ttl=LONG):
+                await asyncio.to_thread(self.started)
+            self.assertFalse(tasks[0].done())
+            self.go_on.set()
+
+    def test_work_that_absorbs_the_shutdowns_cancellation_finds_stop_set(self):
+        self.assertEqual(self.run_program("""
+async def serve(running):
+    async def work(shard):
+        try:
+            running.set()
+            await asyncio.Future()
+        except asyncio.CancelledError:
+            print(shard.stop.is_set(), shard.lost.is_set())
+    async with coord.AsyncClient() as client, client.join("g", "a", shards=1, work=work, ttl=60):
+        await asyncio.Future()
+async def main():
+    task = asyncio.create_task(serve(running := asyncio.Event()))
+    await running.wait()
+asyncio.run(main())"""), "True False\n")
 
     @slow
     def test_shutdown_lets_the_work_save_and_leaves(self):

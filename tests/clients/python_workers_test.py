@@ -85,6 +85,23 @@ class Failures(Workers):
             self.await_trouble(None, 1)
             self.assertTrue(recovered.held and not healthy.stop.is_set())
 
+    def test_mark_lasts_while_a_thread_of_the_failed_work_runs(self):
+        async def work(shard):
+            if not self.go_on.is_set():
+                asyncio.get_running_loop().run_in_executor(None, self.go_on.wait, LONG)
+                raise TimeoutError
+        self.pause_for(0)
+        self.enterContext(mock.patch("coord._trouble._RECOVERY", 0))
+
+        @self.run_async
+        async def _(client):
+            async with client.join("g", "a", shards=1, work=work, ttl=LONG, on_error=self.report):
+                try:
+                    shard, _ = await asyncio.to_thread(self.errors.get, timeout=SOON)
+                    self.assertEqual(shard._hold.trouble.mark()[0], "failing")
+                finally:
+                    self.go_on.set()
+
     def test_pauses_double_up_to_a_limit_and_start_again_after_a_recovery(self):
         def fail_after(seconds):
             clock.return_value += seconds

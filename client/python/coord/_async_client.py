@@ -39,7 +39,7 @@ class _Handle(Handle):
             job.result()
 
     async def _acquire(self) -> None:
-        self.lost = asyncio.Event()
+        self.lost = _holds.AsyncAlarm(self._hold)
         self._block = Block(self.lost)
         self._hold.on_loss = on_this_loop(self._block.interrupt)
         try:

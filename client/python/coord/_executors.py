@@ -14,23 +14,29 @@ from typing import Any
 
 from ._threads import Signal, until_set
 
-_calls: ContextVar[set[Signal]] = ContextVar("coord.calls")  # each is set when its call has ended
+# For each call a signal that its end sets, the task that made it, and the future that this task got.
+_Calls = dict[Signal, tuple[asyncio.Task[Any] | None, asyncio.Future[Any]]]
+_calls: ContextVar[_Calls] = ContextVar("coord.calls")
 
 
 def track_calls() -> None:
     """Starts to record the calls of this task, and of the tasks that it creates."""
     loop = asyncio.get_running_loop()
-    _calls.set(set())
+    _calls.set({})
     if not hasattr(loop, "_coord_tracks_calls"):
         vars(loop).update(run_in_executor=functools.partial(_run, loop.run_in_executor), _coord_tracks_calls=True)
 
 
 async def outlast_calls() -> None:
-    """Waits for the calls so far, also through cancellations."""
-    for ended in _calls.get().copy():
-        while not ended.is_set():
-            with contextlib.suppress(asyncio.CancelledError):
-                await until_set(ended)
+    """Waits for this task's calls so far, and for the abandoned ones of others, also through cancellations.
+
+    A task that still awaits its call may serve the whole process, although the work has started it.
+    """
+    calls = _calls.get().copy()
+    while running := [ended for ended, (task, result) in calls.items()
+                      if not ended.is_set() and (task is asyncio.current_task() or result.cancelled())]:
+        with contextlib.suppress(asyncio.CancelledError):
+            await until_set(running[0])
 
 
 def _run(run_in_executor: Callable[..., asyncio.Future[Any]], executor: Executor | None, func: Callable[..., object],
@@ -50,11 +56,12 @@ def _run(run_in_executor: Callable[..., asyncio.Future[Any]], executor: Executor
         result.add_done_callback(lambda _: call.cancel())
     else:
         result = asyncio.wrap_future(call := executor.submit(func, *args))
-    _record(call, calls)
+    _record(call, result, calls)
     return result
 
 
-def _record(call: Future[object], calls: set[Signal]) -> None:
-    calls.add(ended := Signal())
-    call.add_done_callback(lambda _: calls.discard(ended))
+def _record(call: Future[object], result: asyncio.Future[Any], calls: _Calls) -> None:
+    ended = Signal()
+    calls[ended] = asyncio.current_task(result.get_loop()), result
+    call.add_done_callback(lambda _: calls.pop(ended))
     call.add_done_callback(lambda _: ended.set())

@@ -108,6 +108,18 @@ class Alarm(Signal):
         return True
 
 
+class AsyncAlarm(asyncio.Event):
+    """Its is_set() shows a loss before the event loop has set it, because threads continue while that is blocked."""
+
+    def __init__(self, hold: Hold, is_due: Callable[[], bool] = lambda: False) -> None:
+        super().__init__()
+        self._hold, self._is_due = hold, is_due
+
+    def is_set(self) -> bool:
+        self._hold.held()
+        return super().is_set() or self._hold.loss is not None or self._is_due()
+
+
 class DeadlineTimer:
     """Like Alarm, it checks the deadline without the I/O thread: on the application's event loop, until close()."""
 

@@ -1,7 +1,7 @@
 """The logger "coord", behind a queue. Any thread may log, and none waits.
 
 Handlers, filters, record factories and the arguments' __repr__ are the application's code, and may block. They run on a
-thread that exists while there is a backlog.
+thread that the first line starts. It stays, because under gevent each new thread would leak the descriptors of a hub.
 """
 
 import atexit
@@ -33,7 +33,10 @@ class _Log:
         """In a forked child, the backlog stays with the parent."""
         self._backlog: deque[Callable[[], None]] = deque()
         self._dropped = 0
-        self._writing = original("_thread", "allocate_lock")()  # held from the thread's start to its end
+        self._writing = original("_thread", "allocate_lock")()  # held while the thread has a backlog to write
+        self._wake = original("_thread", "allocate_lock")()  # released once for each backlog
+        self._wake.acquire()
+        self._has_thread = False
 
     def flush(self, seconds: float) -> bool:
         """Waits for the handlers. False after `seconds`."""
@@ -79,11 +82,18 @@ class _Log:
         """False at the limit of threads. The next line then tries again."""
         if self._backlog and self._writing.acquire(blocking=False):
             try:
-                start_thread("coord-log", self._write_backlog)
+                if not self._has_thread:
+                    start_thread("coord-log", self._serve)
             except RuntimeError:
                 self._writing.release()
                 return False
+            self._has_thread = True
+            self._wake.release()
         return True
+
+    def _serve(self) -> None:
+        while self._wake.acquire():
+            self._write_backlog()
 
     def _write_backlog(self) -> None:
         while self._backlog:

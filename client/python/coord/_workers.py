@@ -14,7 +14,7 @@ from typing import Any
 from ._engine import Engines
 from ._executors import outlast_calls, track_calls
 from ._handles import Block, LockHandle
-from ._holds import DeadlineTimer
+from ._holds import AsyncAlarm, DeadlineTimer
 from ._log import logger
 from ._retries import pause_after
 from ._service import Duty, Service
@@ -34,9 +34,17 @@ class _Grant(LockHandle):
 
 
 class _AsyncGrant(LockHandle):
-    def __init__(self, duty: Duty) -> None:
+    def __init__(self, duty: Duty, is_shutting_down: Callable[[], bool]) -> None:
         self._hold = duty
-        self.stop, self.lost = asyncio.Event(), asyncio.Event()
+        # A hand-over shows only with its cancellation, which would otherwise end a save that has begun.
+        self.stop: asyncio.Event = AsyncAlarm(duty, is_shutting_down)
+        self.lost: asyncio.Event = AsyncAlarm(duty)
+        self._working = True  # false while at most its calls in executors run
+
+    @property
+    def held(self) -> bool:
+        """Also false while the release waits only for the work's threads, which may check nothing else."""
+        return super().held and (self._working or not self.stop.is_set())
 
 
 class _Numbered(LockHandle):
@@ -302,22 +310,23 @@ class AsyncWorker:
 
     async def _perform(self, duty: Duty) -> None:
         def interrupt() -> None:
-            # A loss sets both signals, and must cancel only once.
-            if not grant.stop.is_set() or grant.lost.is_set() != duty.lost.is_set():
+            if (lost := duty.lost.is_set()) not in delivered:  # a loss sets both signals, and must cancel only once
+                delivered.add(lost)
                 grant.stop.set()
-                if duty.lost.is_set():
+                if lost:
                     grant.lost.set()
                 assert task is not None
                 # After a shutdown's cancellation, another would end the work's `finally` clause.
-                if grant.lost.is_set() or not (self._is_shutting_down() and task.cancelling()):
+                if lost or not (self._is_shutting_down() and task.cancelling()):
                     task.cancel()
-        grant = AsyncShard(duty) if isinstance(duty, ShardDuty) else AsyncLeadership(duty)
-        task, listener = asyncio.current_task(), on_this_loop(interrupt)
+        grant = (AsyncShard if isinstance(duty, ShardDuty) else AsyncLeadership)(duty, self._is_shutting_down)
+        task, listener, delivered = asyncio.current_task(), on_this_loop(interrupt), set[bool]()
         track_calls()
         with duty.stop.calling(listener), duty.lost.calling(listener), contextlib.closing(DeadlineTimer(duty)), \
                 contextlib.suppress(asyncio.CancelledError):
             while self._work is not None and duty.may_run():
                 try:
+                    grant._working = True
                     await self._work(grant)
                     break
                 except GeneratorExit:  # the event loop was closed
@@ -325,14 +334,19 @@ class AsyncWorker:
                 except BaseException as failure:
                     if self._is_shutting_down():  # this task may run before the dispatcher
                         self.leave()
-                    reported = self._service.work_failed(duty, failure)
-                    pause = await self._report(duty, grant, failure) if reported else pause_after(failure)
-                await outlast_calls()
+                    if reported := self._service.work_failed(duty, failure):
+                        await self._report(duty, grant, failure)
+                    grant._working = False
+                    await outlast_calls()  # first, because next_pause() gives the mark an end
+                    pause = duty.trouble.next_pause() if reported else pause_after(failure)
                 if duty.may_run():
                     await asyncio.sleep(pause)
+            grant._working = False
+            if not isinstance(duty, ShardDuty):  # a leader resigns when its work returns
+                grant.stop.set()
             await outlast_calls()
 
-    async def _report(self, duty: Duty, grant: _AsyncGrant, failure: BaseException) -> float:
+    async def _report(self, duty: Duty, grant: _AsyncGrant, failure: BaseException) -> None:
         """Like the work, an async handler is cancelled by the signal to stop."""
         try:
             if self._on_error is None:
@@ -346,4 +360,3 @@ class AsyncWorker:
                 self.leave()
             if duty.may_run() or not isinstance(raised, asyncio.CancelledError):
                 self._service.fail(raised, duty)
-        return duty.trouble.next_pause()

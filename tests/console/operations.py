@@ -126,6 +126,44 @@ class ActionsTest(ConsoleTest):
         browser.refresh_now()
         browser.find("main", "This group has no worker")
 
+    def test_Group_NamesItsTroubledShards_AndBreakEndsAWait(self):
+        group = "/v1/groups/mailers"
+        active, standby, other = (session("mailer", f"mail-{n}") for n in (1, 2, 3))
+
+        def join(worker, worker_id):
+            terms = {"session": worker, "shards": 3, "id": worker_id, "return_within": "10m"}
+            eventually("it joins", lambda: member.request("POST", group, terms).status == 200)
+        join(active, HOSTILE)
+        join(standby, HOSTILE)
+        shards = call("GET", group).json()["shards"]
+        for shard, mark, reason in (shards[0], "failing", HOSTILE), (shards[2], "hung", "in a query"):
+            call("PUT", group, {"session": active, "mark": mark, "shard": shard["number"], "token": shard["token"],
+                                "reason": reason})
+        browser.click("Groups")
+        self.assertIn("1 hung", browser.find("td", "1 failing").text)
+        browser.click("mailers")
+        self.assertIn(HOSTILE, browser.find('[data-id="0"] td', "Failing for").text)
+        self.assertIn("in a query", browser.find('[data-id="2"] td', "Hung for").text)
+        self.assertEqual(browser.texts(".shards .troubled"), ["0", "2"])
+        self.assertIn(HOSTILE, browser.find(f'[data-id="{standby}"] td', "standby").text)
+        self.assertNotIn("standby", browser.text(f'[data-id="{active}"]'))
+        browser.inspect("group-failing")
+
+        for worker in standby, active:
+            call("DELETE", f"/v1/sessions/{worker}")
+        join(other, "mail-3")
+        browser.find(".badge", "3 waiting")
+        self.assertIn(HOSTILE, browser.find('tr[data-id="1"]', "more for its worker").text)
+        browser.inspect("group-waiting")
+        for shard, state in enumerate(["2 waiting", "1 waiting", "Settled"]):
+            browser.click("Break", f'[data-id="{shard}"] button')
+            confirm("Break")
+            browser.find(".badge", state)
+        self.assertEqual(browser.texts(f'[data-id="{other}"] .shards li'), ["0", "1", "2"])
+        call("DELETE", f"/v1/sessions/{other}")
+        for shard in range(3):  # otherwise the group stays in the list of other tests
+            call("DELETE", f"{group}?break&skip_delay&shard={shard}")
+
     def test_Break_HitsOnlyTheHolderThatWasShown_AndEndRevokesASession(self):
         name = b"act/\xff/../" + HOSTILE.encode()
         lock = f"/v1/locks/?name={quote(name)}"

@@ -57,11 +57,13 @@ import { allowed, contains, isPrefix, isSingle, prefixRange } from "./rights.js"
  * @typedef {{name: JsonBytes, mode?: string, permits?: number, value?: JsonBytes, holders: Holder[],
  *   waiters: Holder[], delayed: Holder[]}} Lock
  * @typedef {{name: JsonBytes, election: boolean}} LockName
- * @typedef {Process & {session: string, value: JsonBytes, leaving: boolean}} Worker
+ * @typedef {Process & {session: string, value: JsonBytes, leaving: boolean, id?: JsonBytes | null,
+ *   standby?: boolean}} Worker
  * @typedef {{number: number, session: string | null, token: number | null, wanted: boolean, wanted_ms: number,
- *   delay_ms: number}} Shard
+ *   delay_ms: number, trouble?: "failing" | "hung" | "waiting" | null, trouble_ms?: number,
+ *   reason?: JsonBytes | null, worker_id?: JsonBytes | null}} Shard
  * @typedef {{name: JsonBytes, shard_count: number, worker_count: number, moving: number, unowned: number,
- *   workers?: Worker[], shards?: Shard[]}} Group
+ *   failing?: number, hung?: number, waiting?: number, workers?: Worker[], shards?: Shard[]}} Group
  * @typedef {Process & {id: string, ttl_ms: number, remaining_ms: number, session: boolean, attached_keys: number,
  *   held: LockName[], waiting: LockName[], granted: string | null, owner: string | null,
  *   keys?: JsonBytes[]}} Lease
@@ -249,9 +251,12 @@ export async function listNamed(kind, range, cursor, signal) {
   return { items: item ? [item] : [], cursor: null };
 }
 
-/** @param {Bytes} name @param {Shard} shard its token spares any later owner */
-export const breakShard = (name, { number, token }) =>
-  requestText("DELETE", "/v1/groups/", { query: { name, shard: number, token, break: true } });
+/**
+ * Takes the shard from its owner or, if it has none, ends its wait.
+ * @param {Bytes} name @param {Shard} shard its token, or the lack of one, spares any later owner
+ */
+export const breakShard = (name, { number, token, session }) =>
+  requestText("DELETE", "/v1/groups/", { query: { name, shard: number, token, break: true, skip_delay: !session } });
 
 /** @param {"locks" | "elections"} kind @param {Bytes} name @param {number} token spares any later holder */
 export const breakLock = (kind, name, token) =>

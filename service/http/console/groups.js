@@ -1,8 +1,8 @@
-// The groups view: all groups, and for one of them who owns which shards, and which are moving.
+// The groups view: all groups, and for one of them who owns which shards, and which do not run.
 
 import { breakShard, getNamed, listNamed } from "./api.js";
 import { fromJson } from "./bytes.js";
-import { badge, button, card, empty, h, muted, name, pageHeader, table, twoLines, update } from "./dom.js";
+import { badge, button, card, data, empty, h, muted, name, pageHeader, table, twoLines, update } from "./dom.js";
 import { count, duration, plural } from "./format.js";
 import { allowed, isAdmin, isPrefix, isSingle } from "./rights.js";
 import { processLink } from "./sessions.js";
@@ -11,9 +11,10 @@ import { Pages, act, chained, filterForm, href, refreshing } from "./view.js";
 
 /** @typedef {import("./api.js").Group} Group */
 /** @typedef {import("./api.js").Shard} Shard */
+/** @typedef {import("./api.js").Worker} Worker */
 
 const kGroupsMin = 50;
-const kMovesShown = 20;
+const kTroublesShown = 20;
 
 /** @type {import("./view.js").View} */
 export function groupsView({ group, prefix = "" }, signal) {
@@ -21,13 +22,15 @@ export function groupsView({ group, prefix = "" }, signal) {
 }
 
 /** @param {Group} group */
-function condition({ moving, unowned }) {
+function condition({ moving, unowned, failing = 0, hung = 0, waiting = 0 }) {
   const badges = [
+    failing > 0 && badge("bad", `${count(failing)} failing`),
+    hung > 0 && badge("bad", `${count(hung)} hung`),
     moving > 0 && badge("warn", `${count(moving)} moving`),
-    unowned > 0 && badge("bad", `${count(unowned)} without an owner`),
-    moving + unowned === 0 && badge("good", "Settled"),
+    waiting > 0 && badge("warn", `${count(waiting)} waiting`),
+    unowned > waiting && badge("bad", `${count(unowned - waiting)} without an owner`),
   ];
-  return h("span", "row", ...badges);
+  return h("span", "row", ...badges, !badges.some(Boolean) && badge("good", "Settled"));
 }
 
 /** @param {string} prefix @param {AbortSignal} signal */
@@ -60,25 +63,28 @@ function detail(id, signal) {
     const group = await getNamed("groups", id, signal);
     if (!group) return update(body, empty("This group has no worker", name(id)));
     const size = muted(`${plural(group.shard_count, "shard")}, ${plural(group.worker_count, "worker")}`);
-    update(body, h("div", "row", h("h2", "", name(id)), size, condition(group)), moves(group, now), owners(group));
+    update(body, h("div", "row", h("h2", "", name(id)), size, condition(group)), troubles(group, now), owners(group));
   };
   const { problem, now } = refreshing(signal, load, { body });
   return h("div", "stack group", pageHeader("Group", h("a", { href: href("groups") }, "All groups")), problem, body);
 }
 
 /** @param {Shard} shard */
-function tile({ number, token, wanted }) {
-  const title = `Token ${token}${wanted ? ", wanted back" : ""}`;
-  return h("li", { class: wanted && "wanted", title }, String(number));
+function tile({ number, token, wanted, trouble }) {
+  const title = [`Token ${token}`, wanted && "wanted back", trouble].filter(Boolean).join(", ");
+  return h("li", { class: trouble ? "troubled" : wanted && "wanted", title }, String(number));
 }
 
 /** @param {Group} group */
 function owners({ workers = [], shards = [] }) {
   const tiles = new Map(workers.map(({ session }) => [session, h("ul", "shards")]));
   for (const shard of shards) tiles.get(shard.session ?? "")?.append(tile(shard));
-  /** @type {import("./dom.js").Column<import("./api.js").Worker>[]} */
+  /** @param {Worker} worker */
+  const role = ({ id, leaving, standby }) =>
+    h("span", "row", id && name(fromJson(id)), leaving ? "leaving" : standby && "standby");
+  /** @type {import("./dom.js").Column<Worker>[]} */
   const columns = [
-    { label: "Worker", cell: (row) => twoLines(processLink(row, row.session), row.leaving && "leaving") },
+    { label: "Worker", cell: (row) => twoLines(processLink(row, row.session), role(row)) },
     { label: "Value", cell: (row) => preview(fromJson(row.value)) },
   ];
   if (shards.length > 0) columns.push({ label: "Shards", class: "wide", cell: (row) => tiles.get(row.session) });
@@ -86,35 +92,49 @@ function owners({ workers = [], shards = [] }) {
 }
 
 /**
- * The shards that are wanted back, longest first, and then those without an owner.
+ * The shards that fail or hang, then those that are wanted back, each longest first, then those without an owner.
  * @param {Group} group @param {() => void} refresh
  */
-function moves({ name: id, workers = [], shards = [] }, refresh) {
+function troubles({ name: id, workers = [], shards = [] }, refresh) {
   /** @param {Shard} shard */
   const owner = (shard) => {
     const worker = workers.find(({ session }) => session === shard.session);
-    return worker ? processLink(worker, worker.session) : muted("none");
+    const id = shard.worker_id && name(fromJson(shard.worker_id));
+    return twoLines(worker ? processLink(worker, worker.session) : muted("none"), id);
   };
   /** @param {Shard} shard */
-  const state = ({ wanted, wanted_ms, delay_ms }) => {
+  const state = ({ wanted, wanted_ms, delay_ms, trouble, trouble_ms = 0, reason }) => {
+    if (trouble === "waiting") return badge("warn", `Waits ${duration(trouble_ms)} more for its worker`);
+    if (trouble) {
+      const why = reason ? data(fromJson(reason)) : wanted && "It is wanted back, and its work does not stop.";
+      return twoLines(badge("bad", `${trouble === "hung" ? "Hung" : "Failing"} for ${duration(trouble_ms)}`), why);
+    }
     if (wanted) return badge("warn", `Wanted back for ${duration(wanted_ms)}`);
     return badge("bad", delay_ms > 0 ? `Lost; delay ends in ${duration(delay_ms)}` : "Waits for a worker");
   };
   /** @param {Shard} shard */
   const askToBreak = (shard) => {
     const run = () => breakShard(fromJson(id), shard).then(() => "Broken");
-    const advice = "It moves at once, or after its delay. The owner may go on working until it notices.";
+    const advice = shard.session
+      ? "It moves at once, or after its delay. The owner may go on working until it notices."
+      : "It moves to another worker at once. That also ends its delay, if it has one.";
     return act(`Break shard ${shard.number}?`, "Break", run, owner(shard), h("p", "muted", advice)).then(refresh);
   };
   /** @param {Shard} shard */
-  const breaker = (shard) => isAdmin() && shard.wanted && button("Break", () => askToBreak(shard), "quiet danger");
-  const all = shards.filter(({ wanted, session }) => wanted || !session).sort((a, b) => b.wanted_ms - a.wanted_ms);
-  const rows = table(all.slice(0, kMovesShown), (shard) => String(shard.number), [
+  const breaker = (shard) => {
+    const helps = shard.wanted || shard.trouble === "waiting";
+    return isAdmin() && helps && button("Break", () => askToBreak(shard), "quiet danger");
+  };
+  /** @param {Shard} shard */
+  const stuckMs = ({ session, trouble, trouble_ms = 0 }) => (session && trouble ? trouble_ms : -1);
+  const all = shards.filter(({ wanted, session, trouble }) => wanted || !session || trouble);
+  all.sort((a, b) => stuckMs(b) - stuckMs(a) || b.wanted_ms - a.wanted_ms);
+  const rows = table(all.slice(0, kTroublesShown), (shard) => String(shard.number), [
     { label: "Shard", cell: (shard) => h("span", "mono", String(shard.number)) },
     { label: "Owner", cell: owner },
     { label: "State", cell: state },
     { label: "Action", class: "action", cell: breaker },
   ]);
-  const more = all.length > kMovesShown && h("footer", "muted", `${count(all.length - kMovesShown)} not shown`);
-  return all.length > 0 && card("Moving", rows, more);
+  const more = all.length > kTroublesShown && h("footer", "muted", `${count(all.length - kTroublesShown)} not shown`);
+  return all.length > 0 && card("Failing or moving", rows, more);
 }

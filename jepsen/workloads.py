@@ -19,7 +19,8 @@ WORKLOADS: dict[str, list[Judge]] = {
     "lock": [keys.judge, holds.judge, judge_errors, require("lock", "guarded write", "release")],
     "election": [keys.judge, holds.judge, judge_errors,
                  require("lock", "guarded write", "release", "query of an elected leader", "observation of a leader")],
-    "group": [keys.judge, groups.judge, groups.judge_balance, judge_errors, require("join", "work", "guarded write")],
+    "group": [keys.judge, groups.judge, groups.judge_balance, groups.require_heir, judge_errors,
+              require("join", "work", "guarded write")],
     "lease": [lambda history: leases.judge(history, FASTEST), judge_errors, require("put with a lease", "renew")],
     "exactly-once": [counters.judge, judge_errors, require("increment")],
 }

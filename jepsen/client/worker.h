@@ -53,6 +53,8 @@ class Worker {
 
   Client& client() { return client_; }
   History& history() { return history_; }
+  const Plan& plan() const { return plan_; }
+  int number() const { return number_; }
 
  private:
   Client& client_;

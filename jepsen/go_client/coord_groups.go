@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -18,6 +19,8 @@ const (
 	groupName    = "g"
 	groupShards  = 40
 	recentShards = 4
+	returnWithin = time.Second
+	turn         = 3 * time.Second
 )
 
 type groupWorker struct {
@@ -26,12 +29,23 @@ type groupWorker struct {
 	recent []*coord.Shard // the newest grants, some of which have ended
 }
 
+// Empty: none.
+func (w *groupWorker) id() string {
+	if w.number == 0 {
+		return ""
+	} else if w.number > 1 {
+		return "shared"
+	}
+	node, _, _ := strings.Cut(w.history.client, ".")
+	return node
+}
+
 func shardKey(shard *coord.Shard) string {
 	return fmt.Sprintf("g/%d", shard.Number())
 }
 
 func (w *groupWorker) work(ctx context.Context, shard *coord.Shard) error {
-	call := w.history.begin("work", object{"name": shardKey(shard), "token": shard.Token(), "value": w.name})
+	call := w.history.begin("work", object{"name": shardKey(shard), "token": shard.Token(), "value": w.name, "worker_id": w.id()})
 	w.mutex.Lock()
 	if w.recent = append(w.recent, shard); len(w.recent) > recentShards {
 		w.recent = w.recent[1:]
@@ -66,7 +80,7 @@ func (w *groupWorker) settle(group *coord.Group) {
 		owner, _ := group.OwnerOf(key)
 		routes[key] = owner.Value
 	}
-	w.history.begin("settled", object{"value": w.name, "shards": groupShards, "routes": routes}).succeed(nil)
+	w.history.begin("settled", object{"value": w.name, "worker_id": w.id(), "shards": groupShards, "routes": routes}).succeed(nil)
 	time.Sleep(2 * time.Second)
 }
 
@@ -77,7 +91,11 @@ func (w *groupWorker) join() func() {
 	go func() {
 		defer close(left)
 		call := w.history.begin("join", object{"value": w.name})
-		err := w.client.Join(ctx, groupName, w.name, groupShards, w.work)
+		var options []coord.LockOption
+		if w.id() != "" {
+			options = append(options, coord.WorkerID(w.id()), coord.ReturnWithin(returnWithin))
+		}
+		err := w.client.Join(ctx, groupName, w.name, groupShards, w.work, options...)
 		if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 			err = nil
 		}
@@ -97,12 +115,12 @@ func inGroup(leavesPerMille int) task {
 			fatal(err)
 		}
 		defer group.Close()
-		leave := w.join()
+		leave, joinedAt := w.join(), time.Now()
 		for ; w.timeLeft(); w.rest() {
 			w.write()
-			if w.random.Intn(1000) < leavesPerMille {
+			if w.random.Intn(1000) < leavesPerMille || (w.id() == "shared" && time.Since(joinedAt) > turn) {
 				leave()
-				leave = w.join()
+				leave, joinedAt = w.join(), time.Now()
 			}
 		}
 		w.settle(group)

@@ -49,7 +49,7 @@ func main() {
 	recorded := &history{client: *name}
 	var over atomic.Bool
 	newWorker := func(number int) *worker {
-		return &worker{client: client, history: recorded, over: &over, pauseMs: *pauseMs,
+		return &worker{client: client, history: recorded, over: &over, pauseMs: *pauseMs, number: number,
 			name:   fmt.Sprintf("%s-%d", *name, number),
 			random: rand.New(rand.NewSource(*seed*1000 + int64(number)))}
 	}

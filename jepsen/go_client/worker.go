@@ -21,6 +21,7 @@ type worker struct {
 	history *history
 	over    *atomic.Bool // the load has ended
 	pauseMs int          // mean time between two operations
+	number  int          // within its process
 	name    string
 	random  *rand.Rand
 	made    int

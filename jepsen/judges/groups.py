@@ -1,7 +1,8 @@
 """Judges a group: one run of the work at a time for each shard, no write with a stale token, and balance at the end.
 
 A `work` lasts from the call of the work function to its return. After the load, all workers stay in the group for a
-few seconds, and then each records `settled` with the owners to which it would route some keys.
+few seconds, and then each records `settled` with the owners to which it would route some keys. The workers with
+one `worker_id` have one share; an empty id is none.
 """
 
 from __future__ import annotations
@@ -46,6 +47,15 @@ def judge_turns(history: History, runs: list[Operation]) -> list[Finding]:
             for old, new in zip(runs, runs[1:]) if (overlap := worked_until(history, old) - new.start) > 0]
 
 
+def require_heir(history: History) -> list[Finding]:
+    """The other judges have then seen a shard pass between two processes with one id."""
+    holders = {(work.call["name"], work.call["worker_id"], work.client) for work in history.named("work")
+               if work.call["worker_id"]}
+    if len({(shard, worker_id) for shard, worker_id, _ in holders}) < len(holders):
+        return []
+    return [Finding("no shard passed between two processes with one id", undecided=True)]
+
+
 def judge_balance(history: History) -> list[Finding]:
     settled = list(history.named("settled"))
     if not settled:
@@ -55,8 +65,12 @@ def judge_balance(history: History) -> list[Finding]:
                if work.start < at < worked_until(history, work)}
     owners = [running.get(f"g/{shard}") for shard in range(shards)]
     findings = [Finding(f"nobody works on g/{shard} at the end") for shard, owner in enumerate(owners) if not owner]
-    counts = Counter({worker.call["value"]: 0 for worker in settled})
-    counts.update(running.values())
+    shares = {worker.call["value"]: worker.call["worker_id"] or worker.call["value"] for worker in settled}
+    counts = Counter(dict.fromkeys(shares.values(), 0))
+    counts.update(shares.get(worker, worker) for worker in running.values())
+    active = Counter(shares.get(worker, worker) for worker in set(running.values()))
+    findings += [Finding(f"{count} workers with the id {share} work at the end") for share, count in active.items()
+                 if count > 1]
     if max(counts.values()) - min(counts.values()) > 1:
         findings.append(Finding(f"the workers' counts differ by more than one at the end: {dict(counts)}"))
     for worker in settled:

@@ -12,6 +12,7 @@ import collections
 import contextlib
 import inspect
 import itertools
+import math
 import random
 import sys
 import threading
@@ -28,6 +29,7 @@ import coord  # noqa: E402
 
 Json = dict[str, Any]
 SHARDS = 40
+TURN = 3  # seconds
 
 
 class History(HistoryWriter):
@@ -68,6 +70,7 @@ class Worker:
         self.ttl = plan.ttl_ms / 1000
         self.random = random.Random(plan.seed * 1000 + number)
         self.name = f"{plan.client}-{number}"
+        self.id = {0: "", 1: plan.client.partition(".")[0]}.get(number, "shared")  # in a group; empty: none
         self.values = (f"{self.name}-{count}" for count in itertools.count(1))
         self.held_until = 0
         self.shards: collections.deque[Any] = collections.deque(maxlen=4)  # the newest grants; some have ended
@@ -201,7 +204,8 @@ class Worker:
 
     def begin_work(self, shard: Any) -> int:
         self.shards.append(shard)
-        return self.history.begin("work", name=f"g/{shard.number}", token=shard.token, value=self.name)
+        return self.history.begin("work", name=f"g/{shard.number}", token=shard.token, value=self.name,
+                                  worker_id=self.id)
 
     def work_in_thread(self, shard: Any) -> None:
         operation = self.begin_work(shard)
@@ -221,23 +225,26 @@ class Worker:
     async def settle(self, group: Any) -> None:
         await asyncio.sleep(3)
         routes = {key: group.owner_of(key).text for key in itertools.islice(self.values, 10)}
-        self.history.succeed(self.history.begin("settled", value=self.name, shards=SHARDS, routes=routes))
+        self.history.succeed(self.history.begin("settled", value=self.name, worker_id=self.id, shards=SHARDS,
+                                                routes=routes))
         await asyncio.sleep(2)
 
     async def group(self, leaves_per_mille: int = 5) -> None:
         """As in ../client/groups.cc."""
         group = await enter(contextlib.AsyncExitStack(), self.client.group("g"))
         work = self.work_in_task if self.plan.asyncio else self.work_in_thread
+        terms = {"ttl": self.ttl, **({"worker_id": self.id, "return_within": 1} if self.id else {})}
         again = True
         while again:
             again = False
             async with self.history.record("join", value=self.name), contextlib.AsyncExitStack() as stack:
-                await enter(stack, self.client.join("g", self.name, shards=SHARDS, work=work, ttl=self.ttl))
+                await enter(stack, self.client.join("g", self.name, shards=SHARDS, work=work, **terms))
+                turn_ends = time.monotonic() + (TURN if self.id == "shared" else math.inf)
                 async for _ in self.rounds():
                     if self.shards:
                         shard = self.random.choice(self.shards)
                         await self.write(f"g/{shard.number}", shard.guard, shard.token)
-                    if again := self.random.randrange(1000) < leaves_per_mille:
+                    if again := self.random.randrange(1000) < leaves_per_mille or time.monotonic() > turn_ends:
                         break
                 else:
                     await self.settle(group)

@@ -335,8 +335,8 @@ class Holds(Judged):
             self.release(7, 8, 12, 6.5)], but=lambda operation, change: operation.name == "write")
 
 
-def work(start: float, end: float, token: int, shard: int = 0, worker: str = "a") -> Operation:
-    call = {"name": f"g/{shard}", "token": token, "value": worker}
+def work(start: float, end: float, token: int, shard: int = 0, worker: str = "a", id: str = "") -> Operation:
+    call = {"name": f"g/{shard}", "token": token, "value": worker, "worker_id": id}
     return Operation(f"{worker}.{next(numbers)}", "work", call, start, end, OK if end < math.inf else "unknown")
 
 
@@ -351,6 +351,20 @@ class Groups(Judged):
     def test_tokens_grow(self) -> None:
         self.rejects("still worked", work(1, 2, 20), work(3, 4, 10))
         self.rejects("was given to", work(1, 2, 10), work(3, 4, 10))
+
+    def test_an_id_excuses_no_overlap_and_no_old_token(self) -> None:
+        first = work(1, 3, 10, id="pod")
+        self.accepts(first, work(3.1, 4, 20, worker="b", id="pod"))
+        self.rejects("still worked", first, work(2.9, 4, 20, worker="b", id="pod"))
+        self.rejects("was given to", first, work(3.1, 4, 10, worker="b", id="pod"))
+
+    def test_a_run_in_which_no_process_inherits_is_undecided(self) -> None:
+        def inherits(second: Operation, first_id: str = "pod") -> bool:
+            return not groups.require_heir(History([work(1, 2, 10, id=first_id), second]))
+        self.assertTrue(inherits(work(3, 4, 20, worker="b", id="pod")))
+        self.assertFalse(inherits(work(3, 4, 20, id="pod")))
+        self.assertFalse(inherits(work(3, 4, 20, worker="b", id="other")))
+        self.assertFalse(inherits(work(3, 4, 20, worker="b"), first_id=""))
 
     def test_only_its_own_pause_or_kill_excuses_a_worker(self) -> None:
         def excused(end: float, *stops: tuple[str, float, float]) -> bool:
@@ -379,9 +393,13 @@ class Balance(Judged):
 
     @staticmethod
     def end(owners: str, workers: str, **routes: str) -> list[Operation]:
-        """A letter for each shard, and one for each worker. The work on the shard "-" has ended."""
+        """A letter for each shard, and one for each worker. The work on the shard "-" has ended.
+
+        The workers with capital letters have one id.
+        """
         return [*(work(1, 2 if owner == "-" else 9, 10, shard, owner) for shard, owner in enumerate(owners)),
-                *(op("settled", 5, 5, {"value": each, "shards": len(owners), "routes": routes}) for each in workers)]
+                *(op("settled", 5, 5, {"value": each, "worker_id": "pod" * each.isupper(), "shards": len(owners),
+                                       "routes": routes}) for each in workers)]
 
     def test_counts(self) -> None:
         self.accepts(*self.end("aba", "ab"))
@@ -389,6 +407,11 @@ class Balance(Judged):
         self.rejects("differ by more", *self.end("abaa", "ab"))
         self.rejects("differ by more", *self.end("aba", "abc"))
         self.rejects("no worker stayed", *self.end("ab", ""))
+
+    def test_one_share_and_one_active_worker_for_each_id(self) -> None:
+        self.accepts(*self.end("aaBB", "aBC"))
+        self.rejects("differ by more", *self.end("aBBB", "aBC"))
+        self.rejects("2 workers with the id pod", *self.end("aaBC", "aBC"))
 
     def test_shard_without_an_owner(self) -> None:
         self.rejects("nobody works on g/1", *self.end("a-b", "ab"), work(6, 9, 20, shard=1))

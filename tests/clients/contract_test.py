@@ -10,8 +10,11 @@ sys.path.append(str(ROOT / "jepsen"))
 
 from contract import table  # noqa: E402
 from contract.clients import CLIENTS  # noqa: E402
-from contract.history import RIVAL, Claim, History  # noqa: E402
+from contract.history import RIVAL, Claim, History, Loop  # noqa: E402
 from contract.judge import judge  # noqa: E402
+from contract.loop_judge import judge_loops  # noqa: E402
+
+FAULT_ROWS = [row for row in table.ROWS if table.code_of(row) == "plain"]
 
 
 class Table(unittest.TestCase):
@@ -20,12 +23,18 @@ class Table(unittest.TestCase):
                    list(itertools.product(["lock", "elect"], [False, True]))]
         pairs = {pair for two in itertools.combinations(columns, 2) for pair in itertools.product(*two)}
         for client in CLIENTS:
-            met = {pair for row in table.ROWS for moment, _, terms in table.parts_of(row, client)
+            met = {pair for row in FAULT_ROWS for moment, _, terms in table.parts_of(row, client)
                    for pair in itertools.combinations([*row.split("/"), moment, terms], 2)}
             self.assertEqual(pairs - met, {(place, "proxy-errors") for place in ("direct", "tls", "distant")})
 
+    def test_each_loop_stays_and_leaves_in_every_fault_and_surroundings(self):
+        for client, part in itertools.product(CLIENTS, [*table.SURROUNDINGS, *table.FAULTS]):
+            met = {(play.__name__, terms) for row in FAULT_ROWS if part in row.split("/")
+                   for play, terms in table.loops_of(row, client)}
+            self.assertLessEqual(set(itertools.product(["staying", "leaving"], table.LOOP_TERMS)), met)
+
     def test_every_row_has_a_holder_with_and_without_a_delay(self):
-        for row, client in itertools.product(table.ROWS, CLIENTS):
+        for row, client in itertools.product(FAULT_ROWS, CLIENTS):
             delays = {delayed for moment, _, (_, delayed) in table.parts_of(row, client) if moment == "holding"}
             self.assertEqual(delays, {False, True})
 
@@ -36,7 +45,7 @@ class Table(unittest.TestCase):
         self.assertEqual(len({part for row in rows for part in row.split("/")}), 10)
 
     def test_successive_turns_cover_every_row(self):
-        rows = [row for turn in range(50, 56) for row in table.sample(table.ROWS, 17, 1, turn)]
+        rows = [row for turn in range(50, 57) for row in table.sample(table.ROWS, 20, 1, turn)]
         self.assertCountEqual(rows, table.ROWS)
 
 
@@ -67,15 +76,18 @@ OUTAGE = SILENCE | {"outage_until": 115}
 PAUSE = SILENCE | {"paused_until": 115}
 
 
-class Judge(unittest.TestCase):
+class Judged(unittest.TestCase):
     """The TTL is 10 s, and the fault begins at 100."""
 
     def check(self, finding, claims_for, right, wrong, **fault):
         """Two histories that differ in one value."""
-        def verdict(value):
-            return [text for _, text in judge(History(10, began=100, claims=claims_for(value), **fault))]
-        self.assertEqual(verdict(right), [])
-        self.assertIn(finding, "; ".join(verdict(wrong)))
+        self.assertEqual(self.verdict(claims_for(right), **fault), [])
+        self.assertIn(finding, "; ".join(self.verdict(claims_for(wrong), **fault)))
+
+
+class Judge(Judged):
+    def verdict(self, claims, **fault):
+        return [text for _, text in judge(History(10, began=100, claims=claims, **fault))]
 
     def test_two_holders(self):
         self.check("at once", lambda at: [holder(105), waiter(at)], 105.1, 104.9)
@@ -127,6 +139,89 @@ class Judge(unittest.TestCase):
         self.check("gave up", lambda at: [waiter(None, "go", wait=3, ended=at)], 102, 101, **OUTAGE)
         self.check("outlasted", lambda at: [waiter(None, "go", wait=3, ended=at)], 103, 105, **OUTAGE)
         self.check("outlasted", lambda at: [waiter(None, "go", end=101, ended=at)], 102, None)
+
+
+def loop(*runs, client="go", events=(), **terms):
+    """A run is its start, its stop or None, its token, and optionally more events. It is signalled when it stops."""
+    made = Loop(client, "job", 10, **{"kind": "join"} | terms)
+    for start, stop, token, *more in runs:
+        for event, at in ({"granted": start, "signalled": stop, "stopped": stop} | dict(*more)).items():
+            if at is not None:
+                made.record(event, f"0 {token}", at)
+    for event, value in ({"asked": 90, "settled": 99} | dict(events)).items():
+        if value is not None:
+            made.record(event, *(value[::-1] if isinstance(value, tuple) else ("", value)))
+    return made
+
+
+def leaver(at, events=(), **terms):
+    return loop((91, at, 1), events={"end": at, "ended": at} | dict(events), **terms)
+
+
+def heir(at, token=2, client=RIVAL, **terms):
+    return loop(*[(at, None, token)] * bool(at), client=client, **terms)
+
+
+def view(*copies):
+    made = Loop("go", "job", 10, kind="view", writes=[90, 101])
+    for at, text in (91, "5 1 even=0 value=0"), *copies:
+        made.record("saw", text, at)
+    return [made]
+
+
+class LoopJudge(Judged):
+    def verdict(self, loops, **fault):
+        return [text for _, text in judge_loops(History(10, began=100, loops=loops, **fault))]
+
+    def test_two_runs(self):
+        self.check("twice", lambda at: [leaver(105), heir(at)], 105.1, 104.9)
+        self.check("twice", lambda at: [loop((91, None, 1), events={"killed": 100, "closed": at}), heir(109)], 100, 110)
+        self.check("twice", lambda at: [loop((91, at, 1)), heir(110)], 116, 119, **PAUSE)
+        self.check("did not grow", lambda token: [leaver(105), heir(106, token)], 2, 1)
+
+    def test_hung_work_may_overlap_only_after_a_loss_and_only_with_another_loop(self):
+        hung = 91, 112, 1, {"signalled": 108}
+        self.check("twice", lambda code: [loop(hung, code=code), heir(110)], "hangs", "threads", **SILENCE)
+        self.check("twice", lambda at: [loop(hung, (at, None, 2), code="hangs")], 113, 111, **SILENCE)
+        self.check("twice", lambda at: [leaver(112, code="hangs"), heir(at)], 113, 111)
+
+    def test_an_interruption(self):
+        self.check("needlessly", lambda at: [leaver(105, {"end": at}), heir(106)], 104, 105.5)
+        self.check("needlessly", lambda code: [loop((91, 108, 1), code=code), heir(110)], "blocks-stop", "blocks-log",
+                   misbehaved_until=112)
+        self.check("needlessly", lambda grant: [loop((91, 101, 1), events={"breaking": (100, grant), "broken": 100}),
+                                                heir(101)], "0 1", "1 1")
+        self.check("evenly", lambda at: [loop((91, None, 1), events={"settled": at})], 99, None)
+
+    def test_a_shard_that_does_not_run_again(self):
+        self.check("never ran", lambda at: [leaver(105), heir(at)], 106, None)
+        self.check("too late", lambda at: [leaver(105), heir(at)], 110, 112)
+        self.check("too late", lambda at: [loop((91, 108, 1)), heir(at)], 134, 136, **OUTAGE)
+
+    def test_a_wait_for_the_worker(self):
+        def deploy(at, worker_id="b", back=None):
+            return [leaver(101, worker_id="a", return_within=10), heir(at, client="go", worker_id=worker_id),
+                    *[loop(worker_id="a", events={"asked": back})] * bool(back)]
+        self.check("did not wait", deploy, 111.1, 110)
+        self.check("too late", deploy, 116, 118)
+        self.check("too late", lambda at: deploy(at, "a"), 102, 111)
+        self.check("another id", lambda back: deploy(112, back=back), 113, 103)
+
+    def test_a_failure(self):
+        def poisoned(reported=101, shown="0 failing", **events):
+            return [loop((91, 101, 1, {"signalled": None, "failed": 101, "reported": reported}), (102, None, 1),
+                         worker_id="a", events={"shown": (105, shown), **events})]
+        self.check("handler", poisoned, 101, None)
+        self.check("did not show", lambda shown: poisoned(shown=shown), "0 failing", "0 failing, 1 hung")
+        self.check("gave up", lambda at: poisoned(ended=at), None, 101)
+        self.check("did not end", lambda at: [leaver(105, {"exit": 105, "closed": at}), heir(106)], 106, None)
+
+    def test_views(self):
+        right = "6 1 odd=1 value=1"
+        self.check("one revision", lambda text: view((102, text)), right, "6 1 even=0 odd=1 value=1")
+        self.check("went back", lambda text: view((102, text)), right, "4 1 odd=1 value=1")
+        self.check("catch up", lambda at: view((at, right)), 111, 113)
+        self.check("as current", lambda at: view((at, "5 0 even=0 value=0"), (116, right)), 108, 114, **SILENCE)
 
 
 if __name__ == "__main__":

@@ -1,15 +1,23 @@
-"""The six clients and the rival, each with ask(claim) and end(claim). They record events in the claim.
+"""The six clients and the rival, each with ask(claim), start_loop(loop) and end(either). They record the events.
 
 A library runs in a program of drivers/, which uses only its public interface, and takes its settings from coordctl's
 variables. The first line of its input is `TTL_MS TIMEOUT_MS`, and the others are commands:
 
     lock|elect NAME DELAY_MS WAIT_MS    acquire, and work until `end` or a loss; a wait of 0 has no limit
-    end NAME                            release, or cancel the wait
+    lead|join|view NAME CODE SHARDS ID RETURN_WITHIN_MS
+                                        run the loop; unless the id is -, with a handler for errors
+    end NAME                            release, cancel the wait, or leave
     write NAME                          put the key NAME with the guard of the ended claim
 
 It prints `NAME EVENT MONOTONIC_NS [DETAIL]` for the events of history.Claim. An error is `CODE OUTCOME MESSAGE`.
+The detail of an event of history.Run is `SHARD TOKEN`, where the token 0 means the latest. A view prints the event
+`saw`, with `REVISION CURRENT KEY=VALUE...`.
+
+A loop's work waits for its signal, and then takes 2% of the TTL to stop. CODE is a key of table.CODES. The work of a
+shard misbehaves while the file /run/cues/NAME.SHARD exists, and a callback while /run/cues/all does.
 """
 
+import compileall
 import contextlib
 import importlib.util
 import json
@@ -19,11 +27,13 @@ import subprocess
 import time
 from pathlib import Path
 
-from .history import RIVAL, TIMEOUT
+from .history import RIVAL, TIMEOUT, Loop
 from .network import background
 
 DRIVERS = Path(__file__).with_name("drivers")
-CLIENTS = ["libcoord", "coordctl", "python", "python-asyncio", "python-gevent", "go"]
+CUES = Path("/run/cues")
+PYTHON = ["python", "python-asyncio", "python-gevent"]
+CLIENTS = ["libcoord", "coordctl", *PYTHON, "go"]
 NATIVE = {"libcoord", "coordctl"}
 
 
@@ -40,7 +50,8 @@ def prepare(client, source, binaries, build):
     if client in NATIVE:
         return [str(binaries / ("coordctl" if client == "coordctl" else "contract-driver"))]
     if client == "go":
-        shutil.copy(DRIVERS / "driver.go", build)
+        for file in DRIVERS.glob("*.go"):
+            shutil.copy(file, build)
         (build / "go.mod").write_text(
             f'module driver\ngo 1.19\nrequire coord v0.0.0\nreplace coord => "{source}/client/go"\n')
         subprocess.run(["go", "build", "-buildvcs=false"], cwd=build, check=True,
@@ -48,6 +59,7 @@ def prepare(client, source, binaries, build):
         return [str(build / "driver")]
     # A copy, so that its bytecode is cached outside the checkout.
     shutil.copytree(source / "client/python/coord", build / "coord", dirs_exist_ok=True)
+    compileall.compile_dir(build / "coord", quiet=1)
     return ["env", f"PYTHONPATH={build}", "/usr/bin/python3", str(DRIVERS / "driver.py"),
             client.partition("-")[2] or "blocking"]
 
@@ -59,11 +71,11 @@ def ms(seconds):
 class Library:
     """One process and one client object for all claims."""
 
-    def __init__(self, name, command, environment, ttl):
+    def __init__(self, name, command, environment, ttl, log=None):
         self.name, self.claims, self.closing = name, {}, False
         # With a session, and so a share of the processors, of its own: all drivers are busy at the same moments.
         self.processes = [subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                                           text=True, start_new_session=True)]
+                                           stderr=log, text=True, start_new_session=True)]
         self.send(f"{ms(ttl)} {ms(TIMEOUT * ttl)}")
         self.reader = background(self.read)
 
@@ -75,7 +87,10 @@ class Library:
             name, *words = line.split() or [""]
             if name in self.claims:  # otherwise an error's message continues
                 self.claims[name].record(words[0], " ".join(words[2:]), int(words[1]) / 1e9)
-        assert self.closing, f"the driver of {self.name} exited with {self.processes[0].wait()}"
+        exits = [claim for claim in self.claims.values() if isinstance(claim, Loop) and claim.code != "plain"]
+        for loop in exits:
+            loop.record("closed")
+        assert self.closing or exits, f"the driver of {self.name} exited with {self.processes[0].wait()}"
 
     def close(self):
         self.closing = True
@@ -86,6 +101,10 @@ class Library:
     def ask(self, claim):
         self.claims[claim.name] = claim
         self.send(f"{claim.kind} {claim.name} {ms(claim.delay)} {ms(claim.wait)}")
+
+    def start_loop(self, loop):
+        self.claims[loop.name] = loop
+        self.send(f"{loop.kind} {loop.name} {loop.code} {loop.shards} {loop.worker_id or '-'} {ms(loop.return_within)}")
 
     def end(self, claim):
         self.send(f"end {claim.name}")
@@ -100,9 +119,22 @@ class Coordctl:
     WORK = """trap 'echo lost $EPOCHREALTIME; echo stopped $EPOCHREALTIME; exit' TERM
               echo granted $EPOCHREALTIME $COORD_LOCK_TOKEN$COORD_ELECTION_TOKEN
               read -r; echo stopped $EPOCHREALTIME"""
+    # Its arguments are the code, the time that it takes to stop, and the start of its cue's path. It repeats `stopped`,
+    # because it may be killed.
+    LOOP_WORK = """shard=${COORD_SHARD_NUMBER:-0}; cue=$2.$shard; exec 3<> <(:)
+                   say() { echo $1 $EPOCHREALTIME $shard $COORD_SHARD_TOKEN$COORD_ELECTION_TOKEN; }
+                   work() {
+                     trap 'say signalled; signalled=1' TERM INT; say granted
+                     until [[ $signalled ]]; do
+                       [[ $0 =~ throws|uncaught && -e $cue ]] && { say failed; say reported; say stopped; exit 1; }
+                       read -rt 0.2 -u 3
+                     done
+                     while say stopped; read -rt $1 -u 3; [[ $0 == hangs && -e $cue ]]; do :; done; say stopped
+                   }
+                   if [[ $0 == threads ]]; then work $1 & wait; else work $1; fi"""
 
-    def __init__(self, name, command, environment, ttl):
-        self.name, self.by_name = name, {}
+    def __init__(self, name, command, environment, ttl, log=None):
+        self.name, self.by_name, self.log = name, {}, log
         self.command = [*command, "-o", "json", "--timeout", f"{ms(TIMEOUT * ttl)}ms"]
         self.environment = environment | {"LC_ALL": "C"}
 
@@ -110,13 +142,13 @@ class Coordctl:
     def processes(self):
         return list(self.by_name.values())
 
-    def start(self, *arguments):
+    def start(self, *arguments, log=None):
         return subprocess.Popen([*self.command, *arguments], env=self.environment, text=True, start_new_session=True,
-                                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+                                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log or subprocess.PIPE)
 
     @staticmethod
     def error_of(process):
-        text = process.stderr.read()
+        text = process.stderr.read() if process.stderr else ""
         if process.wait() == 0:
             return ""
         with contextlib.suppress(ValueError, KeyError):
@@ -128,12 +160,23 @@ class Coordctl:
         self.by_name[claim.name] = self.start(claim.kind, claim.name, *flags, "--", "bash", "-c", self.WORK)
         background(self.read, claim, self.by_name[claim.name])
 
+    def start_loop(self, loop):
+        words = ["elect", "--again"] if loop.kind == "lead" else ["group", "join", f"--shards={loop.shards}",
+                                                                  "--grace=1h"]
+        if loop.kind == "join" and loop.worker_id:
+            words += ["--keep-going", f"--id={loop.worker_id}"]
+            words += [f"--return-within={ms(loop.return_within)}ms"] if loop.return_within else []
+        self.by_name[loop.name] = self.start(*words, loop.name, f"--ttl={ms(loop.ttl)}ms", "--", "bash", "-c",
+                                             self.LOOP_WORK, loop.code, str(loop.ttl / 50), CUES / loop.name,
+                                             log=self.log)
+        background(self.read, loop, self.by_name[loop.name])
+
     def read(self, claim, process):
         for line in process.stdout:
             event, at, *token = line.split()
             # A delay between the two readings makes the difference larger.
             offset = min(-time.time() + time.monotonic() for _ in range(3))
-            claim.record(event, "".join(token), float(at) + offset)
+            claim.record(event, " ".join(token), float(at) + offset)
         error = self.error_of(process)
         claim.record("closed")
         claim.record("ended", error)
@@ -161,6 +204,31 @@ class Rival:
             claim.record("queued")
             background(self.await_grant, claim)
 
+    def start_loop(self, loop):
+        self.sessions[id(loop)] = self.site.call("POST", f"/v1/sessions?ttl={ms(loop.ttl)}ms")["id"]
+        background(self.serve, loop)
+
+    def serve(self, loop):
+        target, version, tokens = f"{path_of(loop)}?session={self.sessions[id(loop)]}", 0, {}
+        terms = f"shards={loop.shards}" if loop.kind == "join" else "keep_place&wait=0s"
+        self.site.call("POST", f"{target}&{terms}")
+        loop.record("queued")
+        while "end" not in loop:
+            if loop.kind == "lead":
+                if token := self.site.call("POST", f"{target}&keep_place&wait=20s").get("token"):
+                    return loop.record("granted", f"0 {token}")
+                continue
+            assignment = self.site.call("GET", f"{target}&version={version}&wait=20s")
+            version = assignment.get("version")
+            for shard in assignment.get("shards", []):
+                number, token = shard["number"], shard["token"]
+                if tokens.get(number) != token:
+                    tokens[number] = token
+                    loop.record("granted", f"{number} {token}")
+                if shard["wanted"]:
+                    loop.record("stopped", f"{number} {token}")
+                    self.site.call("PUT", target, {"release": f"{number}:{token}"})
+
     def poll(self, claim, wait):
         query = f"session={self.sessions[id(claim)]}&keep_place&wait={wait}&delay={ms(claim.delay)}ms"
         if token := self.site.call("POST", f"{path_of(claim)}?{query}")["token"]:
@@ -176,10 +244,10 @@ class Rival:
             self.site.call("POST", f"/v1/sessions/{self.sessions[id(claim)]}/renew")
 
     def end(self, claim):
-        claim.record("stopped")
+        claim.record("closed" if isinstance(claim, Loop) else "stopped")
         self.site.call("DELETE", f"/v1/sessions/{self.sessions[id(claim)]}")
         claim.record("ended")
 
 
 def path_of(claim):
-    return f"/v1/{'locks' if claim.kind == 'lock' else 'elections'}/{claim.name}"
+    return f"/v1/{dict(lock='locks', join='groups').get(claim.kind, 'elections')}/{claim.name}"

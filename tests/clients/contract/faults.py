@@ -145,4 +145,10 @@ def broken(stage):
         response = stage.site.call("DELETE", f"{path_of(claim)}?break&token={claim.details['granted']}")
         assert "error" not in response, response
         claim.record("broken")
+    for loop, run in stage.victims:
+        loop.record("breaking", f"{run.shard} {run.token}")
+        shard = f"&shard={run.shard}" if loop.kind == "join" else ""
+        # A leader whose work has failed may have resigned.
+        if "error" not in stage.site.call("DELETE", f"{path_of(loop)}?break&token={run.token}{shard}"):
+            loop.record("broken")
     yield

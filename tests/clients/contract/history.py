@@ -1,5 +1,6 @@
 """The record of one row: what happened to each claim, and when the fault acted. Times are time.monotonic()."""
 
+import collections
 import math
 import threading
 import time
@@ -58,6 +59,84 @@ class Claim:
 
 
 @dataclass
+class Run(Claim):
+    """One call of a loop's work. A leadership is shard 0. Besides `granted` and `stopped`, its events are:
+
+    signalled  the work got the signal to stop
+    failed     the work threw
+    reported   the handler for errors got that failure
+    """
+
+    loop: "Loop" = None
+    shard: int = 0
+    token: int = 0
+
+    @property
+    def until(self):
+        return min(self["stopped"], self.loop["closed"])
+
+
+Copy = collections.namedtuple("Copy", "at revision current number items")
+
+
+def whole_copy(number):
+    """The keys and values of a view after the write with this number."""
+    return [("odd" if number % 2 else "even", str(number)), ("value", str(number))]
+
+
+@dataclass
+class Loop(Claim):
+    """One call of lead, join or view. Besides `asked`, `queued`, `end`, `ended` and `closed`, its events are:
+
+    settled    the shards of its name were shared evenly; only the first loop of a name has this
+    breaking   an operator began to break a grant; the detail is its shard and token
+    broken     the break succeeded
+    exit       its process was made to exit
+    killed     in a way that leaves its session to expire
+    shown      the group was shown; the detail lists the shards in trouble
+    """
+
+    shards: int = 1
+    code: str = "plain"  # how the user's code behaves
+    worker_id: str = ""  # with this, it has a handler for errors too
+    return_within: float = 0
+    runs: list = field(default_factory=list)
+    copies: list = field(default_factory=list)  # that a view has reported
+    writes: list = field(default_factory=list)  # the time of each write to the view's prefix, by its number
+
+    def record(self, event, detail="", at=None):
+        if event == "saw":
+            revision, current, *items = detail.split()
+            items = [tuple(item.rpartition("/")[2].split("=")) for item in items]
+            self.copies.append(Copy(at, int(revision), current == "1", int(dict(items).get("value", -1)), items))
+        elif event in ("granted", "signalled", "failed", "reported", "stopped"):
+            shard, token = map(int, detail.split())
+            if "closed" in self:  # the rival's last poll has returned late
+                return
+            if event == "granted":
+                self.runs.append(Run(self.client, self.name, self.ttl, loop=self, shard=shard, token=token))
+            next(run for run in reversed(self.runs) if run.shard == shard and token in (run.token, 0)
+                 ).record(event, at=at)
+        else:
+            super().record(event, detail, at)
+
+    def running(self):
+        return [run for run in self.runs if run.until == run["signalled"] == run["failed"] == NEVER]
+
+    def caught_up(self, number):
+        return min((copy.at for copy in self.copies if copy.current and copy.number >= number), default=NEVER)
+
+    def describe(self, origin, shards=()):
+        def times(claim):
+            return Claim.describe(claim, origin).partition(": ")[2]
+        runs = [run for run in self.runs if run.shard in shards][-8:]
+        return "\n        ".join([
+            f"{self.client} {self.kind}, id {self.worker_id or 'none'}: {times(self)}",
+            *(f"shard {run.shard}, token {run.token}: {times(run)}" for run in runs),
+            *(str(copy._replace(at=round(copy.at - origin, 2))) for copy in self.copies)])
+
+
+@dataclass
 class History:
     ttl: float
     began: float = NEVER  # the fault
@@ -66,4 +145,6 @@ class History:
     unreachable_until: float = 0  # no client could use the cluster
     unstartable_until: float = 0  # a new process could not: it has no last good addresses and files
     paused_until: float = 0  # the clients were stopped
+    misbehaved_until: float = 0  # the user's code did
     claims: list = field(default_factory=list)  # in the order in which they were asked
+    loops: list = field(default_factory=list)  # the same

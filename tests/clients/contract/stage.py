@@ -1,8 +1,11 @@
 """Plays one row in a sandbox, and prints the verdict: python3 -m contract.stage PLAN_AS_JSON."""
 
 import contextlib
+import functools
 import json
 import os
+import re
+import resource
 import signal
 import sys
 import threading
@@ -15,6 +18,8 @@ from . import table
 from .clients import Coordctl, Library, Rival
 from .history import NEVER, History
 from .judge import judge
+from .loop_judge import judge_loops
+from .loop_scenes import EXITS, LoopScene, give_cues
 from .network import background, dropping
 from .scenes import Scene
 from .site import Site
@@ -27,14 +32,23 @@ class Stage:
     def __init__(self, row, commands, ttl):
         self.row, self.history, self.site = row, History(ttl), Site(table.surroundings_of(row), ttl)
         self.rival = Rival(self.site)
-        self.clients = [(Coordctl if name == "coordctl" else Library)(name, command, self.site.environment(name), ttl)
-                        for name, command in commands.items()]
-        self.parts = [(play, Scene(self, client, f"{client.name}.{play.__name__}.{number}", *terms))
-                      for client in self.clients
-                      for number, (_, play, terms) in enumerate(table.parts_of(row, client.name))]
+        self.commands, self.code, self.clients = commands, table.code_of(row), []
+        self.victims = []  # loops, each with the run that misbehaves or is broken
+        self.log = os.pipe() if self.code == "blocks-log" else (None, None)
+        shared = functools.cache(self.start_client)
+        self.parts = [(play, Scene(self, shared(name), f"{name}.{play.__name__}.{number}", *terms))
+                      for name in commands for number, (_, play, terms) in enumerate(table.parts_of(row, name))]
+        start = self.start_client if self.code in EXITS else shared
+        self.parts += [(play, LoopScene(self, start(name), f"{name}.{play.__name__}.{terms[0]}", *terms))
+                       for name in commands for play, terms in table.loops_of(row, name)]
         self.barrier = threading.Barrier(len(self.parts) + 1, action=self.extend)
         self.faulty, self.healed = threading.Event(), threading.Event()
         self.extend()
+
+    def start_client(self, name):
+        self.clients.append(client := (Coordctl if name == "coordctl" else Library)(
+            name, self.commands[name], self.site.environment(name), self.history.ttl, self.log[1]))
+        return client
 
     def extend(self):
         self.deadline = time.monotonic() + PATIENCE * self.history.ttl
@@ -54,7 +68,8 @@ class Stage:
         self.barrier.wait()  # the waiters are queued
         self.site.lead(self.site.members[0])
         self.deadline, self.history.began = NEVER, time.monotonic()
-        with contextlib.contextmanager(table.fault_of(self.row))(self):
+        cues = contextlib.nullcontext() if self.code == "plain" else contextlib.contextmanager(give_cues)(self)
+        with cues, contextlib.contextmanager(table.fault_of(self.row))(self):
             self.faulty.set()
         self.extend()
         self.healed.set()
@@ -62,7 +77,7 @@ class Stage:
             thread.join()
 
     def report(self, verbose):
-        history, findings = self.history, judge(self.history)
+        history, findings = self.history, judge(self.history) + judge_loops(self.history)
         print(f"no quorum in reach for {max(0, history.unreachable_until - history.began):.1f} s, "
               f"load average {os.getloadavg()[0]:.0f}")
         for _, scene in self.parts:
@@ -70,6 +85,9 @@ class Stage:
                 print(f"  {scene.name}: {'; '.join(texts) or 'ok'}")
                 for claim in [claim for claim in history.claims if claim.name == scene.name][-4:]:
                     print(f"      {claim.describe(history.began)}")
+                shards = [int(number) for number in re.findall(r"shard (\d+)", " ".join(texts))][:4] or range(4)
+                for loop in [loop for loop in history.loops if loop.name == scene.name]:
+                    print(f"      {loop.describe(history.began, shards)}")
         for member in self.site.members if verbose else []:
             print(f"--- {member.name}\n{member.log()}", end="")
         return FAILED if findings else PASSED
@@ -90,6 +108,7 @@ def abort(error):
 def main(row, commands, ttl, verbose):
     # A row needs little processor time, but without delay. Linux may divide it by session first (autogroup).
     os.setsid()
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # some drivers abort
     with contextlib.suppress(PermissionError):
         os.setpriority(os.PRIO_PROCESS, 0, -10)
     sandbox.libc.prctl(sandbox.PR_SET_PDEATHSIG, signal.SIGTERM)

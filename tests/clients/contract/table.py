@@ -1,10 +1,14 @@
-"""The situations. A row is one fault in one surroundings; in it, every client plays every moment."""
+"""The situations. A row is one fault in one surroundings; in it, every client plays every moment.
+
+In the further rows the surroundings are `direct`, and the first word is the user's code or what happens to a fleet.
+"""
 
 import dataclasses
 import random
 
-from . import faults, scenes
+from . import faults, loop_scenes, scenes
 from .balancers import Haproxy, Nginx
+from .clients import CLIENTS, PYTHON
 from .site import Surroundings
 
 SURROUNDINGS = {
@@ -42,28 +46,83 @@ MOMENTS = {
 }
 # The kind, and whether it has a delay. Neighbours differ in the delay, so each row has a holder with and without.
 TERMS = [("lock", False), ("lock", True), ("elect", False), ("elect", True)]
-ROWS = [f"{place}/{fault}" for fault in FAULTS for place, surroundings in SURROUNDINGS.items()
-        if fault != "proxy-errors" or surroundings.balancer]
+# The kind, and whether it has the options for production: a handler for errors, and an id.
+LOOP_TERMS = [("lead", False), ("join", False), ("lead", True), ("join", True)]
+# What the user's code does during the fault, and the clients in which it can.
+CODES = {
+    "throws": CLIENTS,
+    "hangs": CLIENTS,  # ignores its signal
+    "threads": CLIENTS,  # works in another thread, or in a child process
+    "blocks-log": CLIENTS,  # standard error is a full pipe; libcoord writes to it in on_joined and on_retry
+    "blocks-on-error": ["libcoord", *PYTHON, "go"],
+    "blocks-watch": ["libcoord"],  # in a watch's callback
+    "blocks-stop": ["libcoord"],  # in a std::stop_callback of each grant
+    "return": ["libcoord", *PYTHON, "go"],  # from main, while another thread or task runs the loop
+    "exit": ["libcoord", *PYTHON, "go"],  # from the work
+    "uncaught": CLIENTS,
+    "sigterm": CLIENTS,  # with a handler that leaves
+    "ctrl-c": CLIENTS,  # without a handler
+    "sigkill": CLIENTS,
+}
+FLEETS = {
+    "poison": loop_scenes.poisoned,
+    "crash-loop": loop_scenes.crashing,
+    "stop-first": loop_scenes.stopping_first,
+    "start-first": loop_scenes.starting_first,
+    "no-return": loop_scenes.not_returning,
+}
+ROWS = [*(f"{place}/{fault}" for fault in FAULTS for place, surroundings in SURROUNDINGS.items()
+          if fault != "proxy-errors" or surroundings.balancer),
+        *(f"{code}/{fault}" for fault in ("leader-killed", "silence", "break") for code in CODES
+          if fault != "break" or code not in loop_scenes.EXITS),
+        *(f"{fleet}/leader-killed" for fleet in FLEETS)]
 
 
 def surroundings_of(row):
     place, fault = row.split("/")
-    return dataclasses.replace(SURROUNDINGS[place], **FAULTS[fault][1])
+    return dataclasses.replace(SURROUNDINGS.get(place, Surroundings()), **FAULTS[fault][1])
 
 
 def fault_of(row):
     return FAULTS[row.split("/")[1]][0]
 
 
+def code_of(row):
+    return "plain" if (first := row.split("/")[0]) in SURROUNDINGS else first
+
+
 def parts_of(row, client):
     """Yields the moment, the scene and its terms, which rotate from row to row."""
     place, fault = row.split("/")
+    if place not in SURROUNDINGS:
+        if place == "blocks-log":
+            yield "holding", scenes.holding, TERMS[0]
+        return
     turn = list(SURROUNDINGS).index(place) + list(FAULTS).index(fault)
     for moment, plays in MOMENTS.items():
         for play in plays:
             turn += 1
             if (client, play) != ("python", scenes.cancelling):  # a thread cannot be interrupted
                 yield moment, play, TERMS[turn % len(TERMS)]
+
+
+def loops_of(row, client):
+    """Yields the scenes of lead, join and view, each with its terms."""
+    place, fault = row.split("/")
+    if place in SURROUNDINGS:
+        turn = list(SURROUNDINGS).index(place) + list(FAULTS).index(fault)
+        yield loop_scenes.staying, LOOP_TERMS[turn % 4]
+        yield loop_scenes.leaving, LOOP_TERMS[(turn + 1) % 4]
+        if client != "coordctl":
+            yield loop_scenes.viewing, ("view", False)
+    elif place in FLEETS:
+        yield FLEETS[place], ("join", True)
+    elif client in CODES[place]:
+        exits = place in loop_scenes.EXITS
+        for play in [loop_scenes.exiting] if exits else [loop_scenes.staying, loop_scenes.leaving]:
+            for kind in "lead", "join":
+                if (client, kind, place) != ("coordctl", "lead", "throws"):  # `elect` has no --keep-going
+                    yield play, (kind, not exits)
 
 
 def sample(rows, count, seed, turn=0):

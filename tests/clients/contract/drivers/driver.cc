@@ -1,13 +1,22 @@
 // The contract's driver for libcoord. ../clients.py describes its input and output.
 #include <coord/client.h>
 
+#include <unistd.h>
+
 #include <chrono>
+#include <condition_variable>
+#include <csignal>
+#include <cstdint>
+#include <cstdio>
 #include <cstdlib>
+#include <filesystem>
+#include <future>
 #include <iostream>
 #include <latch>
 #include <map>
 #include <mutex>
 #include <optional>
+#include <stdexcept>
 #include <stop_token>
 #include <string>
 #include <string_view>
@@ -79,6 +88,109 @@ void elect(coord::Client& client, Claim& claim, const std::stop_token& end) {
   claim.report("ended", hold ? error_of(hold->resign()) : error_of(hold));
 }
 
+// One call of lead, join or view.
+struct Loop {
+  coord::Client& client;
+  const Claim& claim;
+  milliseconds ttl;
+  std::string code = {};
+  std::uint32_t shards = 0;
+  std::string id = {};
+  milliseconds return_within{0};
+
+  void run(const std::string& kind, const std::stop_token& end) const {
+    coord::Watcher watcher;
+    if (code == "blocks-watch") {
+      watcher = client.watch(coord::KeyRange::key("cue"), {},
+                             [this](const auto&) { block("blocks-watch", "all"); });
+    }
+    const coord::Status ended = kind == "view" ? view() : kind == "lead" ? lead(end) : join(end);
+    claim.report("ended", error_of(ended));
+  }
+
+  coord::Status view() const {
+    auto view = client.view(claim.name + '/');
+    if (!view) return view.error();
+    for (coord::Result<coord::ViewUpdate> update = coord::ViewUpdate{view->snapshot().value()};;
+         update = view->next()) {
+      if (!update) return update.error();
+      std::string detail = std::to_string(update->snapshot.revision().value());
+      detail += update->current ? " 1" : " 0";
+      for (const auto& item : update->snapshot.items())
+        detail += ' ' + item->key + '=' + item->value;
+      claim.report("saw", detail);
+    }
+  }
+
+  coord::Status lead(const std::stop_token& end) const {
+    coord::LeadOptions options{.stop = end, .on_retry = [this](const coord::Error&) { log(); }};
+    if (id != "-") options.on_error = [this](const coord::Error&) { on_error(0); };
+    return client.lead(
+        claim.name, "value", [this](coord::Leadership& hold) { return start(0, hold); }, options);
+  }
+
+  coord::Status join(const std::stop_token& end) const {
+    coord::JoinOptions options{.shards = shards,
+                               .stop = end,
+                               .on_joined = [this](coord::LeaseId) { log(); },
+                               .on_retry = [this](const coord::Error&) { log(); },
+                               .return_within = return_within};
+    if (id != "-") {
+      options.worker_id = id;
+      options.on_error = [this](const coord::Shard& shard, const coord::Error&) {
+        on_error(shard.number());
+      };
+    }
+    return client.join(
+        claim.name, "value", [this](coord::Shard& hold) { return start(hold.number(), hold); },
+        options);
+  }
+
+  template <class Hold>
+  coord::Status start(std::uint32_t shard, const Hold& hold) const {
+    std::async(code == "threads" ? std::launch::async : std::launch::deferred, [&] {
+      work(shard, hold.token().value(), hold.stop_token());
+    }).get();
+    return {};
+  }
+
+  void work(std::uint32_t shard, std::uint64_t token, const std::stop_token& stop) const {
+    const std::string grant = std::to_string(shard) + ' ' + std::to_string(token);
+    claim.report("granted", grant);
+    const std::stop_callback on_stop(stop, [this] { block("blocks-stop", "all"); });
+    std::mutex mutex;
+    std::unique_lock lock(mutex);
+    std::condition_variable_any never;
+    while (!never.wait_for(lock, stop, milliseconds(200), [&] { return stop.stop_requested(); })) {
+      if (!is_cued(cue_of(shard))) continue;
+      if (code == "exit") std::exit(EXIT_SUCCESS);  // NOLINT(concurrency-mt-unsafe): under test
+      if (code != "throws" && code != "blocks-on-error" && code != "uncaught") continue;
+      claim.report("failed", grant);
+      claim.report("stopped", grant);
+      throw std::runtime_error("poison");
+    }
+    claim.report("signalled", grant);
+    std::this_thread::sleep_for(ttl / 50);
+    block("hangs", cue_of(shard));
+    claim.report("stopped", grant);
+  }
+
+  void on_error(std::uint32_t shard) const {
+    claim.report("reported", std::to_string(shard) + " 0");
+    block("blocks-on-error", cue_of(shard));
+  }
+  void log() const {
+    if (code == "blocks-log") std::fputs("a line of the log\n", stderr);
+  }
+  std::string cue_of(std::uint32_t shard) const { return claim.name + '.' + std::to_string(shard); }
+  static bool is_cued(const std::string& cue) {
+    return std::filesystem::exists("/run/cues/" + cue);
+  }
+  void block(std::string_view when, const std::string& cue) const {
+    while (code == when && is_cued(cue)) std::this_thread::sleep_for(milliseconds(100));
+  }
+};
+
 milliseconds read_duration() {
   milliseconds::rep count = 0;
   std::cin >> count;
@@ -94,7 +206,8 @@ int main() {
     std::cerr << error_of(options) << '\n';
     return EXIT_FAILURE;
   }
-  options->session_ttl = read_duration();
+  std::signal(SIGTERM, [](int) { close(STDIN_FILENO); });  // so main() returns
+  const milliseconds ttl = options->session_ttl = read_duration();
   options->timeout = read_duration();
   coord::Client client(std::move(*options));
   std::map<std::string, Claim> claims;
@@ -112,6 +225,14 @@ int main() {
       continue;
     }
     claim.name = name;
+    if (command == "lead" || command == "join" || command == "view") {
+      Loop loop{client, claim, ttl};
+      std::cin >> loop.code >> loop.shards >> loop.id;
+      loop.return_within = read_duration();
+      claim.thread =
+          std::jthread([loop, command](const std::stop_token& end) { loop.run(command, end); });
+      continue;
+    }
     claim.delay = read_duration();
     const milliseconds wait = read_duration();
     claim.wait = wait.count() > 0 ? std::optional(wait) : std::nullopt;

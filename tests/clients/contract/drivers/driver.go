@@ -101,7 +101,8 @@ func main() {
 		}
 		return time.Duration(count) * time.Millisecond
 	}
-	client, err := coord.New(coord.Config{TTL: readDuration(), Timeout: readDuration()})
+	ttl := readDuration()
+	client, err := coord.New(coord.Config{TTL: ttl, Timeout: readDuration()})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -115,6 +116,13 @@ func main() {
 		switch c := claims[name]; command {
 		case "end":
 			close(c.end)
+		case "lead", "join", "view":
+			l := loop{claim: claim{name: name, end: make(chan struct{})}, client: client, ttl: ttl}
+			if _, err := fmt.Fscan(input, &l.code, &l.shards, &l.id); err != nil {
+				log.Fatal(err)
+			}
+			l.returnWithin, claims[name] = readDuration(), l.claim
+			go l.run(command)
 		case "write":
 			go func() {
 				_, err := client.Put(context.Background(), name, []byte("late"), coord.Guard(<-c.granted))

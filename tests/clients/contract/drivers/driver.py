@@ -9,23 +9,19 @@ if sys.argv[1] == "gevent":
 
 import asyncio
 import contextlib
+import logging
 import os
+import signal
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import coord
 
 LOOK_INTERVAL = 0.1
 
 
-class Claim:
-    def __init__(self, client, ttl, kind, name, delay_ms, wait_ms):
-        self.client, self.name = client, name
-        options = {"ttl": ttl, "delay": int(delay_ms) / 1000, "wait": int(wait_ms) / 1000 or None}
-        self.manager = client.lock(name, **options) if kind == "lock" else client.campaign(name, "value", **options)
-        self.lock = self.held_at = self.cancel = None
-        self.over = False
-
+class Reporter:
     def report(self, event, detail="", at=None):
         os.write(1, f"{self.name} {event} {at or time.monotonic_ns()} {' '.join(str(detail).split())}\n".encode())
 
@@ -39,6 +35,15 @@ class Claim:
             self.report(event, "cancelled")
         else:
             self.report(event)
+
+
+class Claim(Reporter):
+    def __init__(self, client, ttl, kind, name, delay_ms, wait_ms):
+        self.client, self.name = client, name
+        options = {"ttl": ttl, "delay": int(delay_ms) / 1000, "wait": int(wait_ms) / 1000 or None}
+        self.manager = client.lock(name, **options) if kind == "lock" else client.campaign(name, "value", **options)
+        self.lock = self.held_at = self.cancel = None
+        self.over = False
 
     @contextlib.contextmanager
     def working(self, lock):
@@ -100,33 +105,159 @@ class AsyncClaim(Claim):
         self.cancel = asyncio.create_task(function()).cancel
 
 
+class Loop(Reporter):
+    def __init__(self, client, ttl, kind, name, code, shards, worker_id, return_within_ms):
+        self.client, self.ttl, self.kind, self.name, self.code = client, ttl, kind, name, code
+        self.options = {"ttl": ttl} | ({"shards": int(shards), "work": self.work} if kind == "join" else {})
+        if worker_id != "-":
+            self.options["on_error"] = self.on_error
+            if kind == "join":
+                self.options |= {"worker_id": worker_id, "return_within": int(return_within_ms) / 1000}
+        self.until = threading.Event()
+        if code == "blocks-log":
+            logging.basicConfig(level=logging.DEBUG)
+
+    def note(self, event, grant):
+        self.report(event, f"{getattr(grant, 'number', 0)} {grant.token}")
+
+    def cued(self, grant, *codes):
+        return self.code in codes and os.path.exists(f"/run/cues/{self.name}.{getattr(grant, 'number', 0)}")
+
+    def fail_on_cue(self, grant):
+        if self.cued(grant, "throws", "blocks-on-error", "uncaught", "exit"):
+            self.note("failed", grant)
+            raise SystemExit if self.code == "exit" else ValueError("poison")
+
+    @contextlib.contextmanager
+    def running(self, grant):
+        self.note("granted", grant)
+        try:
+            yield
+        finally:
+            self.note("stopped", grant)
+
+    def work_in_thread(self, grant, await_stop):
+        with self.running(grant):
+            while not await_stop(2 * LOOK_INTERVAL):
+                self.fail_on_cue(grant)
+            self.note("signalled", grant)
+            time.sleep(self.ttl / 50)
+            while self.cued(grant, "hangs"):
+                time.sleep(LOOK_INTERVAL)
+
+    def show(self, update):
+        items = " ".join(f"{key}={item.text}" for key, item in sorted(update.snapshot.items()))
+        self.report("saw", f"{update.snapshot.revision} {update.current:d} {items}")
+
+
+class BlockingLoop(Loop):
+    def run(self):
+        with self.reporting("ended"):
+            if self.kind == "view":
+                for update in self.client.view(f"{self.name}/"):
+                    self.show(update)
+            elif self.kind == "lead":
+                self.client.lead(self.name, "value", self.work, until=self.until, **self.options)
+            else:
+                with self.client.join(self.name, "value", until=self.until, **self.options) as worker:
+                    worker.wait()
+
+    def work(self, grant):
+        if self.code != "threads":
+            return self.work_in_thread(grant, grant.stop.wait)
+        with ThreadPoolExecutor() as pool:
+            pool.submit(self.work_in_thread, grant, grant.stop.wait)
+
+    def on_error(self, grant, _):
+        self.note("reported", grant)
+        while self.cued(grant, "blocks-on-error"):
+            time.sleep(LOOK_INTERVAL)
+
+    def start(self, function):
+        threading.Thread(target=function, daemon=True).start()
+
+    def end(self):
+        self.until.set()
+
+
+class AsyncLoop(Loop):
+    async def run(self):
+        with self.reporting("ended"):
+            if self.kind == "view":
+                async with self.client.view(f"{self.name}/") as view:
+                    async for update in view:
+                        self.show(update)
+            elif self.kind == "lead":
+                await self.client.lead(self.name, "value", self.work, **self.options)
+            else:
+                async with self.client.join(self.name, "value", **self.options) as worker:
+                    await worker.wait()
+
+    async def work(self, grant):
+        if self.code == "threads":
+            return await asyncio.to_thread(self.work_in_thread, grant,
+                                           lambda _: time.sleep(LOOK_INTERVAL) or grant.stop.is_set())
+        with self.running(grant):
+            with contextlib.suppress(asyncio.CancelledError):
+                while True:
+                    self.fail_on_cue(grant)
+                    await asyncio.sleep(2 * LOOK_INTERVAL)
+            self.note("signalled", grant)
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(self.ttl / 50)
+            await self.block(grant, "hangs")
+
+    async def on_error(self, grant, _):
+        self.note("reported", grant)
+        await self.block(grant, "blocks-on-error")
+
+    async def block(self, grant, code):
+        while self.cued(grant, code):
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(LOOK_INTERVAL)
+
+    def start(self, function):
+        self.end = asyncio.create_task(function()).cancel
+
+
 class Driver:
-    def __init__(self, client_type, claim_type, first_line):
+    def __init__(self, client_type, claim_type, loop_type, first_line):
         self.ttl, timeout = (int(word) / 1000 for word in first_line.split())
         self.client, self.claim_type, self.claims = client_type(timeout=timeout), claim_type, {}
+        self.loop_type = loop_type
 
     def execute(self, command, name, *arguments):
+        """Returns a loop that must run in the main thread or task, because it exits by an exception there."""
         if command == "end":
             self.claims[name].end()
         elif command == "write":
             self.claims[name].start(self.claims[name].write)
+        elif command in ("lead", "join", "view"):
+            loop = self.claims[name] = self.loop_type(self.client, self.ttl, command, name, *arguments)
+            return loop if loop.code in ("exit", "uncaught", "sigterm", "ctrl-c") else loop.start(loop.run)
         else:
             claim = self.claims[name] = self.claim_type(self.client, self.ttl, command, name, *arguments)
             claim.start(claim.run)
 
 
 def serve(claim_type, lines):
-    driver = Driver(coord.Client, claim_type, lines.readline())
+    driver = Driver(coord.Client, claim_type, BlockingLoop, lines.readline())
     while line := lines.readline():
-        driver.execute(*line.split())
+        if loop := driver.execute(*line.split()):
+            with driver.client:
+                return loop.run()
 
 
 async def serve_async():
-    driver = Driver(coord.AsyncClient, AsyncClaim, sys.stdin.readline())
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(32))  # for the work of all shards
+    driver = Driver(coord.AsyncClient, AsyncClaim, AsyncLoop, sys.stdin.readline())
     while line := await asyncio.to_thread(sys.stdin.readline):
-        driver.execute(*line.split())
+        if loop := driver.execute(*line.split()):
+            async with driver.client:
+                return await loop.run()
 
 
+signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 if sys.argv[1] == "asyncio":
     asyncio.run(serve_async())
 elif sys.argv[1] == "gevent":

@@ -1,0 +1,140 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"coord"
+)
+
+// One call of Lead, Join or View.
+type loop struct {
+	claim
+	client            *coord.Client
+	code, id          string
+	shards            int
+	ttl, returnWithin time.Duration
+}
+
+// The error of a shard's work.
+type poison int
+
+func (poison) Error() string { return "poison" }
+
+func (l loop) run(kind string) {
+	ctx, cancel := context.WithCancel(context.Background())
+	if l.code == "sigterm" {
+		ctx, _ = signal.NotifyContext(ctx, syscall.SIGTERM)
+		defer os.Exit(0)
+	}
+	go func() {
+		<-l.end
+		cancel()
+	}()
+	var options []coord.LockOption
+	if l.id != "-" {
+		options = append(options, coord.OnError(l.onError))
+	}
+	switch kind {
+	case "view":
+		l.report("ended", l.view(ctx))
+	case "lead":
+		l.report("ended", l.client.Lead(ctx, l.name, "value", func(ctx context.Context, held *coord.Leadership) error {
+			return l.start(ctx, 0, held.Token())
+		}, options...))
+	default:
+		if l.id != "-" {
+			options = append(options, coord.WorkerID(l.id), coord.ReturnWithin(l.returnWithin))
+		}
+		l.report("ended", l.client.Join(ctx, l.name, "value", l.shards, func(ctx context.Context, held *coord.Shard) error {
+			return l.start(ctx, held.Number(), held.Token())
+		}, options...))
+	}
+}
+
+func (l loop) view(ctx context.Context) error {
+	view, err := l.client.View(ctx, l.name+"/")
+	for err == nil {
+		var change coord.Change
+		if change, err = view.Next(ctx); err != nil {
+			break
+		}
+		var all coord.ListResult
+		if all, err = view.List(); err != nil {
+			break
+		}
+		detail := " 0"
+		if change.Current {
+			detail = " 1"
+		}
+		for _, item := range all.Items {
+			detail += fmt.Sprintf(" %s=%s", item.Key, item.Value)
+		}
+		fmt.Println(l.name, "saw", now(), all.Revision, detail)
+	}
+	return err
+}
+
+func (l loop) start(ctx context.Context, shard int, token uint64) error {
+	if l.code != "threads" {
+		return l.work(ctx, shard, token)
+	}
+	result := make(chan error)
+	go func() { result <- l.work(ctx, shard, token) }()
+	return <-result
+}
+
+func (l loop) work(ctx context.Context, shard int, token uint64) error {
+	note := func(event string) { fmt.Println(l.name, event, now(), shard, token) }
+	note("granted")
+	defer note("stopped")
+	for {
+		select {
+		case <-ctx.Done():
+			note("signalled")
+			time.Sleep(l.ttl / 50)
+			l.block(shard, "hangs")
+			return nil
+		case <-time.After(200 * time.Millisecond):
+		}
+		switch {
+		case l.cued(shard, "exit"):
+			os.Exit(0)
+		case l.cued(shard, "blocks-on-error"):
+			note("failed")
+			return poison(shard)
+		case l.cued(shard, "throws"), l.cued(shard, "uncaught"):
+			note("failed")
+			panic(poison(shard))
+		}
+	}
+}
+
+func (l loop) onError(err error) {
+	failure := &coord.ShardError{}
+	shard := 0
+	if errors.As(err, &failure) {
+		shard = failure.Shard.Number()
+	}
+	fmt.Println(l.name, "reported", now(), shard, 0)
+	l.block(shard, "blocks-on-error")
+}
+
+func (l loop) cued(shard int, code string) bool {
+	if l.code != code {
+		return false
+	}
+	_, err := os.Stat(fmt.Sprintf("/run/cues/%s.%d", l.name, shard))
+	return err == nil
+}
+
+func (l loop) block(shard int, code string) {
+	for l.cued(shard, code) {
+		time.Sleep(100 * time.Millisecond)
+	}
+}

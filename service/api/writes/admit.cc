@@ -154,7 +154,11 @@ Status check_write_level(const Context& api, schema::Write::Reader write, const 
   }
   if (needed.level > kAutomaticLevel) {
     if (!raised.ok()) return raised;
-    validated.wanted_level = LevelRequest{.level = needed.level, .what = needed.what};
+    // The lowest first: a cluster may be able to rise that far, but no further.
+    const std::uint16_t wanted = validated.wanted_level.value_or(LevelRequest()).level;
+    if (wanted <= level || needed.level < wanted) {
+      validated.wanted_level = LevelRequest{.level = needed.level, .what = needed.what};
+    }
   }
   return api.levels.require(needed.level, needed.what);
 }

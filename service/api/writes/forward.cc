@@ -63,7 +63,8 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
       may_queue = may_queue || may_be_bulk(write);
       // On a short disk, a delete waits for room.
       if (only_deletes(write)) outgoing.may_share = false;
-      if (level == kFeatureLevel) continue;
+      // An older leader refuses a mark by itself, and the other writes of its call must go on.
+      if (level == kFeatureLevel || (write.isGroup() && write.getGroup().isMark())) continue;
       if (const NeededLevel one = needed_level(write); one.level > needed.level) needed = one;
     }
   } catch (const kj::Exception& exception) {

@@ -43,15 +43,21 @@ bool has_lock_terms(WriteCall& call) {
 // A hold, or a member that blocks the level, fails only the writes that need it.
 rpc::Task<Result<ValidatedWrites>> raise_and_validate(Context& api, WriteRequest& request,
                                                       LevelRequest wanted, Instant deadline) {
-  auto raising = request_level(api, wanted, deadline);
-  const Status raised = co_await std::move(raising);
-  if (raised.ok() || raised.error().code == ErrorCode::kUnsupported ||
-      raised.error().code == ErrorCode::kUnreachable) {
-    co_return validate_writes(api, request, raised);
+  while (true) {
+    auto raising = request_level(api, wanted, deadline);
+    const Status raised = co_await std::move(raising);
+    if (!raised.ok() && raised.error().code != ErrorCode::kUnsupported &&
+        raised.error().code != ErrorCode::kUnreachable) {
+      Error error = raised.error();
+      error.outcome = Outcome::kNotApplied;  // of the writes, whatever becomes of the level
+      co_return error;
+    }
+    Result<ValidatedWrites> validated = validate_writes(api, request, raised);
+    if (!validated || validated->wanted_level.value_or(wanted).level <= wanted.level) {
+      co_return validated;
+    }
+    wanted = *validated->wanted_level;
   }
-  Error error = raised.error();
-  error.outcome = Outcome::kNotApplied;  // of the writes, whatever becomes of the level
-  co_return error;
 }
 
 rpc::Task<Status> write_locally(Context& api, Flow* flow, WriteRequest& request, Instant deadline) {

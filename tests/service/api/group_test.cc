@@ -236,6 +236,11 @@ TEST_F(GroupCalls, FirstMark_RaisesTheLevelAgain) {
   EXPECT_EQ(secured_.leader.state().level(), kWorkerIdsLevel);
 }
 
+TEST_F(GroupCalls, JoinsOfOneCall_RaiseTheLevelAsFarAsEachNeeds) {
+  const auto with_id = change(1, [](auto out) { out.initJoinWithId().setId(bytes("a")); });
+  EXPECT_THAT(worker_.write_all({with_id, join(2, 0)}), testing::Each("ok"));
+}
+
 TEST_F(GroupCalls, DeposedLeader_DoesNotCallTheFirstTokenStale) {
   cluster_.isolate(secured_.leader.id());
   EXPECT_THAT(secured_.root.write(put_guarded_by_first(1)),

@@ -309,10 +309,11 @@ class Tasks(Application):
             await client.lead("e", "v", return_early, ttl=LONG)
             self.assertTrue(await client.get(self.started().guard))
 
-    def test_call_of_a_task_that_outlives_the_work_delays_nothing(self):
+    def test_call_of_a_task_that_outlives_the_work_delays_the_release_for_a_limited_time(self):
         def flush():
             self.grants.put(None)
             self.go_on.wait(SOON)
+        self.enterContext(mock.patch("coord._executors._SHARED_WAIT", 0.5))
 
         @self.run_async
         async def _(client):
@@ -322,6 +323,8 @@ class Tasks(Application):
             tasks = []
             async with client.join("g", "a", shards=1, work=work, ttl=LONG):
                 await asyncio.to_thread(self.started)
+                leaves_at = time.monotonic()
+            self.assertGreaterEqual(time.monotonic() - leaves_at, 0.5)
             self.assertFalse(tasks[0].done())
             self.go_on.set()
 

@@ -12,7 +12,10 @@ from concurrent.futures import Executor, Future
 from contextvars import ContextVar
 from typing import Any
 
+from ._tasks import now
 from ._threads import Signal, until_set
+
+_SHARED_WAIT = 10.0
 
 # For each call a signal that its end sets, the task that made it, and the future that this task got.
 _Calls = dict[Signal, tuple[asyncio.Task[Any] | None, asyncio.Future[Any]]]
@@ -28,15 +31,16 @@ def track_calls() -> None:
 
 
 async def outlast_calls() -> None:
-    """Waits for this task's calls so far, and for the abandoned ones of others, also through cancellations.
+    """Waits for the calls of this task, and of the tasks that it has started, also through cancellations.
 
-    A task that still awaits its call may serve the whole process, although the work has started it.
+    A task that still awaits its call may serve the whole process, so the wait for that call is limited.
     """
-    calls = _calls.get().copy()
-    while running := [ended for ended, (task, result) in calls.items()
-                      if not ended.is_set() and (task is asyncio.current_task() or result.cancelled())]:
-        with contextlib.suppress(asyncio.CancelledError):
-            await until_set(running[0])
+    calls, limit = _calls.get(), now() + _SHARED_WAIT
+    while running := [ended for ended, (task, result) in calls.copy().items() if not ended.is_set() and (
+            now() < limit or task is asyncio.current_task() or result.cancelled() or (task and task.cancelling()))]:
+        with contextlib.suppress(asyncio.CancelledError, TimeoutError):
+            async with asyncio.timeout(limit - now() if now() < limit else None):
+                await until_set(running[0])
 
 
 def _run(run_in_executor: Callable[..., asyncio.Future[Any]], executor: Executor | None, func: Callable[..., object],

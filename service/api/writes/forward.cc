@@ -64,7 +64,9 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
       // On a short disk, a delete waits for room.
       if (only_deletes(write)) outgoing.may_share = false;
       // An older leader refuses a mark by itself, and the other writes of its call must go on.
-      if (level == kFeatureLevel || (write.isGroup() && write.getGroup().isMark())) continue;
+      const bool is_mark = write.isGroup() && write.getGroup().isMark();
+      may_queue = may_queue || (is_mark && level < kWorkerIdsLevel);
+      if (level == kFeatureLevel || is_mark) continue;
       if (const NeededLevel one = needed_level(write); one.level > needed.level) needed = one;
     }
   } catch (const kj::Exception& exception) {

@@ -69,8 +69,7 @@ struct ShardMoves {
 //   already fill them, so no balanced assignment is fewer moves away.
 // - A free shard goes to a worker that keeps the fewest, which never exceeds that worker's quota.
 // - A worker with an id keeps all shards of its share, also those that it does not own. The shards
-// of a share
-//   without an active worker are left out of the counts.
+//   of a share without an active worker are left out of the counts.
 // - If workers outnumber the shards and all have ids, those with the highest ids work. Otherwise
 //   the first process to start would keep the shards of all its small groups.
 // Rendezvous hashing picks the shards and that worker. The result is part of what a log entry

@@ -229,7 +229,7 @@ TEST_F(GroupCalls, OnlyAValidJoin_RaisesTheLevel) {
 TEST_F(GroupCalls, FirstMark_RaisesTheLevelAgain) {
   const auto mark = change(1, [](auto out) { out.initMark().setToken(1); });
   EXPECT_EQ(worker_.write(mark), "lockNotFound");
-  ASSERT_THAT(worker_.write_all({join(1), leave(1)}), testing::Each("ok"));
+  ASSERT_EQ(worker_.write(join(1)), "ok");
   EXPECT_EQ(worker_.write(change(2, [](auto out) { out.initMark(); })), "lockNotFound");
   EXPECT_EQ(secured_.leader.state().level(), kGroupsLevel);
   EXPECT_EQ(worker_.write(mark), "ok");

@@ -209,7 +209,10 @@ class AsyncLoop(Loop):
 
     async def on_error(self, grant, _):
         self.note("reported", grant)
+        caller = asyncio.current_task()
         await self.block(grant, "blocks-on-error")
+        if self.kind == "lead" and caller.cancelling():  # this task is also the one that end() cancels
+            raise asyncio.CancelledError
 
     async def block(self, grant, code):
         while self.cued(grant, code):

@@ -511,7 +511,8 @@ class Groups(Case):
                          {("waiting", "pod-0")})
         active, standby = (self.join(path, shards=2, id="pod-0") for _ in range(2))
         shown = call("GET", path)
-        self.assertEqual({each["session"]: each["standby"] for each in shown["workers"]}, {active: False, standby: True})
+        self.assertEqual({each["session"]: each["standby"] for each in shown["workers"]},
+                         {active: False, standby: True})
         self.assertEqual({each["session"] for each in shown["shards"]}, {active})
 
     def test_pages_of_a_group_have_each_worker_and_shard_once(self):

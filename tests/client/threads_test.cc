@@ -4,6 +4,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <array>
 #include <asio/bind_executor.hpp>
 #include <asio/co_spawn.hpp>
 #include <asio/detached.hpp>
@@ -12,15 +13,18 @@
 #include <asio/use_future.hpp>
 #include <atomic>
 #include <future>
+#include <stdexcept>
 #include <thread>
 
 #include "coord/client.h"
 #include "tests/client/loopback_cluster.h"
+#include "tests/eventually.h"
 
 namespace coord::scripted {
 namespace {
 
 using std::chrono::seconds;
+using test::eventually;
 
 class ClientThreadsTest : public ::testing::Test {
  protected:
@@ -322,6 +326,55 @@ TEST_F(ClientThreadsTest, Watcher_IsPulledFromAnyThread) {
   }
   writer.join();
   EXPECT_EQ(watcher.next(milliseconds(1)).error().code, ErrorCode::kDeadlineExceeded);
+}
+
+TEST_F(ClientThreadsTest, FailureOfOneShard_StaysThere_WithAHandler) {
+  Client client(options);
+  std::array<std::atomic<int>, 3> starts{};
+  const auto work = [&](Shard& shard) -> Status {
+    if (++starts.at(shard.number()) == 1 && shard.number() == 0) throw std::range_error("thrown");
+    if (shard.number() == 0) return make_error(ErrorCode::kIo, "returned");
+    EXPECT_TRUE(eventually([&] { return shard.stop_token().stop_requested(); }));
+    return {};
+  };
+  std::vector<std::string> reported;
+  const auto report = [&](const Shard& shard, const Error& error) {
+    reported.push_back(std::to_string(shard.number()) + " " + error.message);
+    EXPECT_TRUE(
+        eventually([&] { return client.group_show("g")->shards[0].reason == error.message; }));
+    if (reported.size() == 2) throw std::domain_error("enough");
+  };
+  EXPECT_THROW((void)client.join("g", "", work, {.shards = 3, .on_error = report}),
+               std::domain_error);
+  EXPECT_EQ(reported, (std::vector<std::string>{"0 thrown", "0 returned"}));
+  EXPECT_EQ(starts[1] + starts[2], 2);
+}
+
+TEST_F(ClientThreadsTest, FailureOfALeader_IsReportedAfterItHasResigned_WithAHandler) {
+  Client client(options);
+  int runs = 0;
+  int reports = 0;
+  const auto work = [&](Leadership&) -> Status {
+    if (++runs < 3) throw std::range_error("mine");
+    return {};
+  };
+  const auto report = [&](const Error&) { reports += client.leader("e").ok() ? 0 : 1; };
+  EXPECT_TRUE(client.lead("e", "", work, {.on_error = report}).ok());
+  EXPECT_EQ(reports, 2);
+}
+
+TEST_F(ClientThreadsTest, BlockedCallback_DelaysNoOtherStopToken) {
+  options.session_ttl = seconds(2);
+  Client client(options);
+  Lock first = client.lock("first").value();
+  const Lock second = client.lock("second").value();
+  const std::stop_token lost = second.stop_token();
+  std::promise<void> unblock;
+  const auto block = [blocked = unblock.get_future().share()] { blocked.wait(); };
+  const std::stop_callback blocking(first.stop_token(), block);
+  client.async_get("k", {}, [block](const Result<GetResult>&) { block(); });
+  EXPECT_TRUE(eventually([&] { return lost.stop_requested(); }));
+  unblock.set_value();
 }
 
 }  // namespace

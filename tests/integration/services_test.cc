@@ -169,57 +169,5 @@ TEST_F(LongRunning, FailureOfOneShard_StopsTheOthers_ReachesTheCaller_AndFreesAl
   EXPECT_EQ(client.join("g", "", failing, terms).error().message, "mine");
 }
 
-TEST_F(LongRunning, FailureOfOneShard_StaysThere_WithAHandler) {
-  serve();
-  Client client(options_);
-  std::array<std::atomic<int>, 3> starts{};
-  const auto work = [&](Shard& shard) -> Status {
-    if (++starts.at(shard.number()) == 1 && shard.number() == 0) throw std::range_error("thrown");
-    if (shard.number() == 0) return make_error(ErrorCode::kIo, "returned");
-    EXPECT_TRUE(eventually([&] { return shard.stop_token().stop_requested(); }));
-    return {};
-  };
-  std::vector<std::string> reported;
-  const auto report = [&](const Shard& shard, const Error& error) {
-    reported.push_back(std::to_string(shard.number()) + " " + error.message);
-    EXPECT_TRUE(
-        eventually([&] { return client.group_show("g")->shards[0].reason == error.message; }));
-    if (reported.size() == 2) throw std::domain_error("enough");
-  };
-  EXPECT_THROW((void)client.join("g", "", work, {.shards = 3, .on_error = report}),
-               std::domain_error);
-  EXPECT_EQ(reported, (std::vector<std::string>{"0 thrown", "0 returned"}));
-  EXPECT_EQ(starts[1] + starts[2], 2);
-}
-
-TEST_F(LongRunning, FailureOfALeader_IsReportedAfterItHasResigned_WithAHandler) {
-  serve();
-  Client client(options_);
-  int runs = 0;
-  int reports = 0;
-  const auto work = [&](Leadership&) -> Status {
-    if (++runs < 3) throw std::range_error("mine");
-    return {};
-  };
-  const auto report = [&](const Error&) { reports += client.leader("e").ok() ? 0 : 1; };
-  EXPECT_TRUE(client.lead("e", "", work, {.delay = kDelay, .on_error = report}).ok());
-  EXPECT_EQ(reports, 2);
-}
-
-TEST_F(LongRunning, BlockedCallback_DelaysNoOtherStopToken) {
-  serve();
-  options_.session_ttl = seconds(2);
-  Client client(options_);
-  Lock first = client.lock("first").value();
-  const Lock second = client.lock("second").value();
-  const std::stop_token lost = second.stop_token();
-  std::promise<void> unblock;
-  const auto block = [blocked = unblock.get_future().share()] { blocked.wait(); };
-  const std::stop_callback blocking(first.stop_token(), block);
-  client.async_get("k", {}, [block](const Result<GetResult>&) { block(); });
-  EXPECT_TRUE(eventually([&] { return lost.stop_requested(); }));
-  unblock.set_value();
-}
-
 }  // namespace
 }  // namespace coord::test

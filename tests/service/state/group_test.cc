@@ -390,7 +390,8 @@ TEST_F(WorkerIds, WorkerThatDoesNotReturn_LosesItsShare_OnTime) {
   m.apply(expire({m.expiry(1)}));
   m.restart();
   EXPECT_EQ(m.state().locks_due_ms(), 110u);
-  advance_to(109);
+  m.set_clock(109);
+  hand_over_all();
   EXPECT_EQ(who(), "2:2");
   advance_to(110);
   EXPECT_EQ(who(), "2:4");

@@ -93,16 +93,13 @@ def make(binaries, level, target):
                     archive.addfile(entry, file)
 
 
-def compare(binaries, level, source, kind, source_is_newer=False):
+def compare(binaries, level, source, kind):
     """Compares with the archive in `source` what a version reads from one of KINDS, or else what it has "written"."""
     with tempfile.TemporaryDirectory(prefix="coord-test-") as directory:
         made = Path(directory)
         shutil.unpack_archive(source / "data.tar.xz", made)
         actual = read(binaries, level, made, kind) if kind in KINDS else written(binaries, level, made)
-        archived = json.loads((made / "answers.json").read_text())[kind]
-        if source_is_newer and kind in KINDS:  # the newer version's answers may have more fields
-            return differences(actual, archived, kind)
-        return differences(archived, actual, kind)
+        return differences(json.loads((made / "answers.json").read_text())[kind], actual, kind)
 
 
 def numbered_text(name, size):

@@ -66,6 +66,11 @@ class Prometheus(unittest.TestCase):
         cls.addClassCleanup(server.kill)
         plain.start()
         cls.secure.start()
+        # A waiting shard, because `coord_shard_trouble` has no series while all shards run.
+        member, group = plain.members[0], "/v1/groups/g?shards=1&id=a&return_within=1h&session="
+        worker = eventually("a session opens", lambda: member.request("POST", "/v1/sessions?ttl=1h").json().get("id"))
+        eventually("it joins", lambda: member.request("POST", group + worker).status == 200)
+        eventually("it ends", lambda: member.request("DELETE", f"/v1/sessions/{worker}").status in (200, 404))
         eventually("all members are scraped", lambda: len(cls.query("coord_has_leader == 1")) == 6)
 
     @classmethod

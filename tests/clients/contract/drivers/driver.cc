@@ -170,6 +170,7 @@ struct Loop {
       throw std::runtime_error("poison");
     }
     claim.report("signalled", grant);
+    // Real work takes time to stop. Without that, a release that came too early would not overlap.
     std::this_thread::sleep_for(ttl / 50);
     block("hangs", cue_of(shard));
     claim.report("stopped", grant);
@@ -186,6 +187,7 @@ struct Loop {
   static bool is_cued(const std::string& cue) {
     return std::filesystem::exists("/run/cues/" + cue);
   }
+  // Plays user code that hangs. It polls, because another process ends the hang by removing a file.
   void block(std::string_view when, const std::string& cue) const {
     while (code == when && is_cued(cue)) std::this_thread::sleep_for(milliseconds(100));
   }

@@ -268,7 +268,7 @@ void add_groups(Exposition& out, const State& state) {
     out.gauge("coord_shards_troubled", "Shards that fail, hang or wait for their worker.", count,
               {{"trouble", trouble}});
   }
-  add_troubled_shards(out, state);
+  if (counts.failing + counts.hung + counts.waiting > 0) add_troubled_shards(out, state);
   const std::uint64_t now_ms = state.clock_ms();
   out.gauge("coord_shard_handover_max_seconds",
             "The longest time for which a shard has been wanted back and not released.",

@@ -244,6 +244,7 @@ void Context::on_fact(const raft::Fact& fact) {
   finisher.on_fact(fact);
   tree->sweeper().on_fact(fact);
   succession.on_fact(fact);
+  fitness.on_fact(fact);
   drain.on_fact(fact);
 }
 

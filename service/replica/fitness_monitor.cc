@@ -55,6 +55,18 @@ rpc::Task<void> FitnessMonitor::run() {
   }
 }
 
+// What cost a leader its term, such as lost packets, may not show while it follows.
+void FitnessMonitor::on_fact(const raft::Fact& fact) {
+  if (std::holds_alternative<raft::TransferStarted>(fact)) {
+    hands_over_ = true;
+  } else if (std::holds_alternative<raft::TransferFailed>(fact)) {
+    hands_over_ = false;
+  } else if (const auto* down = std::get_if<raft::SteppedDown>(&fact)) {
+    if (!std::exchange(hands_over_, false) || down->quorum_lost)
+      rests_until_ = deps_.clock.now() + kRest;
+  }
+}
+
 void FitnessMonitor::measure(const raft::CoreStatus& core) {
   const Instant now = deps_.clock.now();
   if (std::exchange(durable_, core.durable) != core.durable) {

@@ -42,11 +42,13 @@ class FitnessMonitor final {
 
   explicit FitnessMonitor(Dependencies dependencies);
   void shut_down() { running_.reset(); }
+  void on_fact(const raft::Fact& fact);
 
   Ailment ailment() const { return ailment_; }
   // Whether this member's clients would be better off at any other.
   bool is_unfit() const { return ailment_ >= Ailment::kStall; }
-  // Whether it must not take over for its priority: it has had an ailment lately, or is starved.
+  // Whether it must not take over for its priority: it is starved, or has lately had an ailment or
+  // lost its leadership without handing it over.
   bool is_resting() const;
   // As in Vitals.
   Duration stall() const { return stalls_.empty() ? Duration(0) : stalls_.back(); }
@@ -77,6 +79,7 @@ class FitnessMonitor final {
   std::map<Ailment, int> streaks_;
   int better_rounds_ = 0;  // in a row, that found less than `ailment_`
   Instant rests_until_;
+  bool hands_over_ = false;
   std::optional<rpc::Task<void>> running_;
 };
 

@@ -62,7 +62,8 @@ void Succession::note(MemberId member, schema::MemberCondition::Reader condition
   Report& report = reports_[member];
   // A restart may fall between two polls. Older members report neither uptime nor priority.
   const Instant started = now - milliseconds(condition.getUptimeMs());
-  const Instant since = std::max(report.fit_since.value_or(now), started);
+  const bool has_rested = condition.getPriority() > report.priority;
+  const Instant since = has_rested ? now : std::max(report.fit_since.value_or(now), started);
   report = {.priority = condition.getPriority(),
             .draining = condition.getDraining(),
             .stopping = condition.getStopping(),

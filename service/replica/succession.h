@@ -84,6 +84,7 @@ class Succession final : private kj::TaskSet::ErrorHandler {
     MemberId leader = {};
     std::optional<Instant> started = {};  // version 0.2 does not report it
     // Since when it has been running, caught up, connected and not draining, with room on its disk.
+    // The end of a rest resets this time.
     std::optional<Instant> fit_since = {};
   };
   // Outlasts this member's terms as the leader.

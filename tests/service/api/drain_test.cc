@@ -154,11 +154,30 @@ TEST_F(Priority, LeadershipReturns_AfterATransfer_UnlessTheMemberIsDraining) {
   EXPECT_EQ(best_.node().term(), term);
 }
 
+TEST_F(Priority, LeaderThatWasCutOff_RestsAndThenSettles_BeforeItLeadsAgain) {
+  cluster_.run(seconds(6));
+  for (const bool begins_transfer : {false, true}) {
+    ASSERT_EQ(&cluster_.leader(), &best_);
+    cluster_.isolate(best_.id());
+    cluster_.run(milliseconds(200));
+    ASSERT_TRUE(!begins_transfer || best_.node().transfer_leadership(MemberId(2)).ok());
+    cluster_.run(seconds(2));
+    cluster_.heal();
+    cluster_.run(seconds(30));
+    EXPECT_NE(&cluster_.leader(), &best_) << begins_transfer;
+    cluster_.run(seconds(15));
+  }
+  EXPECT_EQ(&cluster_.leader(), &best_);
+}
+
 TEST_F(Priority, UnstableMember_StopsGettingLeadership) {
   int led = 0;
   for (int i = 0; i < 12; ++i) {
     cluster_.run(seconds(6));
-    if (i >= 8 && &cluster_.leader() == &best_) ++led;
+    if (&cluster_.leader() == &best_) {
+      if (i >= 8) ++led;
+      cluster_.wait(best_.membership().transferRequest().send());  // so that it does not rest
+    }
     cluster_.isolate(best_.id());
     cluster_.run(seconds(2));
     cluster_.heal();

@@ -14,6 +14,7 @@ from printed import await_level
 from releases import AUTOMATIC_LEVEL, HERE, LEVELS, REVERSIBLE
 
 LMDB_PAGE_BYTES_MAX = 32768
+MAP_BYTES = 4 << 30  # what coordd chooses in the emulated address space
 
 
 def emulated(page_bytes=4096):
@@ -58,17 +59,18 @@ def state_of(member):
 
 
 def rewrite_with_pages(file, page_bytes):
-    """Gives data.mdb the pages that LMDB chooses on such a kernel, and room to grow. coordd cannot do that here:
-    with larger pages than the host's, qemu-user maps a file only up to its current end."""
-    page_bytes, room_bytes = min(page_bytes, LMDB_PAGE_BYTES_MAX), 256 << 20
+    """Gives data.mdb the pages that LMDB chooses on such a kernel, and the length of its whole map. With larger pages
+    than the host's, qemu-user maps a file only up to its end. It then uses the rest of the range for other memory,
+    which is lost when LMDB unmaps the range."""
+    page_bytes = min(page_bytes, LMDB_PAGE_BYTES_MAX)
     records = subprocess.check_output(["mdb_dump", "-a", file.parent])
     # An empty file is two pages with an MDB_meta. LMDB has no setting for their size.
     meta_page, magic, version, integer_keys, no_root, last_page = 8, 0xBEEFC0DE, 1, 8, -1, 1
     file.write_bytes(b"".join(
-        struct.pack("<Q2xH4x II8xQ IH34xq 40xq Q", number, meta_page, magic, version, room_bytes, page_bytes,
+        struct.pack("<Q2xH4x II8xQ IH34xq 40xq Q", number, meta_page, magic, version, MAP_BYTES, page_bytes,
                     integer_keys, no_root, no_root, last_page).ljust(page_bytes, b"\0") for number in (0, 1)))
     subprocess.run(["mdb_load", file.parent], input=records, capture_output=True, check=True)
-    os.truncate(file, room_bytes)
+    os.truncate(file, MAP_BYTES)
 
 
 class Arm(unittest.TestCase):

@@ -14,7 +14,7 @@ from printed import await_level
 from releases import AUTOMATIC_LEVEL, HERE, LEVELS, REVERSIBLE
 
 LMDB_PAGE_BYTES_MAX = 32768
-MAP_BYTES = 4 << 30  # what coordd chooses in the emulated address space
+MAP_BYTES = 4 << 30  # what fitting_map_bytes() chooses with qemu's -R 32G
 
 
 def emulated(page_bytes=4096):

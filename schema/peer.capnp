@@ -9,10 +9,12 @@ using Log = import "log.capnp";
 interface Peer {
   # The bootstrap capability of the peer port.
   greet @0 (greeting :Greeting)
-        -> (session :PeerSession, failure :Text, code :UInt16, incarnation :UInt64);
+        -> (session :PeerSession, failure :Text, code :UInt16, incarnation :UInt64,
+            acceptsBulk :Bool);
   # The handshake. Refused if it is meant for another cluster or member, or comes from a member that
   # was removed or has lost its disk. Then there is no session, but a message and an ErrorCode of
-  # raft/base/error.h. `incarnation` is that of the answering member.
+  # raft/base/error.h. `incarnation` is that of the answering member. Version 0.5 does not set
+  # `acceptsBulk`: it would take a second connection for the replacement of the first.
 
   identify @1 () -> (identity :PeerIdentity);
   # The identity of this server. Needs no handshake, so it works before the server is added.
@@ -31,6 +33,7 @@ struct Greeting {
   protocol @3 :UInt16;        # kProtocol in raft/transport/protocol.h
   incarnation @4 :UInt64;     # of the sender's disk: chosen at random when the disk was new
   address @5 :Text;           # HOST:PORT at which peers that do not know the sender can dial it
+  bulk @6 :Bool;              # the second connection: see raft::Channel
 }
 
 struct PeerIdentity {

@@ -42,10 +42,13 @@ void InboundPeers::remove(InboundConnection& connection) {
   std::erase(connections_, &connection);
 }
 
-bool InboundPeers::reply(MemberId member, std::span<const Message> replies) {
+bool InboundPeers::reply(MemberId member, Channel channel, std::span<const Message> replies) {
+  // A member dials its bulk connection second, or not at all.
   const auto newest =
-      std::find_if(connections_.rbegin(), connections_.rend(),
-                   [&](const InboundConnection* each) { return each->member() == member; });
+      std::find_if(connections_.rbegin(), connections_.rend(), [&](const InboundConnection* each) {
+        return each->member() == member &&
+               (channel == Channel::kBulk || each->channel() == channel);
+      });
   return newest != connections_.rend() && (*newest)->reply(replies);
 }
 
@@ -72,8 +75,11 @@ rpc::Task<void> PeerBootstrap::answer(GreetContext context) {
   auto results = context.getResults();
   if (admitted.ok()) {
     connection_.handshake_done();
-    const MemberId from(context.getParams().getGreeting().getFrom());
-    results.setSession(kj::heap<InboundConnection>(state_, connection_, from));
+    const auto greeting = context.getParams().getGreeting();
+    results.setSession(
+        kj::heap<InboundConnection>(state_, connection_, MemberId(greeting.getFrom()),
+                                    greeting.getBulk() ? Channel::kBulk : Channel::kControl));
+    results.setAcceptsBulk(true);
     results.setIncarnation(state_->options.incarnation.value());
   } else {
     results.setFailure(admitted.error().message.c_str());
@@ -194,7 +200,9 @@ kj::Promise<void> PeerBootstrap::identify(IdentifyContext context) {
 
 InboundConnection::~InboundConnection() noexcept {
   state_->remove(*this);
-  state_->report_closed(member_);
+  // The end of a bulk connection may arrive behind its backlog, long after the member has
+  // redialled.
+  if (channel_ == Channel::kControl) state_->report_closed(member_);
 }
 
 kj::Promise<void> InboundConnection::deliver(DeliverContext context) {

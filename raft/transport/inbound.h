@@ -48,11 +48,11 @@ class InboundPeers final : private kj::TaskSet::ErrorHandler {
   // Reports in a later turn, because the caller is being destroyed by the RPC system.
   void report_closed(MemberId member);
 
-  // A member that redials may briefly have two connections. Replies use the newest.
+  // A member that redials may briefly have two connections for a channel. Replies use the newest.
   void add(InboundConnection& connection);
   void remove(InboundConnection& connection);
   // Sends `replies` as the result of an open call from that member. False if there is none.
-  bool reply(MemberId member, std::span<const Message> replies);
+  bool reply(MemberId member, Channel channel, std::span<const Message> replies);
   // Closes that member's connections in a later turn.
   void drop(MemberId member);
 
@@ -100,14 +100,18 @@ class PeerBootstrap final : public rpc::CancellableServer<schema::Peer> {
 class InboundConnection final : public rpc::CancellableServer<schema::PeerSession> {
  public:
   InboundConnection(std::shared_ptr<InboundPeers> state, rpc::Server::Peer connection,
-                    MemberId member)
-      : state_(std::move(state)), connection_(std::move(connection)), member_(member) {
+                    MemberId member, Channel channel)
+      : state_(std::move(state)),
+        connection_(std::move(connection)),
+        member_(member),
+        channel_(channel) {
     state_->add(*this);
     pinging_ = ping_during_slow_calls();
   }
   ~InboundConnection() noexcept;
 
   MemberId member() const { return member_; }
+  Channel channel() const { return channel_; }
   void drop() const { connection_.drop(); }
   // Answers the oldest open call. False if there is none.
   bool reply(std::span<const Message> replies);
@@ -135,6 +139,7 @@ class InboundConnection final : public rpc::CancellableServer<schema::PeerSessio
   std::shared_ptr<InboundPeers> state_;
   rpc::Server::Peer connection_;
   const MemberId member_;
+  const Channel channel_;
   // Keyed by sequence number, so the oldest is first.
   std::map<std::uint64_t, OpenCall> calls_;
   std::uint64_t calls_started_ = 0;

@@ -25,6 +25,20 @@ Duration first_redial_delay(const TransportOptions& options) {
   return std::min(options.redial_min, options.redial_max);
 }
 
+kj::Duration connect_timeout(const TransportOptions& options) {
+  return std::max(to_kj(options.silence_timeout), kConnectTimeoutMin);
+}
+
+DialFailure unreachable_by(const kj::Exception& exception) {
+  return {.error = make_error(ErrorCode::kUnreachable, "{}", reason_of(exception))};
+}
+
+// Replies are small, and must not wait behind this member's forwarded writes.
+bool carries_data(const Message& message) {
+  return std::holds_alternative<AppendRequest>(message.body) ||
+         std::holds_alternative<SnapshotChunk>(message.body);
+}
+
 bool is_heartbeat(const Message& message) {
   return std::holds_alternative<Heartbeat>(message.body);
 }
@@ -45,7 +59,6 @@ Link::Link(kj::Network& network, kj::Timer& timer, const TransportOptions& optio
       peer_(peer),
       address_(std::move(address)),
       random_(random),
-      last_response_(timer.now()),
       backoff_(first_redial_delay(options), options.redial_max),
       redial_delay_(first_redial_delay(options)),
       calls_in_flight_(kj::heap<kj::TaskSet>(static_cast<kj::TaskSet::ErrorHandler&>(*this))),
@@ -106,22 +119,65 @@ kj::Duration Link::jittered_delay() {
   return to_kj(Duration(random_.between(whole / 2, whole)));
 }
 
-rpc::Task<std::optional<DialFailure>> Link::connect_once(std::string address) {
-  DialFailure failure;
+Link::Dialled Link::connect_once(std::string address) {
+  kj::Own<kj::NetworkAddress> resolved;
+  std::optional<DialFailure> unresolved;
   try {
-    auto running = run_connection(std::move(address));
-    co_return co_await std::move(running);
+    resolved = co_await resolve(network_, timer_, address, connect_timeout(options_));
   } catch (const kj::Exception& exception) {
-    failure.error = make_error(ErrorCode::kUnreachable, "{}", reason_of(exception));
+    unresolved = unreachable_by(exception);
   }
+  if (unresolved && (known_.get() == nullptr || address != known_address_)) co_return unresolved;
+  if (unresolved) resolved = known_->clone();
+  std::optional<DialFailure> failure;
+  try {
+    auto running = run_connections(std::move(address), *resolved);
+    failure = co_await std::move(running);
+  } catch (const kj::Exception& exception) {
+    failure = unreachable_by(exception);
+  }
+  // The peer may have moved, so the lookup is to blame.
+  if (failure && unresolved) co_return unresolved;
   co_return failure;
 }
 
-rpc::Task<std::optional<DialFailure>> Link::run_connection(std::string address) {
-  const auto timeout = to_kj(options_.silence_timeout);
-  const auto connect_timeout = std::max(timeout, kConnectTimeoutMin);
-  auto resolved = co_await resolve(network_, timer_, address, connect_timeout);
-  auto stream = co_await timer_.timeoutAfter(connect_timeout, resolved->connect());
+Link::Dialled Link::run_connections(std::string address, kj::NetworkAddress& resolved) {
+  Session control;
+  Session bulk;
+  auto opening = open(control, Channel::kControl, address, resolved);
+  std::optional<DialFailure> failure = co_await std::move(opening);
+  if (!failure && control.accepts_bulk) {
+    opening = open(bulk, Channel::kBulk, address, resolved);
+    failure = co_await std::move(opening);
+  }
+  if (failure) co_return failure;
+  if (address == address_) fallback_.clear();
+  known_address_ = address;
+  known_ = resolved.clone();
+  reset_backoff();
+
+  bool closed_by_peer = false;
+  const auto until_over = [&](Session& session) {
+    return session.connection->on_disconnect()
+        .then([&closed_by_peer] { closed_by_peer = true; })
+        .exclusiveJoin(until_silent(session));
+  };
+  {
+    control_ = &control;
+    bulk_ = control.accepts_bulk ? &bulk : &control;
+    KJ_DEFER(down());
+    if (handlers_.handshake_done) handlers_.handshake_done(peer_);
+    auto over = until_over(control).exclusiveJoin(until_moved(address));
+    if (bulk_ != control_) over = over.exclusiveJoin(until_over(bulk));
+    co_await kj::mv(over);
+  }
+  if (closed_by_peer && handlers_.closed) handlers_.closed(peer_);
+  co_return std::nullopt;
+}
+
+Link::Dialled Link::open(Session& session, Channel channel, std::string address,
+                         kj::NetworkAddress& resolved) {
+  auto stream = co_await timer_.timeoutAfter(connect_timeout(options_), resolved.connect());
   if (Status status = authenticate(*stream, {peer_, address}, handlers_); !status.ok()) {
     DialFailure failure;
     failure.error = status.error();
@@ -130,37 +186,22 @@ rpc::Task<std::optional<DialFailure>> Link::run_connection(std::string address) 
   rpc::ConnectionOptions options = connection_options(options_);
   // until_silent() detects a peer that does not read. The kernel's buffers hide a slow one's reads.
   options.messages.stall_timeout = std::chrono::hours(1);
-  auto connection = rpc::Connection::client(kj::mv(stream), timer_, options);
-  auto greeting = timer_.timeoutAfter(timeout, handshake(*connection, address).promise());
-  auto session = co_await kj::mv(greeting);
-  if (!session.ok()) {
-    DialFailure failure;
-    failure.error = session.error();
-    auto asking = identify_responder(*connection, failure.error);
-    failure.found = co_await std::move(asking);
-    co_return failure;
-  }
-  if (address == address_) fallback_.clear();
-  up(*connection, std::move(session).value());
-  if (handlers_.handshake_done) handlers_.handshake_done(peer_);
-
-  bool closed_by_peer = false;
-  {
-    KJ_DEFER(down());
-    auto over = connection->on_disconnect()
-                    .then([&closed_by_peer] { closed_by_peer = true; })
-                    .exclusiveJoin(until_silent())
-                    .exclusiveJoin(until_moved(address));
-    co_await kj::mv(over);
-  }
-  if (closed_by_peer && handlers_.closed) handlers_.closed(peer_);
-  co_return std::nullopt;
+  session.connection = rpc::Connection::client(kj::mv(stream), timer_, options);
+  auto greeting = timer_.timeoutAfter(to_kj(options_.silence_timeout),
+                                      handshake(session, channel, address).promise());
+  const Status greeted = co_await kj::mv(greeting);
+  if (greeted.ok()) co_return std::nullopt;
+  DialFailure failure;
+  failure.error = greeted.error();
+  auto asking = identify_responder(*session.connection, failure.error);
+  failure.found = co_await std::move(asking);
+  co_return failure;
 }
 
-rpc::Task<Result<schema::PeerSession::Client>> Link::handshake(rpc::Connection& connection,
-                                                               std::string address) {
-  auto request = connection.bootstrap().castAs<schema::Peer>().greetRequest();
+rpc::Task<Status> Link::handshake(Session& session, Channel channel, std::string address) {
+  auto request = session.connection->bootstrap().castAs<schema::Peer>().greetRequest();
   introduce(options_, options_.cluster, peer_, request.initGreeting());
+  request.getGreeting().setBulk(channel == Channel::kBulk);
   auto response = co_await request.send();
   if (!response.hasSession()) {
     Error error;
@@ -174,7 +215,11 @@ rpc::Task<Result<schema::PeerSession::Client>> Link::handshake(rpc::Connection& 
     const Status verified = co_await kj::mv(verification);
     if (!verified.ok()) co_return verified.error();
   }
-  co_return response.getSession();
+  session.peer = response.getSession();
+  session.service = session.peer.serviceRequest().send().getService();
+  session.accepts_bulk = response.getAcceptsBulk();
+  session.last_response = timer_.now();
+  co_return Status::success();
 }
 
 // For diagnostics: if the wrong cluster or member answered, asks for its identity.
@@ -193,20 +238,18 @@ rpc::Task<std::optional<Identification>> Link::identify_responder(rpc::Connectio
   co_return std::nullopt;
 }
 
-rpc::Task<void> Link::until_silent() {
+rpc::Task<void> Link::until_silent(Session& session) {
   const auto timeout = to_kj(options_.silence_timeout);
   while (true) {
     co_await timer_.afterDelay(timeout / 4);
     // If this process was itself stalled, responses may be waiting: process them first.
     co_await kj::evalLast([] {});
-    const kj::Duration silence = timer_.now() - last_response_;
-    const bool pinged = timer_.now() - connection_->last_received() <= timeout;
-    if (calls_ > 0 && silence > timeout && !pinged) co_return;
+    const kj::Duration silence = timer_.now() - session.last_response;
+    const bool pinged = timer_.now() - session.connection->last_received() <= timeout;
+    if (session.calls > 0 && silence > timeout && !pinged) co_return;
     // A follower sends its leader only replies, on the leader's own calls, and forwarded requests,
     // which may take long. So probe an idle connection with an empty call.
-    if (calls_ == 0 && silence > timeout / 2) {
-      KJ_IF_MAYBE (session, session_) deliver(*session, {}, 0);
-    }
+    if (session.calls == 0 && silence > timeout / 2) deliver(session, {}, 0);
   }
 }
 
@@ -220,38 +263,27 @@ rpc::Task<void> Link::until_moved(std::string dialled) {
   }
 }
 
-void Link::up(rpc::Connection& connection, schema::PeerSession::Client session) {
-  reset_backoff();
-  connection_ = &connection;
-  service_ = session.serviceRequest().send().getService();
-  session_ = kj::mv(session);
-}
-
 void Link::down() {
-  connection_ = nullptr;
-  session_ = nullptr;
-  service_ = nullptr;
   calls_in_flight_ = kj::heap<kj::TaskSet>(static_cast<kj::TaskSet::ErrorHandler&>(*this));
-  if (calls_ > 0) report_loss();
-  calls_ = bytes_ = 0;
+  if (control_->calls + bulk_->calls > 0) report_loss();
+  control_ = bulk_ = nullptr;
   probing_ = false;
 }
 
-kj::Maybe<capnp::Capability::Client> Link::service() {
-  KJ_IF_MAYBE (service, service_) return *service;
-  return nullptr;
+kj::Maybe<capnp::Capability::Client> Link::service(Channel channel) {
+  if (!connected()) return nullptr;
+  return (channel == Channel::kBulk ? bulk_ : control_)->service;
 }
 
 // Not with deliver(): the peer keeps such a call open for its replies.
 void Link::probe() {
-  KJ_IF_MAYBE (session, session_) {
-    if (std::exchange(probing_, true)) return;
-    calls_in_flight_->add(
-        session->serviceRequest().send().ignoreResult().then([this, sent = timer_.now()] {
-          probing_ = false;
-          traffic_.round_trips.record(Duration((timer_.now() - sent) / kj::NANOSECONDS));
-        }));
-  }
+  if (!connected() || probing_) return;
+  probing_ = true;
+  calls_in_flight_->add(
+      control_->peer.serviceRequest().send().ignoreResult().then([this, sent = timer_.now()] {
+        probing_ = false;
+        traffic_.round_trips.record(Duration((timer_.now() - sent) / kj::NANOSECONDS));
+      }));
 }
 
 // ---------------------------------------------------------------------------------------------
@@ -279,62 +311,70 @@ void Link::send_gathered() {
 }
 
 void Link::send_now() {
-  const std::vector<Message> messages = std::exchange(gathered_, {});
-  KJ_IF_MAYBE (session, session_) {
-    // On a slow link, heartbeats queue behind the appends. A reported loss would make the leader
-    // send all those appends again.
-    if (calls_ >= options_.outstanding_calls_max / 2 &&
-        std::all_of(messages.begin(), messages.end(), is_heartbeat)) {
-      return;
-    }
-    std::size_t begin = 0;
-    while (begin < messages.size()) {
-      std::size_t bytes = encoded_bytes(messages[begin]);
-      std::size_t end = begin + 1;
-      for (; end < messages.size(); ++end) {
-        const std::size_t more = encoded_bytes(messages[end]);
-        if (bytes + more > kCallBytes) break;
-        bytes += more;
-      }
-      if (!has_room_for(bytes)) return report_loss();
-      deliver(*session, std::span(messages).subspan(begin, end - begin), bytes);
-      begin = end;
-    }
-    // This peer can start while the next peer's messages are encoded.
-    connection_->flush();
-  } else {
-    report_loss();
+  std::vector<Message> messages = std::exchange(gathered_, {});
+  if (!connected()) return report_loss();
+  if (bulk_ == control_ || std::ranges::none_of(messages, carries_data)) {
+    return send_on(*control_, messages);
   }
+  const auto bulk = std::stable_partition(
+      messages.begin(), messages.end(),
+      [](const Message& message) { return !carries_data(message) && !is_commit_update(message); });
+  if (bulk != messages.begin()) send_on(*control_, {messages.begin(), bulk});
+  send_on(*bulk_, {bulk, messages.end()});
 }
 
-bool Link::has_room_for(std::size_t bytes) const {
+void Link::send_on(Session& session, std::span<const Message> messages) {
+  // Heartbeats pile up on a slow link. A reported loss would make the leader send all its appends
+  // again.
+  if (session.calls >= options_.outstanding_calls_max / 2 &&
+      std::all_of(messages.begin(), messages.end(), is_heartbeat)) {
+    return;
+  }
+  std::size_t begin = 0;
+  while (begin < messages.size()) {
+    std::size_t bytes = encoded_bytes(messages[begin]);
+    std::size_t end = begin + 1;
+    for (; end < messages.size(); ++end) {
+      const std::size_t more = encoded_bytes(messages[end]);
+      if (bytes + more > kCallBytes) break;
+      bytes += more;
+    }
+    if (!has_room_for(session, bytes)) return report_loss();
+    deliver(session, messages.subspan(begin, end - begin), bytes);
+    begin = end;
+  }
+  // This peer can start while the next peer's messages are encoded.
+  session.connection->flush();
+}
+
+bool Link::has_room_for(const Session& session, std::size_t bytes) const {
   if (bytes > message_bytes_max(options_)) return false;
-  if (calls_ == 0) return true;
-  return calls_ < options_.outstanding_calls_max &&
-         bytes_ + bytes <= options_.outstanding_bytes_max;
+  if (session.calls == 0) return true;
+  return session.calls < options_.outstanding_calls_max &&
+         session.bytes + bytes <= options_.outstanding_bytes_max;
 }
 
-void Link::deliver(schema::PeerSession::Client& session, std::span<const Message> messages,
-                   std::size_t bytes) {
+void Link::deliver(Session& session, std::span<const Message> messages, std::size_t bytes) {
   std::size_t copied = bytes;
   for (const Message& message : messages) copied -= referred_bytes(message);
-  auto request = session.deliverRequest(capnp::MessageSize{copied / sizeof(capnp::word) + 32, 0});
+  auto request =
+      session.peer.deliverRequest(capnp::MessageSize{copied / sizeof(capnp::word) + 32, 0});
   auto list = request.initMessages(static_cast<unsigned>(messages.size()));
   encode(messages, list);
 
-  if (calls_ == 0) last_response_ = timer_.now();
-  ++calls_;
-  bytes_ += bytes;
+  if (session.calls == 0) session.last_response = timer_.now();
+  ++session.calls;
+  session.bytes += bytes;
   traffic_.sent_bytes += bytes;
   calls_in_flight_->add(request.send().then(
-      [this, bytes](capnp::Response<schema::PeerSession::DeliverResults>&& response) {
-        answered(bytes);
+      [this, &session, bytes](capnp::Response<schema::PeerSession::DeliverResults>&& response) {
+        answered(session, bytes);
         receive_replies(response.getReplies());
       },
-      [this, bytes](kj::Exception&& exception) {
-        // run_connection() handles a lost connection.
+      [this, &session, bytes](kj::Exception&& exception) {
+        // run_connections() handles a lost connection.
         if (exception.getType() == kj::Exception::Type::DISCONNECTED) return;
-        answered(bytes);
+        answered(session, bytes);
         report_loss();
         if (handlers_.invalid_input) {
           handlers_.invalid_input(peer_, make_error(ErrorCode::kInvalidArgument, "{}",
@@ -343,11 +383,11 @@ void Link::deliver(schema::PeerSession::Client& session, std::span<const Message
       }));
 }
 
-void Link::answered(std::size_t bytes) {
-  CHECK_GT(calls_, 0u);
-  --calls_;
-  bytes_ -= bytes;
-  last_response_ = timer_.now();
+void Link::answered(Session& session, std::size_t bytes) {
+  CHECK_GT(session.calls, 0u);
+  --session.calls;
+  session.bytes -= bytes;
+  session.last_response = timer_.now();
 }
 
 void Link::receive_replies(capnp::List<schema::Message>::Reader replies) {

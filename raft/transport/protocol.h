@@ -36,6 +36,15 @@ inline rpc::ConnectionOptions connection_options(const TransportOptions& options
   return connection;
 }
 
+// A reply has the channel of its request.
+inline Channel channel_of(const Message& message) {
+  const bool is_bulk = std::holds_alternative<AppendRequest>(message.body) ||
+                       std::holds_alternative<AppendReply>(message.body) ||
+                       std::holds_alternative<SnapshotChunk>(message.body) ||
+                       std::holds_alternative<SnapshotReply>(message.body);
+  return is_bulk ? Channel::kBulk : Channel::kControl;
+}
+
 // A timeout throws DISCONNECTED, with a message that blames name resolution.
 inline kj::Promise<kj::Own<kj::NetworkAddress>> resolve(kj::Network& network, kj::Timer& timer,
                                                         const std::string& address,

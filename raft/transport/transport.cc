@@ -103,19 +103,15 @@ class Transport::Impl final : public Admission {
       Link* link = find(message.to);
       if (link == nullptr) continue;
       if (is_reply(message)) {
-        link->replies().push_back(std::move(message));
+        const Channel channel = channel_of(message);
+        link->replies(channel).push_back(std::move(message));
       } else {
         link->gather(std::move(message));
       }
     }
     for (auto& [member, peer] : peers_) {
-      std::vector<Message> replies = std::exchange(peer.link->replies(), {});
-      if (!replies.empty() && inbound_->reply(member, replies)) {
-        for (const Message& reply : replies)
-          peer.link->traffic().sent_bytes += encoded_bytes(reply);
-      } else {
-        for (Message& reply : replies) peer.link->gather(std::move(reply));
-      }
+      send_replies(member, *peer.link, Channel::kControl);
+      send_replies(member, *peer.link, Channel::kBulk);
       peer.link->send_gathered();
     }
   }
@@ -131,6 +127,15 @@ class Transport::Impl final : public Admission {
   }
 
  private:
+  void send_replies(MemberId member, Link& link, Channel channel) {
+    std::vector<Message> replies = std::exchange(link.replies(channel), {});
+    if (!replies.empty() && inbound_->reply(member, channel, replies)) {
+      for (const Message& reply : replies) link.traffic().sent_bytes += encoded_bytes(reply);
+    } else {
+      for (Message& reply : replies) link.gather(std::move(reply));
+    }
+  }
+
   void dial(MemberId member, const std::string& address, PeerKind kind) {
     Peer& peer = peers_[member];
     const bool was_guest = std::exchange(peer.kind, kind) == PeerKind::kGuest;
@@ -266,8 +271,8 @@ void Transport::send(std::vector<Message> messages) {
   impl_->send(std::move(messages));
 }
 
-kj::Maybe<capnp::Capability::Client> Transport::service_of(MemberId member) {
-  if (Link* link = impl_->find(member)) return link->service();
+kj::Maybe<capnp::Capability::Client> Transport::service_of(MemberId member, Channel channel) {
+  if (Link* link = impl_->find(member)) return link->service(channel);
   return nullptr;
 }
 

@@ -1,9 +1,9 @@
 // Sends and receives Raft messages over Cap'n Proto RPC.
 //
-// Each member dials every peer and sends its messages over that connection. A reply is sent as the
-// result of an open call from that peer, if there is one. All messages of one turn to one peer
-// share one call. Between two members, messages other than replies stay in order, and nothing is
-// delivered twice.
+// Each member dials every peer twice, once for each Channel, and sends its messages over those
+// connections. They are up and down together. A reply is sent as the result of an open call from
+// that peer, if there is one. All messages of one turn on one channel share one call. On each
+// channel, messages other than replies stay in order, and nothing is delivered twice.
 //
 // A link never blocks the node: calls and bytes in flight to a peer are bounded, and further
 // messages are dropped and reported. A closed connection is redialled with backoff and jitter, or
@@ -12,7 +12,8 @@
 // stuck for as long as the partition lasted.
 //
 // A member whose address changes may go on running at the old one, and is reached there until it
-// answers at the new one.
+// answers at the new one. While a member's name does not resolve, it is dialled where it last
+// answered.
 //
 // The set of peers follows the configuration (set_peers()). A removed member is served for a while
 // longer, so that it receives its removal. A peer that is not in the local configuration is a
@@ -43,6 +44,13 @@
 #include "schema/rpc/task.h"
 
 namespace coord::raft {
+
+// Messages with a deadline must not queue behind large ones, so they have a connection of their
+// own. With a member of version 0.5, both channels share one connection.
+enum class Channel {
+  kControl,  // heartbeats, votes, read barriers, renewals and polls
+  kBulk,     // entries, snapshots, forwarded writes, and results that may be large
+};
 
 struct TransportOptions {
   ClusterId cluster;  // while it is zero, every handshake is refused: see set_cluster()
@@ -174,7 +182,8 @@ class Transport {
 
   // That member's capability for forwarded requests; it breaks with the connection. Null while
   // there is no connection.
-  kj::Maybe<capnp::Capability::Client> service_of(MemberId member);
+  kj::Maybe<capnp::Capability::Client> service_of(MemberId member,
+                                                  Channel channel = Channel::kControl);
 
   bool connected(MemberId member) const;
 

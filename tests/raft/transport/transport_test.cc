@@ -34,6 +34,23 @@ class NamelessNetwork final : public rpc::TextNetwork {
   }
 };
 
+// Resolves as the real network does, until its name server fails or hangs.
+class FailingNames final : public rpc::TextNetwork {
+ public:
+  explicit FailingNames(kj::Network& real) : real_(real) {}
+  kj::Promise<kj::Own<kj::NetworkAddress>> parseAddress(kj::StringPtr text,
+                                                        kj::uint port) override {
+    if (hangs) return kj::NEVER_DONE;
+    return fails ? NamelessNetwork().parseAddress(text, port) : real_.parseAddress(text, port);
+  }
+
+  bool fails = false;
+  bool hangs = false;
+
+ private:
+  kj::Network& real_;
+};
+
 // Listens on its own port, which it keeps across restarts.
 class Member {
  public:
@@ -316,9 +333,12 @@ TEST_F(TransportTest, SnapshotChunks_ArriveIntact_BetweenOtherMessages) {
     ASSERT_TRUE(eventually([&] { return b_.received.size() >= 2 * i; }));
   }
   ASSERT_TRUE(eventually([&] { return b_.received.size() == 2 * kPieces; }));
+  std::stable_partition(b_.received.begin(), b_.received.end(), [](const Message& message) {
+    return std::holds_alternative<Heartbeat>(message.body);
+  });
   for (std::uint64_t i = 0; i < kPieces; ++i) {
-    EXPECT_EQ(std::get<Heartbeat>(b_.received[2 * i].body).round, Round(i + 1));
-    EXPECT_TRUE(std::get<SnapshotChunk>(b_.received[2 * i + 1].body).data == piece(i));
+    EXPECT_EQ(std::get<Heartbeat>(b_.received[i].body).round, Round(i + 1));
+    EXPECT_TRUE(std::get<SnapshotChunk>(b_.received[kPieces + i].body).data == piece(i));
   }
 }
 
@@ -392,6 +412,24 @@ TEST_F(TransportTest, UnresolvableName_IsReported_WithTheCause) {
   a_.stop();
 }
 
+TEST_F(TransportTest, Peer_IsRedialledWhereItWas_WhileItsNameDoesNotResolve) {
+  FailingNames names(loop_.network());
+  a_.network = &names;
+  start();
+  for (bool* fault : {&names.fails, &names.hangs}) {
+    *fault = true;
+    a_.failures.clear();
+    b_.stop();
+    EXPECT_TRUE(eventually([&] { return !a_.failures.empty(); }));
+    for (const DialFailure& failure : a_.failures) {
+      EXPECT_NE(failure.error.message.find("name"), std::string::npos) << failure.error.message;
+    }
+    b_.restart();
+    EXPECT_TRUE(eventually([&] { return connected(); }));
+  }
+  a_.stop();
+}
+
 TEST_F(TransportTest, WrongMember_IsRefused) {
   a_.start({{MemberId(9), b_.port}});  // B is not member 9
   b_.start({{kA, a_.port}});
@@ -431,9 +469,10 @@ TEST_F(TransportTest, Handshake_Waits_WhileThePeerCheckIsPending) {
   EXPECT_TRUE(b_.handshake_done.empty());
   EXPECT_TRUE(b_.received.empty());
   EXPECT_FALSE(b_.transport->connected(kA));
+  b_.verification_waits = false;
   for (auto& verification : b_.verifications) verification->fulfill(Status());
   ASSERT_TRUE(eventually([&] { return connected(); }));
-  EXPECT_EQ(b_.verified.size(), 2u) << "no handshake was repeated";
+  EXPECT_EQ(b_.verified.size(), 4u) << "no handshake of either channel was repeated";
 }
 
 TEST_F(TransportTest, PeerCheck_AdmitsNobody_WhenTheConnectionIsAlreadyClosed) {
@@ -465,7 +504,7 @@ TEST_F(TransportTest, BothSides_SendTheirIncarnation) {
   b_.incarnation = Incarnation(8);
   start();
   const auto knows = [](const Member& member, MemberId id, Incarnation incarnation) {
-    return member.verified.size() == 2 &&
+    return member.verified.size() == 4 &&
            std::all_of(member.verified.begin(), member.verified.end(),
                        [&](const Introduction& other) {
                          return other.member == id && other.incarnation == incarnation;
@@ -574,7 +613,7 @@ TEST_F(TransportTest, OldAddress_IsLeft_OnceTheMemberAnswersAtTheNewOne) {
   b_.start({{kA, a_.port}});
   ASSERT_TRUE(eventually([&] { return connected(); }));
   a_.know({{kB, new_path.port}});
-  EXPECT_TRUE(eventually([&] { return old_path.open == 0 && new_path.open == 1 && connected(); }));
+  EXPECT_TRUE(eventually([&] { return old_path.open == 0 && new_path.open == 2 && connected(); }));
 }
 
 TEST_F(TransportTest, RefusalAtTheOldAddress_IsNotReported) {
@@ -586,6 +625,17 @@ TEST_F(TransportTest, RefusalAtTheOldAddress_IsNotReported) {
   b_.start({});
   ASSERT_TRUE(eventually([&] { return b_.verified.size() > 1; }));
   EXPECT_TRUE(a_.refused.empty());
+}
+
+TEST_F(TransportTest, Heartbeat_OvertakesALargeAppend) {
+  Relay slow(loop_, b_.port, limits::kKiB);
+  a_.start({{kB, slow.port}});
+  b_.start({{kA, a_.port}});
+  ASSERT_TRUE(eventually([&] { return connected(); }));
+  a_.transport->send({append(2, limits::kMiB), beat(1)});
+  a_.transport->send({beat(2)});
+  ASSERT_TRUE(eventually([&] { return b_.received.size() == 3; }));
+  EXPECT_TRUE(std::holds_alternative<AppendRequest>(b_.received.back().body));
 }
 
 TEST_F(TransportTest, SlowLink_LosesNothing_ThoughOneAppendOutlastsTheSilenceTimeout) {

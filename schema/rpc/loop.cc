@@ -25,16 +25,21 @@ constexpr int kPollsSkippedMax = 7;
 // Further clients wait for later turns. The members do not wait behind them, or a crowd would delay
 // their heartbeats until the leader steps down.
 constexpr std::size_t kClientsPerTurnMax = 1024;
+// The same for what clients send and receive, in each of their two queues. This many bytes can be
+// thousands of requests, which are served only after the reads, so no clock could end them.
+constexpr std::uint64_t kClientBytesPerTurnMax = 512 * limits::kKiB;
 constexpr Duration kLinger = milliseconds(20);
 // The kernel timer is moved to a later time only when it is this close to firing.
 constexpr Duration kAboutToFire = microseconds(500);
 
 // A stream that has more to read goes on in the next turn.
-void transfer_first(std::deque<Stream*>& queue, std::size_t streams_max) {
-  for (std::size_t left = std::min(queue.size(), streams_max); left > 0; --left) {
+void transfer_first(std::deque<Stream*>& queue, std::size_t streams_max, std::uint64_t bytes_max) {
+  std::uint64_t bytes = 0;
+  for (std::size_t left = std::min(queue.size(), streams_max); left > 0 && bytes < bytes_max;
+       --left) {
     Stream* const stream = queue.front();
     queue.pop_front();
-    if (stream != nullptr) stream->transfer();
+    if (stream != nullptr) bytes += stream->transfer();
   }
 }
 }  // namespace
@@ -163,8 +168,9 @@ bool Loop::Impl::end_turn() {
 
 void Loop::Impl::serve_streams() {
   poller_->collect();
-  transfer_first(ready_, ready_.size());
-  transfer_first(ready_clients_, kClientsPerTurnMax);
+  transfer_first(ready_, ready_.size(), UINT64_MAX);
+  transfer_first(begun_clients_, kClientsPerTurnMax, kClientBytesPerTurnMax);
+  transfer_first(ready_clients_, kClientsPerTurnMax, kClientBytesPerTurnMax);
 }
 
 void Loop::Impl::begin_turn(Instant clock) {
@@ -201,6 +207,7 @@ void Loop::Impl::mark_lingering(Stream& stream) {
 void Loop::Impl::forget(Stream& stream) {
   std::ranges::replace(ready_, &stream, nullptr);
   std::ranges::replace(ready_clients_, &stream, nullptr);
+  std::ranges::replace(begun_clients_, &stream, nullptr);
   std::ranges::replace(dirty_, &stream, nullptr);
   std::erase(lingering_, &stream);
 }

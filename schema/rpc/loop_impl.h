@@ -52,6 +52,8 @@ class Loop::Impl final : public kj::EventPort {
   void mark_ready(Stream& stream) { ready_.push_back(&stream); }
   // The same, but after the clients that are already queued, which may take several turns.
   void queue_client(Stream& stream) { ready_clients_.push_back(&stream); }
+  // The same for a client's transfer that has begun. These have a queue of their own.
+  void continue_client(Stream& stream) { begun_clients_.push_back(&stream); }
   // `stream` has something to send at the end of this turn.
   void mark_dirty(Stream& stream) { dirty_.push_back(&stream); }
   // `stream` has non-urgent output, which may be delayed by a few milliseconds.
@@ -74,7 +76,9 @@ class Loop::Impl final : public kj::EventPort {
  private:
   // Runs the hooks, then flushes streams. True if KJ is runnable again, so the turn continues.
   bool end_turn();
-  bool has_ready_streams() const { return !ready_.empty() || !ready_clients_.empty(); }
+  bool has_ready_streams() const {
+    return !ready_.empty() || !ready_clients_.empty() || !begun_clients_.empty();
+  }
   void serve_streams();
   void arm_timer(Instant clock);
   // Waits until a handler has run or work was posted; true if there was no need to sleep.
@@ -104,9 +108,10 @@ class Loop::Impl final : public kj::EventPort {
   std::optional<kj::EventLoop> kj_loop_;
   std::optional<kj::WaitScope> wait_scope_;
 
-  // A destroyed stream leaves a null in the first three.
+  // A destroyed stream leaves a null in the first four.
   std::deque<Stream*> ready_;
   std::deque<Stream*> ready_clients_;
+  std::deque<Stream*> begun_clients_;
   std::vector<Stream*> dirty_;
   std::vector<Stream*> lingering_;
   Instant lingering_due_{};   // deadline for all of lingering_

@@ -57,7 +57,7 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
       watches(
           watch_source, deps.clock.timer, [this](schema::Header::Builder header) { fill(header); },
           [this](Duration timeout) { return read_index(timeout).promise(); },
-          {.quorum_timeout = options.leader_timeout}),
+          {.quorum_timeout = options.leader_timeout, .timer = SliceTimer(deps.clock.boot_clock)}),
       compactor(
           deps.state, deps.applier, deps.clock, [this] { return deps.disk.store_has_room(); },
           options.history),

@@ -135,7 +135,8 @@ struct LeasePage {
 
   Scheduler::Slice fill(Context& api) {
     std::size_t records = 0;
-    while (records < api.options.limits.scan_keys_per_slice) {
+    while (records == 0 ||
+           (records < api.options.limits.scan_keys_per_slice && !api.scheduler.timer().is_over())) {
       auto next = api.deps.state.leases({.after = after, .limit = 1});
       if (next.empty()) return {.records = records};
       after = next.front().id;

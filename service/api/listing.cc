@@ -26,9 +26,6 @@ constexpr std::size_t kPageNameBytes = 256 * limits::kKiB;
 constexpr std::size_t kPageRecords = 200'000;
 // Searching this many bytes of a name costs about as much as reading one record.
 constexpr std::size_t kNameBytesPerRecord = 128;
-// A listing reads pages that no client has read lately, so its records count several times: a
-// whole turn's worth from the disk holds up the loop for over 50 ms.
-constexpr std::size_t kColdRecordCost = 4;
 
 // Unlike string_view::find, memmem takes linear time whatever the texts.
 std::optional<std::size_t> end_of_match(std::string_view text, std::string_view part) {
@@ -69,7 +66,7 @@ class Listing {
 
   Status resume(std::string_view cursor);
   // Returns the cost in records. Errors: as State::range.
-  Result<std::size_t> advance(const State& state, std::size_t records_max);
+  Result<std::size_t> advance(const State& state, std::size_t records_max, const SliceTimer& timer);
   bool done() const { return done_; }
   std::size_t bytes_held() const { return page_bytes_; }
   // Returns the number of entries.
@@ -140,7 +137,8 @@ Status Listing::resume(std::string_view cursor) {
   return Status::success();
 }
 
-Result<std::size_t> Listing::advance(const State& state, std::size_t records_max) {
+Result<std::size_t> Listing::advance(const State& state, std::size_t records_max,
+                                     const SliceTimer& timer) {
   if (revision_.is_zero()) revision_ = state.revision();
   std::size_t name_bytes = 0;
   const KeyVisitor visit = [&](std::string_view key, const KeyRecord& record) {
@@ -153,7 +151,8 @@ Result<std::size_t> Listing::advance(const State& state, std::size_t records_max
                             .cursor = scan_cursor_,
                             .scan_max = records_max,
                             .resume = scan_resume_,
-                            .visit = &visit});
+                            .visit = &visit,
+                            .timer = &timer});
   if (!slice) return slice.error();
   scan_cursor_ = std::move(slice->cursor);
   scan_resume_ = slice->resume;
@@ -264,12 +263,11 @@ rpc::Task<void> serve_list(Context& api, Flow& flow, ListKeysCall call, CallerPt
       api.fill(call.getResults().initHeader());
       return answered(call, listing.answer(api.deps.state, call.getResults()));
     }
-    const std::size_t share = api.options.limits.scan_keys_per_slice / kColdRecordCost;
-    const auto records = listing.advance(api.deps.state, std::max<std::size_t>(share, 1));
+    const auto records = listing.advance(api.deps.state, api.options.limits.scan_keys_per_slice,
+                                         api.scheduler.timer());
     if (!records) refuse(api, call, records.error());
-    return Scheduler::Slice{.done = !records,
-                            .records = records ? *records * kColdRecordCost : 1,
-                            .bytes_held = listing.bytes_held()};
+    return Scheduler::Slice{
+        .done = !records, .records = records ? *records : 1, .bytes_held = listing.bytes_held()};
   };
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto reading =

@@ -10,6 +10,7 @@
 #include "service/api/calls.h"
 #include "service/api/codec.h"
 #include "service/api/selected_read.h"
+#include "service/state/limits.h"
 
 namespace coord::service {
 
@@ -141,12 +142,12 @@ class ReadBatch {
         records +=
             selected_ ? select_more(records_max - records) : read_more(records_max - records);
       }
-      if (unfinished_ && small_) break;
+      if (done() || (unfinished_ && small_) || api_.scheduler.timer().is_over()) break;
     }
     return {.done = done(),
             .records = records,
             .bytes = bytes_ - bytes_before,
-            .bytes_held = selected_ ? selected_->bytes_held() : 0};
+            .bytes_held = bytes_ + (selected_ ? selected_->bytes_held() : 0)};
   }
 
   const std::vector<Result<RangeResult>>& results() const { return results_; }
@@ -215,6 +216,7 @@ class ReadBatch {
     query.skip_reserved = read.getSkipReserved();
     // A large value would be read in vain, and delay the small reads behind it.
     query.at_least_one = !small_;
+    query.timer = &api_.scheduler.timer();
     return query;
   }
 
@@ -353,23 +355,42 @@ void encode(const KeyVersion& version, schema::KeyVersion::Builder out) {
   out.setLease(version.lease.value());
 }
 
-// Returns how many records were read.
-std::size_t answer_history(const Context& api, HistoryCall& call) {
-  const auto params = call.getParams();
-  const auto found = api.deps.state.history({.key = view(params.getKey()),
-                                             .limit = params.getLimit(),
-                                             .cursor = view(params.getCursor())});
-  if (!found) {
-    refuse(api, call, found.error());
-    return 1;
+// One page of a key's history, read in slices.
+struct HistoryPage {
+  std::string cursor;
+  std::vector<KeyVersion> items = {};
+  std::size_t bytes = 0;
+
+  Scheduler::Slice fill(const Context& api, HistoryCall& call) {
+    const std::string_view key = view(call.getParams().getKey());
+    const std::size_t asked = call.getParams().getLimit();
+    const std::size_t limit = std::min(asked == 0 ? SIZE_MAX : asked, limits::kHistoryItemsMax);
+    auto found = api.deps.state.history({.key = key,
+                                         .limit = limit - items.size(),
+                                         .cursor = cursor,
+                                         .timer = &api.scheduler.timer(),
+                                         .bytes_taken = bytes});
+    if (!found) {
+      refuse(api, call, found.error());
+      return {.records = 1};
+    }
+    const std::size_t records = found->items.size();
+    for (KeyVersion& item : found->items) {
+      bytes += key.size() + item.value.size();
+      items.push_back(std::move(item));
+    }
+    cursor = std::move(found->cursor);
+    if (records > 0 && !cursor.empty() && items.size() < limit) {
+      return {.done = false, .records = records, .bytes_held = bytes};
+    }
+    auto out = respond(api, call);
+    auto versions = out.initVersions(list_size(items.size()));
+    for (unsigned i = 0; i < versions.size(); ++i) encode(items[i], versions[i]);
+    out.setCursor(to_data(cursor));
+    out.setCompactRevision(found->compacted.value());
+    return answered(call, records);
   }
-  auto out = respond(api, call);
-  auto versions = out.initVersions(static_cast<unsigned>(found->items.size()));
-  for (unsigned i = 0; i < versions.size(); ++i) encode(found->items[i], versions[i]);
-  out.setCursor(to_data(found->cursor));
-  out.setCompactRevision(found->compacted.value());
-  return found->items.size();
-}
+};
 
 }  // namespace
 
@@ -402,10 +423,10 @@ rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr ca
 rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call, CallerPtr caller) {
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   const KeyRange key{.begin = view(call.getParams().getKey())};
+  HistoryPage page{.cursor = std::string(view(call.getParams().getCursor()))};
   auto reading = read_if_allowed(
       api, flow, call, *caller, "Kv.history", deadline, Lane::kListings,
-      [&] { return api.gate.may_read(*caller, key); },
-      [&] { return answered(call, answer_history(api, call)); });
+      [&] { return api.gate.may_read(*caller, key); }, [&] { return page.fill(api, call); });
   co_await std::move(reading);
 }
 

@@ -47,6 +47,7 @@ Result<std::size_t> SelectedRead::advance(const State& state, std::size_t record
     RangeQuery query = next_query();
     query.scan_max = records_max - records;
     query.bytes_max = query.scan_max * Scheduler::kBytesPerRecord;
+    query.timer = query_.timer;
     auto slice = state.range(query);
     if (!slice) return slice.error();
     std::size_t bytes = 0;
@@ -66,7 +67,7 @@ Result<std::size_t> SelectedRead::advance(const State& state, std::size_t record
       selector_.take_first();
       add_to_page(std::move(slice->items.front()));
     }
-    if (slice->more) break;
+    if (slice->more || query_.timer->is_over()) break;
   }
   return records;
 }

@@ -7,8 +7,6 @@ namespace coord::service {
 
 namespace {
 
-// For bytes that were only copied, by a read that turned out not to be small.
-constexpr std::size_t kDiscardedBytesPerRecord = 32 * Scheduler::kBytesPerRecord;
 // Reads that may take turns with more than kSmallBytes held. Each holds up to two responses' worth.
 constexpr long kHoldersMax = 8;
 // Limit per queue: one connection's, or a whole lane's.
@@ -62,10 +60,12 @@ rpc::Task<Status> Scheduler::read(Flow& flow, Lane lane, Instant deadline,
       const Status entered = co_await std::move(entering);
       if (!entered.ok()) co_return entered;
     }
+    Budget& budget = budgets_[index_of(lane)];
+    timer_.start();
+    KJ_DEFER(budget.time += timer_.stop());
     const Slice slice = read(lane);
     const bool discarded = lane == Lane::kSmall && !slice.done;
-    budgets_[index_of(lane)].spent +=
-        slice.records + slice.bytes / (discarded ? kDiscardedBytesPerRecord : kBytesPerRecord);
+    budget.spent += slice.records + (discarded ? 0 : slice.bytes / kBytesPerRecord);
     if (slice.done) co_return Status::success();
     if (discarded) {
       place = {};
@@ -75,7 +75,8 @@ rpc::Task<Status> Scheduler::read(Flow& flow, Lane lane, Instant deadline,
     deadline = clock_.now() + kStartedReadMax;
     // A read that is filling its response keeps its place: it ends within a few slices, and taking
     // turns would keep a partial response in memory for every connection in the queue.
-    // A sorted read holds memory for its whole scan, which is long, so some of those do take turns.
+    // A sorted read, or one from a slow disk, holds memory for long, so some of those do take
+    // turns.
     const bool holds = slice.bytes_held > kSmallBytes;
     if (holds && holders_.use_count() <= kHoldersMax) place.holding = holders_;
     if (slice.bytes <= kSmallBytes && (!holds || place.holding)) place.in_lane.reset();
@@ -131,11 +132,12 @@ bool Scheduler::is_idle(const Flow& flow, Lane lane) {
 
 bool Scheduler::has_budget(Budget& budget) {
   if (budget.turn != clock_.now()) refill(budget);
-  return budget.spent < records_per_turn_;
+  return budget.spent < records_per_turn_ && budget.time < SliceTimer::kSliceTime;
 }
 
 void Scheduler::refill(Budget& budget) {
   budget.turn = clock_.now();
+  budget.time = {};
   budget.spent -= std::min(budget.spent, records_per_turn_);
 }
 

@@ -1,8 +1,8 @@
 // Shares the event loop and the log between requests, so that large ones do not delay small ones.
 //
-// Reads run in slices, in lanes. Each lane is a queue with a budget for each turn of the loop. A
-// connection has one read in a lane at a time, and none while its client is not reading the
-// previous answers.
+// Reads run in slices, in lanes. Each lane is a queue with a budget of time and size for each turn
+// of the loop. A connection has one read in a lane at a time, and none while its client is not
+// reading the previous answers.
 //
 // Entries are applied in log order, so a put waits for all entries before it. Expensive ("bulk")
 // entries are therefore proposed one at a time.
@@ -17,6 +17,7 @@
 #include <functional>
 #include <memory>
 
+#include "raft/base/slice_timer.h"
 #include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
@@ -68,6 +69,9 @@ class Scheduler final {
   // the functions below.
   rpc::Task<Status> read(Flow& flow, Lane lane, Instant deadline, std::function<Slice(Lane)> read);
 
+  // Runs during each call of a `read`.
+  const SliceTimer& timer() const { return timer_; }
+
   // Waits until the earlier writes of the connection have been proposed.
   rpc::Task<Result<rpc::FifoMutex::Guard>> order_writes(Flow& flow, Instant deadline);
   // As Committer::commit(), after the previous bulk entry has been applied.
@@ -82,6 +86,7 @@ class Scheduler final {
   struct Budget {
     rpc::FifoMutex queue;
     std::size_t spent = 0;  // in records; what exceeds the budget is charged to the next turns
+    Duration time{0};       // spent in this turn
     Instant turn{};         // the loop's time is constant within a turn
   };
   struct Place {
@@ -101,6 +106,7 @@ class Scheduler final {
 
   Committer& committer_;
   const Clock clock_;
+  SliceTimer timer_{clock_.boot_clock};
   const std::size_t records_per_turn_;
   std::array<Budget, kLanes> budgets_;
   // Its copies count the reads that take turns although they hold much memory.

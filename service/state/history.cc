@@ -315,14 +315,15 @@ Result<HistoryResult> read_history(const Keyspace& keys, const HistoryQuery& que
     if (last->revision < keys.compacted()) return result;
     record = before(keys, *last, change_at(keys, *last));
   }
-  ChangeId shown;
-  std::size_t bytes = 0;
+  ChangeId shown = query.cursor.empty() ? ChangeId() : change_id(query.cursor);
+  std::size_t bytes = query.bytes_taken;
   while (record) {
     const bool kept = record->modified.revision >= keys.compacted();
     if (!kept && record->deleted) break;
     bytes += query.key.size() + record->value.size();
     const bool full = result.items.size() == limit || bytes > limits::kResponseBytesMax;
-    if (full && !result.items.empty()) {
+    const bool late = query.timer != nullptr && query.timer->is_over();
+    if (result.items.empty() ? full && query.bytes_taken > 0 : full || late) {
       result.cursor = std::string_view(ChangeKey(shown));
       break;
     }

@@ -114,8 +114,8 @@ RangeResult Page::finish(Revision revision) && {
 
 namespace {
 
-// A large value may have to come from the disk, so it counts as this many records of a scan.
-constexpr std::size_t kLargeValueSteps = 8;
+// Reading the clock costs a part of a record, and this many records share a page of the disk.
+constexpr std::size_t kStepsPerClockRead = 8;
 
 // Where a query starts: at its cursor or, without one, at the beginning of its range.
 Result<PagePosition> start_of(const Keyspace& keys, const RangeQuery& query) {
@@ -171,7 +171,14 @@ Result<RangeResult> read_range(const Keyspace& keys, const RangeQuery& query) {
   Page page(keys, options, start->counted);
   PastSearch search{
       .revision = revision, .may_suspend = query.scan_max != 0, .resume = query.resume};
-  const auto cost = [&] { return search.steps + kLargeValueSteps * page.large_values(); };
+  std::size_t checked_at = 0;
+  const auto slice_is_over = [&] {
+    if (query.scan_max != 0 && search.steps >= query.scan_max) return true;
+    const std::size_t pages = search.steps / kStepsPerClockRead + page.large_values();
+    if (query.timer == nullptr || pages == checked_at) return false;
+    checked_at = pages;
+    return query.timer->is_over();
+  };
   if (query.range.kind == KeyRange::Kind::kSingle) {
     // By far the most frequent read, and it needs no table cursor.
     ++search.steps;
@@ -183,7 +190,7 @@ Result<RangeResult> read_range(const Keyspace& keys, const RangeQuery& query) {
     PastKeys past(keys, query.range, {.from = start->key, .skip_reserved = query.skip_reserved},
                   search);
     for (bool is_first = true; past.valid(); past.next(), is_first = false) {
-      if (query.scan_max != 0 && cost() >= query.scan_max && !is_first) {
+      if (!is_first && slice_is_over()) {
         page.stop_before(past.key());
         break;
       }
@@ -191,9 +198,8 @@ Result<RangeResult> read_range(const Keyspace& keys, const RangeQuery& query) {
       if (!add_key(keys, past.key(), past.newest(), search, page)) break;
     }
   }
-  const std::size_t scanned = cost();
   RangeResult result = std::move(page).finish(revision);
-  result.scanned = scanned;
+  result.scanned = search.steps;
   result.resume = search.resume;
   return result;
 }

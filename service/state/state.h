@@ -17,6 +17,7 @@
 
 #include "raft/base/limits.h"
 #include "raft/base/result.h"
+#include "raft/base/slice_timer.h"
 #include "raft/core/types.h"
 #include "schema/item_view.h"
 #include "service/state/results.h"
@@ -135,12 +136,15 @@ struct RangeQuery {
   bool at_least_one = true;           // even if the first key exceeds `bytes_max`
   const KeyVisitor* visit = nullptr;  // gets the keys instead of `items`; no value is read
   const ItemSink* sink = nullptr;     // gets what `items` would hold
+  const SliceTimer* timer = nullptr;  // stops the scan as `scan_max` does
 };
 
 struct HistoryQuery {
   std::string_view key{};
-  std::size_t limit = 0;      // at most limits::kHistoryItemsMax, which zero also means
-  std::string_view cursor{};  // from an earlier result
+  std::size_t limit = 0;              // at most limits::kHistoryItemsMax, which zero also means
+  std::string_view cursor{};          // from an earlier result
+  const SliceTimer* timer = nullptr;  // ends the page early
+  std::size_t bytes_taken = 0;  // by earlier slices of this page; then the result may be empty
 };
 
 struct LockRequest {
@@ -279,6 +283,7 @@ class State {
     Unfinished removal;
     Index last_batch;
     Revision began_after = {};
+    std::string_view next = {};  // where its next batch begins; valid until the next entry
   };
   std::vector<Removing> removals() const;
   // The bytes that a write to the key adds to the history because one of them deletes it first.

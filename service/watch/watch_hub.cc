@@ -27,7 +27,8 @@ WatchHub::Impl::Impl(const WatchSource& source, kj::Timer& timer, FillHeader fil
       fill_header_(std::move(fill_header)),
       options_(options),
       revision_(source.revision()),
-      shared_{source, ChangeRing(revision_.next()), revision_, options.batch_bytes_max},
+      shared_{source,       ChangeRing(revision_.next()), revision_, options.batch_bytes_max, {},
+              options.timer},
       quorum_(source, timer, std::move(read_index), options.quorum_timeout,
               {.needed = [this] { return !watches_.empty() && !lost_; },
                .confirmed =
@@ -176,6 +177,7 @@ void WatchHub::Impl::run() {
     return schedule();
   }
   offer_all(budget_);
+  shared_.timer.start();
   while (!ready_.empty() && budget_.left()) {
     const auto next = std::move(ready_.front());
     ready_.pop_front();

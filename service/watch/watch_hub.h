@@ -49,6 +49,7 @@ struct WatchOptions {
   std::size_t ring_bytes_max = kWatchRingBytesMax;
   std::size_t batch_bytes_max = kWatchBatchBytesMax;
   std::size_t key_bytes_max = limits::kKeyBytesMax;  // of a key or prefix to watch
+  SliceTimer timer = SliceTimer();
 };
 
 // What differs between the protocols that clients use.

@@ -156,7 +156,8 @@ std::optional<WatchBatch> Watcher::list(WatchBudget& budget) {
                                        .cursor = work_->list_cursor,
                                        .bytes_max = shared_.batch_bytes_max,
                                        .scan_max = kListSliceKeys,
-                                       .resume = work_->list_resume});
+                                       .resume = work_->list_resume,
+                                       .timer = &shared_.timer});
     if (!found.ok()) return found.error();
     work_->list_resume = found->resume;
     if (found->more) {
@@ -166,6 +167,7 @@ std::optional<WatchBatch> Watcher::list(WatchBudget& budget) {
       ++work_->list_interval;
     }
     budget.spend(found->more ? kListSliceKeys : found->items.size() + kLookUpCost, 0);
+    budget.end_if_over(shared_.timer);
     if (!found->items.empty()) return WatchListed{std::move(found->items)};
   }
   mode_ = Mode::kScanning;
@@ -213,6 +215,7 @@ bool Watcher::scan_history(WatchEvents& batch, WatchBudget& budget, std::optiona
       ChangeId{next_, offset_}, kHistorySliceBytes, look,
       [this](std::string_view key) { return spec_.keys.contains(key); });
   budget.spend(kLookUpCost, kHistorySliceBytes / 8);
+  budget.end_if_over(shared_.timer);
   if (!next.ok()) {
     failure = next.error();
   } else if (room && in_time) {
@@ -246,6 +249,7 @@ bool Watcher::take(Revision revision, std::span<const Change> changes, bool keep
       event.previous = previous_of(changes[i]);
       work_->lacks_previous = event.previous == nullptr;
       budget.spend(keep ? kOldLookUpCost : kLookUpCost, 0);
+      if (keep) budget.end_if_over(shared_.timer);
     }
     const std::size_t size = size_of(event);
     if (work_->lacks_previous ||

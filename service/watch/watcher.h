@@ -56,6 +56,9 @@ class WatchBudget {
   static constexpr std::size_t kSendCost = 16;
 
   bool left() const { return changes_ > 0 && bytes_ > 0; }
+  void end_if_over(const SliceTimer& timer) {
+    if (timer.is_over()) changes_ = 0;
+  }
   void spend(std::size_t changes, std::size_t bytes) {
     changes_ -= changes < changes_ ? changes : changes_;
     bytes_ -= bytes < bytes_ ? bytes : bytes_;
@@ -76,6 +79,8 @@ struct WatchShared {
   // Previous values that were looked up for one watch, for the others. The hub clears it after each
   // round of batches.
   mutable std::map<ChangeId, std::shared_ptr<const KeyValue>> previous = {};
+  // Started for each round of batches. Only the steps that may read from the disk ask it.
+  SliceTimer timer = SliceTimer();
 };
 
 class Watcher {

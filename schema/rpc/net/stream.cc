@@ -119,15 +119,22 @@ bool Stream::can_read() const {
 
 void Stream::schedule_transfer() {
   const bool has_work = can_read() || (waiting_writable_ && (events_ & EPOLLOUT) != 0);
-  if (has_work && !std::exchange(scheduled_, true)) loop_.mark_ready(*this);
+  if (!has_work || scheduled_) return;
+  scheduled_ = true;
+  if (meter() != nullptr) return loop_.continue_client(*this);
+  loop_.mark_ready(*this);
 }
 
-void Stream::transfer() {
+std::uint64_t Stream::transfer() {
   scheduled_ = false;
+  const std::uint64_t before = sent_bytes() + received_bytes_;
   if ((events_ & EPOLLOUT) != 0 && std::exchange(waiting_writable_, false)) flush();
-  if (!can_read()) return;
-  if (tls_ != nullptr && tls_->established()) return receive_encrypted(*reader_);
-  receive_into(*reader_);
+  if (can_read() && tls_ != nullptr && tls_->established()) {
+    receive_encrypted(*reader_);
+  } else if (can_read()) {
+    receive_into(*reader_);
+  }
+  return sent_bytes() + received_bytes_ - before;
 }
 
 // ---------------------------------------------------------------------------------------------
@@ -224,6 +231,7 @@ ssize_t Stream::receive(std::span<iovec> pieces) {
     got = pieces.size() == 1 ? ::recv(fd(), pieces[0].iov_base, pieces[0].iov_len, 0)
                              : ::readv(fd(), pieces.data(), static_cast<int>(pieces.size()));
   } while (got < 0 && errno == EINTR);
+  if (got > 0) received_bytes_ += static_cast<std::size_t>(got);
   std::size_t room = 0;
   for (const iovec& piece : pieces) room += piece.iov_len;
   if (got < 0 && errno == EAGAIN) events_ &= ~kReadable;

@@ -132,6 +132,7 @@ class NodeReads {
            response_bytes_ >= api_.options.limits.response_bytes_max;
   }
   bool has_budget() const {
+    if (records_ > 0 && api_.scheduler.timer().is_over()) return false;
     if (small_) return records_ < Scheduler::kSmallRecords && slice_bytes_ < Scheduler::kSmallBytes;
     return records_ + slice_bytes_ / Scheduler::kBytesPerRecord <
            api_.options.limits.scan_keys_per_slice;

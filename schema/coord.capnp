@@ -465,13 +465,21 @@ struct Origin {
   ids @6 :List(Nodes.AclId);  # for the ACLs of nodes
 }
 
+struct LoggedWrites {
+  # Between members. Present if results are omitted: each of those is a null `failure`.
+  index @0 :UInt64;           # at or after the call's last entry
+  positions @1 :List(UInt16); # of the call's writes that are in those entries
+}
+
 interface Kv {
-  write @0 (writes :List(Write), deadlineMs :UInt32, origin :Origin)
-        -> (header :Header, results :List(WriteResult), failure :Failure);
+  write @0 (writes :List(Write), deadlineMs :UInt32, origin :Origin, tag :UInt64, bulk :Bool)
+        -> (header :Header, results :List(WriteResult), failure :Failure, logged :LoggedWrites);
   # `deadlineMs` counts from when the server receives the call; 0: the server's default. At the
   # deadline, unanswered writes fail, with outcome unknown if they were proposed. `failure`, if
-  # present, applies to every write of the call. `origin` is set by a member that forwards the call,
-  # and ignored on the client port.
+  # present, applies to every write of the call. The other parameters are set by a member that
+  # forwards the call, and ignored on the client port. With `bulk`, the call reads much stored data,
+  # and the leader may let later calls overtake it. A `tag` goes into the call's log entries, and
+  # lets the leader omit large results, which that member gets by applying those entries.
 
   read @1 (reads :List(Read), consistency :Consistency, deadlineMs :UInt32)
        -> (header :Header, results :List(ReadResult), failure :Failure, got :Consistency);

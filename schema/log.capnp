@@ -43,6 +43,7 @@ struct Command {
   deleteBytesMax @15 :UInt32;
   # From level 4 on, for `writes`: as in Api.Origin.
   ids @20 :List(Nodes.AclId);
+  tag @21 :UInt64;            # for `writes`: as in Api.Kv.write. The state ignores it
 }
 
 struct AuthCommand {

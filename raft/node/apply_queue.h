@@ -27,16 +27,15 @@ class ApplyQueue {
   }
 
   // Returns the next entries within both limits, but at least one. Valid until push().
-  std::span<const Entry> take(std::size_t entries_max, std::size_t bytes_max) {
-    const std::size_t first = next_;
-    std::size_t bytes = 0;
-    while (next_ < entries_.size() && next_ - first < entries_max) {
-      bytes += entries_[next_].payload.size();
-      if (bytes > bytes_max && next_ > first) break;
-      ++next_;
+  std::span<const Entry> peek(std::size_t entries_max, std::size_t bytes_max) const {
+    std::size_t count = 0;
+    for (std::size_t bytes = 0; next_ + count < entries_.size() && count < entries_max; ++count) {
+      bytes += entries_[next_ + count].payload.size();
+      if (bytes > bytes_max && count > 0) break;
     }
-    return std::span(entries_).subspan(first, next_ - first);
+    return std::span(entries_).subspan(next_, count);
   }
+  void pop(std::size_t count) { next_ += count; }
 
  private:
   std::vector<Entry> entries_;

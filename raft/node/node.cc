@@ -286,7 +286,10 @@ class Node::Impl {
     std::size_t bytes = 0;
     while (may_apply() && entries < limits::kApplyEntriesMax && bytes < limits::kApplyBytesMax &&
            time() - start < kApplyTimeMax) {
-      const auto slice = to_apply_.take(kApplyStepEntries, kApplyStepBytes);
+      const auto next = to_apply_.peek(kApplyStepEntries, kApplyStepBytes);
+      const auto slice = next.first(dependencies_.state_machine.prepare(next));
+      if (slice.empty()) break;
+      to_apply_.pop(slice.size());
       CHECK(slice.front().id.index == applied_.next(), "entry {} after {}", slice.front().id,
             applied_);
       entries += slice.size();
@@ -294,6 +297,7 @@ class Node::Impl {
       applied_ = slice.back().id.index;
       dependencies_.state_machine.apply(slice);
     }
+    if (entries == 0) return;
     budget_.add(applied_, bytes + entries * sizeof(Entry));
     // Applied produces no output, unless it runs the core's timers or changes the lag reported to
     // the leader.

@@ -54,6 +54,9 @@ class StateMachine {
   virtual ~StateMachine() = default;
   // Gets each entry once, in order. That includes entries that are not commands: they use an index.
   virtual void apply(std::span<const Entry> entries) = 0;
+  // How many of these entries the next apply() should get, so that it is short. Zero: the first one
+  // needs more preparation, which continues in the next turn.
+  virtual std::size_t prepare(std::span<const Entry> entries) { return entries.size(); }
   // While true, nothing is applied. The owner must call pump() when it becomes false again.
   virtual bool busy() const { return false; }
 };

@@ -26,13 +26,14 @@ coord_library(
     tree/writes.cc
     validate.cc
     watch_permits.cc
-    write_costs.cc
     writes/admit.cc
     writes/answer.cc
     writes/commit.cc
+    writes/enter.cc
     writes/forward.cc
     writes/merger.cc
     writes/serve.cc
+    writes/stored_reads.cc
   COLD
     archive_calls.cc
     auth_calls.cc

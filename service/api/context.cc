@@ -9,6 +9,7 @@
 #include "service/api/activity/client_activity.h"
 #include "service/api/calls.h"
 #include "service/api/tree/hub.h"
+#include "service/api/writes/stored_reads.h"
 
 namespace coord::service {
 
@@ -107,6 +108,9 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
                [this] { leader_changes.hands_over(cause_of(fitness.ailment())); },
                options.election_timeout}),
       tree(std::make_shared<TreeHub>(*this)) {
+  deps.applier.prepare_by(
+      std::bind_front(&Prefetcher::prepare,
+                      std::make_shared<Prefetcher>(deps.state, SliceTimer(deps.clock.boot_clock))));
   deps.applier.after_apply([this] {
     locks.after_apply();
     prefix_quotas.after_apply();
@@ -236,6 +240,7 @@ std::string Context::name_of(MemberId id) const {
 }
 
 void Context::on_fact(const raft::Fact& fact) {
+  if (std::holds_alternative<raft::LeaderLearned>(fact)) scheduler.window().on_new_leader();
   leases.on_fact(fact);
   compactor.on_fact(fact);
   leader_changes.on_fact(fact);

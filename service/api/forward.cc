@@ -34,6 +34,12 @@ Error leader_timed_out() {
   return error;
 }
 
+schema::Forward::Client bulk_leader(Context& api) {
+  auto service = api.deps.peers.bulk_service_of(api.deps.node.leader());
+  KJ_IF_MAYBE (capability, service) return capability->castAs<schema::Forward>();
+  return KJ_EXCEPTION(DISCONNECTED, "no connection");
+}
+
 std::vector<MemberId> members_to_ask(const Context& api, MemberId only) {
   if (!only.is_zero()) return {only};
   const auto configured = api.deps.node.status().configuration.members();

@@ -17,6 +17,10 @@ namespace coord::service {
 Error rpc_failure(const kj::Exception& exception);
 Error leader_timed_out();
 
+// The leader's capability for requests or results that may be large. Only at the start of a
+// forwarder's remote attempt.
+schema::Forward::Client bulk_leader(Context& api);
+
 // Returns the promise's result, or throws OVERLOADED at the deadline.
 template <class T>
 kj::Promise<T> until(Context& api, Instant deadline, kj::Promise<T> promise) {

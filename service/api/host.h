@@ -36,6 +36,10 @@ class HostPeers {
  public:
   // Null unless the peer is connected.
   virtual kj::Maybe<capnp::Capability::Client> service_of(MemberId peer) = 0;
+  // The same on the connection for requests or results that may be large: see raft::Channel.
+  virtual kj::Maybe<capnp::Capability::Client> bulk_service_of(MemberId peer) {
+    return service_of(peer);
+  }
   // Fetches the identity of the server at a peer address. Fails with kUnreachable.
   virtual kj::Promise<Result<raft::Identification>> probe(std::string address,
                                                           Duration timeout) = 0;

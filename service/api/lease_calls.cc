@@ -302,6 +302,27 @@ rpc::Task<void> serve_renew(Context& api, Flow&, RenewCall call, CallerPtr calle
   }
 }
 
+// Runs a query on the leader. A forwarded result shares its connection with the results of writes,
+// so it needs room in their window. `records` is about how many it has.
+rpc::Task<Status> query_leader(Context& api, Flow& flow, std::size_t records, Forwarder::Job job) {
+  std::optional<WriteWindow::Permit> permit;
+  if (!api.leader.is_local() && job.forwarding == Forwarding::kAllowed) {
+    auto queueing =
+        api.scheduler.lock(flow.reads[static_cast<std::size_t>(Lane::kListings)], job.deadline);
+    const auto in_flow = co_await std::move(queueing);
+    if (!in_flow) co_return in_flow.error();
+    permit.emplace(api.scheduler.window(),
+                   WriteWindow::Call{.bytes = records * Scheduler::kBytesPerRecord});
+    auto waiting = api.scheduler.await_grant(*permit, job.deadline);
+    const Status granted = co_await std::move(waiting);
+    if (!granted.ok()) co_return granted;
+  }
+  auto running = api.forwarder.run_on_leader(job.deadline, job.forwarding, job.local, job.remote);
+  const Status status = co_await std::move(running);
+  if (permit) permit->finish();
+  co_return status;
+}
+
 rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call, CallerPtr caller) {
   const Instant deadline = api.deadline(0);
   const LeaseId id(call.getParams().getId());
@@ -316,8 +337,8 @@ rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call, Cal
   }
   if (!status.ok()) co_return refuse(api, call, status.error());
   auto local = [&] { return get_locally(api, flow, call, after, deadline); };
-  auto remote = [&](schema::Forward::Client leader) {
-    auto request = leader.getRequest();
+  auto remote = [&](const schema::Forward::Client&) {
+    auto request = bulk_leader(api).getRequest();
     request.setId(id.value());
     request.setWithoutKeys(call.getParams().getWithoutKeys());
     request.setLimit(call.getParams().getLimit());
@@ -328,9 +349,13 @@ rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call, Cal
   // empty, even if the caller may read none of its keys.
   // Each skipped page stays allocated in the response, which limits their number.
   constexpr int kPagesMax = 8;
+  const auto known =
+      call.getParams().getWithoutKeys() ? std::nullopt : api.deps.state.lease_without_locks(id);
+  const std::size_t records =
+      known ? std::min<std::size_t>(known->attached_keys, kLeaseKeysMax) : 0;
   for (int page = 0; page < kPagesMax; ++page) {
-    auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), std::ref(local),
-                                            std::ref(remote));
+    auto done = query_leader(
+        api, flow, records, {deadline, forwarding_for(*caller), std::ref(local), std::ref(remote)});
     status = co_await std::move(done);
     if (!status.ok()) co_return refuse(api, call, status.error());
     if (!restricted) co_return;
@@ -352,15 +377,15 @@ rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call, C
     if (own_only) return list_own(api, call, *caller, api.peer_capability(), deadline);
     return list_locally(api, flow, call, deadline);
   };
-  auto remote = [&](schema::Forward::Client leader) {
-    if (own_only) return list_own(api, call, *caller, kj::mv(leader), deadline);
-    auto request = leader.listRequest();
+  auto remote = [&](const schema::Forward::Client&) {
+    if (own_only) return list_own(api, call, *caller, bulk_leader(api), deadline);
+    auto request = bulk_leader(api).listRequest();
     request.setSessionsOnly(call.getParams().getSessionsOnly());
     request.setAfter(call.getParams().getAfter());
     return forward_call(api, call, deadline, kj::mv(request));
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), std::ref(local),
-                                          std::ref(remote));
+  auto done = query_leader(api, flow, std::min(api.deps.state.lease_count(), kLeasesPerPage),
+                           {deadline, forwarding_for(*caller), std::ref(local), std::ref(remote)});
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
 }

@@ -14,7 +14,7 @@ namespace {
 constexpr std::size_t kStartBytes = 16 * limits::kKiB;
 // With its call, no request takes less.
 constexpr std::size_t kTurnBytesMin = 8 * limits::kKiB;
-// The windows of seven members fit into the leader's log, so a burst waits instead of failing.
+// The largest write window.
 constexpr std::size_t kWindowBytesMax = limits::kUncommittedBytesMax / 8;
 constexpr kj::Duration kCheckInterval = 100 * kj::MILLISECONDS;
 constexpr kj::Duration kSlowArrival = 2 * kCheckInterval;
@@ -123,6 +123,12 @@ void RequestQueue::set_stage(Request& request, Stage stage) {
   }
 }
 
+// The next requests arrive while those in the write window commit.
+std::size_t RequestQueue::window_bytes_max() const {
+  if (!write_window_) return kWindowBytesMax;
+  return std::min(kWindowBytesMax, 2 * write_window_() + limits::kMiB);
+}
+
 void RequestQueue::grant() {
   while (true) {
     Lane* least = nullptr;
@@ -134,7 +140,7 @@ void RequestQueue::grant() {
     const bool newest_first = !oldest_is_due && timer_.now() < least->newest_first_until;
     Request& next = newest_first ? *least->waiting.back() : *least->waiting.front();
     const bool fits =
-        window_bytes_ < kWindowBytesMax && bytes_ + next.bytes <= budget_.bytes_max() / 4;
+        window_bytes_ < window_bytes_max() && bytes_ + next.bytes <= budget_.bytes_max() / 4;
     if (!fits && least->bytes > 0) return;
     if (!newest_first) least->in_order = &next;
     set_stage(next, Stage::kArriving);

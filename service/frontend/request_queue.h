@@ -4,8 +4,9 @@
 // Meanwhile flow control keeps it with the client. Two limits apply to the turns together:
 //
 //   memory  A request counts whole from the start, or half-read ones could fill the budget.
-//   window  Requests that are being served, or soon will be. It keeps the log's backlog short, so
-//           that renewals, which need no turn, commit quickly. Slow senders do not count.
+//   window  Requests that are being served, or soon will be. It follows the member's write
+//           window, so that a request's deadline does not run while it waits. Slow senders do not
+//           count.
 //
 // Requests wait in lanes, by protocol and size. The lane that holds least goes first, and each may
 // have one turn beyond the limits, so slow and stalled senders block no other lane.
@@ -73,6 +74,11 @@ class RequestQueue final {
   RequestQueue(kj::Timer& timer, const MemoryBudget& budget);
   ~RequestQueue() noexcept;
 
+  // `write_window` returns its bytes. While it is null, the window has its largest size.
+  void follow(std::function<std::size_t()> write_window) {
+    write_window_ = std::move(write_window);
+  }
+
   bool needs_turn(std::size_t bytes) const;
   std::size_t waiting() const { return waiting_; }
   std::uint64_t evictions() const { return evictions_; }
@@ -93,6 +99,7 @@ class RequestQueue final {
   std::shared_ptr<Request> enqueue(Sender& sender, std::size_t bytes);
   Turn serve(std::shared_ptr<Request> request);
   void set_stage(Request& request, Stage stage);
+  std::size_t window_bytes_max() const;
   void grant();
   rpc::Task<void> check_turns();
   void check(Request& request);
@@ -100,6 +107,7 @@ class RequestQueue final {
   kj::Timer& timer_;
   const MemoryBudget& budget_;
   std::map<std::pair<std::string_view, int>, Lane> lanes_;
+  std::function<std::size_t()> write_window_;
   std::list<Request*> turns_;
   std::size_t waiting_ = 0;       // requests, in all lanes
   std::size_t bytes_ = 0;         // of turns_

@@ -23,4 +23,5 @@ coord_library(
     request_stats.cc
     scheduler.cc
     succession.cc
+    write_window.cc
   DEPS service_state raft_node schema schema_rpc absl::flat_hash_map)

@@ -70,10 +70,24 @@ void Applier::apply_one(const raft::Entry& entry) {
       pending.answer->fulfill(Answer(overwritten(pending.id)));
     }
   }
-  if (proposer.get() == nullptr || !proposer->isWaiting()) return apply_to_state(entry, nullptr);
+  if (proposer.get() == nullptr || !proposer->isWaiting()) return apply_foreign(entry);
   CommandResults results;
   apply_to_state(entry, &results);
   proposer->fulfill(Answer(std::move(results)));
+}
+
+// For an entry that no proposer on this member waits for.
+void Applier::apply_foreign(const raft::Entry& entry) {
+  std::uint64_t tag = 0;
+  if (!collectors_.empty() && entry.type == raft::EntryType::kCommand) {
+    kj::runCatchingExceptions([&] { tag = CommandReader(entry.payload).get().getTag(); });
+  }
+  if (!collectors_.contains(tag)) return apply_to_state(entry, nullptr);
+  CommandResults results;
+  apply_to_state(entry, &results);
+  // An observer of the state may have cancelled the call.
+  const auto collector = collectors_.find(tag);
+  if (collector != collectors_.end()) collector->second(std::move(results));
 }
 
 void Applier::apply_to_state(const raft::Entry& entry, CommandResults* results) {

@@ -49,10 +49,22 @@ class Applier final : public raft::StateMachine, public Committer {
   // Pauses applying while `busy` returns true.
   void wait_while(std::function<bool()> busy) { busy_ = std::move(busy); }
 
+  // Implements prepare().
+  using Prepare = std::function<std::size_t(std::span<const raft::Entry>)>;
+  void prepare_by(Prepare prepare) { prepare_ = std::move(prepare); }
+
+  // Passes on the results of each command with that tag, until forget().
+  using Collect = std::function<void(CommandResults&&)>;
+  void collect(std::uint64_t tag, Collect collect) { collectors_.emplace(tag, std::move(collect)); }
+  void forget(std::uint64_t tag) { collectors_.erase(tag); }
+
   // Sets SpaceStatus::delete_bytes_max for the stamps.
   void limit_deletes(std::uint64_t bytes_max);
 
   void apply(std::span<const raft::Entry> entries) override;
+  std::size_t prepare(std::span<const raft::Entry> entries) override {
+    return prepare_ ? prepare_(entries) : entries.size();
+  }
   bool busy() const override { return busy_ && busy_(); }
   Stamp stamp() override;
   kj::Promise<Result<CommandResults>> commit(Bytes command, Instant deadline) override;
@@ -90,6 +102,7 @@ class Applier final : public raft::StateMachine, public Committer {
 
   std::uint64_t read_cluster_clock();
   void apply_one(const raft::Entry& entry);
+  void apply_foreign(const raft::Entry& entry);
   void apply_to_state(const raft::Entry& entry, CommandResults* results);
   void wake_readers();
   bool sweep();
@@ -104,6 +117,8 @@ class Applier final : public raft::StateMachine, public Committer {
   std::vector<std::function<void()>> hooks_;
   std::function<void(const Bytes&)> observer_;
   std::function<bool()> busy_;
+  Prepare prepare_;
+  std::map<std::uint64_t, Collect> collectors_;
   std::uint32_t delete_bytes_max_ = 0;
   // Ordered by index, and then by term. One index can have proposals from several terms, if this
   // member lost leadership, regained it, and proposed at that index again.

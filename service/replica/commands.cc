@@ -39,6 +39,7 @@ schema::Command::Builder begin_command(capnp::MessageBuilder& message, const Sta
   command.setStampMs(stamp.wall_ms);
   if (stamp.level >= 2) command.setClockMs(stamp.clock_ms);
   command.setDeleteBytesMax(stamp.delete_bytes_max);
+  command.setTag(stamp.tag);
   if (stamp.origin.hasAuthor()) command.setAuthor(stamp.origin.getAuthor());
   if (stamp.level >= kAccessControlLevel && stamp.origin.hasUser()) {
     command.setUser(stamp.origin.getUser());

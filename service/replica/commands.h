@@ -24,6 +24,7 @@ struct Stamp {
   std::uint16_t level = 1;     // the active feature level, which selects the rules for applying
   std::uint32_t delete_bytes_max = 0;
   schema::Origin::Reader origin = {};  // of a client's request
+  std::uint64_t tag = 0;               // of a forwarded one
 };
 
 // Proposes commands and reports their outcome.

@@ -52,7 +52,7 @@ rpc::Task<Status> Scheduler::read(Flow& flow, Lane lane, Instant deadline,
                                   std::function<Slice(Lane)> read) {
   bool at_once = lane == Lane::kSmall && is_idle(flow, Lane::kLarge);
   if (at_once) lane = Lane::kLarge;
-  if (lane == Lane::kSmall) at_once = is_idle(flow, lane);
+  if (lane == Lane::kSmall || lane == Lane::kEstimates) at_once = is_idle(flow, lane);
   Place place;
   for (;;) {
     if (!std::exchange(at_once, false)) {
@@ -89,6 +89,10 @@ kj::Promise<T> Scheduler::until(Instant deadline, kj::Promise<T> promise) {
   return waits_.wrap(promise.exclusiveJoin(kj::mv(timeout)));
 }
 
+kj::Promise<bool> Scheduler::in_time(Instant deadline, kj::Promise<void> promise) {
+  return until(deadline, promise.then([] { return true; }));
+}
+
 rpc::Task<Status> Scheduler::enter(Flow& flow, Lane lane, Instant deadline, Place& place) {
   Budget& budget = budgets_[index_of(lane)];
   if (place.in_flow == nullptr) {
@@ -97,9 +101,9 @@ rpc::Task<Status> Scheduler::enter(Flow& flow, Lane lane, Instant deadline, Plac
     place.in_flow = std::move(*guard);
     auto backlog = ask(flow.backlog);
     KJ_IF_MAYBE (taken, backlog) {
-      auto waiting = until(deadline, taken->then([] { return true; }));
-      const bool in_time = co_await kj::mv(waiting);
-      if (!in_time) co_return queued_too_long();
+      auto waiting = in_time(deadline, kj::mv(*taken));
+      const bool has_read = co_await kj::mv(waiting);
+      if (!has_read) co_return queued_too_long();
     }
   }
   while (place.in_lane == nullptr) {
@@ -111,9 +115,9 @@ rpc::Task<Status> Scheduler::enter(Flow& flow, Lane lane, Instant deadline, Plac
     auto room = ask(flow.room);
     KJ_IF_MAYBE (freed, room) {
       place.in_lane.reset();
-      auto waiting = until(deadline, freed->then([] { return true; }));
-      const bool in_time = co_await kj::mv(waiting);
-      if (!in_time) co_return no_room();
+      auto waiting = in_time(deadline, kj::mv(*freed));
+      const bool has_room = co_await kj::mv(waiting);
+      if (!has_room) co_return no_room();
     }
   }
   while (!has_budget(budget)) {
@@ -141,8 +145,42 @@ void Scheduler::refill(Budget& budget) {
   budget.spent -= std::min(budget.spent, records_per_turn_);
 }
 
-rpc::Task<Result<rpc::FifoMutex::Guard>> Scheduler::order_writes(Flow& flow, Instant deadline) {
-  return lock(flow.writes, deadline);
+rpc::Task<Status> Scheduler::estimate(Instant deadline, std::function<Slice()> slice) {
+  // All estimates share a flow, so each slice queues again.
+  for (bool done = false; !done;) {
+    auto reading = read(estimates_, Lane::kEstimates, deadline, [&](Lane) {
+      Slice cost = slice();
+      done = std::exchange(cost.done, true);
+      return cost;
+    });
+    const Status status = co_await std::move(reading);
+    if (!status.ok()) co_return status;
+  }
+  co_return Status::success();
+}
+
+rpc::Task<Status> Scheduler::await_room(Flow& flow, Instant deadline) {
+  while (true) {
+    auto blocked = ask(flow.backlog);
+    const bool by_backlog = blocked != nullptr;
+    if (!by_backlog) blocked = ask(flow.room);
+    if (blocked == nullptr) co_return Status::success();
+    auto waiting = in_time(deadline, kj::mv(blocked).orDefault(kj::Promise<void>(kj::READY_NOW)));
+    const bool freed = co_await kj::mv(waiting);
+    if (!freed) co_return by_backlog ? queued_too_long() : no_room();
+  }
+}
+
+rpc::Task<Status> Scheduler::await_grant(WriteWindow::Permit& permit, Instant deadline) {
+  if (permit.granted()) co_return Status::success();
+  auto waiting = in_time(deadline, permit.when_granted());
+  co_await kj::mv(waiting);
+  if (permit.granted() && clock_.now() < deadline) co_return Status::success();
+  permit.finish();
+  Error error =
+      make_error(ErrorCode::kOverloaded, "the writes before this one did not commit in time");
+  error.retry_after = milliseconds(50);
+  co_return error;
 }
 
 rpc::Task<Result<CommandResults>> Scheduler::commit_bulk(Bytes command, Instant deadline) {

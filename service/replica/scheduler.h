@@ -4,8 +4,8 @@
 // of the loop. A connection has one read in a lane at a time, and none while its client is not
 // reading the previous answers.
 //
-// Entries are applied in log order, so a put waits for all entries before it. Expensive ("bulk")
-// entries are therefore proposed one at a time.
+// Entries are applied in log order, so a put waits for all entries before it. A window therefore
+// limits their bytes, and expensive ("bulk") entries are proposed one at a time.
 //
 // Loop thread. Tasks that still wait when the scheduler is destroyed fail with an exception.
 #pragma once
@@ -22,6 +22,7 @@
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
 #include "service/replica/commands.h"
+#include "service/replica/write_window.h"
 
 namespace coord::service {
 
@@ -42,6 +43,8 @@ struct Flow {
   Backlog backlog = {};
   Backlog room = {};  // the same for the memory of all clients; only Lane::kLarge waits for it
   std::array<rpc::FifoMutex, kLanes> reads = {};
+  // Held by the one call of this connection that waits for the window, which keeps their order.
+  rpc::FifoMutex entering = {};
   // Held by a call that has writes left to propose: later calls must not overtake it.
   rpc::FifoMutex writes = {};
 };
@@ -72,8 +75,16 @@ class Scheduler final {
   // Runs during each call of a `read`.
   const SliceTimer& timer() const { return timer_; }
 
-  // Waits until the earlier writes of the connection have been proposed.
-  rpc::Task<Result<rpc::FifoMutex::Guard>> order_writes(Flow& flow, Instant deadline);
+  // As read(), in Lane::kEstimates, and whatever the backlog of the connection is.
+  rpc::Task<Status> estimate(Instant deadline, std::function<Slice()> slice);
+  // Waits for what a large read would: the client's backlog, and memory.
+  rpc::Task<Status> await_room(Flow& flow, Instant deadline);
+
+  WriteWindow& window() { return window_; }
+  const WriteWindow& window() const { return window_; }
+  rpc::Task<Status> await_grant(WriteWindow::Permit& permit, Instant deadline);
+  // Waits for one of a connection's mutexes.
+  rpc::Task<Result<rpc::FifoMutex::Guard>> lock(rpc::FifoMutex& mutex, Instant deadline);
   // As Committer::commit(), after the previous bulk entry has been applied.
   rpc::Task<Result<CommandResults>> commit_bulk(Bytes command, Instant deadline);
 
@@ -102,7 +113,7 @@ class Scheduler final {
   // Resolves with T() at the deadline.
   template <class T>
   kj::Promise<T> until(Instant deadline, kj::Promise<T> promise);
-  rpc::Task<Result<rpc::FifoMutex::Guard>> lock(rpc::FifoMutex& mutex, Instant deadline);
+  kj::Promise<bool> in_time(Instant deadline, kj::Promise<void> promise);
 
   Committer& committer_;
   const Clock clock_;
@@ -111,6 +122,8 @@ class Scheduler final {
   std::array<Budget, kLanes> budgets_;
   // Its copies count the reads that take turns although they hold much memory.
   const std::shared_ptr<char> holders_ = std::make_shared<char>();
+  Flow estimates_;
+  WriteWindow window_{clock_};
   rpc::FifoMutex bulk_;
   Duration bulk_pause_{0};  // before the next bulk entry
   kj::Canceler waits_;

@@ -171,6 +171,10 @@ class Member final : private HostPeers, private HostDisk, private HostProcess {
     if (transport_ == nullptr) return nullptr;
     return transport_->service_of(peer);
   }
+  kj::Maybe<capnp::Capability::Client> bulk_service_of(MemberId peer) override {
+    if (transport_ == nullptr) return nullptr;
+    return transport_->service_of(peer, raft::Channel::kBulk);
+  }
   kj::Promise<Result<raft::Identification>> probe(std::string address, Duration timeout) override {
     return raft::identify(tls_->peer_network(), environment_.timer, std::move(address), timeout);
   }

@@ -139,6 +139,7 @@ void add_queues(Exposition& out, const Context& api) {
               {{"queue", queue}});
   };
   add("leader", api.leader.waiting());
+  add("writes", api.scheduler.window().waiting());
   add("proposals", api.deps.applier.pending());
   add("bulk_writes", api.scheduler.bulk_waiting());
   add("write_estimates", api.scheduler.waiting(Lane::kEstimates));

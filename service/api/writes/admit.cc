@@ -3,11 +3,12 @@
 
 #include "service/api/codec.h"
 #include "service/api/tree/hub.h"
-#include "service/api/write_costs.h"
 #include "service/api/writes/steps.h"
 #include "service/state/access_control.h"
+#include "service/state/accesses.h"
 #include "service/state/command_reader.h"
 #include "service/state/groups/groups.h"
+#include "service/state/limits.h"
 
 namespace coord::service {
 
@@ -172,6 +173,24 @@ Status check_write_level(const Context& api, const WriteRequest& request,
 Status check_origin(schema::Origin::Reader origin, schema::Write::Reader write) {
   if (origin.getTree() || !is_for_tree(write)) return Status::success();
   return make_error(ErrorCode::kPermissionDenied, "this write is only for ZooKeeper's protocol");
+}
+
+// Fails while unfinished deletes would copy over limits::kWriteBytesMax to the history ahead of
+// these writes. Applying has no such limit.
+Status check_deletes_ahead(const State& state, std::span<const schema::Write::Reader> writes) {
+  if (state.removals().empty()) return Status::success();
+  std::vector<Access> accesses;
+  for (const auto write : writes) list_accesses(write, accesses);
+  std::size_t bytes = 0;
+  for (const Access& access : accesses) {
+    if (access.writes_one_key()) bytes += state.bytes_deleted_ahead(access.range.begin);
+    if (bytes <= limits::kWriteBytesMax) continue;
+    Error error = make_error(ErrorCode::kOverloaded,
+                             "a large delete has yet to reach the keys of this request; try again");
+    error.retry_after = milliseconds(100);
+    return error;
+  }
+  return Status::success();
 }
 
 }  // namespace

@@ -14,8 +14,8 @@ namespace coord::service {
 
 namespace {
 
-// Limit on all results in one response. Connections accept only slightly larger messages.
-constexpr std::size_t kAnswerBytesMax = 2 * limits::kConfigurableRequestBytesMax;
+// A smaller result is sent to a follower, which need not wait until it has applied the entry.
+constexpr std::size_t kOmittedBytesMin = 4 * limits::kKiB;
 
 Error too_large_to_answer() {
   Error error =
@@ -82,7 +82,33 @@ void audit_writes(Context& api, const WriteRequest& request, const ValidatedWrit
   }
 }
 
+void describe_entries(const Context& api, const ValidatedWrites& validated,
+                      schema::LoggedWrites::Builder out) {
+  out.setIndex(api.deps.node.applied().value());
+  auto positions = out.initPositions(list_size(validated.valid.size()));
+  auto refused = validated.refused.begin();
+  for (unsigned position = 0, next = 0; next < positions.size(); ++position) {
+    if (refused != validated.refused.end() && refused->position == position) {
+      ++refused;
+    } else {
+      positions.set(next++, static_cast<std::uint16_t>(position));
+    }
+  }
+}
+
 }  // namespace
+
+void trim_results(std::span<WriteResult> results, std::size_t& bytes) {
+  for (WriteResult& result : results) {
+    if (result.failed() || std::holds_alternative<Unfinished>(result.value)) continue;
+    const std::size_t size = weight(result);
+    if (bytes > 0 && bytes + size > kAnswerBytesMax) {
+      result.value = too_large_to_answer();
+    } else {
+      bytes += size;
+    }
+  }
+}
 
 void answer_writes(Context& api, WriteRequest& request, const ValidatedWrites& validated,
                    std::span<const WriteResult> applied) {
@@ -94,7 +120,6 @@ void answer_writes(Context& api, WriteRequest& request, const ValidatedWrites& v
   auto results = out.initResults(static_cast<unsigned>(total));
   std::size_t next_applied = 0;
   std::size_t next_refused = 0;
-  std::size_t bytes = 0;
   std::size_t blocked = 0;
   for (unsigned i = 0; i < total; ++i) {
     const bool refused =
@@ -105,12 +130,9 @@ void answer_writes(Context& api, WriteRequest& request, const ValidatedWrites& v
       continue;
     }
     const WriteResult& result = applied[next_applied++];
-    const std::size_t size = weight(result);
-    if (bytes > 0 && bytes + size > kAnswerBytesMax && !result.failed()) {
-      results[i].setRevision(result.revision.value());
-      api.fail(too_large_to_answer(), results[i].initFailure());
+    if (request.tag != 0 && !result.failed() && weight(result) >= kOmittedBytesMin) {
+      if (!out.hasLogged()) describe_entries(api, validated, out.initLogged());
     } else {
-      bytes += size;
       encode(result, results[i]);
       if (is_blocked(result) && ++blocked <= kBlockedResultsMax) {
         add_blockers(api, request.origin(), validated.valid[next_applied - 1], results[i]);

@@ -7,8 +7,8 @@
 #include <variant>
 #include <vector>
 
-#include "service/api/write_costs.h"
 #include "service/api/writes/steps.h"
+#include "service/api/writes/stored_reads.h"
 #include "service/replica/commands.h"
 #include "service/state/limits.h"
 
@@ -42,15 +42,21 @@ bool may_change_many_locks(schema::Write::Reader write) {
          write.isLockBreak() || write.isGroup();
 }
 
-// Gives each write that reads stored data an entry of its own, so that other requests can run in
-// between. Also starts another entry before the locks of one could change too many keys.
-std::vector<WriteSpan> to_entries(WriteSpan writes) {
+// Gives each write that may read much an entry of its own, so that other requests can run in
+// between. Also starts another entry before one has too many reads, or its locks could change too
+// many keys.
+std::vector<WriteSpan> to_entries(const WriteRequest& request, WriteSpan writes) {
   std::vector<WriteSpan> entries;
   std::size_t begun = 0;
   std::size_t lock_writes = 0;
+  std::size_t reads = 0;
   for (std::size_t i = 0; i < writes.size(); ++i) {
+    const ReadShape shape = read_shape(writes[i]);
+    reads += shape.reads;
     const bool is_full = may_change_many_locks(writes[i]) && ++lock_writes % kLockWritesMax == 0;
-    if (!is_full && !reads_stored_data(writes[i])) continue;
+    if (!is_full && !shape.is_open_ended && reads <= (request.is_bulk ? 0 : kSingleReadsMax))
+      continue;
+    reads = 0;
     if (begun < i) entries.push_back(writes.subspan(begun, i - begun));
     entries.push_back(writes.subspan(i, 1));
     begun = i + 1;
@@ -64,6 +70,7 @@ Result<Bytes> to_command(Context& api, const WriteRequest& request, WriteSpan wr
   try {
     Stamp stamp = api.deps.applier.stamp();
     stamp.origin = request.origin();
+    stamp.tag = request.tag;
     return encode_writes(writes, stamp, bytes_hint, [&api] {
       return api.random.between(1, INT64_MAX);  // fits a client's signed 64-bit integer
     });
@@ -78,17 +85,32 @@ Error with_unknown_outcome(Error error) {
   return error;
 }
 
-using Committing = std::vector<kj::Promise<Result<CommandResults>>>;
+// The entries of one call. Their results are trimmed as they arrive, or they could take gigabytes.
+struct Committing {
+  void add(kj::Promise<Result<CommandResults>> entry) {
+    auto trim = [this](Result<CommandResults> applied) {
+      if (applied) trim_results(applied->writes, bytes);
+      return applied;
+    };
+    entries.push_back(entry.then(trim).eagerlyEvaluate(nullptr));
+  }
+
+  std::size_t bytes = 0;
+  std::vector<kj::Promise<Result<CommandResults>>> entries;
+};
 
 // Sets `records` to what applying the entry will read, or to at least kBulkRecords.
-rpc::Task<Status> estimate(Context& api, Flow& flow, WriteSpan entry, Instant deadline,
-                           std::size_t& records) {
-  return api.scheduler.read(flow, Lane::kEstimates, deadline, [&api, entry, &records](Lane) {
-    for (const auto write : entry) {
-      if (records < kBulkRecords) records += estimate_records(api.deps.state, write, kBulkRecords);
-    }
-    return Scheduler::Slice{.records = records};
+rpc::Task<Status> estimate(Context& api, WriteSpan entry, Instant deadline, std::size_t& records) {
+  StoredReads reads(api.deps.state, {});
+  for (const auto write : entry) reads.add(write);
+  auto estimating = api.scheduler.estimate(deadline, [&] {
+    Scheduler::Slice slice = reads.advance(api.scheduler.timer());
+    if (reads.cost() >= kBulkRecords) slice.bytes = 0;  // the queue of bulk entries paces those
+    return slice;
   });
+  const Status status = co_await std::move(estimating);
+  records = reads.cost();
+  co_return status;
 }
 
 // Proposes the writes in order, and before the connection's later writes. An error applies to the
@@ -96,7 +118,7 @@ rpc::Task<Status> estimate(Context& api, Flow& flow, WriteSpan entry, Instant de
 rpc::Task<Status> propose(Context& api, Flow& flow, const WriteRequest& request,
                           const ValidatedWrites& validated, Committing& committing,
                           Instant deadline) {
-  auto ordering = api.scheduler.order_writes(flow, deadline);
+  auto ordering = api.scheduler.lock(flow.writes, deadline);
   const auto in_order = co_await std::move(ordering);
   if (!in_order) co_return in_order.error();
   if (api.levels.space_status().deletes_wait &&
@@ -105,7 +127,7 @@ rpc::Task<Status> propose(Context& api, Flow& flow, const WriteRequest& request,
     const Status room = co_await std::move(waiting);
     if (!room.ok()) co_return room;
   }
-  const std::vector<WriteSpan> entries = to_entries(validated.valid);
+  const std::vector<WriteSpan> entries = to_entries(request, validated.valid);
   std::vector<Bytes> commands;
   for (const WriteSpan writes : entries) {
     Result<Bytes> command =
@@ -116,8 +138,9 @@ rpc::Task<Status> propose(Context& api, Flow& flow, const WriteRequest& request,
   for (std::size_t i = 0; i < entries.size(); ++i) {
     std::size_t records = 0;
     // A first-release member relies on its forwarded writes being proposed immediately.
-    if (api.deps.state.level() >= 2 && std::ranges::any_of(entries[i], may_be_bulk)) {
-      auto estimating = estimate(api, flow, entries[i], deadline, records);
+    if (api.deps.state.level() >= 2 &&
+        (request.is_bulk || std::ranges::any_of(entries[i], may_be_bulk))) {
+      auto estimating = estimate(api, entries[i], deadline, records);
       const Status estimated = co_await std::move(estimating);
       if (!estimated.ok()) co_return estimated;
     }
@@ -125,14 +148,14 @@ rpc::Task<Status> propose(Context& api, Flow& flow, const WriteRequest& request,
                             api.deps.applier.stamp().delete_bytes_max != 0 &&
                             std::ranges::any_of(entries[i], may_delete_many);
     if (records < kBulkRecords && !needs_room) {
-      committing.push_back(api.deps.applier.commit(std::move(commands[i]), deadline));
+      committing.add(api.deps.applier.commit(std::move(commands[i]), deadline));
       continue;
     }
     auto bulk = needs_room ? api.finisher.commit(std::move(commands[i]), deadline)
                            : api.scheduler.commit_bulk(std::move(commands[i]), deadline);
     auto applied = co_await std::move(bulk);
     if (!applied) co_return applied.error();
-    committing.emplace_back(std::move(applied));
+    committing.add(std::move(applied));
   }
   co_return Status::success();
 }
@@ -140,8 +163,13 @@ rpc::Task<Status> propose(Context& api, Flow& flow, const WriteRequest& request,
 // Whether propose() may make the writes wait, or split them into several entries.
 bool must_queue(const Context& api, const Flow* flow, WriteSpan writes) {
   if (flow != nullptr && flow->writes.locked()) return true;
-  return api.levels.space_status().deletes_wait || writes.size() >= kLockWritesMax ||
-         std::ranges::any_of(writes, may_be_bulk);
+  std::size_t reads = 0;
+  for (const auto write : writes) {
+    const ReadShape shape = read_shape(write);
+    reads += shape.reads;
+    if (shape.is_open_ended || write.isLeaseRevoke() || reads > kSingleReadsMax) return true;
+  }
+  return api.levels.space_status().deletes_wait || writes.size() >= kLockWritesMax;
 }
 
 rpc::Task<Result<CommandResults>> commit_queued(Context& api, Flow* flow, WriteRequest& request,
@@ -157,7 +185,7 @@ rpc::Task<Result<CommandResults>> commit_queued(Context& api, Flow* flow, WriteR
   request.timer().enter(Stage::kCommitting);
   std::optional<Error> failure;
   if (!proposed.ok()) failure = proposed.error();
-  for (auto& promise : committing) {
+  for (auto& promise : committing.entries) {
     auto applied = co_await kj::mv(promise);
     if (applied && applied->failure) applied = *std::move(applied->failure);
     if (applied && results.writes.empty()) {
@@ -177,7 +205,7 @@ rpc::Task<Result<CommandResults>> commit_queued(Context& api, Flow* flow, WriteR
 kj::Promise<Result<CommandResults>> commit_writes(Context& api, Flow* flow, WriteRequest& request,
                                                   const ValidatedWrites& validated,
                                                   Instant deadline) {
-  if (must_queue(api, flow, validated.valid))
+  if (request.is_bulk || must_queue(api, flow, validated.valid))
     return commit_queued(api, flow, request, validated, deadline);
   request.timer().enter(Stage::kCommitting);
   Result<Bytes> command = to_command(api, request, validated.valid, validated.bytes);
@@ -185,9 +213,8 @@ kj::Promise<Result<CommandResults>> commit_writes(Context& api, Flow* flow, Writ
   return api.deps.applier.commit(std::move(*command), deadline);
 }
 
-rpc::Task<Status> finish_delete(Context& api, const WriteRequest& request,
-                                schema::Write::Reader write, WriteResult& result,
-                                Instant deadline) {
+rpc::Task<Status> finish_delete(Context& api, WriteRequest& request, schema::Write::Reader write,
+                                WriteResult& result, Instant deadline) {
   while (const auto* removal = std::get_if<Unfinished>(&result.value)) {
     auto committing = api.finisher.commit_batch(*removal, deadline);
     auto next = co_await kj::mv(committing);
@@ -198,7 +225,8 @@ rpc::Task<Status> finish_delete(Context& api, const WriteRequest& request,
     if (write.getSession() == 0) continue;
     // Another leader finished the delete. Resending the write fetches the session's cached result.
     const WriteSpan again(&write, 1);
-    auto command = to_command(api, request, again, 0);
+    WriteRequest untagged(request.call(), request.origin(), request.timer());
+    auto command = to_command(api, untagged, again, 0);
     if (!command) co_return with_unknown_outcome(command.error());
     auto asking = api.deps.applier.commit(std::move(*command), deadline);
     next = co_await kj::mv(asking);

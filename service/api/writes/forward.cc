@@ -1,11 +1,14 @@
 // A follower's part in a write call.
 #include <algorithm>
+#include <iterator>
+#include <optional>
 #include <utility>
+#include <vector>
 
 #include "service/api/forward.h"
-#include "service/api/write_costs.h"
 #include "service/api/writes/merger.h"
 #include "service/api/writes/steps.h"
+#include "service/api/writes/stored_reads.h"
 
 namespace coord::service {
 
@@ -34,19 +37,65 @@ rpc::Task<Status> check_leader_level(Context& api, NeededLevel needed,
                        needed.what, needed.level, api.name_of(api.deps.node.leader()));
 }
 
+// The results of a forwarded call, as this member gets them by applying the call's entries. So the
+// leader need not send the large ones.
+class OwnResults {
+ public:
+  explicit OwnResults(Context& api) : api_(api), tag_(api.random.between(1, INT64_MAX)) {
+    api_.deps.applier.collect(tag_, [this](CommandResults&& entry) {
+      trim_results(entry.writes, bytes_);
+      std::ranges::move(entry.writes, std::back_inserter(results_));
+    });
+  }
+  ~OwnResults() { api_.deps.applier.forget(tag_); }
+  OwnResults(const OwnResults&) = delete;
+
+  std::uint64_t tag() const { return tag_; }
+
+  // Fills in the results that the leader has omitted.
+  rpc::Task<Status> complete(schema::Kv::WriteResults::Builder out, Instant deadline) {
+    const auto logged = out.disownLogged();
+    const auto positions = logged.getReader().getPositions();
+    auto applying = api_.deps.applier.applied(Index(logged.getReader().getIndex()), deadline);
+    co_await kj::mv(applying);
+    // Fewer: this member lags, or has installed a snapshot.
+    if (results_.size() != positions.size()) {
+      out.disownResults();
+      Error error =
+          make_error(ErrorCode::kConnectionLost,
+                     "this member is too far behind the leader to know the result of the write");
+      error.outcome = Outcome::kUnknown;
+      co_return error;
+    }
+    auto results = out.getResults();
+    for (unsigned i = 0; i < positions.size() && positions[i] < results.size(); ++i) {
+      auto result = results[positions[i]];
+      if (result.isFailure() && !result.hasFailure()) encode(results_[i], result);
+    }
+    co_return Status::success();
+  }
+
+ private:
+  Context& api_;
+  const std::uint64_t tag_;
+  std::vector<WriteResult> results_;
+  std::size_t bytes_ = 0;
+};
+
 }  // namespace
 
 rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
-                                const CallerPtr& caller, schema::Forward::Client leader,
-                                Instant deadline) {
+                                const CallerPtr& caller, Instant deadline) {
+  schema::Forward::Client leader = bulk_leader(api);
   request.timer().enter(Stage::kForwarded);
   KJ_DEFER(request.timer().enter(Stage::kFindingLeader));
-  auto ordering = api.scheduler.order_writes(flow, deadline);
+  auto ordering = api.scheduler.lock(flow.writes, deadline);
   auto in_order = co_await std::move(ordering);
   if (!in_order) co_return in_order.error();
   WriteRelay::Outgoing outgoing{.deadline = deadline, .flow = &flow};
   capnp::List<schema::Write>::Reader writes;
-  bool may_queue = false;
+  bool may_queue = request.is_bulk;
+  std::optional<OwnResults> own;
   const std::uint16_t level = api.deps.state.level();
   NeededLevel needed;
   try {
@@ -55,12 +104,9 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
     outgoing.bytes = size.wordCount * sizeof(capnp::word);
     outgoing.may_share = size.capCount == 0;
     writes = params.getWrites();
-    // A few bytes can stand for millions of empty writes.
-    if (Status count = api.validator.check_call_size(writes.size(), 0); !count.ok()) {
-      co_return count;
-    }
     for (const auto write : writes) {
       may_queue = may_queue || may_be_bulk(write);
+      if (!own && read_shape(write).reads > 0) own.emplace(api);
       // On a short disk, a delete waits for room.
       if (only_deletes(write)) outgoing.may_share = false;
       // An older leader refuses a mark by itself, and the other writes of its call must go on.
@@ -79,7 +125,11 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
     may_queue = may_queue || needed.level > kAutomaticLevel;
   }
   if (may_queue) outgoing.may_share = false;
-  const WriteMerger::Writes forwarded{.caller = caller, .list = writes, .outgoing = outgoing};
+  const WriteMerger::Writes forwarded{.caller = caller,
+                                      .list = writes,
+                                      .outgoing = outgoing,
+                                      .tag = own ? own->tag() : 0,
+                                      .is_bulk = request.is_bulk};
   try {
     auto sent = api.merger.forward(kj::mv(leader), request.call(), forwarded);
     // Hold the order guard only if the leader may queue this call, where later ones would overtake.
@@ -89,8 +139,12 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
   } catch (const kj::Exception& exception) {
     co_return malformed(exception);
   }
+  in_order->reset();
+  if (own && request.call().getResults().hasLogged()) {
+    auto completing = own->complete(request.call().getResults(), deadline);
+    co_return co_await std::move(completing);
+  }
   if (outgoing.bytes > kPacedWriteBytes) {
-    in_order->reset();
     const Instant now = api.deps.clock.now();
     const Revision revision(request.call().getResults().getHeader().getRevision());
     auto applying =

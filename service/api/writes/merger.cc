@@ -52,6 +52,8 @@ rpc::Task<Status> relay_writes(Context& api, schema::Forward::Client leader, Wri
   const auto fill = [&](schema::Kv::WriteParams::Builder params) {
     params.setOrigin(*writes.caller->origin);
     params.setDeadlineMs(api.remaining_ms(writes.outgoing.deadline));
+    params.setTag(writes.tag);
+    params.setBulk(writes.is_bulk);
     add_writes(params);
   };
   return api.write_relay.forward(kj::mv(leader), call, writes.outgoing, std::cref(fill));

@@ -23,6 +23,9 @@ class WriteMerger final {
     // Valid until the task is dropped. Their pointers were checked, by totalSize().
     capnp::List<schema::Write>::Reader list = {};
     WriteRelay::Outgoing outgoing = {};
+    // As in Kv.write.
+    std::uint64_t tag = 0;
+    bool is_bulk = false;
   };
 
   explicit WriteMerger(Context& api) : api_(api) {}

@@ -77,7 +77,7 @@ rpc::Task<Status> write_locally(Context& api, Flow* flow, WriteRequest& request,
     validated->reservations.clear();
     if (flow != nullptr) {
       // The connection's later writes must not overtake. commit_writes() must not wait again.
-      auto ordering = api.scheduler.order_writes(*std::exchange(flow, nullptr), deadline);
+      auto ordering = api.scheduler.lock(std::exchange(flow, nullptr)->writes, deadline);
       auto guard = co_await std::move(ordering);
       if (!guard) co_return guard.error();
       in_order.emplace(std::move(*guard));
@@ -107,6 +107,8 @@ rpc::Task<Status> write_locally(Context& api, Flow* flow, WriteRequest& request,
     Status status = co_await std::move(finishing);
     if (!status.ok()) co_return status;
   }
+  std::size_t bytes = 0;
+  if (results.size() > 1) trim_results(results, bytes);
   answer_writes(api, request, *validated, results);
   co_return Status::success();
 }
@@ -144,13 +146,12 @@ std::optional<Operation> operation_of(schema::Write::Which kind) {
   return std::nullopt;
 }
 
-// Returns their number. A malformed or oversized call is left to validation.
+// Returns their number. A malformed call is left to validation.
 std::size_t add_operations(Context& api, WriteCall& call, const CallerPtr& caller,
                            RequestTimer& timer) {
   std::size_t count = 0;
   kj::runCatchingExceptions([&] {
     const auto writes = call.getParams().getWrites();
-    if (writes.size() > limits::kCallOperationsMax) return;
     for (const auto write : writes) {
       if (const auto operation = operation_of(write.which())) timer.add(*operation);
       api.activity->count_write(caller, write, api.etcd_validator);
@@ -166,29 +167,69 @@ bool is_failure_to_commit(ErrorCode code) {
          code == ErrorCode::kOverloaded;
 }
 
+// The leader answers a call whose writes are all invalid without a commit.
+bool has_committed(WriteCall& call) {
+  for (const auto result : call.getResults().asReader().getResults()) {
+    if (!result.isFailure()) return true;
+  }
+  return false;
+}
+
+// The member that forwards a call has admitted it to its own window.
+rpc::Task<void> serve_forwarded(Context& api, WriteCall call, CallerPtr caller) {
+  if (!api.leader.is_local()) co_return refuse(api, call, api.not_leader());
+  const auto params = call.getParams();
+  RequestTimer timer(api.requests, caller->author);
+  WriteRequest request(call, params.getOrigin(), timer);
+  request.is_bulk = params.getBulk();
+  request.tag = params.getTag();
+  auto writing = write_locally(api, nullptr, request, api.deadline(params.getDeadlineMs()));
+  const Status status = co_await std::move(writing);
+  if (!status.ok()) refuse(api, call, status.error());
+}
+
+rpc::Task<void> serve_client(Context& api, Flow& flow, WriteCall call, CallerPtr caller) {
+  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
+  const Result<CallSize> size = measure_call(api, call);
+  if (!size) co_return refuse(api, call, size.error());
+  RequestTimer timer(api.requests, caller->author);
+  const std::size_t writes = add_operations(api, call, caller, timer);
+  WriteRequest request(call, *caller->origin, timer);
+  const auto fail = [&](const Error& error) {
+    if (is_failure_to_commit(error.code)) api.requests.count_failed_writes(writes);
+    refuse(api, call, error);
+  };
+  Entered entered;
+  auto entering = enter_window(api, flow, request, *size, deadline, entered);
+  Status status = co_await std::move(entering);
+  if (!status.ok()) co_return fail(status.error());
+
+  timer.enter(Stage::kFindingLeader);
+  const bool had_leader = !api.deps.node.leader().is_zero();
+  auto local = [&] { return write_locally(api, &flow, request, deadline); };
+  auto remote = [&](const schema::Forward::Client&) {
+    return forward_write(api, flow, request, caller, deadline);
+  };
+  const Forwarder::Job job{deadline, Forwarding::kAllowed, std::ref(local), std::ref(remote)};
+  auto attempt = api.forwarder.attempt(job);
+  entered.until_begun.reset();
+  status = co_await std::move(attempt);
+  if (!status.ok()) {
+    auto retrying = api.forwarder.retry(job, status);
+    status = co_await std::move(retrying);
+  } else if (had_leader && has_committed(call)) {
+    entered.permit->measure();
+  }
+  if (status.ok() || status.error().code != ErrorCode::kDeadlineExceeded) entered.permit->finish();
+  if (!status.ok()) fail(status.error());
+}
+
 }  // namespace
 
 rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, CallerPtr caller) {
-  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  const Forwarding forwarding = forwarding_for(*caller);
-  RequestTimer timer(api.requests, caller->author);
-  const bool from_client = caller->kind == Caller::Kind::kClient;
-  const std::size_t own_writes = from_client ? add_operations(api, call, caller, timer) : 0;
-  timer.enter(Stage::kFindingLeader);
-  WriteRequest request(call, from_client ? *caller->origin : call.getParams().getOrigin(), timer);
-  auto local = [&] { return write_locally(api, from_client ? &flow : nullptr, request, deadline); };
-  auto remote = [&](schema::Forward::Client leader) {
-    return forward_write(api, flow, request, caller, kj::mv(leader), deadline);
-  };
-  const Forwarder::Job job{deadline, forwarding, std::ref(local), std::ref(remote)};
-  auto attempt = api.forwarder.attempt(job);
-  Status status = co_await std::move(attempt);
-  if (status.ok()) co_return;
-  auto retrying = api.forwarder.retry(job, status);
-  status = co_await std::move(retrying);
-  if (status.ok()) co_return;
-  if (is_failure_to_commit(status.error().code)) api.requests.count_failed_writes(own_writes);
-  refuse(api, call, status.error());
+  if (caller->kind == Caller::Kind::kClient)
+    return serve_client(api, flow, call, std::move(caller));
+  return serve_forwarded(api, call, std::move(caller));
 }
 
 }  // namespace coord::service

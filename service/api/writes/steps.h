@@ -36,6 +36,10 @@ class WriteRequest {
     return copy_->getRoot<schema::Kv::WriteParams>().asReader();
   }
 
+  // As in Kv.write. The tag is set only on the leader, for a forwarded call.
+  bool is_bulk = false;
+  std::uint64_t tag = 0;
+
  private:
   WriteCall call_;
   schema::Origin::Reader origin_;
@@ -61,6 +65,27 @@ struct ValidatedWrites {
   std::optional<LevelRequest> wanted_level;
 };
 
+// --- enter.cc ------------------------------------------------------------------------------------
+
+// What can be said of a client's call without the state.
+struct CallSize {
+  std::size_t bytes = 0;
+  bool reads = false;  // stored data
+};
+// Must precede any other walk of the call: it refuses lists that are longer than their bytes.
+Result<CallSize> measure_call(const Context& api, WriteCall& call);
+
+// A client's call in this member's write window.
+struct Entered {
+  std::optional<WriteWindow::Permit> permit;
+  // Holds back the connection's later calls: until this one has begun, or else until it has ended.
+  rpc::FifoMutex::Guard until_begun;
+  rpc::FifoMutex::Guard until_ended;
+};
+// Waits until the request and its result fit. Sets `request.is_bulk`.
+rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, CallSize size,
+                               Instant deadline, Entered& entered);
+
 // --- admit.cc ------------------------------------------------------------------------------------
 
 // Checks each write's form, feature level, rights, quotas and disk space. On the leader. `raised`
@@ -78,8 +103,8 @@ kj::Promise<Result<CommandResults>> commit_writes(Context& api, Flow* flow, Writ
                                                   const ValidatedWrites& validated,
                                                   Instant deadline);
 // Proposes the remaining parts of a large delete, one at a time, until it has a result.
-rpc::Task<Status> finish_delete(Context& api, const WriteRequest& request,
-                                schema::Write::Reader write, WriteResult& result, Instant deadline);
+rpc::Task<Status> finish_delete(Context& api, WriteRequest& request, schema::Write::Reader write,
+                                WriteResult& result, Instant deadline);
 
 // --- answer.cc -----------------------------------------------------------------------------------
 
@@ -91,6 +116,12 @@ inline capnp::MessageSize answer_size(std::size_t writes) {
   return {writes * 16 + 24, 0};
 }
 
+// Limit on all results in one response. Connections accept only slightly larger messages.
+constexpr std::size_t kAnswerBytesMax = 2 * limits::kConfigurableRequestBytesMax;
+
+// Replaces the results beyond that limit by errors. `bytes` is the running total of their call.
+void trim_results(std::span<WriteResult> results, std::size_t& bytes);
+
 // Builds the response, and the records for the audit log.
 void answer_writes(Context& api, WriteRequest& request, const ValidatedWrites& validated,
                    std::span<const WriteResult> applied);
@@ -99,7 +130,6 @@ void answer_writes(Context& api, WriteRequest& request, const ValidatedWrites& v
 
 // Sends a client's call to the leader, and copies the response.
 rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
-                                const CallerPtr& caller, schema::Forward::Client leader,
-                                Instant deadline);
+                                const CallerPtr& caller, Instant deadline);
 
 }  // namespace coord::service

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <array>
+#include <functional>
 #include <map>
 #include <memory>
 #include <set>
@@ -45,6 +46,8 @@ class MapTables final : public Tables {
     std::size_t bytes = 0;             // bytes written
     std::size_t value_bytes_read = 0;  // from kValues
   };
+  // Called with each get(), as for a disk's delay.
+  std::function<void(Table)> on_get = [](Table) {};
   Steps take_steps() { return std::exchange(steps_, {}); }
 
  private:

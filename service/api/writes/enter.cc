@@ -1,0 +1,140 @@
+// Admits a client's write call to the write window of the member that it called.
+#include <algorithm>
+#include <utility>
+
+#include "service/api/writes/steps.h"
+#include "service/api/writes/stored_reads.h"
+
+namespace coord::service {
+
+namespace {
+
+// An update that compares a value, and otherwise returns it, reads a few times its own size. The
+// window bounds that as well as it bounds the request.
+constexpr std::size_t kReadBytesPerRequestByte = 4;
+// The results of bulk calls cross no link, but take memory: their queue holds two of the largest.
+constexpr std::size_t kBulkResultDivisor = 2 * kAnswerBytesMax / WriteWindow::kBytesMin;
+
+// Counts the elements of a call's lists. Structs without fields take no bytes, so a tiny message
+// can announce millions.
+class ElementCounter {
+ public:
+  explicit ElementCounter(std::size_t max) : left_(max) {}
+
+  bool fits(schema::Write::Reader write) {
+    if (write.isTxn()) return fits(write.getTxn());
+    if (write.isLockAcquireWith()) return take(write.getLockAcquireWith().getOthers().size());
+    if (!write.isTree()) return true;
+    if (!take(write.getTree().size())) return false;
+    for (const auto operation : write.getTree()) {
+      if (!take(operation.getAcl().size())) return false;
+    }
+    return true;
+  }
+
+ private:
+  bool fits(schema::Txn::Reader txn) {
+    for (const auto branch : {txn.getThen(), txn.getElse()}) {
+      if (!take(branch.size())) return false;
+      for (const auto operation : branch) {
+        if (operation.isTxn() && !fits(operation.getTxn())) return false;
+      }
+    }
+    return take(txn.getCompares().size());
+  }
+
+  bool take(std::size_t elements) {
+    if (elements > left_) return false;
+    left_ -= elements;
+    return true;
+  }
+
+  std::size_t left_;
+};
+
+// Returns about how many bytes of stored data the results will have.
+rpc::Task<Result<std::size_t>> estimate_results(Context& api, WriteRequest& request, CallSize size,
+                                                Instant deadline) {
+  const std::size_t cost_max = kBulkRecords + kReadBytesPerRequestByte * size.bytes / limits::kKiB;
+  StoredReads reads(api.deps.state, {.cost_max = cost_max});
+  std::size_t with_values = 0;
+  try {
+    for (const auto write : request.call().getParams().getWrites()) {
+      const ReadShape shape = read_shape(write);
+      if (shape.reads == 0 && !may_be_bulk(write)) continue;
+      if (!api.etcd_validator.check(write).ok()) continue;  // the leader refuses it
+      reads.add(write);
+      if (shape.has_values) ++with_values;
+    }
+  } catch (const kj::Exception& exception) {
+    co_return malformed(exception);
+  }
+  auto estimating = api.scheduler.estimate(deadline, [&] {
+    Scheduler::Slice slice = reads.advance(api.scheduler.timer());
+    slice.bytes = 0;  // the window paces those
+    return slice;
+  });
+  const Status estimated = co_await std::move(estimating);
+  if (!estimated.ok()) co_return estimated.error();
+  request.is_bulk = reads.cost() >= cost_max;
+  if (!request.is_bulk) co_return reads.bytes();
+  co_return std::min(with_values * limits::kResponseBytesMax, kAnswerBytesMax);
+}
+
+}  // namespace
+
+Result<CallSize> measure_call(const Context& api, WriteCall& call) {
+  try {
+    const auto params = call.getParams();
+    const auto writes = params.getWrites();
+    if (Status count = api.validator.check_call_size(writes.size(), 0); !count.ok())
+      return count.error();
+    const std::size_t words = params.totalSize().wordCount;
+    CallSize size{.bytes = words * sizeof(capnp::word)};
+    ElementCounter elements(words);
+    for (const auto write : writes) {
+      if (!elements.fits(write)) {
+        return make_error(ErrorCode::kTooManyOperations,
+                          "the request announces more operations than its {} bytes can hold",
+                          size.bytes);
+      }
+      const ReadShape shape = read_shape(write);
+      if (shape.reads > 0 || shape.is_open_ended || write.isLeaseRevoke()) size.reads = true;
+    }
+    return size;
+  } catch (const kj::Exception& exception) {
+    return malformed(exception);
+  }
+}
+
+rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, CallSize size,
+                               Instant deadline, Entered& entered) {
+  request.timer().enter(Stage::kQueued);
+  auto ordering = api.scheduler.lock(flow.entering, deadline);
+  auto in_order = co_await std::move(ordering);
+  if (!in_order) co_return in_order.error();
+  entered.until_begun = std::move(*in_order);
+  std::size_t result_bytes = 0;
+  if (size.reads) {
+    auto estimating = estimate_results(api, request, size, deadline);
+    const auto estimated = co_await std::move(estimating);
+    if (!estimated) co_return estimated.error();
+    result_bytes = *estimated;
+  }
+  if (result_bytes > Scheduler::kSmallBytes) {
+    auto waiting = api.scheduler.await_room(flow, deadline);
+    const Status room = co_await std::move(waiting);
+    if (!room.ok()) co_return room;
+  }
+  if (request.is_bulk && result_bytes > 0) {
+    entered.until_ended = entered.until_begun;
+    result_bytes /= kBulkResultDivisor;
+  }
+  entered.permit.emplace(
+      api.scheduler.window(),
+      WriteWindow::Call{.bytes = size.bytes + result_bytes, .is_bulk = request.is_bulk});
+  auto waiting = api.scheduler.await_grant(*entered.permit, deadline);
+  co_return co_await std::move(waiting);
+}
+
+}  // namespace coord::service

@@ -1,0 +1,206 @@
+#include "service/api/writes/stored_reads.h"
+
+#include <algorithm>
+
+#include "service/api/codec.h"
+#include "service/state/limits.h"
+
+namespace coord::service {
+
+namespace {
+
+// No later batch of a large delete has more keys: see kRemovalBatchBytes.
+constexpr std::size_t kRemovalKeys = 4096;
+
+// Passes each read of a write to `take`, and finds their shape.
+template <class Take>
+struct ReadVisitor {
+  Take take;
+  ReadShape shape = {};
+
+  void visit(schema::Write::Reader write) {
+    if (write.isPut()) visit(write.getPut());
+    if (write.isDelete()) visit(write.getDelete());
+    if (write.isCompareAndSwap()) add_key(write.getCompareAndSwap().getKey());
+    if (write.isTxn()) visit(write.getTxn());
+    if (write.isTree()) shape.is_open_ended = write.getTree().size() >= kBulkRecords;
+  }
+
+  void visit(schema::Txn::Reader txn) {
+    for (const auto compare : txn.getCompares()) visit(compare);
+    for (const auto branch : {txn.getThen(), txn.getElse()}) {
+      for (const auto operation : branch) {
+        if (operation.isGet()) visit(operation.getGet());
+        if (operation.isPut()) visit(operation.getPut());
+        if (operation.isDelete()) visit(operation.getDelete());
+        if (operation.isIncrement()) add_key(operation.getIncrement().getKey());
+        if (operation.isTxn()) visit(operation.getTxn());
+      }
+    }
+  }
+
+  // A comparison that fails returns the key that it met.
+  void visit(schema::Compare::Reader compare) {
+    if (compare.isCount()) {
+      // Reading one key more than the operand decides the comparison.
+      const auto count = compare.getCount();
+      add({.range = decode(count.getRange()), .limit = count.getCount() + 1, .keys_only = true});
+    } else if (compare.hasEach()) {
+      add({.range = decode(compare.getEach()), .count_only = !compare.isValue()});
+      add({.range = decode(compare.getEach()), .limit = 1});
+    } else {
+      add_key(compare.getKey());
+    }
+  }
+
+  void visit(schema::Get::Reader get) {
+    RangeQuery query{.range = decode(get.getRange()),
+                     .revision = Revision(get.getRevision()),
+                     .limit = get.getLimit(),
+                     .keys_only = get.getKeysOnly(),
+                     .count_only = get.getCountOnly(),
+                     .skip_reserved = get.getSkipReserved()};
+    add(query);
+    if (!get.hasSelection() || query.count_only || query.limit == 0) return;
+    // It scans the whole range. Above, the first keys stand for those that it selects.
+    query.limit = 0;
+    query.keys_only = false;
+    query.count_only = get.getSelection().getSortBy() != schema::Selection::Attribute::VALUE;
+    add(query);
+  }
+
+  void visit(schema::Put::Reader put) {
+    if (put.getKeepValue()) shape.is_open_ended = true;
+    if (put.getKeepValue() || put.getWantPrevious()) add_key(put.getKey());
+  }
+
+  void visit(schema::Delete::Reader erase) {
+    if (erase.getRange().isSingle() && !erase.getWantPrevious()) return;
+    add({.range = decode(erase.getRange()),
+         .limit = limits::kWriteKeysMax,
+         .keys_only = !erase.getWantPrevious()});
+  }
+
+  void add_key(capnp::Data::Reader key) { add({.range = {.begin = view(key)}}); }
+
+  void add(const RangeQuery& query) {
+    ++shape.reads;
+    if (!query.keys_only && !query.count_only) shape.has_values = true;
+    if (query.range.kind != KeyRange::Kind::kSingle || !query.revision.is_zero()) {
+      shape.is_open_ended = true;
+    }
+    take(query);
+  }
+};
+
+template <class Take>
+ReadShape visit_reads(schema::Write::Reader write, Take take) {
+  ReadVisitor<Take> visitor{take};
+  visitor.visit(write);
+  return visitor.shape;
+}
+
+// A malformed entry is left to the state.
+ReadShape entry_shape(const raft::Entry& entry) {
+  if (entry.type != raft::EntryType::kCommand) return {};
+  try {
+    CommandReader reader(entry.payload);
+    const auto command = reader.get();
+    if (command.isGoOn()) return {.reads = 1, .is_open_ended = true};
+    if (!command.isWrites()) return {};
+    ReadShape all;
+    for (const auto write : command.getWrites()) {
+      const ReadShape one = read_shape(write);
+      all.reads += one.reads;
+      all.is_open_ended = all.is_open_ended || one.is_open_ended;
+    }
+    return all;
+  } catch (const kj::Exception&) {
+    return {};
+  }
+}
+
+}  // namespace
+
+ReadShape read_shape(schema::Write::Reader write) {
+  return visit_reads(write, [](const RangeQuery&) {});
+}
+
+void StoredReads::add(schema::Write::Reader write) {
+  if (write.isLeaseRevoke()) {
+    const auto lease = state_.lease_without_locks(LeaseId(write.getLeaseRevoke()));
+    if (lease) records_ += lease->attached_keys;
+  }
+  if (write.isTree()) records_ += write.getTree().size();
+  visit_reads(write, [this](const RangeQuery& query) { add(query); });
+}
+
+Scheduler::Slice StoredReads::advance(const SliceTimer& timer) {
+  const std::size_t bytes_before = bytes_;
+  std::size_t records = 0;
+  while (!done() && records < kBulkRecords && (records == 0 || !timer.is_over())) {
+    records += 1 + read_next(timer);
+  }
+  return {.done = done(), .records = records, .bytes = bytes_ - bytes_before};
+}
+
+// Returns how many records were read.
+std::size_t StoredReads::read_next(const SliceTimer& timer) {
+  static const ItemSink kDiscard = [](const ItemView&) {};
+  RangeQuery& wanted = queries_[next_];
+  RangeQuery query = wanted;
+  query.keys_only = wanted.keys_only || !options_.reads_values;
+  query.cursor = cursor_;
+  query.scan_max = kBulkRecords;
+  query.sink = &kDiscard;
+  query.timer = &timer;
+  auto read = state_.range(query);
+  RangeResult found = read ? std::move(*read) : RangeResult();
+  // One record of a single key is in proportion to the request.
+  records_ += found.scanned - (read && query.range.kind == KeyRange::Kind::kSingle ? 1 : 0);
+  bytes_ += found.sunk_bytes + (query.keys_only && !wanted.keys_only ? found.value_bytes : 0);
+  if (found.more && (wanted.limit == 0 || found.sunk_items < wanted.limit)) {
+    if (wanted.limit != 0) wanted.limit -= found.sunk_items;
+    wanted.resume = found.resume;
+    cursor_ = std::move(found.cursor);
+  } else {
+    cursor_.clear();
+    ++next_;
+  }
+  return found.scanned;
+}
+
+std::size_t Prefetcher::prepare(std::span<const raft::Entry> entries) {
+  for (std::size_t i = 0; i < entries.size(); ++i) {
+    const ReadShape shape = entry_shape(entries[i]);
+    if (shape.reads == 0) continue;
+    if (!shape.is_open_ended && shape.reads <= kSingleReadsMax) return i + 1;
+    return i == 0 && fetch(entries[0]) ? 1 : i;
+  }
+  return entries.size();
+}
+
+// Runs one slice. Returns whether it was the last.
+bool Prefetcher::fetch(const raft::Entry& entry) {
+  if (entry_.id != entry.id) {
+    entry_ = entry;
+    const auto command = command_.emplace(entry_.payload).get();
+    reads_.emplace(state_, StoredReads::Options{.cost_max = limits::kWriteKeysScannedMax,
+                                                .reads_values = true});
+    if (command.isWrites()) {
+      for (const auto write : command.getWrites()) reads_->add(write);
+    }
+    for (const State::Removing& removing : state_.removals()) {
+      if (!command.isGoOn() || command.getGoOn() != removing.removal.number) continue;
+      removal_next_ = removing.next;
+      reads_->add({.range = {.kind = KeyRange::Kind::kToEnd, .begin = removal_next_},
+                   .limit = kRemovalKeys,
+                   .keys_only = true});
+    }
+  }
+  timer_.start();
+  // No result is larger.
+  return reads_->advance(timer_).done || reads_->bytes() >= limits::kEtcdReplyBytesMax;
+}
+
+}  // namespace coord::service

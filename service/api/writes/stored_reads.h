@@ -1,0 +1,92 @@
+// The stored data that writes read when they are applied. An entry is applied in one piece, so that
+// data is measured before the entry is proposed, and fetched from the disk before it is applied.
+//
+// Loop thread. Functions throw kj::Exception on a malformed write.
+#pragma once
+
+#include <cstddef>
+#include <optional>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "schema/coord.capnp.h"
+#include "service/replica/scheduler.h"
+#include "service/state/command_reader.h"
+#include "service/state/state.h"
+
+namespace coord::service {
+
+// Applying entries that read this many records takes about a millisecond.
+inline constexpr std::size_t kBulkRecords = 1000;
+// This many reads of single keys take some tens of milliseconds at worst: if each has the largest
+// value, or waits for the disk.
+inline constexpr std::size_t kSingleReadsMax = 16;
+
+// What a write may read, in all branches of a transaction.
+struct ReadShape {
+  std::size_t reads = 0;
+  bool has_values = false;
+  // It has a range of keys, reads the past, keeps a value, or names kBulkRecords nodes.
+  bool is_open_ended = false;
+};
+ReadShape read_shape(schema::Write::Reader write);
+
+// Whether the leader may queue the write even in a call that is not marked as bulk. The member that
+// forwards it must agree, and may be of an older version.
+inline bool may_be_bulk(schema::Write::Reader write) {
+  return write.isLeaseRevoke() || read_shape(write).is_open_ended;
+}
+
+// Runs the reads of some writes in slices, and keeps nothing. The writes must outlive it.
+class StoredReads final {
+ public:
+  struct Options {
+    std::size_t cost_max = kBulkRecords;  // it stops there
+    bool reads_values = false;            // rather than only their sizes
+  };
+  StoredReads(const State& state, Options options) : state_(state), options_(options) {}
+
+  void add(schema::Write::Reader write);
+  void add(const RangeQuery& query) { queries_.push_back(query); }
+  Scheduler::Slice advance(const SliceTimer& timer);
+
+  // Of the keys and values that the results may have.
+  std::size_t bytes() const { return bytes_; }
+  // The records of ranges and leases, and one for each KiB.
+  std::size_t cost() const { return records_ + bytes_ / limits::kKiB; }
+
+ private:
+  bool done() const { return next_ == queries_.size() || cost() >= options_.cost_max; }
+  std::size_t read_next(const SliceTimer& timer);
+
+  const State& state_;
+  const Options options_;
+  std::vector<RangeQuery> queries_;
+  std::size_t next_ = 0;
+  std::string cursor_;  // within that query
+  std::size_t records_ = 0;
+  std::size_t bytes_ = 0;
+};
+
+// Implements raft::StateMachine::prepare(). An entry that reads stored data is applied by itself.
+// If it may read much, that data is first brought into the page cache, in slices.
+class Prefetcher final {
+ public:
+  Prefetcher(const State& state, SliceTimer timer) : state_(state), timer_(std::move(timer)) {}
+
+  std::size_t prepare(std::span<const raft::Entry> entries);
+
+ private:
+  bool fetch(const raft::Entry& entry);
+
+  const State& state_;
+  SliceTimer timer_;
+  // While an entry is being prepared, each of these points into those before it.
+  raft::Entry entry_;
+  std::optional<CommandReader> command_;
+  std::string removal_next_;
+  std::optional<StoredReads> reads_;
+};
+
+}  // namespace coord::service

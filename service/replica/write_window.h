@@ -1,0 +1,110 @@
+// Admission control for the writes of one member's clients. A renewal waits for all entries before
+// it, so the window admits only as many bytes as add about kDelay to a write.
+//
+// The size follows from the times of whole calls. So it covers whatever is slowest, be that a link,
+// a disk or a loop, and it shrinks under the load that other members admit.
+//
+// Loop thread. Must outlive its permits.
+#pragma once
+
+#include <kj/async.h>
+
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <optional>
+
+#include "raft/base/limits.h"
+#include "schema/rpc/sync.h"
+#include "service/replica/clock.h"
+
+namespace coord::service {
+
+class WriteWindow final {
+  struct Queue;
+
+ public:
+  static constexpr Duration kDelay = milliseconds(50);
+  // A link of 20 Mbit/s carries this much in kDelay. Each queue may fill it, and exceed it by one
+  // call, whatever the other queues hold.
+  static constexpr std::size_t kBytesMin = 128 * limits::kKiB;
+  // The windows of seven members fit into the leader's log, so a burst waits instead of failing.
+  static constexpr std::size_t kBytesMax = limits::kUncommittedBytesMax / 8;
+
+  struct Call {
+    std::size_t bytes = 0;  // of its request and its result
+    // It will wait for other bulk entries (scheduler.h), so its time says nothing about the window.
+    bool is_bulk = false;
+  };
+
+  // A call's place in a queue, and then in the window.
+  class Permit final {
+   public:
+    Permit(WriteWindow& window, Call call);
+    // Without finish(), the call's bytes may still be on their way, and count for a while longer.
+    // Otherwise clients with short timeouts could fill the log.
+    ~Permit();
+    Permit(const Permit&) = delete;
+
+    bool granted() const { return granted_at_.has_value(); }
+    // Only while it is not granted.
+    kj::Promise<void> when_granted() { return signal_.wait(); }
+    // The call has just committed, at its first attempt.
+    void measure() { window_.measure(*this); }
+    // The call was answered.
+    void finish() { finished_ = true; }
+
+   private:
+    friend class WriteWindow;
+    WriteWindow& window_;
+    const std::size_t bytes_;
+    Queue& queue_;
+    std::multimap<std::uint64_t, Permit*>::iterator place_;  // until it is granted
+    std::optional<Instant> granted_at_;
+    std::size_t in_flight_ = 0;  // bytes, just after the grant
+    bool finished_ = false;
+    rpc::Signal signal_;
+  };
+
+  explicit WriteWindow(Clock clock);
+
+  // Another leader may be at another distance.
+  void on_new_leader() { idle_time_.reset(); }
+
+  std::size_t bytes_max() const { return static_cast<std::size_t>(bytes_max_); }
+  std::size_t waiting() const;
+
+ private:
+  // Fair queueing: a call's rank is that of the last granted one plus its own bytes. So a smaller
+  // call overtakes, but no call starves.
+  struct Queue {
+    std::multimap<std::uint64_t, Permit*> waiting;  // by rank
+    std::uint64_t rank = 0;
+    std::size_t bytes = 0;  // granted
+  };
+  struct Abandoned {
+    Queue* queue;
+    std::size_t bytes;
+  };
+
+  Queue& queue_for(Call call);
+  bool has_room(const Queue& queue) const;
+  void grant(Permit& permit);
+  void release(Queue& queue, std::size_t bytes);
+  void abandon(const Permit& permit);
+  void measure(const Permit& permit);
+  void resize(const Permit& permit, Duration time);
+  Duration goal() const { return idle_time_.value_or(Duration(0)) + kDelay; }
+  bool sweep();
+
+  const Clock clock_;
+  Queue small_;  // a lock never waits here for a large write
+  Queue large_;
+  Queue bulk_;  // outside the window
+  double bytes_max_ = kBytesMin;
+  std::optional<Duration> idle_time_;            // of a write that waits for no other
+  std::multimap<Instant, Abandoned> abandoned_;  // by the time of their release
+  DeadlineSweeper sweeper_;
+};
+
+}  // namespace coord::service

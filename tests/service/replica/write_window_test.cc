@@ -1,0 +1,124 @@
+// The write window in front of a model of the log: one queue with a rate and a fixed delay.
+#include "service/replica/write_window.h"
+
+#include <gtest/gtest.h>
+
+#include <algorithm>
+#include <list>
+#include <optional>
+
+namespace coord::service {
+namespace {
+
+class WriteWindowTest : public testing::Test {
+ protected:
+  struct Load {
+    std::size_t clients;
+    std::size_t bytes;
+    Duration timeout = seconds(60);  // from the grant
+  };
+  struct Log {
+    std::size_t bytes_per_ms;
+    Duration delay;
+  };
+  // Of the second half of a run.
+  struct Figures {
+    Duration backlog{0};  // the most that a renewal would have waited for
+    double use = 0;       // of the log's rate
+  };
+
+  ~WriteWindowTest() noexcept override {}
+
+  Figures run(Load load, Log log) {
+    constexpr int kMs = 10'000;
+    struct Client {
+      std::optional<WriteWindow::Permit> permit;
+      std::optional<Instant> sent;
+      Instant answered;
+    };
+    std::list<Client> clients(load.clients);
+    Figures figures;
+    Instant free_at = now();
+    for (int ms = 0; ms < kMs; ++ms) {
+      for (Client& client : clients) {
+        if (client.sent && now() >= std::min(client.answered, *client.sent + load.timeout)) {
+          if (now() >= client.answered) {
+            client.permit->measure();
+            client.permit->finish();
+          }
+          client.permit.reset();
+          client.sent.reset();
+        }
+        if (!client.permit) client.permit.emplace(window_, WriteWindow::Call{.bytes = load.bytes});
+        if (client.sent || !client.permit->granted()) continue;
+        free_at = std::max(free_at, now()) + microseconds(1000 * load.bytes / log.bytes_per_ms);
+        client.sent = now();
+        client.answered = free_at + log.delay;
+      }
+      if (ms >= kMs / 2 && free_at > now()) {
+        figures.backlog = std::max(figures.backlog, free_at - now());
+        figures.use += 2.0 / kMs;
+      }
+      timer_.advanceTo(timer_.now() + 1 * kj::MILLISECONDS);
+      scope_.poll();
+    }
+    for (Client& client : clients) client.permit->finish();
+    return figures;
+  }
+
+  Instant now() const { return from_kj(timer_.now()); }
+
+  kj::TimerImpl timer_{kj::origin<kj::TimePoint>()};
+  kj::EventLoop loop_;
+  kj::WaitScope scope_{loop_};
+  WriteWindow window_{Clock{timer_, [this] { return now(); }, {}}};
+};
+
+TEST_F(WriteWindowTest, Flood_KeepsTheLogBusy_WithAShortBacklog_AsTheLogChanges) {
+  for (const Log log : {Log{100'000, milliseconds(1)}, Log{4'000, milliseconds(1)},
+                        Log{20'000, milliseconds(150)}}) {
+    window_.on_new_leader();
+    const Figures figures = run({.clients = 400, .bytes = 20'000}, log);
+    EXPECT_LE(figures.backlog, milliseconds(70)) << log.bytes_per_ms;
+    EXPECT_GE(figures.use, 0.9) << log.bytes_per_ms;
+  }
+}
+
+TEST_F(WriteWindowTest, DiskThatHasBecomeSlow_IsLearnedFromLoneWrites) {
+  const Log slow{20'000, milliseconds(100)};
+  run({.clients = 1, .bytes = 100}, {20'000, milliseconds(1)});
+  run({.clients = 1, .bytes = 100}, slow);
+  EXPECT_GE(run({.clients = 400, .bytes = 20'000}, slow).use, 0.9);
+}
+
+TEST_F(WriteWindowTest, WritesLargerThanTheWindow_GoOneAtATime) {
+  const Log log{4'000, milliseconds(1)};
+  run({.clients = 1, .bytes = 100}, log);
+  const Figures figures = run({.clients = 20, .bytes = 1'000'000}, log);
+  EXPECT_LE(figures.backlog, milliseconds(250));
+  EXPECT_GE(figures.use, 0.9);
+}
+
+TEST_F(WriteWindowTest, ClientsThatGiveUp_DoNotFillTheLog) {
+  const Figures figures = run({.clients = 20, .bytes = 1'000'000, .timeout = milliseconds(10)},
+                              {4'000, milliseconds(1)});
+  EXPECT_LE(figures.backlog, milliseconds(250));
+  EXPECT_GT(figures.use, 0);
+}
+
+TEST_F(WriteWindowTest, SmallCall_WaitsForNoLargeOne_AndAMediumOneOvertakes) {
+  std::optional<WriteWindow::Permit> first(std::in_place, window_,
+                                           WriteWindow::Call{.bytes = 1'000'000});
+  const WriteWindow::Permit second(window_, {.bytes = 1'000'000});
+  const WriteWindow::Permit medium(window_, {.bytes = 200'000});
+  const WriteWindow::Permit bulk(window_, {.bytes = 1'000'000, .is_bulk = true});
+  EXPECT_TRUE(WriteWindow::Permit(window_, {.bytes = 300}).granted());
+  EXPECT_EQ(window_.waiting(), 2u);
+  first->finish();
+  first.reset();
+  EXPECT_TRUE(medium.granted());
+  EXPECT_FALSE(second.granted());
+}
+
+}  // namespace
+}  // namespace coord::service

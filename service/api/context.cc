@@ -79,18 +79,20 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
               [this] { return deps.state.epoch() == 0 || !deps.state.members().empty(); }),
       scheduler(deps.applier, deps.clock, options.limits.scan_keys_per_slice),
       locks(deps.state, deps.clock, options.limits.waiting_calls_max),
-      succession({deps.node, deps.clock, peer_services(deps),
+      peer_table(
+          {deps.node, deps.clock, peer_services(deps), options.election_timeout, deps.peer_clocks}),
+      space(deps.node, peer_table, [this]() -> const SpaceStatus& { return deps.disk.space(); }),
+      succession({deps.node, deps.clock, peer_table,
                   [this](MemberId member) {
                     leader_changes.hands_over(LeaderCause::kPriority);
                     deps.process.inform(fmt::format(
                         "handing over to {}, which has a higher leader-priority", name_of(member)));
                   },
-                  options.election_timeout, deps.peer_clocks},
+                  options.election_timeout},
                  options.leader_priority, options.leader_timeout),
-      levels({deps.node, deps.state, deps.applier, deps.clock, peer_services(deps),
-              [this](MemberId member) { return name_of(member); },
-              [this]() -> const SpaceStatus& { return deps.disk.space(); }}),
-      finisher(deps.state, deps.applier, scheduler, levels, deps.clock,
+      levels({deps.node, deps.state, deps.applier, deps.clock, peer_table,
+              [this](MemberId member) { return name_of(member); }}),
+      finisher(deps.state, deps.applier, scheduler, space, deps.clock,
                [this] { return deps.disk.store_is_nearly_full(); }),
       client_quotas(options.limits.clients, deps.clock.now),
       prefix_quotas(options.limits.prefixes, deps.state, deps.clock, warning_log(deps)),
@@ -102,7 +104,7 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
       throttle(deps.clock.now, deps.random),
       passwords(options.password_cost, {deps.post, deps.run, deps.random}),
       random(options.seed),
-      fitness({deps.node, succession, leader, barrier, deps.applier, deps.clock,
+      fitness({deps.node, succession, peer_table, leader, barrier, deps.applier, deps.clock,
                [this](auto condition) { encode_condition(*this, condition); },
                [this] { follow_fitness(*this); },
                [this] { leader_changes.hands_over(cause_of(fitness.ailment())); },

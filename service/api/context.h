@@ -165,6 +165,8 @@ struct Context {
   ReadBarrier barrier;
   Scheduler scheduler;
   LockWaiters locks;
+  PeerTable peer_table;
+  ClusterSpace space;
   Succession succession;
   FeatureLevels levels;
   DeleteFinisher finisher;

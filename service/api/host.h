@@ -17,7 +17,7 @@
 #include "raft/storage/log.h"
 #include "schema/peer.capnp.h"
 #include "service/api/profile.h"
-#include "service/replica/feature_levels.h"
+#include "service/replica/cluster_space.h"
 
 namespace coord::service {
 
@@ -67,7 +67,7 @@ class HostDisk {
   virtual bool store_has_room() = 0;
   // See Store::is_nearly_full().
   virtual bool store_is_nearly_full() = 0;
-  // The room on this member's disk; see FeatureLevels.
+  // The room on this member's disk; see ClusterSpace.
   virtual const SpaceStatus& space() = 0;
   // Opens a snapshot of the current state, or of a slightly later one.
   virtual kj::Promise<OpenSnapshot> take_snapshot(SnapshotFormat format) = 0;

@@ -47,8 +47,7 @@ rpc::Task<Status> compact_locally(Context& api, CompactCall call, Instant deadli
 // Adds an alarm for each full disk. Those are not replicated, and end when the disk has room.
 void answer_alarms(const Context& api, AlarmsCall& call, const std::vector<Alarm>& before,
                    const std::vector<Alarm>& after) {
-  const auto list = [full = api.levels.full_members()](const std::vector<Alarm>& raised,
-                                                       auto init) {
+  const auto list = [full = api.space.full_members()](const std::vector<Alarm>& raised, auto init) {
     std::set<Alarm> all(raised.begin(), raised.end());
     for (const MemberId member : full) all.insert({member, Alarm::Kind::kNoSpace});
     auto items = init(list_size(all.size()));

@@ -3,6 +3,7 @@ coord_library(
   SOURCES
     applier.cc
     client_quotas.cc
+    cluster_space.cc
     commands.cc
     compactor.cc
     delete_finisher.cc
@@ -18,6 +19,7 @@ coord_library(
     lease_keeper.cc
     lock_waiters.cc
     peer_clocks.cc
+    peer_table.cc
     prefix_quotas.cc
     read_barrier.cc
     request_stats.cc

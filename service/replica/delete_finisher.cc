@@ -23,7 +23,7 @@ void DeleteFinisher::shut_down() {
 }
 
 bool DeleteFinisher::has_room() {
-  const SpaceStatus& space = levels_.space_status();
+  const SpaceStatus& space = space_.status();
   if (space.deletes_wait) return false;
   if (space.amount != SpaceStatus::Amount::kEnough) {
     return state_.oldest_within(SpaceStatus::kDeleteBytesMin) <= state_.compacted();
@@ -37,9 +37,9 @@ bool DeleteFinisher::has_room() {
 
 rpc::Task<Status> DeleteFinisher::wait(Size size, Instant deadline) {
   constexpr milliseconds kPause{20};
-  while (size == Size::kSmall ? levels_.space_status().deletes_wait : committing_ || !has_room()) {
+  while (size == Size::kSmall ? space_.status().deletes_wait : committing_ || !has_room()) {
     if (clock_.now() + 2 * kPause >= deadline) {
-      const std::string& reason = levels_.space_status().reason;
+      const std::string& reason = space_.status().reason;
       Error error =
           make_error(ErrorCode::kOverloaded, "{}; deletes wait until more history is compacted",
                      reason.empty() ? "the disk is nearly full" : reason);

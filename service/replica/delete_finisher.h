@@ -13,8 +13,8 @@
 #include "raft/core/output.h"
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
+#include "service/replica/cluster_space.h"
 #include "service/replica/commands.h"
-#include "service/replica/feature_levels.h"
 #include "service/replica/scheduler.h"
 #include "service/state/state.h"
 
@@ -30,12 +30,11 @@ class DeleteFinisher {
 
   // References must outlive this object.
   DeleteFinisher(const State& state, Committer& committer, Scheduler& scheduler,
-                 const FeatureLevels& levels, Clock clock,
-                 std::function<bool()> store_is_nearly_full)
+                 const ClusterSpace& space, Clock clock, std::function<bool()> store_is_nearly_full)
       : state_(state),
         committer_(committer),
         scheduler_(scheduler),
-        levels_(levels),
+        space_(space),
         clock_(std::move(clock)),
         store_is_nearly_full_(std::move(store_is_nearly_full)) {}
   DeleteFinisher(const DeleteFinisher&) = delete;
@@ -61,7 +60,7 @@ class DeleteFinisher {
   const State& state_;
   Committer& committer_;
   Scheduler& scheduler_;
-  const FeatureLevels& levels_;
+  const ClusterSpace& space_;
   Clock clock_;
   const std::function<bool()> store_is_nearly_full_;
   bool committing_ = false;

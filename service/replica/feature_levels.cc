@@ -6,8 +6,6 @@
 #include <utility>
 
 #include "raft/base/backoff.h"
-#include "raft/core/quorum.h"
-#include "schema/peer.capnp.h"
 #include "service/replica/commands.h"
 
 namespace coord::service {
@@ -21,17 +19,6 @@ constexpr milliseconds kPollBackoffMin{10};
 constexpr milliseconds kPollBackoffMax{1000};
 constexpr milliseconds kFirstWriteWaitMax{1000};
 constexpr seconds kCommitTime{5};
-
-SpaceStatus decode(schema::MemberCondition::Reader condition) {
-  SpaceStatus space_status{.amount = SpaceStatus::Amount::kNone,
-                           .reason = condition.getNoRoom().cStr()};
-  if (condition.getRoom() == schema::MemberCondition::Room::SHORT) {
-    space_status.amount = SpaceStatus::Amount::kShort;
-  } else if (condition.getRoom() == schema::MemberCondition::Room::ENOUGH) {
-    space_status = {};
-  }
-  return space_status;
-}
 
 }  // namespace
 
@@ -58,16 +45,16 @@ std::string FeatureLevels::describe(Blockers blockers, std::uint16_t level) cons
   if (!running_ || deps_.state.level() >= level) return text;
   const raft::CoreStatus core = deps_.node.status();
   for (const MemberId member : core.configuration.members()) {
-    const auto known = known_.find(member);
-    if (member == core.self || (known != known_.end() && known->second >= level)) continue;
-    if (known == known_.end() && blockers == Blockers::kOld) continue;
+    const PeerReport* known = deps_.peers.find(member);
+    if (member == core.self || (known != nullptr && known->level >= level)) continue;
+    if (known == nullptr && blockers == Blockers::kOld) continue;
     if (!text.empty()) text += ", ";
-    if (known == known_.end()) {
+    if (known == nullptr) {
       text += fmt::format("{} does not answer", deps_.name_of(member));
       continue;
     }
-    text += fmt::format("{} supports only level {}", deps_.name_of(member), known->second);
-    if (known->second < kStateFormatLevel)
+    text += fmt::format("{} supports only level {}", deps_.name_of(member), known->level);
+    if (known->level < kStateFormatLevel)
       text += ", and cannot be sent a snapshot before its upgrade";
   }
   return text;
@@ -75,9 +62,9 @@ std::string FeatureLevels::describe(Blockers blockers, std::uint16_t level) cons
 
 Status FeatureLevels::may_receive_snapshot(MemberId member) const {
   if (deps_.state.level() >= kStateFormatLevel) return Status::success();
-  const auto known = known_.find(member);
-  if (known != known_.end() && known->second >= kStateFormatLevel) return Status::success();
-  if (known == known_.end()) {
+  const PeerReport* known = deps_.peers.find(member);
+  if (known != nullptr && known->level >= kStateFormatLevel) return Status::success();
+  if (known == nullptr) {
     return make_error(ErrorCode::kUnsupported,
                       "{} has not yet reported which snapshot format it supports",
                       deps_.name_of(member));
@@ -115,26 +102,22 @@ void FeatureLevels::on_fact(const raft::Fact& fact) {
 
 void FeatureLevels::stop() {
   running_.reset();
-  known_.clear();
   raising_to_ = 0;
   waited_ = false;
-  space_statuses_.clear();
-  majority_space_status_ = {};
 }
 
+// A new cluster's first write waits for the level, so this does not wait for the regular poll.
 rpc::Task<void> FeatureLevels::run() {
-  for (Backoff backoff(kPollBackoffMin, kPollBackoffMax);;) {
-    const Duration pause = backoff.next();
+  Backoff backoff(kPollBackoffMin, kPollBackoffMax);
+  while (deps_.state.level() < kAutomaticLevel) {
     // Yield first: run() is started from within the node's leadership callback.
     co_await deps_.clock.timer.afterDelay(to_kj(milliseconds(1)));
-    co_await poll_all();
-    update_majority_space_status();
+    co_await deps_.peers.refresh(PeerTable::Scope::kMembers, kPollTimeout);
     if (deps_.state.level() < kAutomaticLevel && deps_.node.confirmed_leader()) {
       auto raising = raise_automatically();
       co_await std::move(raising);
     }
-    co_await deps_.clock.timer.afterDelay(
-        to_kj(deps_.state.level() < kAutomaticLevel ? pause : Duration(kPollBackoffMax)));
+    co_await deps_.clock.timer.afterDelay(to_kj(backoff.next()));
   }
 }
 
@@ -154,7 +137,7 @@ rpc::Task<Result<bool>> FeatureLevels::raise(LevelRequest request, Instant deadl
   if (const Status allowed = check_hold(request); !allowed.ok()) co_return allowed.error();
   // A member may have gone back to the old version since the last poll.
   const Term term = deps_.node.term();
-  co_await poll_all();
+  co_await deps_.peers.refresh(PeerTable::Scope::kMembers, kPollTimeout);
   if (deps_.node.term() != term || !running_) {
     co_return make_error(ErrorCode::kNotLeader, "the leader changed during the request");
   }
@@ -203,94 +186,14 @@ rpc::Task<Status> FeatureLevels::set_held(bool held, Instant deadline) {
   co_return Status::success();
 }
 
-const SpaceStatus& FeatureLevels::space_status() const {
-  static const SpaceStatus kEnough;
-  const SpaceStatus& own = deps_.space_status ? deps_.space_status() : kEnough;
-  return majority_space_status_.amount < own.amount ? majority_space_status_ : own;
-}
-
-std::vector<MemberId> FeatureLevels::full_members() const {
-  std::vector<MemberId> full;
-  const raft::CoreStatus core = deps_.node.status();
-  const auto add = [&](MemberId member, const SpaceStatus& space) {
-    if (space.amount == SpaceStatus::Amount::kNone && !space.reason.empty()) full.push_back(member);
-  };
-  if (deps_.space_status) add(core.self, deps_.space_status());
-  for (const auto& [member, space] : space_statuses_) {
-    if (core.configuration.contains(member)) add(member, space);
-  }
-  return full;
-}
-
-// Counts this member as having enough room, because space_status() checks the local disk on every
-// call.
-void FeatureLevels::update_majority_space_status() {
-  const raft::CoreStatus core = deps_.node.status();
-  SpaceStatus majority;
-  majority.amount = raft::reached_by_quorum(
-      core.configuration, SpaceStatus::Amount::kEnough, [&](MemberId member) {
-        const auto space_status = space_statuses_.find(member);
-        return space_status == space_statuses_.end() ? SpaceStatus::Amount::kEnough
-                                                     : space_status->second.amount;
-      });
-  for (const auto& [member, space_status] : space_statuses_) {
-    if (space_status.amount > majority.amount || space_status.reason.empty()) continue;
-    if (!majority.reason.empty()) majority.reason += "; ";
-    majority.reason += space_status.reason;
-  }
-  // Unresponsive members must not be reported as full disks.
-  if (majority.reason.empty()) majority.amount = SpaceStatus::Amount::kEnough;
-  if (majority.amount < SpaceStatus::Amount::kEnough)
-    majority.delete_bytes_max = SpaceStatus::kDeleteBytesMin;
-  majority_space_status_ = std::move(majority);
-}
-
-kj::Promise<void> FeatureLevels::poll_all() {
-  kj::Vector<kj::Promise<void>> answers;
-  const raft::CoreStatus core = deps_.node.status();
-  for (const MemberId member : core.configuration.members()) {
-    if (member != core.self) answers.add(poll(member));
-  }
-  return kj::joinPromises(answers.releaseAsArray());
-}
-
-kj::Promise<void> FeatureLevels::poll(MemberId member) {
-  auto service = deps_.peer_service(member);
-  KJ_IF_MAYBE (capability, service) {
-    return deps_.clock.timer
-        .timeoutAfter(to_kj(kPollTimeout),
-                      capability->castAs<schema::Forward>().conditionRequest().send())
-        .then(
-            [this, member](capnp::Response<schema::Forward::ConditionResults>&& answer) {
-              known_[member] = std::max<std::uint16_t>(1, answer.getCondition().getLevel());
-              space_statuses_[member] = decode(answer.getCondition());
-            },
-            [this, member](kj::Exception&& broken) {
-              mark_unresponsive(member);
-              // The first release does not implement this call.
-              if (broken.getType() != kj::Exception::Type::UNIMPLEMENTED) return;
-              known_[member] = 1;
-              space_statuses_.erase(member);
-            });
-  }
-  mark_unresponsive(member);
-  return kj::READY_NOW;
-}
-
-// Records that the member did not respond.
-void FeatureLevels::mark_unresponsive(MemberId member) {
-  known_.erase(member);
-  space_statuses_[member] = {.amount = SpaceStatus::Amount::kNone, .reason = {}};
-}
-
 std::optional<std::uint16_t> FeatureLevels::lowest_supported_level() const {
   std::uint16_t lowest = kFeatureLevel;
   const raft::CoreStatus core = deps_.node.status();
   for (const MemberId member : core.configuration.members()) {
     if (member == core.self) continue;
-    const auto known = known_.find(member);
-    if (known == known_.end()) return std::nullopt;
-    lowest = std::min(lowest, known->second);
+    const PeerReport* known = deps_.peers.find(member);
+    if (known == nullptr) return std::nullopt;
+    lowest = std::min(lowest, known->level);
   }
   return lowest;
 }

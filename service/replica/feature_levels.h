@@ -1,48 +1,26 @@
-// The leader's poll of each member's supported feature level and free disk space.
-//
 // The leader raises the cluster's feature level (schema/model.h) to the highest one that all
 // members support: up to kAutomaticLevel by itself, and further on request. An unresponsive member
 // blocks the raise.
 //
-// Writes need room on the disks of the leader and of a majority.
-//
 // Loop thread.
 #pragma once
 
-#include <capnp/capability.h>
 #include <kj/async.h>
 
 #include <cstdint>
 #include <functional>
-#include <map>
 #include <optional>
 #include <string>
 #include <string_view>
-#include <vector>
 
 #include "raft/node/node.h"
-#include "schema/limits.h"
-#include "schema/peer.capnp.h"
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
 #include "service/replica/commands.h"
+#include "service/replica/peer_table.h"
 #include "service/state/state.h"
 
 namespace coord::service {
-
-// The room for new data on a member's disk.
-struct SpaceStatus {
-  enum class Amount : std::uint8_t { kNone, kShort, kEnough };  // short: history must be compacted
-
-  Amount amount = Amount::kEnough;
-  std::string reason;  // for messages, unless kEnough: which disk, and how much is left
-  // Limit on one entry's deletes: they add to the history before any space is freed.
-  std::uint64_t delete_bytes_max = UINT64_MAX;
-  // Deletes wait until more history is compacted.
-  bool deletes_wait = false;
-  // Lower bound of delete_bytes_max: more than one page of a client's read.
-  static constexpr std::uint64_t kDeleteBytesMin = 2 * limits::kResponseBytesMax;
-};
 
 struct LevelRequest {
   std::uint16_t level = 1;
@@ -57,11 +35,8 @@ class FeatureLevels {
     const State& state;
     Committer& committer;
     Clock clock;
-    // Returns a peer's Forward capability, or null while the peer is unreachable.
-    std::function<kj::Maybe<capnp::Capability::Client>(MemberId)> peer_service;
+    PeerTable& peers;
     std::function<std::string(MemberId)> name_of;
-    // The room on this member's disk. Null: always enough.
-    std::function<const SpaceStatus&()> space_status = {};
   };
 
   explicit FeatureLevels(Dependencies dependencies) : deps_(std::move(dependencies)) {}
@@ -93,11 +68,6 @@ class FeatureLevels {
   bool undecided() const;
   rpc::Task<void> decided();
 
-  // This member's room. On the leader, the room of a majority if that is less.
-  const SpaceStatus& space_status() const;
-  // The members whose own disk is full, as of the last poll. Leader only.
-  std::vector<MemberId> full_members() const;
-
   void on_fact(const raft::Fact& fact);
   void shut_down() { stop(); }
 
@@ -108,20 +78,11 @@ class FeatureLevels {
   Status check_hold(const LevelRequest& request) const;
   enum class Blockers : std::uint8_t { kOld, kOldOrSilent };
   std::string describe(Blockers blockers, std::uint16_t level) const;
-  kj::Promise<void> poll_all();
-  kj::Promise<void> poll(MemberId member);
-  void update_majority_space_status();
-  void mark_unresponsive(MemberId member);
   // The highest level that all members support. Nullopt until all have responded.
   std::optional<std::uint16_t> lowest_supported_level() const;
   void stop();
 
   const Dependencies deps_;
-  // Levels reported in this term. Unresponsive members have no entry.
-  std::map<MemberId, std::uint16_t> known_;
-  // The status of each polled member. kNone with an empty reason means no response.
-  std::map<MemberId, SpaceStatus> space_statuses_;
-  SpaceStatus majority_space_status_;
   std::uint16_t raising_to_ = 0;
   // Holds that are proposed and not applied. A raise must not follow them into the log.
   unsigned pending_holds_ = 0;

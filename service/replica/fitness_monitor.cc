@@ -44,7 +44,7 @@ rpc::Task<void> FitnessMonitor::run() {
       if (ailment_ != Ailment::kNone && verdict.ailment >= ailment_) give_way(verdict);
       deps_.succession.follow_priority();
     }
-    deps_.succession.poll();
+    deps_.peers.poll();
     deps_.leader.poll();
     const bool is_stuck = is_unfit() && stall() >= 2 * unit_ && !deps_.leader.is_local();
     if (is_stuck) deps_.applier.give_up(describe(Ailment::kStall));
@@ -107,9 +107,13 @@ Duration FitnessMonitor::log_write() const {
 Verdict FitnessMonitor::examine(const raft::CoreStatus& core) const {
   Examination examination{.self = core.self,
                           .configuration = core.configuration,
-                          .vitals = deps_.succession.vitals(),
+                          .vitals = {},
                           .election_timeout = unit_,
-                          .round_trip = deps_.succession.shortest_round_trip()};
+                          .round_trip = Duration::max()};
+  for (const auto& [voter, report] : deps_.peers.voters()) {
+    examination.vitals.emplace(voter, report.vitals);
+    examination.round_trip = std::min(examination.round_trip, report.round_trip);
+  }
   if (examination.vitals.empty()) return {};
   capnp::MallocMessageBuilder message;
   auto condition = message.initRoot<schema::MemberCondition>();

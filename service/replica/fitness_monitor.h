@@ -27,7 +27,8 @@ class FitnessMonitor final {
   struct Dependencies {
     raft::Node& node;
     Succession& succession;
-    LeaderTracker& leader;  // is polled too
+    PeerTable& peers;  // these two are polled in each round
+    LeaderTracker& leader;
     ReadBarrier& barrier;
     Applier& applier;
     Clock clock;

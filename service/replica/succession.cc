@@ -11,7 +11,6 @@ namespace {
 // The maximum lets a hand-over end within the time of a drain, even if a voter hangs.
 constexpr Duration kRefreshTimeoutMin = milliseconds(300);
 constexpr Duration kRefreshTimeoutMax = milliseconds(900);
-constexpr Duration kAnswerTimeMax = seconds(2);
 constexpr int kSettleDoublingsMax = 7;
 // The settle time returns to its base this long after the last transfer.
 constexpr std::chrono::minutes kTransferMemory{30};
@@ -25,13 +24,12 @@ bool is_caught_up(const raft::CoreStatus& core, MemberId member) {
   return core.peers.contains(member) && core.peers.at(member).caught_up;
 }
 
-bool is_fit(const raft::CoreStatus& core, MemberId member,
-            schema::MemberCondition::Reader condition) {
-  for (const std::uint64_t other : condition.getUnreached()) {
-    if (is_active(core, MemberId(other))) return false;
+bool is_fit(const raft::CoreStatus& core, MemberId member, const PeerReport& report) {
+  for (const MemberId other : report.vitals.unreached) {
+    if (is_active(core, other)) return false;
   }
-  return is_caught_up(core, member) && !condition.getDraining() &&
-         condition.getRoom() == schema::MemberCondition::Room::ENOUGH;
+  return is_caught_up(core, member) && !report.draining &&
+         report.room == schema::MemberCondition::Room::ENOUGH;
 }
 
 void double_settling(auto& transfers, Instant now) {
@@ -42,116 +40,54 @@ void double_settling(auto& transfers, Instant now) {
 
 }  // namespace
 
-Vitals decode_vitals(schema::MemberCondition::Reader condition) {
-  Vitals vitals{.stall = milliseconds(condition.getStallMs()),
-                .log_write = milliseconds(condition.getLogWriteMs())};
-  for (const std::uint64_t other : condition.getUnreached()) {
-    if (vitals.unreached.size() == 2 * limits::kVotersMax) break;
-    vitals.unreached.emplace_back(other);
-  }
-  // The reason is given from the first warning on.
-  if (condition.getNoRoom().size() > 0) vitals.room = Vitals::Room::kLittle;
-  if (condition.getRoom() == schema::MemberCondition::Room::NONE) vitals.room = Vitals::Room::kNone;
-  return vitals;
-}
-
-void Succession::note(MemberId member, schema::MemberCondition::Reader condition, Instant asked) {
+void Succession::note(MemberId member, const PeerReport* previous) {
   const raft::CoreStatus core = deps_.node.status();
+  for (const MemberId each : core.configuration.members()) known_.insert(each);
+  const auto was_fit = fit_since_.extract(member);
   if (!core.configuration.is_voter(member)) return;
   const Instant now = deps_.clock.now();
-  Report& report = reports_[member];
-  // A restart may fall between two polls. Older members report neither uptime nor priority.
-  const Instant started = now - milliseconds(condition.getUptimeMs());
-  const bool has_rested = condition.getPriority() > report.priority;
-  const Instant since = has_rested ? now : std::max(report.fit_since.value_or(now), started);
-  report = {.priority = condition.getPriority(),
-            .draining = condition.getDraining(),
-            .stopping = condition.getStopping(),
-            .vitals = decode_vitals(condition),
-            .round_trip = now - asked,
-            .leader = MemberId(condition.getLeader())};
-  if (condition.getUptimeMs() > 0) report.started = started;
-  if (is_fit(core, member, condition) && report.round_trip < deps_.election_timeout)
-    report.fit_since = since;
-  // Of the disk of version 0.4, only its leader knows something: whether it keeps up.
-  if (condition.getWallMs() == 0) {
-    report.vitals.log_write = Duration::max();
-    if (!is_caught_up(core, member)) report.vitals.stall = Duration::max();
-  }
-  if (deps_.clocks == nullptr || report.round_trip > PeerClocks::kTolerance / 2) return;
-  deps_.clocks->note(member, {.wall_ms = condition.getWallMs(), .boot = deps_.clock.boot_clock()},
-                     core.configuration.voters);
-}
-
-kj::Promise<void> Succession::ask_voters(Duration timeout, const Failed& failed) {
-  const raft::CoreStatus core = deps_.node.status();
-  const raft::Configuration& configuration = core.configuration;
-  std::erase_if(reports_, [&](const auto& entry) { return !configuration.is_voter(entry.first); });
-  // A crash doubles the settle time at all members, unless this run has had a transfer, which did.
-  const auto lose = [this](MemberId member) {
-    const auto lost = reports_.extract(member);
-    if (!lost || lost.mapped().draining) return;
+  const PeerReport* report = deps_.peers.find(member);
+  if (report == nullptr) {
+    // A crash doubles the settle time at all members, unless this run has had a transfer, which
+    // did.
     Transfers& earlier = transfers_[member];
-    if (lost.mapped().started > earlier.last_for_priority)
-      double_settling(earlier, deps_.clock.now());
-  };
-  kj::Vector<kj::Promise<void>> answers;
-  for (const MemberId member : configuration.members()) {
-    known_.insert(member);
-    if (member == core.self || !configuration.is_voter(member)) continue;
-    auto service = deps_.peer_service(member);
-    KJ_IF_MAYBE (capability, service) {
-      const Instant now = deps_.clock.now();
-      auto asked = capability->castAs<schema::Forward>().conditionRequest().send();
-      answers.add(deps_.clock.timer.timeoutAfter(to_kj(timeout), kj::mv(asked))
-                      .then([this, member,
-                             now](auto&& answer) { note(member, answer.getCondition(), now); },
-                            [this, member, now, failed, lose](kj::Exception&& broken) {
-                              // The first release does not implement this call.
-                              if (broken.getType() == kj::Exception::Type::UNIMPLEMENTED) {
-                                return note(member, {}, now);
-                              }
-                              lose(member);
-                              failed(member);
-                            })
-                      .eagerlyEvaluate(nullptr));
-    } else {
-      lose(member);
-    }
+    if (previous != nullptr && !previous->draining && previous->started > earlier.last_for_priority)
+      double_settling(earlier, now);
+  } else if (is_fit(core, member, *report) && report->round_trip < deps_.election_timeout) {
+    // A restart may fall between two polls. Older members report neither uptime nor priority.
+    const bool stays_fit = was_fit && previous != nullptr && report->priority <= previous->priority;
+    fit_since_[member] =
+        stays_fit ? std::max(was_fit.mapped(), report->started.value_or(now)) : now;
   }
-  return kj::joinPromises(answers.releaseAsArray());
-}
-
-void Succession::poll() {
-  polls_.add(ask_voters(std::max(kAnswerTimeMax, deps_.election_timeout), [](MemberId) {}));
 }
 
 rpc::Task<bool> Succession::refresh() {
   const raft::CoreStatus core = deps_.node.status();
-  bool complete = true;
-  const Failed failed = [&](MemberId member) { complete = complete && !is_active(core, member); };
-  auto asking = ask_voters(
-      std::clamp(deps_.election_timeout, kRefreshTimeoutMin, kRefreshTimeoutMax), failed);
-  co_await kj::mv(asking);
-  co_return complete;
+  const Duration timeout =
+      std::clamp(deps_.election_timeout, kRefreshTimeoutMin, kRefreshTimeoutMax);
+  co_await deps_.peers.refresh(PeerTable::Scope::kVoters, timeout);
+  co_return std::ranges::none_of(core.configuration.voters, [&](MemberId id) {
+    return id != core.self && is_active(core, id) && deps_.peers.is_connected(id) &&
+           deps_.peers.find(id) == nullptr;
+  });
 }
 
 bool Succession::can_take_over(const raft::CoreStatus& core, MemberId member) const {
   const auto earlier = transfers_.find(member);
   return std::ranges::count(core.configuration.voters, member) > 0 && is_active(core, member) &&
-         !core.peers.at(member).snapshot && !reports_.at(member).stopping &&
+         !core.peers.at(member).snapshot && !deps_.peers.members().at(member).stopping &&
          (earlier == transfers_.end() || earlier->second.avoid_until <= deps_.clock.now());
 }
 
 MemberId Succession::choose(const std::vector<MemberId>& among) const {
   const raft::CoreStatus core = deps_.node.status();
   const auto rank = [&](MemberId member) {
-    const Report& report = reports_.at(member);
-    return std::tuple(!is_full(member), !report.draining, report.fit_since.has_value(),
+    const PeerReport& report = deps_.peers.members().at(member);
+    return std::tuple(!is_full(member), !report.draining, fit_since_.contains(member),
                       report.priority, core.peers.at(member).match);
   };
   MemberId best;
-  for (const auto& [member, report] : reports_) {
+  for (const auto& [member, report] : deps_.peers.voters()) {
     if (std::ranges::count(among, member) == 0 || !can_take_over(core, member)) continue;
     if (best.is_zero() || rank(member) > rank(best)) best = member;
   }
@@ -163,11 +99,12 @@ void Succession::follow_priority() {
   const Instant now = deps_.clock.now();
   MemberId best;
   std::uint32_t highest = priority_;
-  for (const auto& [member, report] : reports_) {
-    if (report.priority <= highest || !report.fit_since || !can_take_over(core, member)) continue;
+  for (const auto& [member, report] : deps_.peers.voters()) {
+    if (report.priority <= highest || !fit_since_.contains(member) || !can_take_over(core, member))
+      continue;
     Transfers& earlier = transfers_[member];
     if (now - earlier.last_for_priority > kTransferMemory) earlier.doublings = 0;
-    if (now - *report.fit_since < settle_time_ * (1 << earlier.doublings)) continue;
+    if (now - fit_since_.at(member) < settle_time_ * (1 << earlier.doublings)) continue;
     best = member;
     highest = report.priority;
   }
@@ -177,55 +114,44 @@ void Succession::follow_priority() {
 }
 
 bool Succession::is_draining(MemberId member) const {
-  return reports_.contains(member) && reports_.at(member).draining;
+  const PeerReport* report = deps_.peers.find(member);
+  return report != nullptr && report->draining;
 }
 
 bool Succession::is_full(MemberId member) const {
-  return reports_.contains(member) && reports_.at(member).vitals.room == Vitals::Room::kNone;
+  const PeerReport* report = deps_.peers.find(member);
+  return report != nullptr && report->vitals.room == Vitals::Room::kNone;
 }
 
 bool Succession::others_serve() const {
-  return std::ranges::any_of(reports_, [this](const auto& entry) {
-    return !entry.second.draining && deps_.peer_service(entry.first) != nullptr;
+  return std::ranges::any_of(deps_.peers.voters(), [this](const auto& entry) {
+    return !entry.second.draining && deps_.peers.is_connected(entry.first);
   });
-}
-
-std::map<MemberId, Vitals> Succession::vitals() const {
-  std::map<MemberId, Vitals> all;
-  for (const auto& [member, report] : reports_) all.emplace(member, report.vitals);
-  return all;
-}
-
-Duration Succession::shortest_round_trip() const {
-  if (reports_.empty()) return {};
-  const auto round_trip = [](const auto& entry) { return entry.second.round_trip; };
-  return round_trip(*std::ranges::min_element(reports_, {}, round_trip));
 }
 
 bool Succession::others_are_fit() const {
   const raft::CoreStatus core = deps_.node.status();
-  const auto is_fit = [](const auto& entry) { return entry.second.fit_since.has_value(); };
-  return !reports_.empty() && reports_.size() + 1 == core.configuration.voters.size() &&
-         std::ranges::all_of(reports_, is_fit) &&
+  const auto is_fit = [&](MemberId id) { return id == core.self || fit_since_.contains(id); };
+  return !fit_since_.empty() && std::ranges::all_of(core.configuration.voters, is_fit) &&
          std::ranges::all_of(known_, [&](MemberId member) { return is_active(core, member); });
 }
 
 std::optional<Instant> Succession::latest_start() const {
   std::optional<Instant> latest;
-  for (const auto& [member, report] : reports_) {
+  for (const auto& [member, report] : deps_.peers.voters()) {
     if (!report.draining) latest = std::max(latest, report.started);
   }
   return latest;
 }
 
 bool Succession::is_followed(MemberId leader) const {
-  return std::ranges::any_of(reports_,
+  return std::ranges::any_of(deps_.peers.voters(),
                              [leader](const auto& entry) { return entry.second.leader == leader; });
 }
 
 void Succession::on_fact(const raft::Fact& fact) {
   if (std::holds_alternative<raft::BecameLeader>(fact)) {
-    for (auto& [member, report] : reports_) report.fit_since.reset();
+    fit_since_.clear();
   } else if (const auto* failed = std::get_if<raft::TransferFailed>(&fact)) {
     transfers_[failed->target].avoid_until = deps_.clock.now() + settle_time_;
   }

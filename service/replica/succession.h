@@ -1,13 +1,10 @@
-// Polls the other voters for their conditions, and chooses the one that takes over leadership.
+// Chooses the voter that takes over leadership.
 //
 // The leader also hands over by itself to a voter of higher priority that has been fit for the
 // settle time. That time doubles with each such transfer, so an unstable voter causes few.
 //
 // Loop thread.
 #pragma once
-
-#include <capnp/capability.h>
-#include <kj/async.h>
 
 #include <cstdint>
 #include <functional>
@@ -17,36 +14,30 @@
 #include <vector>
 
 #include "raft/node/node.h"
-#include "schema/peer.capnp.h"
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
-#include "service/replica/fitness.h"
-#include "service/replica/peer_clocks.h"
+#include "service/replica/peer_table.h"
 
 namespace coord::service {
 
-Vitals decode_vitals(schema::MemberCondition::Reader condition);
-
-class Succession final : private kj::TaskSet::ErrorHandler {
+class Succession final {
  public:
   struct Dependencies {
     raft::Node& node;
     Clock clock;
-    // Returns a peer's Forward capability, or null while the peer is unreachable.
-    std::function<kj::Maybe<capnp::Capability::Client>(MemberId)> peer_service;
+    PeerTable& peers;
     // Called when a transfer begins because of priorities.
     std::function<void(MemberId)> yielding;
     // A transfer to a voter that takes longer to answer would time out.
     Duration election_timeout;
-    PeerClocks* clocks = nullptr;  // gets the voters' times
   };
 
   Succession(Dependencies dependencies, std::uint32_t priority, Duration settle_time)
-      : deps_(std::move(dependencies)), priority_(priority), settle_time_(settle_time) {}
-  ~Succession() noexcept {}
+      : deps_(std::move(dependencies)), priority_(priority), settle_time_(settle_time) {
+    deps_.peers.observe([this](MemberId id, const PeerReport* previous) { note(id, previous); });
+  }
+  Succession(const Succession&) = delete;
 
-  // Polls the voters without waiting. Every member does so a few times a second.
-  void poll();
   // Polls the voters now. Returns false if one that seemed active did not answer in time.
   rpc::Task<bool> refresh();
 
@@ -62,8 +53,6 @@ class Succession final : private kj::TaskSet::ErrorHandler {
   bool is_full(MemberId member) const;
   // Whether another voter is connected and not draining.
   bool others_serve() const;
-  std::map<MemberId, Vitals> vitals() const;
-  Duration shortest_round_trip() const;
   // Whether there are other voters, all are fit to take over, and every member that this process
   // has known is active. Clients may still have the address of one that was removed. Leader only.
   bool others_are_fit() const;
@@ -75,18 +64,6 @@ class Succession final : private kj::TaskSet::ErrorHandler {
   void on_fact(const raft::Fact& fact);
 
  private:
-  struct Report {
-    std::uint32_t priority = 0;
-    bool draining = false;
-    bool stopping = false;
-    Vitals vitals = {};
-    Duration round_trip{0};
-    MemberId leader = {};
-    std::optional<Instant> started = {};  // version 0.2 does not report it
-    // Since when it has been running, caught up, connected and not draining, with room on its disk.
-    // The end of a rest resets this time.
-    std::optional<Instant> fit_since = {};
-  };
   // Outlasts this member's terms as the leader.
   struct Transfers {
     int doublings = 0;  // of the settle time
@@ -94,19 +71,17 @@ class Succession final : private kj::TaskSet::ErrorHandler {
     Instant avoid_until = {};  // after one that failed: each attempt blocks writes
   };
 
-  using Failed = std::function<void(MemberId)>;
-  kj::Promise<void> ask_voters(Duration timeout, const Failed& failed);
-  void note(MemberId member, schema::MemberCondition::Reader condition, Instant asked);
-  void taskFailed(kj::Exception&&) override {}  // a malformed answer
+  void note(MemberId member, const PeerReport* previous);
   bool can_take_over(const raft::CoreStatus& core, MemberId member) const;
 
   const Dependencies deps_;
   const std::uint32_t priority_;
   const Duration settle_time_;
-  std::map<MemberId, Report> reports_;  // of the voters that answered the last poll
+  // Since when each voter has been running, caught up, connected and not draining, with room on its
+  // disk. The end of a rest resets this time.
+  std::map<MemberId, Instant> fit_since_;
   std::map<MemberId, Transfers> transfers_;
   std::set<MemberId> known_;  // the members of all configurations so far
-  kj::TaskSet polls_{*this};
 };
 
 }  // namespace coord::service

@@ -196,9 +196,9 @@ void Member::connect_peers(kj::Own<kj::ConnectionReceiver> receiver) {
           [this](MemberId peer) { return transport_ != nullptr && transport_->connected(peer); }},
       config_.scrub_interval);
   if (!config_.cluster_file.empty()) {
-    roster_ = std::make_unique<Roster>(Roster::Dependencies{
-        config_, *node_, *transport_, tls_->peer_network(), membership_, *api_, disk_, clock(),
-        [this] { dial(node_->status().configuration.addresses); }});
+    roster_ = std::make_unique<Roster>(
+        Roster::Dependencies{config_, *node_, tls_->peer_network(), membership_, *api_, disk_,
+                             clock(), [this] { dial(node_->status().configuration.addresses); }});
   }
   contact_ = std::make_unique<PeerContact>(
       PeerContact::Dependencies{config_, *state_, *node_, *transport_, membership_, peers_, *tls_,

@@ -196,7 +196,7 @@ Status check_deletes_ahead(const State& state, std::span<const schema::Write::Re
 }  // namespace
 
 Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request, const Status& raised) {
-  const SpaceStatus& space_status = api.levels.space_status();
+  const SpaceStatus& space_status = api.space.status();
   const RequestValidator& validator = request.origin().getTree()   ? api.tree_validator
                                       : request.origin().getEtcd() ? api.etcd_validator
                                                                    : api.validator;

@@ -121,8 +121,7 @@ rpc::Task<Status> propose(Context& api, Flow& flow, const WriteRequest& request,
   auto ordering = api.scheduler.lock(flow.writes, deadline);
   const auto in_order = co_await std::move(ordering);
   if (!in_order) co_return in_order.error();
-  if (api.levels.space_status().deletes_wait &&
-      std::ranges::any_of(validated.valid, only_deletes)) {
+  if (api.space.status().deletes_wait && std::ranges::any_of(validated.valid, only_deletes)) {
     auto waiting = api.finisher.wait_for_room(deadline);
     const Status room = co_await std::move(waiting);
     if (!room.ok()) co_return room;
@@ -169,7 +168,7 @@ bool must_queue(const Context& api, const Flow* flow, WriteSpan writes) {
     reads += shape.reads;
     if (shape.is_open_ended || write.isLeaseRevoke() || reads > kSingleReadsMax) return true;
   }
-  return api.levels.space_status().deletes_wait || writes.size() >= kLockWritesMax;
+  return api.space.status().deletes_wait || writes.size() >= kLockWritesMax;
 }
 
 rpc::Task<Result<CommandResults>> commit_queued(Context& api, Flow* flow, WriteRequest& request,

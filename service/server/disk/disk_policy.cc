@@ -68,7 +68,7 @@ void DiskPolicy::poll() {
   const DiskUsage& usage = deps_.space.usage();
   deps_.store.reclaim({.available = usage.total == 0 ? UINT64_MAX : usage.available,
                        .spare = deps_.space.temporary_bytes_max()});
-  const SpaceStatus& space_status = deps_.api.levels.space_status();
+  const SpaceStatus& space_status = deps_.api.space.status();
   // The budgets of the log and of checkpoints were chosen before a quota was known.
   deps_.checkpoints.set_low_space(
       space_status.amount != SpaceStatus::Amount::kEnough ||

@@ -98,16 +98,16 @@ rpc::Task<void> Roster::lead() {
   const raft::CoreStatus before = deps_.node.status();
   std::erase_if(reports_,
                 [&](const auto& each) { return !before.configuration.contains(each.first); });
-  std::vector<rpc::Task<void>> asked;
   for (const MemberId member : before.configuration.members()) {
     if (member == before.self) continue;
     Report& report = reports_.try_emplace(member, Report{deps_.clock.now()}).first->second;
     if (before.peers.at(member).recently_active) report.active_at = deps_.clock.now();
-    asked.push_back(ask_for_list(member));
   }
   auto asking = identify_all(deps_.peer_ports, deps_.clock.timer, addresses_to_ask(facts()));
   Identifications found = co_await std::move(asking);
-  for (auto& each : asked) co_await std::move(each);
+  for (auto& [member, report] : reports_) {
+    if (const PeerReport* peer = deps_.api.peer_table.find(member)) report.list = peer->member_list;
+  }
   if (!found.empty()) {
     // An applicant erases its data for a vacancy, so a deposed leader must not report one.
     auto barrier = deps_.api.read_index(kRosterTimeout).promise();
@@ -143,21 +143,6 @@ rpc::Task<void> Roster::lead() {
   }
   waiting_.set(deps_.clock.now(),
                taken.ok() ? "" : step.text + " failed: " + taken.error().message);
-}
-
-// Older versions report no list, and the first release does not implement the call.
-rpc::Task<void> Roster::ask_for_list(MemberId member) {
-  auto service = deps_.transport.service_of(member);
-  KJ_IF_MAYBE (capability, service) {
-    try {
-      auto asked = deps_.clock.timer.timeoutAfter(
-          to_kj(kRosterTimeout), capability->castAs<schema::Forward>().conditionRequest().send());
-      const auto answer = co_await kj::mv(asked);
-      reports_.at(member).list = answer.getCondition().getMemberList().cStr();
-    } catch (const kj::Exception& exception) {
-      if (exception.getType() == kj::Exception::Type::UNIMPLEMENTED) reports_.at(member).list = "";
-    }
-  }
 }
 
 rpc::Task<Status> Roster::take(RosterStep step) {

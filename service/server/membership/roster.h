@@ -1,5 +1,5 @@
 // Makes a running member follow its cluster file. Every member dials its peers at their listed
-// addresses. The leader also polls the members and the listed addresses, and takes the steps of
+// addresses. The leader also polls the listed addresses, and takes the steps of
 // roster_step.h.
 //
 // Loop thread.
@@ -36,7 +36,6 @@ class Roster final {
   struct Dependencies {
     const ServerConfig& config;
     raft::Node& node;
-    raft::Transport& transport;
     kj::Network& peer_ports;
     const LocalMembership& membership;
     Context& api;
@@ -69,7 +68,6 @@ class Roster final {
   rpc::Task<void> follow_file();
   rpc::Task<void> run();
   rpc::Task<void> lead();
-  rpc::Task<void> ask_for_list(MemberId member);
   rpc::Task<Status> take(RosterStep step);
   rpc::Task<void> look_for_members();
   RosterFacts facts() const;

@@ -1,0 +1,81 @@
+// The conditions that the other members report. Every member polls the voters, and the leader also
+// polls the learners. A member that fails to answer has no entry.
+//
+// Loop thread.
+#pragma once
+
+#include <kj/async.h>
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "raft/node/node.h"
+#include "schema/peer.capnp.h"
+#include "service/replica/clock.h"
+#include "service/replica/fitness.h"
+#include "service/replica/peer_clocks.h"
+
+namespace coord::service {
+
+// See MemberCondition in schema/peer.capnp.
+struct PeerReport {
+  std::uint16_t level;
+  schema::MemberCondition::Room room;
+  std::string no_room;
+  std::string member_list;
+  std::uint32_t priority;
+  bool draining;
+  bool stopping;
+  MemberId leader;
+  Vitals vitals;
+  Duration round_trip;
+  std::optional<Instant> started = {};  // version 0.2 does not report it
+};
+
+Vitals decode_vitals(schema::MemberCondition::Reader condition);
+
+class PeerTable final : private kj::TaskSet::ErrorHandler {
+ public:
+  struct Dependencies {
+    const raft::Node& node;
+    Clock clock;
+    // Returns a peer's Forward capability, or null while the peer is unreachable.
+    std::function<kj::Maybe<capnp::Capability::Client>(MemberId)> peer_service;
+    Duration election_timeout;
+    PeerClocks* clocks = nullptr;  // gets the voters' times
+  };
+  // Called after a member's entry was set or removed. `previous` is null if it had none.
+  using Observer = std::function<void(MemberId, const PeerReport* previous)>;
+  enum class Scope : std::uint8_t { kVoters, kMembers };
+
+  explicit PeerTable(Dependencies dependencies) : deps_(std::move(dependencies)) {}
+  ~PeerTable() noexcept {}
+  void observe(Observer observer) { observers_.push_back(std::move(observer)); }
+
+  // Polls without waiting. Must be called a few times a second.
+  void poll();
+  // Polls now, for a decision that needs current answers.
+  kj::Promise<void> refresh(Scope scope, Duration timeout);
+
+  const PeerReport* find(MemberId member) const;
+  const std::map<MemberId, PeerReport>& members() const { return reports_; }
+  std::map<MemberId, PeerReport> voters() const;
+  bool is_connected(MemberId member) const { return deps_.peer_service(member) != nullptr; }
+
+ private:
+  kj::Promise<void> ask(MemberId member, Duration timeout);
+  void note(MemberId member, schema::MemberCondition::Reader condition, Instant asked);
+  void set(MemberId member, std::optional<PeerReport> report);
+  void taskFailed(kj::Exception&&) override {}  // a malformed answer
+
+  const Dependencies deps_;
+  std::map<MemberId, PeerReport> reports_;
+  std::vector<Observer> observers_;
+  kj::TaskSet polls_{*this};
+};
+
+}  // namespace coord::service

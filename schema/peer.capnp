@@ -85,9 +85,9 @@ interface Forward extends(Api.Kv, Api.Lease, Api.Maintenance, Api.Membership) {
   waitsFor @2 () -> (reason :Text);
   # A human-readable reason why this member does not take part in elections yet; empty if it does.
 
-  condition @3 () -> (condition :MemberCondition);
+  condition @3 (padding :Data) -> (condition :MemberCondition);
   # What the leader must know about each member. Any member answers, but the first release does not
-  # implement this call.
+  # implement this call. `padding` is ignored: it tests whether full packets arrive.
 
   commitAuth @4 (command :Log.AuthCommand, origin :Api.Origin, deadlineMs :UInt32)
              -> (index :UInt64, unconfirmed :List(Text), failure :Api.Failure);
@@ -134,7 +134,7 @@ struct MemberCondition {
   level @0 :UInt16;           # the highest feature level that it supports
   room @1 :Room;              # disk space for new data
   noRoom @2 :Text;            # if space is short: human-readable, which disk and how much is left
-  unreached @3 :List(UInt64); # the voters that it has no connection to
+  unreached @3 :List(UInt64); # the voters that it has no working connection to
   restartRisk @4 :Text;       # human-readable: why it might not come back from a restart
   noSnapshot @5 :Text;        # human-readable: why it cannot take the leader's snapshot
   memberList @6 :Text;        # the members in its cluster file; empty: it has no such file
@@ -149,6 +149,9 @@ struct MemberCondition {
   stallMs @13 :UInt32;
   logWriteMs @14 :UInt32;
   wallMs @15 :UInt64;         # its machine's clock, since 1970
+  # Version 0.5 sends neither of these.
+  expired @16 :Bool;          # a certificate that one of its ports requires has expired
+  commitsNothing @17 :Bool;   # it leads: see service/replica/commit_watch.h
 
   enum Room { enough @0; short @1; none @2; }
 }

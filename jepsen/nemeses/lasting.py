@@ -51,9 +51,9 @@ class Patient:
         for node in self.network.address if everywhere else [self.member.name]:
             self.network.add_rule(node, f"{match.format(own=self.network.address[self.member.name])} drop")
 
-    def delay_syncs(self, folder: str, milliseconds: int) -> None:
+    def delay_syncs(self, folder: str, milliseconds: int, every: int = 1) -> None:
         with self.disk_faults.open("a") as faults:
-            faults.write(f"{folder} {milliseconds}\n")
+            faults.write(f"{folder} {milliseconds} {every}\n")
 
     def fail_syncs(self, folder: str) -> None:
         self.delay_syncs(folder, -1)
@@ -77,6 +77,15 @@ def repeat(step: Callable[[], None]) -> None:
 def lose_packets(patient: Patient) -> None:
     patient.drop("numgen random mod 100 < 30")
     patient.drop("ip saddr {own} numgen random mod 100 < 30", everywhere=True)
+
+
+def lose_names(patient: Patient) -> None:
+    """No name resolves any more, and a pause of the network then makes all members redial."""
+    network = patient.network
+    network.withdraw_names()
+    network.drop({node: network.address for node in network.address})
+    time.sleep(1.8)
+    network.heal()
 
 
 def starve(patient: Patient) -> None:
@@ -121,8 +130,12 @@ FAULTS: dict[str, Callable[[Patient], None]] = {
     "no-dials": lambda patient: patient.drop(f"ip saddr {{own}} tcp dport {PEER_PORT}", everywhere=True),
     "deaf": lambda patient: patient.drop("meta l4proto tcp"),
     "loss": lose_packets,
+    "large-in": lambda patient: patient.drop("meta length > 1400"),
+    "large-out": lambda patient: patient.drop("ip saddr {own} meta length > 1400", everywhere=True),
+    "no-dns": lose_names,
     "delay": lambda patient: patient.network.delay(patient.member.name, 0.3),
     "slow-log": lambda patient: patient.delay_syncs("log", 300),
+    "stuttering-log": lambda patient: patient.delay_syncs("log", 1100, every=4),
     "slow-state": lambda patient: patient.delay_syncs("state", 4000),
     "hung-log": lambda patient: patient.delay_syncs("log", FOREVER_MS),
     "hung-state": lambda patient: patient.delay_syncs("state", FOREVER_MS),

@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import socket
 import threading
+from pathlib import Path
 from typing import Iterable, Mapping
 
 from world.sandbox import sh
 
+HOSTS, RESOLVER = Path("/run/hosts"), Path("/run/resolv.conf")  # the sandbox has its own /run
 RULES = """
 table inet faults
 delete table inet faults
@@ -55,6 +57,17 @@ class Network:
         Not `ip netns exec`: that copies the mounts, and a copy keeps a file system alive that was cut off.
         """
         return ["nsenter", f"--net=/run/netns/{node}", "--"]
+
+    def publish_names(self) -> None:
+        """Within the sandbox, NODE.test resolves to that node. Other names go to a name server that is down."""
+        HOSTS.write_text("".join(f"{address} {node}.test\n" for node, address in self.address.items()))
+        RESOLVER.write_text("nameserver 127.0.0.1\n")
+        for file in HOSTS, RESOLVER:
+            sh("mount", "--bind", str(file), f"/etc/{file.name}")
+
+    @staticmethod
+    def withdraw_names() -> None:
+        HOSTS.write_text("")
 
     def drop(self, blocked: Mapping[str, Iterable[str]], percent: int = 100) -> None:
         """From now on each node drops that share of the packets from the nodes named, and no others."""

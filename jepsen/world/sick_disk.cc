@@ -1,9 +1,11 @@
-// An LD_PRELOAD library for coordd. The file named by SICK_DISK may have lines "FOLDER MS": each
-// durable write in that folder of the data directory takes so much longer, or fails if MS is -1.
+// An LD_PRELOAD library for coordd. The file named by SICK_DISK may have lines "FOLDER MS [N]":
+// every Nth durable write in that folder of the data directory takes so much longer, or fails if MS
+// is -1.
 #include <fcntl.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include <atomic>
 #include <cerrno>
 #include <chrono>
 #include <cstdlib>
@@ -21,8 +23,11 @@ bool succeeds(int file) {
   std::ifstream faults(std::getenv("SICK_DISK"));
   bool fails = false;
   long delay_ms = 0;
+  static std::atomic<long> writes = 0;
   for (std::string folder; faults >> folder >> delay_ms;) {
-    if (path.parent_path().filename() != folder) continue;
+    long period = 1;
+    if (faults.peek() == ' ') faults >> period;
+    if (path.parent_path().filename() != folder || (period > 1 && ++writes % period != 0)) continue;
     fails = fails || delay_ms < 0;
     std::this_thread::sleep_for(std::chrono::milliseconds(delay_ms));
   }

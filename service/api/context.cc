@@ -24,8 +24,9 @@ auto warning_log(const ApiDependencies& deps) {
 }
 
 LeaderCause cause_of(Ailment ailment) {
-  constexpr std::array kCauses = {LeaderCause::kUnknown, LeaderCause::kSlowDisk,
-                                  LeaderCause::kFullDisk, LeaderCause::kDisk,
+  constexpr std::array kCauses = {LeaderCause::kUnknown,     LeaderCause::kSlowDisk,
+                                  LeaderCause::kCertificate, LeaderCause::kFullDisk,
+                                  LeaderCause::kUnreachable, LeaderCause::kDisk,
                                   LeaderCause::kUnreachable};
   static_assert(kCauses.size() == static_cast<std::size_t>(Ailment::kUnreachable) + 1);
   return kCauses.at(static_cast<std::size_t>(ailment));
@@ -46,6 +47,15 @@ void follow_fitness(Context& api) {
                          .warning = true});
   }
   api.drain.set_unfit(api.fitness.is_unfit());
+}
+
+void report_commits(Context& api, const Status& status) {
+  const std::string text = status.ok() ? "writes commit again" : status.error().message;
+  status.ok() ? api.deps.process.inform(text) : api.deps.process.warn(text);
+  api.events.announce({.kind = status.ok() ? event_kind::kCommits : event_kind::kNoCommits,
+                       .member = api.name_of(api.options.self),
+                       .text = text,
+                       .warning = !status.ok()});
 }
 
 }  // namespace
@@ -79,8 +89,8 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
               [this] { return deps.state.epoch() == 0 || !deps.state.members().empty(); }),
       scheduler(deps.applier, deps.clock, options.limits.scan_keys_per_slice),
       locks(deps.state, deps.clock, options.limits.waiting_calls_max),
-      peer_table(
-          {deps.node, deps.clock, peer_services(deps), options.election_timeout, deps.peer_clocks}),
+      peer_table({deps.node, deps.clock, peer_services(deps), peer_services(deps),
+                  options.election_timeout, deps.peer_clocks}),
       space(deps.node, peer_table, [this]() -> const SpaceStatus& { return deps.disk.space(); }),
       succession({deps.node, deps.clock, peer_table,
                   [this](MemberId member) {
@@ -108,6 +118,7 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
                [this](auto condition) { encode_condition(*this, condition); },
                [this] { follow_fitness(*this); },
                [this] { leader_changes.hands_over(cause_of(fitness.ailment())); },
+               [this](const Status& status) { report_commits(*this, status); },
                options.election_timeout}),
       tree(std::make_shared<TreeHub>(*this)) {
   deps.applier.prepare_by(

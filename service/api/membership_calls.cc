@@ -120,6 +120,8 @@ rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant dead
   if (!confirmed.ok()) co_return confirmed.error();
   const raft::CoreStatus core = api.deps.node.status();
   if (core.role != raft::RoleName::kLeader) co_return api.not_leader();
+  // `coordctl health` of every version takes an answer as proof that the cluster serves.
+  if (const Status commits = api.fitness.check_commits(); !commits.ok()) co_return commits;
   auto out = respond(api, call);
   out.setLastIndex(core.last.index.value());
   const auto ids = core.configuration.members();
@@ -209,6 +211,7 @@ void encode_condition(const Context& api, schema::MemberCondition::Builder condi
   };
   condition.setStallMs(in_ms(api.fitness.stall_peak()));
   condition.setLogWriteMs(in_ms(api.fitness.log_write()));
+  condition.setCommitsNothing(api.leader.is_local() && !api.fitness.check_commits().ok());
   condition.setDraining(api.drain.is_draining());
   condition.setStopping(api.drain.is_stopping());
   condition.setLeader(api.deps.node.leader().value());
@@ -217,7 +220,8 @@ void encode_condition(const Context& api, schema::MemberCondition::Builder condi
   std::vector<std::uint64_t> unreached;
   for (const MemberId id : configuration.members()) {
     if (id == api.options.self || !configuration.is_voter(id)) continue;
-    if (api.deps.peers.service_of(id) == nullptr) unreached.push_back(id.value());
+    const bool loses_calls = id == api.deps.node.leader() && api.leader.loses_calls();
+    if (loses_calls || !api.peer_table.reaches(id)) unreached.push_back(id.value());
   }
   condition.setUnreached(kj::arrayPtr(std::as_const(unreached).data(), unreached.size()));
   const SpaceStatus& space_status = api.deps.disk.space();

@@ -153,6 +153,8 @@ rpc::Task<void> serve_health(Context& api, Flow&, HealthCall call, CallerPtr) {
     status = make_error(ErrorCode::kNoQuorum, "{}", *idle);
   } else if (const Status open = api.gate.check_open(); !open.ok()) {
     status = open;
+  } else if (const Status commits = api.fitness.check_commits(); !commits.ok()) {
+    status = commits;
   } else if (call.getParams().getLinearizable()) {
     auto barrier = api.barrier.wait(deadline);
     status = co_await std::move(barrier);
@@ -244,6 +246,8 @@ void encode_status(const Context& api, schema::MemberStatus::Builder status) {
   if (const Ailment ailment = api.fitness.ailment(); ailment != Ailment::kNone) {
     warnings.push_back("this member is unfit to lead: " + describe(ailment));
   }
+  if (const Status commits = api.fitness.check_commits(); !commits.ok() && api.leader.is_local())
+    warnings.push_back(commits.error().message);
   if (!state.alarms().empty()) warnings.push_back(describe_alarms(api));
   encode(warnings, status.initWarnings(list_size(warnings.size())));
   encode_load(api.requests, status.initLoad());

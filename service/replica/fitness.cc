@@ -9,15 +9,21 @@ namespace coord::service {
 
 namespace {
 
-// By this factor, one time is clearly longer than another.
+// By this factor, one time is clearly longer than another. Equal disks differ by up to two,
+// because a write may wait for the one before it.
 constexpr int kClearly = 4;
+// Even a rotating disk is faster, and below this a change of leader costs more than it gains.
 constexpr Duration kSlowLogMin = milliseconds(100);
-constexpr std::array kGravestFirst = {Ailment::kUnreachable, Ailment::kStall, Ailment::kFullDisk,
-                                      Ailment::kSlowLog};
+constexpr std::array kGravestFirst = {Ailment::kUnreachable, Ailment::kStall,   Ailment::kFewLinks,
+                                      Ailment::kFullDisk,    Ailment::kExpired, Ailment::kSlowLog};
 
 bool reaches(const Examination& facts, MemberId from, MemberId to) {
   const auto vitals = facts.vitals.find(from);
   return vitals != facts.vitals.end() && std::ranges::count(vitals->second.unreached, to) == 0;
+}
+
+bool are_linked(const Examination& facts, MemberId one, MemberId other) {
+  return one != other && reaches(facts, one, other) && reaches(facts, other, one);
 }
 
 bool has(const Examination& facts, MemberId member, Ailment ailment) {
@@ -25,13 +31,18 @@ bool has(const Examination& facts, MemberId member, Ailment ailment) {
   const Duration load = kClearly * facts.round_trip;
   switch (ailment) {
     case Ailment::kUnreachable:
+      if (member == facts.self && are_linked(facts, member, facts.leader)) return false;
+      [[fallthrough]];
+    case Ailment::kFewLinks:
       return !raft::reached_by_quorum(facts.configuration, false, [&](MemberId other) {
-        return other == member || (reaches(facts, other, member) && reaches(facts, member, other));
+        return other == member || are_linked(facts, member, other);
       });
     case Ailment::kStall:
       return vitals.stall >= std::max(facts.election_timeout, load);
     case Ailment::kFullDisk:
       return vitals.room == Vitals::Room::kNone;
+    case Ailment::kExpired:
+      return vitals.expired;
     case Ailment::kSlowLog:
       return vitals.log_write >= std::max(kSlowLogMin, load);
     case Ailment::kNone:
@@ -56,8 +67,11 @@ bool is_clearly_free(const Examination& facts, MemberId member, Ailment ailment)
     case Ailment::kFullDisk:
       return theirs.room == Vitals::Room::kAmple;
     case Ailment::kSlowLog:
-      // Zero: it has written too little to tell.
-      return theirs.log_write > Duration(0) && theirs.log_write <= own.log_write / kClearly;
+      // A recent stall counts too, because disks that all stutter need not do so in step.
+      return theirs.log_write > Duration(0) &&
+             std::max(theirs.log_write, theirs.stall) <= own.log_write / kClearly;
+    case Ailment::kExpired:
+    case Ailment::kFewLinks:
     case Ailment::kUnreachable:
     case Ailment::kNone:
       break;
@@ -104,7 +118,10 @@ Verdict judge(const Examination& reported) {
 std::string describe(Ailment ailment) {
   switch (ailment) {
     case Ailment::kUnreachable:
-      return "a majority cannot connect to its peer address";
+    case Ailment::kFewLinks:
+      return "its connections with a majority fail, or lose large messages";
+    case Ailment::kExpired:
+      return "its certificate has expired";
     case Ailment::kStall:
       return "its disk has stalled";
     case Ailment::kFullDisk:

@@ -14,19 +14,28 @@
 
 namespace coord::service {
 
-// In order of gravity. With the first two, a member still serves its clients as a follower.
-enum class Ailment : std::uint8_t { kNone, kSlowLog, kFullDisk, kStall, kUnreachable };
+// In order of gravity. Below kStall, a member still serves its clients as a follower.
+enum class Ailment : std::uint8_t {
+  kNone,
+  kSlowLog,
+  kExpired,
+  kFullDisk,
+  kFewLinks,  // kUnreachable, but it follows a leader that it has a link with
+  kStall,
+  kUnreachable,
+};
 
 // One member's results.
 struct Vitals {
   enum class Room : std::uint8_t { kNone, kLittle, kAmple };
 
-  std::vector<MemberId> unreached = {};  // the voters that it has no connection to
+  std::vector<MemberId> unreached = {};  // the voters that it has no working connection to
   // For how long its log or its state has kept entries waiting. The member that judges itself takes
   // its present value and the others' recent peaks, so a hiccup that all share is no ailment.
   Duration stall{0};
-  Duration log_write{0};  // the median of its last few
+  Duration log_write{0};  // the duration of the latest; zero if there is no recent one
   Room room = Room::kAmple;
+  bool expired = false;  // its certificate
 };
 
 struct Examination {
@@ -37,6 +46,7 @@ struct Examination {
   // To the nearest voter. It includes a turn of this member's loop, which under load delays the
   // completion of a write just as much. Load is no ailment: it would move with the leadership.
   Duration round_trip{0};
+  MemberId leader = {};
 };
 
 struct Verdict {

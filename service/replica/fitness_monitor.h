@@ -7,7 +7,6 @@
 
 #include <deque>
 #include <functional>
-#include <map>
 #include <optional>
 
 #include "raft/node/node.h"
@@ -15,6 +14,7 @@
 #include "schema/rpc/task.h"
 #include "service/replica/applier.h"
 #include "service/replica/clock.h"
+#include "service/replica/commit_watch.h"
 #include "service/replica/fitness.h"
 #include "service/replica/leader_tracker.h"
 #include "service/replica/read_barrier.h"
@@ -38,6 +38,8 @@ class FitnessMonitor final {
     std::function<void()> changed;
     // Called when this leader begins to give way.
     std::function<void()> giving_way;
+    // Called when nothing commits under this leader, and with success when that has ended.
+    std::function<void(const Status&)> commits_changed;
     Duration election_timeout;
   };
 
@@ -51,33 +53,40 @@ class FitnessMonitor final {
   // Whether it must not take over for its priority: it is starved, or has lately had an ailment or
   // lost its leadership without handing it over.
   bool is_resting() const;
+  // Fails with kNoQuorum while there is a leader, but nothing commits. Any member knows that.
+  Status check_commits() const;
   // As in Vitals.
   Duration stall() const { return stalls_.empty() ? Duration(0) : stalls_.back(); }
   Duration stall_peak() const;
-  Duration log_write() const;
+  Duration log_write() const { return log_write_; }
 
  private:
   rpc::Task<void> run();
   void measure(const raft::CoreStatus& core);
+  void watch_commits(const raft::CoreStatus& core);
+  bool loses_entries(const raft::CoreStatus& core, MemberId voter, const Vitals& vitals) const;
   Verdict examine(const raft::CoreStatus& core) const;
   void weigh(Ailment found);
   void give_way(const Verdict& verdict);
 
   const Dependencies deps_;
   const Duration unit_;  // the election timeout, but not too short for a busy machine
+  const Duration round_;
 
   std::deque<Duration> stalls_;  // one for each recent round
   std::deque<bool> were_late_;   // the same
-  std::deque<Duration> writes_;  // at most one for each round
-  Instant wrote_at_;
-  Index durable_;  // these two at the last round
+  std::deque<bool> were_slow_;   // one for each recent round in which the log wrote
+  Duration log_write_{0};
+  int idle_rounds_ = 0;  // of the log, in a row
+  Index durable_;        // these two at the last round
   Index applied_;
   std::optional<Instant> applying_stopped_at_;
+  CommitWatch commits_;
+  bool reported_no_commits_ = false;
 
   Ailment ailment_ = Ailment::kNone;
-  // For each ailment, how many verdicts in a row were at least so grave. Rounds and not time, so
-  // that a pause of this process proves nothing.
-  std::map<Ailment, int> streaks_;
+  // Of the last rounds. Rounds and not time, so that a pause of this process proves nothing.
+  std::deque<Ailment> findings_{Ailment::kNone};
   int better_rounds_ = 0;  // in a row, that found less than `ailment_`
   Instant rests_until_;
   bool hands_over_ = false;

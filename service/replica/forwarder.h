@@ -61,6 +61,7 @@ class Forwarder final {
       auto next = attempt(job);
       status = co_await std::move(next);
     }
+    if (!status.ok() && status.error().code == ErrorCode::kConnectionLost) leader_.note_lost_call();
     co_return status;
   }
 

@@ -10,6 +10,10 @@ namespace coord::service {
 
 namespace {
 constexpr milliseconds kRetryAfter{200};
+// The calls of one connection fail together, but a busy loop takes some turns to finish them.
+constexpr milliseconds kSameLoss{500};
+// A connection that stops in the middle of a message is closed after 11 s by default.
+constexpr seconds kLossMemory{15};
 
 bool changes_leadership(const raft::Fact& fact) {
   return std::holds_alternative<raft::BecameFollower>(fact) ||
@@ -46,6 +50,13 @@ void LeaderTracker::poll() {
   } else if (!unreachable_since_) {
     unreachable_since_ = deps_.clock.now();
   }
+}
+
+void LeaderTracker::note_lost_call() {
+  const Instant now = deps_.clock.now();
+  if (lost_call_at_ && now - *lost_call_at_ < kSameLoss) return;
+  if (lost_call_at_) loses_calls_until_ = *lost_call_at_ + kLossMemory;
+  lost_call_at_ = now;
 }
 
 bool LeaderTracker::has_timed_out(const std::optional<Instant>& since) const {
@@ -108,6 +119,8 @@ std::optional<schema::Forward::Client> LeaderTracker::service() {
 void LeaderTracker::on_fact(const raft::Fact& fact) {
   update_leaderless_since();
   if (changes_leadership(fact)) {
+    lost_call_at_.reset();
+    loses_calls_until_ = {};
     change_fulfiller_->fulfill();
     changed_ = next_change();
   }

@@ -52,6 +52,10 @@ class LeaderTracker {
   // Whether a leader is known, and has been unreachable for the timeout.
   bool is_out_of_reach() const { return has_timed_out(unreachable_since_); }
   std::size_t waiting() const { return waiting_.size(); }
+  // Call when a forwarded request has lost its connection. A slow or refused one proves nothing.
+  void note_lost_call();
+  // Whether that has recently happened to two connections to the present leader.
+  bool loses_calls() const { return deps_.clock.now() < loses_calls_until_; }
 
   // Must be called a few times a second.
   void poll();
@@ -83,6 +87,8 @@ class LeaderTracker {
   std::optional<Instant> leaderless_since_;
   // Set while one is known, and not connected.
   std::optional<Instant> unreachable_since_;
+  std::optional<Instant> lost_call_at_;
+  Instant loses_calls_until_ = {};
   std::list<Waiting> waiting_;
   kj::Own<kj::PromiseFulfiller<void>>
       change_fulfiller_;  // fulfills changed_; must be declared before it

@@ -8,11 +8,14 @@ namespace coord::service {
 namespace {
 // A busy or distant member keeps its entry. A dead one loses it sooner, with its connection.
 constexpr Duration kAnswerTimeMax = seconds(2);
+// Fills a packet of Ethernet. LeaderTracker and CommitWatch notice the loss of larger messages.
+constexpr unsigned kTrialBytes = 1500;
 }  // namespace
 
 Vitals decode_vitals(schema::MemberCondition::Reader condition) {
   Vitals vitals{.stall = milliseconds(condition.getStallMs()),
-                .log_write = milliseconds(condition.getLogWriteMs())};
+                .log_write = milliseconds(condition.getLogWriteMs()),
+                .expired = condition.getExpired()};
   for (const std::uint64_t other : condition.getUnreached()) {
     if (vitals.unreached.size() == 2 * limits::kVotersMax) break;
     vitals.unreached.emplace_back(other);
@@ -32,6 +35,31 @@ void PeerTable::poll() {
   }
   polls_.add(refresh(leads ? Scope::kMembers : Scope::kVoters,
                      std::max(kAnswerTimeMax, deps_.election_timeout)));
+  std::erase_if(trials_, [&](const auto& entry) { return !configuration.is_voter(entry.first); });
+  for (const auto& [member, report] : reports_) {
+    if (configuration.is_voter(member)) try_link(member);
+  }
+}
+
+void PeerTable::try_link(MemberId voter) {
+  if (deps_.clock.now() < trials_[voter].due) return;
+  auto service = deps_.bulk_service(voter);
+  KJ_IF_MAYBE (capability, service) {
+    trials_[voter].due = Instant::max();
+    auto request = capability->castAs<schema::Forward>().conditionRequest();
+    request.initPadding(kTrialBytes);
+    auto failed = [this, voter](kj::Exception&& broken) {
+      Trial& trial = trials_[voter];
+      trial.failed = broken.getType() == kj::Exception::Type::DISCONNECTED;
+      trial.due = deps_.clock.now() + trial.pause.next();
+    };
+    polls_.add(
+        request.send().then([this, voter](auto&&) { trials_.erase(voter); }, kj::mv(failed)));
+  }
+}
+
+bool PeerTable::reaches(MemberId voter) const {
+  return is_connected(voter) && !(trials_.contains(voter) && trials_.at(voter).failed);
 }
 
 kj::Promise<void> PeerTable::refresh(Scope scope, Duration timeout) {
@@ -71,6 +99,7 @@ void PeerTable::note(MemberId member, schema::MemberCondition::Reader condition,
                     .priority = condition.getPriority(),
                     .draining = condition.getDraining(),
                     .stopping = condition.getStopping(),
+                    .commits_nothing = condition.getCommitsNothing(),
                     .leader = MemberId(condition.getLeader()),
                     .vitals = decode_vitals(condition),
                     .round_trip = now - asked};

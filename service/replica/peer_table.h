@@ -1,6 +1,10 @@
 // The conditions that the other members report. Every member polls the voters, and the leader also
 // polls the learners. A member that fails to answer has no entry.
 //
+// A link may connect and carry polls, but lose every full packet. So each poll of a voter comes
+// with a trial, which is a padded call. Only a broken connection fails it: load may delay it at
+// will.
+//
 // Loop thread.
 #pragma once
 
@@ -13,6 +17,7 @@
 #include <string>
 #include <vector>
 
+#include "raft/base/backoff.h"
 #include "raft/node/node.h"
 #include "schema/peer.capnp.h"
 #include "service/replica/clock.h"
@@ -30,6 +35,7 @@ struct PeerReport {
   std::uint32_t priority;
   bool draining;
   bool stopping;
+  bool commits_nothing;
   MemberId leader;
   Vitals vitals;
   Duration round_trip;
@@ -45,6 +51,8 @@ class PeerTable final : private kj::TaskSet::ErrorHandler {
     Clock clock;
     // Returns a peer's Forward capability, or null while the peer is unreachable.
     std::function<kj::Maybe<capnp::Capability::Client>(MemberId)> peer_service;
+    // The same, on the connection that large requests take.
+    std::function<kj::Maybe<capnp::Capability::Client>(MemberId)> bulk_service;
     Duration election_timeout;
     PeerClocks* clocks = nullptr;  // gets the voters' times
   };
@@ -65,8 +73,18 @@ class PeerTable final : private kj::TaskSet::ErrorHandler {
   const std::map<MemberId, PeerReport>& members() const { return reports_; }
   std::map<MemberId, PeerReport> voters() const;
   bool is_connected(MemberId member) const { return deps_.peer_service(member) != nullptr; }
+  // Whether the voter is connected, and has not failed its last trial.
+  bool reaches(MemberId voter) const;
 
  private:
+  struct Trial {
+    bool failed = false;
+    Instant due = {};  // never, while one is in flight
+    // A failing trial blocks its connection for about a second, so it must become rare.
+    Backoff pause{milliseconds(250), seconds(10)};
+  };
+
+  void try_link(MemberId voter);
   kj::Promise<void> ask(MemberId member, Duration timeout);
   void note(MemberId member, schema::MemberCondition::Reader condition, Instant asked);
   void set(MemberId member, std::optional<PeerReport> report);
@@ -74,6 +92,7 @@ class PeerTable final : private kj::TaskSet::ErrorHandler {
 
   const Dependencies deps_;
   std::map<MemberId, PeerReport> reports_;
+  std::map<MemberId, Trial> trials_;
   std::vector<Observer> observers_;
   kj::TaskSet polls_{*this};
 };

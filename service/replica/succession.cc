@@ -28,7 +28,7 @@ bool is_fit(const raft::CoreStatus& core, MemberId member, const PeerReport& rep
   for (const MemberId other : report.vitals.unreached) {
     if (is_active(core, other)) return false;
   }
-  return is_caught_up(core, member) && !report.draining &&
+  return is_caught_up(core, member) && !report.draining && !report.vitals.expired &&
          report.room == schema::MemberCondition::Room::ENOUGH;
 }
 

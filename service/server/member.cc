@@ -262,7 +262,10 @@ void Member::build_front_ends() {
       client_memory_,
       clock(),
       environment_.turn_durations,
-      [this] { return config_.etcd_metrics.value_or(etcd_->shared().was_called); }};
+      [this] { return config_.etcd_metrics.value_or(etcd_->shared().was_called); },
+      [this] {
+        return peer_clocks_.skew({environment_.wall_ms(), environment_.boot_clock()});
+      }};
   monitoring_ = std::make_unique<Monitoring>(monitored);
   words_ = std::make_unique<MemberWords>(monitored, config_);
 }

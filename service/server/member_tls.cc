@@ -368,6 +368,19 @@ std::vector<std::string> MemberTls::expiry_warnings() const {
   return warnings;
 }
 
+std::string MemberTls::expired(std::uint64_t wall_ms) const {
+  const rpc::Certificate::Time now{seconds(wall_ms / 1000)};
+  for (const auto& [use, certificate] : certificates()) {
+    const PortTls& port = use.starts_with("peer") ? config_.peer_tls : config_.client_tls;
+    // The client port's CA file concerns only the clients that have certificates.
+    if (port.mode != TlsMode::kRequired || use == "client-ca" || now < certificate.not_after)
+      continue;
+    return fmt::format("the certificate {} {}", certificate.label(),
+                       certificate.why_invalid_at(now));
+  }
+  return {};
+}
+
 std::vector<std::string> MemberTls::rejections() const {
   std::vector<std::string> all;
   for (const auto* context : {clients_.get(), peers_ == clients_ ? nullptr : peers_.get()}) {

@@ -345,6 +345,10 @@ std::string Monitoring::metrics(const http::PrefixFilter& may_see) const {
             deps_.api.drain.is_draining());
   out.gauge("coord_unfit", "1 if this member is unfit to lead, and a majority is not.",
             api.fitness.ailment() != Ailment::kNone);
+  out.gauge("coord_commits_stalled", "1 if there is a leader, but its entries do not commit.",
+            !api.fitness.check_commits().ok());
+  out.gauge("coord_clock_wrong", "1 if a majority contradicts this machine's clock.",
+            deps_.clock_skew() != milliseconds(0));
   out.counter("coord_log_lines_dropped_total",
               "Log lines that were dropped because standard error was not read in time.",
               dropped_log_lines());
@@ -412,6 +416,8 @@ rpc::Task<std::vector<http::Check>> Monitoring::readiness() {
   if (fitness.is_unfit() || fitness.stall() >= deps_.api.options.leader_timeout) {
     add("fit", describe(std::max(fitness.ailment(), Ailment::kStall)));
   }
+  if (const std::string expired = deps_.tls.expired(deps_.clock.wall_ms()); !expired.empty())
+    add("certificate", expired);
   const Drain& drain = deps_.api.drain;
   const bool stopping = drain.is_stopping();
   add("drain", drain.was_requested() && !stopping
@@ -444,7 +450,9 @@ void Monitoring::report(schema::MemberStatus::Builder out) const {
 void Monitoring::report(schema::MemberCondition::Builder out) const {
   out.setUptimeMs(uptime_ms());
   const std::vector<std::string> rejections = deps_.tls.rejections();
-  std::string risk = deps_.scrubber.warning();
+  std::string risk = deps_.tls.expired(deps_.clock.wall_ms());
+  out.setExpired(!risk.empty());
+  if (risk.empty()) risk = deps_.scrubber.warning();
   if (risk.empty()) risk = rejections.empty() ? deps_.tls_trial.failure() : rejections.front();
   out.setRestartRisk(to_text(risk));
   if (deps_.roster == nullptr) return;

@@ -47,6 +47,7 @@ class Monitoring final {
     Clock clock;
     std::function<DurationHistogram()> turn_durations;  // see MemberEnvironment
     std::function<bool()> wants_etcd_metrics;
+    std::function<milliseconds()> clock_skew;  // see PeerClocks
   };
 
   explicit Monitoring(Dependencies dependencies) : deps_(std::move(dependencies)) {}

@@ -7,6 +7,7 @@ import ssl
 import subprocess
 import threading
 import unittest
+from http.client import HTTPSConnection
 
 from harness import BIN, Cluster, Member, eventually, slow
 
@@ -79,6 +80,28 @@ class TlsTest(unittest.TestCase):
         self.assertIn("refused the certificate 'eve'", self.refusal("--tls-ca", self.ca, *eve))
         member.expect_log("the client's certificate 'eve' was issued by an unknown authority")
         self.assertEqual(member.log().count("the client uses plain text"), 1)
+
+    @slow
+    def test_ExpiredLeader_GivesWay_AndIsNotReady_UntilRenewed(self):
+        first = self.start(3)[0]
+        self.cluster.coordctl("leader", "transfer", "n1")
+        # Only an old connection still reaches it.
+        probe = HTTPSConnection(first.address, timeout=30, context=ssl.create_default_context(cafile=self.ca))
+        self.addCleanup(probe.close)
+
+        def readiness():
+            probe.request("GET", "/readyz")
+            return probe.getresponse().read().decode()
+        self.assertNotIn("expired", readiness())
+        self.cert("issue", self.certs, "--renew", "--member", "n1", "--valid-for", "8s")
+        eventually("n1 is not ready", lambda: "the certificate 'n1' expired" in readiness(), 30)
+        self.cluster.members[1].expect_log("n1 handed over because its certificate has expired")
+        strict = self.cluster.coordctl("health", "--strict", check=False)
+        self.assertEqual(strict.returncode, 7)
+        self.assertIn("n1 might not come back from a restart: the certificate 'n1' expired", strict.stderr)
+        self.cert("issue", self.certs, "--renew", "--member", "n1", "--valid-for", "1h")
+        first.expect_log("fit again")
+        self.assertNotIn("expired", readiness())
 
     @slow
     def test_Certificates_AreExchangedUnderLoad_WithoutAFailure(self):

@@ -10,6 +10,27 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: no member that Prometheus can reach is the leader"
           description: Writes fail without a leader. /readyz of a running member names the missing members.
+      - alert: CoordNothingCommits
+        expr: max by (job) (coord_commits_stalled) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has a leader, but no write commits"
+          description: Check the disks of all members, and the links between them.
+      - alert: CoordMemberUnfit
+        expr: coord_unfit == 1
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is unfit to lead"
+          description: "`coordctl status` names the cause."
+      - alert: CoordClockWrong
+        expr: coord_clock_wrong == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: its clock differs from a majority's by more than 5 s"
+          description: Fix the clock before you stop another member.
       - alert: CoordMemberDown
         expr: up{job=~"coord(-.+)?"} == 0
         for: 3m

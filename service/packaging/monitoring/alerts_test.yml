@@ -41,6 +41,23 @@ tests:
         eval_time: 11m
         exp_samples: []
 
+  - name: sick members
+    interval: 1m
+    input_series:
+      - {series: 'coord_commits_stalled{job="good"}', values: 0x9 1}
+      - {series: 'coord_commits_stalled{job="bad"}', values: 1x10}
+      - {series: 'coord_unfit{job="good"}', values: 0x9 1}
+      - {series: 'coord_unfit{job="bad"}', values: 1x10}
+      - {series: 'coord_clock_wrong{job="good"}', values: 0x9 1}
+      - {series: 'coord_clock_wrong{job="bad"}', values: 1x10}
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {value: 1, labels: '{alertname="CoordNothingCommits",job="bad"}'}
+          - {value: 1, labels: '{alertname="CoordMemberUnfit",job="bad"}'}
+          - {value: 1, labels: '{alertname="CoordClockWrong",job="bad"}'}
+
   - name: performance
     interval: 1m
     input_series:

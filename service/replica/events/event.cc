@@ -16,10 +16,11 @@ constexpr std::size_t kEventWordBytesMax = 128;
 // Members notice the same outage at slightly different times, and their clocks differ.
 constexpr std::uint64_t kSameEventMs = 10'000;
 
-constexpr std::array<std::string_view, 15> kCauseNames = {
-    "unknown", "start",    "silence",    "exit", "majority",  "pause",     "transfer",   "priority",
-    "drain",   "shutdown", "membership", "disk", "slow-disk", "full-disk", "unreachable"};
-static_assert(kCauseNames.size() == static_cast<std::size_t>(LeaderCause::kUnreachable) + 1);
+constexpr std::array<std::string_view, 16> kCauseNames = {
+    "unknown",   "start",     "silence",     "exit",       "majority",   "pause",
+    "transfer",  "priority",  "drain",       "shutdown",   "membership", "disk",
+    "slow-disk", "full-disk", "unreachable", "certificate"};
+static_assert(kCauseNames.size() == static_cast<std::size_t>(LeaderCause::kCertificate) + 1);
 
 void cut(std::string& text, std::size_t bytes_max) {
   if (text.size() <= bytes_max) return;

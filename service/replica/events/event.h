@@ -14,6 +14,8 @@ namespace coord::service {
 namespace event_kind {
 inline constexpr const char* kLeader = "leader";
 inline constexpr const char* kNoLeader = "no-leader";
+inline constexpr const char* kNoCommits = "no-commits";
+inline constexpr const char* kCommits = "commits";
 inline constexpr const char* kStarted = "started";
 inline constexpr const char* kStopped = "stopped";
 inline constexpr const char* kLost = "lost";
@@ -46,6 +48,7 @@ enum class LeaderCause : std::uint8_t {
   kSlowDisk,
   kFullDisk,
   kUnreachable,
+  kCertificate,
 };
 std::string to_string(LeaderCause cause);
 LeaderCause parse_leader_cause(const std::string& name);

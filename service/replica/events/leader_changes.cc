@@ -30,8 +30,9 @@ constexpr std::array kCauseTexts = {
     "{} stepped down because its disk stalled: a write to its log or its state did not finish",
     "{} handed over because its disk is much slower than the others'",
     "{} handed over because its disk is full",
-    "{} stepped down because a majority cannot connect to it: check its firewall"};
-static_assert(kCauseTexts.size() == static_cast<std::size_t>(LeaderCause::kUnreachable) + 1);
+    "{} stepped down because its connections with a majority fail: check its firewall and MTU",
+    "{} handed over because its certificate has expired"};
+static_assert(kCauseTexts.size() == static_cast<std::size_t>(LeaderCause::kCertificate) + 1);
 
 std::string in_words(Duration duration) {
   return format_duration(std::chrono::duration_cast<milliseconds>(duration));

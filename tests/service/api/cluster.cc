@@ -131,6 +131,7 @@ void TestCluster::exchange() {
   run_events();
   for (raft::Message& message : std::exchange(messages_, {})) {
     if (!linked(message.from, message.to) || muted_.contains(message.from)) continue;
+    if (drops && drops(message)) continue;
     TestMember& to = member(message.to.value());
     to.receive(std::move(message));
   }

@@ -181,6 +181,9 @@ class TestCluster {
   // The requests with clients' writes or renewals that members have forwarded.
   std::size_t forwarded_requests = 0;
 
+  // If set, drops the messages for which it returns true.
+  std::function<bool(const raft::Message&)> drops;
+
   // If set, identity probes never complete.
   bool probes_hang = false;
   Incarnation incarnation;  // that probes find

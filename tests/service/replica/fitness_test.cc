@@ -16,12 +16,13 @@ const MemberId kThree(3);
 
 // Member 1 judges itself. Voters beyond the list do not answer.
 Verdict verdict_on(const std::vector<Vitals>& vitals, std::size_t voters = 3,
-                   Duration round_trip = milliseconds(1)) {
+                   Duration round_trip = milliseconds(1), MemberId leader = kOne) {
   Examination examination{.self = kOne,
                           .configuration = {},
                           .vitals = {},
                           .election_timeout = milliseconds(500),
-                          .round_trip = round_trip};
+                          .round_trip = round_trip,
+                          .leader = leader};
   for (std::size_t i = 0; i < voters; ++i) {
     examination.configuration.voters.emplace_back(i + 1);
     if (i < vitals.size()) examination.vitals.emplace(MemberId(i + 1), vitals[i]);
@@ -37,6 +38,7 @@ const Vitals kSlow{.log_write = milliseconds(300)};
 TEST(Fitness, Ailment_Counts_OnlyIfAMajorityIsFreeOfIt) {
   for (const auto& [sick, ailment] : {std::pair(kStalled, Ailment::kStall),
                                       {kFull, Ailment::kFullDisk},
+                                      {{.expired = true}, Ailment::kExpired},
                                       {kSlow, Ailment::kSlowLog}}) {
     EXPECT_EQ(verdict_on({sick, kWell, kWell}).ailment, ailment);
     EXPECT_EQ(verdict_on({sick, sick, kWell, kWell, kWell}, 5).ailment, ailment);
@@ -53,11 +55,13 @@ TEST(Fitness, SilentVoter_IsPresumedWell_IfAnotherReachesIt) {
 }
 
 TEST(Fitness, OthersThatAreOnlyALittleBetter_DoNotTakeOver) {
-  for (const auto& [own, theirs] : {std::pair(kStalled, Vitals{.stall = milliseconds(600)}),
-                                    {kFull, {.room = kLittle}},
-                                    {kSlow, {.log_write = milliseconds(90)}},
-                                    {kSlow, {}},
-                                    {kSlow, {.log_write = milliseconds(1), .room = kNone}}}) {
+  for (const auto& [own, theirs] :
+       {std::pair(kStalled, Vitals{.stall = milliseconds(600)}),
+        {kFull, {.room = kLittle}},
+        {kSlow, {.log_write = milliseconds(90)}},
+        {kSlow, {}},
+        {kSlow, {.stall = milliseconds(200), .log_write = milliseconds(1)}},
+        {kSlow, {.log_write = milliseconds(1), .room = kNone}}}) {
     EXPECT_EQ(verdict_on({own, theirs, theirs}).ailment, Ailment::kNone);
   }
 }
@@ -74,6 +78,14 @@ TEST(Fitness, Member_IsUnreachable_UnlessAMajorityConnectsBothWays) {
   EXPECT_EQ(verdict_on({{}, walled_out, {}}).ailment, Ailment::kNone);
   const Vitals alone{.unreached = {kOne, kThree}};
   EXPECT_EQ(verdict_on({{}, alone, walled_out}).ailment, Ailment::kNone);
+}
+
+TEST(Fitness, Follower_ThatReachesOnlyTheLeader_StillServes) {
+  const Vitals apart{.unreached = {kOne}};
+  const std::vector<Vitals> all = {{}, {}, apart, apart, apart};
+  EXPECT_EQ(verdict_on(all, 5, {}, kTwo).ailment, Ailment::kFewLinks);
+  EXPECT_EQ(verdict_on(all, 5, {}, kThree).ailment, Ailment::kUnreachable);
+  EXPECT_EQ(verdict_on(all, 5, {}, kOne).ailment, Ailment::kUnreachable);
 }
 
 TEST(Fitness, Successors_HaveTheLeastAilment) {

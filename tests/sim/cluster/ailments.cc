@@ -40,6 +40,12 @@ void break_some_links(const Patient& patient, Prng rng) {
 void lose_packets(const Patient& patient, Prng rng) {
   patient.network.impairments[patient.member.host()].loss_percent = rng.between(5, 60);
 }
+void lose_large_packets_in(const Patient& patient, Prng) {
+  patient.network.lose_large_packets(Network::kEverybody, patient.member.host());
+}
+void lose_large_packets_out(const Patient& patient, Prng) {
+  patient.network.lose_large_packets(patient.member.host(), Network::kEverybody);
+}
 void delay_packets(const Patient& patient, Prng rng) {
   patient.network.impairments[patient.member.host()].delay =
       between(rng, milliseconds(50), milliseconds(1500));
@@ -65,6 +71,10 @@ void fail_syncs(const Patient& patient, Prng rng) {
     (member.*disk)().files.fail_next_sync();
     return up_to(rng, seconds(4));
   });
+}
+
+void stutter(const Patient& patient, Prng rng) {
+  patient.member.log_disk().stutter = between(rng, milliseconds(500), seconds(2));
 }
 
 void starve(const Patient& patient, Prng rng) {
@@ -97,9 +107,12 @@ constexpr std::array kAilments = {
     Ailment{"no-dials", wall_dials},
     Ailment{"some-links", break_some_links},
     Ailment{"loss", lose_packets},
+    Ailment{"large-in", lose_large_packets_in},
+    Ailment{"large-out", lose_large_packets_out},
     Ailment{"delay", delay_packets},
     Ailment{"slow-log", slow_down<&Member::log_disk>},
     Ailment{"slow-state", slow_down<&Member::state_disk>},
+    Ailment{"stuttering-log", stutter},
     Ailment{"hung-log", hang<&Member::log_disk>},
     Ailment{"hung-state", hang<&Member::state_disk>},
     Ailment{"full-log", fill<&Member::log_disk>},

@@ -26,7 +26,8 @@ void Disk::work() {
   job();
   in_job_ = false;
   const bool idle = files.operations() == before;
-  simulation_.after(idle ? Duration(0) : extra + exponential(simulation_.disk_rng, mean),
+  const Duration added = !idle && ++jobs_done_ % 4 == 0 ? extra + stutter : extra;
+  simulation_.after(idle ? Duration(0) : added + exponential(simulation_.disk_rng, mean),
                     [this, generation = generation_] {
                       if (generation == generation_) done();
                     });

@@ -32,7 +32,8 @@ class Disk {
   raft::testing::FaultFileSystem files;
   // Mean duration of a job.
   Duration mean = milliseconds(1);
-  Duration extra{0};  // added to each job
+  Duration extra{0};    // added to each job
+  Duration stutter{0};  // added to every fourth job
 
  private:
   void work();
@@ -43,6 +44,7 @@ class Disk {
   std::vector<Work> posted_;
   bool busy_ = false;
   bool in_job_ = false;
+  std::uint64_t jobs_done_ = 0;
   std::uint64_t generation_ = 0;
 };
 

@@ -91,8 +91,13 @@ class MajorityWorld final {
   }
 
   void slow_down_leader() {
-    faults_.emplace_back("the leader's syncs take 300 ms");
-    leader().log_disk().extra = milliseconds(300);
+    if (rng_.chance(1, 2)) {
+      faults_.emplace_back("the leader's syncs take 300 ms");
+      leader().log_disk().extra = milliseconds(300);
+    } else {
+      faults_.emplace_back("every fourth sync of the leader takes 900 ms");
+      leader().log_disk().stutter = milliseconds(900);
+    }
     run_for(kSlowLogCuredAfter);
     slowest_ = {};
     run_for(seconds(20));
@@ -105,10 +110,13 @@ class MajorityWorld final {
   // Without a healthy majority, nothing is promised but a steady leader that commits.
   void slow_down_all() {
     const Duration sync = between(rng_, milliseconds(100), milliseconds(1500));
-    faults_.push_back(fmt::format("all syncs take {} ms", sync / milliseconds(1)));
+    const bool stutters = rng_.chance(1, 3);
+    faults_.push_back(fmt::format("{} syncs take {} ms", stutters ? "a quarter of all" : "all",
+                                  sync / milliseconds(1)));
     has_majority_ = false;
-    for (const auto& member : members_) member->log_disk().extra = sync;
-    run_for(seconds(20));
+    for (const auto& member : members_)
+      (stutters ? member->log_disk().stutter : member->log_disk().extra) = sync;
+    run_for(seconds(40));
     if (changes_ > 0) violated("the leader changes; {}", described());
     Member& old = leader();
     old.end(rng_.chance(1, 2) ? Disk::End::kKilled : Disk::End::kPowerCut);
@@ -168,7 +176,8 @@ class MajorityWorld final {
       co_return read.ok() ? Status() : Status(read.error());
     }
     auto writing = answer<Result<PutResult>>([&](auto handler) {
-      host.client().async_put(key, std::string(1000, 'v'), {}, std::move(handler));
+      host.client().async_put(key, std::string(step % 4 == 0 ? 3000 : 1000, 'v'), {},
+                              std::move(handler));
     });
     const auto written = co_await kj::mv(writing);
     co_return written.ok() ? Status() : Status(written.error());

@@ -14,6 +14,7 @@ namespace {
 
 // A writer blocks when this many bytes are unread.
 constexpr std::size_t kWindowBytes = 256 * 1024;
+constexpr std::size_t kSmallPacketBytesMax = 1400;
 // The retransmission timeout.
 constexpr Duration kRetransmitDelay = milliseconds(200);
 
@@ -244,8 +245,14 @@ void Network::arrive(const ConnectionPtr& connection, int to) {
     if (!other.closed) break_side(connection, 1 - to);
     return;
   }
+  const bool is_narrow =
+      narrow_.contains({other.host, kEverybody}) || narrow_.contains({kEverybody, side.host});
   while (!side.in_flight.empty() &&
          side.in_flight.front().sent + impairment.delay < simulation_.now()) {
+    if (is_narrow && side.in_flight.front().bytes.size() > kSmallPacketBytesMax) {
+      retry_after(seconds(1));
+      break;
+    }
     auto piece = kj::mv(side.in_flight.front());
     side.in_flight.pop_front();
     simulation_.trace.mix(piece.bytes.size() << 8 | side.host);

@@ -48,6 +48,8 @@ class Network {
   // A firewall drops what that host sends to a listening address, on old connections too.
   static constexpr Host kEverybody = 0;
   void wall(Host from, std::string address) { walls_.emplace(from, std::move(address)); }
+  // A connection stops at the first write that fills a packet. One host must be kEverybody.
+  void lose_large_packets(Host from, Host to) { narrow_.insert({from, to}); }
   void heal() { cut_.clear(); }
   void heal(Host host) {
     std::erase_if(cut_,
@@ -83,6 +85,7 @@ class Network {
 
   Simulation& simulation_;
   std::set<std::pair<Host, Host>> cut_;
+  std::set<std::pair<Host, Host>> narrow_;
   std::set<std::pair<Host, std::string>> walls_;
   std::set<Host> off_;
   std::map<std::string, class Receiver*> receivers_;

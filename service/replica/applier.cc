@@ -153,8 +153,11 @@ kj::Promise<Status> Applier::reached(Revision revision, Instant deadline) {
   if (state_.revision() >= revision) return Status::success();
   if (shut_down_) return Status(shutting_down(Outcome::kNotApplied));
   if (readers_.size() >= kPendingMax) {
-    return Status(
-        make_error(ErrorCode::kOverloaded, "{} reads are waiting for a revision", readers_.size()));
+    const Error full =
+        make_error(ErrorCode::kOverloaded, "{} reads are waiting for a revision", readers_.size());
+    // Waits for a distant revision must not shut out those for a write that has just committed.
+    if (readers_.rbegin()->first <= revision) return Status(full);
+    readers_.extract(std::prev(readers_.end())).mapped().answer->fulfill(Status(full));
   }
   auto waiter = kj::newPromiseAndFulfiller<Status>();
   readers_.emplace(revision, Waiting{kj::mv(waiter.fulfiller), deadline});

@@ -203,6 +203,22 @@ TEST(ClientQuota, Login_IsRefused_WhileTheAddressHasItsConnections) {
   EXPECT_FALSE(refused(second));
 }
 
+TEST(ClientQuota, WaitsForADistantRevision_GiveWay_ToOneForTheNext) {
+  QuotaClient client{TestCluster(1)};
+  TestCluster& cluster = client.cluster;
+  ASSERT_EQ(client.write(commands::put("k", "v")), kAdmitted);
+  TestMember& member = cluster.leader();
+  const Instant deadline = cluster.now() + seconds(60);
+  std::vector<kj::Promise<Status>> leaked;
+  while (leaked.empty() || !leaked.back().poll(cluster.scope())) {
+    for (int i = 0; i < 1000; ++i)
+      leaked.push_back(member.applier().reached(Revision(1000), deadline));
+  }
+  auto next = member.applier().reached(member.state().revision().next(), deadline);
+  ASSERT_EQ(client.write(commands::put("k", "v")), kAdmitted);
+  EXPECT_TRUE(cluster.wait(kj::mv(next)).ok());
+}
+
 TEST(RequestTimer, SlowRequest_IsLoggedWithItsParts_AtMostOnceASecond) {
   Instant now{};
   std::vector<std::string> lines;

@@ -27,6 +27,11 @@ struct ApiConnection final : DirectCalls {
   // In lease_calls.cc.
   kj::Promise<void> send(DirectRenew& call) override;
 
+  // Whether access control refuses this connection, if it is logged in as `user`.
+  bool is_stranger(std::string_view user) const {
+    return api.gate.enabled() && user.empty() && !peer.member_certificate;
+  }
+
   Context& api;
   ClientPeer peer = {};
   CallerPtr caller = {};

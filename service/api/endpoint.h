@@ -20,6 +20,7 @@
 #include "service/api/tree/feed.h"
 #include "service/auth/secrets.h"
 #include "service/replica/clock.h"
+#include "service/replica/pools.h"
 #include "service/replica/request_limits.h"
 #include "service/watch/shared_watches.h"
 
@@ -50,6 +51,7 @@ struct ClientPeer {
   // Connections that share this count as one towards the quotas. Null: it counts by itself.
   std::shared_ptr<WeakSlot> shared_slot = {};
   std::shared_ptr<ClientLink> link = {};  // null: it is not listed
+  PoolHolderPtr holder = {};              // null: it neither evicts nor is evicted
   // From Endpoint::open_tree. Only such a connection may read and write the tree.
   std::shared_ptr<TreeFeed> tree = {};
   // If it is set, Endpoint::connect stores the connection's direct calls there.

@@ -206,7 +206,8 @@ rpc::Task<void> serve_group_await(Context& api, Flow& flow, GroupAwaitCall call,
   auto has_changed = [&] {
     return OwnedShards(api.deps.state, name, lease).version() != params.getVersion();
   };
-  auto waiting = api.locks.wait_until(std::string(name), lease, std::ref(has_changed), deadline);
+  auto waiting = api.locks.wait_until(std::string(name), lease, std::ref(has_changed), deadline,
+                                      caller->holder);
   status = co_await kj::mv(waiting);
   if (!status.ok()) co_return refuse(api, call, status.error());
 

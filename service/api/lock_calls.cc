@@ -112,7 +112,8 @@ rpc::Task<void> serve_lock_await(Context& api, Flow&, LockAwaitCall call, Caller
   status = co_await std::move(barrier);
   if (status.ok()) status = check_await(api, *caller, params);
   if (!status.ok()) co_return refuse(api, call, status.error());
-  auto waiting = api.locks.wait(name, lease, LockToken(params.getHeldToken()), deadline);
+  auto waiting =
+      api.locks.wait(name, lease, LockToken(params.getHeldToken()), deadline, caller->holder);
   status = co_await kj::mv(waiting);
   if (status.ok()) status = check_await(api, *caller, params);
   if (!status.ok()) co_return refuse(api, call, status.error());

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -33,6 +34,7 @@ struct LoginIdentity {
   bool awaits_user = false;  // `user` is a certificate's name, and does not exist yet
   Index password_set_at = {};
   bool by_default = false;  // as in Caller
+  bool needs_token = false;
 };
 
 struct LoginCredentials {
@@ -77,6 +79,7 @@ CallerPtr make_caller(const ApiConnection& connection, const LoginIdentity& iden
   caller->program = connection.program;
   caller->pid = connection.pid;
   caller->link = std::static_pointer_cast<MeteredLink>(connection.peer.link);
+  caller->holder = connection.peer.holder;
   capnp::MallocMessageBuilder message(64);
   auto origin = message.initRoot<schema::Origin>();
   origin.setAuthor(to_text(caller->author));
@@ -219,9 +222,8 @@ rpc::Task<Status> by_password(Context& api, const ApiConnection& connection,
   identity.user = credentials.user;
   identity.password_hash = hash;
   identity.knows_password = credentials.token_kind == TokenKind::kFull;
-  if (!current.ok()) co_return Status::success();
-  auto adding = add_token(api, connection, credentials.token_kind, identity);
-  co_return co_await std::move(adding);
+  identity.needs_token = current.ok();
+  co_return Status::success();
 }
 
 // For a client without a login. Returns `otherwise` if the port's default user cannot serve.
@@ -269,6 +271,32 @@ rpc::Task<Status> identify_client(ApiConnection& connection, LoginCredentials& c
       make_error(ErrorCode::kUnsupported, "this member does not know that kind of credentials"));
 }
 
+// The connection's place in the quotas. An administrative login evicts nobody: it needs no place.
+Result<ClientQuotas::Slot> take_slot(const ApiConnection& connection, const std::string& user,
+                                     schema::ClientInfo::Reader client) {
+  const ClientPeer& peer = connection.peer;
+  const std::string host = host_of(peer);
+  if (peer.holder)
+    peer.holder->identify({.user = user, .host = host, .program = connection.program});
+  ClientQuotas::Slot slot = peer.shared_slot ? peer.shared_slot->lock() : connection.slot;
+  if (slot != nullptr) return slot;
+  const bool is_optional = client.getAdministrative();
+  auto added =
+      connection.api.client_quotas.add_connection(host, is_optional ? nullptr : peer.holder.get());
+  if (!added) return is_optional ? Result<ClientQuotas::Slot>(slot) : added.error();
+  struct Place {
+    ClientQuotas::UniqueSlot counted;
+    std::optional<PoolClaim> claim;
+  };
+  const auto place = std::make_shared<Place>();
+  place->counted = std::move(*added);
+  place->claim.emplace(peer.holder, Pool::kConnections, 1, [link = connection.caller->link] {
+    if (link->is_listed()) link->close->fulfill();
+  });
+  if (peer.shared_slot) *peer.shared_slot = place;
+  return ClientQuotas::Slot(place);
+}
+
 }  // namespace
 
 // The message is the receiver's to change: it is either a receive buffer or a local request.
@@ -307,16 +335,6 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
   if (credentials.kind != schema::Credentials::NONE || !connection.peer.certificate_name.empty()) {
     if (Status open = api.gate.check_open(); !open.ok()) co_return open;
   }
-  // Held here too, because a concurrent login that fails releases the connection's slot.
-  ClientQuotas::Slot slot = connection.slot;
-  const auto& shared_slot = connection.peer.shared_slot;
-  if (slot == nullptr && shared_slot != nullptr) slot = shared_slot->lock();
-  if (slot == nullptr) {
-    auto added = api.client_quotas.add_connection(host);
-    if (!added && !call.getParams().getClient().getAdministrative()) co_return added.error();
-    if (added) connection.slot = slot = std::move(*added);
-    if (shared_slot != nullptr) *shared_slot = slot;
-  }
   const std::uint64_t number = ++connection.logins_begun;
   LoginIdentity identity;
   std::string_view how;
@@ -328,6 +346,17 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
     auto defaulting = by_default(api, connection.peer.default_user, status, identity);
     status = co_await std::move(defaulting);
   }
+  // Only now is it known whose share the connection is. A refused one must not cost a token.
+  ClientQuotas::Slot slot;
+  if (status.ok() && !connection.is_stranger(identity.user)) {
+    auto taken = take_slot(connection, identity.user, call.getParams().getClient());
+    if (!taken) co_return taken.error();
+    connection.slot = slot = std::move(*taken);
+  }
+  if (status.ok() && identity.needs_token) {
+    auto adding = add_token(api, connection, credentials.token_kind, identity);
+    status = co_await std::move(adding);
+  }
   // A valid token continues a login that is already recorded.
   const bool is_new = !identity.user.empty() && !identity.awaits_user && !identity.by_default &&
                       credentials.kind != schema::Credentials::TOKEN;
@@ -336,7 +365,7 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
         {AuditRecord::Event::kLogin, credentials.user, connection.peer.address, how}, status);
   }
   if (!status.ok()) co_return status;
-  connection.slot = slot;
+  if (slot != nullptr) connection.slot = slot;  // a concurrent login may have released it
   const CallerPtr caller = make_caller(connection, identity);
   if (number > connection.login_in_effect) {
     connection.login_in_effect = number;

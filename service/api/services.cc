@@ -158,9 +158,8 @@ class LoginService final : public Service<schema::Coord> {
     const Status status = co_await std::move(logging_in);
     // An anonymous connection stays subject to the port's timeout and eviction, and takes no slot,
     // so that such connections cannot lock out the users.
-    const Caller& caller = *connection_->caller;
-    const bool stranger = api().gate.enabled() && caller.user.empty() && !caller.member_certificate;
-    const bool beyond_quota = connection_->slot == nullptr;
+    const bool stranger = connection_->is_stranger(connection_->caller->user);
+    const bool beyond_quota = !stranger && connection_->slot == nullptr;
     if (stranger) connection_->slot = nullptr;
     // A login that succeeds is no load, but shows who uses the connection.
     const double refused = status.ok() ? 0 : 1;

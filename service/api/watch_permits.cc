@@ -17,12 +17,23 @@ constexpr CallRule kWatchRule{.method = "Watch.watch", .needs = CallRule::Needs:
 constexpr CallRule kShareRule{
     .method = "Watch.share", .needs = CallRule::Needs::kLogin, .operations = 0};
 
+Error watch_evicted() {
+  return make_error(
+      ErrorCode::kOverloaded,
+      "this member has reached its limit of watches (max-watches), and this client has the most");
+}
+
 class CallerPermit final : public MeteredPermit {
  public:
-  CallerPermit(Gate& gate, CallerPtr client, ClientQuotas::UniqueSlot slot)
-      : MeteredPermit(std::move(client)), gate_(gate), slot_(std::move(slot)) {}
+  CallerPermit(Context& api, CallerPtr client, ClientQuotas::UniqueSlot slot)
+      : MeteredPermit(std::move(client)),
+        gate_(api.gate),
+        slot_(std::move(slot)),
+        claim_(caller->holder, Pool::kWatches, 1,
+               [this, &api] { api.watches.close(watch, watch_evicted()); }) {}
 
   Status check(const KeyIntervals& keys) override {
+    if (claim_.amount() == 0) return watch_evicted();
     if (!gate_.enabled()) return Status::success();
     return gate_.record(*caller, kWatchRule.method, decide(keys));
   }
@@ -41,6 +52,7 @@ class CallerPermit final : public MeteredPermit {
 
   Gate& gate_;
   const ClientQuotas::UniqueSlot slot_;
+  PoolClaim claim_;
   std::uint64_t allowed_by_ = UINT64_MAX;  // the version of the rules, if any
 };
 
@@ -58,9 +70,9 @@ rpc::Task<WatchHub::Admission> admit_watch(Context& api, CallerPtr caller, bool 
   }
   if (!opens) co_return WatchHub::Admission(nullptr);
   api.activity->count(caller, {.requests = 1});
-  auto slot = api.client_quotas.add_watch(caller->account);
+  auto slot = api.client_quotas.add_watch(caller->account, caller->holder.get());
   if (!slot) co_return slot.error();
-  co_return WatchHub::Admission(std::make_unique<CallerPermit>(api.gate, caller, std::move(*slot)));
+  co_return WatchHub::Admission(std::make_unique<CallerPermit>(api, caller, std::move(*slot)));
 }
 
 }  // namespace

@@ -58,6 +58,7 @@ struct Caller {
   std::string program = {};
   std::uint32_t pid = 0;
   std::shared_ptr<MeteredLink> link = {};
+  PoolHolderPtr holder = {};  // as in ClientPeer
 };
 using CallerPtr = std::shared_ptr<const Caller>;
 

@@ -39,13 +39,16 @@ std::optional<kj::Promise<void>> start_write(
   return socket->drained(kUnsentBytesMax);
 }
 
-Connection::Connection(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, MemoryBudget& budget)
+Connection::Connection(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, MemoryBudget& budget,
+                       const service::PoolHolderPtr& holder)
     : stream_(kj::mv(stream)),
       socket_(dynamic_cast<rpc::Stream*>(stream_.get())),
       timer_(timer),
       requests_(budget.requests()),
-      request_memory_(budget, [this] { aborted_.notify(); }),
-      response_memory_(budget, [this] { aborted_.notify(); }),
+      request_memory_(
+          budget, [this] { aborted_.notify(); }, holder),
+      response_memory_(
+          budget, [this] { aborted_.notify(); }, holder),
       receiving_(receive()) {}
 
 void Connection::consume(std::size_t bytes) {

@@ -63,7 +63,8 @@ class ConnectionSet final {
 
 class Connection final {
  public:
-  Connection(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, MemoryBudget& budget);
+  Connection(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, MemoryBudget& budget,
+             const service::PoolHolderPtr& holder);
   ~Connection() noexcept {}
 
   // What has been received but not consumed. Valid until the next co_await or consume().

@@ -4,6 +4,7 @@
 #include <memory>
 #include <utility>
 
+#include "schema/rpc/net/socket_address.h"
 #include "schema/rpc/net/stream.h"
 
 namespace coord::frontend {
@@ -16,9 +17,10 @@ constexpr kj::Duration kStallCheckInterval = 250 * kj::MILLISECONDS;
 
 class SocketAccount final : public rpc::Meter::Account {
  public:
-  SocketAccount(MemoryBudget& budget, rpc::Stream& socket)
+  SocketAccount(MemoryBudget& budget, rpc::Stream& socket, const service::PoolHolderPtr& holder)
       : budget_(budget),
-        share_(budget, [&socket] { socket.evict(); }),
+        share_(
+            budget, [&socket] { socket.evict(); }, holder),
         sender_(budget.requests(), "native", granted_, [&socket] { socket.evict(); }) {}
 
   void report(const rpc::Meter::Usage& usage) override {
@@ -49,8 +51,12 @@ std::size_t MemoryBudget::step_bytes(std::size_t held) {
   return std::max(kStepBytesMin, held / kStepsMax);
 }
 
-MemoryBudget::Share::Share(MemoryBudget& budget, std::function<void()> evict)
-    : budget_(budget), evict_(std::move(evict)) {}
+MemoryBudget::Share::Share(MemoryBudget& budget, std::function<void()> evict,
+                           const service::PoolHolderPtr& holder)
+    : budget_(budget),
+      evict_(std::move(evict)),
+      claim_(holder || !evict_ ? holder : budget.add_connection({}), service::Pool::kMemory, 0,
+             [this] { drop(); }) {}
 
 void MemoryBudget::Share::update(std::size_t bytes, WaitsFor waits_for) {
   if (evicted_) return;
@@ -65,13 +71,14 @@ void MemoryBudget::Share::update(std::size_t bytes, WaitsFor waits_for) {
     holders.pop_back();
   }
   if (bytes_ == 0 || waits_for == WaitsFor::kMember || waits_for_ == WaitsFor::kMember) {
-    last_advance_ = step_began_ = budget_.timer_.now();
+    step_began_ = budget_.timer_.now();
     step_bytes_ = 0;
   }
   if (waits_for_ == WaitsFor::kMember) budget_.member_bytes_ -= bytes_;
   if (waits_for == WaitsFor::kMember) budget_.member_bytes_ += bytes;
   waits_for_ = waits_for;
   budget_.bytes_ += bytes - std::exchange(bytes_, bytes);
+  if (evict_) claim_.set(bytes);
   if (budget_.may_read()) budget_.room_.notify();
   if (budget_.bytes_ > budget_.stalled_bytes_max()) budget_.filling_.notify();
   if (budget_.bytes_ > budget_.bytes_max_) budget_.exceeded_.notify();
@@ -79,10 +86,9 @@ void MemoryBudget::Share::update(std::size_t bytes, WaitsFor waits_for) {
 
 void MemoryBudget::Share::advance(std::size_t bytes) {
   if (bytes_ == 0 || bytes == 0) return;
-  last_advance_ = budget_.timer_.now();
   step_bytes_ += bytes;
   if (step_bytes_ < step_bytes(bytes_)) return;
-  step_began_ = last_advance_;
+  step_began_ = budget_.timer_.now();
   step_bytes_ = 0;
 }
 
@@ -92,13 +98,24 @@ bool MemoryBudget::Share::is_stalled() const {
   return bytes_ > kSmallBytes && waited >= kMemberStallTime;
 }
 
+void MemoryBudget::Share::drop() {
+  hold(0);
+  evicted_ = true;
+  ++budget_.evictions_;
+  evict_();
+}
+
 MemoryBudget::MemoryBudget(kj::Timer& timer, std::size_t bytes_max)
     : timer_(timer), bytes_max_(bytes_max), reclaiming_(reclaim()) {}
 
-void MemoryBudget::charge(kj::AsyncIoStream& stream) {
+service::PoolHolderPtr MemoryBudget::add_connection(std::string_view address) {
+  return clients_->add_connection({.host = rpc::split_port(address).host});
+}
+
+void MemoryBudget::charge(kj::AsyncIoStream& stream, const service::PoolHolderPtr& holder) {
   auto* const socket = dynamic_cast<rpc::Stream*>(&stream);
   if (socket == nullptr) return;  // a pipe or a simulated network, which has no buffers of ours
-  socket->measure(std::make_unique<SocketAccount>(*this, *socket));
+  socket->measure(std::make_unique<SocketAccount>(*this, *socket, holder));
 }
 
 kj::Maybe<kj::Promise<void>> MemoryBudget::room() {
@@ -109,41 +126,27 @@ kj::Maybe<kj::Promise<void>> MemoryBudget::room() {
 rpc::Task<void> MemoryBudget::reclaim() {
   while (true) {
     if (bytes_ <= stalled_bytes_max()) co_await filling_.wait();
-    evict_down_to(
-        stalled_bytes_max(), [](const Share& share) { return share.is_stalled(); },
-        [](const Share* share) { return share->bytes_; });
-    if (bytes_ > bytes_max_) {
-      // The holders below this size have at most a quarter of the memory between them.
-      const std::size_t bytes_min = bytes_ / holders_.size() / 4;
-      // Somewhat below the limit, or each new holder would cost a sort.
-      evict_down_to(
-          bytes_max_ / 8 * 7, [bytes_min](const Share& share) { return share.bytes_ >= bytes_min; },
-          [now = timer_.now()](const Share* share) {
-            return std::pair(share->waits_for_ == WaitsFor::kClient,
-                             (now - share->last_advance_) / kj::NANOSECONDS);
-          });
+    evict_stalled();
+    // Somewhat below the limit, or each new holder would cost a search for stalled ones.
+    const std::size_t target = bytes_ > bytes_max_ ? bytes_max_ / 8 * 7 : bytes_max_;
+    while (bytes_ > target) {
+      if (!clients_->evict(service::Pool::kMemory)) break;
     }
     co_await exceeded_.wait().exclusiveJoin(timer_.afterDelay(kStallCheckInterval));
   }
 }
 
-// Evicts the victims of the highest rank first. They are taken from the end of holders_, not from a
+// Evicts the largest first. They are taken from the end of holders_, not from a
 // copy, because an eviction may destroy other shares.
-template <class IsVictim, class Rank>
-void MemoryBudget::evict_down_to(std::size_t bytes, IsVictim is_victim, Rank rank) {
-  const auto is_spared = [&](const Share* share) { return !share->evict_ || !is_victim(*share); };
+void MemoryBudget::evict_stalled() {
+  const std::size_t bytes = stalled_bytes_max();
+  const auto is_spared = [](const Share* share) { return !share->evict_ || !share->is_stalled(); };
   while (bytes_ > bytes) {
     const auto victims = std::stable_partition(holders_.begin(), holders_.end(), is_spared);
     if (victims == holders_.end()) return;  // and nothing has moved
-    std::ranges::stable_sort(victims, holders_.end(), {}, rank);
+    std::ranges::stable_sort(victims, holders_.end(), {}, &Share::bytes_);
     for (std::size_t i = 0; i < holders_.size(); ++i) holders_[i]->index_ = i;
-    while (bytes_ > bytes && !is_spared(holders_.back())) {
-      Share& victim = *holders_.back();
-      victim.hold(0);
-      victim.evicted_ = true;
-      ++evictions_;
-      victim.evict_();
-    }
+    while (bytes_ > bytes && !is_spared(holders_.back())) holders_.back()->drop();
   }
 }
 

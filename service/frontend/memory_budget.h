@@ -6,7 +6,7 @@
 //   above 3/8  stalled holders are evicted, the largest first
 //   above 1/2  has_room() is false: large reads wait
 //   above 5/8  requests over 1 KiB take turns, as large ones always do (request_queue.h)
-//   above all  holders are evicted at once, those that have waited longest for their client first
+//   above all  holders are evicted at once, those of the largest client first (replica/pools.h)
 //
 // Responses to writes and watch events cannot be refused, so the upper half is left to them and to
 // one large range. A read that waits for room holds no response, and does not wait for the memory
@@ -19,12 +19,15 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <memory>
+#include <string_view>
 #include <vector>
 
 #include "raft/base/limits.h"
 #include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 #include "service/frontend/request_queue.h"
+#include "service/replica/pools.h"
 
 namespace coord::frontend {
 
@@ -49,8 +52,10 @@ class MemoryBudget final {
   class Share final {
    public:
     // `evict` must end the connection or call, after which the share counts no more. It is never
-    // called from within hold(). Without it, the owner must respect has_room().
-    explicit Share(MemoryBudget& budget, std::function<void()> evict = {});
+    // called from within hold(). Without it, the owner must respect has_room(). Without a
+    // `holder`, the share counts as a connection of its own.
+    explicit Share(MemoryBudget& budget, std::function<void()> evict = {},
+                   const service::PoolHolderPtr& holder = {});
     ~Share() { hold(0); }
     Share(const Share&) = delete;
     Share& operator=(const Share&) = delete;
@@ -67,15 +72,16 @@ class MemoryBudget final {
     friend class MemoryBudget;
     void update(std::size_t bytes, WaitsFor waits_for);
     bool is_stalled() const;
+    void drop();
 
     MemoryBudget& budget_;
     const std::function<void()> evict_;
+    service::PoolClaim claim_;
     std::size_t bytes_ = 0;
     bool evicted_ = false;
     // The rest is valid while bytes_ > 0.
     WaitsFor waits_for_ = WaitsFor::kClient;
     std::size_t index_ = 0;  // in holders_
-    kj::TimePoint last_advance_ = kj::origin<kj::TimePoint>();
     kj::TimePoint step_began_ = kj::origin<kj::TimePoint>();
     std::size_t step_bytes_ = 0;  // transferred since then
   };
@@ -83,8 +89,10 @@ class MemoryBudget final {
   MemoryBudget(kj::Timer& timer, std::size_t bytes_max);
   ~MemoryBudget() noexcept {}
 
+  // Adds a connection from HOST:PORT to the holders of all pools.
+  service::PoolHolderPtr add_connection(std::string_view address);
   // Charges a client's socket for its buffers, and for the Cap'n Proto calls that arrive on it.
-  void charge(kj::AsyncIoStream& stream);
+  void charge(kj::AsyncIoStream& stream, const service::PoolHolderPtr& holder);
   RequestQueue& requests() { return requests_; }
 
   // Whether there is room, not counting the caller's `own_bytes`.
@@ -103,14 +111,14 @@ class MemoryBudget final {
   // Without room, an eighth is left to reads, or queued ones could wait for their own memory.
   bool may_read() const { return has_room() || bytes_ - member_bytes_ <= bytes_max_ / 8; }
   rpc::Task<void> reclaim();
-  template <class IsVictim, class Rank>
-  void evict_down_to(std::size_t bytes, IsVictim is_victim, Rank rank);
+  void evict_stalled();
 
   kj::Timer& timer_;
   const std::size_t bytes_max_;
   std::size_t bytes_ = 0;         // the sum over holders_
   std::size_t member_bytes_ = 0;  // over those that wait for the member
   std::vector<Share*> holders_;   // the shares with bytes, in no order
+  const service::PoolHolderPtr clients_ = std::make_shared<service::PoolHolder>();
   std::uint64_t evictions_ = 0;
   rpc::Signal filling_;   // above stalled_bytes_max()
   rpc::Signal exceeded_;  // above bytes_max_

@@ -49,7 +49,7 @@ class Server::Impl {
     ClientPeer reader = peer;
     reader.room = [this] { return memory_.room(); };
     std::optional<frontend::Logins> logins(std::in_place, shared_, kLoginPolicy, std::move(reader));
-    frontend::Connection connection(kj::mv(stream), timer(), memory_);
+    frontend::Connection connection(kj::mv(stream), timer(), memory_, peer.holder);
     const auto listed = connections_.add(connection);
 
     auto aborted = connection.when_aborted().fork();

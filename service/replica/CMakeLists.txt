@@ -20,6 +20,7 @@ coord_library(
     lock_waiters.cc
     peer_clocks.cc
     peer_table.cc
+    pools.cc
     prefix_quotas.cc
     read_barrier.cc
     request_stats.cc

@@ -54,6 +54,7 @@ struct ClientQuotas::Count {
 };
 
 struct ClientQuotas::Slots {
+  Pool pool;
   std::string_view what;
   QuotaUsage total;
   QuotaUsage each;
@@ -71,10 +72,12 @@ void ClientQuotas::ReleaseOwn::operator()(Count* count) const {
 }
 
 ClientQuotas::ClientQuotas(const ClientLimits& limits, std::function<Instant()> now)
-    : connections_(std::make_shared<Slots>(
-          Slots{"connections", {.name = "max-connections"}, {.name = "max-client-connections"}})),
-      watches_(std::make_shared<Slots>(
-          Slots{"watches", {.name = "max-watches"}, {.name = "max-client-watches"}})),
+    : connections_(std::make_shared<Slots>(Slots{Pool::kConnections,
+                                                 "connections",
+                                                 {.name = "max-connections"},
+                                                 {.name = "max-client-connections"}})),
+      watches_(std::make_shared<Slots>(Slots{
+          Pool::kWatches, "watches", {.name = "max-watches"}, {.name = "max-client-watches"}})),
       now_(std::move(now)) {
   set_limits(limits);
 }
@@ -102,16 +105,6 @@ void ClientQuotas::set_limits(const ClientLimits& limits) {
   }
 }
 
-Result<ClientQuotas::Slot> ClientQuotas::add_connection(const std::string& client) {
-  auto slot = add(connections_, client);
-  if (!slot) return slot.error();
-  return Slot(std::move(*slot));
-}
-
-Result<ClientQuotas::UniqueSlot> ClientQuotas::add_watch(const std::string& client) {
-  return add(watches_, client);
-}
-
 Result<ClientQuotas::OwnSlot> ClientQuotas::add_own(const std::shared_ptr<Slots>& slots,
                                                     const std::string& client,
                                                     std::uint64_t factor) {
@@ -132,10 +125,11 @@ Result<ClientQuotas::OwnSlot> ClientQuotas::add_own(const std::shared_ptr<Slots>
 }
 
 Result<ClientQuotas::UniqueSlot> ClientQuotas::add(const std::shared_ptr<Slots>& slots,
-                                                   const std::string& client) {
+                                                   const std::string& client, PoolHolder* holder) {
   auto own = add_own(slots, client);
   if (!own) return own.error();
-  if (slots->total.limit != 0 && slots->total.used >= slots->total.limit) {
+  if (slots->total.limit != 0 && slots->total.used >= slots->total.limit &&
+      (holder == nullptr || !holder->make_room(slots->pool))) {
     ++slots->total.refused;
     return quota_refusal(
         make_error(ErrorCode::kOverloaded, "this member has reached its limit of {} {} ({})",

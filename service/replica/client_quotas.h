@@ -15,6 +15,7 @@
 #include "raft/base/limits.h"
 #include "raft/base/result.h"
 #include "raft/base/types.h"
+#include "service/replica/pools.h"
 #include "service/replica/request_limits.h"
 
 namespace coord::service {
@@ -49,8 +50,13 @@ class ClientQuotas final {
   // Connections and watches beyond a new limit stay open.
   void set_limits(const ClientLimits& limits);
 
-  Result<Slot> add_connection(const std::string& client);
-  Result<UniqueSlot> add_watch(const std::string& client);
+  // At the member's limit, these succeed if `holder` can make room. The caller makes the PoolClaim.
+  Result<UniqueSlot> add_connection(const std::string& client, PoolHolder* holder) {
+    return add(connections_, client, holder);
+  }
+  Result<UniqueSlot> add_watch(const std::string& client, PoolHolder* holder = nullptr) {
+    return add(watches_, client, holder);
+  }
   // Admits `factor` times the limit.
   Result<OwnSlot> add_own_watch(const std::string& client, std::uint64_t factor) {
     return add_own(watches_, client, factor);
@@ -65,7 +71,8 @@ class ClientQuotas final {
 
  private:
   struct Slots;
-  static Result<UniqueSlot> add(const std::shared_ptr<Slots>& slots, const std::string& client);
+  static Result<UniqueSlot> add(const std::shared_ptr<Slots>& slots, const std::string& client,
+                                PoolHolder* holder);
   static Result<OwnSlot> add_own(const std::shared_ptr<Slots>& slots, const std::string& client,
                                  std::uint64_t factor = 1);
   // The quota of one user, host, connection, or program at a host.

@@ -16,12 +16,13 @@ bool settled(const LockStanding& standing, LockToken held) {
 class LockWaiters::Waiting {
  public:
   Waiting(kj::PromiseFulfiller<Status>& answer, LockWaiters& all, Key key,
-          std::function<bool()> is_over, Instant deadline)
+          std::function<bool()> is_over, Instant deadline, const PoolHolderPtr& holder)
       : answer_(answer),
         is_over_(std::move(is_over)),
         all_(&all),
         key_(all.waiting_.emplace(std::move(key), this)),
-        deadline_(all.deadlines_.emplace(deadline, this)) {}
+        deadline_(all.deadlines_.emplace(deadline, this)),
+        claim_(holder, Pool::kWaits, 1, [this] { all_->answer(*this, all_->full()); }) {}
   ~Waiting() {
     if (all_ != nullptr) all_->forget(*this);
   }
@@ -35,6 +36,7 @@ class LockWaiters::Waiting {
   LockWaiters* all_;  // null once answered
   std::multimap<Key, Waiting*>::iterator key_;
   std::multimap<Instant, Waiting*>::iterator deadline_;
+  PoolClaim claim_;
 };
 
 LockWaiters::LockWaiters(const State& state, Clock clock, std::size_t waiting_max)
@@ -48,26 +50,34 @@ LockWaiters::~LockWaiters() {
 }
 
 kj::Promise<Status> LockWaiters::wait(const LockName& name, LeaseId lease, LockToken held,
-                                      Instant deadline) {
-  // Holders fall back to polling; they must not crowd out the waiters.
-  if (!held.is_zero() && waiting_.size() >= waiting_max_ / 2) deadline = clock_.now();
+                                      Instant deadline, const PoolHolderPtr& holder) {
   auto is_over = [this, name, lease, held] {
     return settled(state_.lock_standing(name, lease), held);
   };
-  return wait_until(name, lease, std::move(is_over), deadline);
+  auto waiting = wait_until(name, lease, std::move(is_over), deadline, holder);
+  if (held.is_zero()) return waiting;
+  // Without room, the lock's holder falls back to polling.
+  return waiting.then([](const Status& status) {
+    return !status.ok() && status.error().code == ErrorCode::kOverloaded ? Status() : status;
+  });
 }
 
 kj::Promise<Status> LockWaiters::wait_until(Subject subject, LeaseId lease,
-                                            std::function<bool()> is_over, Instant deadline) {
+                                            std::function<bool()> is_over, Instant deadline,
+                                            const PoolHolderPtr& holder) {
   if (shut_down_) return Status(shutting_down());
   if (is_over() || deadline <= clock_.now()) return Status::success();
-  if (waiting_.size() >= waiting_max_) {
-    return Status(make_error(ErrorCode::kOverloaded, "{} requests are waiting for locks or shards",
-                             waiting_.size()));
+  if (waiting_.size() >= waiting_max_ && (holder == nullptr || !holder->make_room(Pool::kWaits))) {
+    return Status(full());
   }
   sweeper_.wake();
   return kj::newAdaptedPromise<Status, Waiting>(*this, Key(std::move(subject), lease),
-                                                std::move(is_over), deadline);
+                                                std::move(is_over), deadline, holder);
+}
+
+Error LockWaiters::full() const {
+  return make_error(ErrorCode::kOverloaded, "{} requests are waiting for locks or shards",
+                    waiting_.size());
 }
 
 void LockWaiters::answer(Waiting& waiting, Status answer) {
@@ -77,6 +87,7 @@ void LockWaiters::answer(Waiting& waiting, Status answer) {
 
 void LockWaiters::forget(Waiting& waiting) {
   waiting.all_ = nullptr;
+  waiting.claim_.set(0);
   waiting_.erase(waiting.key_);
   deadlines_.erase(waiting.deadline_);
 }

@@ -15,6 +15,7 @@
 #include <variant>
 
 #include "service/replica/clock.h"
+#include "service/replica/pools.h"
 #include "service/state/state.h"
 
 namespace coord::service {
@@ -31,10 +32,11 @@ class LockWaiters {
   // Resolves when the lease is granted the lock or is not queued, or at the deadline. While the
   // lease holds the lock with token `held`, the call keeps waiting, if there is capacity.
   // Errors: kOverloaded, kShuttingDown. Dropping the promise cancels the wait.
-  kj::Promise<Status> wait(const LockName& name, LeaseId lease, LockToken held, Instant deadline);
+  kj::Promise<Status> wait(const LockName& name, LeaseId lease, LockToken held, Instant deadline,
+                           const PoolHolderPtr& holder);
   // The same for any condition, which is checked now and after each change of the lease's claim.
   kj::Promise<Status> wait_until(Subject subject, LeaseId lease, std::function<bool()> is_over,
-                                 Instant deadline);
+                                 Instant deadline, const PoolHolderPtr& holder);
 
   std::size_t waiting() const { return waiting_.size(); }
 
@@ -54,6 +56,7 @@ class LockWaiters {
 
   void answer(Waiting& waiting, Status answer);
   void forget(Waiting& waiting);
+  Error full() const;
   bool sweep();
 
   const State& state_;

@@ -152,8 +152,9 @@ rpc::Task<void> ClientPort::serve(rpc::Arrival arrival) {
     --connections;
     stats_.encrypted_connections -= encrypted;
   });
-  memory_.charge(*arrival.stream);
   ClientPeer peer = describe(arrival.remote);
+  peer.holder = memory_.add_connection(peer.address);
+  memory_.charge(*arrival.stream, peer.holder);
   peer.logged_in = arrival.admit;
   auto closed = endpoint_.list_connection(peer);
   peer.set_protocol(protocol->shown);

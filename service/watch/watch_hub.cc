@@ -377,6 +377,7 @@ Result<WatchId> WatchHub::Impl::add(WatchSpec spec, WatchOutletPtr outlet, std::
     return error;
   }
   ++last_id_;
+  if (spec.permit != nullptr) spec.permit->watch = last_id_.value();
   Entry& entry = watches_
                      .try_emplace(watches_.end(), last_id_, last_id_, std::move(spec), shared_,
                                   newest, std::move(outlet), number)

@@ -78,6 +78,8 @@ class WatchPermit {
   virtual Status check(const KeyIntervals& keys) = 0;
   // Reports each batch that the watch sends.
   virtual void count(std::size_t /*events*/, std::size_t /*bytes*/) {}
+
+  std::uint64_t watch = 0;  // for WatchHub::close(); zero until the watch has started
 };
 
 class WatchHub {

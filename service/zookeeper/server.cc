@@ -49,7 +49,7 @@ class Server::Impl {
   rpc::Task<void> serve(kj::Own<kj::AsyncIoStream> stream, ClientPeer peer) {
     peer.profile = kProfile;
     peer.room = [this] { return shared.memory.room(); };
-    frontend::Connection connection(kj::mv(stream), shared.timer(), shared.memory);
+    frontend::Connection connection(kj::mv(stream), shared.timer(), shared.memory, peer.holder);
     const auto listed = connections_.add(connection);
     std::unique_ptr<Conversation> conversation;
     auto aborted = connection.when_aborted().fork();

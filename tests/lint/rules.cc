@@ -75,7 +75,7 @@ const std::vector<Row>& table() {
        {"capnp", "kj", "fmt"}},
       // The front ends reach the state only through the API's capabilities.
       {"service/frontend",
-       {"raft/base", "service/api/endpoint.h", "schema", "schema/rpc"},
+       {"raft/base", "service/api/endpoint.h", "service/replica/pools.h", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt", "openssl"}},
       {"service/http",
        {"raft/base", "service/api/endpoint.h", "service/frontend", "schema", "schema/rpc"},
@@ -202,9 +202,11 @@ bool is_ours(std::string_view header) {
 // node.
 bool is_endpoint(std::string_view path) {
   static const std::set<std::string_view> headers = {
-      "service/api/endpoint.h",         "service/api/direct_calls.h",      "service/api/profile.h",
-      "service/watch/shared_watches.h", "service/api/tree/feed.h",         "service/auth/secrets.h",
-      "service/replica/clock.h",        "service/replica/request_limits.h"};
+      "service/api/endpoint.h",  "service/api/direct_calls.h",
+      "service/api/profile.h",   "service/watch/shared_watches.h",
+      "service/api/tree/feed.h", "service/auth/secrets.h",
+      "service/replica/clock.h", "service/replica/request_limits.h",
+      "service/replica/pools.h"};
   return headers.contains(path);
 }
 

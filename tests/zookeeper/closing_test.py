@@ -35,6 +35,23 @@ class Closing(unittest.TestCase):
         self.check_logged(zk.set_watches(0, exist=["/a", "/b", "/c", "/d"]), "a quota refuses",
                           "--zookeeper-max-watches=1")
 
+    def test_LeakedWatches_CostTheirConnection_OnceOthersNeedTheRoom(self):
+        def watch(count):
+            client = self.enterContext(zk.Client(cluster.endpoints))
+            replies = client.pipeline([zk.add_watch(f"/{number}") for number in range(count)])
+            return client, sum(reply.error == 0 for reply in replies)
+
+        cluster = self.enterContext(zk.Coord(1, [*STEADY, "--zookeeper-max-watches=10"]))
+        leaky, granted = watch(11)
+        self.assertEqual(granted, 10)
+        leaky.ok(zk.set_watches(0, exist=[f"/restored{number}" for number in range(6)]))
+        others = [watch(2), watch(2)]
+        leaky.ok(zk.sync())
+        for client, granted in [*others, watch(2)]:
+            self.assertEqual(granted, 2)
+            client.ok(zk.sync())
+        self.assertRaises(ConnectionError, leaky.receive)
+
     def test_Reconfig_IsRefused_AndKeepsTheConnection(self):
         with zk.Coord(1, STEADY) as cluster, zk.Client(cluster.endpoints) as client:
             replies = client.pipeline([zk.Request(16, zk.buffer(None) * 3 + zk.int64(-1)), zk.sync()])

@@ -62,7 +62,12 @@ void TreeConnection::bind(const std::shared_ptr<ApiConnection>& connection) {
   CHECK(link_ == nullptr, "a feed has one connection");
   connection_ = connection;
   link_ = connection->caller->link;
-  if (watcher_ != nullptr) watcher_->shown = &link_->watches;
+  if (watcher_ == nullptr) return;
+  watcher_->shown = &link_->watches;
+  watcher_->holder = connection->peer.holder.get();
+  watcher_->claim.emplace(connection->peer.holder, Pool::kTreeWatches, 0, [this] {
+    end(make_error(ErrorCode::kOverloaded, "it has the most watches (zookeeper-max-watches)"));
+  });
 }
 
 CallerPtr TreeConnection::caller() const {

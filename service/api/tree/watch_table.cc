@@ -11,6 +11,10 @@ constexpr std::size_t kErasedPerSlice = 4096;
 // So that a client that reconnects finds room for the watches that it restores.
 constexpr std::size_t kErasedPerAdd = 4;
 
+std::size_t claim_for(std::string_view path) {
+  return 1 + path.size() / WatchTable::kPathBytesEach;
+}
+
 }  // namespace
 
 WatchTable::WatchTable(const std::uint64_t& limit, ClientQuotas& quotas, kj::Timer& timer)
@@ -25,12 +29,13 @@ bool WatchTable::add(Watcher& watcher, Kind kind, std::string_view path, const s
   const KeyView key(path, watcher.number);
   const auto next = map.lower_bound(key);
   if (next != map.end() && KeyView(next->first) == key) return true;
-  if (limit_ != 0 && std::max(size_, path_bytes_ / kPathBytesEach) / factor >= limit_) {
+  auto slot = quotas_.add_own_watch(account, factor);
+  if (!slot) return false;
+  if (!make_room(watcher.holder, factor)) {
     ++refused_;
     return false;
   }
-  auto slot = quotas_.add_own_watch(account, factor);
-  if (!slot) return false;
+  if (watcher.claim) watcher.claim->set(watcher.claim->amount() + claim_for(path));
   const auto place = static_cast<std::uint32_t>(watcher.watches.size());
   const auto added = map.emplace_hint(next, Key(path, watcher.number),
                                       Watch{&watcher, std::move(*slot), place, kind});
@@ -41,6 +46,15 @@ bool WatchTable::add(Watcher& watcher, Kind kind, std::string_view path, const s
   if (is_alone(added)) ++paths_;
   path_bytes_ += path.size();
   return true;
+}
+
+// The protocol cannot end one watch, and a disconnected client restores all of its own at once. So
+// a rival stays connected while the others fit into the room that restored watches have anyway.
+bool WatchTable::make_room(PoolHolder* holder, std::uint64_t factor) const {
+  const std::uint64_t used = std::max(size_, path_bytes_ / kPathBytesEach);
+  if (limit_ == 0 || used / factor < limit_) return true;
+  PoolHolder* rival = holder == nullptr ? nullptr : holder->rival(Pool::kTreeWatches);
+  return rival != nullptr && (used / 2 < limit_ || rival->evict(Pool::kTreeWatches));
 }
 
 bool WatchTable::contains(const Watcher& watcher, Kind kind, std::string_view path) const {
@@ -54,6 +68,7 @@ void WatchTable::remove(const Watcher& watcher, Kind kind, std::string_view path
 
 void WatchTable::close(std::unique_ptr<Watcher> watcher) {
   watcher->connection = nullptr;
+  watcher->claim.reset();
   if (watcher->watches.empty()) return;
   size_ -= watcher->watches.size();
   *watcher->shown -= watcher->watches.size();
@@ -107,6 +122,7 @@ void WatchTable::erase(Map::iterator watch) {
     --*watcher.shown;
     if (all.empty()) --watchers_;
   }
+  if (watcher.claim) watcher.claim->set(watcher.claim->amount() - claim_for(watch->first.first));
   if (is_alone(watch)) --paths_;
   path_bytes_ -= watch->first.first.size();
   maps_[watch->second.kind].erase(watch);

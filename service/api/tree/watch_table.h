@@ -13,6 +13,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -58,6 +59,8 @@ class WatchTable final {
     std::vector<Map::iterator> watches = {};
     std::uint64_t* shown = nullptr;  // a count for operators, kept until it is closed
     std::uint64_t last_event = 0;    // it gets an event once, however many of its watches match
+    PoolHolder* holder = nullptr;
+    std::optional<PoolClaim> claim = {};  // from TreeConnection::bind() until it is closed
   };
 
   // `limit` may change. Zero: none.
@@ -85,6 +88,7 @@ class WatchTable final {
 
  private:
   void fire(Kind kind, std::string_view path, const Deliver& deliver);
+  bool make_room(PoolHolder* holder, std::uint64_t factor) const;
   bool is_alone(Map::const_iterator watch) const;
   void erase(Map::iterator watch);
   // Returns whether any are left.

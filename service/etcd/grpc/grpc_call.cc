@@ -36,7 +36,9 @@ GrpcCall::GrpcCall(Context context, Http2Session::StreamId stream)
       session_(context.session),
       load_(context.load),
       stream_(stream),
-      memory_(shared.memory, [this] { evict(); }),
+      memory_(
+          shared.memory, [this] { evict(); }, load_.holder),
+      claim_(load_.holder, Pool::kCalls, 0, [this] { evict(); }),
       sender_(shared.memory.requests(), "grpc", input_changed_,
               [this] { cancel(kTooManyRequests); }) {
   ++load_.calls;
@@ -64,10 +66,11 @@ void GrpcCall::start(const CallStatus& refusal) {
   token = std::move(head_.token);
   requires_leader = head_.requires_leader;
   account();
-  if (!load_.has_room_for_call(*head_.method) ||
-      (token.size() > kSmallRequestBytes && !load_.has_room_for_request())) {
+  if ((token.size() > kSmallRequestBytes && !load_.has_room_for_request()) ||
+      !load_.make_room_for_call(*head_.method)) {
     return end(kTooManyRequests);
   }
+  claim_.set(1);
   if (head_.timeout) {
     if (*head_.timeout == Duration::zero()) return end(kDeadlinePassed);
     deadline = shared.endpoint.clock.now() + *head_.timeout;
@@ -350,10 +353,13 @@ void GrpcCall::on_no_leader() {
 }
 
 void GrpcCall::evict() {
+  // An evicted call remains until its end is sent. Those of clients that do not read must not pile
+  // up.
+  if (load_.server.calls > 2 * load_.server.calls_max) session_.abort();
   // Without its request, the call has had no effect.
   if (!has_received_ && !responding_) return cancel(kTooManyRequests);
   broken_off_ = true;
-  cancel({Code::kResourceExhausted, "the client does not read"});
+  cancel({Code::kResourceExhausted, "the client holds too much"});
   output_.clear();
   account();
   session_.break_off(stream_);

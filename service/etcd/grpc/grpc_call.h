@@ -84,6 +84,7 @@ class GrpcCall final : public Call, public Http2Session::Request {
   const Http2Session::StreamId stream_;
   ConnectionLoad::Share share_;
   frontend::MemoryBudget::Share memory_;
+  PoolClaim claim_;
   std::size_t handler_bytes_ = 0;  // see hold()
   RequestHead head_;
   bool has_head_ = false;

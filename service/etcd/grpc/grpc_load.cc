@@ -1,6 +1,7 @@
 #include "service/etcd/grpc/grpc_load.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "raft/base/limits.h"
 #include "service/etcd/grpc/http2_session.h"
@@ -35,18 +36,16 @@ void ServerLoad::count_end(const Method* method, Code code) {
   ++row[static_cast<std::size_t>(code)];
 }
 
-ConnectionLoad::ConnectionLoad(ServerLoad& all)
-    : server(all), large_requests(large_request_bytes_max(all.memory)) {}
+ConnectionLoad::ConnectionLoad(ServerLoad& all, PoolHolderPtr client)
+    : server(all), holder(std::move(client)), large_requests(large_request_bytes_max(all.memory)) {}
 
-bool ConnectionLoad::has_room_for_call(const Method& method) const {
+bool ConnectionLoad::make_room_for_call(const Method& method) const {
   // At the limit of streams, a client queues its calls without an error. So long-lived calls stop
   // short of it, and leave room for those that end soon.
   constexpr std::size_t kLongLivedCallsMax = 30'000;
   static_assert(kLongLivedCallsMax < Http2Session::kStreamsMax);
   if (calls > kLongLivedCallsMax && method.is_long_lived()) return false;
-  constexpr std::size_t kModestCallsMax = 256;
-  const bool modest = logged_in && calls <= kModestCallsMax;
-  return server.calls <= server.calls_max / (modest ? 1 : 2);
+  return holder->total(Pool::kCalls) < server.calls_max || holder->make_room(Pool::kCalls);
 }
 
 bool ConnectionLoad::has_room_for_request() const {

@@ -31,7 +31,7 @@ struct ServerLoad {
 
   const frontend::MemoryBudget& memory;
   const std::size_t calls_max;
-  std::size_t calls = 0;
+  std::size_t calls = 0;          // also refused and evicted ones, until their streams close
   std::size_t request_bytes = 0;  // this and the next are only reported
   std::size_t response_bytes = 0;
   // A row for each of all_methods(), and a last one for unknown methods.
@@ -44,10 +44,10 @@ struct ServerLoad {
 // One connection's part of the server's load.
 class ConnectionLoad final {
  public:
-  explicit ConnectionLoad(ServerLoad& all);
+  ConnectionLoad(ServerLoad& all, PoolHolderPtr client);
 
-  // Unauthenticated or heavy connections get only the first half of the calls.
-  bool has_room_for_call(const Method& method) const;
+  // May evict a call of another connection, so no handler may be running.
+  bool make_room_for_call(const Method& method) const;
   // Without room in the budget, only light connections may add requests.
   bool has_room_for_request() const;
   // Whether its requests take so little that they are part of a connection's fixed cost.
@@ -78,6 +78,7 @@ class ConnectionLoad final {
   };
 
   ServerLoad& server;
+  const PoolHolderPtr holder;
   rpc::ByteSemaphore large_requests;  // those that are arriving or in the RequestQueue
   rpc::FifoMutex inflating;
   Moves moves;

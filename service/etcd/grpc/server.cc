@@ -33,7 +33,7 @@ class GrpcConnection final : private Http2Session::Owner {
   GrpcConnection(kj::Own<kj::AsyncIoStream> stream, ClientPeer peer, Shared& shared,
                  ServerLoad& load)
       : shared_(shared),
-        load_(std::make_shared<ConnectionLoad>(load)),
+        load_(std::make_shared<ConnectionLoad>(load, peer.holder)),
         logins_(shared, observed(std::move(peer))),
         session_(kj::mv(stream), shared.timer(), *this, shared.options.streams_max) {}
   ~GrpcConnection() noexcept {}
@@ -135,6 +135,7 @@ class Server::Impl {
     // gRPC's clients reconnect at once after GOAWAY. They use a connection only once it has brought
     // the server's settings, so closing it now keeps them away without failing a call.
     if (shared_.endpoint.sends_clients_away()) co_return;
+    if (peer.holder == nullptr) peer.holder = shared_.memory.add_connection(peer.address);
     GrpcConnection connection(kj::mv(stream), std::move(peer), shared_, load_);
     const auto listed = connections_.add(connection);
     connection.refuse_calls(std::move(refusal));

@@ -2,7 +2,9 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <memory>
 #include <string_view>
+#include <vector>
 
 #include "tests/service/api/secured.h"
 
@@ -57,6 +59,34 @@ TEST_F(Locks, Waiters_AreAnsweredInQueueOrder_OnAnyMember) {
   EXPECT_FALSE(third.poll(cluster_.scope()));
   release(2);
   EXPECT_TRUE(cluster_.wait(kj::mv(third)).getResult().isGranted());
+}
+
+TEST(LockWaits, Leaked_GiveWay_ToAnotherConnection) {
+  TestCluster cluster(1, {.waiting_calls_max = 20});
+  const auto clients = std::make_shared<PoolHolder>();
+  TestClient leaky(cluster, cluster.leader(), {.holder = clients->add_connection({})});
+  TestClient quiet(cluster, cluster.leader(), {.holder = clients->add_connection({})});
+  ASSERT_EQ(leaky.log_in(), "ok");
+  ASSERT_EQ(quiet.log_in(), "ok");
+  for (const std::uint64_t lease : {1u, 2u, 3u}) {
+    quiet.write(commands::grant(lease, {.ttl_ms = 60'000}));
+    quiet.write(commands::acquire(commands::lock("l"), lease));
+  }
+  const auto await = [&](TestClient& client, std::uint64_t lease) {
+    auto request = client.services().getLock().awaitRequest();
+    request.initLock().setName(bytes("l"));
+    request.setLease(lease);
+    auto waiting = request.send();
+    cluster.run(milliseconds(10));
+    return waiting;
+  };
+  std::vector<capnp::RemotePromise<schema::Lock::AwaitResults>> leaked;
+  while (leaked.size() < 20) leaked.push_back(await(leaky, 3));
+  EXPECT_EQ(verdict_of_call(cluster.wait(await(leaky, 3))), "overloaded");
+  auto waiting = await(quiet, 2);
+  EXPECT_EQ(verdict_of_call(cluster.wait(kj::mv(leaked.back()))), "overloaded");
+  quiet.write(commands::release(commands::lock("l"), 1));
+  EXPECT_TRUE(cluster.wait(kj::mv(waiting)).getResult().isGranted());
 }
 
 TEST_F(Locks, Waiter_IsStillQueued_AfterItsDeadline) {

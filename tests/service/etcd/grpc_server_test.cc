@@ -75,7 +75,7 @@ class GrpcServer : public ::testing::Test {
   static constexpr std::string_view kRange = "/etcdserverpb.KV/Range";
   static constexpr std::string_view kKeepAlive = "/etcdserverpb.Lease/LeaseKeepAlive";
   static constexpr std::size_t kMemoryBytes = 4 * limits::kMiB;
-  static constexpr std::size_t kCallsMax = 1000;
+  static constexpr std::size_t kCallsMax = 500;
 
   struct Link {
     ~Link() noexcept {}
@@ -355,11 +355,25 @@ TEST_F(GrpcServer, FloodOfRequests_LeavesRoomForOthers) {
     flood.back()->write_bytes(std::string("\0\0\0\xf0\0", 5) + std::string(bytes, 'x'));
   }
   cluster_.run(milliseconds(200));
-  EXPECT_LE(server_.stats().calls, kCallsMax / 2);
+  EXPECT_LE(server_.stats().calls, kCallsMax);
   const std::size_t half = kMemoryBytes / 2;
   EXPECT_NEAR(server_.stats().request_bytes, half, 100'000);
   EXPECT_EQ(finish(*flood.back()).status, CallStatus(kTooManyRequests));
   EXPECT_TRUE(put(client_, 50'000).ok());
+}
+
+TEST_F(GrpcServer, LeakedStreams_GiveWay_ToANewConnection) {
+  const Calls quiet = start(client_, kKeepAlive, pb::LeaseRef());
+  const auto leaky = connect();
+  ASSERT_TRUE(put(*leaky->client, 1).ok());
+  const Calls leaked = start(*leaky->client, kKeepAlive, pb::LeaseRef(), kCallsMax);
+  EXPECT_EQ(finish(*leaked.back()).status, CallStatus(kTooManyRequests));
+  const auto newcomer = connect();
+  const Calls renewals = start(*newcomer->client, kKeepAlive, pb::LeaseRef());
+  ASSERT_TRUE(put(*newcomer->client, 1).ok());
+  EXPECT_EQ(finish(*leaked[kCallsMax - 2]).cause, GrpcEnd::Cause::kBroken);
+  EXPECT_FALSE(quiet[0]->ended() || renewals[0]->ended() || leaked[0]->ended());
+  EXPECT_LE(server_.stats().calls, kCallsMax);
 }
 
 TEST_F(GrpcServer, UnreadResponses_AreReset_OnlyWhenMemoryIsShort) {

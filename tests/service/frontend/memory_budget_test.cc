@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include <deque>
 #include <memory>
 #include <string>
 
@@ -66,17 +67,17 @@ TEST_F(Budget, LargeReads_WaitForUnreadResponses_ButNotForQueuedRequests) {
   EXPECT_TRUE(freed.poll(scope_));
 }
 
-TEST_F(Budget, ExceededLimit_EvictsAtOnce_ButSparesSmallAndActiveHolders) {
-  const Held small = hold('s', 1), reader = hold('r', 30),
-             waiter = hold('w', 10, WaitsFor::kMember);
-  const Held older = hold('o', 10);
+TEST_F(Budget, ExceededLimit_EvictsAtOnce_FromTheHostThatHoldsMost) {
+  const Held small = hold('s', 1), idle = hold('i', 10), waiter = hold('w', 10, WaitsFor::kMember);
   run(100);
-  const Held newer = hold('n', 10);
-  run(100);
-  reader->advance(1);
-  const Held last = hold('l', 4);
+  std::deque<MemoryBudget::Share> crowd;
+  while (crowd.size() < 11) {
+    crowd.emplace_back(
+        budget_, [this] { evicted_ += 'c'; }, budget_.add_connection("crowd:1"));
+    crowd.back().hold(4 * limits::kMiB);
+  }
   run(0);
-  EXPECT_EQ(evicted_, "o");
+  EXPECT_EQ(evicted_, "ccc");
 }
 
 TEST_F(Budget, Eviction_MayDestroyOtherShares) {

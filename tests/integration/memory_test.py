@@ -12,47 +12,12 @@ import struct
 import subprocess
 import unittest
 
+from capnp_wire import COORD, KV, WATCH, capnp, words
 from grpc_test import DATA, KEY, MIB, OK, PREFACE, PUT, RANGE, SETTINGS, Client, frame, metric
 from harness import BIN, Cluster, eventually
 
 BUDGET = 64 * MIB
 EACH = 24 * int(os.environ.get("COORD_LARGE_SCALE", 1))
-COORD, KV, WATCH = 0xc39c8949ec736cab, 0xdadcc1b17306816c, 0xe6ac546f2cb20f60  # interfaces of coord.capnp
-
-
-def capnp(root):
-    """A struct is (data, *pointers); a pointer is a struct, a list of them, bytes, None or a capability's index."""
-    out = bytearray(8)
-
-    def point(at, value):
-        offset = (len(out) - at - 8) // 2
-        if value is None:
-            return
-        if isinstance(value, int):
-            struct.pack_into("<II", out, at, 3, value)
-        elif isinstance(value, bytes):
-            struct.pack_into("<II", out, at, offset | 1, len(value) << 3 | 2)
-            out.extend(value + bytes(-len(value) % 8))
-        else:
-            items = value if isinstance(value, list) else [value]
-            words, pointers = len(items[0][0]) // 8, len(items[0]) - 1
-            struct.pack_into("<IHH", out, at, offset, words, pointers)
-            if isinstance(value, list):
-                struct.pack_into("<II", out, at, offset | 1, len(items) * (words + pointers) << 3 | 7)
-                out.extend(struct.pack("<IHH", len(items) << 2, words, pointers))
-            places = []
-            for data, *children in items:
-                out.extend(data)
-                places += [(len(out) + 8 * i, child) for i, child in enumerate(children)]
-                out.extend(bytes(8 * pointers))
-            for place in places:
-                point(*place)
-    point(0, root)
-    return struct.pack("<II", 0, len(out) // 8) + out
-
-
-def words(*numbers):
-    return struct.pack(f"<{len(numbers)}Q", *numbers)
 
 
 def native(interface, method, service, parameters, count):

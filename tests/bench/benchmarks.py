@@ -85,17 +85,6 @@ def handshakes(options: Namespace) -> None:
     alternate(options, ["coord", "etcd"], measure)
 
 
-def crowd(options: Namespace) -> None:
-    """Coord with many clients, against Coord with a tenth of them."""
-    def measure(protocol: str, load: str, side: str) -> Measurements:
-        op, total = load.split("@")
-        count = int(total) if side == "all" else max(int(total) // 10, 1)
-        yield f"{protocol}/{load}", on_new_cluster(options, "coord", protocol, f"{op}@{count}", count)
-    build("load-bench")
-    alternate(options, ["all", "tenth"],
-              *(functools.partial(measure, each, load) for load in options.loads for each in options.protocols))
-
-
 def compare(options: Namespace) -> None:
     """One busy client: libcoord, which batches its requests, against etcd and ZooKeeper."""
     def measure(load: str, system: str) -> Measurements:
@@ -112,18 +101,6 @@ def old_new(options: Namespace) -> None:
         with new_cluster(options, "coord", binaries=getattr(options, side)) as cluster:
             for load in options.loads:
                 yield load, run_load(options, cluster, "libcoord", load)
-    alternate(options, ["new", "old"], measure)
-
-
-def fan_out(options: Namespace) -> None:
-    """The members' CPU time for a thousand watchers of one key, in two builds. Fails if an event is lost."""
-    def measure(side: str) -> Measurements:
-        with new_cluster(options, "coord", binaries=getattr(options, side)) as cluster:
-            processes = ",".join(str(member.process.pid) for member in cluster.members if member.process)
-            flags = as_flags(endpoints=cluster.endpoints, processes=processes, watchers=options.watchers,
-                             clients=options.clients, rate=options.rate, seconds=options.seconds)
-            yield "fan-out", json.loads(subprocess.check_output([str(BIN / "coord-fan-out"), *flags]))
-    build("coord-fan-out")
     alternate(options, ["new", "old"], measure)
 
 

@@ -1,4 +1,4 @@
-// The shared main() of the failover, fan-out and group benchmarks.
+// The shared main() of the failover and group benchmarks.
 #pragma once
 
 #include <fmt/format.h>

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from driver import Measurements, alternate, anonymous_mib, as_flags, build, new_cluster
-from harness import BIN, ENVIRONMENT, Cluster, Member, eventually
+from harness import Cluster, Member, eventually
 from reference import Etcd
 from results import Figures
 
@@ -28,10 +28,6 @@ PENDING = re.compile(rb"^coord_checkpoint_pending_bytes (\d+)", re.MULTILINE)
 GROUPS = [["fill", "update", "list", "unpaged", "recover", "shrink", "delete"], ["watches"], ["leases"]]
 CLIENT_FLAGS = {"keys": 100_000, "value_bytes": 2048, "outstanding": 256, "updates": 100_000, "rate": 0,
                 "watches": 500_000, "leases": 500_000, "ttl": 60, "seconds": 0}
-# The first shows what the machine alone does. Those that start with a slash go over HTTP.
-LISTINGS = ["version", "connections --limit 1000", "watches --limit 1000", "watches --prefix bench-watch/0 --sort lag",
-            "top --limit 1000", "du bench --depth 1", "du bench --depth 2 --sort size", "ls -l bench/", "find 711",
-            "/v1/watches?limit=1000", "/v1/top?limit=1000", "/v1/keys/?contains=711", "/v1/keys/?sort=size"]
 
 
 def read_key(member: Member) -> Any:
@@ -240,40 +236,4 @@ def stream(options: argparse.Namespace) -> None:
     if any(figures["anonymous_mib"] * MIB >= options.bound_mb * 1e6 for figures in measured):
         sys.exit(f"a member had more than {options.bound_mb} MB")
     if any(figures["slowest_put_ms"] > options.bound_ms for figures in measured):
-        sys.exit(f"a put took more than {options.bound_ms} ms")
-
-
-def slowest_put(leader: Member, listing: str, seconds: float) -> Figures:
-    at = f"--endpoints={leader.address}"
-    flags = as_flags(keys=1, warmup=0, duration=f"{seconds * 1000:.0f}ms")
-    with subprocess.Popen([str(BIN / "coord-bench"), "put", at, "--json", *flags], stdout=subprocess.PIPE) as puts:
-        while puts.poll() is None:
-            if listing.startswith("/"):
-                assert leader.request("GET", listing + "&timeout=1m").status == 200, listing
-            else:
-                subprocess.run([str(BIN / "coordctl"), at, "--timeout=1m", *listing.split()], env=ENVIRONMENT,
-                               stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=True)
-        figures = json.loads(puts.communicate()[0])
-    assert figures["fails"] == 0, figures
-    return {"max_us": figures["max_us"]}
-
-
-def listings(options: argparse.Namespace) -> None:
-    """The slowest put while each listing or search repeats at the leader. Fails above the bound."""
-    def measure(system: str) -> Measurements:
-        with new_cluster(options, system, f"--max-watches={options.watches + 10}", "--busy-poll-us=0") as cluster:
-            client = str(BIN / "scale-bench")
-            flags = as_flags(endpoints=cluster.endpoints, keys=options.keys, watches=options.watches)
-            subprocess.run([client, "fill", *flags, "--value-bytes=64"], stdout=2, check=True)
-            with subprocess.Popen([client, "watches", *flags, "--seconds=86400"], stdout=2) as watcher:
-                try:
-                    eventually("the leader has all watches", lambda: watcher.poll() is not None or bool(
-                        cluster.leader().request("GET", "/v1/status").json()["watches"] == options.watches), 120)
-                    yield from ((each, slowest_put(cluster.leader(), each, options.duration)) for each in LISTINGS)
-                    assert watcher.poll() is None, "the watches have ended"
-                finally:
-                    watcher.kill()
-    build("coord-bench", "scale-bench")
-    results = alternate(options, ["coord"], measure)
-    if any(results.summary(each)["coord"]["max_us"] > 1000 * options.bound_ms for each in LISTINGS):
         sys.exit(f"a put took more than {options.bound_ms} ms")

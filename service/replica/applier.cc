@@ -51,6 +51,12 @@ Error not_applied(Index index) {
 Applier::Applier(State& state, Clock clock)
     : state_(state), clock_(std::move(clock)), sweeper_(clock_.timer, [this] { return sweep(); }) {}
 
+std::size_t Applier::prepare(std::span<const raft::Entry> entries) {
+  const std::size_t ready = prepare_ ? prepare_(entries) : entries.size();
+  is_preparing_ = ready == 0;
+  return ready;
+}
+
 void Applier::apply(std::span<const raft::Entry> entries) {
   for (const raft::Entry& entry : entries) apply_one(entry);
   cluster_clock_.on_applied(clock_.boot_clock(), state_.position().applied.index);

@@ -62,9 +62,9 @@ class Applier final : public raft::StateMachine, public Committer {
   void limit_deletes(std::uint64_t bytes_max);
 
   void apply(std::span<const raft::Entry> entries) override;
-  std::size_t prepare(std::span<const raft::Entry> entries) override {
-    return prepare_ ? prepare_(entries) : entries.size();
-  }
+  std::size_t prepare(std::span<const raft::Entry> entries) override;
+  // Whether the state makes progress, although it applies nothing.
+  bool is_preparing() const { return is_preparing_ && !busy(); }
   bool busy() const override { return busy_ && busy_(); }
   Stamp stamp() override;
   kj::Promise<Result<CommandResults>> commit(Bytes command, Instant deadline) override;
@@ -118,6 +118,7 @@ class Applier final : public raft::StateMachine, public Committer {
   std::function<void(const Bytes&)> observer_;
   std::function<bool()> busy_;
   Prepare prepare_;
+  bool is_preparing_ = false;
   std::map<std::uint64_t, Collect> collectors_;
   std::uint32_t delete_bytes_max_ = 0;
   // Ordered by index, and then by term. One index can have proposals from several terms, if this

@@ -106,7 +106,8 @@ void FitnessMonitor::measure(const raft::CoreStatus& core) {
   durable_ = core.durable;
 
   const bool has_applied = std::exchange(applied_, core.applied) != core.applied;
-  if (has_applied || core.applied >= std::min(core.commit, core.durable)) {
+  if (has_applied || deps_.applier.is_preparing() ||
+      core.applied >= std::min(core.commit, core.durable)) {
     applying_stopped_at_.reset();
   } else if (!applying_stopped_at_) {
     applying_stopped_at_ = now;

@@ -57,12 +57,12 @@ class OwnResults {
     const auto logged = out.disownLogged();
     const auto positions = logged.getReader().getPositions();
     auto applying = api_.deps.applier.applied(Index(logged.getReader().getIndex()), deadline);
-    co_await kj::mv(applying);
+    const Status applied = co_await kj::mv(applying);
     // Fewer: this member lags, or has installed a snapshot.
     if (results_.size() != positions.size()) {
       out.disownResults();
       Error error =
-          make_error(ErrorCode::kConnectionLost,
+          make_error(applied.ok() ? ErrorCode::kNotLeader : applied.error().code,
                      "this member is too far behind the leader to know the result of the write");
       error.outcome = Outcome::kUnknown;
       co_return error;

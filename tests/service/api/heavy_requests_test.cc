@@ -28,7 +28,7 @@ class HeavyRequests : public testing::Test {
   }
   static commands::WriteFill failing_swap() { return commands::cas_absent("large", "mine"); }
   static std::string_view met(schema::WriteResult::Reader result) {
-    return view(result.getCompareAndSwap().getMet().getValue());
+    return view(result.getCompareAndSwap().getCurrent().getValue());
   }
   static ErrorCode code(schema::Failure::Reader failure) { return decode(failure).code; }
 

@@ -19,7 +19,7 @@ class Gauge:
 
     def __init__(self, member: Member, tenant: Tenant, plan: Plan) -> None:
         self.member, self.wire = member, Http(member.address, tenant)
-        self.watch_bytes = (1536 if plan.protocol == "native" else 512) + plan.key_bytes
+        self.watch_bytes = (1536 if plan.protocol == "native" else 614) + plan.key_bytes
         self.metrics: dict[str, float] = {}  # the peak of each, summed over its labels
         self.memory_bytes = 0
 

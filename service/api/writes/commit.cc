@@ -92,7 +92,7 @@ struct Committing {
       if (applied) trim_results(applied->writes, bytes);
       return applied;
     };
-    entries.push_back(entry.then(trim).eagerlyEvaluate(nullptr));
+    entries.push_back(entry.then(kj::mv(trim)).eagerlyEvaluate(nullptr));
   }
 
   std::size_t bytes = 0;

@@ -29,6 +29,20 @@ constexpr double kReservedRoom = kInitialRoom / 2;
 constexpr std::size_t kRoomOnFullDisk = 2;
 // Scans step over the overlay's erased records. A checkpoint is due once that has cost about 0.1 s.
 constexpr std::uint64_t kSkippedMax = 2'000'000;
+// Stepping over this many takes longer than a slice of a read.
+constexpr std::uint64_t kGapRecordsMin = 8000;
+
+// A range of a table that has only erased records, as a large delete leaves it. Each slice of a
+// read of the past seeks into that range again.
+struct ErasedGap {
+  Table table;
+  std::string begin;
+  std::string end;
+
+  bool contains(Table in, std::string_view key) const {
+    return in == table && key >= begin && key < end;
+  }
+};
 
 }  // namespace
 
@@ -90,15 +104,23 @@ class Store::Impl {
 
   std::unique_ptr<Cursor> seek(Table table, std::string_view from) const {
     from = std::max(from, front(table));
-    return std::make_unique<MergeCursor>(*active_, frozen_.get(),
-                                         std::make_unique<StoredCursor>(*this, table, from), table,
-                                         from, generation_, skipped_);
+    const std::string_view start = gap_ && gap_->contains(table, from) ? gap_->end : from;
+    const std::uint64_t skipped_before = skipped_;
+    auto cursor = std::make_unique<MergeCursor>(*active_, frozen_.get(),
+                                                std::make_unique<StoredCursor>(*this, table, start),
+                                                table, start, generation_, skipped_);
+    if (skipped_ - skipped_before >= kGapRecordsMin) {
+      // At the end of the table, any bound is right.
+      gap_ = {table, std::string(from), std::string(cursor->valid() ? cursor->key() : "\xff")};
+    }
+    return cursor;
   }
 
   void put(Table table, std::string_view key, std::string_view value) {
     CHECK(!is_queue(table), "put() on a queue");
     CHECK(!key.empty(), "put() with an empty key");
     ++generation_;
+    if (gap_ && gap_->contains(table, key)) gap_->end = key;
     active_->put(table, key, value);
   }
   void erase(Table table, std::string_view key) {
@@ -416,6 +438,7 @@ class Store::Impl {
     // The rename may or may not have taken effect. Only a restart can find out.
     if (!moved.ok()) return failed_(explain(moved.error()));
     ++generation_;
+    gap_.reset();
     storage_full_ = stuck_ = false;
     durable_ = nullptr;
     Replacing replacing = *std::exchange(replacing_, std::nullopt);
@@ -448,8 +471,9 @@ class Store::Impl {
   std::unique_ptr<Overlay> frozen_;  // while a checkpoint is under way
   // The queues' fronts, including those that are not on disk yet.
   std::array<std::string, kTableCount> fronts_;
-  std::uint64_t generation_ = 0;       // incremented by everything that invalidates cursors
-  mutable std::uint64_t skipped_ = 0;  // by cursors, since the last checkpoint
+  std::uint64_t generation_ = 0;          // incremented by everything that invalidates cursors
+  mutable std::uint64_t skipped_ = 0;     // by cursors, since the last checkpoint
+  mutable std::optional<ErasedGap> gap_;  // the last one that a seek found
 
   std::shared_ptr<Checkpoint> checkpoint_;
   std::function<void()> durable_;

@@ -149,6 +149,16 @@ TEST_F(Space, FreePages_TakeLargeValues_WhenTheDiskHasNoOtherRoom) {
   EXPECT_GT(store->stats().disk.free_bytes, free + (10 << 20));
 }
 
+TEST_F(Space, LongRunOfErasedRecords_IsPassedOnce_AndHidesNoLaterPut) {
+  for (int i = 0; i < 20'000; ++i) put(kTable, i, 1);
+  checkpoint();
+  for (int i = 0; i < 20'000; ++i) erase(kTable, i);
+  for (int i = 0; i < 500; ++i) EXPECT_EQ(scan(nth(i)), "");
+  EXPECT_FALSE(store->checkpoint_due());
+  put(kTable, 700, 1);
+  EXPECT_TRUE(scan(nth(600)).starts_with(nth(700)));
+}
+
 TEST_F(Space, ErasedRecords_DoNotSlowScansForLong) {
   for (int i = 0; i < 5000; ++i) put(kTable, i, 1);
   checkpoint();

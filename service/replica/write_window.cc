@@ -7,6 +7,9 @@ namespace coord::service {
 
 namespace {
 
+// What the window itself may add to a write. The rest of the 50 ms is for the one call by which
+// each member exceeds its window.
+constexpr Duration kDelay = milliseconds(30);
 // With its origin, its entry's header and its answer, no call takes less.
 constexpr std::size_t kCallBytesMin = 512;
 // A request for a lock with the longest name fits.
@@ -41,6 +44,10 @@ WriteWindow::Permit::~Permit() {
 
 WriteWindow::WriteWindow(Clock clock)
     : clock_(std::move(clock)), sweeper_(clock_.timer, [this] { return sweep(); }) {}
+
+Duration WriteWindow::goal() const {
+  return idle_time_.value_or(Duration(0)) + kDelay;
+}
 
 std::size_t WriteWindow::waiting() const {
   return small_.waiting.size() + large_.waiting.size() + bulk_.waiting.size();

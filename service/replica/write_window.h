@@ -1,5 +1,5 @@
 // Admission control for the writes of one member's clients. A renewal waits for all entries before
-// it, so the window admits only as many bytes as add about kDelay to a write.
+// it, so the window admits only as many bytes as add about 50 ms to a write.
 //
 // The size follows from the times of whole calls. So it covers whatever is slowest, be that a link,
 // a disk or a loop, and it shrinks under the load that other members admit.
@@ -24,8 +24,7 @@ class WriteWindow final {
   struct Queue;
 
  public:
-  static constexpr Duration kDelay = milliseconds(50);
-  // A link of 20 Mbit/s carries this much in kDelay. Each queue may fill it, and exceed it by one
+  // A link of 20 Mbit/s carries this much in 50 ms. Each queue may fill it, and exceed it by one
   // call, whatever the other queues hold.
   static constexpr std::size_t kBytesMin = 128 * limits::kKiB;
   // The windows of seven members fit into the leader's log, so a burst waits instead of failing.
@@ -94,7 +93,7 @@ class WriteWindow final {
   void abandon(const Permit& permit);
   void measure(const Permit& permit);
   void resize(const Permit& permit, Duration time);
-  Duration goal() const { return idle_time_.value_or(Duration(0)) + kDelay; }
+  Duration goal() const;
   bool sweep();
 
   const Clock clock_;

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <chrono>
 #include <ctime>
+#include <functional>
 #include <utility>
 
 #include "schema/rpc/loop_impl.h"
@@ -25,24 +26,39 @@ constexpr int kPollsSkippedMax = 7;
 // Further clients wait for later turns. The members do not wait behind them, or a crowd would delay
 // their heartbeats until the leader steps down.
 constexpr std::size_t kClientsPerTurnMax = 1024;
-// The same for what clients send and receive, in each of their two queues. This many bytes can be
-// thousands of requests, which are served only after the reads, so no clock could end them.
+// The same for the bytes of clients. Their requests are served only after the reads, so no clock
+// can end those. Instead, the limit falls after a turn that takes longer than kTurnTime.
+constexpr std::uint64_t kClientBytesPerTurnMin = 32 * limits::kKiB;
 constexpr std::uint64_t kClientBytesPerTurnMax = 512 * limits::kKiB;
+constexpr Duration kTurnTime = milliseconds(20);  // a commit takes a few turns
 constexpr Duration kLinger = milliseconds(20);
 // The kernel timer is moved to a later time only when it is this close to firing.
 constexpr Duration kAboutToFire = microseconds(500);
+}  // namespace
 
-// A stream that has more to read goes on in the next turn.
-void transfer_first(std::deque<Stream*>& queue, std::size_t streams_max, std::uint64_t bytes_max) {
+void ClientQueue::push(Stream& stream, std::uint64_t bytes) {
+  constexpr std::uint64_t kLightBytes = 512;  // up to this, clients keep the order of their arrival
+  heap_.push_back({{rank_ + std::max(bytes, kLightBytes), ++pushes_}, &stream});
+  std::ranges::push_heap(heap_, std::greater(), &Place::order);
+}
+
+void ClientQueue::serve(std::uint64_t bytes_max) {
   std::uint64_t bytes = 0;
-  for (std::size_t left = std::min(queue.size(), streams_max); left > 0 && bytes < bytes_max;
+  for (std::size_t left = std::min(heap_.size(), kClientsPerTurnMax); left > 0 && bytes < bytes_max;
        --left) {
-    Stream* const stream = queue.front();
-    queue.pop_front();
-    if (stream != nullptr) bytes += stream->transfer();
+    std::ranges::pop_heap(heap_, std::greater(), &Place::order);
+    const Place next = heap_.back();
+    heap_.pop_back();
+    rank_ = next.order.first;
+    if (next.stream != nullptr) bytes += next.stream->transfer();
   }
 }
-}  // namespace
+
+void ClientQueue::forget(Stream& stream) {
+  for (Place& place : heap_) {
+    if (place.stream == &stream) place.stream = nullptr;
+  }
+}
 
 Loop::Impl::Impl()
     : io_(std::make_unique<asio::io_context>(1)), now_(Loop::clock()), turn_began_(now_) {
@@ -77,6 +93,7 @@ bool Loop::Impl::wait() {
   arm_timer(ended);
   stats_.longest_turn = std::max(stats_.longest_turn, nanoseconds(ended - turn_began_));
   turn_durations_.record(ended - turn_began_);
+  if (ended - turn_began_ > kTurnTime) client_bytes_per_turn_ /= 2;
   // Re-arming the timer interrupts the wait, but is no reason to start a turn.
   bool found = false;
   do {
@@ -168,9 +185,17 @@ bool Loop::Impl::end_turn() {
 
 void Loop::Impl::serve_streams() {
   poller_->collect();
-  transfer_first(ready_, ready_.size(), UINT64_MAX);
-  transfer_first(begun_clients_, kClientsPerTurnMax, kClientBytesPerTurnMax);
-  transfer_first(ready_clients_, kClientsPerTurnMax, kClientBytesPerTurnMax);
+  // A stream that has more to read goes on in the next turn.
+  for (std::size_t left = ready_.size(); left > 0; --left) {
+    Stream* const stream = ready_.front();
+    ready_.pop_front();
+    if (stream != nullptr) stream->transfer();
+  }
+  // It rises slowly, because a request may cost its time some turns later, after a read barrier.
+  client_bytes_per_turn_ =
+      std::clamp(client_bytes_per_turn_ / 16 * 17, kClientBytesPerTurnMin, kClientBytesPerTurnMax);
+  begun_clients_.serve(client_bytes_per_turn_);
+  ready_clients_.serve(client_bytes_per_turn_);
 }
 
 void Loop::Impl::begin_turn(Instant clock) {
@@ -206,8 +231,8 @@ void Loop::Impl::mark_lingering(Stream& stream) {
 
 void Loop::Impl::forget(Stream& stream) {
   std::ranges::replace(ready_, &stream, nullptr);
-  std::ranges::replace(ready_clients_, &stream, nullptr);
-  std::ranges::replace(begun_clients_, &stream, nullptr);
+  ready_clients_.forget(stream);
+  begun_clients_.forget(stream);
   std::ranges::replace(dirty_, &stream, nullptr);
   std::erase(lingering_, &stream);
 }

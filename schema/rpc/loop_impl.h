@@ -29,6 +29,27 @@ namespace coord::rpc {
 class Resolver;
 class Stream;
 
+// Clients whose sockets are ready, in fair order: a client's rank is that of the last one served,
+// plus the bytes of its own last transfer. So a light client overtakes a crowd of busy ones.
+class ClientQueue final {
+ public:
+  void push(Stream& stream, std::uint64_t bytes);
+  // Transfers for the first clients, up to about that many bytes.
+  void serve(std::uint64_t bytes_max);
+  void forget(Stream& stream);
+  bool empty() const { return heap_.empty(); }
+
+ private:
+  struct Place {
+    std::pair<std::uint64_t, std::uint64_t> order;  // the rank, and the number of the push
+    Stream* stream;                                 // null once it is destroyed
+  };
+
+  std::vector<Place> heap_;
+  std::uint64_t rank_ = 0;
+  std::uint64_t pushes_ = 0;
+};
+
 class Loop::Impl final : public kj::EventPort {
  public:
   Impl();
@@ -50,10 +71,11 @@ class Loop::Impl final : public kj::EventPort {
   Poller& poller() { return *poller_; }
   // `stream` can read or write at the start of the next turn.
   void mark_ready(Stream& stream) { ready_.push_back(&stream); }
-  // The same, but after the clients that are already queued, which may take several turns.
-  void queue_client(Stream& stream) { ready_clients_.push_back(&stream); }
-  // The same for a client's transfer that has begun. These have a queue of their own.
-  void continue_client(Stream& stream) { begun_clients_.push_back(&stream); }
+  // The same for a client, which may have to wait for several turns. `bytes` are those of its last
+  // transfer.
+  void queue_client(Stream& stream, std::uint64_t bytes) { ready_clients_.push(stream, bytes); }
+  // For a client's transfer that has begun. These have a queue of their own.
+  void continue_client(Stream& stream, std::uint64_t bytes) { begun_clients_.push(stream, bytes); }
   // `stream` has something to send at the end of this turn.
   void mark_dirty(Stream& stream) { dirty_.push_back(&stream); }
   // `stream` has non-urgent output, which may be delayed by a few milliseconds.
@@ -108,10 +130,11 @@ class Loop::Impl final : public kj::EventPort {
   std::optional<kj::EventLoop> kj_loop_;
   std::optional<kj::WaitScope> wait_scope_;
 
-  // A destroyed stream leaves a null in the first four.
+  ClientQueue ready_clients_;
+  ClientQueue begun_clients_;
+  std::uint64_t client_bytes_per_turn_ = 0;  // for each of them; follows the duration of turns
+  // A destroyed stream leaves a null in the first two.
   std::deque<Stream*> ready_;
-  std::deque<Stream*> ready_clients_;
-  std::deque<Stream*> begun_clients_;
   std::vector<Stream*> dirty_;
   std::vector<Stream*> lingering_;
   Instant lingering_due_{};   // deadline for all of lingering_

@@ -14,6 +14,8 @@ namespace {
 constexpr std::size_t kStepBytesMin = 16 * limits::kKiB;
 constexpr std::size_t kStepsMax = 64;
 constexpr kj::Duration kStallCheckInterval = 250 * kj::MILLISECONDS;
+// This much can be thousands of small calls, and cancelling them takes the loop's time.
+constexpr std::size_t kEvictedBytesPerTurn = 8 * limits::kMiB;
 
 class SocketAccount final : public rpc::Meter::Account {
  public:
@@ -126,20 +128,25 @@ kj::Maybe<kj::Promise<void>> MemoryBudget::room() {
 rpc::Task<void> MemoryBudget::reclaim() {
   while (true) {
     if (bytes_ <= stalled_bytes_max()) co_await filling_.wait();
+    const std::size_t before = bytes_;
     evict_stalled();
+    const bool has_more = before >= bytes_ + kEvictedBytesPerTurn;
     // Somewhat below the limit, or each new holder would cost a search for stalled ones.
-    const std::size_t target = bytes_ > bytes_max_ ? bytes_max_ / 8 * 7 : bytes_max_;
+    const std::size_t target =
+        bytes_max_ - (bytes_ > bytes_max_ ? std::min(bytes_max_ / 8, kEvictedBytesPerTurn) : 0);
     while (bytes_ > target) {
       if (!clients_->evict(service::Pool::kMemory)) break;
     }
-    co_await exceeded_.wait().exclusiveJoin(timer_.afterDelay(kStallCheckInterval));
+    co_await exceeded_.wait().exclusiveJoin(
+        timer_.afterDelay(has_more ? 0 * kj::SECONDS : kStallCheckInterval));
   }
 }
 
 // Evicts the largest first. They are taken from the end of holders_, not from a
 // copy, because an eviction may destroy other shares.
 void MemoryBudget::evict_stalled() {
-  const std::size_t bytes = stalled_bytes_max();
+  const std::size_t bytes =
+      std::max(stalled_bytes_max(), bytes_ - std::min(bytes_, kEvictedBytesPerTurn));
   const auto is_spared = [](const Share* share) { return !share->evict_ || !share->is_stalled(); };
   while (bytes_ > bytes) {
     const auto victims = std::stable_partition(holders_.begin(), holders_.end(), is_spared);

@@ -65,6 +65,8 @@ constexpr std::size_t kLingeringBytesMax = 4 * limits::kKiB;
 constexpr std::size_t kGatheredBytesMax = 64 * limits::kKiB;
 constexpr std::size_t kShortReadBytes = 32 * limits::kKiB;
 constexpr std::size_t kCopiedInputBytesMax = 8 * limits::kKiB;
+// A close cancels the connection's calls, so it counts like the arrival of some tens of them.
+constexpr std::size_t kCloseBytes = 8 * limits::kKiB;
 constexpr std::uint32_t kHungUp = EPOLLERR | EPOLLHUP;  // both directions closed, or reset
 // A short read clears only EPOLLIN: it stops before the end of the input, and before urgent data.
 constexpr std::uint32_t kReadable = EPOLLIN | EPOLLPRI | EPOLLRDHUP | kHungUp;
@@ -108,7 +110,8 @@ void Stream::on_events(std::uint32_t events) {
   }
   // Only clients' streams are measured. Input that was too large for one read does not queue again.
   const bool is_request = meter() != nullptr && can_read();
-  if (is_request && !std::exchange(scheduled_, true)) loop_.queue_client(*this);
+  if (is_request && !std::exchange(scheduled_, true))
+    loop_.queue_client(*this, last_transfer_bytes_);
   schedule_transfer();
 }
 
@@ -121,7 +124,7 @@ void Stream::schedule_transfer() {
   const bool has_work = can_read() || (waiting_writable_ && (events_ & EPOLLOUT) != 0);
   if (!has_work || scheduled_) return;
   scheduled_ = true;
-  if (meter() != nullptr) return loop_.continue_client(*this);
+  if (meter() != nullptr) return loop_.continue_client(*this, last_transfer_bytes_);
   loop_.mark_ready(*this);
 }
 
@@ -134,7 +137,8 @@ std::uint64_t Stream::transfer() {
   } else if (can_read()) {
     receive_into(*reader_);
   }
-  return sent_bytes() + received_bytes_ - before;
+  last_transfer_bytes_ = sent_bytes() + received_bytes_ - before;
+  return last_transfer_bytes_ + (end_of_file_ || read_error_ != nullptr ? kCloseBytes : 0);
 }
 
 // ---------------------------------------------------------------------------------------------

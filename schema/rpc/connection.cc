@@ -11,7 +11,7 @@ using capnp::rpc::twoparty::VatId;
 // is limited separately.
 capnp::ReaderOptions reader_options(const ConnectionOptions& options) {
   capnp::ReaderOptions reader;
-  reader.traversalLimitInWords = 8 * options.messages.message_bytes_max / sizeof(capnp::word);
+  reader.traversalLimitInWords = 16 * options.messages.message_bytes_max / sizeof(capnp::word);
   return reader;
 }
 

@@ -125,6 +125,10 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
   deps.applier.prepare_by(
       std::bind_front(&Prefetcher::prepare,
                       std::make_shared<Prefetcher>(deps.state, SliceTimer(deps.clock.boot_clock))));
+  peer_table.observe([this](MemberId member, const PeerReport* previous) {
+    if (previous != nullptr && peer_table.find(member) == nullptr)
+      scheduler.window().on_voter_lost();
+  });
   deps.applier.after_apply([this] {
     locks.after_apply();
     prefix_quotas.after_apply();
@@ -254,7 +258,7 @@ std::string Context::name_of(MemberId id) const {
 }
 
 void Context::on_fact(const raft::Fact& fact) {
-  if (std::holds_alternative<raft::LeaderLearned>(fact)) scheduler.window().on_new_leader();
+  if (changes_leadership(fact)) scheduler.window().on_leader_changed();
   leases.on_fact(fact);
   compactor.on_fact(fact);
   leader_changes.on_fact(fact);

@@ -14,6 +14,7 @@ constexpr milliseconds kRetryAfter{200};
 constexpr milliseconds kSameLoss{500};
 // A connection that stops in the middle of a message is closed after 11 s by default.
 constexpr seconds kLossMemory{15};
+}  // namespace
 
 bool changes_leadership(const raft::Fact& fact) {
   return std::holds_alternative<raft::BecameFollower>(fact) ||
@@ -23,7 +24,6 @@ bool changes_leadership(const raft::Fact& fact) {
          std::holds_alternative<raft::LeaderLearned>(fact) ||
          std::holds_alternative<raft::TransferFailed>(fact);
 }
-}  // namespace
 
 LeaderTracker::LeaderTracker(Dependencies dependencies, MemberId self, Duration timeout,
                              std::size_t waiting_max)
@@ -118,9 +118,13 @@ std::optional<schema::Forward::Client> LeaderTracker::service() {
 
 void LeaderTracker::on_fact(const raft::Fact& fact) {
   update_leaderless_since();
-  if (changes_leadership(fact)) {
+  // Not by the fact: after each closed connection, a follower learns of the same leader again.
+  if (losses_term_ != deps_.node.term()) {
+    losses_term_ = deps_.node.term();
     lost_call_at_.reset();
     loses_calls_until_ = {};
+  }
+  if (changes_leadership(fact)) {
     change_fulfiller_->fulfill();
     changed_ = next_change();
   }

@@ -20,6 +20,8 @@
 
 namespace coord::service {
 
+bool changes_leadership(const raft::Fact& fact);
+
 class LeaderTracker {
  public:
   struct Dependencies {
@@ -87,6 +89,7 @@ class LeaderTracker {
   std::optional<Instant> leaderless_since_;
   // Set while one is known, and not connected.
   std::optional<Instant> unreachable_since_;
+  Term losses_term_;  // of the next two
   std::optional<Instant> lost_call_at_;
   Instant loses_calls_until_ = {};
   std::list<Waiting> waiting_;

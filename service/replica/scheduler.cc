@@ -54,6 +54,7 @@ rpc::Task<Status> Scheduler::read(Flow& flow, Lane lane, Instant deadline,
   if (at_once) lane = Lane::kLarge;
   if (lane == Lane::kSmall || lane == Lane::kEstimates) at_once = is_idle(flow, lane);
   Place place;
+  bool was_late = false;
   for (;;) {
     if (!std::exchange(at_once, false)) {
       auto entering = enter(flow, lane, deadline, place);
@@ -69,7 +70,9 @@ rpc::Task<Status> Scheduler::read(Flow& flow, Lane lane, Instant deadline,
     if (slice.done) co_return Status::success();
     if (discarded) {
       place = {};
-      lane = Lane::kLarge;
+      // It may only have been preempted, or have waited for a page that is now in memory.
+      if (was_late || !timer_.is_over()) lane = Lane::kLarge;
+      was_late = true;
       continue;
     }
     deadline = clock_.now() + kStartedReadMax;
@@ -200,7 +203,7 @@ rpc::Task<Result<CommandResults>> Scheduler::commit_bulk(Bytes command, Instant 
                                .eagerlyEvaluate(nullptr);
   auto committing = committer_.commit(std::move(command), deadline);
   auto applied = co_await kj::mv(committing);
-  const Duration excess = clock_.boot_clock() - proposed - kBulkTimeUsual;
+  const Duration excess = clock_.boot_clock() - proposed - window_.idle_time() - kBulkTimeUsual;
   bulk_pause_ = std::min(2 * excess, kBulkPauseMax);
   co_return applied;
 }

@@ -9,9 +9,11 @@
 
 #include <kj/async.h>
 
+#include <array>
 #include <cstddef>
 #include <cstdint>
-#include <map>
+#include <deque>
+#include <list>
 #include <optional>
 
 #include "raft/base/limits.h"
@@ -58,38 +60,43 @@ class WriteWindow final {
     WriteWindow& window_;
     const std::size_t bytes_;
     Queue& queue_;
-    std::multimap<std::uint64_t, Permit*>::iterator place_;  // until it is granted
+    std::list<Permit*>::iterator place_;  // until it is granted
     std::optional<Instant> granted_at_;
     std::size_t in_flight_ = 0;  // bytes, just after the grant
+    std::uint64_t epoch_ = 0;    // of the grant
     bool finished_ = false;
     rpc::Signal signal_;
   };
 
   explicit WriteWindow(Clock clock);
 
-  // Another leader may be at another distance.
-  void on_new_leader() { idle_time_.reset(); }
+  // Stops counting the granted calls, which may wait for long now.
+  void on_leader_changed();
+  // The nearest majority may be further away.
+  void on_voter_lost() { idle_time_.reset(); }
 
   std::size_t bytes_max() const { return static_cast<std::size_t>(bytes_max_); }
+  Duration idle_time() const { return idle_time_.value_or(Duration(0)); }
   std::size_t waiting() const;
 
  private:
-  // Fair queueing: a call's rank is that of the last granted one plus its own bytes. So a smaller
-  // call overtakes, but no call starves.
   struct Queue {
-    std::multimap<std::uint64_t, Permit*> waiting;  // by rank
-    std::uint64_t rank = 0;
-    std::size_t bytes = 0;  // granted
+    std::list<Permit*> waiting;  // the oldest first
+    std::size_t bytes = 0;       // granted
   };
   struct Abandoned {
     Queue* queue;
     std::size_t bytes;
+    Instant granted_at;
+    Instant counts_until;
   };
 
   Queue& queue_for(Call call);
   bool has_room(const Queue& queue) const;
   void grant(Permit& permit);
-  void release(Queue& queue, std::size_t bytes);
+  void grant_waiting();
+  std::size_t bytes() const;
+  void release_first_abandoned();
   void abandon(const Permit& permit);
   void measure(const Permit& permit);
   void resize(const Permit& permit, Duration time);
@@ -97,12 +104,14 @@ class WriteWindow final {
   bool sweep();
 
   const Clock clock_;
-  Queue small_;  // a lock never waits here for a large write
-  Queue large_;
-  Queue bulk_;  // outside the window
+  // By size, so that a lock waits for no large write, and a large write for no flood of small ones.
+  std::array<Queue, 4> queues_;
+  Queue bulk_;               // outside the window
+  std::uint64_t epoch_ = 0;  // counts the changes of leader
   double bytes_max_ = kBytesMin;
-  std::optional<Duration> idle_time_;            // of a write that waits for no other
-  std::multimap<Instant, Abandoned> abandoned_;  // by the time of their release
+  std::optional<Duration> idle_time_;  // of a write that waits for no other
+  Instant met_goal_at_;
+  std::deque<Abandoned> abandoned_;
   DeadlineSweeper sweeper_;
 };
 

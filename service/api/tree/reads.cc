@@ -120,9 +120,10 @@ class NodeReads {
   // Of the read that is unfinished.
   struct Progress {
     std::string names = {};  // each followed by a zero byte
-    unsigned count = 0;      // of those, or of the watches that are restored
+    unsigned count = 0;      // of those, of restored watches, or of prefetched nodes
     std::string last = {};   // the last name that was visited
     std::int64_t version = 0;
+    std::size_t fetched_bytes = 0;
     int restarts = 0;
     Nodes::Descendants descendants = {};
   };
@@ -236,9 +237,23 @@ class NodeReads {
     return NodeError::NONE;
   }
 
+  // A multi-read takes one turn, so it must not wait for the disk. Returns false if the slice is
+  // over.
+  bool prefetch(capnp::List<schema::TreeRead>::Reader reads) {
+    while (progress_.count < reads.size() && progress_.fetched_bytes < kMultiBytesMax) {
+      const NodeRead read = reads[progress_.count++];
+      const auto node = nodes().find(view(read.getPath()));
+      if (node && read.isData() && node->data_bytes > 0)
+        progress_.fetched_bytes += nodes().data(view(read.getPath()), *node).size();
+      if (api_.scheduler.timer().is_over()) return false;
+    }
+    progress_ = {};
+    return true;
+  }
+
   Step read_multi(capnp::List<schema::TreeRead>::Reader reads, NodeReadResult out) {
     if (reads.size() > limits::kTreeOperationsMax) return NodeError::BAD_ARGUMENTS;
-    if (small_) return std::nullopt;
+    if (small_ || !prefetch(reads)) return std::nullopt;
     in_multi_ = true;
     auto results = out.initMulti(reads.size());
     for (unsigned i = 0; i < reads.size(); ++i) {

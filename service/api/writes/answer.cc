@@ -14,8 +14,10 @@ namespace coord::service {
 
 namespace {
 
-// A smaller result is sent to a follower, which need not wait until it has applied the entry.
-constexpr std::size_t kOmittedBytesMin = 4 * limits::kKiB;
+// Results up to this total are sent to a follower, which then need not have applied their entries.
+constexpr std::size_t kSentBytesMax = 64 * limits::kKiB;
+// A smaller result is always sent. It may differ from the entry's, as that of a large delete does.
+constexpr std::size_t kOmittedBytesMin = 1 * limits::kKiB;
 
 Error too_large_to_answer() {
   Error error =
@@ -120,6 +122,7 @@ void answer_writes(Context& api, WriteRequest& request, const ValidatedWrites& v
   auto results = out.initResults(static_cast<unsigned>(total));
   std::size_t next_applied = 0;
   std::size_t next_refused = 0;
+  std::size_t sent_bytes = 0;
   std::size_t blocked = 0;
   for (unsigned i = 0; i < total; ++i) {
     const bool refused =
@@ -130,9 +133,11 @@ void answer_writes(Context& api, WriteRequest& request, const ValidatedWrites& v
       continue;
     }
     const WriteResult& result = applied[next_applied++];
-    if (request.tag != 0 && !result.failed() && weight(result) >= kOmittedBytesMin) {
+    const std::size_t size = request.tag == 0 || result.failed() ? 0 : weight(result);
+    if (size >= kOmittedBytesMin && sent_bytes + size > kSentBytesMax) {
       if (!out.hasLogged()) describe_entries(api, validated, out.initLogged());
     } else {
+      sent_bytes += size;
       encode(result, results[i]);
       if (is_blocked(result) && ++blocked <= kBlockedResultsMax) {
         add_blockers(api, request.origin(), validated.valid[next_applied - 1], results[i]);

@@ -12,6 +12,8 @@ namespace {
 // An update that compares a value, and otherwise returns it, reads a few times its own size. The
 // window bounds that as well as it bounds the request.
 constexpr std::size_t kReadBytesPerRequestByte = 4;
+// A value may grow before the write is applied. This bounds how many writes that can affect.
+constexpr std::size_t kResultBytesMin = 2 * limits::kKiB;
 // The results of bulk calls cross no link, but take memory: their queue holds two of the largest.
 constexpr std::size_t kBulkResultDivisor = 2 * kAnswerBytesMax / WriteWindow::kBytesMin;
 
@@ -55,7 +57,8 @@ class ElementCounter {
 // Returns about how many bytes of stored data the results will have.
 rpc::Task<Result<std::size_t>> estimate_results(Context& api, WriteRequest& request, CallSize size,
                                                 Instant deadline) {
-  const std::size_t cost_max = kBulkRecords + kReadBytesPerRequestByte * size.bytes / limits::kKiB;
+  const std::size_t cost_max =
+      kBulkRecords + kReadBytesPerRequestByte * size.bytes / kCopiedBytesPerRecord;
   StoredReads reads(api.deps.state, {.cost_max = cost_max});
   std::size_t with_values = 0;
   try {
@@ -77,7 +80,7 @@ rpc::Task<Result<std::size_t>> estimate_results(Context& api, WriteRequest& requ
   const Status estimated = co_await std::move(estimating);
   if (!estimated.ok()) co_return estimated.error();
   request.is_bulk = reads.cost() >= cost_max;
-  if (!request.is_bulk) co_return reads.bytes();
+  if (!request.is_bulk) co_return std::max(reads.bytes(), with_values * kResultBytesMin);
   co_return std::min(with_values * limits::kResponseBytesMax, kAnswerBytesMax);
 }
 

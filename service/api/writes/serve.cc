@@ -205,7 +205,6 @@ rpc::Task<void> serve_client(Context& api, Flow& flow, WriteCall call, CallerPtr
   if (!status.ok()) co_return fail(status.error());
 
   timer.enter(Stage::kFindingLeader);
-  const bool had_leader = !api.deps.node.leader().is_zero();
   auto local = [&] { return write_locally(api, &flow, request, deadline); };
   auto remote = [&](const schema::Forward::Client&) {
     return forward_write(api, flow, request, caller, deadline);
@@ -217,7 +216,7 @@ rpc::Task<void> serve_client(Context& api, Flow& flow, WriteCall call, CallerPtr
   if (!status.ok()) {
     auto retrying = api.forwarder.retry(job, status);
     status = co_await std::move(retrying);
-  } else if (had_leader && has_committed(call)) {
+  } else if (has_committed(call)) {
     entered.permit->measure();
   }
   if (status.ok() || status.error().code != ErrorCode::kDeadlineExceeded) entered.permit->finish();

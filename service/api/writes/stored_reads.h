@@ -19,6 +19,8 @@ namespace coord::service {
 
 // Applying entries that read this many records takes about a millisecond.
 inline constexpr std::size_t kBulkRecords = 1000;
+// So does copying this many bytes for each of them, which is just above the largest default value.
+inline constexpr std::size_t kCopiedBytesPerRecord = 1600;
 // This many reads of single keys take some tens of milliseconds at worst: if each has the largest
 // value, or waits for the disk.
 inline constexpr std::size_t kSingleReadsMax = 16;
@@ -53,8 +55,8 @@ class StoredReads final {
 
   // Of the keys and values that the results may have.
   std::size_t bytes() const { return bytes_; }
-  // The records of ranges and leases, and one for each KiB.
-  std::size_t cost() const { return records_ + bytes_ / limits::kKiB; }
+  // The records of ranges and leases, and the bytes as records.
+  std::size_t cost() const { return records_ + bytes_ / kCopiedBytesPerRecord; }
 
  private:
   bool done() const { return next_ == queries_.size() || cost() >= options_.cost_max; }

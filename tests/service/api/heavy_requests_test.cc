@@ -79,7 +79,7 @@ TEST_F(HeavyRequests, LargeResult_IsOmittedForAFollower_UnlessItIsOlder) {
 }
 
 TEST_F(HeavyRequests, Follower_PutsItsOwnResultsInPlace_AmongRefusedAndSmallOnes) {
-  const std::string second(10'000, 'y');
+  const std::string second(100'000, 'y');
   const auto answer = write(
       follower_, {commands::put("", "refused"), failing_swap(), commands::put("large", second),
                   commands::put("", "refused"), failing_swap()});
@@ -94,8 +94,11 @@ TEST_F(HeavyRequests, Follower_PutsItsOwnResultsInPlace_AmongRefusedAndSmallOnes
   EXPECT_EQ(results[4].getRevision(), results[2].getRevision());
 }
 
-TEST_F(HeavyRequests, FollowerThatCannotApply_ReportsAnUnknownOutcome) {
+TEST_F(HeavyRequests, FollowerThatCannotApply_LacksOnlyLargeResults) {
   follower_.lags = true;
+  EXPECT_FALSE(write(follower_,
+                     {commands::put("k", std::string(20'000, 'v')), commands::cas_absent("k", "")})
+                   .hasFailure());
   const auto answer = cluster_.wait(send_writes(follower_.kv(), {failing_swap()}, 200));
   ASSERT_TRUE(answer.hasFailure());
   EXPECT_EQ(decode(answer.getFailure()).outcome, Outcome::kUnknown);
@@ -142,6 +145,13 @@ TEST_F(HeavyRequests, LargeWrites_WaitOutsideTheLog_AndKeepTheOrderOfTheirConnec
     revisions.push_back(cluster_.wait(kj::mv(call)).getResults()[0].getRevision());
   EXPECT_TRUE(std::ranges::is_sorted(revisions));
   EXPECT_LT(cluster_.wait(kj::mv(quiet)).getResults()[0].getRevision(), revisions[2]);
+}
+
+TEST_F(HeavyRequests, CutOffLeader_ReportsNoQuorum_ThoughItsWindowWasFull) {
+  cluster_.isolate(leader_.id());
+  auto pending = send_writes(connect(leader_), {commands::put("k", large_)}, 60'000);
+  cluster_.run(seconds(5));
+  EXPECT_EQ(code(write(leader_, {commands::put("k", large_)}).getFailure()), ErrorCode::kNoQuorum);
 }
 
 TEST_F(HeavyRequests, MillionsOfEmptyOperations_AreNotForwarded) {

@@ -77,9 +77,9 @@ class WriteWindowTest : public testing::Test {
 TEST_F(WriteWindowTest, Flood_KeepsTheLogBusy_WithAShortBacklog_AsTheLogChanges) {
   for (const Log log : {Log{100'000, milliseconds(1)}, Log{4'000, milliseconds(1)},
                         Log{20'000, milliseconds(150)}}) {
-    window_.on_new_leader();
+    window_.on_voter_lost();
     const Figures figures = run({.clients = 400, .bytes = 20'000}, log);
-    EXPECT_LE(figures.backlog, milliseconds(70)) << log.bytes_per_ms;
+    EXPECT_LE(figures.backlog, milliseconds(50)) << log.bytes_per_ms;
     EXPECT_GE(figures.use, 0.9) << log.bytes_per_ms;
   }
 }
@@ -89,6 +89,14 @@ TEST_F(WriteWindowTest, DiskThatHasBecomeSlow_IsLearnedFromLoneWrites) {
   run({.clients = 1, .bytes = 100}, {20'000, milliseconds(1)});
   run({.clients = 1, .bytes = 100}, slow);
   EXPECT_GE(run({.clients = 400, .bytes = 20'000}, slow).use, 0.9);
+}
+
+TEST_F(WriteWindowTest, DiskThatBecomesSlow_UnderSteadyLoad_IsLearnedToo) {
+  const Load load{.clients = 200, .bytes = 20'000};
+  const Log slow{20'000, milliseconds(100)};
+  run(load, {20'000, milliseconds(1)});
+  for (int i = 0; i < 3; ++i) run(load, slow);
+  EXPECT_GE(run(load, slow).use, 0.9);
 }
 
 TEST_F(WriteWindowTest, WritesLargerThanTheWindow_GoOneAtATime) {
@@ -102,22 +110,20 @@ TEST_F(WriteWindowTest, WritesLargerThanTheWindow_GoOneAtATime) {
 TEST_F(WriteWindowTest, ClientsThatGiveUp_DoNotFillTheLog) {
   const Figures figures = run({.clients = 20, .bytes = 1'000'000, .timeout = milliseconds(10)},
                               {4'000, milliseconds(1)});
-  EXPECT_LE(figures.backlog, milliseconds(250));
+  EXPECT_LE(figures.backlog, milliseconds(500)) << "two writes";
   EXPECT_GT(figures.use, 0);
 }
 
-TEST_F(WriteWindowTest, SmallCall_WaitsForNoLargeOne_AndAMediumOneOvertakes) {
-  std::optional<WriteWindow::Permit> first(std::in_place, window_,
-                                           WriteWindow::Call{.bytes = 1'000'000});
-  const WriteWindow::Permit second(window_, {.bytes = 1'000'000});
-  const WriteWindow::Permit medium(window_, {.bytes = 200'000});
-  const WriteWindow::Permit bulk(window_, {.bytes = 1'000'000, .is_bulk = true});
-  EXPECT_TRUE(WriteWindow::Permit(window_, {.bytes = 300}).granted());
-  EXPECT_EQ(window_.waiting(), 2u);
-  first->finish();
-  first.reset();
-  EXPECT_TRUE(medium.granted());
-  EXPECT_FALSE(second.granted());
+TEST_F(WriteWindowTest, Call_WaitsOnlyForThoseOfItsSize_AndNotForOneThatWasCancelled) {
+  std::list<WriteWindow::Permit> permits;
+  for (const std::size_t bytes : {1'000'000, 8'000, 60'000, 300}) {
+    const WriteWindow::Call call{.bytes = bytes};
+    EXPECT_TRUE(permits.emplace_back(window_, call).granted()) << bytes;
+    for (int i = 0; i < 300; ++i) permits.emplace_back(window_, call);
+    EXPECT_FALSE(permits.back().granted()) << bytes;
+  }
+  permits.pop_front();
+  EXPECT_TRUE(permits.front().granted());
 }
 
 }  // namespace

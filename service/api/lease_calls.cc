@@ -271,6 +271,7 @@ rpc::Task<void> serve_renew(Context& api, Flow&, RenewCall call, CallerPtr calle
   const auto ids = call.getParams().getIds();
   Status status = api.validator.check_call_size(ids.size(), 0);
   if (!status.ok()) co_return refuse(api, call, status.error());
+  if (caller->holder) caller->holder->spare_connection();
   // A denied renewal keeps its place with id 0, which no lease has.
   std::vector<LeaseId> leases(ids.size());
   std::map<unsigned, Error> denied;
@@ -349,10 +350,12 @@ rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call, Cal
   // empty, even if the caller may read none of its keys.
   // Each skipped page stays allocated in the response, which limits their number.
   constexpr int kPagesMax = 8;
+  const std::size_t limit = call.getParams().getLimit();
   const auto known =
       call.getParams().getWithoutKeys() ? std::nullopt : api.deps.state.lease_without_locks(id);
-  const std::size_t records =
-      known ? std::min<std::size_t>(known->attached_keys, kLeaseKeysMax) : 0;
+  const std::size_t records = known ? std::min<std::size_t>({known->attached_keys, kLeaseKeysMax,
+                                                             limit == 0 ? SIZE_MAX : limit})
+                                    : 0;
   for (int page = 0; page < kPagesMax; ++page) {
     auto done = query_leader(
         api, flow, records, {deadline, forwarding_for(*caller), std::ref(local), std::ref(remote)});

@@ -87,6 +87,10 @@ rpc::Task<void> add_condition(Context& api, const raft::CoreStatus& core,
       problem += "; the leader has no cluster-file";
     out.setClusterFileProblem(to_text(problem));
     out.setDraining(condition.getDraining());
+    if (id == core.self && condition.getCommitsNothing()) {
+      out.setCaughtUp(false);
+      return out.setObstacle("has committed no write for several seconds");
+    }
     if (!out.getCaughtUp()) return out.setObstacle(condition.getNoSnapshot());
     out.setObstacle(to_text(obstacle_of(api, core, id, condition)));
     out.setRestartRisk(condition.getRestartRisk());
@@ -120,8 +124,6 @@ rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant dead
   if (!confirmed.ok()) co_return confirmed.error();
   const raft::CoreStatus core = api.deps.node.status();
   if (core.role != raft::RoleName::kLeader) co_return api.not_leader();
-  // `coordctl health` of every version takes an answer as proof that the cluster serves.
-  if (const Status commits = api.fitness.check_commits(); !commits.ok()) co_return commits;
   auto out = respond(api, call);
   out.setLastIndex(core.last.index.value());
   const auto ids = core.configuration.members();

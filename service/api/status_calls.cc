@@ -145,7 +145,7 @@ rpc::Task<void> serve_status_of(Context& api, Flow&, StatusOfCall call, CallerPt
   hide_quotas(api, *caller, call.getResults().getStatus());
 }
 
-rpc::Task<void> serve_health(Context& api, Flow&, HealthCall call, CallerPtr) {
+rpc::Task<void> serve_health(Context& api, Flow&, HealthCall call, CallerPtr caller) {
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   Status status;
   const auto idle = api.deps.peers.why_not_serving();
@@ -153,8 +153,9 @@ rpc::Task<void> serve_health(Context& api, Flow&, HealthCall call, CallerPtr) {
     status = make_error(ErrorCode::kNoQuorum, "{}", *idle);
   } else if (const Status open = api.gate.check_open(); !open.ok()) {
     status = open;
-  } else if (const Status commits = api.fitness.check_commits(); !commits.ok()) {
-    status = commits;
+  } else if (const Status commits = api.fitness.check_commits();
+             !commits.ok() && !caller->origin->getEtcd()) {
+    status = commits;  // etcd's front end uses this call as a read barrier
   } else if (call.getParams().getLinearizable()) {
     auto barrier = api.barrier.wait(deadline);
     status = co_await std::move(barrier);

@@ -179,6 +179,11 @@ void FitnessMonitor::weigh(Ailment found) {
   // A stall that is too short to act on counts as slowness.
   if (idle_rounds_ == 0 && !is_unfit())
     remember(were_slow_, found == Ailment::kSlowLog || found == Ailment::kStall, kRoundsOfWork);
+  // Or a quiet cluster would take minutes to see that a disk has recovered.
+  if (ailment_ == Ailment::kSlowLog &&
+      std::find(were_slow_.rbegin(), were_slow_.rend(), true) - were_slow_.rbegin() >=
+          kRoundsToRecover)
+    were_slow_.clear();
   if (found <= Ailment::kSlowLog) {
     found = std::ranges::count(were_slow_, true) >= kSlowRoundsToAct ? Ailment::kSlowLog
                                                                      : Ailment::kNone;

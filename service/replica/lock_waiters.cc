@@ -51,12 +51,14 @@ LockWaiters::~LockWaiters() {
 
 kj::Promise<Status> LockWaiters::wait(const LockName& name, LeaseId lease, LockToken held,
                                       Instant deadline, const PoolHolderPtr& holder) {
+  // Holders fall back to polling; they must not crowd out the waiters.
+  if (!held.is_zero() && waiting_.size() >= waiting_max_ / 2) deadline = clock_.now();
   auto is_over = [this, name, lease, held] {
     return settled(state_.lock_standing(name, lease), held);
   };
   auto waiting = wait_until(name, lease, std::move(is_over), deadline, holder);
   if (held.is_zero()) return waiting;
-  // Without room, the lock's holder falls back to polling.
+  // They also poll after an eviction.
   return waiting.then([](const Status& status) {
     return !status.ok() && status.error().code == ErrorCode::kOverloaded ? Status() : status;
   });

@@ -65,13 +65,23 @@ void PoolHolder::identify(Identity identity) {
   for (std::size_t i = 0; i < kPools; ++i) set(static_cast<Pool>(i), amounts[i]);
 }
 
+void PoolHolder::spare_connection() {
+  PoolClaim* const claim = part(Pool::kConnections).newest;
+  if (claim == nullptr) return;
+  claim->set(0);
+  claim->pool_ = Pool::kSparedConnections;
+  claim->set(1);
+}
+
 PoolHolder* PoolHolder::rival(Pool pool) {
   if (parent_ == nullptr) return nullptr;
   if (PoolHolder* above = parent_->rival(pool)) return above;
   const Ranking& siblings = parent_->part(pool).ranking;
   if (siblings.empty()) return nullptr;
   PoolHolder* largest = siblings.rbegin()->second;
-  const std::size_t fair = std::max(kRivalFactor * part(pool).amount, modest_amount(pool));
+  const std::size_t spared = pool == Pool::kConnections ? part(Pool::kSparedConnections).amount : 0;
+  const std::size_t fair =
+      std::max(kRivalFactor * (part(pool).amount + spared), modest_amount(pool));
   return largest->part(pool).amount > fair ? largest : nullptr;
 }
 

@@ -19,7 +19,15 @@
 
 namespace coord::service {
 
-enum class Pool : std::uint8_t { kConnections, kCalls, kWaits, kWatches, kTreeWatches, kMemory };
+enum class Pool : std::uint8_t {
+  kConnections,
+  kSparedConnections,  // they count against their holder, but are never evicted
+  kCalls,
+  kWaits,
+  kWatches,
+  kTreeWatches,
+  kMemory
+};
 
 class PoolHolder;
 using PoolHolderPtr = std::shared_ptr<PoolHolder>;
@@ -44,7 +52,7 @@ class PoolClaim final {
   PoolClaim* older_ = nullptr;  // the holder's claims on the pool, except empty ones
   PoolClaim* newer_ = nullptr;
   std::size_t amount_ = 0;
-  const Pool pool_;
+  Pool pool_;
 };
 
 class PoolHolder final : public std::enable_shared_from_this<PoolHolder> {
@@ -64,6 +72,8 @@ class PoolHolder final : public std::enable_shared_from_this<PoolHolder> {
 
   // The rest is for a connection. Its claims move with it.
   void identify(Identity identity);
+  // The connection renews a lease, which its eviction could end.
+  void spare_connection();
   // What all clients hold.
   std::size_t total(Pool pool) { return root().part(pool).amount; }
   // The user that holds far more than this connection's user; or else, within that user, such a

@@ -368,12 +368,14 @@ std::vector<std::string> MemberTls::expiry_warnings() const {
   return warnings;
 }
 
-std::string MemberTls::expired(std::uint64_t wall_ms) const {
+std::string MemberTls::expired(std::uint64_t wall_ms, std::string_view of) const {
   const rpc::Certificate::Time now{seconds(wall_ms / 1000)};
   for (const auto& [use, certificate] : certificates()) {
     const PortTls& port = use.starts_with("peer") ? config_.peer_tls : config_.client_tls;
-    // The client port's CA file concerns only the clients that have certificates.
-    if (port.mode != TlsMode::kRequired || use == "client-ca" || now < certificate.not_after)
+    // The client port's CA file concerns only the clients that have certificates. A chain may
+    // hold a cross-signed root that no verifier needs.
+    if (use == "client-ca" || use.ends_with("-chain")) continue;
+    if (port.mode != TlsMode::kRequired || !use.starts_with(of) || now < certificate.not_after)
       continue;
     return fmt::format("the certificate {} {}", certificate.label(),
                        certificate.why_invalid_at(now));

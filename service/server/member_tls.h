@@ -84,7 +84,8 @@ class MemberTls final {
   // The host names in the certificate of the client port.
   std::vector<std::string> client_hosts() const;
   // Names a certificate that has expired, of a port that requires TLS. Empty if there is none.
-  std::string expired(std::uint64_t wall_ms) const;
+  // Considers only those whose InUse::use begins with `of`.
+  std::string expired(std::uint64_t wall_ms, std::string_view of = {}) const;
   // Why files on disk are not in use. A restart would take them, or fail.
   std::vector<std::string> rejections() const;
   // The certificates that were due at the last refresh(), and rejections().

@@ -138,6 +138,8 @@ void add_queues(Exposition& out, const Context& api) {
     out.gauge("coord_queue_length", "Requests that wait inside this member.", length,
               {{"queue", queue}});
   };
+  out.gauge("coord_write_window_bytes", "Bytes of writes that this member admits at a time.",
+            api.scheduler.window().bytes_max());
   add("leader", api.leader.waiting());
   add("writes", api.scheduler.window().waiting());
   add("proposals", api.deps.applier.pending());
@@ -416,8 +418,10 @@ rpc::Task<std::vector<http::Check>> Monitoring::readiness() {
   if (fitness.is_unfit() || fitness.stall() >= deps_.api.options.leader_timeout) {
     add("fit", describe(std::max(fitness.ailment(), Ailment::kStall)));
   }
-  if (const std::string expired = deps_.tls.expired(deps_.clock.wall_ms()); !expired.empty())
-    add("certificate", expired);
+  // If the peer certificates of all members expire together, the cluster still serves.
+  const std::string expired = deps_.tls.expired(
+      deps_.clock.wall_ms(), fitness.ailment() == Ailment::kExpired ? "" : "client");
+  if (!expired.empty()) add("certificate", expired);
   const Drain& drain = deps_.api.drain;
   const bool stopping = drain.is_stopping();
   add("drain", drain.was_requested() && !stopping

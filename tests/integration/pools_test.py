@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import json
 import unittest
 
 from harness import STEADY, Cluster, eventually
@@ -67,6 +68,16 @@ class Pools(unittest.TestCase):
     def test_Connections_OfOneProgram_GiveWay(self):
         self.start(f"--max-connections={LIMIT}")
         self.check_connections({"User-Agent": "quiet"}, {"User-Agent": "leaky"}, lambda _: 1)
+
+    def test_Connections_ThatRenewALease_Stay(self):
+        self.start(f"--max-connections={LIMIT}")
+        holders = [self.connect(2) for _ in range(LIMIT // 2)]
+        for holder in holders:
+            holder.request("POST", "/v1/leases?ttl=1h")
+            holder.request("POST", f"/v1/leases/{json.load(holder.getresponse())['id']}/renew")
+            holder.getresponse().read()
+        self.assertIn(429, [self.put(self.connect(3 + number), {}) for number in range(LIMIT)])
+        self.assertEqual({self.put(each, {}) for each in holders}, {200})
 
     def test_Watches_OfOneHost_GiveWay(self):
         self.start(f"--max-watches={LIMIT}")

@@ -35,7 +35,7 @@ class Closing(unittest.TestCase):
         self.check_logged(zk.set_watches(0, exist=["/a", "/b", "/c", "/d"]), "a quota refuses",
                           "--zookeeper-max-watches=1")
 
-    def test_LeakedWatches_CostTheirConnection_OnceOthersNeedTheRoom(self):
+    def test_LeakedWatches_LeaveRoomForOthers_UpToTwiceTheLimit(self):
         def watch(count):
             client = self.enterContext(zk.Client(cluster.endpoints))
             replies = client.pipeline([zk.add_watch(f"/{number}") for number in range(count)])
@@ -45,12 +45,8 @@ class Closing(unittest.TestCase):
         leaky, granted = watch(11)
         self.assertEqual(granted, 10)
         leaky.ok(zk.set_watches(0, exist=[f"/restored{number}" for number in range(6)]))
-        others = [watch(2), watch(2)]
+        self.assertEqual([watch(2)[1] for _ in range(3)], [2, 2, 0])
         leaky.ok(zk.sync())
-        for client, granted in [*others, watch(2)]:
-            self.assertEqual(granted, 2)
-            client.ok(zk.sync())
-        self.assertRaises(ConnectionError, leaky.receive)
 
     def test_Reconfig_IsRefused_AndKeepsTheConnection(self):
         with zk.Coord(1, STEADY) as cluster, zk.Client(cluster.endpoints) as client:

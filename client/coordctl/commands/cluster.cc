@@ -294,6 +294,18 @@ ExitCode status(Context& context, const StatusArguments& arguments) {
   return ExitCode::kOk;
 }
 
+// A leader may be confirmed, and yet commit nothing. Only then is it not caught up itself.
+HealthResult health_of(const MembersProgress& progress) {
+  HealthResult health{.healthy = true, .header = progress.header};
+  for (const MemberProgress& member : progress.members) {
+    if (member.id != progress.header.member || member.caught_up) continue;
+    health.healthy = false;
+    health.reason =
+        fmt::format("the leader {}: check the members' disks and links", escape(member.obstacle));
+  }
+  return health;
+}
+
 ExitCode health(Context& context, const HealthArguments& arguments) {
   const Printer& out = context.out();
   // The leader answers only after a majority has confirmed it, so an answer proves that the cluster
@@ -302,8 +314,7 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
   Result<MembersProgress> progress = query_leader(context);
   HealthResult health;
   if (progress) {
-    health.healthy = true;
-    health.header = progress->header;
+    health = health_of(*progress);
   } else {
     Result<HealthResult> asked = context.client().health();
     if (!asked) return out.fail(asked.error());
@@ -313,7 +324,7 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
       constexpr milliseconds kFirstStart{2000};
       progress =
           context.client().members_progress(std::min(kFirstStart, context.globals().timeout));
-      if (progress) health = {.healthy = true, .header = progress->header};
+      if (progress) health = health_of(*progress);
     }
     // An election has just finished, or the caller may not ask the leader.
     if (!progress && health.healthy && arguments.strict)

@@ -65,9 +65,8 @@ void TreeConnection::bind(const std::shared_ptr<ApiConnection>& connection) {
   if (watcher_ == nullptr) return;
   watcher_->shown = &link_->watches;
   watcher_->holder = connection->peer.holder.get();
-  watcher_->claim.emplace(connection->peer.holder, Pool::kTreeWatches, 0, [this] {
-    end(make_error(ErrorCode::kOverloaded, "it has the most watches (zookeeper-max-watches)"));
-  });
+  watcher_->claim.emplace(connection->peer.holder, Pool::kTreeWatches, 0,
+                          nullptr);  // never evicted
 }
 
 CallerPtr TreeConnection::caller() const {

@@ -49,12 +49,11 @@ bool WatchTable::add(Watcher& watcher, Kind kind, std::string_view path, const s
 }
 
 // The protocol cannot end one watch, and a disconnected client restores all of its own at once. So
-// a rival stays connected while the others fit into the room that restored watches have anyway.
+// a rival stays connected, and the others get the room that restored watches have anyway.
 bool WatchTable::make_room(PoolHolder* holder, std::uint64_t factor) const {
   const std::uint64_t used = std::max(size_, path_bytes_ / kPathBytesEach);
   if (limit_ == 0 || used / factor < limit_) return true;
-  PoolHolder* rival = holder == nullptr ? nullptr : holder->rival(Pool::kTreeWatches);
-  return rival != nullptr && (used / 2 < limit_ || rival->evict(Pool::kTreeWatches));
+  return used / 2 < limit_ && holder != nullptr && holder->rival(Pool::kTreeWatches) != nullptr;
 }
 
 bool WatchTable::contains(const Watcher& watcher, Kind kind, std::string_view path) const {

@@ -65,7 +65,9 @@ TEST_F(HealthByResults, HungDisks_AreReportedAtEveryMember_AndTheLeaderStays) {
   cluster_.run(seconds(4));
   EXPECT_FALSE(is_healthy(leader_));
   EXPECT_FALSE(is_healthy(follower_));
-  EXPECT_TRUE(cluster_.wait(leader_.membership().progressRequest().send()).hasFailure());
+  const auto progress = cluster_.wait(leader_.membership().progressRequest().send());
+  EXPECT_FALSE(
+      progress.getMembers()[static_cast<unsigned>(leader_.id().value() - 1)].getCaughtUp());
   EXPECT_EQ(events_of(event_kind::kNoCommits), 1);
 
   hold_logs(false);
@@ -101,6 +103,8 @@ TEST_F(HealthByResults, Forwards_DeposeTheLeader_OnlyIfTheirConnectionsBreakRepe
     cluster_.run(seconds(2));
   }
   EXPECT_TRUE(leader_stayed());
+  follower_.node().peer_closed(leader_.id());
+  cluster_.run(milliseconds(200));
   fail_forwards(kConnectionLost);
   cluster_.run(seconds(2));
   EXPECT_NE(cluster_.leader().id(), leader_.id());

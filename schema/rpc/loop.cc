@@ -38,7 +38,9 @@ constexpr Duration kAboutToFire = microseconds(500);
 
 void ClientQueue::push(Stream& stream, std::uint64_t bytes) {
   constexpr std::uint64_t kLightBytes = 512;  // up to this, clients keep the order of their arrival
-  heap_.push_back({{rank_ + std::max(bytes, kLightBytes), ++pushes_}, &stream});
+  // Each transfer advances the rank, so no client is overtaken more often than this.
+  constexpr std::uint64_t kBusyBytes = 8192;
+  heap_.push_back({{rank_ + std::clamp(bytes, kLightBytes, kBusyBytes), ++pushes_}, &stream});
   std::ranges::push_heap(heap_, std::greater(), &Place::order);
 }
 
@@ -49,7 +51,7 @@ void ClientQueue::serve(std::uint64_t bytes_max) {
     std::ranges::pop_heap(heap_, std::greater(), &Place::order);
     const Place next = heap_.back();
     heap_.pop_back();
-    rank_ = next.order.first;
+    rank_ = std::max(rank_ + 1, next.order.first);
     if (next.stream != nullptr) bytes += next.stream->transfer();
   }
 }

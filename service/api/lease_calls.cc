@@ -266,18 +266,26 @@ rpc::Task<Status> renew_at(Context& api, schema::Forward::Client leader, LeaseId
 
 // --- The service ---------------------------------------------------------------------------------
 
+// The locks of etcd and ZooKeeper are keys. Their leaked clients renew leases that have none.
+bool may_hold_lock(const Context& api, const Caller& caller, LeaseId id) {
+  if (!caller.origin->getEtcd() && !caller.origin->getTree()) return true;
+  const auto lease = api.deps.state.lease_without_locks(id);
+  return lease && lease->attached_keys > 0;
+}
+
 rpc::Task<void> serve_renew(Context& api, Flow&, RenewCall call, CallerPtr caller) {
   const Instant deadline = api.deadline(0);
   const auto ids = call.getParams().getIds();
   Status status = api.validator.check_call_size(ids.size(), 0);
   if (!status.ok()) co_return refuse(api, call, status.error());
-  if (caller->holder) caller->holder->spare_connection();
   // A denied renewal keeps its place with id 0, which no lease has.
   std::vector<LeaseId> leases(ids.size());
   std::map<unsigned, Error> denied;
   for (unsigned i = 0; i < ids.size(); ++i) {
     status = api.gate.record(*caller, "Lease.renew", api.gate.may_renew(*caller, LeaseId(ids[i])));
     if (status.ok()) leases[i] = LeaseId(ids[i]);
+    if (caller->holder && may_hold_lock(api, *caller, leases[i]))
+      caller->holder->spare_connection();
     if (!status.ok()) denied.emplace(i, status.error());
   }
   auto local = [&] { return renew_locally(api, call, leases); };

@@ -153,7 +153,11 @@ std::size_t add_operations(Context& api, WriteCall& call, const CallerPtr& calle
   kj::runCatchingExceptions([&] {
     const auto writes = call.getParams().getWrites();
     for (const auto write : writes) {
-      if (const auto operation = operation_of(write.which())) timer.add(*operation);
+      const auto operation = operation_of(write.which());
+      if (operation) timer.add(*operation);
+      if (caller->holder &&
+          (operation == Operation::kLockAcquire || operation == Operation::kGroup))
+        caller->holder->spare_connection();
       api.activity->count_write(caller, write, api.etcd_validator);
     }
     count = writes.size();

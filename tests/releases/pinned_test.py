@@ -12,6 +12,7 @@ from releases import HERE, LEVELS, NEWEST, PINNED, REVERSIBLE
 
 # Fields and enumerants that are newer than every release, such as "Write.put".
 UNRELEASED = {
+    "Command.tag",
     "GroupWrite.joinWithId", *(f"GroupWrite.JoinWithId.{name}" for name in ("join", "id", "returnWithinMs")),
     "GroupWrite.mark", *(f"GroupWrite.Mark.{name}" for name in ("number", "token", "trouble", "reason")),
     *(f"ShardTrouble.{name}" for name in ("none", "failing", "hung", "waiting"))}

@@ -368,10 +368,12 @@ TEST_F(GrpcServer, LeakedStreams_GiveWay_ToANewConnection) {
   ASSERT_TRUE(put(*leaky->client, 1).ok());
   const Calls leaked = start(*leaky->client, kKeepAlive, pb::LeaseRef(), kCallsMax);
   EXPECT_EQ(finish(*leaked.back()).status, CallStatus(kTooManyRequests));
+  const auto& newest = leaked[kCallsMax - 2];
+  ASSERT_FALSE(newest->ended());
   const auto newcomer = connect();
   const Calls renewals = start(*newcomer->client, kKeepAlive, pb::LeaseRef());
   ASSERT_TRUE(put(*newcomer->client, 1).ok());
-  EXPECT_EQ(finish(*leaked[kCallsMax - 2]).cause, GrpcEnd::Cause::kBroken);
+  EXPECT_EQ(finish(*newest).status.code, Code::kResourceExhausted);
   EXPECT_FALSE(quiet[0]->ended() || renewals[0]->ended() || leaked[0]->ended());
   EXPECT_LE(server_.stats().calls, kCallsMax);
 }

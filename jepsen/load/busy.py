@@ -73,7 +73,10 @@ class Neighbour:
         # With their head start, these show that the operations work, even if the others never get an answer.
         for operation in plan.operations:
             spawn(self.keep_connection(self.addresses[0], [operation], "read"))
-        await asyncio.sleep(0.1)
+        for _ in range(20):  # a login with a password can take a second
+            await asyncio.sleep(0.1)
+            if self.work.done:
+                break
         operations = itertools.cycle(plan.operations)
         for number in range(plan.connections):
             spawn(self.keep_connection(self.addresses[number % len(self.addresses)],

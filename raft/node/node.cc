@@ -20,9 +20,12 @@ namespace {
 // How much to apply between two clock reads.
 constexpr std::size_t kApplyStepBytes = 16 * limits::kKiB;
 constexpr std::size_t kApplyStepEntries = 32;
-// Applying blocks the loop for at most this long. Meanwhile incoming messages wait, and so do the
-// disk completions that the leader needs.
-constexpr Duration kApplyTimeMax = microseconds(300);
+// In a short turn, applying blocks the loop for this long. Meanwhile incoming messages wait, and so
+// do the disk completions that the leader needs.
+constexpr Duration kApplyTimeMin = microseconds(300);
+// In a longer turn it gets as much time as the other work took, up to this limit. Otherwise a
+// follower that is busy with reads falls ever further behind, and its read barriers time out.
+constexpr Duration kApplyTimeMax = milliseconds(10);
 // Handling one output may trigger another, such as a proposal on becoming leader. Outputs beyond
 // this limit wait for the next turn.
 constexpr int kOutputsPerPumpMax = 4;
@@ -128,7 +131,7 @@ class Node::Impl {
         if (const auto id = barriers_.close_batch()) core_.step(time(), Read{*id});
         execute(core_.take_output());
       }
-      if (i == 0) apply_slice();
+      if (i == 0) apply_slice(now);
       complete_reads();
     }
   }
@@ -279,13 +282,14 @@ class Node::Impl {
     return !to_apply_.empty() && !installing_ && !dependencies_.state_machine.busy();
   }
 
-  void apply_slice() {
+  void apply_slice(Instant turn_began) {
     if (!may_apply()) return;
     const Instant start = time();
+    const Duration time_max = std::clamp(start - turn_began, kApplyTimeMin, kApplyTimeMax);
     std::size_t entries = 0;
     std::size_t bytes = 0;
     while (may_apply() && entries < limits::kApplyEntriesMax && bytes < limits::kApplyBytesMax &&
-           time() - start < kApplyTimeMax) {
+           time() - start < time_max) {
       const auto next = to_apply_.peek(kApplyStepEntries, kApplyStepBytes);
       const auto slice = next.first(dependencies_.state_machine.prepare(next));
       if (slice.empty()) break;

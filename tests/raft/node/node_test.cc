@@ -433,6 +433,17 @@ TEST_F(NodeTest, Applying_Yields_WhenItsTimeLimitIsReached) {
             2);
 }
 
+TEST_F(NodeTest, Applying_GetsAsMuchTime_AsTheRestOfTheTurnTook) {
+  clock_ = [this] { return now_; };
+  start(voters({1, 2, 3}), many(1000));
+  state_machine_.hook = [this] { now_ += microseconds(200); };
+  receive(2, 2, AppendRequest{.previous = at(1, 1000), .commit = Index(1000), .round = Round(1)});
+  node_->pump(std::exchange(now_, now_ + milliseconds(2)));
+  EXPECT_EQ(
+      std::ranges::count_if(journal_, [](const auto& step) { return step.starts_with("apply"); }),
+      10);
+}
+
 TEST_F(NodeTest, ProcessPause_IsNotMistakenForLeaderSilence) {
   clock_ = [this] { return now_; };
   start(voters({1, 2, 3}));

@@ -73,7 +73,7 @@ class Neighbour:
         # With their head start, these show that the operations work, even if the others never get an answer.
         for operation in plan.operations:
             spawn(self.keep_connection(self.addresses[0], [operation], "read"))
-        for _ in range(20):  # a login with a password can take a second
+        for _ in range(40):  # a login with a password, or a large write on a long link, takes seconds
             await asyncio.sleep(0.1)
             if self.work.done:
                 break

@@ -36,6 +36,9 @@ struct AskOptions {
 std::vector<MemberId> members_to_ask(const Context& api, MemberId only);
 // Calls fail if the member cannot be reached.
 schema::Forward::Client service_of(Context& api, MemberId member);
+// Waits until few questions to that member are in flight. Keep the result until the answer arrives.
+// Throws OVERLOADED halfway to the deadline, so that no question is sent only to be cancelled.
+rpc::Task<std::shared_ptr<void>> turn_to_ask(Context& api, MemberId member, Instant deadline);
 Error no_answer_from(const Context& api, MemberId member, const kj::Exception& exception);
 // The error of a request that changes something, if there was a connection to send it on.
 Error in_doubt(Error error, bool was_sent);
@@ -47,7 +50,12 @@ kj::Promise<MemberAnswer<Results>> ask_member(Context& api, MemberId id, Instant
   using Reply = capnp::Response<Results>;
   schema::Forward::Client member = service_of(api, id);
   const MemberAnswer<Results> blank{.id = id, .name = api.name_of(id)};
-  return until<Reply>(api, deadline, make_request(member).send())
+  auto sent = turn_to_ask(api, id, deadline)
+                  .promise()
+                  .then([request = make_request(member)](std::shared_ptr<void> turn) mutable {
+                    return kj::Promise<Reply>(request.send()).attach(std::move(turn));
+                  });
+  return until<Reply>(api, deadline, kj::mv(sent))
       .then(
           [answer = blank](Reply reply) mutable {
             if constexpr (requires { reply.getFailure(); }) {

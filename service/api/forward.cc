@@ -2,6 +2,7 @@
 
 #include <set>
 
+#include "service/api/activity/client_activity.h"
 #include "service/api/ask_members.h"
 
 namespace coord::service {
@@ -50,9 +51,24 @@ std::vector<MemberId> members_to_ask(const Context& api, MemberId only) {
 
 schema::Forward::Client service_of(Context& api, MemberId member) {
   if (member == api.options.self) return api.peer_capability();
-  auto service = api.deps.peers.service_of(member);
+  auto service = api.deps.peers.bulk_service_of(member);
   KJ_IF_MAYBE (capability, service) return capability->castAs<schema::Forward>();
   return KJ_EXCEPTION(DISCONNECTED, "no connection");
+}
+
+rpc::Task<std::shared_ptr<void>> turn_to_ask(Context& api, MemberId member, Instant deadline) {
+  // The answers share a connection with those to appends. This many take a few MB at most.
+  constexpr std::size_t kQuestionsMax = 8;
+  if (member == api.options.self || api.deps.peers.service_of(member) == nullptr)
+    co_return std::shared_ptr<void>();
+  rpc::Signal granted;
+  auto& questions = api.activity->questions.try_emplace(member, kQuestionsMax).first->second;
+  auto turn = std::make_shared<rpc::ByteSemaphore::Permit>(questions, 1, granted);
+  if (turn->granted()) co_return turn;
+  auto waiting = api.deps.clock.timer.timeoutAfter(to_kj((deadline - api.deps.clock.now()) / 2),
+                                                   granted.wait());
+  co_await kj::mv(waiting);
+  co_return turn;
 }
 
 Error no_answer_from(const Context& api, MemberId member, const kj::Exception& exception) {

@@ -17,6 +17,7 @@
 #include <vector>
 
 #include "raft/base/prng.h"
+#include "schema/rpc/sync.h"
 #include "service/api/activity/heavy_hitters.h"
 #include "service/api/endpoint.h"
 #include "service/api/validate.h"
@@ -117,6 +118,9 @@ class ClientActivity final {
   const std::array<Tables, 2>& tables() { return tables_.both(now()); }
   // Added to the numbers in ids, so that an id from before a restart names nothing.
   std::uint64_t id_offset() const { return id_offset_; }
+
+  // The clients' questions that are in flight to each peer: see ask_members.h.
+  std::map<MemberId, rpc::ByteSemaphore> questions;
 
  private:
   struct Key {

@@ -1,5 +1,6 @@
-// Maintenance.readLog: committed entries for an archive (service/archive). A member keeps nothing
-// for the caller and never waits for it, so an archive that falls behind the log gets kCompacted.
+// Maintenance.readLog: committed entries for an archive (service/backup/archive). A member keeps
+// nothing for the caller and never waits for it, so an archive that falls behind the log gets
+// kCompacted.
 #include <algorithm>
 #include <optional>
 #include <utility>

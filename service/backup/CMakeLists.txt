@@ -5,3 +5,7 @@ coord_library(service_backup_reading
 coord_library(service_backup
   SOURCES recover.cc restore.cc salvage.cc scratch_state.cc stopped_state.cc
   DEPS service_backup_reading raft_node raft_storage)
+
+add_subdirectory(archive)
+add_subdirectory(etcd_snapshot)
+add_subdirectory(zookeeper_import)

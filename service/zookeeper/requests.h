@@ -11,7 +11,7 @@
 #include <string_view>
 
 #include "schema/coord.capnp.h"
-#include "service/zookeeper_import/jute.h"
+#include "service/zookeeper/jute.h"
 
 namespace coord::service::zookeeper {
 

@@ -23,7 +23,7 @@ def id_of(member):
 
 
 def filed_revisions(database):
-    """The revisions in the keys of all leaves: see service/etcd_snapshot/format.h."""
+    """The revisions in the keys of all leaves: see service/backup/etcd_snapshot/format.h."""
     page_size, = struct.unpack_from("<I", database, 24)
     page = 0
     while page + page_size <= len(database):

@@ -1,7 +1,7 @@
 // etcd's snapshot file. What is accepted must give a state that can be read, compacted and emptied.
+#include "service/backup/etcd_snapshot/page_writer.h"
+#include "service/backup/etcd_snapshot/reader.h"
 #include "service/backup/import.h"
-#include "service/etcd_snapshot/page_writer.h"
-#include "service/etcd_snapshot/reader.h"
 #include "tests/fuzz/targets.h"
 #include "tests/service/state/machine.h"
 

@@ -76,8 +76,8 @@ TEST(IncludeRule, ForbiddenNeighbour_IsFound) {
 }
 
 TEST(IncludeRule, CoordctlAndTheFileFormats_IncludeNoFrontEnd) {
-  for (const char* path :
-       {"client/coordctl/a.cc", "service/etcd_snapshot/a.cc", "service/zookeeper_import/a.cc"}) {
+  for (const char* path : {"client/coordctl/a.cc", "service/backup/etcd_snapshot/a.cc",
+                           "service/backup/zookeeper_import/a.cc"}) {
     for (const std::string folder : {"etcd", "zookeeper", "http", "frontend"}) {
       EXPECT_EQ(check_includes(path, "#include \"service/" + folder + "/a.h\"").size(), 1u) << path;
     }

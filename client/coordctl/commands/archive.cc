@@ -11,7 +11,7 @@
 #include "client/coordctl/io/temporary_folder.h"
 #include "raft/base/date_time.h"
 #include "raft/base/text.h"
-#include "service/archive/replay.h"
+#include "service/backup/archive/replay.h"
 
 namespace coord::ctl {
 

@@ -16,8 +16,8 @@
 #include "raft/base/backoff.h"
 #include "raft/base/date_time.h"
 #include "raft/base/text.h"
-#include "service/archive/upkeep.h"
-#include "service/archive/writer.h"
+#include "service/backup/archive/upkeep.h"
+#include "service/backup/archive/writer.h"
 
 namespace coord::ctl {
 

@@ -6,7 +6,7 @@
 
 #include "client/coordctl/io/backup_io.h"
 #include "client/coordctl/io/console.h"
-#include "service/archive/contents.h"
+#include "service/backup/archive/contents.h"
 
 namespace coord::ctl {
 

@@ -14,8 +14,8 @@
 #include "client/coordctl/io/temporary_folder.h"
 #include "client/coordctl/io/text.h"
 #include "service/backup/scratch_state.h"
-#include "service/zookeeper_import/export.h"
-#include "service/zookeeper_import/import.h"
+#include "service/backup/zookeeper_import/export.h"
+#include "service/backup/zookeeper_import/import.h"
 
 namespace coord::ctl {
 

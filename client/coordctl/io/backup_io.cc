@@ -13,8 +13,8 @@
 
 #include "client/coordctl/io/input_file.h"
 #include "client/coordctl/io/text.h"
-#include "service/archive/contents.h"
-#include "service/etcd_snapshot/reader.h"
+#include "service/backup/archive/contents.h"
+#include "service/backup/etcd_snapshot/reader.h"
 
 namespace coord::ctl {
 

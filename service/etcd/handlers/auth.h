@@ -8,8 +8,8 @@
 #include <string>
 #include <string_view>
 
+#include "service/backup/etcd_snapshot/permissions.h"
 #include "service/etcd/call.h"
-#include "service/etcd_snapshot/permissions.h"
 
 namespace coord::service::etcd {
 

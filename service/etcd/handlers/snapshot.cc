@@ -1,5 +1,5 @@
-// etcd's Snapshot call. The services provide the file (service/etcd_snapshot/writer.h), with the
-// rights and limits of any other backup.
+// etcd's Snapshot call. The services provide the file (service/backup/etcd_snapshot/writer.h), with
+// the rights and limits of any other backup.
 #include <algorithm>
 #include <cstdint>
 #include <string>

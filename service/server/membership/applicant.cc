@@ -9,11 +9,11 @@
 
 #include "raft/base/hash.h"
 #include "raft/storage/files.h"
+#include "service/backup/etcd_snapshot/reader.h"
 #include "service/backup/restore.h"
 #include "service/directory/member_files.h"
 #include "service/etcd/gateway/gateway.h"
 #include "service/etcd/grpc/server.h"
-#include "service/etcd_snapshot/reader.h"
 #include "service/metrics/exposition.h"
 #include "service/server/config/initial_cluster.h"
 #include "service/server/membership/applicant_step.h"

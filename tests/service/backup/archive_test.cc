@@ -7,9 +7,9 @@
 #include <optional>
 
 #include "raft/base/date_time.h"
-#include "service/archive/replay.h"
-#include "service/archive/upkeep.h"
-#include "service/archive/writer.h"
+#include "service/backup/archive/replay.h"
+#include "service/backup/archive/upkeep.h"
+#include "service/backup/archive/writer.h"
 #include "service/state/digest.h"
 #include "service/store/snapshot.h"
 #include "tests/file_text.h"

@@ -2,9 +2,9 @@
 #include <gtest/gtest.h>
 #include <rapidcheck/gtest.h>
 
+#include "service/backup/etcd_snapshot/reader.h"
+#include "service/backup/etcd_snapshot/writer.h"
 #include "service/backup/import.h"
-#include "service/etcd_snapshot/reader.h"
-#include "service/etcd_snapshot/writer.h"
 #include "service/store/snapshot.h"
 #include "tests/service/state/machine.h"
 #include "tests/service/store/memory_database.h"

@@ -1,11 +1,11 @@
-// Writes ZooKeeper's files, as service/zookeeper_import/formats.h describes them.
+// Writes ZooKeeper's files, as service/backup/zookeeper_import/formats.h describes them.
 #pragma once
 
 #include <string>
 #include <vector>
 
-#include "service/zookeeper_import/formats.h"
-#include "service/zookeeper_import/import.h"
+#include "service/backup/zookeeper_import/formats.h"
+#include "service/backup/zookeeper_import/import.h"
 
 namespace coord::service::zookeeper {
 

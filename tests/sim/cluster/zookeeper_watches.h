@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "service/zookeeper_import/jute.h"
+#include "service/zookeeper/jute.h"
 #include "tests/sim/cluster/zookeeper_client.h"
 
 namespace coord::sim::cluster {

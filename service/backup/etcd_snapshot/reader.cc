@@ -1,4 +1,4 @@
-#include "service/etcd_snapshot/reader.h"
+#include "service/backup/etcd_snapshot/reader.h"
 
 #include <fmt/format.h>
 #include <sys/file.h>
@@ -13,9 +13,9 @@
 #include <utility>
 
 #include "raft/base/printable.h"
+#include "service/backup/etcd_snapshot/format.h"
+#include "service/backup/etcd_snapshot/permissions.h"
 #include "service/backup/import.h"
-#include "service/etcd_snapshot/format.h"
-#include "service/etcd_snapshot/permissions.h"
 #include "service/state/encoding.h"
 
 namespace coord::service::etcd {

@@ -8,9 +8,9 @@
 #include <utility>
 
 #include "schema/tree.h"
+#include "service/backup/zookeeper_import/formats.h"
+#include "service/backup/zookeeper_import/import.h"
 #include "service/store/fault_guard.h"
-#include "service/zookeeper_import/formats.h"
-#include "service/zookeeper_import/import.h"
 
 namespace coord::service::zookeeper {
 

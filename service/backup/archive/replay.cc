@@ -1,4 +1,4 @@
-#include "service/archive/replay.h"
+#include "service/backup/archive/replay.h"
 
 #include <fmt/format.h>
 

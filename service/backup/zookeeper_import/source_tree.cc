@@ -1,4 +1,4 @@
-#include "service/zookeeper_import/source_tree.h"
+#include "service/backup/zookeeper_import/source_tree.h"
 
 #include <zlib.h>
 

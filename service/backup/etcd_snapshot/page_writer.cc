@@ -1,8 +1,8 @@
-#include "service/etcd_snapshot/page_writer.h"
+#include "service/backup/etcd_snapshot/page_writer.h"
 
 #include <span>
 
-#include "service/etcd_snapshot/format.h"
+#include "service/backup/etcd_snapshot/format.h"
 #include "service/state/encoding.h"
 
 namespace coord::service::etcd {

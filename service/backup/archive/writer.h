@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-#include "service/archive/contents.h"
+#include "service/backup/archive/contents.h"
 
 namespace coord::service::archive {
 

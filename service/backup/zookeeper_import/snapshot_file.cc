@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "schema/tree.h"
-#include "service/zookeeper_import/formats.h"
+#include "service/backup/zookeeper_import/formats.h"
 
 namespace coord::service::zookeeper {
 

@@ -1,4 +1,4 @@
-#include "service/archive/writer.h"
+#include "service/backup/archive/writer.h"
 
 #include <fcntl.h>
 #include <sys/file.h>

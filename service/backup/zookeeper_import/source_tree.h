@@ -15,7 +15,7 @@
 #include <string_view>
 #include <utility>
 
-#include "service/zookeeper_import/jute.h"
+#include "service/zookeeper/jute.h"
 
 namespace coord::service::zookeeper {
 

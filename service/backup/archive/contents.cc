@@ -1,4 +1,4 @@
-#include "service/archive/contents.h"
+#include "service/backup/archive/contents.h"
 
 #include <fmt/format.h>
 

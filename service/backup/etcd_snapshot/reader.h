@@ -10,7 +10,7 @@
 #include "raft/base/result.h"
 #include "raft/storage/files.h"
 #include "service/backup/backup_file.h"
-#include "service/etcd_snapshot/page_reader.h"
+#include "service/backup/etcd_snapshot/page_reader.h"
 
 namespace coord::service::etcd {
 

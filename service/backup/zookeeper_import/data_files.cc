@@ -10,7 +10,7 @@
 #include <system_error>
 
 #include "raft/storage/files.h"
-#include "service/zookeeper_import/import.h"
+#include "service/backup/zookeeper_import/import.h"
 
 namespace coord::service::zookeeper {
 

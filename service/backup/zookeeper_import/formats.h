@@ -21,7 +21,7 @@
 #include <string_view>
 
 #include "raft/base/result.h"
-#include "service/zookeeper_import/source_tree.h"
+#include "service/backup/zookeeper_import/source_tree.h"
 
 namespace coord::service::zookeeper {
 

@@ -3,7 +3,7 @@
 #include <utility>
 #include <vector>
 
-#include "service/zookeeper_import/formats.h"
+#include "service/backup/zookeeper_import/formats.h"
 
 namespace coord::service::zookeeper {
 

@@ -6,7 +6,7 @@
 #include <filesystem>
 #include <vector>
 
-#include "service/archive/contents.h"
+#include "service/backup/archive/contents.h"
 
 namespace coord::service::archive {
 

@@ -8,7 +8,7 @@
 #include <functional>
 #include <string>
 
-#include "service/archive/contents.h"
+#include "service/backup/archive/contents.h"
 
 namespace coord::service::archive {
 

@@ -1,6 +1,6 @@
 // The format is in formats.h. The snapshot ends with its first seal, as before ZooKeeper 3.6: later
 // versions accept that whether their digests are on or off.
-#include "service/zookeeper_import/export.h"
+#include "service/backup/zookeeper_import/export.h"
 
 #include <algorithm>
 #include <functional>
@@ -8,12 +8,12 @@
 
 #include "schema/tree.h"
 #include "service/backup/import.h"
+#include "service/backup/zookeeper_import/formats.h"
+#include "service/backup/zookeeper_import/remarks.h"
 #include "service/state/access_control.h"
 #include "service/state/state.h"
 #include "service/state/tree/nodes.h"
 #include "service/store/database.h"
-#include "service/zookeeper_import/formats.h"
-#include "service/zookeeper_import/remarks.h"
 
 namespace coord::service::zookeeper {
 

@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "service/archive/format.h"
+#include "service/backup/archive/format.h"
 #include "service/backup/backup_file.h"
 
 namespace coord::service::archive {

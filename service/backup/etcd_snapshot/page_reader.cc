@@ -1,4 +1,4 @@
-#include "service/etcd_snapshot/page_reader.h"
+#include "service/backup/etcd_snapshot/page_reader.h"
 
 #include <openssl/evp.h>
 
@@ -8,7 +8,7 @@
 #include <memory>
 #include <utility>
 
-#include "service/etcd_snapshot/format.h"
+#include "service/backup/etcd_snapshot/format.h"
 #include "service/state/encoding.h"
 
 namespace coord::service::etcd {

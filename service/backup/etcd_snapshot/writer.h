@@ -17,7 +17,7 @@
 #include "raft/base/bytes.h"
 #include "raft/base/result.h"
 #include "raft/core/types.h"
-#include "service/etcd_snapshot/page_writer.h"
+#include "service/backup/etcd_snapshot/page_writer.h"
 #include "service/store/database.h"
 
 namespace coord::service::etcd {

@@ -1,4 +1,4 @@
-#include "service/archive/upkeep.h"
+#include "service/backup/archive/upkeep.h"
 
 #include <unistd.h>
 
@@ -7,7 +7,7 @@
 #include <chrono>
 #include <system_error>
 
-#include "service/archive/writer.h"
+#include "service/backup/archive/writer.h"
 
 namespace coord::service::archive {
 

@@ -1,4 +1,4 @@
-#include "service/etcd_snapshot/writer.h"
+#include "service/backup/etcd_snapshot/writer.h"
 
 #include <openssl/evp.h>
 
@@ -10,7 +10,7 @@
 #include <utility>
 
 #include "raft/base/check.h"
-#include "service/etcd_snapshot/format.h"
+#include "service/backup/etcd_snapshot/format.h"
 #include "service/state/accounts.h"
 #include "service/state/encoding.h"
 #include "service/state/records.h"

@@ -12,13 +12,13 @@
 
 #include "raft/base/printable.h"
 #include "service/backup/import.h"
+#include "service/backup/zookeeper_import/import.h"
+#include "service/backup/zookeeper_import/remarks.h"
+#include "service/backup/zookeeper_import/source_tree.h"
 #include "service/state/access_control.h"
 #include "service/state/tree/acl.h"
 #include "service/state/tree/nodes.h"
 #include "service/store/database.h"
-#include "service/zookeeper_import/import.h"
-#include "service/zookeeper_import/remarks.h"
-#include "service/zookeeper_import/source_tree.h"
 
 namespace coord::service::zookeeper {
 

@@ -1,4 +1,4 @@
-#include "service/archive/format.h"
+#include "service/backup/archive/format.h"
 
 #include <fcntl.h>
 #include <fmt/format.h>

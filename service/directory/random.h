@@ -8,7 +8,7 @@
 namespace coord::service {
 
 inline std::uint64_t random_seed() {
-  std::random_device device;
+  thread_local std::random_device device;  // opening one is slow in a virtual machine
   return (std::uint64_t{device()} << 32) | device();
 }
 

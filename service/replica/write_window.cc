@@ -32,7 +32,7 @@ WriteWindow::Permit::Permit(WriteWindow& window, Call call)
   if (queue_.waiting.empty() && window_.has_room(queue_)) {
     window_.grant(*this);
   } else {
-    place_ = queue_.waiting.insert(queue_.waiting.end(), this);
+    place_ = queue_.waiting.push(call.sender, this);
   }
 }
 
@@ -93,9 +93,7 @@ void WriteWindow::grant(Permit& permit) {
 
 void WriteWindow::grant_waiting() {
   const auto grant_in = [this](Queue& queue) {
-    for (; !queue.waiting.empty() && has_room(queue); queue.waiting.pop_front()) {
-      grant(*queue.waiting.front());
-    }
+    while (!queue.waiting.empty() && has_room(queue)) grant(*queue.waiting.pop());
   };
   for (Queue& queue : queues_) grant_in(queue);
   grant_in(bulk_);

@@ -13,9 +13,10 @@
 #include <cstddef>
 #include <cstdint>
 #include <deque>
-#include <list>
 #include <optional>
+#include <string_view>
 
+#include "raft/base/fair_queue.h"
 #include "raft/base/limits.h"
 #include "schema/rpc/sync.h"
 #include "service/replica/clock.h"
@@ -36,6 +37,7 @@ class WriteWindow final {
     std::size_t bytes = 0;  // of its request and its result
     // It will wait for other bulk entries (scheduler.h), so its time says nothing about the window.
     bool is_bulk = false;
+    std::string_view sender = {};  // senders take turns in each queue
   };
 
   // A call's place in a queue, and then in the window.
@@ -60,7 +62,7 @@ class WriteWindow final {
     WriteWindow& window_;
     const std::size_t bytes_;
     Queue& queue_;
-    std::list<Permit*>::iterator place_;  // until it is granted
+    FairQueue<Permit*>::Place place_;  // until it is granted
     std::optional<Instant> granted_at_;
     std::size_t in_flight_ = 0;  // bytes, just after the grant
     std::uint64_t epoch_ = 0;    // of the grant
@@ -81,8 +83,8 @@ class WriteWindow final {
 
  private:
   struct Queue {
-    std::list<Permit*> waiting;  // the oldest first
-    std::size_t bytes = 0;       // granted
+    FairQueue<Permit*> waiting;
+    std::size_t bytes = 0;  // granted
   };
   struct Abandoned {
     Queue* queue;

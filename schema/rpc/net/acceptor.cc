@@ -10,15 +10,17 @@
 #include "schema/rpc/net/socket_address.h"
 #include "schema/rpc/net/stream.h"
 #include "schema/rpc/other_protocols.h"
-#include "schema/rpc/sync.h"
 #include "schema/rpc/tls/handshake_workers.h"
 
 namespace coord::rpc {
 
 namespace {
 
-// Between these batches the loop serves everything else, including the connections just accepted.
-constexpr int kAcceptsPerTurnMax = 32;
+// Between these batches the loop serves everything else, including the connections just started.
+constexpr std::size_t kStartsPerTurnMax = 32;
+// Accepting costs far less than a login. It keeps the kernel's queue short, in which every host
+// would wait behind one host's flood.
+constexpr int kAcceptsPerTurnMax = 256;
 // A ClientHello is far smaller, and nothing may follow it before the answer.
 constexpr std::size_t kClientHelloBytesMax = 2 * TlsSession::kRecordBytes;
 
@@ -125,7 +127,9 @@ Acceptor::Acceptor(kj::Timer& timer, AcceptorOptions options, Serve serve)
       workers_(options_.tls.context == nullptr
                    ? nullptr
                    : std::make_unique<HandshakeWorkers>(timer, options_.tls.handshakes)),
-      tasks_(*this) {}
+      tasks_(*this) {
+  tasks_.add(start_in_turns());
+}
 
 Acceptor::~Acceptor() noexcept {}
 
@@ -135,7 +139,28 @@ kj::Promise<void> Acceptor::listen(kj::Own<kj::ConnectionReceiver> receiver, Rem
 
 Task<void> Acceptor::accept_from(kj::Own<kj::ConnectionReceiver> receiver, Remote preset) {
   while (true) {
-    for (int i = 0; i < kAcceptsPerTurnMax; ++i) add(co_await receiver->accept(), preset);
+    for (int i = 0; i < kAcceptsPerTurnMax; ++i) {
+      auto stream = co_await receiver->accept();
+      const std::string address = address_of(*stream);
+      backlog_.push(split_port(address).host, {kj::mv(stream), preset});
+      backlog_grown_.notify();
+      if (open_.size() + backlog_.size() <= options_.connections_max + 1) continue;
+      if (backlog_.size() <= kStartsPerTurnMax) break;  // the next turn makes room, or refuses
+      backlog_.pop_last();
+      ++stats_.accepted;
+      ++stats_.refused;
+    }
+    co_await timer_.afterDelay(1 * kj::NANOSECONDS);
+  }
+}
+
+Task<void> Acceptor::start_in_turns() {
+  while (true) {
+    for (std::size_t i = 0; i < kStartsPerTurnMax; ++i) {
+      while (backlog_.empty()) co_await backlog_grown_.wait();
+      auto next = backlog_.pop();
+      add(kj::mv(next.first), next.second);
+    }
     co_await timer_.afterDelay(1 * kj::NANOSECONDS);
   }
 }

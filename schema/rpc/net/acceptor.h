@@ -4,6 +4,7 @@
 //
 // Until then a connection holds no buffers. At the limit, the oldest connection that is not yet
 // admitted makes room for a new one, so strangers who connect and stall cannot lock anyone out.
+// When connections arrive faster than they are served, their hosts take turns.
 //
 // Destroying the acceptor drops every connection. Loop thread only.
 #pragma once
@@ -21,8 +22,11 @@
 #include <set>
 #include <string>
 #include <string_view>
+#include <utility>
 
+#include "raft/base/fair_queue.h"
 #include "raft/base/types.h"
+#include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 #include "schema/rpc/tls/tls.h"
 #include "schema/rpc/tls/tls_session.h"
@@ -99,13 +103,14 @@ class Acceptor final : private kj::TaskSet::ErrorHandler {
     if (to > options_.connections_max) options_.connections_max = to;
   }
 
-  std::size_t connections() const { return open_.size(); }
+  std::size_t connections() const { return open_.size() + backlog_.size(); }
   const Stats& stats() const { return stats_; }
 
  private:
   using Id = std::uint64_t;  // in the order of arrival
 
   Task<void> accept_from(kj::Own<kj::ConnectionReceiver> receiver, Remote preset);
+  Task<void> start_in_turns();
   Task<void> run(Id id, kj::Own<kj::AsyncIoStream> stream, Remote preset);
   // These return false if the connection is over. `is_queued`: it waits for the workers.
   Task<bool> time_out(const bool& is_queued);
@@ -121,6 +126,8 @@ class Acceptor final : private kj::TaskSet::ErrorHandler {
   AcceptorOptions options_;
   const Serve serve_;
   Stats stats_;
+  FairQueue<std::pair<kj::Own<kj::AsyncIoStream>, Remote>> backlog_;  // by host, until add()
+  Signal backlog_grown_;
   std::map<Id, kj::Own<kj::PromiseFulfiller<void>>> open_;  // fulfilling closes the connection
   std::shared_ptr<std::set<Id>> unadmitted_;                // shared with Arrival::admit
   const std::unique_ptr<HandshakeWorkers> workers_;         // null without TLS

@@ -133,9 +133,10 @@ rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, 
     entered.until_ended = entered.until_begun;
     result_bytes /= kBulkResultDivisor;
   }
-  entered.permit.emplace(
-      api.scheduler.window(),
-      WriteWindow::Call{.bytes = size.bytes + result_bytes, .is_bulk = request.is_bulk});
+  entered.permit.emplace(api.scheduler.window(),
+                         WriteWindow::Call{.bytes = size.bytes + result_bytes,
+                                           .is_bulk = request.is_bulk,
+                                           .sender = view(request.origin().getAuthor())});
   auto waiting = api.scheduler.await_grant(*entered.permit, deadline);
   co_return co_await std::move(waiting);
 }

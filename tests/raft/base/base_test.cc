@@ -9,6 +9,7 @@
 
 #include "raft/base/backoff.h"
 #include "raft/base/error.h"
+#include "raft/base/fair_queue.h"
 #include "raft/base/hash.h"
 #include "raft/base/prng.h"
 #include "raft/base/result.h"
@@ -16,6 +17,17 @@
 
 namespace coord {
 namespace {
+
+TEST(FairQueue, SendersTakeTurns_AndTheLongestQueueIsLast) {
+  FairQueue<char> queue;
+  for (const char item : std::string("abcdefg")) queue.push("busy", item);
+  std::string order{queue.pop(), queue.pop()};
+  queue.erase(queue.push("quiet", '0'));
+  for (const char item : std::string("12")) queue.push("quiet", item);
+  EXPECT_EQ(queue.pop_last(), 'g');
+  while (!queue.empty()) order += queue.pop();
+  EXPECT_EQ(order, "abc1d2ef");
+}
 
 // --- Strong types ---
 

@@ -3,9 +3,12 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <kj/debug.h>
+#include <kj/io.h>
+#include <netinet/in.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <deque>
 #include <filesystem>
@@ -316,6 +319,26 @@ TEST_F(TlsTest, AtTheLimit_TheOldestUnadmittedConnectionMakesRoom) {
   EXPECT_EQ(read(*dial_plain(), 1), "") << "all four are admitted";
   EXPECT_NE(admitted.stream.get(), nullptr);
   EXPECT_EQ(acceptor_->stats().refused, 4u);
+}
+
+TEST_F(TlsTest, Connection_OvertakesAnotherHostsFlood_WhichLosesItsNewestAtTheLimit) {
+  timer_ = &manual_timer_;
+  start(std::nullopt, {.connections_max = 99, .timeout = {}});
+  std::vector<kj::AutoCloseFd> sockets;
+  for (int i = 0; i <= 120; ++i) {
+    const int socket = sockets.emplace_back(::socket(AF_INET, SOCK_STREAM, 0));
+    sockaddr_in address{AF_INET, 0, {htonl(INADDR_LOOPBACK + i / 120)}, {}};
+    ASSERT_EQ(::bind(socket, reinterpret_cast<sockaddr*>(&address), sizeof(address)), 0);
+    address = {AF_INET, htons(port_), {htonl(INADDR_LOOPBACK)}, {}};
+    ASSERT_EQ(::connect(socket, reinterpret_cast<sockaddr*>(&address), sizeof(address)), 0);
+    ASSERT_EQ(::write(socket, "!", 1), 1);
+  }
+  run_until([&] { return acceptor_->stats().refused == 21; });
+  manual_timer_.advanceTo(manual_timer_.now() + 1 * kj::MILLISECONDS);
+  run_until([&] { return arrivals_.size() == 64; });
+  EXPECT_TRUE(std::ranges::any_of(arrivals_, [](const Arrival& arrival) {
+    return arrival.remote.address.starts_with("127.0.0.2:");
+  }));
 }
 
 TEST_F(TlsTest, StalledHandshake_IsClosed_AfterTheTimeout) {

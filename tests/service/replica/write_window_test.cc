@@ -126,5 +126,17 @@ TEST_F(WriteWindowTest, Call_WaitsOnlyForThoseOfItsSize_AndNotForOneThatWasCance
   EXPECT_TRUE(permits.front().granted());
 }
 
+TEST_F(WriteWindowTest, Call_OvertakesTheQueueOfAnotherSender) {
+  std::list<WriteWindow::Permit> busy;
+  for (int i = 0; i < 2000; ++i) busy.emplace_back(window_, WriteWindow::Call{.sender = "busy"});
+  const WriteWindow::Permit quiet(window_, {.sender = "quiet"});
+  for (int i = 0; i < 2; ++i) {
+    EXPECT_FALSE(quiet.granted());
+    busy.front().finish();
+    busy.pop_front();
+  }
+  EXPECT_TRUE(quiet.granted());
+}
+
 }  // namespace
 }  // namespace coord::service

@@ -1,6 +1,10 @@
 # Coord as a part of another project (FetchContent, add_subdirectory): the library alone, as one target,
 # coord::coord. Nothing else of that project changes: none of its options, flags, folders or targets.
 
+if(NOT CMAKE_SYSTEM_NAME MATCHES "Linux|Android")
+  message(FATAL_ERROR "libcoord needs Linux. On ${CMAKE_SYSTEM_NAME}, use Coord's HTTP API.")
+endif()
+
 set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)  # the parent project may build a shared library
@@ -33,3 +37,16 @@ file(CREATE_LINK ${PROJECT_SOURCE_DIR}/raft/base ${PROJECT_BINARY_DIR}/include/r
 target_include_directories(coord SYSTEM PUBLIC ${PROJECT_SOURCE_DIR}/client/include
                                                ${PROJECT_BINARY_DIR}/include)
 target_include_directories(coord PRIVATE ${PROJECT_SOURCE_DIR} ${PROJECT_BINARY_DIR})
+
+# Asio and xxHash have no package files. Only a warning, because the parent project may add its own copies to the target.
+function(coord_use_header variable header scope)
+  get_directory_property(inherited INCLUDE_DIRECTORIES)
+  find_path(${variable} ${header} HINTS ${inherited} ${CMAKE_CXX_IMPLICIT_INCLUDE_DIRECTORIES})
+  if(${variable})
+    target_include_directories(coord SYSTEM ${scope} ${${variable}})
+  else()
+    message(WARNING "libcoord needs ${header}: install its library, or set ${variable} to its folder")
+  endif()
+endfunction()
+coord_use_header(COORD_ASIO_INCLUDE_DIR asio.hpp PUBLIC)
+coord_use_header(COORD_XXHASH_INCLUDE_DIR xxhash.h PRIVATE)

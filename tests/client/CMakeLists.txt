@@ -25,6 +25,8 @@ go_test(KeepsItsDeadlines "integration;timing" "COORD_TEST_TIER=timing ${run} -p
 set_tests_properties(GoClient.PassesItsTests GoClient.PassesLongTestsWithoutARace PROPERTIES COST 30)
 set_tests_properties(GoClient.KeepsItsDeadlines PROPERTIES RUN_SERIAL TRUE)
 go_test(HasNoFindings lint "! gofmt -l . | grep . && go vet ./... && go vet clock_other.go")
+go_test(CompilesForMacOsAndWindows "lint;slow"
+        "GOOS=darwin GOARCH=arm64 go build . ./coordtest && GOOS=windows go build . ./coordtest")
 
 add_subdirectory(coordctl)
 # g++ 12 wrongly reports a mismatched operator new for Asio's coroutine frames.

@@ -21,6 +21,28 @@ def test_a_client_without_arguments_connects(coord_server, coord_client):
         client.put("k", "v")
     assert coord_client.get("k").text == "v"
 """
+# Runs pytest without the parts of the standard library that only Unix has. Its own modules keep them.
+AS_ON_WINDOWS = """
+import asyncio, concurrent.futures.thread, os, pytest, random, select, selectors, signal, socket, sys, time
+sys.modules.update(dict.fromkeys(["fcntl", "grp", "pwd", "resource", "termios"]))
+del os.fork, os.register_at_fork, os.killpg, select.poll, select.epoll, selectors.PollSelector, signal.SIGKILL
+del socket.MSG_DONTWAIT, time.clock_gettime, time.CLOCK_BOOTTIME, time.CLOCK_MONOTONIC
+sys.exit(pytest.main(["-p", "coord.testing", "-rs"]))
+"""
+WITH_AND_WITHOUT_A_SERVER = """
+import coord, pytest
+
+@pytest.fixture(autouse=True)
+def windows(monkeypatch):
+    monkeypatch.setattr("sys.platform", "win32")
+
+def test_own_server(coord_client):
+    assert False
+
+def test_remote_cluster():
+    with coord.Client(timeout=30) as client, client.lock("l", ttl=60) as lock:
+        client.put("k", "v", guard=lock)
+"""
 
 
 def setUpModule():
@@ -90,6 +112,17 @@ class Testing(unittest.TestCase):
             run = subprocess.run([sys.executable, "-B", "-m", "pytest", "-p", "coord.testing"], cwd=self.directory,
                                  env=os.environ | variables, capture_output=True, text=True)
         self.assertIn("2 passed", run.stdout, run.stderr)
+
+    @slow
+    def test_without_unix_only_the_tests_with_a_server_are_skipped(self):
+        if not importlib.util.find_spec("pytest"):
+            skip("needs pytest")
+        (self.directory / "test_it.py").write_text(WITH_AND_WITHOUT_A_SERVER)
+        with Server() as remote:
+            variables = {"PYTHONPATH": PACKAGE, "COORDCTL_ENDPOINTS": remote.endpoint}
+            run = subprocess.run([sys.executable, "-Bc", AS_ON_WINDOWS], cwd=self.directory,
+                                 env=os.environ | variables, capture_output=True, text=True)
+        self.assertRegex(run.stdout, "only on Linux\n.*1 passed, 1 skipped", run.stderr)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,5 @@
-//go:build linux
-
 // Package coordtest runs a real one-member cluster for a test. The program is $COORDD, or else
-// coordd in the PATH.
+// coordd in the PATH. It runs only on Linux, so Start skips the test on other systems.
 package coordtest
 
 import (
@@ -15,7 +13,6 @@ import (
 	"os/exec"
 	"runtime"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -37,6 +34,9 @@ type Server struct {
 // Start returns a server that is ready and empty. It is removed when the test ends.
 func Start(t testing.TB) *Server {
 	t.Helper()
+	if runtime.GOOS != "linux" {
+		t.Skip("coordtest: coordd runs only on Linux")
+	}
 	s := &Server{t: t}
 	s.Endpoint = s.reservePort()
 	// At a fixed peer port, a new member would wait a second for an older cluster to dial it.
@@ -119,20 +119,6 @@ func (s *Server) breakGrants(kind, name string, shard int) {
 	}
 }
 
-// reservePort binds a socket that does not listen. The member can share its port, and the kernel
-// gives the port to nobody else, even while the member is stopped.
-func (s *Server) reservePort() string {
-	const action = "reserving a port"
-	socket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
-	s.check(action, err)
-	s.t.Cleanup(func() { syscall.Close(socket) })
-	s.check(action, syscall.Bind(socket, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
-	s.check(action, syscall.SetsockoptInt(socket, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1))
-	address, err := syscall.Getsockname(socket)
-	s.check(action, err)
-	return fmt.Sprint("127.0.0.1:", address.(*syscall.SockaddrInet4).Port)
-}
-
 func (s *Server) launch(output io.Writer) error {
 	program := os.Getenv("COORDD")
 	if program == "" {
@@ -145,8 +131,7 @@ func (s *Server) launch(output io.Writer) error {
 			member.Env = append(member.Env, variable)
 		}
 	}
-	// A test that times out runs no cleanup. The signal comes when the parent thread ends.
-	member.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	killWithParentThread(member) // a test that times out runs no cleanup
 	started, exited := make(chan error), make(chan struct{})
 	go func() {
 		runtime.LockOSThread()

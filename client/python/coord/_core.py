@@ -1,11 +1,11 @@
 """The state of a client on its I/O thread, and the two kinds of plain requests: reads and numbered writes."""
 
 import asyncio
-import resource
 
 from ._cluster import Call, Cluster, Lane
 from ._errors import Error
 from ._http import Request, Response
+from ._platform import open_files_max
 from ._polls import Polls
 from ._session import Claim
 from ._sessions import Sessions
@@ -19,7 +19,7 @@ _WRITE_SESSION_TTL = 60.0
 class Core:
     def __init__(self, settings: Settings) -> None:
         # Waiters and watches may each take a quarter of the process's files.
-        polls_max = max(1, resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 4)
+        polls_max = max(1, open_files_max() // 4)
         self.cluster = Cluster(settings)
         self.sessions = Sessions(self.cluster)
         self.polls = Polls(self.cluster, polls_max)

@@ -5,12 +5,12 @@ Each system call gives up the GIL, and getting it back takes a switch interval (
 
 import asyncio
 import math
-import os
 import selectors
 import sys
 import time
 from typing import Any
 
+from ._platform import BaseSelector, after_fork
 from ._tasks import now
 from ._threads import original
 
@@ -67,7 +67,7 @@ class Lag:
         return is_late
 
 
-class Selector(selectors.PollSelector):
+class Selector(BaseSelector):
     """Saves the system call in most turns of the loop that have other work, and the turn for each punctual tick.
 
     Not epoll, whose state a forked child shares and can damage by closing its copies of the sockets.
@@ -113,5 +113,5 @@ def relax(*who: object) -> None:
             sys.setswitchinterval(_usual_interval)
 
 
-os.register_at_fork(after_in_child=lambda: relax(*_hurried))
-os.register_at_fork(after_in_child=_selectors.clear)
+after_fork(lambda: relax(*_hurried))
+after_fork(_selectors.clear)

@@ -13,6 +13,7 @@ from typing import Any
 
 from ._errors import Error
 from ._log import log
+from ._platform import CONNECTING, after_fork
 from ._settings import Tls
 from ._tasks import first_success, now
 from ._threads import original, start_thread
@@ -99,7 +100,7 @@ def _drop_spares() -> None:
         pass
 
 
-os.register_at_fork(after_in_child=_drop_spares)
+after_fork(_drop_spares)
 
 
 def _open_socket(family: int, urgent: bool) -> socket.socket:
@@ -119,7 +120,7 @@ def _open_socket(family: int, urgent: bool) -> socket.socket:
 
 async def _connect(sock: socket.socket, target: Any) -> None:
     """Unlike after loop.sock_connect(), the caller can remove the writer and close the socket at any time."""
-    if (number := sock.connect_ex(target)) == errno.EINPROGRESS:
+    if (number := sock.connect_ex(target)) == CONNECTING:
         loop, writable = asyncio.get_running_loop(), asyncio.Event()
         loop.add_writer(sock.fileno(), writable.set)
         await writable.wait()

@@ -7,17 +7,17 @@ from typing import Any, Generic, TypeVar
 
 from ._errors import TRANSIENT, Error
 from ._log import log
+from ._platform import CLOCK
 
 A = TypeVar("A")
 T = TypeVar("T")
 
-_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 _running: set[asyncio.Task[Any]] = set()  # an event loop has only weak references to its tasks
 
 
 def now() -> float:
-    """Seconds on a clock that counts suspend, unlike time.monotonic()."""
-    return time.clock_gettime(_CLOCK)
+    """Seconds on a clock that counts suspend, unlike time.monotonic() on Linux."""
+    return time.monotonic() if CLOCK is None else time.clock_gettime(CLOCK)
 
 
 def spawn(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:

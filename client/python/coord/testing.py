@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import unittest
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -49,7 +50,9 @@ class Server:
     """A cluster of one member, on free loopback ports and in a temporary directory. It runs until close()."""
 
     def __init__(self, *flags: str) -> None:
-        """`flags` are passed to coordd. Variables that start with COORD_ are not."""
+        """`flags` are passed to coordd. Variables that start with COORD_ are not. Outside Linux, skips the test."""
+        if sys.platform != "linux":
+            raise unittest.SkipTest("coordd runs only on Linux")
         self._process: subprocess.Popen[bytes] | None = None
         with contextlib.ExitStack() as stack:
             directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="coord-")))

@@ -140,6 +140,7 @@ class BrowserTest(unittest.TestCase):
         for screen, query, page in (("desktop", "What is a fencing token?", "concepts.html"),
                                     ("telephone", "how do I restore backups", "restore.html"),
                                     ("desktop", "lock", "locks.html"), ("desktop", "--tls-ca", "/docs/"),
+                                    ("desktop", "point-in-time recovery", "archive.html"),
                                     ("desktop", "CoordDiskFull", "service/docs/")):
             self.follow(self.search(query, page, screen), page)
 
@@ -159,6 +160,7 @@ class BrowserTest(unittest.TestCase):
         for screen in SCREENS:
             for name, query, text in (("python", "Client.lease_renew", "Restarts the lease's TTL"),
                                       ("go", "LockAll", "LockAll is Lock for several names"),
+                                      ("http", "WatchMessage", "Identifies the worker across restarts"),
                                       ("coordctl", "coordctl lease grant", "coordctl lease grant [OPTIONS]")):
                 self.follow(self.search(query, f"reference/{name}.html#", screen), f"{name}.html")
                 browser.find("article", text)
@@ -186,6 +188,8 @@ class BrowserTest(unittest.TestCase):
         self.open("index.html", "desktop")
         self.assertEqual(browser.texts(".md-nav--primary > ul > li > a")[:3], ["Overview", "Concepts", "Tutorial"])
         self.assertTrue(browser.run("return document.querySelector('article img').naturalWidth"))
+        self.assertEqual(browser.run("const e = document.querySelector('pre code');"
+                                     "return e.scrollWidth - e.clientWidth"), 0, "the first commands scroll")
         self.inspect("home", "desktop")
         self.open("index.html", "telephone")
         self.inspect("home", "telephone")

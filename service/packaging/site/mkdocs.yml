@@ -47,6 +47,7 @@ nav:
           - client/docs/http.md
           - client/docs/http-locks.md
       - client/docs/groups.md
+      - client/docs/shard-trouble.md
       - client/docs/services.md
       - The contract: client/docs/contract.md
       - client/docs/errors.md
@@ -78,6 +79,7 @@ nav:
           - service/docs/load.md
       - Something is wrong:
           - service/docs/disasters.md
+          - service/docs/container-disasters.md
           - service/docs/replace-disk.md
           - service/docs/restore.md
           - service/docs/full-disk.md
@@ -101,6 +103,7 @@ nav:
       - C++: reference/cpp.md
       - Python: reference/python.md
       - Go: reference/go.md
+      - HTTP: reference/http.md
   - service/docs/releases.md
   - Inside Coord:
       - Architecture: service/ARCHITECTURE.md

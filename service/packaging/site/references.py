@@ -17,6 +17,8 @@ from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
 
+from http_reference import http
+
 
 def declaration(language: str, code: str) -> str:
     return f"```{{.{language} .declaration}}\n{code.strip()}\n```"
@@ -74,7 +76,8 @@ def python_function(name: str, function: Any, *, is_method: bool) -> Iterator[st
         del (node.args.posonlyargs or node.args.args)[0]
     keyword = "async def" if inspect.iscoroutinefunction(function) else "def"
     result = f" -> {ast.unparse(node.returns)}" if node.returns else ""
-    yield declaration("python", f"{keyword} {name}({ast.unparse(node.args)}){result}")
+    arguments = re.sub(r"('.*?')|=", lambda found: found[1] or " = ", ast.unparse(node.args))
+    yield declaration("python", f"{keyword} {name}({arguments}){result}")
     yield prose(inspect.getdoc(function) or "")
 
 
@@ -141,5 +144,5 @@ def command_line(root: Path, coordctl: Path) -> Iterator[str]:
 def write_all(root: Path, coordctl: Path, out: Path, environment: dict[str, str]) -> None:
     out.mkdir()
     for name, blocks in (("cpp", cpp(root, out, environment)), ("python", python(root)), ("go", go(root)),
-                         ("coordctl", command_line(root, coordctl))):
+                         ("http", http(root)), ("coordctl", command_line(root, coordctl))):
         (out / f"{name}.md").write_text("\n\n".join(blocks))

@@ -19,11 +19,12 @@ type Leader struct {
 // start. The work's context ends at a loss, and once the work has returned, Lead campaigns again.
 // The options are TTL, Delay and OnError.
 //
-// After a loss or the end of ctx, an error of the work is only logged. After an *Error that waiting
-// can mend, such as ErrUnreachable, the work is called again. Lead resigns and returns
+// After a loss, an error of the work is only logged. After an *Error that waiting can mend, such as
+// ErrUnreachable, the work is called again. Lead resigns and returns
 //   - any other error of the cluster or, without OnError, of the work,
 //   - nil, if the work returns nil while it leads or after it has called Release,
-//   - an error that matches ctx.Err(), when ctx has ended and the work has returned.
+//   - an error that matches ctx.Err(), when ctx has ended and the work has returned. If the work
+//     has failed at that point, as in a last save, the result matches its error too.
 //
 // It also resigns if the work panics.
 func (c *Client) Lead(ctx context.Context, name, value string, work func(context.Context, *Leadership) error, options ...LockOption) error {
@@ -48,7 +49,7 @@ func (c *Client) Lead(ctx context.Context, name, value string, work func(context
 		working := leadership.Context()
 		// The work's own Release also ends its context, but is no signal.
 		signalled := func() bool { return errors.Is(leadership.Err(), ErrLockLost) || l.ctx.Err() != nil }
-		finished, failure = l.retry(working, func() error {
+		finished, failure = l.retry(working, &relapses{ttl: leadership.session.ttl}, func() error {
 			return l.runWork(working, leadership, l.subject, signalled, func() error { return work(working, leadership) })
 		})
 		finished = finished && !signalled()

@@ -101,7 +101,6 @@ func ExampleClient_Join() {
 		ctx, leave := context.WithCancel(ctx) // in a service, from signal.NotifyContext
 		defer leave()
 		poll := func(context.Context, int) []byte { leave(); return nil }
-		pod := "indexer-7"
 
 		report := func(err error) { log.Print(err) } // a *coord.ShardError
 		err := client.Join(ctx, "indexers", "10.0.0.7:8080", 64, func(ctx context.Context, shard *coord.Shard) error {
@@ -113,7 +112,7 @@ func ExampleClient_Join() {
 				}
 			}
 			return nil
-		}, coord.OnError(report), coord.WorkerID(pod), coord.ReturnWithin(30*time.Second))
+		}, coord.OnError(report))
 		fmt.Println("left:", errors.Is(err, context.Canceled))
 		saved, err := client.Count(context.Background(), coord.Prefix("offsets/"))
 		fmt.Println("saved:", saved > 0)

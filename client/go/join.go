@@ -250,7 +250,7 @@ func (w *worker) awaitPrevious(shard, previous *Shard) {
 		case <-timer.C:
 		}
 		if w.loop.onError != nil {
-			shard.trouble.show(mark{"hung", "the work of its last grant has not ended"})
+			shard.trouble.show(mark{kind: "hung", reason: "the work of its last grant has not ended"})
 			w.noteTrouble()
 		} else { // it writes no marks, so that the cluster keeps its feature level
 			w.loop.logf("coord: the work for %s does not return; the worker leaves until all its work has", shard)
@@ -263,8 +263,9 @@ func (w *worker) awaitPrevious(shard, previous *Shard) {
 func (w *worker) run(shard *Shard) {
 	l, working := w.loop, holdContext{shard.ctx, w.hold.session, shard}
 	signalled := func() bool { return working.Err() != nil }
+	repeated := &relapses{ttl: w.hold.session.ttl}
 	for {
-		_, err := l.retry(working, func() error {
+		_, err := l.retry(working, repeated, func() error {
 			return l.runWork(working, shard, shard.String(), signalled, func() error { return w.work(working, shard) })
 		})
 		if err == nil {

@@ -38,6 +38,7 @@ type loop struct {
 
 	mu       sync.Mutex // no code of the user's runs under it: no logger, error or context
 	failure  error
+	unsaved  error  // the first that a work has returned while the loop was ending
 	last     *Error // that it has outlasted
 	loggedAt time.Time
 }
@@ -50,15 +51,19 @@ func (c *Client) newLoop(ctx context.Context, subject string) *loop {
 
 // repeat is retry for an attempt whose failure ends the loop.
 func (l *loop) repeat(ctx context.Context, attempt func() error) bool {
-	succeeded, err := l.retry(ctx, attempt)
+	succeeded, err := l.retry(ctx, nil, attempt)
 	if err != nil {
+		if l.accepted.Load() && l.ctx.Err() == nil { // its goroutine may drop the error, in a server that keeps running
+			l.logf("%v; giving up %s", err, l.subject)
+		}
 		l.fail(err)
 	}
 	return succeeded
 }
 
-// retry calls attempt until it succeeds, fails for good, or ctx ends.
-func (l *loop) retry(ctx context.Context, attempt func() error) (succeeded bool, failure error) {
+// retry calls attempt until it succeeds, fails for good, or ctx ends. If the attempt is a work, it
+// has relapses, and a temporary error that persists is a failure for OnError.
+func (l *loop) retry(ctx context.Context, ofWork *relapses, attempt func() error) (succeeded bool, failure error) {
 	for ctx.Err() == nil {
 		err := attempt()
 		var passing *Error
@@ -67,6 +72,9 @@ func (l *loop) retry(ctx context.Context, attempt func() error) (succeeded bool,
 			return true, nil
 		case ctx.Err() != nil && (errors.Is(err, ctx.Err()) || isInterruption(err)):
 		case errors.As(err, &passing) && l.outlasts(passing):
+			if ofWork != nil && l.onError != nil && ofWork.add(passing) {
+				return false, err
+			}
 			l.note(passing)
 			sleep(ctx, passing.retryAfter+retryPause+random(retryPause/4))
 		default:
@@ -100,9 +108,26 @@ func (l *loop) runWork(ctx context.Context, held Guardian, subject string, signa
 	}
 	if !errors.Is(err, ctx.Err()) && !isInterruption(err) {
 		l.logf("coord: the work for %s has failed after its context ended: %v", subject, err)
+		if shard, is := held.(*Shard); is {
+			err = &ShardError{shard, err}
+		}
+		ending := l.ctx.Err() != nil
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if ending && l.unsaved == nil {
+			l.unsaved = err
+		}
 	}
 	return nil
 }
+
+// A shutdownError matches both the error of a work at the loop's end, and the reason for that end.
+type shutdownError struct{ work, end error }
+
+func (e *shutdownError) Error() string        { return fmt.Sprintf("%v (after %v)", e.work, e.end) }
+func (e *shutdownError) Is(target error) bool { return errors.Is(e.work, target) }
+func (e *shutdownError) As(target any) bool   { return errors.As(e.work, target) }
+func (e *shutdownError) Unwrap() error        { return e.end }
 
 func (l *loop) reportHang(working, returned context.Context, subject string) {
 	select {
@@ -121,11 +146,16 @@ func isInterruption(err error) bool {
 }
 
 func (l *loop) outlasts(err *Error) bool {
+	return isTemporaryAnswer(err) || err.transient || (l.accepted.Load() && l.client.mayPass(err))
+}
+
+// isTemporaryAnswer reports whether the error may pass, although it is no sign of an outage.
+func isTemporaryAnswer(err *Error) bool {
 	switch err.Code {
 	case ErrSessionExpired, ErrLeaseNotFound, errLockCancelled, ErrStorageFull, ErrCompacted:
 		return true
 	}
-	return err.transient || (l.accepted.Load() && l.client.mayPass(err))
+	return false
 }
 
 func (l *loop) note(err *Error) {
@@ -183,11 +213,13 @@ func (l *loop) fail(err error) {
 func (l *loop) err(ctx context.Context) error {
 	ended := ctx.Err() != nil // first, because a failure ends the loop's context
 	l.mu.Lock()
-	failure, last := l.failure, l.last
+	failure, unsaved, last := l.failure, l.unsaved, l.last
 	l.mu.Unlock()
 	switch {
 	case failure != nil || !ended:
 		return failure
+	case unsaved != nil:
+		return &shutdownError{unsaved, contextError(ctx, nil)}
 	case l.accepted.Load(): // the last error may be days old
 		return contextError(ctx, nil)
 	}

@@ -64,7 +64,7 @@ func TestView_WhoseLogBlocks_StaysReadable_AndCloses(t *testing.T) {
 	lines.await(t, "storageFull")
 }
 
-func TestJoin_AfterTheSignal_OnlyLogsTheWorksError(t *testing.T) {
+func TestJoin_AfterTheSignal_LogsTheWorksError_AndReturnsThatOfTheShutdown(t *testing.T) {
 	t.Parallel()
 	lines, started := make(journal, 16), make(chan int, 16)
 	client := connect(t, coord.Config{TTL: time.Hour, ErrorLog: lines.logger()})
@@ -80,7 +80,9 @@ func TestJoin_AfterTheSignal_OnlyLogsTheWorksError(t *testing.T) {
 	second, _, _ := join(t, client, "second", 2)
 	moved := receive(t, second)
 	leave()
-	matches(t, receive(t, left), context.Canceled)
+	err, unsaved := receive(t, left), new(coord.ShardError)
+	matches(t, err, context.Canceled, errWork)
+	equal(t, errors.As(err, &unsaved) && unsaved.Shard.Number() != moved.Number(), true)
 	equal(t, len(lines), 2) // before Join returns, because the process may end then
 	lines.await(t, fmt.Sprint("shard ", moved.Number()), errWork.Error())
 }

@@ -91,7 +91,7 @@ func TestLead_HoweverItEnds_ResignsWithoutTheDelay(t *testing.T) {
 			coord.Delay(time.Minute))
 	}
 	matches(t, lead(func(func()) error { return errWork }), errWork)
-	matches(t, lead(func(stop func()) error { stop(); return errWork }), context.Canceled)
+	matches(t, lead(func(stop func()) error { stop(); return errWork }), errWork, context.Canceled)
 	matches(t, lead(func(stop func()) error { stop(); return nil }), context.Canceled)
 	equal[any](t, panicOf(func() { lead(func(func()) error { panic(errWork) }) }), errWork)
 }

@@ -24,11 +24,15 @@ const (
 	// Long, because a cluster may stay below the level of marks for good.
 	markRetry      = 5 * time.Second
 	reasonBytesMax = 256
+	// How often, and for how long, a work must return temporary errors before they are failures.
+	relapsesMin, relapsePatience = 3, 10 * time.Second
+	relapseGapMax                = 2 * failurePauseMax
 )
 
 // OnError keeps Lead and Join running when the work fails or panics. The handler gets the error,
 // in Join a *ShardError, on the goroutine of that work, which runs again after a growing pause.
-// Meanwhile Lead has resigned, and Join keeps the shard and marks it as failing.
+// Meanwhile Lead has resigned, and Join marks the shard as failing. A shard that keeps failing moves
+// to another worker. The handler also gets a temporary error that the work keeps returning.
 func OnError(handler func(error)) LockOption { return func(c *claim) { c.onError = handler } }
 
 // A ShardError is the failure of one shard's work.
@@ -60,13 +64,34 @@ func recovering(work func() error) (err error) {
 }
 
 // A mark is "failing" or "hung", with a reason. The zero mark is none.
-type mark struct{ kind, reason string }
+type mark struct {
+	kind, reason string
+	failures     int // makes each failure a change, which is sent
+}
+
+// relapses finds the temporary errors that one grant's work keeps returning.
+type relapses struct {
+	ttl         time.Duration // no grant outlasts an outage of this length
+	count       int
+	first, last time.Duration // by uptime
+}
+
+// add reports whether this one counts as a failure.
+func (r *relapses) add(err *Error) bool {
+	now := uptime()
+	if r.count == 0 || now > r.last+relapseGapMax {
+		r.count, r.first = 0, now
+	}
+	r.count, r.last = r.count+1, now
+	return r.count >= relapsesMin && now >= r.first+relapsePatience && (isTemporaryAnswer(err) || now >= r.first+r.ttl)
+}
 
 // The trouble of one work. Its goroutine changes it, and any may call current.
 type trouble struct {
-	latest atomic.Pointer[mark]
-	until  atomic.Int64 // by uptime
-	pause  time.Duration
+	latest   atomic.Pointer[mark]
+	until    atomic.Int64 // by uptime
+	pause    time.Duration
+	failures int
 }
 
 func (t *trouble) current() mark {
@@ -90,7 +115,8 @@ func (t *trouble) addFailure(err error) {
 	if panicked, is := err.(workPanic); is {
 		reason = panicked.cause // the stack differs each time
 	}
-	t.show(mark{"failing", strings.ToValidUTF8(reason[:clamp(len(reason), 0, reasonBytesMax)], "")})
+	t.failures++
+	t.show(mark{"failing", strings.ToValidUTF8(reason[:clamp(len(reason), 0, reasonBytesMax)], ""), t.failures})
 }
 
 func (t *trouble) nextPause() time.Duration {

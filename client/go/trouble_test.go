@@ -105,6 +105,32 @@ func TestJoin_WhoseShardRecovers_HasPausedLonger_RepeatsARefusedMark_AndClearsIt
 	equal(t, time.Since(began) > 12*time.Second && marks.Load() == 3, true)
 }
 
+func TestLoops_TakeATemporaryErrorThatPersists_AsAFailure_OnlyWithOnError(t *testing.T) {
+	slow(t)
+	t.Parallel()
+	client, began := connect(t, coord.Config{TTL: time.Hour, ErrorLog: quiet}), time.Now()
+	compacted := &coord.Error{Code: coord.ErrCompacted}
+	run := func(name string, options ...coord.LockOption) <-chan error {
+		_, result := background(t, func(ctx context.Context) error {
+			return client.Join(ctx, name, "", 1, func(context.Context, *coord.Shard) error { return compacted }, options...)
+		})
+		return result
+	}
+	plain, ofShard, ofLeader := run(t.Name()+"/plain"), make(chan error, 64), make(chan error, 64)
+	run(t.Name(), coord.OnError(func(err error) { ofShard <- err }))
+	background(t, func(ctx context.Context) error {
+		return client.Lead(ctx, t.Name(), "", func(context.Context, *coord.Leadership) error { return compacted },
+			coord.OnError(func(err error) { ofLeader <- err }))
+	})
+	matches(t, receive(t, ofShard), compacted)
+	equal(t, time.Since(began) >= 10*time.Second, true)
+	matches(t, receive(t, ofLeader), compacted)
+	awaitTrouble(t, 0, "failing")
+	receive(t, ofShard)
+	receive(t, ofShard)
+	equal(t, len(plain), 0)
+}
+
 func TestJoin_WhoseMarkHangs_HandsOver_AndLeaves(t *testing.T) {
 	t.Parallel()
 	proxy := startProxy(t, shared)

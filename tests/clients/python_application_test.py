@@ -95,15 +95,25 @@ else:
 
     @slow
     def test_full_pipe_does_not_hang_the_exit(self):
-        self.assertEqual(self.run_program(self.LOSE + """
+        for logs in "logging.basicConfig(); lose('a')", "coord._log.log.warning('without a handler')":
+            self.assertEqual(self.run_program(self.LOSE + f"""
 import fcntl
 coord._log._EXIT_WAIT = 0.2
 reader, writer = os.pipe()
 os.write(writer, b"x" * fcntl.fcntl(writer, fcntl.F_GETPIPE_SZ))
 os.dup2(writer, 2)
-logging.basicConfig()
-lose("a")
+{logs}
 print("done")"""), "done\n")
+
+    @slow
+    def test_program_without_a_configuration_shows_retries_and_the_end_of_lead(self):
+        self.assertRegex(self.run_program("""
+from concurrent.futures import ThreadPoolExecutor
+os.dup2(1, 2)
+def work(_, codes=iter(["compacted", "compacted", "wrongCluster"])):
+    raise coord.Error(next(codes), "")
+ThreadPoolExecutor().submit(coord.Client().lead, "e", "v", work).exception()"""),
+                         "^.*will run again.*compacted.*\n.*no longer campaigns.*wrongCluster.*\n$")
 
     def test_one_thread_writes_all_lines(self):
         """Under gevent, each further thread would leak the descriptors of its hub."""
@@ -193,16 +203,16 @@ class ClientsThread(Application):
 
 
 class Children(Application):
-    def test_task_inherits_the_guard_but_cannot_release(self):
+    def test_task_inherits_the_guard_until_it_tries_to_acquire(self):
         @self.run_async
         async def _(client):
             async def child():
                 self.assertTrue(lock.held and await client.put("k", "", guard=lock))
-                with self.assertRaises(RuntimeError):
-                    await lock.release()
                 with self.assertRaises(coord.LockBusy):
                     await lock.acquire(wait=0)
                 self.assertFalse(lock.held)
+                with self.assertRaises(RuntimeError):
+                    await lock.release()
             lock = client.lock("l", ttl=LONG)
             grant = await lock.acquire()
             await asyncio.create_task(child())
@@ -210,9 +220,17 @@ class Children(Application):
             await asyncio.shield(lock.release())  # runs in another task
             self.assertFalse(grant.held)
 
-    def test_thread_of_a_shard_releases_only_its_own_grant(self):
+    def test_task_releases_the_grant_that_it_has_inherited(self):
+        @self.run_async
+        async def _(client):
+            async def child():
+                await lock.release()
+            await (lock := client.lock("l", ttl=LONG)).acquire()
+            await asyncio.create_task(child())
+            self.assertEqual((lock.held, (await client.claims("l")).holders), (False, []))
+
+    def test_thread_of_a_shard_that_acquires_releases_only_its_own_grant(self):
         def work(_):
-            self.assertRaises(RuntimeError, lock.release)
             lock.acquire()
             lock.release()
             self.assertFalse(lock.held)

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import importlib.util
 import json
 import queue
@@ -138,6 +139,18 @@ class Failures(Workers):
         self.client.lead("e", "v", work, ttl=LONG, on_error=self.report)
         self.assertEqual([error.code for _, error in self.errors.queue], ["unauthenticated"])
 
+    def test_temporary_error_that_persists_is_a_failure_only_with_a_handler(self):
+        def failing(code):
+            return mock.Mock(side_effect=[coord.Error(code, "")] * 3 + [None])
+        self.enterContext(mock.patch("coord._trouble._RELAPSE_PATIENCE", 0))
+        self.enterContext(mock.patch("coord._workers.pause_after", return_value=0))
+        self.client.lead("e", "v", failing("compacted"), ttl=LONG)
+        for code in "noQuorum", "leaseNotFound":  # an outage must outlast the TTL
+            self.client.lead("e", "v", failing(code), ttl=LONG, on_error=self.report)
+        self.join(failing("compacted"), on_error=self.report)
+        self.assertIn("compacted", self.await_trouble("failing")["reason"])
+        self.assertEqual([self.errors.get(timeout=SOON)[1].code for _ in range(2)], ["leaseNotFound", "compacted"])
+
     def test_leader_resigns_before_the_handler_and_campaigns_again(self):
         def work(leadership):
             self.grants.put(leadership.token)
@@ -211,6 +224,47 @@ with coord.Client() as client:
         print(errors.get(), errors.get())
     client.lead("e", "v", lambda _, runs=iter([0, 1]): 1 / next(runs), on_error=lambda _, it: print(it))"""),
                          "0 0\ndivision by zero\n")
+
+
+class Grace(Workers):
+    def test_hand_over_waits_for_a_call_in_any_pool(self):
+        async def work(grant):
+            await asyncio.wrap_future(self.pool.submit(batch, grant))  # not through run_in_executor()
+            self.assertTrue(self.client.put(grant.guard, "", guard=grant))
+
+        def batch(grant):
+            self.grants.put(grant)
+            eventually("it is signalled", grant.stop.is_set, SOON)
+
+        @self.run_async
+        async def _(client):
+            async with client.join("g", "a", shards=1, work=work, ttl=LONG, grace=LONG):
+                shard = await asyncio.to_thread(self.started)
+            call = asyncio.create_task(client.lead("e", "v", work, ttl=LONG, grace=float("inf")))
+            leadership = await asyncio.to_thread(self.started)
+            call.cancel()
+            await asyncio.wait([call])
+            self.assertTrue(await client.get(shard.guard) and await client.get(leadership.guard))
+
+    def test_work_is_cancelled_after_it_or_at_a_loss_and_a_pause_at_once(self):
+        async def work(shard):
+            self.grants.put(shard)
+            await asyncio.Future()
+        self.pause_for(10 * LONG)
+
+        @self.run_async
+        async def _(client):
+            join = functools.partial(client.join, "g", "a", shards=1, work=work, ttl=LONG, grace=10 * LONG)
+            self.assertRaisesRegex(coord.Error, "invalidArgument", join, grace=-1)
+            async with join(grace=0.05):
+                await asyncio.to_thread(self.started)
+            async with join() as worker:
+                shard = await asyncio.to_thread(self.started)
+                worker.leave()
+                await shard.stop.wait()
+                self.server.break_shard("g", 0)
+            async with join(work=lambda _: 1 / 0, on_error=self.report):
+                await asyncio.to_thread(self.errors.get, timeout=SOON)
 
 
 class Hangs(Workers):

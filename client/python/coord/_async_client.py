@@ -189,22 +189,28 @@ class AsyncClient(BaseClient):
         return AsyncWatch(self._engines, _watches.leaders_of(election), None)
 
     async def lead(self, name: Data, value: Data, work: Callable[[AsyncLeadership], Awaitable[object]], *,
-                   ttl: float = 10, delay: float = 0,
+                   ttl: float = 10, delay: float = 0, grace: float = 0,
                    on_error: Callable[[AsyncLeadership, BaseException], object] | None = None) -> None:
-        """Like Client.lead(). The work is a task, which a loss cancels. Cancel the call to resign."""
+        """Like Client.lead(). The work is a task, which a loss cancels. Cancel the call to resign.
+
+        The work then finds `stop` set, and has `grace` seconds to return before it is cancelled too.
+        """
         terms = _holds.for_election(name, value, ttl=ttl, wait=None, delay=delay)
         service = _service.Service(terms, _service.lead, reports=on_error is not None)
-        await lead_async(self._engines, service, work, on_error)
+        await lead_async(self._engines, service, work, on_error, grace)
 
     def join(self, name: Data, value: Data, *, shards: int = 0,
              work: Callable[[AsyncShard], Awaitable[object]] | None = None, ttl: float = 10, delay: float = 0,
              wait: float | None = None, on_error: Callable[[AsyncShard, BaseException], object] | None = None,
-             worker_id: Data | None = None, return_within: float = 0) -> AsyncWorker:
-        """Like Client.join(). Each shard's work is a task, which is cancelled when the shard is wanted back or lost."""
+             worker_id: Data | None = None, return_within: float = 0, grace: float = 0) -> AsyncWorker:
+        """Like Client.join(). Each shard's work is a task, which is cancelled when the shard is wanted back or lost.
+
+        Unless the shard is lost, the work first finds `stop` set, and has `grace` seconds to return.
+        """
         terms = _shards.for_group(name, value, shards=shards, work=work, ttl=ttl, delay=delay, worker_id=worker_id,
                                   return_within=return_within)
         service = _service.Service(terms, _shards.serve, reports=on_error is not None)
-        return AsyncWorker(self._engines, service, work, wait, on_error)
+        return AsyncWorker(self._engines, service, work, wait, on_error, grace)
 
     def view(self, prefix: Data, *, wait: float | None = None) -> AsyncView:
         return AsyncView(self._engines, to_bytes(prefix), wait)

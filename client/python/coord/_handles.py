@@ -127,9 +127,9 @@ class BaseAcquirer(Generic[H]):
         return handle
 
     def _acquired(self) -> list[H]:
-        """The uses that the caller's release() may end."""
+        """The uses that the caller's release() may end: its own, or those that it has inherited."""
         self._forget_released()
-        return [handle for handle, frame in self._uses.copy().items() if frame is None and handle._is_callers()]
+        return [handle for handle in self._callers_uses() if self._uses.get(handle) is None]
 
     def _entered(self, frame: FrameType) -> list[H]:
         """The uses that may end with a block in the frame."""

@@ -78,7 +78,8 @@ class Hold(Claim):
         if self.active and self.loss is None:
             self.loss, self.since = LockLost(cause.code, f"the {self} was lost: {cause.message}"), 0
             self.on_loss()
-            log.warning("%s", self.loss)
+            if log.is_configured():  # the holder gets a signal, so the loss need not go to standard error
+                log.warning("%s", self.loss)
 
     def time_left(self) -> float:
         """Until it is lost, unless it is renewed."""

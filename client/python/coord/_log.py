@@ -14,13 +14,13 @@ import time
 from collections import deque
 from collections.abc import Callable
 
+from ._platform import after_fork
 from ._threads import original, start_thread
 
 _BACKLOG_MAX = 10_000  # lines; a lost session logs one for each of up to 4096 shards
 _EXIT_WAIT = 5.0
 
-logger = logging.getLogger("coord")
-logger.addHandler(logging.NullHandler())
+logger = logging.getLogger("coord")  # without a NullHandler, so that unconfigured programs show its warnings
 
 
 class _Log:
@@ -38,6 +38,9 @@ class _Log:
         self._wake.acquire()
         self._has_thread = False
 
+    def is_configured(self) -> bool:
+        return logging.Logger.hasHandlers(logger)
+
     def flush(self, seconds: float) -> bool:
         """Waits for the handlers. False after `seconds`."""
         until = time.monotonic() + seconds
@@ -52,7 +55,7 @@ class _Log:
         if self.flush(_EXIT_WAIT):
             return
         self._backlog.clear()
-        for handler in [*logger.handlers, *logging.getLogger().handlers]:
+        for handler in [*logger.handlers, *logging.getLogger().handlers, *filter(None, [logging.lastResort])]:
             if handler.lock and handler.lock.acquire(timeout=_EXIT_WAIT / 5):
                 handler.lock.release()
             elif handler.lock:
@@ -108,4 +111,4 @@ class _Log:
 
 log = _Log()
 atexit.register(log.finish)
-os.register_at_fork(after_in_child=log.reset)
+after_fork(log.reset)

@@ -12,15 +12,16 @@ from typing import Any
 
 from . import _holds
 from ._core import Core
-from ._errors import Error, LockLost
+from ._errors import TRANSIENT, Error, LockLost
 from ._holds import Alarm, Hold, Terms
 from ._log import log
 from ._retries import PASSING, Retries
 from ._tasks import now, spawn
 from ._threads import Signal, set_within, until_set
-from ._trouble import Trouble
+from ._trouble import Relapses, Trouble
 
 _STOP_PATIENCE = 10.0  # before work that ignores its signal is reported; doubles with each report
+_RELAPSES_PER_LINE = 40  # of the log, which is a line in 10 s if the work fails at once
 
 
 class Duty(Hold):
@@ -30,7 +31,7 @@ class Duty(Hold):
         super().__init__(terms)
         self.stop, self.lost = Alarm(self), Alarm(self)
         self.done = Signal()  # its work has ended
-        self.trouble = Trouble()
+        self.trouble, self.relapses = Trouble(), Relapses()
         self.on_loss = self._signal_loss
 
     def may_run(self) -> bool:
@@ -88,9 +89,7 @@ class Service:
 
     def work_failed(self, duty: Duty, failure: BaseException) -> bool:
         """Returns whether the failure is for the handler. A leader then resigns."""
-        if duty.excuses(failure, self._may_pass):
-            if duty.may_run():
-                log.warning("the work for the %s will run again: %r", duty, failure)
+        if duty.excuses(failure, self._may_pass) and (not duty.may_run() or self._retries_work(duty, failure)):
             return False
         if not self.reports or not isinstance(failure, (Exception, asyncio.CancelledError)):  # such as an exit
             self.fail(failure, duty)
@@ -101,6 +100,15 @@ class Service:
         else:
             self._trouble.add_failure(failure)
             self.leaving.set()
+        return True
+
+    def _retries_work(self, duty: Duty, failure: BaseException) -> bool:
+        """Logs a temporary error, or returns False if it is for the handler. No grant outlasts an outage of its TTL."""
+        is_answer = isinstance(failure, Error) and failure.code in PASSING - TRANSIENT
+        if duty.relapses.add(0 if is_answer else duty.ttl) and self.reports:
+            return False
+        if duty.relapses.count % _RELAPSES_PER_LINE == 1:
+            log.warning("the work for the %s will run again: %r", duty, failure)
         return True
 
     def fail(self, failure: BaseException, duty: Duty | None = None) -> None:
@@ -130,6 +138,9 @@ class Service:
                     await self._round(core, self, claim)
             with contextlib.suppress(Error):  # then the release continues in the background
                 await _holds.release(core, claim)
+        # Its caller may be a task or a future that nobody awaits, in a server that keeps running.
+        if self._round is lead and self.retries.accepted and isinstance(self.failure, Exception):
+            log.error("lead() has ended, and no longer campaigns for the %s: %r", self._terms, self.failure)
 
     async def unless_stopped(self, claim: Duty, step: Coroutine[Any, Any, object]) -> None:
         """Cancels the step if the claim is lost, or the service is leaving."""

@@ -136,7 +136,7 @@ class _Assignment:
         if await set_within(_HUNG_AFTER, ended, duty.stop, self._service.leaving):
             return
         if self._service.reports:
-            duty.trouble.show(("hung", "the work of its last grant has not ended"))
+            duty.trouble.show(("hung", "the work of its last grant has not ended", 0))
             self._service.troubled.set()
             await until_set(ended, duty.stop, self._service.leaving)
             return duty.trouble.show(UNMARKED)

@@ -9,9 +9,26 @@ from ._tasks import now
 _PAUSE_MIN, _PAUSE_MAX = 0.25, 30.0
 _RECOVERY = 10.0  # for how long the work must run again without a failure
 _REASON_BYTES_MAX = 256
+_RELAPSES_MIN, _RELAPSE_PATIENCE = 3, 10.0  # how often, and for how long, before a temporary error is a failure
+_RELAPSE_GAP_MAX = 2 * _PAUSE_MAX
 
-Mark = tuple[str, str]  # "failing", "hung" or "none", and the reason
-UNMARKED: Mark = "none", ""
+# "failing", "hung" or "none"; the reason; and the number of failures, so that each is sent to the cluster.
+Mark = tuple[str, str, int]
+UNMARKED: Mark = "none", "", 0
+
+
+class Relapses:
+    """Finds the temporary errors that one grant's work keeps raising."""
+
+    def __init__(self) -> None:
+        self.count, self._first, self._last = 0, 0.0, -math.inf
+
+    def add(self, outage_max: float) -> bool:
+        """Returns whether this one counts as a failure. An outage explains it for up to `outage_max` seconds."""
+        if now() > self._last + _RELAPSE_GAP_MAX:
+            self.count, self._first = 0, now()
+        self.count, self._last = self.count + 1, now()
+        return self.count >= _RELAPSES_MIN and self._last >= self._first + max(_RELAPSE_PATIENCE, outage_max)
 
 
 class Trouble:
@@ -33,7 +50,8 @@ class Trouble:
         if self.mark() == UNMARKED:
             self._pause = _PAUSE_MIN
         text = "".join(traceback.format_exception_only(type(failure), failure)).strip()
-        self.show(("failing", text.encode(errors="backslashreplace")[:_REASON_BYTES_MAX].decode(errors="ignore")))
+        reason = text.encode(errors="backslashreplace")[:_REASON_BYTES_MAX].decode(errors="ignore")
+        self.show(("failing", reason, self._state[0][2] + 1))
 
     def next_pause(self) -> float:
         pause, self._pause = self._pause * random.uniform(0.75, 1), min(2 * self._pause, _PAUSE_MAX)

@@ -4,18 +4,17 @@ import asyncio
 import contextlib
 import contextvars
 import inspect
-import logging
 import os
 import threading
-import traceback
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 from ._engine import Engines
+from ._errors import invalid
 from ._executors import outlast_calls, track_calls
 from ._handles import Block, LockHandle
 from ._holds import AsyncAlarm, DeadlineTimer
-from ._log import logger
+from ._log import log, logger
 from ._retries import pause_after
 from ._service import Duty, Service
 from ._shards import ShardDuty
@@ -65,11 +64,11 @@ class Shard(_Numbered, _Grant):
 
 
 class AsyncLeadership(_AsyncGrant):
-    """Like Leadership. The work is cancelled when `stop` is set, and again if a loss follows."""
+    """Like Leadership. The work is cancelled `grace` seconds after `stop` is set, and at once at a loss."""
 
 
 class AsyncShard(_Numbered, _AsyncGrant):
-    """Like Shard. The work is cancelled when `stop` is set, and again if a loss follows."""
+    """Like Shard. The work is cancelled `grace` seconds after `stop` is set, and at once at a loss."""
 
 
 def lead(engines: Engines, service: Service, work: Callable[[Any], object], until: threading.Event | None,
@@ -88,9 +87,9 @@ def lead(engines: Engines, service: Service, work: Callable[[Any], object], unti
 
 
 async def lead_async(engines: Engines, service: Service, work: Callable[[Any], Awaitable[object]],
-                     on_error: Handler | None) -> None:
+                     on_error: Handler | None, grace: float) -> None:
     while True:
-        worker = AsyncWorker(engines, service, work, None, None)
+        worker = AsyncWorker(engines, service, work, None, None, grace)
         try:
             async with worker:
                 await worker.wait()
@@ -167,8 +166,6 @@ class Worker:
         # Nothing can interrupt the caller's block, which may last for months.
         if service.failure is not None and service.retries.accepted and not self._awaited:
             logger.error("the %s has left after a failure", service.retries.subject, exc_info=service.failure)
-            if not logging.getLogger().handlers:
-                traceback.print_exception(service.failure)
         self._ended.set()
         service.started.set()
 
@@ -242,9 +239,11 @@ class AsyncWorker:
     """Like Worker, for one `async with` block. A failure cancels the block, which then raises it."""
 
     def __init__(self, engines: Engines, service: Service, work: Callable[[Any], Awaitable[object]] | None,
-                 wait: float | None, on_error: Handler | None) -> None:
+                 wait: float | None, on_error: Handler | None, grace: float) -> None:
+        if not grace >= 0:
+            raise invalid(f"grace must be zero or more seconds, not {grace}")
         self._engines, self._service, self._work, self._wait = engines, service, work, wait
-        self._on_error = on_error
+        self._on_error, self._grace = on_error, grace
         self._unreported: tuple[_AsyncGrant, BaseException] | None = None
         self._ended = Signal()
         self._dispatching: asyncio.Task[None] | None = None
@@ -315,15 +314,27 @@ class AsyncWorker:
                 grant.stop.set()
                 if lost:
                     grant.lost.set()
-                assert task is not None
-                # After a shutdown's cancellation, another would end the work's `finally` clause.
-                if lost or not (self._is_shutting_down() and task.cancelling()):
-                    task.cancel()
+                if lost or not self._grace or not grant._working or duty.done.is_set():
+                    cancel(lost)
+                else:
+                    timers.callback(asyncio.get_running_loop().call_later(self._grace, end_grace).cancel)
+
+        def end_grace() -> None:
+            if grant._working:
+                log.warning("the work for the %s is cancelled: it has outlasted its grace of %g s", duty, self._grace)
+                cancel(lost=False)
+
+        def cancel(lost: bool) -> None:
+            timers.close()
+            assert task is not None
+            # After a shutdown's cancellation, another would end the work's `finally` clause.
+            if lost or not (self._is_shutting_down() and task.cancelling()):
+                task.cancel()
         grant = (AsyncShard if isinstance(duty, ShardDuty) else AsyncLeadership)(duty, self._is_shutting_down)
         task, listener, delivered = asyncio.current_task(), on_this_loop(interrupt), set[bool]()
         track_calls()
-        with duty.stop.calling(listener), duty.lost.calling(listener), contextlib.closing(DeadlineTimer(duty)), \
-                contextlib.suppress(asyncio.CancelledError):
+        with contextlib.ExitStack() as timers, duty.stop.calling(listener), duty.lost.calling(listener), \
+                contextlib.closing(DeadlineTimer(duty)), contextlib.suppress(asyncio.CancelledError):
             while self._work is not None and duty.may_run():
                 try:
                     grant._working = True

@@ -36,30 +36,33 @@ constexpr Duration kLinger = milliseconds(20);
 constexpr Duration kAboutToFire = microseconds(500);
 }  // namespace
 
-void ClientQueue::push(Stream& stream, std::uint64_t bytes) {
-  constexpr std::uint64_t kLightBytes = 512;  // up to this, clients keep the order of their arrival
-  // Each transfer advances the rank, so no client is overtaken more often than this.
-  constexpr std::uint64_t kBusyBytes = 8192;
-  heap_.push_back({{rank_ + std::clamp(bytes, kLightBytes, kBusyBytes), ++pushes_}, &stream});
-  std::ranges::push_heap(heap_, std::greater(), &Place::order);
+void ClientQueue::push(Stream& stream) {
+  constexpr std::uint64_t kLightBytes = 512;    // a renewal, or a request for a lock
+  constexpr std::uint64_t kMediumBytes = 4096;  // a TLS handshake, or a login
+  const std::uint64_t bytes = empty() ? 0 : stream.pending_bytes();  // saves a system call
+  lanes_[(bytes > kLightBytes ? 1 : 0) + (bytes > kMediumBytes ? 1 : 0)].push_back(&stream);
 }
 
 void ClientQueue::serve(std::uint64_t bytes_max) {
-  std::uint64_t bytes = 0;
-  for (std::size_t left = std::min(heap_.size(), kClientsPerTurnMax); left > 0 && bytes < bytes_max;
-       --left) {
-    std::ranges::pop_heap(heap_, std::greater(), &Place::order);
-    const Place next = heap_.back();
-    heap_.pop_back();
-    rank_ = std::max(rank_ + 1, next.order.first);
-    if (next.stream != nullptr) bytes += next.stream->transfer();
+  const std::size_t shares = lanes_in_use();
+  if (shares == 0) return;
+  for (std::deque<Stream*>& lane : lanes_) {
+    std::size_t left = std::min(lane.size(), kClientsPerTurnMax / shares);
+    for (std::uint64_t bytes = 0; left > 0 && bytes < bytes_max / shares; --left) {
+      Stream* const stream = lane.front();
+      lane.pop_front();
+      if (stream != nullptr) bytes += stream->transfer();
+    }
   }
 }
 
 void ClientQueue::forget(Stream& stream) {
-  for (Place& place : heap_) {
-    if (place.stream == &stream) place.stream = nullptr;
-  }
+  for (std::deque<Stream*>& lane : lanes_) std::ranges::replace(lane, &stream, nullptr);
+}
+
+std::size_t ClientQueue::lanes_in_use() const {
+  return static_cast<std::size_t>(
+      std::ranges::count_if(lanes_, [](const auto& lane) { return !lane.empty(); }));
 }
 
 Loop::Impl::Impl()

@@ -6,6 +6,7 @@
 #include <kj/async.h>
 #include <kj/timer.h>
 
+#include <array>
 #include <asio/io_context.hpp>
 #include <asio/steady_timer.hpp>
 #include <atomic>
@@ -29,25 +30,21 @@ namespace coord::rpc {
 class Resolver;
 class Stream;
 
-// Clients whose sockets are ready, in fair order: a client's rank is that of the last one served,
-// plus the bytes of its own last transfer. So a light client overtakes a crowd of busy ones.
+// Clients whose sockets are ready, in lanes by the bytes that they have to transfer. The lanes
+// share each turn equally, so a light client waits for no crowd of busy ones, nor the other way
+// round.
 class ClientQueue final {
  public:
-  void push(Stream& stream, std::uint64_t bytes);
-  // Transfers for the first clients, up to about that many bytes.
+  void push(Stream& stream);
+  // Transfers for the first clients of each lane, up to about that many bytes in all.
   void serve(std::uint64_t bytes_max);
   void forget(Stream& stream);
-  bool empty() const { return heap_.empty(); }
+  bool empty() const { return lanes_in_use() == 0; }
 
  private:
-  struct Place {
-    std::pair<std::uint64_t, std::uint64_t> order;  // the rank, and the number of the push
-    Stream* stream;                                 // null once it is destroyed
-  };
+  std::size_t lanes_in_use() const;
 
-  std::vector<Place> heap_;
-  std::uint64_t rank_ = 0;
-  std::uint64_t pushes_ = 0;
+  std::array<std::deque<Stream*>, 3> lanes_;  // a destroyed stream leaves a null
 };
 
 class Loop::Impl final : public kj::EventPort {
@@ -71,11 +68,10 @@ class Loop::Impl final : public kj::EventPort {
   Poller& poller() { return *poller_; }
   // `stream` can read or write at the start of the next turn.
   void mark_ready(Stream& stream) { ready_.push_back(&stream); }
-  // The same for a client, which may have to wait for several turns. `bytes` are those of its last
-  // transfer.
-  void queue_client(Stream& stream, std::uint64_t bytes) { ready_clients_.push(stream, bytes); }
+  // The same for a client, which may have to wait for several turns.
+  void queue_client(Stream& stream) { ready_clients_.push(stream); }
   // For a client's transfer that has begun. These have a queue of their own.
-  void continue_client(Stream& stream, std::uint64_t bytes) { begun_clients_.push(stream, bytes); }
+  void continue_client(Stream& stream) { begun_clients_.push(stream); }
   // `stream` has something to send at the end of this turn.
   void mark_dirty(Stream& stream) { dirty_.push_back(&stream); }
   // `stream` has non-urgent output, which may be delayed by a few milliseconds.

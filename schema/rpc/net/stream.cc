@@ -4,6 +4,7 @@
 #include <kj/string.h>
 #include <poll.h>
 #include <sys/epoll.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -110,8 +111,7 @@ void Stream::on_events(std::uint32_t events) {
   }
   // Only clients' streams are measured. Input that was too large for one read does not queue again.
   const bool is_request = meter() != nullptr && can_read();
-  if (is_request && !std::exchange(scheduled_, true))
-    loop_.queue_client(*this, last_transfer_bytes_);
+  if (is_request && !std::exchange(scheduled_, true)) loop_.queue_client(*this);
   schedule_transfer();
 }
 
@@ -124,8 +124,14 @@ void Stream::schedule_transfer() {
   const bool has_work = can_read() || (waiting_writable_ && (events_ & EPOLLOUT) != 0);
   if (!has_work || scheduled_) return;
   scheduled_ = true;
-  if (meter() != nullptr) return loop_.continue_client(*this, last_transfer_bytes_);
+  if (meter() != nullptr) return loop_.continue_client(*this);
   loop_.mark_ready(*this);
+}
+
+std::uint64_t Stream::pending_bytes() const {
+  int unread = 0;
+  if (can_read()) ::ioctl(fd(), FIONREAD, &unread);
+  return static_cast<std::uint64_t>(unread) + (waiting_writable_ ? unsent_bytes() : 0);
 }
 
 std::uint64_t Stream::transfer() {
@@ -137,8 +143,8 @@ std::uint64_t Stream::transfer() {
   } else if (can_read()) {
     receive_into(*reader_);
   }
-  last_transfer_bytes_ = sent_bytes() + received_bytes_ - before;
-  return last_transfer_bytes_ + (end_of_file_ || read_error_ != nullptr ? kCloseBytes : 0);
+  const std::uint64_t bytes = sent_bytes() + received_bytes_ - before;
+  return bytes + (end_of_file_ || read_error_ != nullptr ? kCloseBytes : 0);
 }
 
 // ---------------------------------------------------------------------------------------------

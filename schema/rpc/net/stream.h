@@ -97,7 +97,8 @@ class Stream final : public kj::AsyncIoStream {
   // Called by the poller, with epoll's flags.
   void on_events(std::uint32_t events);
   // Called by the loop at the start of a turn: makes the system calls that had to wait.
-  std::uint64_t transfer();  // returns its cost, in bytes
+  std::uint64_t transfer();             // returns its cost, in bytes
+  std::uint64_t pending_bytes() const;  // that wait for transfer()
   // Called by the loop at the end of a turn.
   void flush_turn();
   // Called by the loop when non-urgent output has waited long enough.
@@ -141,7 +142,6 @@ class Stream final : public kj::AsyncIoStream {
   // The events since the last short read or write: epoll reports each only once.
   std::uint32_t events_ = 0;
   std::uint64_t received_bytes_ = 0;
-  std::uint64_t last_transfer_bytes_ = 0;
   bool scheduled_ = false;  // the loop will call transfer()
   // Null without TLS. It lies between the socket and the buffers below, which hold plain text.
   std::unique_ptr<TlsSession> tls_;

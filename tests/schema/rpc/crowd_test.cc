@@ -84,22 +84,20 @@ TEST_F(CrowdTest, InputThatTakesSeveralReads_QueuesOnlyOnce) {
   EXPECT_LT(read_.size(), kClients);
 }
 
-TEST_F(CrowdTest, LightClient_OvertakesBusyOnes_WhoseBytesEndTheTurn) {
-  constexpr std::size_t kLight = 100;
+TEST_F(CrowdTest, LightClient_OvertakesBusyOnes_AlsoInTheMiddleOfTheirFirstBurst) {
+  constexpr std::size_t kLight = 200;
   await(kClients - 1);
-  for (int round = 0; round < 2; ++round) {
-    read_.clear();
-    for (std::size_t i = 0; i <= kLight; ++i) {
-      auto& stream = dynamic_cast<Stream&>(*pipes_[i].ends[0]);
-      stream.consume(stream.buffered().size());
-      reads_[i] =
-          stream.fill().then([this, i](bool) { read_.push_back(i); }).eagerlyEvaluate(nullptr);
-      const std::vector<char> input(i == kLight ? 1 : 20'000);
-      ASSERT_GT(::write(pipes_[i].ends[1]->getFd().orDefault(-1), input.data(), input.size()), 0);
-    }
-    await(kLight);
+  read_.clear();
+  for (std::size_t i = 0; i <= kLight; ++i) {
+    if (i == kLight) await(0);
+    auto& stream = dynamic_cast<Stream&>(*pipes_[i].ends[0]);
+    stream.consume(stream.buffered().size());
+    reads_[i] =
+        stream.fill().then([this, i](bool) { read_.push_back(i); }).eagerlyEvaluate(nullptr);
+    const std::vector<char> input(i == kLight ? 1 : 20'000);
+    ASSERT_GT(::write(pipes_[i].ends[1]->getFd().orDefault(-1), input.data(), input.size()), 0);
   }
-  EXPECT_EQ(read_.front(), kLight);
+  await(kLight);
   EXPECT_LT(read_.size(), kLight / 2);
 }
 

@@ -281,6 +281,9 @@ func TestCancelledCalls_AtAHungMember_LeaveFewConnections(t *testing.T) {
 	p := startProxy(t, shared)
 	client := connect(t, coord.Config{Endpoints: p.address, Timeout: time.Hour})
 	for i := 0; i < 150; i++ {
+		// A success ends the backoff that begins when the first abandoned call times out.
+		p.inject("", nil)
+		must(client.Count(ctx, coord.Key("a")))
 		call, cancel := context.WithCancel(ctx)
 		p.inject("/v1/kv/", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
 			cancel()

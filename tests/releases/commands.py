@@ -58,6 +58,7 @@ class Generator(random.Random):
         subjects = [self.keys] * 3 + [self.locks] * 3 + [self.leases, self.maintenance]
         subjects += self.since(4, [self.tree] * 3 + [self.family]) or []
         subjects += self.since(5, [self.groups] * 5) or []
+        subjects += self.since(6, [self.worker_ids] * 3 + [self.tree_users]) or []
         for _ in range(steps * 3 // 4):
             self.choice(subjects)()
         if self.level >= 3:
@@ -253,6 +254,23 @@ class Generator(random.Random):
         if self.revision > before:
             tokens.append(self.revision)
 
+    def worker_ids(self):
+        """Joins with an id and marks, in the groups whose shards groups() releases and breaks."""
+        name, before, lease = self.pick(b"a", b"g", *GROUPS), self.revision, self.lease()
+        tokens = self.shard_tokens[name]
+        join = dict(join=dict(shards=GROUPS[name], value=self.maybe(b"address"), delayMs=lease % 3 * 20),
+                    id=self.pick(b"", b"x" * 257, b"other", *[b"host%d" % (lease % 2)] * 20),
+                    returnWithinMs=self.maybe(3_600_001, 30) or lease // 2 * 30)
+        mark = dict(number=self.randint(0, GROUPS[name]), reason=self.pick(b"", b"why", b"why", b"r" * 256, b"r" * 257),
+                    trouble=self.maybe("waiting", 20) or self.pick("none", "failing", "hung"))
+        if self.maybe():
+            self.write(group=dict(name=name, lease=lease, joinWithId=join))
+            if self.revision > before:
+                tokens.append(self.revision)
+        else:  # one of these is likely to be the hold
+            self.send(writes=[dict(group=dict(name=name, lease=owner, mark=dict(mark, token=token)))
+                              for owner in range(1, 6) for token in tokens[-2:]])
+
     def large_groups(self):
         """More moves and more ended workers than fit in one entry, and the limits on workers and shards."""
         def join(name, lease, shards):
@@ -309,6 +327,22 @@ class Generator(random.Random):
             self.send(ids=self.ids(), writes=[dict(self.numbered(TREE_SESSIONS[0]),
                                                    tree=[dict(kind=kind, path=path, version=-1, **more)])])
         self.send(sweepNodes="void")
+
+    def tree_users(self):
+        """A session that the next user may take over, and a node whose ACL names a user."""
+        session, path = 10_000 + len(self.lines), b"/u%d" % len(self.lines)
+        first, second = self.choice(self.users), self.choice(self.users)
+        acl = [dict(permissions=31, scheme=b"sasl", id=self.pick(b"ann", b"root", b"root", b""))]
+        self.send(user=first, writes=[dict(leaseGrant=dict(
+            id=session, ttlMs=1000, session=True, passwordHash=SECRET,
+            name=self.maybe(b"zookeeper", 4) or b"zookeeper without a login"))])
+        answer = self.send(user=second, writes=[dict(sessionAttach=dict(session=session, passwordHash=SECRET))])
+        if found := re.search(r"sequence=(\d+)", answer):
+            self.sequences[session] = int(found[1])
+        for user, kind in (second, "create"), (second, "setData"), (first, "setData"):
+            self.send(user=user, writes=[dict(self.numbered(session), tree=[
+                dict(kind=kind, path=path, flags=1, acl=acl, version=-1)])])
+        self.send(user=self.users[0], writes=[dict(leaseRevoke=session)])
 
     def ids(self):
         return [dict(scheme=scheme, id=name) for scheme, name in IDS if self.maybe()]

@@ -5,17 +5,17 @@ import lzma
 import subprocess
 import unittest
 
+import archived
 import printed
 import stored
 from harness import BIN
-from releases import HERE, LEVELS, NEWEST, PINNED, REVERSIBLE
+from releases import ARCHIVED, HERE, LEVELS, NEWEST, PINNED, REVERSIBLE
 
 # Fields and enumerants that are newer than every release, such as "Write.put".
 UNRELEASED = {
     "Command.tag",
-    "GroupWrite.joinWithId", *(f"GroupWrite.JoinWithId.{name}" for name in ("join", "id", "returnWithinMs")),
-    "GroupWrite.mark", *(f"GroupWrite.Mark.{name}" for name in ("number", "token", "trouble", "reason")),
-    *(f"ShardTrouble.{name}" for name in ("none", "failing", "hung", "waiting"))}
+}
+NEVER_WRITTEN = {"ShardTrouble.waiting"}  # only responses have it
 
 
 def unpacked(release, name):
@@ -44,7 +44,7 @@ class Logs(Test):
                     self.assertEqual(was, now, "the entry's meaning has changed, which needs a new feature level")
 
     def test_every_field_of_the_schema_is_in_a_pinned_log(self):
-        self.assertEqual(unused(NEWEST), UNRELEASED, "see README.md")
+        self.assertEqual(unused(NEWEST), UNRELEASED | NEVER_WRITTEN, "see README.md")
 
     def test_the_fields_of_level_4_are_reported_as_unused_at_level_3(self):
         self.assertLessEqual({"Command.sweepNodes", "Write.tree", "LockBreak.skipDelay", "Right.backup"},
@@ -62,6 +62,13 @@ class Data(Test):
         for release in REVERSIBLE:
             with self.subTest(release):
                 self.assert_none(stored.compare(BIN, LEVELS[release], HERE / release, "written"))
+
+
+class Archives(Test):
+    def test_every_moment_is_replayed_as_by_the_release(self):
+        for release in ARCHIVED:
+            with self.subTest(release):
+                self.assert_none(archived.compare(BIN, HERE / release))
 
 
 class Json(Test):

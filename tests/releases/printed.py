@@ -13,7 +13,7 @@ from releases import AUTOMATIC_LEVEL
 
 # The values of these fields differ between runs, or are sentences that any version may reword.
 VARYING = set("""id lease session time since granted remaining_ms author host pid message cursor endpoint peer
-                 term match_index behind wanted_ms""".split())
+                 term match_index behind wanted_ms trouble_ms""".split())
 # What stands for such a value: the first form that its JSON has.
 FORMS = {
     "<boolean>": r"true|false",

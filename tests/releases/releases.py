@@ -4,11 +4,19 @@ import subprocess
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-LEVELS = {"430f445": 1, "073bbdb": 3, "e9fc1b22": 4, "5c88443d": 5}  # commit and feature level, oldest first
+# Commit and feature level, oldest first.
+LEVELS = {"430f445": 1, "073bbdb": 3, "e9fc1b22": 4, "5c88443d": 5, "3a0882e6": 6}
 NEWEST = list(LEVELS)[-1]
 PINNED = list(LEVELS)[1:]  # README.md says where the first one is pinned
+PROGRAMS_KEPT = list(LEVELS)[3:]  # programs that were written for their libraries keep working
+ARCHIVED = list(LEVELS)[4:]  # they have `snapshot follow`
 AUTOMATIC_LEVEL = 4  # higher ones come only on request
 REVERSIBLE = [release for release in LEVELS if LEVELS[release] >= AUTOMATIC_LEVEL]  # an upgrade can be taken back
+
+
+def in_history(release):
+    return subprocess.run(["git", "cat-file", "-e", f"{release}^{{commit}}"], cwd=HERE,
+                          stderr=subprocess.DEVNULL).returncode == 0
 
 
 def build(release, *targets):

@@ -24,6 +24,7 @@ import raw_client as zk  # noqa: E402
 PEER = "127.0.0.1:4702"  # only recorded: a cluster of one dials no peer
 PASSWORD = "root password"
 KINDS = "stopped", "killed", "backup"
+VARYING = {"remaining_ms", "wanted_ms", "trouble_ms"}
 
 
 class Single(Cluster):
@@ -82,15 +83,19 @@ def make(binaries, level, target):
         shutil.copytree(member.data, made / "stopped", ignore=unneeded)
         assert level < 4 or list(made.glob("killed/state/*.values")), "there is no value file"
 
-        answers = {kind: masked(read(binaries, level, made, kind), {"remaining_ms", "wanted_ms"}) for kind in KINDS}
+        answers = {kind: masked(read(binaries, level, made, kind), VARYING) for kind in KINDS}
         (made / "answers.json").write_text(json.dumps(answers | {"written": written(binaries, level, made)}, indent=1))
-        with tarfile.open(target / "data.tar.xz", "w:xz") as archive:
-            for path in sorted(filter(lambda path: path.is_file(), made.rglob("*"))):
-                assert bytes(single.directory) not in path.read_bytes(), f"{path} names a path of this machine"
-                entry = tarfile.TarInfo(str(path.relative_to(made)))
-                entry.size = path.stat().st_size
-                with path.open("rb") as file:
-                    archive.addfile(entry, file)
+        pack(made, target / "data.tar.xz")
+
+
+def pack(made, target):
+    with tarfile.open(target, "w:xz") as archive:
+        for path in sorted(filter(lambda path: path.is_file(), made.rglob("*"))):
+            assert bytes(made.parent) not in path.read_bytes(), f"{path} names a path of this machine"
+            entry = tarfile.TarInfo(str(path.relative_to(made)))
+            entry.size = path.stat().st_size
+            with path.open("rb") as file:
+                archive.addfile(entry, file)
 
 
 def compare(binaries, level, source, kind):
@@ -139,6 +144,9 @@ def fill(single, name):
                         zk.create(f"/{name}/timed/child"),  # keeps its parent from expiring
                         zk.create(f"/{name}/gone"), zk.delete(f"/{name}/gone")):
             client.ok(request)
+        if single.level >= 6:
+            fill_worker_ids(call, f"{name}-ids")
+            client.ok(zk.create(f"/{name}/users", "x", acl=[*private, zk.Acl(zk.READ, "sasl", "root")]))
     if single.level >= 5:
         fill_groups(call, name, holder, waiter)
 
@@ -153,6 +161,17 @@ def fill_groups(call, name, first, second):
     call("DELETE", f"groups/{name}?session={second}")
     call("POST", f"groups/registry?session={first}&shards=0&value={name}")
     call("POST", "upgrade/hold")
+
+
+def fill_worker_ids(call, name):
+    """A worker with a failing and a hung shard, its standby, and shards that wait for a worker's return."""
+    active, standby, gone = (call("POST", "sessions?ttl=24h&name=worker")["id"] for _ in range(3))
+    for group, session in (name, active), (name, standby), (f"{name}-waiting", gone):
+        call("POST", f"groups/{group}?session={session}&shards=3&id=host&return_within=1h")
+    for shard, mark in zip(call("GET", f"groups/{name}?session={active}")["shards"], ("failing", "hung")):
+        call("PUT", f"groups/{name}?session={active}",
+             {"mark": mark, "shard": shard["number"], "token": shard["token"], "reason": f"it is {mark}"})
+    call("DELETE", f"sessions/{gone}")
 
 
 def restore(single, made):
@@ -236,7 +255,8 @@ def written(binaries, level, made):
     with Single(binaries, level) as single:  # a first start writes the remaining files
         data = single.member.data
         if level >= 5:  # a join raises the level, and with it the directory's format
-            single.call("POST", f"groups/g?shards=0&session={single.call('POST', 'sessions?ttl=24h')['id']}")
+            session = single.call("POST", "sessions?ttl=24h")["id"]
+            single.call("POST", f"groups/g?shards=0&session={session}{'&id=host' if level >= 6 else ''}")
             single.member.stop()
         found["log header"] = min(data.glob("log/*.log")).read_bytes()[:16].hex()
         return found | {name: without_numbers((data / name).read_text())

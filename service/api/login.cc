@@ -23,6 +23,8 @@ namespace coord::service {
 namespace {
 
 constexpr milliseconds kTokenCommitTimeout{2000};
+// In the write window. The rest of a login costs the loop as much as a few small writes.
+constexpr std::size_t kTokenCommitBytes = 2 * limits::kKiB;
 
 // The result of a login. The first four are as in Caller.
 struct LoginIdentity {
@@ -161,6 +163,12 @@ rpc::Task<Status> by_optional_token(Context& api, const Secret& token, LoginIden
 // If the token cannot be committed, the login goes on without one.
 rpc::Task<Status> add_token(Context& api, const ApiConnection& connection, TokenKind kind,
                             LoginIdentity& identity) {
+  const Instant deadline = api.deps.clock.now() + kTokenCommitTimeout;
+  WriteWindow::Permit permit(api.scheduler.window(),
+                             {.bytes = kTokenCommitBytes, .sender = identity.user});
+  auto waiting = api.scheduler.await_grant(permit, deadline);
+  const Status granted = co_await std::move(waiting);
+  if (!granted.ok()) co_return Status::success();
   LoginIdentity next{.user = identity.user,
                      .knows_password = identity.knows_password,
                      .new_token = make_token(api.deps.random, kind)};
@@ -175,10 +183,13 @@ rpc::Task<Status> add_token(Context& api, const ApiConnection& connection, Token
     command.getAddToken().setNewPasswordHash(to_data(hash));
     command.getAddToken().setPasswordSetAt(identity.password_set_at.value());
   }
-  auto committing = commit_auth(api, command.asReader(), *caller->origin,
-                                api.deps.clock.now() + kTokenCommitTimeout);
+  auto committing = commit_auth(api, command.asReader(), *caller->origin, deadline);
   const AuthCommitted committed = co_await std::move(committing);
-  if (committed.status.ok()) identity = std::move(next);
+  permit.finish();
+  if (committed.status.ok()) {
+    permit.measure();
+    identity = std::move(next);
+  }
   if (!committed.status.ok() && is_refusal(committed.status.error())) co_return committed.status;
   co_return Status::success();
 }

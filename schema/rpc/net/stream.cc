@@ -129,6 +129,7 @@ void Stream::schedule_transfer() {
 }
 
 std::uint64_t Stream::pending_bytes() const {
+  if ((events_ & (kHungUp | EPOLLRDHUP)) != 0) return kCloseBytes;
   int unread = 0;
   if (can_read()) ::ioctl(fd(), FIONREAD, &unread);
   return static_cast<std::uint64_t>(unread) + (waiting_writable_ ? unsent_bytes() : 0);

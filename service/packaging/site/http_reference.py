@@ -27,7 +27,7 @@ def type_of(schema: Json) -> str:
     if values := [schema["const"]] if "const" in schema else schema.get("enum"):
         return ", ".join(f"`{json.dumps(value)}`" for value in values)
     kinds = schema.get("type") or [type_of(each) for each in schema.get("oneOf", [])] or "any"
-    return kinds if isinstance(kinds, str) else " or ".join(kinds)
+    return kinds if isinstance(kinds, str) else " or ".join(dict.fromkeys(kinds))
 
 
 def fields(schema: Json, path: str = "") -> Iterator[tuple[str, str, str]]:
@@ -36,8 +36,11 @@ def fields(schema: Json, path: str = "") -> Iterator[tuple[str, str, str]]:
         inner = f"{path}.{name}".lstrip(".")
         yield f"`{inner}`", type_of(field) + ", required" * (name in schema.get("required", [])), described(field)
         yield from fields(field, inner)
-    for choice in schema.get("oneOf", []):
-        yield from fields(choice, path)
+    forms = [rows for choice in schema.get("oneOf", []) if (rows := list(fields(choice, path)))]
+    for number, rows in enumerate(forms, 1):
+        if len(forms) > 1:
+            yield f"**form {number}**", "", ""
+        yield from rows
     if "items" in schema:
         yield from fields(schema["items"], f"{path}[]")
 

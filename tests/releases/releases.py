@@ -1,6 +1,7 @@
 """The releases, and their programs."""
 
 import subprocess
+import sys
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -21,5 +22,6 @@ def in_history(release):
 
 def build(release, *targets):
     """Returns the release's tree. The programs are in its build/release/bin."""
-    subprocess.run([HERE / "build", release, *targets], check=True)
+    if subprocess.run([HERE / "build", release, *targets]).returncode != 0:
+        sys.exit(f"cannot build {release}")
     return HERE.parents[1] / "build/releases" / release

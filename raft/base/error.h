@@ -97,6 +97,7 @@ enum class ErrorCause : std::uint16_t {
   kDeniedByRule = 8,         // kPermissionDenied
   kLacksAdminRight = 9,      // kPermissionDenied
   kLacksRight = 10,          // kPermissionDenied
+  kQuotaOnAllBytes = 11,     // kQuotaExceeded: max-prefix-bytes with the empty prefix
 };
 
 struct Error {

@@ -82,10 +82,13 @@ CallStatus to_status(const Error& error) {
     case ErrorCode::kShuttingDown:
     case ErrorCode::kMemberRemoved:
       return kStopped;
+    case ErrorCode::kQuotaExceeded:
+      // etcd's tools show no other quota, so the text must name it.
+      if (error.cause != ErrorCause::kQuotaOnAllBytes)
+        return {Code::kResourceExhausted, "database space exceeded: " + error.message};
+      [[fallthrough]];
     case ErrorCode::kStorageFull:
       return {Code::kResourceExhausted, "etcdserver: mvcc: database space exceeded"};
-    case ErrorCode::kQuotaExceeded:  // etcd's text alone would send operators looking for an alarm
-      return {Code::kResourceExhausted, "database space exceeded: " + error.message};
     case ErrorCode::kInvalidArgument:
     case ErrorCode::kReversedRange:
     case ErrorCode::kZeroTtl:

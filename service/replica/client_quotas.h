@@ -20,15 +20,6 @@
 
 namespace coord::service {
 
-// One quota that is on, for `status` and metrics. As schema::QuotaStatus.
-struct QuotaUsage {
-  std::string_view name;
-  std::string prefix = {};
-  std::uint64_t limit = 0;
-  std::uint64_t used = 0;
-  std::uint64_t refused = 0;
-};
-
 // All refusals are kOverloaded, with a time to retry.
 class ClientQuotas final {
   struct Count;

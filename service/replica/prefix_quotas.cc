@@ -180,6 +180,7 @@ Status PrefixQuotas::check(Quota& quota, std::int64_t growth, std::int64_t reser
       "{} holds {} of at most {} {} ({}), and this write would add {}; retry after "
       "deleting keys there, or raise the limit",
       prefix, quota.used, limit, quota.of_bytes ? "bytes" : "keys", quota.shown.name, growth);
+  if (quota.shown.limits_all_bytes()) error.cause = ErrorCause::kQuotaOnAllBytes;
   if (clock_.now() >= quota.next_warning) {
     quota.next_warning = clock_.now() + std::chrono::minutes(1);
     warn_("a quota refuses writes: " + error.message);

@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <map>
 #include <string>
+#include <string_view>
 
 #include "raft/base/types.h"
 #include "schema/limits.h"
@@ -87,5 +88,16 @@ inline RequestLimits etcd_limits(RequestLimits given) {
   given.count_longest_list = true;
   return given;
 }
+
+// One quota that is on, for `status` and metrics. As schema::QuotaStatus.
+struct QuotaUsage {
+  std::string_view name;
+  std::string prefix = {};
+  std::uint64_t limit = 0;
+  std::uint64_t used = 0;
+  std::uint64_t refused = 0;
+
+  bool limits_all_bytes() const { return name == "max-prefix-bytes" && prefix.empty(); }
+};
 
 }  // namespace coord::service

@@ -8,6 +8,7 @@
 #include <string_view>
 
 #include "service/etcd/call.h"
+#include "service/etcd/database_size.h"
 #include "service/etcd/grpc/server.h"
 
 namespace coord::service {
@@ -34,12 +35,18 @@ void add_etcd_server(Exposition& out, const raft::CoreStatus& core,
 void add_etcd_storage(Exposition& out, const Monitoring::Dependencies& member) {
   const Database::Space files = member.store.stats().disk;
   const std::uint64_t available = member.space.usage().available;
-  out.gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the state's files.", files.file_bytes);
-  out.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "The same without their reusable space.",
-            files.file_bytes - std::min(files.free_bytes, files.file_bytes));
-  out.gauge("etcd_server_quota_backend_bytes",
-            "The size at which they would reach storage-reserve.",
-            files.file_bytes + available - std::min(member.space.reserve(), available));
+  etcd::DatabaseSize size{
+      .bytes = files.file_bytes,
+      .in_use_bytes = files.file_bytes - std::min(files.free_bytes, files.file_bytes),
+      .quota_bytes = files.file_bytes + available - std::min(member.space.reserve(), available)};
+  for (const QuotaUsage& quota : member.api.prefix_quotas.usage()) size.narrow_to(quota);
+  out.gauge("etcd_mvcc_db_total_size_in_bytes",
+            "Size of the state's files, or of all keys and values if their quota has less room.",
+            size.bytes);
+  out.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "The same without reusable space.",
+            size.in_use_bytes);
+  out.gauge("etcd_server_quota_backend_bytes", "The size at which writes are refused.",
+            size.quota_bytes);
   out.histogram("etcd_disk_wal_fsync_duration_seconds",
                 "Time to write and sync a group of entries.", member.log.sync_durations());
   // A whole checkpoint runs in the background, and may take seconds on a healthy disk.

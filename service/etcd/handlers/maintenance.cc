@@ -10,6 +10,7 @@
 #include "raft/base/hash.h"
 #include "schema/codec.h"
 #include "service/etcd/convert.h"
+#include "service/etcd/database_size.h"
 #include "service/etcd/handlers/handlers.h"
 
 namespace coord::service::etcd {
@@ -75,6 +76,20 @@ rpc::Task<CallStatus> manage_alarms(Call& call, const pb::AlarmRequest& request,
 // The state has no size before its first checkpoint, and clients take 0 for a broken member.
 constexpr std::uint64_t kDatabaseBytesMin = 4096;
 
+DatabaseSize database_size(schema::MemberStatus::Reader status) {
+  const std::uint64_t bytes = std::max(status.getStateBytes(), kDatabaseBytesMin);
+  const std::uint64_t free_bytes = status.getDiskFreeBytes();
+  const std::uint64_t room = free_bytes - std::min(free_bytes, status.getDiskReserveBytes());
+  DatabaseSize size{.bytes = bytes, .quota_bytes = bytes + room};
+  for (const auto quota : status.getQuotas()) {
+    size.narrow_to({.name = view(quota.getName()),
+                    .prefix = std::string(view(quota.getPrefix())),
+                    .limit = quota.getLimit(),
+                    .used = quota.getUsed()});
+  }
+  return size;
+}
+
 // Only the leader knows the alarms, and a status must not wait long for one that is gone.
 constexpr std::uint32_t kStatusAlarmsTimeoutMs = 250;
 
@@ -99,8 +114,8 @@ rpc::Task<CallStatus> report_status(Call& call, const pb::Empty&, pb::StatusResp
   convert(reply.getHeader(), *response.mutable_header());
   const Version& version = call.shared.options.version;
   response.set_version(std::string(version.server));
-  response.set_dbsize(
-      static_cast<std::int64_t>(std::max(status.getStateBytes(), kDatabaseBytesMin)));
+  const DatabaseSize size = database_size(status);
+  response.set_dbsize(static_cast<std::int64_t>(std::max(size.bytes, kDatabaseBytesMin)));
   response.set_dbsizeinuse(response.dbsize());
   response.set_leader(status.getLeader());
   response.set_raftindex(status.getCommitIndex());
@@ -110,10 +125,9 @@ rpc::Task<CallStatus> report_status(Call& call, const pb::Empty&, pb::StatusResp
   if (status.getLeader() == 0) response.add_errors(std::string(kNoLeader.text));
   if (!version.has_new_fields) co_return CallStatus();
   response.set_storageversion(std::string(version.cluster));
-  // Tools take the difference from dbSize as the room for new data, and divide by the quota.
-  const std::uint64_t free_bytes = status.getDiskFreeBytes();
-  const std::uint64_t room = free_bytes - std::min(free_bytes, status.getDiskReserveBytes());
-  response.set_dbsizequota(response.dbsize() + static_cast<std::int64_t>(room));
+  // Tools divide by the quota.
+  response.set_dbsizequota(
+      static_cast<std::int64_t>(std::max(size.quota_bytes, kDatabaseBytesMin)));
   response.mutable_downgradeinfo()->set_enabled(false);
   co_return CallStatus();
 }

@@ -368,11 +368,20 @@ class Translator {
            "Coord hashes passwords with argon2id at a fixed cost. Remove it if that is acceptable");
     }
     if (number("auth-token-ttl", "0") > 0) set("token-ttl-ms", text("auth-token-ttl") + "s");
+    bool verifies = false;
+    bool signs = false;
     for (const std::string& option : split(text("auth-token"), ',')) {
+      verifies = verifies || option.starts_with("pub-key=");
+      signs = signs || (option.starts_with("priv-key=") && option != "priv-key=");
       if (option == "jwt")
         note("auth-token",
              "sets only how long an unused token lasts: tokens are not JWTs, and can be revoked");
       if (option.starts_with("ttl=")) set("token-ttl-ms", duration("auth-token", option.substr(4)));
+    }
+    if (text("auth-token").starts_with("jwt") && verifies && !signs) {
+      fail("auth-token",
+           "pub-key without priv-key is for tokens that are signed elsewhere, and Coord accepts "
+           "only its own. Give the clients passwords or certificates, and remove it");
     }
   }
 

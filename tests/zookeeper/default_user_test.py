@@ -3,12 +3,15 @@
 import contextlib
 import itertools
 import json
+import resource
+import ssl
 import subprocess
+import tempfile
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 import raw_client as zk
-from harness import eventually, free_port, slow
+from harness import BIN, eventually, free_port, slow
 from secured import Secured, errors, login
 
 
@@ -87,6 +90,56 @@ class DefaultUser(unittest.TestCase):
         client = self.resume(client, self.cluster.ports[self.cluster.leader()])
         self.assertEqual(client.pipeline([login("bob"), zk.exists("/bob")])[1].value.owner, client.session)
         self.assertEqual(self.connect().ok(zk.exists("/guest/lock")).owner, client.session)
+
+    def await_closing(self, client):
+        client.socket.settimeout(10)  # well within the session's timeout
+        self.assertRaises(ConnectionError, client.receive)
+
+    @slow
+    def test_PasswordAheadOfItsUser_IsAskedForAgain_AndKeepsTheLock(self):
+        self.start(2, enabled=False)
+        others = [self.connect() for _ in range(3)]
+        for other, digest in zip(others, ["only:for-acls", "ann:wrong", "ann:ann-password"]):
+            self.assertEqual(errors(other, zk.auth(digest), zk.sync()), [0, 0])
+        bob = self.connect()
+        self.assertEqual(errors(bob, login("bob"), zk.auth("only:for-acls"), zk.create("/bob", flags=zk.EPHEMERAL)),
+                         [0, 0, 0])
+        self.cluster.add_tenant("bob", "/bob")
+        self.await_closing(bob)
+        bob = self.resume(bob)
+        bob.ok(login("bob"))
+        self.cluster.enable()
+        self.assertEqual(errors(bob, zk.exists("/guest"), zk.delete("/bob")), [zk.NO_AUTH, 0])
+        for other in others:
+            other.ok(zk.sync())
+
+    @slow
+    def test_PasswordThatIsSetLater_IsAskedForAgain_BehindManyConnections(self):
+        self.start()
+        resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+        for _ in range(1100):  # more than the member checks at a time
+            self.connect()
+        ann = self.connect()
+        self.assertEqual(errors(ann, zk.auth("ann:next-password"), zk.create("/ann")), [0, zk.NO_AUTH])
+        self.cluster.coordctl("user", "passwd", "ann", "--password-stdin", stdin="next-password")
+        self.await_closing(ann)
+        self.assertEqual(errors(self.resume(ann), zk.auth("ann:next-password"), zk.create("/ann")), [0, 0])
+
+    @slow
+    def test_CertificateAheadOfItsUser_IsAskedForAgain(self):
+        pki = self.enterContext(tempfile.TemporaryDirectory()) + "/pki"
+        for command in ["init", pki], ["issue", pki, "--member", "n1=127.0.0.1", "--user", "bob"]:
+            subprocess.run([BIN / "coordctl", "cert", *command], check=True, capture_output=True)
+        self.start(1, f"--tls-ca={pki}/ca.crt", f"--tls-cert={pki}/n1.crt", f"--tls-key={pki}/n1.key",
+                   "--tls-mode=optional")
+        tls = ssl.create_default_context(cafile=f"{pki}/ca.crt")
+        tls.load_cert_chain(f"{pki}/bob.crt", f"{pki}/bob.key")
+        bob = self.enterContext(zk.Client(self.port, tls=tls))
+        self.assertEqual(errors(bob, zk.create("/bob")), [zk.NO_AUTH])
+        self.cluster.add_tenant("bob", "/bob")
+        self.await_closing(bob)
+        self.resume(bob).ok(zk.create("/bob"))
+        self.assertEqual(self.owner(bob), "bob")
 
     @slow
     def test_IdleSession_Exists_AndOutlastsTheEnablingOfAccessControl(self):

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "raft/base/printable.h"
 #include "schema/tree.h"
 #include "service/api/activity/client_activity.h"
 #include "service/api/calls.h"
@@ -16,6 +17,8 @@ namespace {
 // events for each of thousands of connections. Beyond this total, the feeds that have many end.
 constexpr std::size_t kQueuedEventsMax = 2'000'000;
 constexpr std::size_t kFewEvents = 128;
+// In one turn of the loop. Requests and events check their login themselves, so the rest can wait.
+constexpr std::size_t kLoginChecksMax = 1024;
 
 std::size_t bytes_of(const TreeEvent& event) {
   return sizeof(TreeEvent) + sizeof(std::string) + event.path->size();
@@ -32,6 +35,12 @@ bool is_same_hash(std::string_view a, std::string_view b) {
   int difference = 0;
   for (std::size_t i = 0; i < a.size(); ++i) difference |= a[i] ^ b[i];
   return difference == 0;
+}
+
+// Changes when the user is added or gets a password. Zero if there is no such user.
+Index credentials_version(const Context& api, std::string_view name) {
+  const UserRecord* user = api.deps.state.access().user(name);
+  return user == nullptr ? Index() : std::max(user->added_at, user->password_set_at);
 }
 
 }  // namespace
@@ -62,6 +71,7 @@ void TreeConnection::bind(const std::shared_ptr<ApiConnection>& connection) {
   CHECK(link_ == nullptr, "a feed has one connection");
   connection_ = connection;
   link_ = connection->caller->link;
+  note_name(connection->peer.certificate_name);
   if (watcher_ == nullptr) return;
   watcher_->shown = &link_->watches;
   watcher_->holder = connection->peer.holder.get();
@@ -95,6 +105,7 @@ bool TreeConnection::add_id(std::string_view scheme, std::string_view id) {
   if (std::ranges::find(ids_, added) != ids_.end()) return true;
   if (ids_.size() >= limits::kAclIdsMax || id.size() > limits::kAclIdBytesMax) return false;
   ids_.push_back(std::move(added));
+  if (scheme == "digest") note_name(id.substr(0, id.find(':')));
   if (const auto connection = connection_.lock()) connection->caller = remake_caller(*connection);
   return true;
 }
@@ -194,11 +205,31 @@ std::optional<TreeEvent> TreeConnection::take(Revision up_to) {
 
 // A token can be newer than the barrier before one check, but not than that before the next.
 void TreeConnection::check_login() {
+  // Also while access control is off, so that the client has its rights when that is enabled.
+  if (const Status named = check_names(); !named.ok()) return end(named.error());
+  if (!api_.gate.enabled()) return;
   const CallerPtr who = caller();
   // The front end gives a new connection some time to log in.
   const bool is_new = who == nullptr || (who->user.empty() && watcher_->watches.empty());
   const Status valid = is_new ? Status::success() : api_.gate.authenticate(*who);
   if (std::exchange(login_failed_, !valid.ok()) && !valid.ok()) end(valid.error());
+}
+
+void TreeConnection::note_name(std::string_view user) {
+  if (!user.empty()) names_.emplace_back(user, credentials_version(api_, user));
+}
+
+// A client sends its credentials once for each connection. If they have become a user's since, it
+// would stay the default user, and keep locks that it has no right to release.
+Status TreeConnection::check_names() const {
+  if (names_.empty() || !has_default_user()) return Status::success();
+  for (const auto& [name, noted] : names_) {
+    const Index version = credentials_version(api_, name);
+    if (version.is_zero() || version == noted) continue;
+    return make_error(ErrorCode::kUnauthenticated,
+                      "user {} is new or has a new password: log in again", printable(name));
+  }
+  return Status::success();
 }
 
 void TreeConnection::end(Error reason) {
@@ -280,8 +311,12 @@ void TreeHub::end_all(const Error& reason) {
 }
 
 void TreeHub::check_logins() {
-  if (!api_.gate.enabled()) return;
-  for (auto next = open_.begin(); next != open_.end();) (next++)->second->check_login();
+  if (api_.deps.state.access().user_count() == 0) return;
+  auto next = open_.lower_bound(next_to_check_);
+  for (std::size_t left = kLoginChecksMax; left > 0 && next != open_.end(); --left) {
+    (next++)->second->check_login();
+  }
+  next_to_check_ = next == open_.end() ? 0 : next->first;
 }
 
 void TreeHub::visit_watches(std::uint64_t after,

@@ -76,6 +76,8 @@ class TreeConnection final : public TreeFeed {
 
   CallerPtr caller() const;  // null unless bound
   void check_login();
+  void note_name(std::string_view user);
+  Status check_names() const;
 
   Context& api_;
   TreeHub& hub_;
@@ -83,6 +85,9 @@ class TreeConnection final : public TreeFeed {
   std::shared_ptr<MeteredLink> link_;             // holds Watcher::shown
   std::unique_ptr<WatchTable::Watcher> watcher_;  // null once the feed has ended
   std::vector<std::pair<std::string, std::string>> ids_;
+  // The user names in the client's certificate and digests, each with credentials_version() as it
+  // was when the name arrived.
+  std::vector<std::pair<std::string, Index>> names_;
   std::deque<TreeEvent> events_;
   std::size_t bytes_ = 0;
   Status status_;
@@ -139,9 +144,10 @@ class TreeHub final {
   std::map<std::uint64_t, TreeConnection*> open_;
   std::map<std::pair<LeaseId, std::uint64_t>, TreeConnection*> by_session_;
   std::uint64_t last_number_ = 0;
-  std::size_t queued_events_ = 0;  // in all feeds
-  std::size_t held_records_ = 0;   // the estimates of all HeldReads
-  std::size_t held_bytes_ = 0;     // their results
+  std::uint64_t next_to_check_ = 0;  // the number at which check_logins() goes on
+  std::size_t queued_events_ = 0;    // in all feeds
+  std::size_t held_records_ = 0;     // the estimates of all HeldReads
+  std::size_t held_bytes_ = 0;       // their results
   const StateWatchSource source_;
   QuorumMonitor quorum_;  // last, because it calls the others
 };

@@ -35,6 +35,9 @@ using RevisionAtCall =
     capnp::CallContext<schema::Kv::RevisionAtParams, schema::Kv::RevisionAtResults>;
 
 rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, CallerPtr caller);
+// For calls without a read barrier. Fails with kNoQuorum at a server that has not joined its
+// cluster, where existing keys would seem to be missing.
+Status check_joined(Context& api);
 // `sink` as in DirectRead.
 rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr caller,
                            const DirectRead::Sink* sink);

@@ -242,6 +242,8 @@ rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller
     auto barrier = api.barrier.wait(api.deadline(call.getParams().getDeadlineMs()));
     const Status status = co_await std::move(barrier);
     if (!status.ok()) co_return refuse(api, call, status.error());
+  } else if (const Status joined = check_joined(api); !joined.ok()) {
+    co_return refuse(api, call, joined.error());
   }
   if (api.snapshots >= kReadersMax) {
     Error error = make_error(ErrorCode::kOverloaded, "{} snapshots are being read from {} already",

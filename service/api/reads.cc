@@ -394,6 +394,16 @@ struct HistoryPage {
 
 }  // namespace
 
+Status check_joined(Context& api) {
+  const auto why = api.deps.peers.why_not_serving();
+  // A restored member has its data before its cluster's first start.
+  if (!why || (!api.deps.state.revision().is_zero() &&
+               api.deps.node.status().configuration.contains(api.options.self))) {
+    return Status::success();
+  }
+  return make_error(ErrorCode::kNoQuorum, "{}", *why);
+}
+
 rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr caller,
                            const DirectRead::Sink* sink) {
   const auto params = call.getParams();
@@ -408,7 +418,9 @@ rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr ca
   const Instant deadline = api.deadline(params.getDeadlineMs());
   auto barrier = wait_for_consistency(api, params.getConsistency(), deadline, got);
   Status status = co_await std::move(barrier);
-  if (status.ok() && got.which != schema::Consistency::LINEARIZABLE && api.gate.enabled()) {
+  const bool is_weak = got.which != schema::Consistency::LINEARIZABLE;
+  if (status.ok() && is_weak) status = check_joined(api);
+  if (status.ok() && is_weak && api.gate.enabled()) {
     auto refreshing = refresh_rules(api, *caller, reads);
     status = co_await std::move(refreshing);
   }
@@ -430,23 +442,6 @@ rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call, Caller
   co_await std::move(reading);
 }
 
-namespace {
-
-// The times of changes never decrease, so after one from the future it is unknown when the others
-// were made.
-Result<Revision> find_revision_at(const State& state, std::uint64_t time_ms, std::uint64_t now_ms) {
-  const auto found = state.revision_at(time_ms);
-  const auto dated = state.revision_at(now_ms + PeerClocks::kTolerance.count());
-  const auto newest = state.revision_at(UINT64_MAX);
-  if (!found || !dated || !newest || *found != *dated || *dated == *newest) return found;
-  return make_error(ErrorCode::kUnsupported,
-                    "the changes after revision {} have times in the future, because a member's "
-                    "clock was or is wrong: read by revision instead",
-                    *dated);
-}
-
-}  // namespace
-
 rpc::Task<void> serve_revision_at(Context& api, Flow&, RevisionAtCall call, CallerPtr caller) {
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto awaiting = await_level(api, 2, "reading by time", deadline);
@@ -460,7 +455,7 @@ rpc::Task<void> serve_revision_at(Context& api, Flow&, RevisionAtCall call, Call
   const std::uint64_t now_ms = api.deps.clock.wall_ms();
   std::uint64_t time_ms = call.getParams().getTimeMs();
   if (call.getParams().getAgo()) time_ms = now_ms - std::min(now_ms, time_ms);
-  const auto found = find_revision_at(api.deps.state, time_ms, now_ms);
+  const auto found = api.deps.state.certain_revision_at(time_ms, now_ms);
   if (!found) co_return refuse(api, call, found.error());
   auto out = respond(api, call);
   out.setRevision(found->value());

@@ -562,7 +562,7 @@ class Operations(Case):
     def test_upgrade(self):
         self.assertTrue(call("POST", "/v1/upgrade/hold")["upgrade_held"])
         self.assertFalse(call("DELETE", "/v1/upgrade/hold")["upgrade_held"])
-        self.assertEqual(call("POST", "/v1/upgrade/finish")["oldest_version"], "0.5")
+        self.assertEqual(call("POST", "/v1/upgrade/finish")["oldest_version"], "0.6")
 
     def test_events(self):
         self.assertIn("leader", [event["kind"] for event in call("GET", "/v1/events?since=1h")["events"]])
@@ -595,6 +595,9 @@ class Operations(Case):
             member.start()
             self.addCleanup(member.kill)
             eventually("it waits", lambda: "waits to be added" in member.log())
+            for target in "/v1/kv/k?consistency=local", "/v1/snapshot?local":
+                refused = member.request("GET", target)
+                self.assertEqual((refused.status, b"waits to be added" in refused.body), (503, True), target)
             call("POST", "/v1/members", {"name": name, "peer": member.peer_address}, status=201)
             eventually("it has caught up", lambda: call("GET", f"/v1/members/{name}?progress").get("caught_up"))
             return member

@@ -104,13 +104,7 @@ kj::Promise<Status> send_probe(schema::Kv::Client kv, Probe probe) {
   auto request = kv.readRequest();
   request.initReads(1)[0].initRange().setBegin(key);
   if (probe == Probe::kLocalGet) request.initConsistency().setLocal();
-  return request.send().then([](auto&& response) -> Status {
-    // A member that was never added has no rules, and no keys to protect.
-    if (!response.hasFailure() && response.getHeader().getRevision() == 0) {
-      return make_error(ErrorCode::kNoQuorum, "the member is empty");
-    }
-    return status_of_batch(response);
-  });
+  return request.send().then([](auto&& response) { return status_of_batch(response); });
 }
 
 void check_probe(Simulation& simulation, const Tenant& tenant, Host member, Probe probe,

@@ -445,7 +445,7 @@ Status check_default_user(const Values& values, ServerConfig& config) {
   return invalid("{}: {}", location_of(values, {"zookeeper-default-user"}),
                  user == config.first_admin
                      ? "it must not be an administrator, but it is also first-admin"
-                     : "it applies only to listen-zookeeper: add that setting");
+                     : "it applies only to listen-zookeeper: add that setting, or remove this one");
 }
 
 Result<ServerConfig> derive_config(const Values& values, bool rebuild) {

@@ -249,7 +249,8 @@ void LocalMembership::log_claim(ClusterId other, const std::string& address) {
       "{:016x}. {}{}",
       printable(address), identity_.name, other.value(), cluster().value(),
       identity_.initial.size() == 1
-          ? "This member started its own cluster. If that was unintended, empty its data directory "
+          ? "This member started its own cluster. If it was restored to replace the other, stop "
+            "the other's members. If its cluster was unintended, empty its data directory "
             "and start it with the same --initial-cluster as the others, or with --join"
           : "One of the two has another --initial-cluster, was restored from a backup without the "
             "other, or has the data directory of an earlier cluster. To make it a member of the "

@@ -44,8 +44,9 @@ std::string explain(const raft::DialFailure& failure, const Identity& self, Clus
   if (!theirs.ok()) return who + " belongs to another cluster";
   if (theirs->size() == 1) {
     return who +
-           " has started its own cluster: was --initial-cluster forgotten there? If so, empty its "
-           "data directory and start it with the same list as the others";
+           " has started its own cluster. If it was restored to replace this cluster, keep its "
+           "data and stop this member. Or was --initial-cluster forgotten there? Only then, empty "
+           "its data directory and start it with the same list as the others";
   }
   const MemberList ours = initial_members(self);
   if (ours.size() > 1 && ours != *theirs) {

@@ -600,7 +600,8 @@ TEST(Config, ZooKeeperSettings_AreParsed_AndConflictsAreRefused) {
   for (const auto& [flag, reason] :
        {std::pair("--zookeeper-max-packet-bytes=8MiB", "7340032"),
         {"--zookeeper-max-session-timeout-ms=3s", "(4000) must not be more than"},
-        {"--zookeeper-default-user=guest", "applies only to listen-zookeeper"},
+        {"--zookeeper-default-user=guest",
+         "applies only to listen-zookeeper: add that setting, or remove this one"},
         {"--listen-zookeeper=127.0.0.1:4701", "is also listen-client"}}) {
     EXPECT_NE(refused({flag}).text.find(reason), std::string::npos) << flag;
   }

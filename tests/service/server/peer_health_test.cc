@@ -217,6 +217,7 @@ TEST_F(DialFailureMessage, NamesTheMemberThatAnswered) {
 TEST_F(DialFailureMessage, SuggestsAMissingList_WhenThePeerIsAlone) {
   found_.initial_cluster = "n2=h:2";
   EXPECT_THAT(of(found_), HasSubstr("was --initial-cluster forgotten there?"));
+  EXPECT_THAT(of(found_), HasSubstr("restored to replace this cluster, keep its data"));
 }
 
 TEST_F(DialFailureMessage, IsGeneric_WhenAnOlderVersionSendsNoList) {

@@ -17,11 +17,23 @@ namespace coord::ctl {
 
 namespace {
 
+// Terminals also obey the C1 controls, the line separators, and the controls of text direction.
+bool is_control(std::uint32_t point) {
+  return point < 0x20 || (point >= 0x7f && point <= 0x9f) || (point >= 0x2028 && point <= 0x202e) ||
+         (point >= 0x2066 && point <= 0x2069);
+}
+
 std::string escape_all(std::string_view bytes, bool text, char quote) {
   std::string escaped;
   escaped.reserve(bytes.size());
-  for (const char c : bytes) {
+  while (!bytes.empty()) {
+    const char c = bytes.front();
     const auto byte = static_cast<unsigned char>(c);
+    const Utf8Character next = text && byte >= 0x80
+                                   ? decode_utf8(bytes)
+                                   : Utf8Character{.point = byte, .size = 1, .valid = byte < 0x80};
+    const std::string_view character = bytes.substr(0, next.size);
+    bytes.remove_prefix(next.size);
     if (c == '\n') {
       escaped += "\\n";
     } else if (c == '\t') {
@@ -31,10 +43,11 @@ std::string escape_all(std::string_view bytes, bool text, char quote) {
     } else if (c == '\\' || (c == quote && quote != '\0')) {
       escaped += '\\';
       escaped += c;
-    } else if (byte < 0x20 || byte == 0x7f || (byte >= 0x80 && !text)) {
-      escaped += fmt::format("\\x{:02x}", byte);
+    } else if (!next.valid || is_control(next.point)) {
+      for (const char each : character)
+        escaped += fmt::format("\\x{:02x}", static_cast<unsigned char>(each));
     } else {
-      escaped += c;
+      escaped += character;
     }
   }
   return escaped;
@@ -105,6 +118,12 @@ Result<std::string> unescape(std::string_view text) {
 Result<PointInTime> parse_time(const std::string& text, std::uint64_t now_ms) {
   if (const auto ago = parse_duration(text)) return PointInTime{.time = *ago, .ago = true};
   const auto point = parse_date_time(text, now_ms);
+  if (!point && parse_date_time(text + "Z", now_ms)) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "'{}' needs Z or an offset, as in +01:00: daylight saving time repeats or "
+                      "skips it, or this machine does not know the zone in TZ",
+                      text);
+  }
   if (!point) {
     return make_error(ErrorCode::kInvalidArgument,
                       "'{}' is neither a duration, as in 10m, nor a time, as in 14:30, 2024-05-01, "

@@ -8,6 +8,7 @@
 #include <ctime>
 
 #include "raft/base/date_time.h"
+#include "raft/base/encoding.h"
 
 namespace coord::ctl {
 
@@ -21,6 +22,14 @@ TEST(Escape, PrintableText_StaysAsItIs) {
 TEST(Escape, BytesThatAreNotText_BecomeHex) {
   EXPECT_EQ(escape(std::string_view("\xff\x00", 2)), "\\xff\\x00");
   EXPECT_EQ(escape("tab\tline\nback\\"), "tab\\tline\\nback\\\\");
+}
+
+TEST(Escape, ControlsBeyondAscii_BecomeHex_AndTheirNeighboursStay) {
+  EXPECT_EQ(escape("ü" + encode_utf8(0x9b) + "2J"), "ü\\xc2\\x9b2J");
+  EXPECT_EQ(escape(encode_utf8(0x202e) + encode_utf8(0x2066)), "\\xe2\\x80\\xae\\xe2\\x81\\xa6");
+  for (const unsigned point : {0xa0u, 0x5d0u, 0x200du, 0x202fu, 0x1f600u}) {
+    EXPECT_EQ(escape(encode_utf8(point)), encode_utf8(point));
+  }
 }
 
 RC_GTEST_PROP(Escape, AnyBytes_FitInOneField_AndRoundTrip, (const std::vector<char>& content)) {
@@ -86,6 +95,25 @@ TEST_F(PastTimes, WithADate_AreLocal_UnlessTheyHaveAZone) {
   EXPECT_EQ(at("2026-01-02T10:30:05.25Z"), "2026-01-02T10:30:05.250Z");
   EXPECT_EQ(at("2026-01-02T10:30:05+02:00"), "2026-01-02T08:30:05.000Z");
   EXPECT_EQ(at("12:30"), "2026-01-02T11:30:00.000Z");
+}
+
+TEST_F(PastTimes, WithAZoneButNoDate_TakeThatZonesDate) {
+  set_zone("LINT-14");
+  EXPECT_EQ(at("13:00 UTC"), "2026-01-01T13:00:00.000Z");
+  set_zone("PST8");
+  EXPECT_EQ(at("00:30+13:00"), "2026-01-02T11:30:00.000Z");
+}
+
+TEST_F(PastTimes, ThatAreLocal_MustBeUnambiguous) {
+  set_zone("CET-1CEST,M3.5.0,M10.5.0/3");
+  EXPECT_EQ(at("2025-03-30 02:30"), "error");
+  EXPECT_EQ(at("2025-10-26 02:30"), "error");
+  EXPECT_EQ(at("2025-10-26 03:00"), "2025-10-26T02:00:00.000Z");
+  for (const char* unknown : {"Europe/Nowhere", "US/Nowhere"}) {
+    set_zone(unknown);
+    EXPECT_EQ(at("11:00"), "error") << unknown;
+    EXPECT_EQ(at("11:00Z"), "2026-01-02T11:00:00.000Z");
+  }
 }
 
 // The times that `history` prints must be valid for `get --at`.

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from harness import ENVIRONMENT, STEADY, Cluster, eventually
 
-LONG = "--ttl-ms", "120000"  # longer than any wait here, so only a hand-over moves a grant
+LONG = "--ttl-ms", "60000"  # longer than any wait here, so only a hand-over moves a grant
 
 
 def start(*words):
@@ -49,7 +49,7 @@ def locked_worker():
 
 def elected_service():
     def leads(name):
-        eventually(f"{name} leads", lambda: f"{name} heartbeat" in str(get("elections/demo/service").get("holders")))
+        eventually(f"{name} leads", lambda: f"{name} heartbeat" in str(get("elections/demo/service").get("value")))
     ann = start("ann", *LONG)
     leads("ann")
     bob = start("bob", *LONG)

@@ -87,11 +87,11 @@ Status write_fully(int file, std::string_view bytes, const std::filesystem::path
 }
 
 void prefetch_file(const std::filesystem::path& path, const std::function<bool()>& keep_going) {
-  constexpr std::size_t kPieceBytes = std::size_t{1} << 20;
   const FileDescriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-  const auto buffer = std::make_unique<char[]>(kPieceBytes);
-  for (off_t offset = 0; file.valid() && keep_going(); offset += static_cast<off_t>(kPieceBytes)) {
-    if (::pread(file.get(), buffer.get(), kPieceBytes, offset) <= 0) return;
+  const auto buffer = std::make_unique<char[]>(kPrefetchBytes);
+  for (off_t offset = 0; file.valid() && keep_going();
+       offset += static_cast<off_t>(kPrefetchBytes)) {
+    if (::pread(file.get(), buffer.get(), kPrefetchBytes, offset) <= 0) return;
   }
 }
 

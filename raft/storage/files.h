@@ -33,6 +33,7 @@ Result<std::size_t> read_fully(int file, std::span<char> buffer, const std::file
 [[nodiscard]] Status write_fully(int file, std::string_view bytes,
                                  const std::filesystem::path& name);
 
+inline constexpr std::size_t kPrefetchBytes = std::size_t{1} << 20;  // per call of `keep_going`
 // Reads the file sequentially to load it into the page cache: the database's own random page reads
 // are about a hundred times slower. Stops when `keep_going` returns false. Ignores read errors,
 // which the actual reader will get too.

@@ -15,16 +15,20 @@ constexpr std::int64_t kScrubStepBytesMax = std::int64_t{16} << 20;
       make_error(ErrorCode::kCorrupt, "table {} is damaged: {}", static_cast<int>(table), how)};
 }
 
+double scrub_pass_bytes(Database::Space space, const StoredTables& tables) {
+  std::uint64_t total = space.file_bytes - space.free_bytes;
+  for (std::size_t i = 0; i < kTableCount; ++i) {
+    total += kScrubRecordBytes * tables.sum(static_cast<Table>(i)).records;
+  }
+  return static_cast<double>(total);
+}
+
 // A small database is in the page cache, and is read every few seconds. A large one must be read
 // from the disk, so the rate falls as the size grows, until a pass takes the longest time allowed.
 std::int64_t scrub_bytes_per_second(Database::Space space, const StoredTables& tables,
                                     std::uint64_t pass_seconds_max) {
   constexpr double kSmallPassSeconds = 5;
-  std::uint64_t total = space.file_bytes - space.free_bytes;
-  for (std::size_t i = 0; i < kTableCount; ++i) {
-    total += kScrubRecordBytes * tables.sum(static_cast<Table>(i)).records;
-  }
-  const auto bytes = static_cast<double>(total);
+  const double bytes = scrub_pass_bytes(space, tables);
   const double scale = std::max(1.0, bytes / kScrubFirstBytes);
   const double pass_seconds =
       std::min(kSmallPassSeconds * scale * scale, static_cast<double>(pass_seconds_max));
@@ -33,9 +37,13 @@ std::int64_t scrub_bytes_per_second(Database::Space space, const StoredTables& t
 
 }  // namespace
 
-Status scrub(Database& database, const std::function<bool()>& keep_going) {
+Status scrub(Database& database, const std::function<bool()>& keep_going,
+             const std::function<void(double)>& progress) {
   try {
     database.check_structure();
+    const double total =
+        progress ? scrub_pass_bytes(database.space(), StoredTables(*database.read())) : 0;
+    double done = 0;
     for (Scrub pass; pass.table_ < kTableCount; ++pass.table_) {
       // One transaction per table, because an open one keeps freed space from being reused. The
       // large values may take minutes, so they are counted first, and then read in several.
@@ -49,11 +57,14 @@ Status scrub(Database& database, const std::function<bool()>& keep_going) {
           table_is_damaged(Table::kValues, "records are missing or duplicated");
         }
       }
-      do {
+      for (bool at_end = false; !at_end;) {
         if (!keep_going()) return {};
         if (is_values) read->renew();
         pass.credit_ = kScrubStepBytesMax;
-      } while (!pass.continue_table(*read));
+        at_end = pass.continue_table(*read);
+        done += static_cast<double>(kScrubStepBytesMax - pass.credit_);
+        if (done < total) progress(done / total);
+      }
     }
     return {};
   } catch (const DatabaseFailure& failure) {

@@ -19,7 +19,9 @@ namespace coord::service {
 inline constexpr std::uint64_t kScrubFirstBytes = std::uint64_t{64} << 20;
 
 // One pass at full speed. Any thread. Returns success early if `keep_going` returns false.
-[[nodiscard]] Status scrub(Database& database, const std::function<bool()>& keep_going);
+// `progress` gets an estimate of the part that is done, from 0 to 1.
+[[nodiscard]] Status scrub(Database& database, const std::function<bool()>& keep_going,
+                           const std::function<void(double)>& progress = {});
 
 // Endless passes in short steps, between which no transaction is open. The sums of a table that
 // changes during a pass are not compared. One thread at a time.
@@ -30,7 +32,8 @@ class Scrub {
   Result<bool> step(Database& database, std::uint64_t pass_seconds_max);
 
  private:
-  friend Status scrub(Database& database, const std::function<bool()>& keep_going);
+  friend Status scrub(Database& database, const std::function<bool()>& keep_going,
+                      const std::function<void(double)>& progress);
 
   // Continues until the credit is used up, or returns true at the end of the table.
   bool continue_table(const ReadTransaction& read);

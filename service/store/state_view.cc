@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "raft/storage/files.h"
 #include "raft/storage/posix_file_system.h"
 #include "service/store/fault_guard.h"
 #include "service/store/lmdb_database.h"
@@ -77,12 +78,26 @@ void StateView::load() {
   for (const Table table : kAppended) ends_[static_cast<std::size_t>(table)] = stored_->end(table);
 }
 
-Status StateView::check(std::uint64_t scrub_bytes_max) const {
+Status StateView::check(std::uint64_t scrub_bytes_max, const Progress& progress) const {
+  const auto report = [&](std::string_view step, double done) {
+    if (progress) progress(step, done);
+    return true;
+  };
+  // First, because a salvage reads everything after a failed check too.
+  std::error_code missing;
+  const std::uint64_t bytes = std::filesystem::file_size(directory_ / kDataFile, missing);
+  std::uint64_t pieces = 0;
+  prefetch_file(directory_ / kDataFile, [&] {
+    const std::uint64_t read = pieces++ * kPrefetchBytes;
+    return bytes <= scrub_bytes_max && read < bytes &&
+           report("read", static_cast<double>(read) / static_cast<double>(bytes));
+  });
   if (!journal_status_.ok()) return journal_status_;
   Status status = database_->check_files();
   const Status survived = guard_faults([&] {
     if (!status.ok() || database_->space().file_bytes > scrub_bytes_max) return;
-    status = scrub(*database_, [] { return true; });
+    status = scrub(
+        *database_, [] { return true; }, std::bind_front(report, "verified"));
   });
   if (!survived.ok()) status = survived;
   return status.ok() ? status : name_state_file(directory_, status.error());

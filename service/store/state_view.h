@@ -25,7 +25,9 @@ class StateView final : public Tables {
   static std::unique_ptr<StateView> empty();
 
   // Checks that the files are complete and belong together, and scrubs a state of up to that size.
-  [[nodiscard]] Status check(std::uint64_t scrub_bytes_max) const;
+  // `progress` is called often, with a verb and the part of that step that is done.
+  using Progress = std::function<void(std::string_view step, double done)>;
+  [[nodiscard]] Status check(std::uint64_t scrub_bytes_max, const Progress& progress = {}) const;
 
   raft::LogId applied() const;
   raft::LogId installed() const { return position_.installed; }

@@ -4,9 +4,11 @@ import json
 import os
 import re
 import shutil
+import signal
 import struct
 import sys
 import unittest
+from pathlib import Path
 
 from harness import ROOT, Cluster, Group, eventually
 
@@ -307,6 +309,21 @@ class Scrub(Case):
         damage(self.values, b"<a?")
         self.cluster.start()
         self.assertFalse((self.data / "suspect").exists())
+
+    def test_the_check_after_an_abort_is_logged_and_reads_ahead(self):
+        self.start()
+        self.ctl("import", stdin="".join(json.dumps({"key": str(n), "value": "." * 250}) + "\n" for n in range(50_000)))
+        self.member.stop()
+        self.cluster.start()
+        self.member.signal(signal.SIGABRT)
+        self.member.process.wait()
+        with self.database.open("rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        self.member.start()
+        self.cluster.start()
+        major_faults = int(Path(f"/proc/{self.member.process.pid}/stat").read_text().split()[11])
+        self.assertLess(major_faults, self.database.stat().st_size / PAGE / 4)
+        self.assertIn("checking the whole state", self.member.log())
 
 
 class Recover(Case):

@@ -98,7 +98,14 @@ Status check_state(const std::filesystem::path& directory, std::uint64_t scrub_b
                    const MatchLog& match_log) {
   const auto state = open_stopped_state(directory);
   if (!state.ok()) return state.error();
-  if (Status intact = (*state)->check(scrub_bytes_max); !intact.ok()) return intact;
+  auto logged = std::chrono::steady_clock::now();
+  const auto progress = [&](std::string_view step, double done) {
+    const auto now = std::chrono::steady_clock::now();
+    if (now - logged < seconds(2)) return;
+    logged = now;
+    spdlog::info("checking the state: {} {:.0f}%", step, 100 * done);
+  };
+  if (Status intact = (*state)->check(scrub_bytes_max, progress); !intact.ok()) return intact;
   return match_log((*state)->applied(), (*state)->installed());
 }
 
@@ -167,6 +174,9 @@ Status open_storage(rpc::Loop& loop, ClusterId cluster, MemberId self, MemberPar
   const std::filesystem::path suspect = parts.data_directory / kSuspectMarker;
   const std::uint64_t scrub_bytes_max =
       std::filesystem::exists(suspect, ignored) ? UINT64_MAX : kScrubFirstBytes;
+  if (scrub_bytes_max == UINT64_MAX) {
+    spdlog::info("checking the whole state first, because the last run crashed or found damage");
+  }
   Status matches = is_format1(parts.state_directory / kDataFile)
                        ? migrate_state(parts.state_directory, match_log)
                        : check_state(parts.state_directory, scrub_bytes_max, match_log);

@@ -9,10 +9,17 @@ namespace {
 
 // Short enough that no drift exceeds the tolerance.
 constexpr seconds kReadingLifetime{30};
+constexpr std::size_t kOffsetsMax = 16;
 
 milliseconds offset_of(PeerClocks::Time time) {
   return milliseconds(time.wall_ms) -
          std::chrono::floor<milliseconds>(time.boot.time_since_epoch());
+}
+
+auto close_to(milliseconds offset) {
+  return [offset](milliseconds other) {
+    return std::chrono::abs(other - offset) <= PeerClocks::kTolerance;
+  };
 }
 
 }  // namespace
@@ -31,12 +38,21 @@ void PeerClocks::note(MemberId peer, Time time, const std::vector<MemberId>& vot
     };
     if (2 * std::ranges::count_if(readings_, agrees) > std::ssize(voters)) majority_ = reading;
   }
+  if (!majority_) return;
+  offsets_.erase(std::ranges::find_if(offsets_, close_to(majority_->offset)), offsets_.end());
+  if (offsets_.size() == kOffsetsMax) offsets_.pop_back();
+  offsets_.push_back(majority_->offset);
 }
 
 milliseconds PeerClocks::skew(Time own) const {
   if (!majority_ || majority_->expires <= own.boot) return {};
   const milliseconds ahead = offset_of(own) - majority_->offset;
   return std::chrono::abs(ahead) > kTolerance ? ahead : milliseconds(0);
+}
+
+std::uint64_t PeerClocks::corrected(Time own) const {
+  if (std::ranges::any_of(offsets_, close_to(offset_of(own)))) return own.wall_ms;
+  return own.wall_ms - static_cast<std::uint64_t>(skew(own).count());
 }
 
 }  // namespace coord::service

@@ -2,6 +2,8 @@
 // wrong, because one timestamp from the future spoils all later ones, and tokens expire by it.
 //
 // Their clocks are kept relative to the boot clock, so a jump is corrected from its first moment.
+// But a majority that has jumped away from this member's time does not replace it: machines that
+// share a time source go wrong together.
 //
 // Loop thread.
 #pragma once
@@ -30,9 +32,7 @@ class PeerClocks final {
   // By how much this member's clock is ahead of the majority's. Zero unless that is known and
   // beyond the tolerance.
   milliseconds skew(Time own) const;
-  std::uint64_t corrected(Time own) const {
-    return own.wall_ms - static_cast<std::uint64_t>(skew(own).count());
-  }
+  std::uint64_t corrected(Time own) const;
 
  private:
   struct Reading {
@@ -42,6 +42,8 @@ class PeerClocks final {
 
   std::map<MemberId, Reading> readings_;
   std::optional<Reading> majority_;
+  // The majority's newest offset, after those that it has jumped from and not returned to.
+  std::vector<milliseconds> offsets_;
 };
 
 }  // namespace coord::service

@@ -504,12 +504,17 @@ void Member::warn(const std::string& line) {
 std::vector<std::string> Member::warnings() {
   auto all = monitoring_ != nullptr ? monitoring_->warnings() : std::vector<std::string>();
   all.insert(all.end(), setting_warnings_.begin(), setting_warnings_.end());
-  const milliseconds skew = peer_clocks_.skew({environment_.wall_ms(), environment_.boot_clock()});
-  if (skew != milliseconds(0)) {
+  const PeerClocks::Time own{environment_.wall_ms(), environment_.boot_clock()};
+  const milliseconds skew = peer_clocks_.skew(own);
+  const std::string by = format_duration(std::chrono::round<seconds>(std::chrono::abs(skew)));
+  if (peer_clocks_.corrected(own) != own.wall_ms) {
     all.push_back(fmt::format(
-        "this machine's clock is {} {} a majority's, whose time the member uses instead",
-        format_duration(std::chrono::round<seconds>(std::chrono::abs(skew))),
+        "this machine's clock is {} {} a majority's, whose time the member uses instead", by,
         skew > milliseconds(0) ? "ahead of" : "behind"));
+  } else if (skew != milliseconds(0)) {
+    all.push_back(
+        fmt::format("a majority's clocks have jumped {} by {}; this member keeps its time",
+                    skew > milliseconds(0) ? "back" : "forward", by));
   }
   return all;
 }

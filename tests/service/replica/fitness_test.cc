@@ -109,5 +109,19 @@ TEST(PeerClocks, OwnClock_IsReplaced_WhileAMajorityContradictsIt) {
   EXPECT_EQ(clocks.corrected({kNow + kHour, boot + seconds(31)}), kNow + kHour);
 }
 
+TEST(PeerClocks, MajorityThatJumps_ReplacesNoSteadyClock) {
+  constexpr std::uint64_t kNow = 1'700'000'000'000;
+  constexpr std::uint64_t kHour = 3'600'000;
+  const Instant boot(seconds(50));
+  PeerClocks clocks;
+  for (const std::uint64_t theirs : {kNow, kNow + kHour, kNow - kHour, kNow}) {
+    for (const MemberId peer : {kTwo, kThree})
+      clocks.note(peer, {theirs, boot}, {kOne, kTwo, kThree});
+    EXPECT_EQ(clocks.corrected({kNow, boot}), kNow);
+    EXPECT_EQ(clocks.skew({kNow, boot}), milliseconds(kNow) - milliseconds(theirs));
+  }
+  EXPECT_EQ(clocks.corrected({kNow + kHour, boot}), kNow) << "now this one has jumped";
+}
+
 }  // namespace
 }  // namespace coord::service

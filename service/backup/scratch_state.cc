@@ -1,11 +1,7 @@
 #include "service/backup/scratch_state.h"
 
-#include <sys/mman.h>
-
 #include <chrono>
 #include <condition_variable>
-#include <cstdio>
-#include <fstream>
 #include <mutex>
 #include <system_error>
 #include <utility>
@@ -23,8 +19,6 @@ namespace coord::service {
 namespace fs = std::filesystem;
 
 namespace {
-
-constexpr milliseconds kUnmapEvery{200};
 
 Result<BackupSummary> load_database(const BackupSource& backup, const fs::path& directory) {
   auto builder = StateBuilder::begin(open_draft, directory);
@@ -52,28 +46,9 @@ struct ScratchState::Impl {
     if (store->storage_full()) throw DatabaseFailure{file_error("write", directory, ENOSPC)};
   }
 
-  // LMDB's pages count as this process's memory for as long as they are mapped, and a member's
-  // store never unmaps them. They stay in the page cache.
-  void unmap_pages() {
-    const auto now = std::chrono::steady_clock::now();
-    if (now < unmapped + kUnmapEvery) return;
-    unmapped = now;
-    std::ifstream maps("/proc/self/maps");
-    for (std::string line; std::getline(maps, line);) {
-      char* begin = nullptr;
-      char* end = nullptr;
-      if (line.ends_with((directory / kDataFile).native()) &&
-          std::sscanf(line.c_str(), "%p-%p", reinterpret_cast<void**>(&begin),
-                      reinterpret_cast<void**>(&end)) == 2) {
-        ::madvise(begin, static_cast<std::size_t>(end - begin), MADV_DONTNEED);
-      }
-    }
-  }
-
   fs::path directory;
   BackupSummary summary;
   raft::LogId checkpoint;  // only counts them: the directory is never opened again
-  std::chrono::steady_clock::time_point unmapped;
   raft::PosixFileSystem files;
   std::mutex mutex;
   std::condition_variable posted;
@@ -86,7 +61,7 @@ Result<std::unique_ptr<ScratchState>> ScratchState::load(const BackupSource& bac
   auto impl = std::make_unique<Impl>();
   std::error_code error;
   fs::create_directory(directory, error);
-  if (!error) impl->directory = fs::canonical(directory, error);
+  impl->directory = directory;
   if (error) return file_error("create", directory, error.value());
   auto summary = load_database(backup, impl->directory);
   if (!summary.ok()) return summary.error();
@@ -120,11 +95,7 @@ Tables& ScratchState::tables() {
 void ScratchState::spill() {
   Store& store = *impl_->store;
   impl_->run_completions(milliseconds(0));
-  impl_->unmap_pages();
-  while (!store.has_room()) {
-    impl_->run_completions(kUnmapEvery);
-    impl_->unmap_pages();
-  }
+  while (!store.has_room()) impl_->run_completions(milliseconds(200));
   if (store.checkpointing() || !store.checkpoint_due()) return;
   store.reclaim({});
   impl_->checkpoint.index = impl_->checkpoint.index.next();
@@ -148,7 +119,6 @@ Result<Revision> ScratchState::for_each_key(std::string_view prefix, Revision re
     if (!page->more) return page->revision;
     cursor = std::move(page->cursor);
     query.resume = page->resume;
-    impl_->unmap_pages();
   }
 } catch (const DatabaseFailure& failure) {
   return failure.error;
@@ -156,10 +126,7 @@ Result<Revision> ScratchState::for_each_key(std::string_view prefix, Revision re
 
 Status ScratchState::save(raft::LogId position, const BackupLabel& label,
                           const ByteSink& sink) try {
-  const auto size = write_snapshot(tables(), position, [&](std::string_view bytes) {
-    impl_->unmap_pages();
-    return sink(bytes);
-  });
+  const auto size = write_snapshot(tables(), position, sink);
   return size.ok() ? sink(label_text(label)) : Status(size.error());
 } catch (const DatabaseFailure& failure) {
   return failure.error;

@@ -4,6 +4,7 @@ import contextlib
 import functools
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -43,11 +44,15 @@ def follow(options: Namespace) -> None:
 
 def timed_replay(folder: Path, revision: int) -> Figures:
     command = [f"{BIN}/coordctl", "snapshot", "replay", str(folder), f"{folder}.backup", "--rev", str(revision)]
-    began = time.monotonic()
+    began, peak_kib = time.monotonic(), 0
     with subprocess.Popen(command, env=ENVIRONMENT | {"TMPDIR": str(folder.parent)}, stdout=2) as process:
-        _, status, usage = os.wait4(process.pid, 0)
-    assert status == 0, "the replay failed"
-    return {"ops_s": revision / (time.monotonic() - began), "peak_mib": usage.ru_maxrss / 1024}
+        while process.poll() is None:
+            # Not the resident size, which counts mapped pages that the kernel can drop.
+            if found := re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{process.pid}/status").read_text()):
+                peak_kib = max(peak_kib, int(found[1]))
+            time.sleep(0.01)  # the sampling interval
+    assert process.returncode == 0, "the replay failed"
+    return {"ops_s": revision / (time.monotonic() - began), "peak_mib": peak_kib / 1024}
 
 
 def replay(options: Namespace) -> None:

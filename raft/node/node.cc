@@ -112,6 +112,7 @@ class Node::Impl {
   }
 
   void set_log_bytes_kept(std::uint64_t bytes) { options_.log_bytes_kept = bytes; }
+  void set_has_log_reader(bool has_reader) { has_log_reader_ = has_reader; }
 
   void log_cut(Index first_kept) {
     cut_in_flight_ = false;
@@ -321,7 +322,7 @@ class Node::Impl {
     if (cut_in_flight_) return;
     const CoreStatus status = core_.status();
     // Keep a short tail, so that a member that needs one of the last entries needs no snapshot.
-    const Index held = held_by_all(status);
+    const Index held = has_log_reader_ ? Index{} : held_by_all(status);
     const Index few =
         held.value() <= options_.log_entries_kept ? Index{} : held - options_.log_entries_kept;
     const Index everywhere =
@@ -406,6 +407,7 @@ class Node::Impl {
   Index cut_requested_{};
   Index first_kept_{};  // as last reported by the log
   bool cut_in_flight_ = false;
+  bool has_log_reader_ = false;
 
   FactLog facts_;
   Core core_;
@@ -485,6 +487,9 @@ void Node::loaded(MemberId peer, Result<Loaded> entries) {
 }
 void Node::set_log_bytes_kept(std::uint64_t bytes) {
   impl_->set_log_bytes_kept(bytes);
+}
+void Node::set_has_log_reader(bool has_reader) {
+  impl_->set_has_log_reader(has_reader);
 }
 void Node::log_cut(Index first_kept) {
   impl_->log_cut(first_kept);

@@ -161,6 +161,8 @@ class Node {
   // NodeOptions::log_bytes_kept for lagging members.
   void flushed(LogId through);
   void set_log_bytes_kept(std::uint64_t bytes);
+  // While a reader outside the configuration follows the log, it counts as a lagging member.
+  void set_has_log_reader(bool has_reader);
 
   // --- For the event loop, the log and the transport -----------------------------------------
 

@@ -1,6 +1,5 @@
-// Maintenance.readLog: committed entries for an archive (service/backup/archive). A member keeps
-// nothing for the caller and never waits for it, so an archive that falls behind the log gets
-// kCompacted.
+// Maintenance.readLog: committed entries for an archive (service/backup/archive). A member never
+// waits for the caller, so an archive that falls behind `log-bytes-kept` gets kCompacted.
 #include <algorithm>
 #include <optional>
 #include <utility>
@@ -17,6 +16,8 @@ namespace {
 using LogSlice = raft::Log::Slice;
 
 constexpr std::size_t kLogAnswerBytes = 1 * limits::kMiB;
+// How long the log is kept for an archive that has stopped. This covers a weekend.
+constexpr std::chrono::hours kArchiveAbsenceMax{72};
 
 // The state at one instant after a read barrier.
 struct LogEndNow {
@@ -94,6 +95,8 @@ rpc::Task<void> serve_read_log(Context& api, Flow& flow, ReadLogCall call, Calle
     co_return refuse(api, call, error);
   }
 
+  api.archive_expected_until = api.deps.clock.now() + kArchiveAbsenceMax;
+  if (!cluster.is_zero() && after.index.is_zero()) api.archive_gap_ms = time_ms;
   const raft::LogId applied = end->position.applied;
   auto reading = entries_after(api, after.index.is_zero() ? applied.index : after.index, applied);
   const Result<LogSlice> slice = co_await kj::mv(reading);

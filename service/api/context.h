@@ -188,7 +188,9 @@ struct Context {
   std::size_t snapshots = 0;  // open for reading by clients
   // Held while an archive's entries are read from the disk, which delays the log's writes.
   rpc::FifoMutex reading_log;
-  std::uint64_t archived_ms = 0;  // the newest `storedMs` of Maintenance.readLog
+  std::uint64_t archived_ms = 0;     // the newest `storedMs` of Maintenance.readLog
+  std::uint64_t archive_gap_ms = 0;  // when an archive last reported that it lacks entries
+  Instant archive_expected_until;    // an archive has read from this member, and may return
   // Cap'n Proto drops a closed connection's calls only in later turns. Last, so that those are
   // cancelled before what they use is destroyed.
   kj::Canceler calls;

@@ -368,6 +368,9 @@ std::string Monitoring::metrics(const http::PrefixFilter& may_see) const {
   out.gauge("coord_archive_complete_timestamp_seconds",
             "Up to when an archive that reads from this member has every write; 0: none has.",
             api.archived_ms / 1000);
+  out.gauge("coord_archive_gap_timestamp_seconds",
+            "When an archive last reported a new gap, or damage, to this member; 0: none has.",
+            api.archive_gap_ms / 1000);
   add_watches(out, deps_.api.watches.stats());
   add_storage(out, deps_.log, deps_.store);
   out.counter("coord_scrub_passes_total", "Scrubs of the whole state that found no damage.",

@@ -65,18 +65,24 @@ struct Upkeep {
   struct Outcome {
     Status status = {};
     bool is_complete = false;  // the newest entries can be replayed
+    bool found_damage = false;
   };
 
   Outcome operator()() const {
     const auto contents = archive::list_contents(arguments.archive);
     if (!contents) return {contents.error()};
+    // An archive that awaits its backup would look damaged.
+    const auto damage = verifies ? std::vector<std::string>() : monitor.check(*contents);
+    const bool damaged = !damage.empty();
+    if (damaged) notes.add(fmt::format("the archive is damaged: {}", fmt::join(damage, "; ")));
     // First, because the backup may need the room.
     const Status pruned = prune(*contents);
-    const bool complete =
-        verifies ? archive::is_complete(*contents) : archive::looks_complete(*contents);
-    if (complete && !archive::wants_backup(*contents, arguments.keep_for)) return {pruned, true};
+    const bool complete = (!verifies && !damaged) || archive::is_complete(*contents);
+    if (complete && !archive::wants_backup(*contents, arguments.keep_for)) {
+      return {pruned, true, damaged};
+    }
     const Status saved = save();
-    return {saved ? pruned : saved, complete || saved.ok()};
+    return {saved ? pruned : saved, complete || saved.ok(), damaged};
   }
 
   Status prune(const archive::Contents& contents) const {
@@ -118,6 +124,7 @@ struct Upkeep {
   const SnapshotFollowArguments& arguments;
   Client& client;
   NoteQueue& notes;
+  archive::DamageMonitor& monitor;
   const std::atomic<bool>& stopping;
   ClusterId cluster;
   std::uint64_t now_ms;
@@ -182,6 +189,8 @@ class Follower {
                              answer->header.cluster.value(), answer->end->revision));
     }
     cluster_ = answer->header.cluster;
+    // Asking for the log's end, as after a gap, raises the same alert.
+    if (must_report_damage_) must_report_damage_ = !read_after({});
     // The earlier of two clocks, so that one that jumps ahead neither promises nor deletes
     // anything.
     if (auto& end = answer->end) {
@@ -255,6 +264,7 @@ class Follower {
       if (round_.wait_for(milliseconds(0)) != std::future_status::ready) return;
       const Upkeep::Outcome outcome = round_.get();
       rounds_.add(outcome.status);
+      if (outcome.found_damage) must_report_damage_ = true;
       is_complete_ = outcome.is_complete && !round_is_outdated_;
       if (outcome.status) backoff_.reset();
       const bool is_short =
@@ -265,8 +275,8 @@ class Follower {
     }
     if (now < next_round_ && !round_is_outdated_) return;
     round_is_outdated_ = false;
-    round_ = std::async(std::launch::async, Upkeep{arguments_, client_, notes_, stopping_, cluster_,
-                                                   now_ms_, !is_complete_});
+    round_ = std::async(std::launch::async, Upkeep{arguments_, client_, notes_, monitor_, stopping_,
+                                                   cluster_, now_ms_, !is_complete_});
   }
 
   const SnapshotFollowArguments& arguments_;
@@ -285,6 +295,8 @@ class Follower {
   Steady::time_point record_at_;
 
   bool round_is_outdated_ = false;  // it began before the last gap or opening
+  archive::DamageMonitor monitor_;  // only the running round uses it
+  bool must_report_damage_ = false;
   Backoff backoff_{seconds(1), seconds(60)};
   Steady::time_point next_round_;
   std::atomic<bool> stopping_ = false;

@@ -16,6 +16,8 @@ namespace fs = std::filesystem;
 namespace {
 
 constexpr milliseconds kBackupAgeMax = std::chrono::days(1);
+// The alert lasts a day, so it goes on while the damage does.
+constexpr std::chrono::hours kSurveyEvery{12};
 
 // Zero if unknown.
 milliseconds age_of(const fs::path& file) {
@@ -92,6 +94,30 @@ Result<std::size_t> prune(const Contents& archive, milliseconds keep_for, std::u
     if (::unlink(file.c_str()) != 0 && errno != ENOENT) return file_error("delete", file);
   }
   return files.size();
+}
+
+std::vector<std::string> DamageMonitor::check(const Contents& archive) {
+  const auto now = std::chrono::steady_clock::now();
+  bool is_due = now >= survey_at_;
+  auto gone = std::exchange(seen_, {});
+  const auto look_at = [&](const fs::path& file, const auto& verify) {
+    std::error_code unknown;
+    const Version version(size_of(file), fs::last_write_time(file, unknown));
+    const auto before = gone.extract(file);
+    if (!is_due && (!before || before.mapped() != version)) is_due = !verify().ok();
+    seen_.emplace(file, version);
+  };
+  for (const BackupFile& file : archive.backups) look_at(file.path, [&] { return file.verify(); });
+  for (const EntriesFile& file : archive.entries) {
+    const auto all = [](const FileHeader&, const Block&) { return true; };
+    if (!file.current) look_at(file.path, [&] { return read_blocks(archive, file, all); });
+  }
+  // prune() deletes only the oldest files, and the names sort in the order of the log.
+  const bool is_pruned =
+      !archive.backups.empty() && gone.upper_bound(archive.backups.front().path) == gone.end();
+  if (!is_due && is_pruned && looks_complete(archive)) return {};
+  survey_at_ = now + kSurveyEvery;
+  return survey(archive).damage;
 }
 
 }  // namespace coord::service::archive

@@ -1,9 +1,14 @@
-// When an archive needs a new backup, and which of its files are dispensable. Both are decided from
-// the folder as it is, and not from what its writer remembers. Any thread; blocks on the disk.
+// When an archive needs a new backup, which of its files are dispensable, and whether it is
+// damaged. All is decided from the folder as it is, and not from what its writer remembers. Any
+// thread; blocks on the disk.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <filesystem>
+#include <map>
+#include <string>
+#include <utility>
 #include <vector>
 
 #include "service/backup/archive/contents.h"
@@ -23,5 +28,19 @@ bool wants_backup(const Contents& archive, milliseconds keep_for);
 // Deletes the files before the newest backup that is from `keep_for` before `now_ms` or earlier,
 // once it has read that backup and found it intact. Returns how many.
 Result<std::size_t> prune(const Contents& archive, milliseconds keep_for, std::uint64_t now_ms);
+
+// Finds damage in an archive that is being written, without reading all of it each time.
+class DamageMonitor final {
+ public:
+  // Reads the files that are new or changed. If one is damaged or gone, and twice a day, it surveys
+  // the archive and returns Survey::damage.
+  std::vector<std::string> check(const Contents& archive);
+
+ private:
+  using Version = std::pair<std::uint64_t, std::filesystem::file_time_type>;  // size, last write
+
+  std::map<std::filesystem::path, Version> seen_;
+  std::chrono::steady_clock::time_point survey_at_;
+};
 
 }  // namespace coord::service::archive

@@ -30,7 +30,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: its clock differs from a majority's by more than 5 s"
-          description: Fix the clock before you stop another member.
+          description: "`coordctl status` says which clocks are in doubt. Fix them before you stop another member."
       - alert: CoordMemberDown
         expr: up{job=~"coord(-.+)?"} == 0
         for: 3m
@@ -230,3 +230,17 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the archive lacks the last {{ $value | humanizeDuration }}"
           description: See the log of coord-archive.service, or of the job that runs `coordctl snapshot follow`.
+      - alert: CoordArchiveGap
+        expr: time() - (max by (job) (max_over_time(coord_archive_gap_timestamp_seconds[1d])) > 0) < 24 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the archive has a new gap, or is damaged"
+          description: "`coordctl snapshot status` lists what can be replayed. The log of `snapshot follow` has the cause."
+      # No member sees a `follow` with a wrong address, so this cannot depend on an attempt.
+      - alert: CoordNoArchive
+        expr: max by (job) (max_over_time(coord_archive_complete_timestamp_seconds[1d])) == 0
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.job }} has no archive that can be replayed"
+          description: See the log of `coordctl snapshot follow`. Silence this alert if scheduled backups are enough.

@@ -74,6 +74,8 @@ void DiskPolicy::poll() {
       space_status.amount != SpaceStatus::Amount::kEnough ||
       (usage.quota != 0 && usage.free() < disk_budget(UINT64_MAX).reserve));
   deps_.node.set_log_bytes_kept(std::min(log_bytes_kept_, disk_budget(usage.quota).log_bytes_kept));
+  deps_.node.set_has_log_reader(deps_.clock.now() < deps_.api.archive_expected_until &&
+                                space_status.amount == SpaceStatus::Amount::kEnough);
   deps_.applier.limit_deletes(space_status.delete_bytes_max);
   const bool refuses =
       deps_.node.confirmed_leader() && space_status.amount == SpaceStatus::Amount::kNone;

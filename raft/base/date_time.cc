@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <cstdlib>
 #include <ctime>
 
 #include "raft/base/ascii.h"
@@ -12,7 +13,7 @@ namespace coord {
 
 namespace {
 
-constexpr std::uint64_t kDayMs = 24ull * 3600 * 1000;
+constexpr std::time_t kDaySeconds = std::time_t{24} * 3600;
 
 // Consumes a fraction of a second from `text` and returns it in milliseconds; 0 if there is none.
 std::optional<std::uint64_t> take_fraction(std::string_view& text) {
@@ -25,19 +26,36 @@ std::optional<std::uint64_t> take_fraction(std::string_view& text) {
   return parse_number(digits);
 }
 
-// Converts to seconds since 1970. `zone` is empty for local time, "Z", or an offset like "+01:00".
-std::optional<std::int64_t> to_seconds(std::tm parts, const std::string& zone) {
-  // mktime() and timegm() would turn the 31st of a 30-day month into the 1st of the next.
-  const auto date = std::chrono::year(parts.tm_year + 1900) / (parts.tm_mon + 1) / parts.tm_mday;
-  if (!date.ok()) return std::nullopt;
+// Seconds east of UTC at that time. `zone` is empty for local time, "Z", "UTC", or like "+01:00".
+std::optional<std::time_t> zone_offset(std::string_view zone, std::time_t time) {
+  std::tm parts{};
   if (zone.empty()) {
-    parts.tm_isdst = -1;
-    return std::mktime(&parts);
+    if (::localtime_r(&time, &parts) == nullptr) return std::nullopt;
+    // For a TZ that it has no file of, as in a container, glibc takes UTC under a part of the name.
+    for (const std::string_view known : {"UTC", "GMT", "WET", "+00", "Universal"}) {
+      if (parts.tm_gmtoff != 0 || parts.tm_zone == known) return parts.tm_gmtoff;
+    }
+    return std::nullopt;
   }
-  std::tm offset{};
-  const char* const end = ::strptime(zone.c_str(), "%z", &offset);
-  if (end == nullptr || *end != '\0') return std::nullopt;
-  return ::timegm(&parts) - offset.tm_gmtoff;
+  if (zone.starts_with(' ')) zone.remove_prefix(1);
+  if (zone == "UTC" || zone == "utc" || zone == "GMT" || zone == "z") return 0;
+  const std::string text(zone);
+  const char* const end = ::strptime(text.c_str(), "%z", &parts);
+  if (end == nullptr || *end != '\0' || std::abs(parts.tm_gmtoff) >= kDaySeconds) return {};
+  return parts.tm_gmtoff;
+}
+
+// When the zone's clocks showed `shown`, which is counted like UTC. Nothing if they did so twice or
+// never, as when daylight saving time ends or begins.
+std::optional<std::time_t> when_shown(std::time_t shown, std::string_view zone) {
+  std::optional<std::time_t> found;
+  for (const std::time_t near : {shown - kDaySeconds, shown + kDaySeconds}) {
+    const auto offset = zone_offset(zone, near);
+    if (!offset || zone_offset(zone, shown - *offset) != offset) continue;
+    if (found && *found != shown - *offset) return std::nullopt;
+    found = shown - *offset;
+  }
+  return found;
 }
 
 // Without gmtime(), which reads the environment: the replicated state uses this.
@@ -65,18 +83,25 @@ std::optional<std::uint64_t> parse_date_time(const std::string& text, std::uint6
   const auto now = static_cast<std::time_t>(now_ms / 1000);
   for (const char* const format : {"%Y-%m-%dT%H:%M:%S", "%Y-%m-%d %H:%M:%S", "%Y-%m-%dT%H:%M",
                                    "%Y-%m-%d %H:%M", "%Y-%m-%d", "%H:%M:%S", "%H:%M"}) {
-    const bool has_date = format[1] == 'Y';
     std::tm parts{};
-    if (!has_date && ::localtime_r(&now, &parts) == nullptr) return std::nullopt;
-    parts.tm_sec = 0;
+    parts.tm_year = 70;
+    parts.tm_mday = 1;
     const char* const end = ::strptime(text.c_str(), format, &parts);
     if (end == nullptr) continue;
-    std::string_view rest(end);
-    const auto fraction = take_fraction(rest);
-    const auto seconds = to_seconds(parts, std::string(rest));
-    if (!fraction || !seconds || *seconds < 0) continue;
-    const std::uint64_t ms = static_cast<std::uint64_t>(*seconds) * 1000 + *fraction;
-    return !has_date && ms > now_ms ? ms - kDayMs : ms;
+    std::string_view zone(end);
+    const auto fraction = std::string_view(format).ends_with("%S") ? take_fraction(zone) : 0;
+    const auto offset = zone_offset(zone, now);
+    // timegm() would turn the 31st of a 30-day month into the 1st of the next.
+    const auto date = std::chrono::year(parts.tm_year + 1900) / (parts.tm_mon + 1) / parts.tm_mday;
+    if (!fraction || !offset || !date.ok()) continue;
+    const auto after_days = [&](std::time_t days) -> std::optional<std::uint64_t> {
+      const auto time = when_shown(::timegm(&parts) + days * kDaySeconds, zone);
+      if (!time || *time < 0) return std::nullopt;
+      return static_cast<std::uint64_t>(*time) * 1000 + *fraction;
+    };
+    if (format[1] == 'Y') return after_days(0);
+    const std::time_t today = (now + *offset) / kDaySeconds;
+    return after_days(after_days(today) > now_ms ? today - 1 : today);
   }
   return std::nullopt;
 }

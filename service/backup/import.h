@@ -31,7 +31,7 @@ class NoTables : public Tables {
   void erase_before(Table, std::string_view) override {}
 };
 
-class NoObserver final : public StateObserver {
+class NoObserver : public StateObserver {
  public:
   void on_changes(Revision, std::span<const Change>) override {}
   void on_lease_granted(LeaseId, milliseconds) override {}

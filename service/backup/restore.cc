@@ -317,7 +317,8 @@ Result<RestoreResult> restore_member(const BackupSource& backup, const RestoreOp
                       ? summary->revision
                       : Revision(provisional_number(summary->revision.value(), options.attempt)),
       .keys = summary->keys,
-      .continues = summary->continues};
+      .continues = summary->continues,
+      .is_import = summary->label.cluster.is_zero()};
 }
 
 }  // namespace coord::service

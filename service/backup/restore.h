@@ -54,6 +54,7 @@ struct RestoreResult {
   Revision revision;  // a lower bound for the first one
   std::uint64_t keys = 0;
   bool continues = false;  // the first revision is exactly that one
+  bool is_import = false;  // the file is in etcd's format, or was made from ZooKeeper's
 };
 
 // Errors: as read_backup() and check_losses(), and kInUse (the directory is not empty),

@@ -6,6 +6,7 @@
 
 #include "raft/base/date_time.h"
 #include "raft/base/printable.h"
+#include "service/state/clock_jumps.h"
 #include "service/state/command_reader.h"
 #include "service/state/history.h"
 #include "service/state/impl.h"
@@ -450,6 +451,16 @@ Result<HistoryResult> State::history(const HistoryQuery& query) const {
 
 Result<Revision> State::revision_at(std::uint64_t time_ms) const {
   return impl_->revision_at(time_ms);
+}
+
+Result<Revision> State::certain_revision_at(std::uint64_t time_ms, std::uint64_t now_ms) const {
+  auto found = revision_at(time_ms);
+  const ClockReading last_command{clock_ms() + lease_time().offset_ms, clock_ms()};
+  if (!found || is_time_certain(impl_->keys(), *found, time_ms, last_command, now_ms)) return found;
+  return make_error(ErrorCode::kUnsupported,
+                    "the times of the changes around revision {} are unreliable, because a "
+                    "member's clock was or is wrong: read by revision instead",
+                    *found);
 }
 
 std::optional<LeaseRecord> State::lease(LeaseId id) const {

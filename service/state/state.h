@@ -254,6 +254,8 @@ class State {
   // The newest revision at that time (ms since 1970), to be passed to range(). Errors:
   // kCompacted, whose message names the oldest time that can be read; kUnsupported at level 1.
   Result<Revision> revision_at(std::uint64_t time_ms) const;
+  // The same, but fails with kUnsupported if a wrong clock may have misled it (clock_jumps.h).
+  Result<Revision> certain_revision_at(std::uint64_t time_ms, std::uint64_t now_ms) const;
 
   std::optional<LeaseRecord> lease(LeaseId id) const;
   // Leaves `held` and `awaited` empty, and so reads one record however many locks the lease has.

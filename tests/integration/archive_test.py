@@ -30,9 +30,9 @@ PATH = f"{BIN}:{ROOT / 'build/tools/bin'}:{os.environ['PATH']}"
 MIB = 1 << 20
 
 
-def complete_up_to(member, headers=None):
-    metrics = member.request("GET", "/metrics", None, headers).body.decode()
-    return float(re.search(r"^coord_archive_complete_timestamp_seconds (\S+)", metrics, re.MULTILINE)[1])
+def reported(member, what):
+    metrics = member.request("GET", "/metrics").body.decode()
+    return float(re.search(rf"^coord_archive_{what}_timestamp_seconds (\S+)", metrics, re.MULTILINE)[1])
 
 
 def blocks_of(page, heading):
@@ -137,8 +137,10 @@ class Archive(unittest.TestCase):
         then = self.json("history", "k")["time"]
         deleted = self.json("del", "k")["revision"]
         self.await_archived(deleted)
+        self.assertEqual(self.ctl("history", "k", "--from", self.folder).stdout, self.ctl("history", "k").stdout)
+        self.assertEqual(self.ctl("history", "none", "--from", self.folder, check=False).returncode, 3)
         self.assertIn("another snapshot follow", self.ctl("snapshot", "follow", self.folder, check=False).stderr)
-        eventually("the metric is current", lambda: time.time() - complete_up_to(member) < 10)
+        eventually("the metric is current", lambda: time.time() - reported(member, "complete") < 10)
         follow.terminate()
         self.assertEqual(follow.wait(), 0)
         member.kill()
@@ -194,7 +196,7 @@ class Archive(unittest.TestCase):
         member.environment |= {"LD_PRELOAD": str(library), "FAKETIME": "+600", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
         self.cluster.start()
         self.follow()
-        self.assertLessEqual(eventually("the archive is complete", lambda: complete_up_to(member)), time.time())
+        self.assertLessEqual(eventually("the archive is complete", lambda: reported(member, "complete")), time.time())
 
     @slow
     def test_a_cluster_that_was_put_back_to_an_older_copy_is_refused(self):
@@ -298,7 +300,7 @@ class Archive(unittest.TestCase):
 
     @slow
     def test_a_full_disk_leaves_a_listed_gap_and_old_files_are_deleted(self):
-        (member,) = self.start()
+        (member,) = self.start(flags=[*STEADY, "--log-bytes-kept", str(16 * MIB)])
         self.folder.mkdir()
         if os.geteuid() != 0:
             try:
@@ -322,6 +324,7 @@ class Archive(unittest.TestCase):
         (self.folder / "filler").unlink()
         self.await_archived(self.put("k", "last"))
         self.assertIn("\ngap ", self.ctl("snapshot", "status", self.folder).stdout)
+        self.assertGreater(reported(member, "gap"), 0)
         self.assertEqual(self.exported("--rev", early), {"k": "early"})
         self.assertIn("The nearest moments are", self.replay("--rev", lost, check=False).stderr)
         follow.terminate()
@@ -330,6 +333,56 @@ class Archive(unittest.TestCase):
         eventually("the first span is deleted",
                    lambda: [each["from"]["revision"] > lost for each in self.spans()] == [True])
         self.assertEqual(self.exported(), {"k": "last"})
+
+    @slow
+    def test_the_log_is_kept_while_follow_is_stopped(self):
+        members = self.start(3)
+        follow = self.follow()
+        self.await_archived(self.put("k"))
+        follow.kill()
+        for _ in range(100):
+            members[0].served("PUT", "/v1/kv/large", bytes(MIB // 2))
+        for member in members:  # the log is cut after the checkpoint of a backup
+            self.shell(f"coordctl --endpoints {member.address} snapshot save /dev/null --stale")
+        self.follow()
+        self.await_archived(self.put("k"))
+        self.assertEqual((len(self.spans()), [reported(each, "gap") for each in members]), (1, [0, 0, 0]))
+        self.assertEqual(self.shell("coordctl history large --from archive | cut -f 1-4"),
+                         self.shell("coordctl history large | cut -f 1-4"), "more than one replay holds in memory")
+
+    @slow
+    def test_a_damaged_backup_is_reported_and_replaced(self):
+        (member,) = self.start()
+        self.follow()
+        eventually("the archive is complete", lambda: reported(member, "complete"))
+        self.assertEqual(reported(member, "gap"), 0)
+        os.truncate(next(self.folder.glob("*.backup")), 100)
+        self.await_archived(self.put("k"))
+        eventually("the member knows", lambda: reported(member, "gap"))
+        self.assertIn("the archive is damaged", self.notes.read_text())
+        self.assertEqual(self.exported(), {"k": "v"})
+
+    @slow
+    def test_a_time_after_a_clock_jump_is_refused_also_hours_later(self):
+        if not (library := next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)):
+            skip("needs libfaketime")
+        (member,) = self.start()
+        clock, times = self.cluster.directory / "clock", {}
+        clock.write_text("-4h")
+        self.destroy()
+        member.environment |= {"LD_PRELOAD": str(library), "FAKETIME_TIMESTAMP_FILE": str(clock),
+                               "FAKETIME_NO_CACHE": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
+        self.cluster.start()
+        self.follow()
+        self.await_archived(1)
+        for value, hours in ("first", -4), ("second", -4), ("ahead", -2), ("corrected", -4), ("last", 0):
+            self.shell(f"echo {hours:+}h > next; mv next clock")
+            self.await_archived(self.put("k", value))
+            times[value] = self.shell(f"date -ud {hours}hours '+%F %T.%N UTC'").strip()
+        self.assertEqual(self.exported("--at", times["first"]), {"k": "first"})
+        self.assertEqual(self.ctl("get", "k", "--at", times["first"]).stdout, "first\n")
+        self.assertIn("clock was", self.replay("--at", times["corrected"], check=False).stderr)
+        self.assertIn("clock was", self.ctl("get", "k", "--at", times["corrected"], check=False).stderr)
 
     @slow
     def test_a_folder_that_loses_files_while_in_use_gets_a_new_backup(self):
@@ -379,12 +432,12 @@ class Archive(unittest.TestCase):
         self.await_archived(1)
         self.put("config/a", "right")
         self.put("config/b", "right")
-        before = self.json("history", "config/b")["time"]
+        before = self.json("history", "config/b")["revision"]
         self.shell("coordctl del config/ --prefix --yes; coordctl put config/b newer; coordctl put other newer")
         self.await_archived(later := self.put("unrelated"))
         self.ctl("compact", later)
         find, bring_back = blocks_of("disasters.md", "I deleted the wrong keys")
-        self.shell(re.sub(r"--at \S+", f"--at {before}", find) + bring_back)
+        self.shell(re.sub(r"--rev \S+", f"--rev {before}", find) + bring_back)
         self.assertEqual(self.shell("coordctl get config/a; coordctl get config/b; coordctl get other").split(),
                          ["right", "right", "newer"])
 
@@ -399,6 +452,7 @@ class Archive(unittest.TestCase):
         shutil.rmtree(self.folder)
         (fetch,) = blocks_of("disasters.md", "The whole cluster is gone")
         self.shell(fetch + "mv replayed.backup then.backup", RCLONE_CONFIG=str(config))
+        self.assertEqual(self.folder.stat().st_mode & 0o77, 0)
         self.restore()
         self.assertEqual(self.ctl("get", "secret-name").stdout, "secret-value\n")
 

@@ -183,6 +183,12 @@ void add_history(CLI::App& app, Action& action) {
   add_number(
       command, "--limit", 0, [arguments](std::uint64_t limit) { arguments->limit = limit; },
       "Print at most N changes");
+  command
+      .add_option("--from", arguments->archive,
+                  "Read this folder of snapshot follow instead of a cluster; TMPDIR needs room for "
+                  "its state")
+      ->type_name("ARCHIVE")
+      ->check(not_empty);
   command.footer(
       "Prints one line per change: REVISION<tab>TIME<tab>AUTHOR<tab>put<tab>VALUE or\n"
       "REVISION<tab>TIME<tab>AUTHOR<tab>delete, escaped as by get. Unknown fields are a dash.\n"

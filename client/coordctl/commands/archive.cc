@@ -1,4 +1,4 @@
-// The commands that read an archive: snapshot replay, and snapshot status of a folder.
+// The commands that read an archive: snapshot replay, snapshot status and history --from.
 #include <fmt/format.h>
 
 #include <chrono>
@@ -11,6 +11,7 @@
 #include "client/coordctl/io/temporary_folder.h"
 #include "raft/base/date_time.h"
 #include "raft/base/text.h"
+#include "service/backup/archive/key_history.h"
 #include "service/backup/archive/replay.h"
 
 namespace coord::ctl {
@@ -39,8 +40,10 @@ void print_spans(const Printer& out, const std::vector<archive::Span>& spans) {
 
 void note_unknown_end(const Printer& out, const archive::Contents& contents) {
   if (contents.end) return;
-  out.note(fmt::format("this folder has no intact {}, as in a copy, so the original may go further",
-                       archive::kEndName));
+  out.note(
+      fmt::format("this folder has no intact {}, as in a copy, so the original may go further. "
+                  "Check that the copying has finished",
+                  archive::kEndName));
 }
 
 archive::Moment moment_of(const SnapshotReplayArguments& arguments) {
@@ -53,6 +56,21 @@ archive::Moment moment_of(const SnapshotReplayArguments& arguments) {
                                 ? std::chrono::floor<milliseconds>(now) - arguments.at->time
                                 : arguments.at->time;
   return {Kind::kTime, static_cast<std::uint64_t>(std::max(time, milliseconds(0)).count())};
+}
+
+Result<archive::Contents> open_archive(const std::string& folder) {
+  auto contents = archive::list_contents(folder);
+  if (!contents || !contents->cluster.is_zero()) return contents;
+  return make_error(ErrorCode::kCorrupt, "{} has no files of snapshot follow", folder);
+}
+
+archive::ReplayOptions replay_options(const Printer& out, Progress& progress,
+                                      const TemporaryFolder& scratch, archive::Moment moment) {
+  const auto note = [&out, &progress](const std::string& text) {
+    progress.clear();
+    out.note(text);
+  };
+  return {moment, scratch.path(), note, std::bind_front(&Progress::show, &progress)};
 }
 
 }  // namespace
@@ -88,28 +106,33 @@ ExitCode print_archive(const Printer& out, const archive::Contents& contents) {
 ExitCode snapshot_replay(Context& context, const SnapshotReplayArguments& arguments) {
   const Printer& out = context.out();
   const archive::Moment moment = moment_of(arguments);
-  const auto contents = archive::list_contents(arguments.archive);
+  const auto contents = open_archive(arguments.archive);
   if (!contents) return out.fail(contents.error());
-  if (contents->cluster.is_zero()) {
-    return out.fail(
-        make_error(ErrorCode::kCorrupt, "{} has no files of snapshot follow", arguments.archive));
-  }
   if (moment.kind == archive::Moment::Kind::kEnd) note_unknown_end(out, *contents);
   const TemporaryFolder scratch;
   if (const Status created = scratch.status(); !created) return out.fail(created.error());
   return save_backup(out, arguments.file, arguments.overwrite, [&](const service::ByteSink& sink) {
     Progress progress(out, {.also_in_logs = true});
-    const auto note = [&](const std::string& text) {
-      progress.clear();
-      out.note(text);
-    };
-    return archive::replay(*contents,
-                           {.moment = moment,
-                            .scratch = scratch.path(),
-                            .note = note,
-                            .progress = std::bind_front(&Progress::show, &progress)},
-                           sink);
+    return archive::replay(*contents, replay_options(out, progress, scratch, moment), sink);
   });
+}
+
+Status read_archived_history(Context& context, const HistoryArguments& arguments,
+                             const VisitVersion& visit) {
+  const Printer& out = context.out();
+  const auto contents = open_archive(arguments.archive);
+  if (!contents) return contents.error();
+  note_unknown_end(out, *contents);
+  const TemporaryFolder scratch;
+  if (Status created = scratch.status(); !created) return created;
+  Progress progress(out, {.also_in_logs = true});
+  const auto convert = [&](const service::KeyVersion& found) {
+    progress.clear();
+    return visit({found.revision, found.deleted, found.value, found.time_ms, found.author,
+                  found.create_revision, found.version, found.lease});
+  };
+  return archive::key_history(*contents, arguments.key, replay_options(out, progress, scratch, {}),
+                              convert);
 }
 
 }  // namespace coord::ctl

@@ -4,6 +4,7 @@
 
 #include <chrono>
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -54,8 +55,13 @@ std::string prefix_hint(Client& client, std::string_view command, const std::str
 struct HistoryArguments {
   std::string key;
   std::uint64_t limit = 0;  // 0: all
+  std::string archive;      // empty: ask the cluster
 };
 ExitCode history(Context& context, const HistoryArguments& arguments);
+// Visits the versions, newest first, until `visit` returns false. In archive.cc.
+using VisitVersion = std::function<bool(const KeyVersion&)>;
+Status read_archived_history(Context& context, const HistoryArguments& arguments,
+                             const VisitVersion& visit);
 
 struct DeleteArguments {
   std::string key;
@@ -205,6 +211,11 @@ struct GroupBreakArguments {
   bool skip_delay = false;
 };
 ExitCode group_break(Context& context, const GroupBreakArguments& arguments);
+struct GroupRemoveArguments {
+  std::string name;
+  bool skip_delay = false;
+};
+ExitCode group_remove(Context& context, const GroupRemoveArguments& arguments);
 
 // Print the holders and waiters of locks or of elections.
 ExitCode lock_list(Context& context, const LockName& prefix);

@@ -30,6 +30,18 @@ Result<std::uint64_t> count_keys(Client& client, const KeyRange& range, RangeOpt
   }
 }
 
+Status read_live_history(Context& context, const HistoryArguments& arguments,
+                         const VisitVersion& visit) {
+  HistoryOptions options;
+  options.limit = static_cast<std::size_t>(std::min<std::uint64_t>(arguments.limit, UINT32_MAX));
+  while (true) {
+    const Result<HistoryResult> page = context.client().history(arguments.key, options);
+    if (!page) return page.error();
+    if (!std::ranges::all_of(page->versions, visit) || page->cursor.empty()) return {};
+    options.cursor = page->cursor;
+  }
+}
+
 void print_version(const Printer& out, const KeyVersion& version) {
   const std::string time = version.time_ms == 0 ? "-" : format_time(version.time_ms);
   if (!out.json()) {
@@ -357,20 +369,14 @@ ExitCode cas(Context& context, const CasArguments& arguments) {
 }
 
 ExitCode history(Context& context, const HistoryArguments& arguments) {
-  HistoryOptions options;
-  std::uint64_t left = arguments.limit == 0 ? UINT64_MAX : arguments.limit;
-  bool found = false;
-  while (left > 0) {
-    options.limit = static_cast<std::size_t>(std::min<std::uint64_t>(left, UINT32_MAX));
-    const Result<HistoryResult> page = context.client().history(arguments.key, options);
-    if (!page) return context.out().fail(page.error());
-    for (const KeyVersion& version : page->versions) print_version(context.out(), version);
-    found = found || !page->versions.empty();
-    left -= std::min<std::uint64_t>(left, page->versions.size());
-    if (page->cursor.empty()) break;
-    options.cursor = page->cursor;
-  }
-  if (found) return ExitCode::kOk;
+  std::uint64_t printed = 0;
+  const auto read = arguments.archive.empty() ? read_live_history : read_archived_history;
+  const Status status = read(context, arguments, [&](const KeyVersion& version) {
+    print_version(context.out(), version);
+    return ++printed != arguments.limit;
+  });
+  if (!status) return context.out().fail(status.error());
+  if (printed != 0) return ExitCode::kOk;
   return context.out().fail(ExitCode::kNotFound, "notFound",
                             fmt::format("there is no history for key {}", brief(arguments.key)));
 }

@@ -246,9 +246,12 @@ ExitCode snapshot_restore(Context& context, const SnapshotRestoreArguments& argu
         cluster));
     out.note("restore the other members with the same file and --initial-cluster, then start all");
   }
-  out.note(
-      "start this cluster only when all holders of the old one's locks have stopped: it does not "
-      "know the locks that were granted after the backup");
+  out.note(restored->is_import
+               ? "start this cluster only when the old servers have stopped. Their clients may "
+                 "keep running, unless locks were granted after this file was made"
+               : "start this cluster only when all holders of the old one's locks have stopped: it "
+                 "does not "
+                 "know the locks that were granted after the backup");
   return ExitCode::kOk;
 }
 

@@ -1,3 +1,3 @@
 coord_library(service_archive
-  SOURCES contents.cc format.cc replay.cc upkeep.cc writer.cc
+  SOURCES contents.cc format.cc key_history.cc replay.cc times.cc upkeep.cc writer.cc
   DEPS service_backup)

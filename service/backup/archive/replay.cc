@@ -10,9 +10,9 @@
 
 #include "raft/base/date_time.h"
 #include "raft/base/text.h"
+#include "service/backup/archive/times.h"
 #include "service/backup/import.h"
 #include "service/backup/scratch_state.h"
-#include "service/state/command_reader.h"
 #include "service/state/digest.h"
 #include "service/store/database.h"
 
@@ -34,27 +34,22 @@ std::uint64_t value_of(const Mark& mark, Kind kind) {
   return kind == Kind::kRevision ? mark.revision.value() : mark.entry.index.value();
 }
 
-// The time of a command; zero for other entries. Errors: kUnsupported.
-Result<std::uint64_t> stamp_of(const raft::Entry& entry) try {
-  if (entry.type != raft::EntryType::kCommand) return std::uint64_t{0};
-  CommandReader reader(entry.payload);
-  const auto command = reader.get();
-  if (command.getVersion() <= kFeatureLevel) return command.getStampMs();
-  return make_error(ErrorCode::kUnsupported,
-                    "entry {} needs feature level {}, and this version of coordctl knows {}",
-                    entry.id.index, command.getVersion(), kFeatureLevel);
-} catch (const kj::Exception&) {
-  return std::uint64_t{0};  // it has no effect, as on every member
-}
-
 // Applies entries to a loaded backup. Throws DatabaseFailure.
 class Replayer {
  public:
-  Replayer(const Contents& archive, const ReplayOptions& options, ScratchState& scratch, Mark start)
-      : archive_(archive), options_(options), scratch_(scratch), reached_(start) {}
+  Replayer(const Contents& archive, const ReplayOptions& options, ScratchState& scratch, Mark start,
+           StateObserver& observer, VisitState visit = {})
+      : archive_(archive),
+        options_(options),
+        scratch_(scratch),
+        visit_(std::move(visit)),
+        state_(scratch.tables(), observer),
+        reached_(start),
+        last_{start.time_ms, state_.clock_ms()} {}
 
   // Goes to the moment, or as far as the files allow. Their problems are added to `problems`.
   Status run(std::vector<std::string>& problems) {
+    if (visit_) visit_(state_, reached_.time_ms);
     for (const EntriesFile& file : archive_.entries) {
       if (has_arrived() || file.after > reached_.entry.index) break;
       if (file.last < reached_.entry.index) continue;
@@ -90,6 +85,9 @@ class Replayer {
                         "revision {}, the last before it",
                         describe(options_.moment), removals.front().began_after);
     }
+    if (kind == Kind::kTime) {
+      if (Status sure = check_time(archive_, options_, reached_, last_); !sure.ok()) return sure;
+    }
     state_.save();
     // Not a random id, so that replays of one moment on several machines can found one cluster.
     const BackupLabel label{
@@ -122,9 +120,10 @@ class Replayer {
 
   Status apply(const raft::Entry& entry) {
     const Moment& moment = options_.moment;
-    const auto stamp = stamp_of(entry);
-    if (!stamp.ok()) return stamp.error();
-    if (moment.kind == Kind::kTime && *stamp > moment.value) return stop_before(entry, *stamp);
+    const auto clocks = clocks_of(entry);
+    if (!clocks.ok()) return clocks.error();
+    next_is_later_ = moment.kind == Kind::kTime && clocks->wall_ms > moment.value;
+    if (next_is_later_) return {};
     const Revision stop = moment.kind == Kind::kRevision ? Revision(moment.value) : Revision::max();
     state_.apply_until(entry, stop);
     scratch_.spill();
@@ -134,19 +133,12 @@ class Replayer {
                         "replay that one, or an earlier one",
                         stop, state_.revision());
     }
-    reached_ = {entry.id, state_.revision(), std::max(reached_.time_ms, *stamp)};
+    // The last time and not the highest, which may be from a clock that was ahead.
+    const bool has_time = clocks->wall_ms != 0 && clocks->clock_ms >= last_.clock_ms;
+    if (has_time) last_ = *clocks;
+    reached_ = {entry.id, state_.revision(), has_time ? last_.wall_ms : reached_.time_ms};
+    if (visit_) visit_(state_, reached_.time_ms);
     return {};
-  }
-
-  // As in a cluster, times never decrease. So one from a wrong clock hides all later entries.
-  Status stop_before(const raft::Entry& entry, std::uint64_t stamp_ms) {
-    constexpr std::uint64_t kSkewMs = 60'000;
-    next_is_later_ = true;
-    if (stamp_ms <= new_label({}).saved_ms + kSkewMs) return {};
-    return make_error(ErrorCode::kCompacted,
-                      "entry {} has the time {}, so a clock was wrong, and later changes cannot be "
-                      "found by their time. Use --rev; the revision before that entry is {}",
-                      entry.id.index, format_time(stamp_ms), reached_.revision);
   }
 
   Status check_history(raft::LogId id) const {
@@ -156,10 +148,9 @@ class Replayer {
 
   Status take(const Mark& mark) {
     // After arriving at a revision, the last entry may be applied only in part.
-    if (has_arrived() || mark.entry.index > reached_.entry.index) return {};
+    if (has_arrived() || mark.entry.index != reached_.entry.index) return {};
     reached_.time_ms = std::max(reached_.time_ms, mark.time_ms);
-    const bool compares =
-        mark.entry.index == reached_.entry.index && mark.digest_format == kDigestFormat;
+    const bool compares = mark.digest_format == kDigestFormat;
     return compares && mark.digest != state_.position().digest ? other_history() : Status();
   }
 
@@ -173,9 +164,10 @@ class Replayer {
   const Contents& archive_;
   const ReplayOptions& options_;
   ScratchState& scratch_;
-  NoObserver observer_;
-  State state_{scratch_.tables(), observer_};
+  const VisitState visit_;
+  State state_;
   Mark reached_;
+  ClockReading last_;           // of the last command
   bool next_is_later_ = false;  // than the moment's time
 };
 
@@ -187,7 +179,9 @@ Result<std::unique_ptr<ScratchState>> load(const BackupFile& file, const ReplayO
     options.progress("loading a backup: " + format_size(bytes += buffer.size()));
     return read(buffer);
   };
-  auto state = ScratchState::load(*source, options.scratch / file.path.filename());
+  std::error_code ignored;
+  std::filesystem::remove_all(options.scratch / "state", ignored);  // that of another backup
+  auto state = ScratchState::load(*source, options.scratch / "state");
   if (!state.ok()) return state;
   if (Status fits = file.check((*state)->summary()); !fits.ok()) return fits.error();
   return state;
@@ -218,8 +212,9 @@ Error lacking(const Contents& archive, const Moment& moment, const std::optional
       fmt::format("{} cannot be replayed to {}", archive.directory.string(), describe(moment));
   if (!problems.empty()) text += fmt::format(": {}", fmt::join(problems, "; "));
   if (!nearest.empty()) {
-    text += fmt::format(". The nearest {} {}", nearest.size() == 1 ? "moment is" : "moments are",
-                        fmt::join(nearest, " and "));
+    text +=
+        fmt::format(". The nearest {} {}: pass the entry to --index",
+                    nearest.size() == 1 ? "moment is" : "moments are", fmt::join(nearest, " and "));
   }
   return make_error(ErrorCode::kCompacted, "{}", text);
 }
@@ -241,13 +236,29 @@ Status replay(const Contents& archive, const ReplayOptions& options, const ByteS
       problems.push_back(state.error().message);
       continue;
     }
-    Replayer replayer(archive, options, **state, *start);
+    NoObserver observer;
+    Replayer replayer(archive, options, **state, *start, observer);
     if (Status ran = replayer.run(problems); !ran.ok()) return ran;
     if (!replayer.has_moment()) return lacking(archive, moment, replayer.reached(), problems);
     for (const std::string& problem : problems) options.note("not needed: " + problem);
     return replayer.save(sink);
   }
   return lacking(archive, moment, std::nullopt, problems);
+} catch (const DatabaseFailure& failure) {
+  return failure.error;
+}
+
+Result<Mark> visit_states(const Contents& archive, const BackupFile& backup,
+                          const ReplayOptions& options, StateObserver& observer,
+                          const VisitState& visit) try {
+  const auto start = peek_backup(backup);
+  const auto state = start.ok() ? load(backup, options) : start.error();
+  if (!state.ok()) return state.error();
+  Replayer replayer(archive, options, **state, *start, observer, visit);
+  std::vector<std::string> problems;
+  if (Status ran = replayer.run(problems); !ran.ok()) return ran.error();
+  for (const std::string& problem : problems) options.note(problem);
+  return replayer.reached();
 } catch (const DatabaseFailure& failure) {
   return failure.error;
 }

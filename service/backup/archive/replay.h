@@ -9,6 +9,7 @@
 #include <string>
 
 #include "service/backup/archive/contents.h"
+#include "service/state/state.h"
 
 namespace coord::service::archive {
 
@@ -26,8 +27,15 @@ struct ReplayOptions {
 };
 
 // Writes exactly that moment, or nothing. The label's time is the moment's. Errors: kCompacted (the
-// archive lacks the moment; the message names the nearest that it has), kCorrupt, kUnsupported,
-// kStorageFull, kIo, and those of the sink.
+// archive lacks the moment, or a clock was wrong; the message names the nearest), kCorrupt,
+// kUnsupported, kStorageFull, kIo, and those of the sink.
 Status replay(const Contents& archive, const ReplayOptions& options, const ByteSink& sink);
+
+// Replays from that backup towards the moment, as far as the files allow, and returns how far that
+// is. Calls `visit` at the start and after each entry, with the time that its leader recorded.
+using VisitState = std::function<void(const State& state, std::uint64_t time_ms)>;
+Result<Mark> visit_states(const Contents& archive, const BackupFile& backup,
+                          const ReplayOptions& options, StateObserver& observer,
+                          const VisitState& visit);
 
 }  // namespace coord::service::archive

@@ -7,111 +7,13 @@
 #include <optional>
 
 #include "raft/base/date_time.h"
-#include "service/backup/archive/replay.h"
+#include "service/backup/archive/key_history.h"
 #include "service/backup/archive/upkeep.h"
-#include "service/backup/archive/writer.h"
-#include "service/state/digest.h"
-#include "service/store/snapshot.h"
 #include "tests/file_text.h"
-#include "tests/service/state/machine.h"
-#include "tests/temporary_directory.h"
+#include "tests/service/backup/archived.h"
 
 namespace coord::service::archive {
 namespace {
-
-using namespace commands;  // NOLINT: the command builders of these tests
-namespace fs = std::filesystem;
-using Kind = Moment::Kind;
-
-constexpr ClusterId kCluster(0xc1);
-constexpr std::uint64_t kStartMs = 1'700'000'000'000;
-
-void overwrite(const fs::path& path, const std::string& bytes) {
-  std::ofstream(path, std::ios::binary) << bytes;
-}
-
-// A state machine and its archive. Entry N has the time at(N).
-class Archived {
- public:
-  Archived() {
-    apply(raise_level(kFeatureLevel));
-    reopen();
-    skip_gap();
-  }
-
-  static std::uint64_t at(std::uint64_t index) { return kStartMs + 1000 * index; }
-  fs::path folder() const { return directory_.path() / "archive"; }
-  Contents contents() const { return list_contents(folder()).value(); }
-  Writer& writer() { return *writer_; }
-  State& state() { return machine_.state(); }
-  std::uint64_t index() { return state().position().applied.index.value(); }
-  const Mark& mark(std::uint64_t index) const { return marks_.at(index); }
-
-  // Without the archive.
-  raft::Entry apply(const CommandFill& command) {
-    machine_.set_now(at(index() + 1));
-    raft::Entry entry = machine_.next_entry(machine_.encode(command));
-    state().apply(entry, nullptr);
-    marks_[index()] = {entry.id, state().revision(), at(index()), state().position().digest,
-                       kDigestFormat};
-    return entry;
-  }
-  void add(const CommandFill& command) {
-    const raft::Entry entry = apply(command);
-    CHECK(writer_->append({entry}, mark(index())).ok());
-  }
-  void add_file(int entries) {
-    for (int i = 0; i < entries; ++i) add(writes({put("k", std::to_string(index()))}));
-    CHECK(writer_->finish().ok());
-  }
-  void back_up() {
-    state().save();
-    std::string file;
-    const auto append = [&](std::string_view bytes) { return file += bytes, Status(); };
-    CHECK(write_snapshot(machine_.tables(), state().position().applied, append).ok());
-    overwrite(folder() / backup_name(kCluster, Index(index())),
-              file + label_text(new_label(kCluster)));
-  }
-  void skip_gap() {
-    CHECK(writer_->skip_to(kCluster, state().position().applied).ok());
-    CHECK(writer_->append({}, mark(index())).ok());
-    back_up();
-  }
-  void reopen() {
-    writer_.reset();
-    writer_.emplace(Writer::open(folder(), std::chrono::hours(1)).value());
-  }
-
-  Result<BackupSummary> replay_to(Moment moment) const {
-    const auto archive = list_contents(folder());
-    if (!archive.ok()) return archive.error();
-    const test::TemporaryDirectory scratch;
-    const auto ignore = [](const std::string&) {};
-    std::string file;
-    const Status done = replay(*archive, {moment, scratch.path(), ignore, ignore},
-                               [&](std::string_view bytes) { return file += bytes, Status(); });
-    if (!done.ok()) return done.error();
-    std::size_t offset = 0;
-    const auto read = [&](std::span<char> buffer) -> Result<std::size_t> {
-      const std::size_t size = file.copy(buffer.data(), buffer.size(), offset);
-      return offset += size, size;
-    };
-    return read_backup({.read = read, .name = "the replay"});
-  }
-  // "entry N" if the result is the state that the machine had there, or else the error.
-  std::string outcome(Moment moment) const {
-    const auto backup = replay_to(moment);
-    if (!backup.ok()) return backup.error().message;
-    const std::uint64_t index = backup->position.index.value();
-    return fmt::format("{} {}", backup->digest == mark(index).digest ? "entry" : "WRONG", index);
-  }
-
- private:
-  test::TemporaryDirectory directory_;
-  Machine machine_;
-  std::optional<Writer> writer_;
-  std::map<std::uint64_t, Mark> marks_;
-};
 
 bool has(const std::string& text, const std::string& part) {
   return text.find(part) != std::string::npos;
@@ -261,6 +163,58 @@ TEST(ArchiveReplay, EntriesOfAnotherHistory_AreRefused) {
   entry.payload = Archived().apply(writes({put("k", "fake")})).payload;
   ASSERT_TRUE(a.writer().append({entry}, a.mark(2)).ok());
   EXPECT_PRED2(has, a.outcome({}), "differs from the cluster's state at entry 2");
+}
+
+// The values, a dash for a delete, and then any error.
+std::string history_of(const Archived& a, std::size_t limit = 0) {
+  const test::TemporaryDirectory scratch;
+  const auto ignore = [](const std::string&) {};
+  std::string text;
+  const Status done = key_history(a.contents(), "k", {{}, scratch.path(), ignore, ignore},
+                                  [&](const KeyVersion& version) {
+                                    text += (version.deleted ? "-" : version.value) + " ";
+                                    return --limit != 0;
+                                  });
+  return done.ok() ? text : text + done.error().message;
+}
+
+TEST(ArchiveHistory, HasEachChangeOnce_OrReportsTheGap) {
+  Archived a;
+  const auto forget = [&] {
+    return std::array{writes({put("other", "")}), compact(a.state().revision().value() + 1)};
+  };
+  a.add(writes({put("k", "a"), erase(with_prefix("")), put("k", "b")}));
+  for (const auto& command : forget()) a.add(command);
+  a.back_up();
+  a.add(writes({put("k", "c")}));
+  a.apply(writes({put("k", "d")}));
+  a.skip_gap();
+  EXPECT_EQ(history_of(a), "d c b - a ") << "the backup's own history covers the gap";
+  fs::resize_file(a.contents().backups[1].path, 60);
+  EXPECT_EQ(history_of(a), "d c b - a ");
+
+  a.apply(writes({put("k", "lost"), put("k", "e")}));
+  for (const auto& command : forget()) a.apply(command);
+  a.skip_gap();
+  a.add(writes({put("k", "f")}));
+  EXPECT_EQ(history_of(a, 1), "f ");
+  EXPECT_PRED2(has, history_of(a), "f e d c b - a changes may be missing");
+}
+
+TEST(ArchiveUpkeep, Monitor_FindsOldFilesThatAreCutOrGone_ButAcceptsPruning) {
+  Archived a;
+  DamageMonitor monitor;
+  for (int i = 0; i < 4; ++i) {
+    a.add_file(2);
+    a.back_up();
+    EXPECT_TRUE(monitor.check(a.contents()).empty());
+  }
+  EXPECT_GT(prune(a.contents(), seconds(1), Archived::at(4)).value(), 0u);
+  EXPECT_TRUE(monitor.check(a.contents()).empty());
+  fs::remove(a.contents().entries[2].path);
+  EXPECT_EQ(monitor.check(a.contents()).size(), 1u);
+  fs::resize_file(a.contents().backups[1].path, 60);
+  EXPECT_EQ(monitor.check(a.contents()).size(), 2u);
 }
 
 TEST(ArchiveWriter, AfterATornWrite_Continues_AndKeepsOthersOut) {

@@ -1,2 +1,3 @@
 coord_python_test(Image.IsSmallAndRunsByItself image_test.py)
 coord_python_test(ChartAndCompose.RenderAndRefuse chart_test.py)
+coord_python_test(ImageAndChart.RecoverFromAnArchive disasters_test.py)

@@ -26,7 +26,7 @@ class Refused(Exception):
     pass
 
 
-def render(values, found=None, flags=()):
+def render(values, found=None, flags=(), release="prod"):
     """The objects by kind, and under "all". `found` stands for the ConfigMaps that an API server would list."""
     with tempfile.TemporaryDirectory() as folder:
         chart = shutil.copytree(PACKAGING / "chart", Path(folder) / "chart")
@@ -35,7 +35,7 @@ def render(values, found=None, flags=()):
             file = chart / "templates/cluster-file.yaml"
             file.write_text(file.read_text().replace('lookup "v1" "ConfigMap" .Release.Namespace ""',
                                                      '.Files.Get "found.json" | fromJson'))
-        done = subprocess.run(["helm", "template", "prod", chart, "--namespace=apps", "--values=-", *flags],
+        done = subprocess.run(["helm", "template", release, chart, "--namespace=apps", "--values=-", *flags],
                               input=json.dumps(values), capture_output=True, text=True)
     if done.returncode != 0:
         raise Refused(done.stderr)

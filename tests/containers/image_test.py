@@ -32,11 +32,12 @@ class Image(unittest.TestCase):
         self.assertEqual(self.config["rootfs"]["diff_ids"],
                          ["sha256:" + hashlib.sha256(self.layer.read_bytes()).hexdigest()])
 
-    def test_user_can_read_everything_and_write_only_its_data(self):
+    def test_user_can_read_everything_and_write_only_its_data_and_tmp(self):
         self.assertEqual(self.config["config"]["User"], "10001:10001")
         with tarfile.open(self.layer) as layer:
             self.assertEqual([each.name for each in layer if each.uid], ["./var/lib/coord"])
-            self.assertEqual([each.name for each in layer if not each.issym() and each.mode not in (0o644, 0o755)], [])
+            self.assertEqual([(each.name, each.mode) for each in layer
+                              if not each.issym() and each.mode not in (0o644, 0o755)], [("./tmp", 0o1777)])
 
     def test_there_is_no_other_program(self):
         self.assertEqual({file.resolve().name for file in self.files.glob("**/*bin/*")}, {"coordctl", "coordd"})

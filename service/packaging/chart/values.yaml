@@ -38,6 +38,7 @@ backup:
     volume: {}  # as above, and turns it on
     folder: ""  # in /backups; default: the Service's name. A restored cluster needs a new one
     keepFor: 7d
+    memory: 1Gi  # the limit of `follow`, together with a replay in its container
     upload: {}  # a container that runs beside it all the time
 restore:
   file: ""  # the backup to found the cluster from, relative to /backups

@@ -3,7 +3,7 @@
 {{- $values := .top.Values -}}
 - name: {{ .name }}
   {{- include "coord.container" .top | nindent 2 }}
-  resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 256Mi}}
+  resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: {{ .memory | default "256Mi" }}}}
   command: [coordctl, --endpoints, "{{ include "coord.host" .top }}:4701", --timeout, {{ .timeout | default "1m" }}]
   args: {{ toJson .args }}
   env:
@@ -19,6 +19,9 @@
     - {name: COORDCTL_PASSWORD_FILE, value: /etc/coord/{{ ternary "admin" "backup" .admin }}/password}
     {{- end }}
   volumeMounts:
+    {{- if eq .name "follow" }}
+    - {name: scratch, mountPath: /tmp}
+    {{- end }}
     {{- if $values.tls.secret }}
     - {name: tls, mountPath: /etc/coord/tls}
     {{- end }}
@@ -103,12 +106,13 @@ spec:
                 labelSelector: {matchLabels: { {{- include "coord.memberLabels" . -}} }}
       containers:
         {{- $follow := list "snapshot" "follow" (print "/backups/" ($archive.folder | default (include "coord.name" .))) "--keep-for" ($archive.keepFor | default "7d") }}
-        {{- include "coord.coordctl" (dict "top" . "name" "follow" "admin" false "args" $follow "timeout" "10s") | nindent 8 }}
+        {{- include "coord.coordctl" (dict "top" . "name" "follow" "admin" false "args" $follow "timeout" "10s" "memory" ($archive.memory | default "1Gi")) | nindent 8 }}
         {{- with $archive.upload }}
         - {{ include "coord.transfer" (list "upload" .) }}
         {{- end }}
       volumes:
         - {{ include "coord.backupsVolume" $archive.volume }}
+        - {name: scratch, emptyDir: {}} {{- /* for the state of a replay or an export */}}
         {{- include "coord.clientVolumes" . | indent 8 }}
 {{- end }}
 {{- if $backup.schedule }}

@@ -326,7 +326,9 @@ struct GroupWrite {
     skipDelay @2 :Bool;
   }
   struct Mark {
-    # Lasts until the next mark, or until the hold ends. Skipped like a release.
+    # Lasts until the next mark, or until the hold ends. Skipped like a release. Each `failing`
+    # reports one failure. A shard that keeps failing is wanted back for another worker, and the
+    # first such mark raises the cluster to level 7, if it can rise.
     number @0 :UInt32;
     token @1 :UInt64;
     trouble @2 :ShardTrouble; # not `waiting`
@@ -337,7 +339,7 @@ struct GroupWrite {
 enum ShardTrouble {
   # Why a shard's work does not run.
   none @0;
-  failing @1;                 # as marked by its owner
+  failing @1;                 # as marked by its owner, or its owners keep dying
   hung @2;                    # as marked, or wanted back for 10 s or more
   waiting @3;                 # unowned, and kept for a worker's id
 }
@@ -731,6 +733,7 @@ struct ShardInfo {
   troubleMs @6 :UInt64;       # for how long it has failed or hung; what is left of its wait
   reason @7 :Data;            # from its owner
   workerId @8 :Data;          # of the share that it belongs to
+  lentBy @9 :UInt64;          # the worker at which it kept failing, and for which it counts; 0: none
 }
 struct GroupInfo {
   name @0 :Data;
@@ -929,6 +932,7 @@ interface Maintenance {
   # index. With index 0 it returns only `end`. `storedMs` is the newest LogEnd.timeMs whose entries
   # the caller has stored, for monitoring. Errors: compacted (this member no longer has the next
   # entry), wrongCluster (`cluster` is another one and not 0, or the log never had that entry).
+  # Index 0 with a `cluster` means that an existing archive has lost entries, which a metric shows.
 }
 
 struct LogEntry {

@@ -27,7 +27,8 @@ namespace coord::service {
 //      right, the time of the last backup, and the cluster's settings; the tree of nodes
 //   5  groups
 //   6  workers have ids, and mark their shards
-inline constexpr std::uint16_t kFeatureLevel = 6;
+//   7  a shard that keeps failing is lent to another worker
+inline constexpr std::uint16_t kFeatureLevel = 7;
 // A cluster rises to this level by itself, and further only on request, so that an upgrade can be
 // taken back.
 inline constexpr std::uint16_t kAutomaticLevel = 4;
@@ -42,10 +43,11 @@ inline constexpr std::uint16_t kSettingsLevel = 4;
 inline constexpr std::uint16_t kTreeLevel = 4;
 inline constexpr std::uint16_t kGroupsLevel = 5;
 inline constexpr std::uint16_t kWorkerIdsLevel = 6;
+inline constexpr std::uint16_t kShardLoansLevel = 7;
 
 // The first release that supports a level.
 constexpr const char* oldest_version(std::uint16_t level) {
-  constexpr const char* kVersions[] = {"0.1", "0.1", "0.2", "0.2", "0.3", "0.4", "0.5"};
+  constexpr const char* kVersions[] = {"0.1", "0.1", "0.2", "0.2", "0.3", "0.4", "0.5", "0.6"};
   static_assert(std::size(kVersions) == kFeatureLevel + 1, "add the new level's release");
   return kVersions[level < kFeatureLevel ? level : kFeatureLevel];
 }

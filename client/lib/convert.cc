@@ -111,7 +111,8 @@ GroupInfo to_group_info(schema::GroupInfo::Reader info) {
                                           : static_cast<ShardTrouble>(shard.getTrouble()),
                            .trouble_time = milliseconds(shard.getTroubleMs()),
                            .reason = to_string(shard.getReason()),
-                           .worker_id = to_string(shard.getWorkerId())};
+                           .worker_id = to_string(shard.getWorkerId()),
+                           .lent_by = LeaseId(shard.getLentBy())};
   };
   return {.name = to_string(info.getName()),
           .shard_count = info.getShardCount(),

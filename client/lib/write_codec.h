@@ -68,6 +68,7 @@ struct GroupWrite {
     LockToken token = {};
     ShardTrouble trouble = ShardTrouble::kNone;
     std::string reason = {};
+    std::uint64_t failures = 0;  // not sent: it makes each failure a change, which is sent
 
     friend bool operator==(const Mark&, const Mark&) = default;
   };

@@ -63,17 +63,17 @@ class WayBack(unittest.TestCase):
     def test_finish_ends_a_hold_and_marks_a_restored_directory_too(self):
         self.ctl("upgrade", "hold")
         for _ in range(2):
-            self.assertIn("can run this cluster is 0.5", self.ctl("upgrade", "finish").stdout)
+            self.assertIn("can run this cluster is 0.6", self.ctl("upgrade", "finish").stdout)
         eventually("it is audited", lambda: "step = finish" in (self.member.data / "audit.log").read_text())
         self.restart()
-        self.assertEqual(self.status(), (6, "0.5", False, 8))
+        self.assertEqual(self.status(), (7, "0.6", False, 9))
         backup = str(self.cluster.directory / "backup")
         self.ctl("snapshot", "save", backup)
         self.member.kill()
         shutil.rmtree(self.member.data)
         self.ctl("snapshot", "restore", backup, "--data-dir", str(self.member.data), "--name", "n1",
                  "--initial-cluster", self.cluster.member_list)
-        self.assertEqual(data_format(self.member), 8)
+        self.assertEqual(data_format(self.member), 9)
         self.restart()
 
 

@@ -310,7 +310,7 @@ void add_group_join(CLI::App& group, Action& action) {
   join.add_flag("--keep-going", arguments->keep_going,
                 "Run a failed command again after growing pauses, and keep the other shards");
   CLI::Option* const id = join.add_option(
-      "--id", arguments->id, "Identifies the worker across restarts, such as by its pod's name");
+      "--id", arguments->id, "Identifies the worker across restarts, as in a StatefulSet");
   add_duration(join, "--return-within", arguments->return_within,
                "How long its shards wait for the next worker with this --id; at most 1h");
   join.get_option("--return-within")->needs(id);
@@ -323,9 +323,9 @@ void add_group_join(CLI::App& group, Action& action) {
       "coordctl waits through outages, joins again after a loss, and leaves on SIGINT or SIGTERM.\n"
       "If a command exits by itself with 0, its shard stays here, idle. With any other code,\n"
       "coordctl stops the other commands, leaves the group, and exits with that code, unless\n"
-      "there is --keep-going. Of several workers with one --id, only one runs commands.\n\n"
-      "  coordctl group join indexers 10.0.0.7:8080 --shards 64 --keep-going \\\n"
-      "    --id \"$POD_NAME\" --return-within 30s -- ./index.sh\n"
+      "there is --keep-going. With it, a shard that keeps failing moves to another worker.\n"
+      "Of several workers with one --id, only one runs commands.\n\n"
+      "  coordctl group join indexers 10.0.0.7:8080 --shards 64 --keep-going -- ./index.sh\n"
       "  coordctl group join frontends 10.0.0.7:8080 --shards 0");
 }
 
@@ -350,6 +350,14 @@ void add_group(CLI::App& app, Action& action) {
                 "Also end the owner's --delay, or the wait for its return");
   take.footer(
       "The next owner may start before the old one notices.\n\n  coordctl group break indexers 17");
+  CLI::App& remove =
+      *group.add_subcommand("remove", "End a group without workers, whose shards still wait");
+  auto removed = bind_arguments<GroupRemoveArguments>(remove, action, group_remove);
+  remove.add_option("NAME", removed->name, "The group")->required();
+  remove.add_flag("--skip-delay", removed->skip_delay, "Also end the --delay of expired workers");
+  remove.footer(
+      "The next worker may then join with another number of shards.\n\n"
+      "  coordctl group remove indexers");
   list.footer("  coordctl group list billing/");
   for (CLI::App* command : {&group, &show}) command->footer("  coordctl group show indexers");
 }

@@ -1,6 +1,7 @@
-// group list, group show and group break.
+// group list, group show, group break and group remove.
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <map>
 
 #include "client/coordctl/commands/commands.h"
@@ -48,11 +49,12 @@ JsonWriter group_json(const GroupInfo& group) {
                        shard.trouble == ShardTrouble::kNone ? "" : to_string(shard.trouble));
     json.integer("trouble_ms", shard.trouble_time.count()).optional_bytes("reason", shard.reason);
     json.optional_bytes("worker_id", shard.worker_id);
+    shard.lent_by.is_zero() ? json.null("lent_by") : json.number("lent_by", shard.lent_by);
   });
   return result;
 }
 
-// Empty if the shard runs, or is about to.
+// Empty if the shard runs at its own worker, or is about to.
 std::string shard_text(const GroupInfo::Slot& shard) {
   const std::string time = format_duration(shard.trouble_time);
   std::string text;
@@ -62,6 +64,8 @@ std::string shard_text(const GroupInfo::Slot& shard) {
   } else if (shard.delay.count() != 0) {
     text = fmt::format("  delay ends in {}", format_duration(shard.delay));
   }
+  if (!shard.lent_by.is_zero())
+    text += fmt::format("  lent by session {}, where it failed", shard.lent_by);
   if (shard.trouble == ShardTrouble::kNone) return text;
   if (shard.trouble == ShardTrouble::kWaiting) {
     return fmt::format("{}  waiting for {}, at most {} more", text, quote(shard.worker_id), time);
@@ -94,6 +98,33 @@ std::string group_text(const GroupInfo& group) {
                         owned[holder.session]);
   }
   return text + unsettled;
+}
+
+// Ends the waits and delays, which are all that keeps a group without workers.
+Status remove_group(Client& client, const GroupInfo& group, const GroupRemoveArguments& arguments) {
+  const Error in_use =
+      make_error(ErrorCode::kLockBusy,
+                 "the group {} has workers: stop them, or wait until their sessions have expired",
+                 brief(group.name));
+  if (group.worker_count > 0) return in_use;
+  milliseconds delay{0};
+  for (const GroupInfo::Slot& shard : group.shards) delay = std::max(delay, shard.delay);
+  if (delay.count() != 0 && !arguments.skip_delay) {
+    return make_error(
+        ErrorCode::kLockBusy,
+        "an expired worker of {} may still run: its delay ends in {}, or with --skip-delay",
+        brief(group.name), format_duration(delay));
+  }
+  for (std::uint32_t number = 0; number < group.shards.size(); ++number) {
+    if (group.shards[number].worker_id.empty() && group.shards[number].token.is_zero()) continue;
+    // Without a token, this takes nothing from a worker that has joined meanwhile.
+    Status ended = client.group_break(group.name, number, LockToken(), {.skip_delay = true});
+    if (ended.ok() || ended.error().code == ErrorCode::kStaleToken) continue;
+    return ended.error().code == ErrorCode::kLockNotFound ? Status() : ended;
+  }
+  const Result<GroupInfo> rest = client.group_show(group.name);
+  if (rest) return rest->shard_count == group.shard_count ? Status(in_use) : Status();
+  return rest.error().code == ErrorCode::kLockNotFound ? Status() : Status(rest.error());
 }
 
 }  // namespace
@@ -137,6 +168,21 @@ ExitCode group_break(Context& context, const GroupBreakArguments& arguments) {
   context.out().result(
       json.number("shard", number).number("token", shard.token),
       fmt::format("{}\tshard {} taken from token {}", escape(name), number, shard.token));
+  return ExitCode::kOk;
+}
+
+// A group ends by itself when its last wait does, so a missing one is no error.
+ExitCode group_remove(Context& context, const GroupRemoveArguments& arguments) {
+  const Result<GroupInfo> group = context.client().group_show(arguments.name);
+  if (group) {
+    const Status removed = remove_group(context.client(), *group, arguments);
+    if (!removed) return context.out().fail(removed.error());
+  } else if (group.error().code != ErrorCode::kLockNotFound) {
+    return context.out().fail(group.error());
+  }
+  context.out().result(
+      json_object().bytes("name", arguments.name).boolean("removed", group.ok()),
+      fmt::format("{}\t{}", escape(arguments.name), group ? "removed" : "no such group"));
   return ExitCode::kOk;
 }
 

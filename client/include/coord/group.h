@@ -38,8 +38,9 @@ struct JoinOptions {
   OptionValue<std::function<void(const Error&)>> on_retry = {};
   // Keeps a failure in its shard: join() calls this on the shard's thread, and runs the work again
   // after growing pauses. An exception arrives as kInternal. If this throws, the worker leaves.
+  // It also gets a temporary error that the work keeps returning.
   OptionValue<std::function<void(const Shard&, const Error&)>> on_error = {};
-  // Identifies the worker across restarts, such as by its pod's name; at most 256 bytes. The
+  // Identifies the worker across restarts, as in a StatefulSet; at most 256 bytes. The
   // workers with one id have one share, and only one of them works. Needs feature level 6.
   OptionValue<std::string> worker_id = {};
   // How long its shards wait for the next worker with its id; at most 1 h.
@@ -67,7 +68,8 @@ class [[nodiscard]] Shard {
   std::stop_token stop_token() const;
 
   // For async_join(). Shows the shard as failing, and returns the pause before its work should run
-  // again. The mark ends 10 s after that pause, unless the work fails again.
+  // again. The mark ends 10 s after that pause, unless the work fails again. A shard that keeps
+  // failing is wanted back, for another worker.
   milliseconds report_failure(std::string_view reason) const;
 
  private:
@@ -136,6 +138,7 @@ struct GroupInfo {
     milliseconds trouble_time{0};  // since it began to fail or hang; what is left of a wait
     std::string reason = {};       // from its worker
     std::string worker_id = {};    // of the share that it belongs to
+    LeaseId lent_by = {};          // the worker at which it kept failing; zero: none
   };
 
   std::string name = {};

@@ -1,6 +1,8 @@
 // What the loops do about errors: those that they outlast, and those of the caller's work.
 #pragma once
 
+#include <algorithm>
+#include <cstdint>
 #include <functional>
 #include <mutex>
 #include <optional>
@@ -19,12 +21,36 @@ inline void report_retry(const std::function<void(const Error&)>& on_retry,
   if (on_retry) on_retry(error);
 }
 
+// Finds the temporary errors that one grant's work keeps returning.
+class Relapses final {
+ public:
+  // Returns whether this one counts as a failure. An outage explains it for up to `outage_max`.
+  bool add(Instant now, Duration outage_max) {
+    if (count_ == 0 || now > last_ + kGapMax) {
+      count_ = 0;
+      first_ = now;
+    }
+    last_ = now;
+    return ++count_ >= kCountMin && now >= first_ + std::max(kPatience, outage_max);
+  }
+
+ private:
+  static constexpr std::uint64_t kCountMin = 3;
+  static constexpr Duration kPatience = seconds(10);
+  static constexpr Duration kGapMax = seconds(60);  // twice the longest pause after a failure
+
+  std::uint64_t count_ = 0;
+  Instant first_;
+  Instant last_;
+};
+
 // The recent failures of one work. Thread-safe.
 class Failures final {
  public:
   struct Streak {
-    std::string reason;  // of the last failure
-    Instant until;       // it ends then, unless the work fails again
+    std::string reason;       // of the last failure
+    Instant until;            // it ends then, unless the work fails again
+    std::uint64_t count = 0;  // of all failures so far
   };
 
   // Returns the pause before the work runs again.
@@ -33,7 +59,7 @@ class Failures final {
     if (now >= streak_.until) backoff_.reset();
     const Duration longest = backoff_.next();
     const auto pause = std::chrono::ceil<milliseconds>(longest - longest * (random % 26) / 100);
-    streak_ = {std::string(shorten(reason)), now + pause + kRecoveryTime};
+    streak_ = {std::string(shorten(reason)), now + pause + kRecoveryTime, streak_.count + 1};
     return pause;
   }
 

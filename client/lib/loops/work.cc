@@ -1,5 +1,6 @@
 // Client::lead() and Client::join(), which run the caller's work outside the I/O thread.
 #include <condition_variable>
+#include <cstdio>
 #include <exception>
 #include <list>
 #include <mutex>
@@ -40,10 +41,35 @@ bool reports_loss(ErrorCode code) {
   return code == ErrorCode::kStaleToken || code == ErrorCode::kLockNotHeld;
 }
 
+// The temporary errors of one grant's work.
+struct WorkRetries {
+  const ErrorCallback& on_retry;
+  bool has_handler = false;
+  Relapses relapses = {};
+  bool logged = false;
+
+  // Reports the error as one that is retried, or returns false if it is for the handler.
+  bool accept(const Error& error, const LiveLock& hold, Instant now) {
+    // No grant outlasts an outage of a whole TTL.
+    const bool persists =
+        relapses.add(now, is_undecided(error.code) ? hold.session->ttl : milliseconds(0));
+    if (persists && has_handler) return false;
+    report_retry(on_retry, error);
+    if (persists && !on_retry && !logged) {
+      const std::string line =
+          fmt::format("coord: the work for {:?} keeps failing, and runs again: {}\n",
+                      hold.lock.name, error.message);
+      (void)std::fputs(line.c_str(), stderr);
+    }
+    logged = persists;
+    return true;
+  }
+};
+
 // Runs the work of one grant, and again while an outage interrupts it. Returns its error, unless
-// that is due to an outage or to the end of the grant.
+// that is retried or due to the end of the grant.
 Status run_work(const EnginePtr& engine, LiveLock& hold, const Guard& guard,
-                const std::function<Status()>& work, const ErrorCallback& on_retry) {
+                const std::function<Status()>& work, WorkRetries& retries) {
   const auto is_over = [&] { return hold.stop.stop_requested() || !hold.held(engine->now()); };
   while (!is_over()) {
     const Status status = work();
@@ -57,7 +83,7 @@ Status run_work(const EnginePtr& engine, LiveLock& hold, const Guard& guard,
       return status;
     } else if (engine->may_pass(code, /*accepted=*/is_undecided(code))) {
       // The grant proves the credentials, but kInternal and kUnsupported are the work's own.
-      if (!is_over()) report_retry(on_retry, status.error());
+      if (!is_over() && !retries.accept(status.error(), hold, engine->now())) return status;
       sleep_for(pause_after(status.error()), hold.stop.get_token());
     } else {
       return status;
@@ -78,7 +104,9 @@ Result<bool> lead_once(Leadership leadership, const std::function<Status(Leaders
     const auto run = [&] {
       return options.on_error.get() ? catching(work, leadership) : work(leadership);
     };
-    status = run_work(state->engine, hold, leadership.guard(), run, options.on_retry);
+    WorkRetries retries{.on_retry = options.on_retry.get(),
+                        .has_handler = options.on_error.get() != nullptr};
+    status = run_work(state->engine, hold, leadership.guard(), run, retries);
   } catch (...) {
     (void)resign();
     throw;
@@ -164,8 +192,9 @@ class ShardThreads final {
     const std::shared_ptr<ShardState> state = Access::state(shard);
     try {
       const auto run = [&] { return on_error_ ? catching(work_, shard) : work_(shard); };
+      WorkRetries retries{.on_retry = on_retry_, .has_handler = on_error_ != nullptr};
       while (true) {
-        const Status status = run_work(state->engine, *state->live, shard.guard(), run, on_retry_);
+        const Status status = run_work(state->engine, *state->live, shard.guard(), run, retries);
         if (status.ok()) return;
         if (!on_error_) return fail(status, nullptr);
         const milliseconds pause = shard.report_failure(status.error().message);

@@ -132,7 +132,7 @@ class SessionWorker final {
     if (std::exchange(grant.blocked, token) != token) grant.blocks_since = now();
     if (grant.hold->token == token) {
       if (auto streak = grant.failures->streak(now())) {
-        mark = {number, token, ShardTrouble::kFailing, std::move(streak->reason)};
+        mark = {number, token, ShardTrouble::kFailing, std::move(streak->reason), streak->count};
         next_check_ = std::min(next_check_, streak->until);
       }
     } else if (now() < grant.blocks_since + kHungAfter) {

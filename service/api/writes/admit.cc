@@ -148,6 +148,11 @@ Status check_write_level(const Context& api, const WriteRequest& request,
   if (needed.level <= level && level < kTreeUsersLevel && is_for_tree(write) && raised.ok()) {
     needed = level_for_users(api.deps.state, view(request.origin().getUser()), write);
   }
+  // If the level cannot rise, the mark applies, and the shard stays where it is.
+  if (level == kWorkerIdsLevel && write.isGroup() && raised.ok() &&
+      api.deps.state.groups().would_lend(write.getGroup(), api.deps.applier.stamp().clock_ms)) {
+    needed = {kShardLoansLevel, "moving a failing shard"};
+  }
   if (needed.level <= level) return Status::success();
   const bool has_shard_guard = write.getGuard().hasShard();
   const bool needs_group = has_shard_guard || (write.isGroup() && !join_of(write.getGroup()));

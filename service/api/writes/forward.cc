@@ -111,7 +111,7 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
       if (only_deletes(write)) outgoing.may_share = false;
       // An older leader refuses a mark by itself, and the other writes of its call must go on.
       const bool is_mark = write.isGroup() && write.getGroup().isMark();
-      may_queue = may_queue || (is_mark && level < kWorkerIdsLevel);
+      may_queue = may_queue || (is_mark && level < kShardLoansLevel);
       if (level == kFeatureLevel || is_mark) continue;
       if (const NeededLevel one = needed_level(write); one.level > needed.level) needed = one;
     }

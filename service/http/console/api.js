@@ -61,7 +61,7 @@ import { allowed, contains, isPrefix, isSingle, prefixRange } from "./rights.js"
  *   standby?: boolean}} Worker
  * @typedef {{number: number, session: string | null, token: number | null, wanted: boolean, wanted_ms: number,
  *   delay_ms: number, trouble?: "failing" | "hung" | "waiting" | null, trouble_ms?: number,
- *   reason?: JsonBytes | null, worker_id?: JsonBytes | null}} Shard
+ *   reason?: JsonBytes | null, worker_id?: JsonBytes | null, lent_by?: string | null}} Shard
  * @typedef {{name: JsonBytes, shard_count: number, worker_count: number, moving: number, unowned: number,
  *   failing?: number, hung?: number, waiting?: number, workers?: Worker[], shards?: Shard[]}} Group
  * @typedef {Process & {id: string, ttl_ms: number, remaining_ms: number, session: boolean, attached_keys: number,

@@ -103,13 +103,14 @@ function troubles({ name: id, workers = [], shards = [] }, refresh) {
     return twoLines(worker ? processLink(worker, worker.session) : muted("none"), id);
   };
   /** @param {Shard} shard */
-  const state = ({ wanted, wanted_ms, delay_ms, trouble, trouble_ms = 0, reason }) => {
+  const state = ({ wanted, wanted_ms, delay_ms, trouble, trouble_ms = 0, reason, session, lent_by }) => {
     if (trouble === "waiting") return badge("warn", `Waits ${duration(trouble_ms)} more for its worker`);
     if (trouble) {
       const why = reason ? data(fromJson(reason)) : wanted && "It is wanted back, and its work does not stop.";
       return twoLines(badge("bad", `${trouble === "hung" ? "Hung" : "Failing"} for ${duration(trouble_ms)}`), why);
     }
     if (wanted) return badge("warn", `Wanted back for ${duration(wanted_ms)}`);
+    if (session) return twoLines(badge("warn", "Lent"), `It kept failing in session ${lent_by}.`);
     return badge("bad", delay_ms > 0 ? `Lost; delay ends in ${duration(delay_ms)}` : "Waits for a worker");
   };
   /** @param {Shard} shard */
@@ -127,7 +128,7 @@ function troubles({ name: id, workers = [], shards = [] }, refresh) {
   };
   /** @param {Shard} shard */
   const stuckMs = ({ session, trouble, trouble_ms = 0 }) => (session && trouble ? trouble_ms : -1);
-  const all = shards.filter(({ wanted, session, trouble }) => wanted || !session || trouble);
+  const all = shards.filter(({ wanted, session, trouble, lent_by }) => wanted || !session || trouble || lent_by);
   all.sort((a, b) => stuckMs(b) - stuckMs(a) || b.wanted_ms - a.wanted_ms);
   const rows = table(all.slice(0, kTroublesShown), (shard) => String(shard.number), [
     { label: "Shard", cell: (shard) => h("span", "mono", String(shard.number)) },

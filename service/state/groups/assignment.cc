@@ -13,7 +13,8 @@ struct WorkerLoad {
   LeaseId lease;
   ShareId share = 0;
   std::size_t kept = 0;
-  std::vector<std::uint32_t> shared = {};  // the shards of its share
+  std::vector<std::uint32_t> shared = {};  // the shards of its share, and those that it lends
+  bool has_moved_shard = false;            // by Setback::moves
 
   // Two workers without ids never have the same weight for a shard, because each step is a
   // bijection. Inline arithmetic, because one log entry can need 250,000 weights.
@@ -40,6 +41,7 @@ class Assigner final {
       }
     }
     const std::size_t count = shards_.size() - count_shares();
+    count_loans();
     if (count < loads_.size() && std::ranges::all_of(loads_, &WorkerLoad::share)) {
       std::ranges::sort(loads_, std::greater(), &WorkerLoad::share);
       for (; loads_.size() > count; loads_.pop_back()) give_back(loads_.back(), 0);
@@ -72,7 +74,31 @@ class Assigner final {
     return waiting;
   }
 
+  // Moves the lent shards from their owners' loads to their lenders'.
+  void count_loans() {
+    for (std::uint32_t number = 0; number < shards_.size(); ++number) {
+      const ShardRecord& shard = shards_[number];
+      if (shard.setback.moves == 0) continue;
+      WorkerLoad* const owner = shard.is_kept() ? find_load(shard.owner) : nullptr;
+      if (WorkerLoad* const lender = find_load(shard.setback.lender)) {
+        heirs_[number] = lender->lease;
+        lender->shared.push_back(number);
+        ++lender->kept;
+        if (owner != nullptr && owner->share == 0) --owner->kept;
+      } else if (owner != nullptr) {
+        owner->has_moved_shard = true;
+      }
+    }
+  }
+
+  // Only while the loads are in the order of their leases.
+  WorkerLoad* find_load(LeaseId lease) {
+    const auto found = std::ranges::lower_bound(loads_, lease, {}, &WorkerLoad::lease);
+    return found != loads_.end() && found->lease == lease ? &*found : nullptr;
+  }
+
   void balance(std::size_t count) {
+    std::ranges::stable_partition(loads_, std::logical_not(), &WorkerLoad::has_moved_shard);
     const std::size_t smaller = count / loads_.size();
     std::size_t larger_left = count % loads_.size();
     for (WorkerLoad& load : loads_) {
@@ -89,21 +115,28 @@ class Assigner final {
     if (load.kept <= quota) return;
     std::vector<std::pair<std::uint64_t, std::uint32_t>> kept;
     const auto add = [&](std::uint32_t shard) {
-      kept.emplace_back(load.rendezvous_weight(shard), shard);
+      kept.emplace_back(shards_[shard].setback.moves > 0 ? 0 : load.rendezvous_weight(shard),
+                        shard);
     };
     const WorkerRecord& worker = workers_.at(load.lease);
-    if (load.share != 0) {
-      std::ranges::for_each(load.shared, add);
-    } else {
+    std::ranges::for_each(load.shared, add);
+    if (load.share == 0) {
       for (const std::uint32_t number : worker.shards) {
-        if (!shards_[number].wanted) add(number);
+        const ShardRecord& shard = shards_[number];
+        if (!shard.wanted && !(shard.is_lent() && worker.is_active())) add(number);
       }
     }
     std::ranges::sort(kept);
     for (std::size_t i = 0; i + quota < kept.size(); ++i) {
       const std::uint32_t number = kept[i].second;
-      if (shards_[number].owner == load.lease) moves_.wanted.push_back(number);
-      if (load.share == 0) continue;
+      const ShardRecord& shard = shards_[number];
+      const bool lends = shard.setback.lender == load.lease;
+      // A borrower that is not active has given back everything already.
+      if (lends ? shard.is_kept() && workers_.at(shard.owner).is_active()
+                : shard.owner == load.lease) {
+        moves_.wanted.push_back(number);
+      }
+      if (load.share == 0 && !lends) continue;
       moves_.unshared.push_back(number);
       heirs_[number] = LeaseId();
     }
@@ -114,8 +147,22 @@ class Assigner final {
          ++number) {
       if (!shards_[number].is_free() || waits_[number]) continue;
       const LeaseId heir = heirs_[number];
-      moves_.granted.push_back({number, heir.is_zero() ? add_to_least_loaded(number) : heir});
+      moves_.granted.push_back({number, heir.is_zero()              ? add_to_least_loaded(number)
+                                        : shards_[number].is_lent() ? next_in_turn(number)
+                                                                    : heir});
     }
+  }
+
+  // The weights form a ring for each shard. By load, it would alternate between two sick workers.
+  LeaseId next_in_turn(std::uint32_t number) const {
+    const auto place = [number](LeaseId lease) {
+      return WorkerLoad{.lease = lease}.rendezvous_weight(number);
+    };
+    const std::uint64_t start = place(shards_[number].setback.failed_at) + 1;
+    const auto distance = [&](const auto& worker) {
+      return std::pair(!worker.second.is_active(), place(worker.first) - start);
+    };
+    return std::ranges::min_element(workers_, {}, distance)->first;
   }
 
   LeaseId add_to_least_loaded(std::uint32_t number) {

@@ -15,6 +15,21 @@ namespace coord::service {
 // The hash of a worker's id and its group's name. Zero: no id.
 using ShareId = std::uint64_t;
 
+// Failures of one hold's work, without a long gap between them.
+struct FailureSeries {
+  LockToken token{};  // of that hold; zero: there were none
+  std::uint64_t first_ms = 0;
+  std::uint64_t last_ms = 0;
+};
+
+// What a shard keeps of its failures, beyond their hold. From level 7 on: see loans.cc.
+struct Setback {
+  FailureSeries failures{};
+  LeaseId lender{};     // an active worker, for which the shard counts; zero: it is not lent
+  LeaseId failed_at{};  // the worker that it was last taken from
+  std::uint8_t moves = 0;
+};
+
 // A shard is owned, in the delay of its former owner, or free. Times are State::clock_ms().
 struct ShardRecord {
   LeaseId owner{};    // zero: none
@@ -27,7 +42,10 @@ struct ShardRecord {
   std::uint64_t waits_until_ms = 0;  // unowned, it then leaves a share that has no active worker
   bool wanted = false;    // stays set until the hold ends, because the work may have stopped
   bool mirrored = false;  // its mirror key exists, possibly still for a former owner
+  Setback setback{};
 
+  bool is_kept() const { return !owner.is_zero() && !wanted; }
+  bool is_lent() const { return !setback.lender.is_zero(); }  // then it has no `share`
   bool is_delayed() const { return until_ms != 0; }
   bool is_free() const { return owner.is_zero() && !is_delayed(); }
   bool is_waiting() const { return owner.is_zero() && share != 0; }
@@ -35,7 +53,10 @@ struct ShardRecord {
     token = LockToken();
     until_ms = 0;
   }
-  void leave_share() { share = waits_until_ms = 0; }
+  void leave_share() {
+    share = waits_until_ms = 0;
+    setback.lender = LeaseId();
+  }
 };
 
 struct WorkerRecord {
@@ -60,7 +81,7 @@ struct ShardMoves {
     LeaseId worker{};
   };
   std::vector<std::uint32_t> wanted;    // newly wanted back
-  std::vector<std::uint32_t> unshared;  // no longer part of their share
+  std::vector<std::uint32_t> unshared;  // no longer part of their share, or lent
   std::vector<Grant> granted;           // the first `grants_max` free shards that have a taker
 };
 
@@ -72,6 +93,8 @@ struct ShardMoves {
 //   of a share without an active worker are left out of the counts.
 // - If workers outnumber the shards and all have ids, those with the highest ids work. Otherwise
 //   the first process to start would keep the shards of all its small groups.
+// - A lent shard counts for its lender, so its moves cause no others. It goes to all active workers
+//   in turn. Shards that have moved for their failures are the first to be given back.
 // Rendezvous hashing picks the shards and that worker. The result is part of what a log entry
 // means.
 ShardMoves assign_shards(const WorkerRecords& workers, std::span<const ShardRecord> shards,

@@ -8,11 +8,14 @@
 //   space u8 (7), page u64, name rest ->
 //       version u8, slots u32 times owner u64, token u64, wanted at u64 (ms), until u64 (ms),
 //       wanted u8, mirrored u8,
-//       in version 2: share u64, waits until u64 (ms), trouble u8, since u64 (ms), reason bytes
+//       from version 2: share u64, waits until u64 (ms), trouble u8, since u64 (ms), reason bytes,
+//       in version 3: failed token u64, first u64 (ms), last u64 (ms), lender u64, failed at u64,
+//       moves u8
 //   space u8 (8), share u64, name rest ->
 //       version u8, user added at u64, id rest
 //
 // Version 2 is written only for a record with a share or a mark, so only from level 6 on.
+// Version 3 is written only for a page with a setback, so only from level 7 on.
 // A slot without a record is free. A worker's value is only in its mirror key.
 #include <algorithm>
 
@@ -25,6 +28,7 @@ namespace {
 
 constexpr std::uint8_t kGroupRecordVersion = 1;
 constexpr std::uint8_t kSharesVersion = 2;
+constexpr std::uint8_t kSetbacksVersion = 3;
 constexpr char kWorkerSpace = kGroupSpace + 1;
 constexpr char kShardPageSpace = kGroupSpace + 2;
 constexpr char kShareSpace = kGroupSpace + 3;
@@ -40,12 +44,15 @@ std::string encode_shard_page(const GroupRecord& group, std::size_t page) {
   const std::size_t count = std::min(kPageSlots, group.slots.size() - number);
   const auto shards = std::span(group.slots).subspan(number, count);
   auto mark = group.marks.lower_bound(number);
-  const bool extended = std::ranges::any_of(shards, &ShardRecord::share) ||
+  const bool has_setback = std::ranges::any_of(
+      shards, [](const ShardRecord& shard) { return !shard.setback.failures.token.is_zero(); });
+  const bool extended = has_setback || std::ranges::any_of(shards, &ShardRecord::share) ||
                         (mark != group.marks.end() && mark->first < number + count);
   const ShardMark unmarked;
   std::string record;
   Encoder out(record);
-  out.u8(extended ? kSharesVersion : kGroupRecordVersion).u32(static_cast<std::uint32_t>(count));
+  out.u8(has_setback ? kSetbacksVersion : extended ? kSharesVersion : kGroupRecordVersion);
+  out.u32(static_cast<std::uint32_t>(count));
   for (const ShardRecord& shard : shards) {
     out.u64(shard.owner.value()).u64(shard.token.value());
     out.u64(shard.wanted_at_ms).u64(shard.until_ms).u8(shard.wanted).u8(shard.mirrored);
@@ -55,6 +62,10 @@ std::string encode_shard_page(const GroupRecord& group, std::size_t page) {
     out.u64(shard.share).u64(shard.waits_until_ms);
     out.u8(static_cast<std::uint8_t>(own.trouble)).u64(own.since_ms).bytes(own.reason);
     ++number;
+    if (!has_setback) continue;
+    const auto& [failures, lender, failed_at, moves] = shard.setback;
+    out.u64(failures.token.value()).u64(failures.first_ms).u64(failures.last_ms);
+    out.u64(lender.value()).u64(failed_at.value()).u8(moves);
   }
   return record;
 }
@@ -70,13 +81,19 @@ bool decode_shard_page(Decoder& in, std::uint8_t version, std::size_t page, Grou
     shard.until_ms = in.u64();
     shard.wanted = in.u8() == 1;
     shard.mirrored = in.u8() == 1;
-    if (version == kSharesVersion) {
+    if (version >= kSharesVersion) {
       shard.share = in.u64();
       shard.waits_until_ms = in.u64();
       const ShardMark mark{schema::ShardTrouble{in.u8()}, in.u64(), std::string(in.bytes())};
       if (mark.trouble != schema::ShardTrouble::NONE) {
         group.marks.emplace(static_cast<std::uint32_t>(number), mark);
       }
+    }
+    if (version == kSetbacksVersion) {
+      shard.setback = {.failures = {LockToken(in.u64()), in.u64(), in.u64()},
+                       .lender = LeaseId(in.u64()),
+                       .failed_at = LeaseId(in.u64()),
+                       .moves = in.u8()};
     }
     if (shard.owner.is_zero()) continue;
     const auto worker = group.workers.find(shard.owner);
@@ -104,7 +121,8 @@ bool Groups::load_record(std::string_view table_key, std::string_view bytes) {
   GroupRecord& group = groups_[name];
   Decoder in(bytes);
   const std::uint8_t version = in.u8();
-  if (version != kGroupRecordVersion && version != kSharesVersion) return false;
+  const std::uint8_t newest = space == kShardPageSpace ? kSetbacksVersion : kSharesVersion;
+  if (version < kGroupRecordVersion || version > newest) return false;
   if (space == kGroupSpace) {
     group.name = name;
     group.shard_count = in.u32();

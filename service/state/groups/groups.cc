@@ -184,6 +184,8 @@ Status Groups::join(schema::GroupWrite::Reader write) {
   if (Status status = check_share(name, lease, id); !status.ok()) return status;
   GroupRecord& group = groups_[std::string(name)];
   group.name = name;
+  // The slots may remain from a group that has only just ended.
+  if (!group.exists()) end_loans(group);
   group.shard_count = join.getShards();
   if (group.slots.size() < group.shard_count) {
     slot_count_ += group.shard_count - group.slots.size();
@@ -214,6 +216,7 @@ void Groups::mark(GroupRecord& group, LeaseId lease, schema::GroupWrite::Mark::R
   ShardMark& stored = group.marks[number];
   if (stored.trouble != mark.getTrouble()) stored = {mark.getTrouble(), origin_.clock_ms};
   stored.reason = to_view(mark.getReason());
+  if (stored.trouble == schema::ShardTrouble::FAILING) add_failure(group, number);
 }
 
 void Groups::release(GroupRecord& group, LeaseId lease, capnp::List<schema::Shard>::Reader shards) {
@@ -227,6 +230,7 @@ void Groups::release(GroupRecord& group, LeaseId lease, capnp::List<schema::Shar
 }
 
 void Groups::leave(GroupRecord& group, LeaseId lease) {
+  note_death(group, lease, Locks::Delay::kSkip);
   deactivate(group, lease);
   save_worker(group, lease);
   finish_write(group, lease);
@@ -274,6 +278,7 @@ void Groups::drop(LeaseId lease, Locks::Delay delay) {
     GroupRecord& group = groups_.at(*name);
     WorkerRecord& worker = group.workers.at(lease);
     drop_steps_ += 1 + worker.shards.size() / kShardsMarkedPerStep;
+    note_death(group, lease, delay);
     while (!worker.shards.empty()) end_hold(group, *worker.shards.begin(), delay);
     deactivate(group, lease);
     finish_write(group, lease);
@@ -282,7 +287,8 @@ void Groups::drop(LeaseId lease, Locks::Delay delay) {
 
 void Groups::end_hold(GroupRecord& group, std::uint32_t number, Locks::Delay delay) {
   ShardRecord& shard = change(group, number);
-  const ShardRecord held = std::exchange(shard, {.mirrored = shard.mirrored});
+  const ShardRecord held =
+      std::exchange(shard, {.mirrored = shard.mirrored, .setback = shard.setback});
   WorkerRecord& worker = group.workers.at(held.owner);
   worker.shards.erase(number);
   if (held.wanted) --worker.wanted;
@@ -292,6 +298,25 @@ void Groups::end_hold(GroupRecord& group, std::uint32_t number, Locks::Delay del
   if (delay == Locks::Delay::kSkip || worker.delay_ms == 0) return;
   shard.token = held.token;
   shard.until_ms = Locks::delay_end_ms(origin_, worker.delay_ms);
+}
+
+void Groups::want_back(GroupRecord& group, std::uint32_t number) {
+  ShardRecord& shard = change(group, number);
+  shard.wanted = true;
+  shard.wanted_at_ms = origin_.clock_ms;
+  ++group.workers.at(shard.owner).wanted;
+}
+
+void Groups::note_death(GroupRecord& group, LeaseId lease, Locks::Delay delay) {
+  const WorkerRecord& worker = group.workers.at(lease);
+  const auto key = keys_.find(worker_key(group.name, lease));
+  if (worker.leaving || !key) return;
+  for (const std::uint32_t number : worker.shards) {
+    const OwnerDeaths::Death death{.joined = key->create_revision,
+                                   .token = group.slots[number].token,
+                                   .expired = delay == Locks::Delay::kStart};
+    group.symptoms.change(number).deaths.add(death, origin_.clock_ms);
+  }
 }
 
 // Follows every change of a worker, and removes one that has finished leaving.
@@ -341,8 +366,9 @@ void Groups::advance() {
   std::size_t steps = 0;
   while (steps < limits::kGroupStepsMax && due_ms() && *due_ms() <= origin_.clock_ms) {
     GroupRecord& group = groups_.at(due_.begin()->second);
-    const std::optional<std::uint64_t> next_delay_ms = end_delays(group);
-    const std::optional<std::uint64_t> next_ms = earlier(next_delay_ms, end_waits(group));
+    std::optional<std::uint64_t> next_ms = end_delays(group);
+    next_ms = earlier(next_ms, end_waits(group));
+    next_ms = earlier(next_ms, end_loans(group));
     steps += move_shards(group, limits::kGroupStepsMax - steps);
     erase_unused_shares(group);
     schedule(group, steps == limits::kGroupStepsMax ? origin_.clock_ms : next_ms);
@@ -380,11 +406,8 @@ std::size_t Groups::move_shards(GroupRecord& group, std::size_t changes_max) {
   const ShardMoves moves = assign_shards(group.workers, group.shards(), changes_max);
   std::set<LeaseId> affected;
   for (const std::uint32_t number : moves.wanted) {
-    ShardRecord& shard = change(group, number);
-    shard.wanted = true;
-    shard.wanted_at_ms = origin_.clock_ms;
-    ++group.workers.at(shard.owner).wanted;
-    affected.insert(shard.owner);
+    want_back(group, number);
+    affected.insert(group.slots[number].owner);
   }
   for (const std::uint32_t number : moves.unshared) change(group, number).leave_share();
   std::deque<std::string> keys;  // the keyspace has views of both until finish()
@@ -392,8 +415,13 @@ std::size_t Groups::move_shards(GroupRecord& group, std::size_t changes_max) {
   const LockToken token(keys_.next_revision().value());
   for (const auto& [number, lease] : moves.granted) {
     WorkerRecord& worker = group.workers.at(lease);
-    change(group, number) = {
-        .owner = lease, .token = token, .share = worker.share, .mirrored = true};
+    ShardRecord& shard = change(group, number);
+    if (shard.setback.lender == lease) shard.leave_share();
+    shard = {.owner = lease,
+             .token = token,
+             .share = shard.is_lent() ? 0 : worker.share,
+             .mirrored = true,
+             .setback = shard.setback};
     worker.shards.insert(number);
     affected.insert(lease);
     keys_.recreate(keys.emplace_back(shard_owner_key(group.name, number)),
@@ -427,8 +455,13 @@ TroubledShard GroupRecord::trouble(std::uint32_t number, std::uint64_t now_ms) c
     return {schema::ShardTrouble::HUNG, now_ms - shard.wanted_at_ms};
   }
   const auto mark = marks.find(number);
-  if (mark == marks.end()) return {};
-  return {mark->second.trouble, difference(now_ms, mark->second.since_ms), mark->second.reason};
+  if (mark != marks.end()) {
+    return {mark->second.trouble, difference(now_ms, mark->second.since_ms), mark->second.reason};
+  }
+  const OwnerDeaths deaths = symptoms.of(number).deaths;
+  if (!deaths.is_looping(now_ms)) return {};
+  return {schema::ShardTrouble::FAILING, difference(now_ms, deaths.first_ms()),
+          "its workers keep dying"};
 }
 
 void GroupCounts::add(const GroupRecord& group, std::uint64_t now_ms) {

@@ -10,6 +10,7 @@
 //   keys are gone.
 // - The workers with one id (level 6) have one share, which lasts while it has a worker or a shard.
 //   Unless all of them are leaving, exactly one is active.
+// - A shard that keeps failing is lent to the other workers (level 7), by an ordinary hand-over.
 //
 // All groups are in memory, and in Table::kLocks (group_records.cc). An Error means that nothing
 // changed.
@@ -29,6 +30,7 @@
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
 #include "service/state/groups/assignment.h"
+#include "service/state/groups/symptoms.h"
 #include "service/state/locks/locks.h"
 
 namespace coord::service {
@@ -65,6 +67,7 @@ struct GroupRecord {
   std::map<std::uint32_t, ShardMark> marks;  // by shard
   std::optional<std::uint64_t> due_ms;       // the cluster clock from which advance() has work here
   std::set<std::size_t> unsaved_pages;       // of `slots` and `marks`; empty between commands
+  Symptoms symptoms;
 
   std::span<const ShardRecord> shards() const { return std::span(slots).first(shard_count); }
   bool exists() const;
@@ -128,6 +131,8 @@ class Groups {
   // Errors: kTooManyOperations, if there is no room for this group to begin. For the leader: a log
   // entry is not subject to it, because version 0.4 has no such limit.
   Status check_room(std::string_view name) const;
+  // For the leader, below level 7: whether the write would move a failing shard at that level.
+  bool would_lend(schema::GroupWrite::Reader write, std::uint64_t now_ms) const;
   std::optional<std::uint64_t> due_ms() const;
 
  private:
@@ -140,6 +145,8 @@ class Groups {
   void deactivate(GroupRecord& group, LeaseId lease);
   Status break_hold(GroupRecord& group, schema::GroupWrite::Break::Reader request);
   void end_hold(GroupRecord& group, std::uint32_t number, Locks::Delay delay);
+  void want_back(GroupRecord& group, std::uint32_t number);
+  void note_death(GroupRecord& group, LeaseId lease, Locks::Delay delay);
   void finish_write(GroupRecord& group, LeaseId lease);
   void mark_due(GroupRecord& group);
   void schedule(GroupRecord& group, std::optional<std::uint64_t> due_ms);
@@ -155,6 +162,11 @@ class Groups {
   // Frees the shards whose wait is over, and returns the end of the next wait.
   std::optional<std::uint64_t> end_waits(GroupRecord& group);
   void erase_unused_shares(GroupRecord& group);
+
+  // loans.cc
+  void add_failure(GroupRecord& group, std::uint32_t number);
+  // Ends those that are over or have lost their lender, and returns when to look again.
+  std::optional<std::uint64_t> end_loans(GroupRecord& group);
 
   // group_records.cc
   void load();

@@ -6,6 +6,7 @@ import threading
 import time
 from dataclasses import dataclass, field
 
+MOVE_SECONDS_MIN, MOVE_SECONDS_MAX = 10, 60  # from the first failure of a shard to its move, at any TTL
 NEVER = math.inf
 RIVAL = "rival"  # the client name of the test's own claims
 TIMEOUT = 0.5  # of the clients, in TTLs, as with the defaults
@@ -94,6 +95,7 @@ class Loop(Claim):
     exit       its process was made to exit
     killed     in a way that leaves its session to expire
     shown      the group was shown; the detail lists the shards in trouble
+    sick       its failures last until their shards have moved
     """
 
     shards: int = 1
@@ -122,6 +124,11 @@ class Loop(Claim):
 
     def running(self):
         return [run for run in self.runs if run.until == run["signalled"] == run["failed"] == NEVER]
+
+    def moved_at(self, shard, loops):
+        """When another loop first ran the shard, after this one fell sick."""
+        return min((run["granted"] for loop in loops if loop.name == self.name and loop is not self
+                    for run in loop.runs if run.shard == shard and run["granted"] > self["sick"]), default=NEVER)
 
     def caught_up(self, number):
         return min((copy.at for copy in self.copies if copy.current and copy.number >= number), default=NEVER)

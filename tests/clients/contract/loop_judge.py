@@ -2,7 +2,7 @@
 
 import itertools
 
-from .history import NEVER, RIVAL, TIMEOUT, whole_copy
+from .history import MOVE_SECONDS_MAX, MOVE_SECONDS_MIN, NEVER, RIVAL, TIMEOUT, whole_copy
 from .judge import FIRST_GRANT, GRACE_SECONDS_MAX, HANDOVER, HARMLESS, NOTICE
 
 # libcoord runs these on its I/O thread. It promises only that the work is signalled before the session expires.
@@ -15,7 +15,7 @@ def judge_loops(history):
     for name in sorted({loop.name for loop in history.loops}):
         loops = [loop for loop in history.loops if loop.name == name]
         safe, live = ([whole], [fresh]) if loops[0].kind == "view" else ([one_run], [undisturbed, run_again, reported])
-        for half, rules in ("unsafe", safe), ("not live", [*live, loops_end_rightly]):
+        for half, rules in ("unsafe", safe), ("not live", [*live, failing_shards_move, loops_end_rightly]):
             findings += [(name, f"{half}: {text}") for rule in rules for text in rule(history, loops)]
     return list(dict.fromkeys(findings))
 
@@ -40,6 +40,13 @@ def is_cut_off(history):
 def may_be_lost(history, run):
     """Whether its session may have expired."""
     return run.loop.code in STALLING or (is_cut_off(history) and run["granted"] < history.unreachable_until)
+
+
+def kept_failing(run, at):
+    """Whether its grant had failed for so long by then that it may move."""
+    failures = [each["failed"] for each in run.loop.runs
+                if (each.shard, each.token) == (run.shard, run.token) and each["failed"] <= at]
+    return len(failures) > 1 and at >= failures[0] + MOVE_SECONDS_MIN
 
 
 def one_run(history, loops):
@@ -67,7 +74,8 @@ def undisturbed(history, loops):
         at = min(run["signalled"], run["stopped"] if "failed" not in run else NEVER)
         lost = may_be_lost(history, run) and at > history.began + HARMLESS * history.ttl
         if loops[0]["settled"] < at < min(run.loop["end"], run.loop["killed"]) and not lost and not is_broken(run):
-            yield f"shard {run.shard} was interrupted needlessly"
+            if not kept_failing(run, at):
+                yield f"shard {run.shard} was interrupted needlessly"
         if is_broken(run) and min(run["signalled"], run.until) > max(run["granted"], notice_due(history, run)):
             yield f"the break of shard {run.shard} was signalled too late"
 
@@ -81,7 +89,8 @@ def run_again(history, loops):
                 yield f"shard {run.shard} never ran again"
                 continue
             start, wait = successor["granted"], 0
-            if run.loop.return_within and successor.loop.worker_id != run.loop.worker_id:
+            must_wait = run.loop.return_within and not kept_failing(run, start)
+            if must_wait and successor.loop.worker_id != run.loop.worker_id:
                 wait = run.loop.return_within
                 if any(loop.worker_id == run.loop.worker_id and loop["asked"] < start < min(loop["end"], loop["killed"])
                        for loop in loops):
@@ -107,6 +116,12 @@ def successor_due(history, loops, run):
         abandoned.append(history.misbehaved_until)
     expiry = max(abandoned, default=-NEVER) + history.ttl + min(history.ttl, GRACE_SECONDS_MAX)
     return max(expiry, ready + (FIRST_GRANT if run.client == RIVAL else HANDOVER) * history.ttl)
+
+
+def failing_shards_move(history, loops):
+    for shard in sorted({run.shard for run in loops[0].runs if "failed" in run and "sick" in loops[0]}):
+        if loops[0].moved_at(shard, loops) > history.began + MOVE_SECONDS_MAX:
+            yield f"shard {shard} stayed where it fails"
 
 
 def reported(_, loops):

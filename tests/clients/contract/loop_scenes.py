@@ -6,7 +6,7 @@ import signal
 import time
 
 from .clients import CLIENTS, CUES, PYTHON
-from .history import Loop, whole_copy
+from .history import MOVE_SECONDS_MAX, MOVE_SECONDS_MIN, NEVER, Loop, whole_copy
 from .network import background
 from .scenes import Scene
 
@@ -66,12 +66,23 @@ def viewing(scene):
 
 def poisoned(scene):
     workers = scene.start_fleet("throws")
+    workers[0].record("sick")
     scene.await_fault()
-    scene.stage.sleep_until(1)
+    scene.stage.sleep_until(min(1, 0.9 * MOVE_SECONDS_MIN / scene.ttl))  # a mark ends with the move
     shards = scene.show()["shards"]
     workers[0].record("shown", ", ".join(f"{each['number']} {each['trouble']}" for each in shards if each["trouble"]))
     scene.stage.healed.wait()
-    scene.await_balance()
+    scene.await_balance(spread=2)
+
+
+def sick(scene):
+    worker, _ = scene.start_worker("sick", "throws"), scene.start_worker("healthy")
+    scene.settle(victims=FLEET_SHARDS)
+    worker.record("sick")
+    scene.await_holders()
+    scene.await_fault()
+    scene.stage.healed.wait()
+    scene.await_balance(spread=FLEET_SHARDS)
 
 
 def crashing(scene):
@@ -157,21 +168,21 @@ class LoopScene(Scene):
         self.await_holders()
         return workers
 
-    def settle(self):
-        """Also chooses the shard whose work will misbehave, or be broken."""
+    def settle(self, victims=1):
+        """Also chooses the shards whose work will misbehave, or be broken."""
         if self.await_balance() and (runs := self.loops[0].running()):
             self.loops[0].record("settled")
-            self.stage.victims.append((self.loops[0], runs[0]))
+            self.stage.victims.extend((self.loops[0], run) for run in runs[:victims])
 
     def await_state(self, condition):
         while not (met := condition()) and self.stage.has_time():
             time.sleep(0.1)  # the polling interval
         return met
 
-    def await_balance(self):
+    def await_balance(self, spread=1):
         def balanced():
             counts = [len(loop.running()) for loop in self.loops if "end" not in loop and "killed" not in loop]
-            return sum(counts) == self.loops[0].shards and max(counts) - min(counts) <= 1
+            return sum(counts) == self.loops[0].shards and max(counts) - min(counts) <= spread
         return self.await_state(balanced)
 
     def exit(self, loop, how, at=None):
@@ -198,6 +209,8 @@ def give_cues(stage):
         background(os.write, stage.log[1], bytes(1 << 21))  # more than a pipe holds
     yield
     stage.sleep_until(1.2)  # a session that is not renewed has expired
+    stage.sleep_until(MOVE_SECONDS_MAX / stage.history.ttl, lambda: all(
+        loop.moved_at(run.shard, stage.history.loops) < NEVER for loop, run in stage.victims if "sick" in loop))
     for cue in CUES.iterdir():
         cue.unlink()
     if stage.code == "blocks-log":

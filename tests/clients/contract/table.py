@@ -66,6 +66,7 @@ CODES = {
 }
 FLEETS = {
     "poison": loop_scenes.poisoned,
+    "sick-host": loop_scenes.sick,
     "crash-loop": loop_scenes.crashing,
     "stop-first": loop_scenes.stopping_first,
     "start-first": loop_scenes.starting_first,

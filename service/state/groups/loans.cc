@@ -1,0 +1,101 @@
+// Shards that keep failing (feature level 7): when one is lent to another worker, and when it
+// returns. The times are part of what a log entry means.
+#include <algorithm>
+
+#include "service/state/command_reader.h"
+#include "service/state/groups/groups.h"
+
+namespace coord::service {
+
+namespace {
+
+// How long a shard must have failed at one worker. It doubles with each move, up to 320 s.
+constexpr std::uint64_t kFirstMoveAfterMs = 10'000;
+constexpr std::uint8_t kMovesCountedMax = 5;
+// Longer than TCP's attempt to connect, so that work also moves if each failure takes that long.
+constexpr std::uint64_t kFailureGapMsMax = 180'000;
+// Only a trial shows whether the lender has recovered. If it has not, the shard is idle for about
+// 2% of the time.
+constexpr std::uint64_t kLoanMs = 600'000;
+
+// The series after one more failure of the shard's current hold.
+FailureSeries extended(FailureSeries series, const GroupRecord& group, std::uint32_t number,
+                       std::uint64_t now_ms) {
+  const LockToken token = group.slots[number].token;
+  if (series.token != token || now_ms > series.last_ms + kFailureGapMsMax) series.first_ms = now_ms;
+  const auto mark = group.marks.find(number);
+  if (mark != group.marks.end() && mark->second.trouble == schema::ShardTrouble::FAILING) {
+    series.first_ms = std::min(series.first_ms, mark->second.since_ms);
+  }
+  return {token, series.first_ms, now_ms};
+}
+
+bool must_move(const GroupRecord& group, const ShardRecord& shard, const FailureSeries& series) {
+  const auto may_take = [&](const auto& worker) {
+    return worker.first != shard.owner && worker.second.is_active();
+  };
+  return !shard.wanted &&
+         series.last_ms >= series.first_ms + (kFirstMoveAfterMs << shard.setback.moves) &&
+         std::ranges::any_of(group.workers, may_take);
+}
+
+}  // namespace
+
+bool Groups::would_lend(schema::GroupWrite::Reader write, std::uint64_t now_ms) const {
+  if (!write.isMark() || write.getMark().getTrouble() != schema::ShardTrouble::FAILING)
+    return false;
+  const GroupRecord* group = find(to_view(write.getName()));
+  const std::uint32_t number = write.getMark().getNumber();
+  if (group == nullptr || number >= group->shard_count) return false;
+  const ShardRecord& shard = group->slots[number];
+  const FailureSeries seen = group->symptoms.of(number).failures;
+  return shard.owner == LeaseId(write.getLease()) &&
+         shard.token == LockToken(write.getMark().getToken()) &&
+         must_move(*group, shard, extended(seen, *group, number, now_ms));
+}
+
+// Only a failure moves a shard, and no timer does, so work that has recovered is left alone.
+void Groups::add_failure(GroupRecord& group, std::uint32_t number) {
+  ShardRecord& shard = change(group, number);
+  Setback& setback = shard.setback;
+  const bool lends = origin_.level >= kShardLoansLevel;
+  FailureSeries& series = lends ? setback.failures : group.symptoms.change(number).failures;
+  series = extended(series, group, number, origin_.clock_ms);
+  if (!lends || !must_move(group, shard, series)) return;
+  const LeaseId lender = shard.is_lent() ? setback.lender : shard.owner;
+  shard.leave_share();
+  setback.lender = lender;
+  setback.failed_at = shard.owner;
+  if (setback.moves < kMovesCountedMax) ++setback.moves;
+  want_back(group, number);
+  finish_write(group, shard.owner);
+}
+
+std::optional<std::uint64_t> Groups::end_loans(GroupRecord& group) {
+  std::optional<std::uint64_t> next_ms;
+  std::set<LeaseId> affected;
+  for (std::uint32_t number = 0; number < group.shard_count; ++number) {
+    const ShardRecord& shard = group.slots[number];
+    if (shard.setback.moves == 0) continue;
+    const auto lender = group.workers.find(shard.setback.lender);
+    if (shard.is_lent() && (lender == group.workers.end() || !lender->second.is_active())) {
+      // It runs on, as its owner's own.
+      change(group, number).leave_share();
+      if (shard.is_kept()) change(group, number).share = group.workers.at(shard.owner).share;
+    }
+    const std::uint64_t end_ms = shard.setback.failures.last_ms + kLoanMs;
+    if (end_ms > origin_.clock_ms && !group.workers.empty()) {
+      next_ms = std::min(next_ms.value_or(UINT64_MAX), end_ms);
+      continue;
+    }
+    if (shard.is_lent() && shard.is_kept()) {
+      want_back(group, number);
+      affected.insert(shard.owner);
+    }
+    change(group, number).setback = {};
+  }
+  for (const LeaseId lease : affected) observer_.on_assignment_changed(group.name, lease);
+  return next_ms;
+}
+
+}  // namespace coord::service

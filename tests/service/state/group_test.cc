@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -456,6 +457,196 @@ TEST_F(GroupTest, ShardThatStaysWanted_CountsAsHung_WithoutAMark) {
   EXPECT_EQ(counts().hung, 0u);
   advance_to(GroupRecord::kHungAfterMs);
   EXPECT_EQ(counts().hung, 1u);
+}
+
+TEST_F(WorkerIds, CrashLoop_ShowsAsFailing_UntilADeathIsOverdue) {
+  shards_ = 1;
+  for (const bool expires : {true, false}) {
+    const std::uint64_t deaths = expires ? 3 : 6;
+    for (std::uint64_t lease = 1; lease <= deaths + 1; ++lease) {
+      EXPECT_EQ(counts().failing, 0u) << lease;
+      m.write(grant(lease));
+      join(lease, expires ? "a" : "");
+      advance_to(m.state().clock_ms() + 5'000);
+      if (lease > 1) m.apply(expires ? expire({m.expiry(lease - 1)}) : writes({revoke(lease - 1)}));
+    }
+    advance_to(m.state().clock_ms() + 34'999);
+    EXPECT_EQ(group()->trouble(0, m.state().clock_ms()).reason, "its workers keep dying");
+    advance_to(m.state().clock_ms() + 1);
+    EXPECT_EQ(trouble(0), Trouble::NONE);
+    leave(deaths + 1);
+  }
+}
+
+TEST_F(WorkerIds, FleetThatExpires_IsNoCrashLoop) {
+  for (std::uint64_t lease = 1; lease <= 9; ++lease) join(lease, "");
+  for (std::uint64_t lease = 1; lease <= 8; ++lease) m.apply(expire({m.expiry(lease)}));
+  EXPECT_EQ(counts().failing, 0u);
+}
+
+TEST_F(WorkerIds, FailingShard_Stays_BelowItsLevel) {
+  join(1, "");
+  join(2, "");
+  for (const std::uint64_t now : {0u, 20'000u}) {
+    m.set_clock(now);
+    m.write(mark_shard("g", group()->slots[0].owner.value(), held(0), Trouble::FAILING));
+  }
+  EXPECT_EQ(counts().moving, 0u);
+  EXPECT_TRUE(group()->slots[0].setback.failures.token.is_zero());
+}
+
+// The parameter: whether the workers have ids.
+class ShardLoans : public WorkerIds, public ::testing::WithParamInterface<bool> {
+ protected:
+  ShardLoans() { m.apply(raise_level(kShardLoansLevel)); }
+  void join_up_to(std::uint64_t last) {
+    for (std::uint64_t lease = 1; lease <= last; ++lease) join(lease, id_of(lease), 60'000);
+  }
+  static std::string id_of(std::uint64_t lease) { return GetParam() ? std::to_string(lease) : ""; }
+  std::uint64_t owner(std::uint32_t number) { return group()->slots[number].owner.value(); }
+  void pass(std::uint64_t ms) {
+    m.restart();
+    advance_to(m.state().clock_ms() + ms);
+  }
+  WriteFill failure(std::uint32_t number) {
+    return mark_shard("g", owner(number), held(number), Trouble::FAILING);
+  }
+  // Returns after how many seconds of failures the shard has moved.
+  int fail_until_moved(std::uint32_t number) {
+    int seconds = 0;
+    for (m.write(failure(number)); !group()->slots[number].wanted && seconds < 999; seconds += 5) {
+      pass(5'000);
+      m.write(failure(number));
+    }
+    hand_over_all();
+    return seconds;
+  }
+  std::vector<std::uint64_t> tokens_from(std::uint32_t number) {
+    std::vector<std::uint64_t> tokens;
+    for (; number < shards_; ++number) tokens.push_back(held(number).token);
+    return tokens;
+  }
+};
+INSTANTIATE_TEST_SUITE_P(Ids, ShardLoans, ::testing::Bool());
+
+TEST_P(ShardLoans, PoisonShard_VisitsAllWorkers_AfterGrowingPauses_AndMovesNoOther) {
+  join_up_to(4);
+  const auto others = tokens_from(1);
+  std::set<std::uint64_t> visited;
+  for (const int seconds : {10, 20, 40, 80, 160, 320, 320}) {
+    EXPECT_EQ(fail_until_moved(0), seconds);
+    EXPECT_EQ(visited.insert(owner(0)).second, seconds <= 80);
+  }
+  pass(600'000);
+  hand_over_all();
+  EXPECT_EQ(tokens_from(1), others);
+  EXPECT_EQ(fail_until_moved(0), 10);
+  expect_true_mirror();
+}
+
+TEST_P(ShardLoans, SickWorker_LosesAllShards_UntilTenMinutesHavePassed_OrItRestarts) {
+  shards_ = 8;
+  join_up_to(2);
+  const auto fail_all = [&] {
+    const std::set<std::uint32_t> own = group()->workers.at(LeaseId(1)).shards;
+    for (const std::uint64_t ms : {0u, 10'000u}) {
+      pass(ms);
+      for (const std::uint32_t number : own) m.write(failure(number));
+    }
+    hand_over_all();
+  };
+  fail_all();
+  pass(599'999);
+  EXPECT_EQ(who(), "1:0 2:8");
+  pass(1);
+  hand_over_all();
+  EXPECT_EQ(who(), "1:4 2:4");
+  const std::set<std::uint32_t> healthy = group()->workers.at(LeaseId(2)).shards;
+  fail_all();
+  m.write(leave_group("g", 1));
+  EXPECT_EQ(who(), "2:8");
+  join(3, id_of(1));
+  EXPECT_EQ(group()->workers.at(LeaseId(2)).shards, healthy);
+}
+
+TEST_P(ShardLoans, Shard_MovesOnlyAtARepeatedFailure_AndToAnotherWorker) {
+  shards_ = 1;
+  join_up_to(1);
+  const auto fail_after = [&](std::uint64_t ms) {
+    m.write(mark_shard("g", owner(0), held(0), Trouble::NONE));
+    pass(ms);
+    m.write(failure(0));
+    return counts().moving;
+  };
+  EXPECT_EQ(fail_after(0), 0u);
+  EXPECT_EQ(fail_after(60'000), 0u);
+  join_up_to(2);
+  const std::uint64_t sick = owner(0);
+  EXPECT_EQ(fail_after(180'001), 0u);
+  EXPECT_EQ(fail_after(180'001), 0u);
+  EXPECT_EQ(fail_after(180'000), 1u);
+  hand_over_all();
+  hand_over_all();
+  EXPECT_EQ(owner(0), 3 - sick);
+}
+
+TEST_P(ShardLoans, RandomCommands_KeepTheCountsEven_WithAndWithoutRestarts) {
+  Prng prng(3);
+  Machine restarted;
+  restarted.become(m);
+  std::uint64_t now = 0;
+  const auto apply = [&](const CommandFill& command) {
+    m.set_clock(now += 3);
+    restarted.set_clock(now);
+    restarted.restart();
+    ASSERT_EQ(show(m.apply(command)), show(restarted.apply(command))) << now;
+    ASSERT_EQ(m.state().position().digest, restarted.state().position().digest) << now;
+  };
+  std::size_t lent = 0;
+  for (const std::uint32_t shards : {2u, 11u}) {
+    for (int i = 1; i <= 900; ++i) {
+      now += prng.below(30) * 1000;
+      const std::uint64_t lease = 1 + prng.below(6);
+      const WorkerOptions terms{.shards = shards,
+                                .delay_ms = lease % 2 == 0 ? 0u : 5u,
+                                .id = shards > 2 && lease == 6 ? "" : id_of(lease % 4),
+                                .return_within_ms = lease % 3 == 0 ? 0u : 9u};
+      const CommandFill joining = writes({grant(lease), join_group("g", lease, terms)});
+      std::vector<CommandFill> choices = {joining, joining, joining, writes({hand_over(lease)}),
+                                          writes({leave_group("g", lease)})};
+      if (m.state().lease(LeaseId(lease))) choices.push_back(expire({m.expiry(lease)}));
+      if (group() != nullptr) {
+        const auto any = static_cast<std::uint32_t>(prng.below(shards));
+        const WriteFill breaking = break_shard("g", held(any));
+        choices.push_back(writes({lease == 1 ? skipping_delay(breaking) : breaking}));
+        choices.insert(choices.end(), 6, writes({failure(any), failure(any / 2)}));
+      }
+      ASSERT_NO_FATAL_FAILURE(apply(choices[prng.below(choices.size())]));
+      if (i % 15 != 0) continue;
+      for (std::uint64_t step = 0; step < 48; ++step) {
+        apply(step % 2 == 0 ? writes({hand_over(1 + step / 2 % 6)}) : advance_locks());
+      }
+      if (group() == nullptr) continue;
+      ASSERT_EQ(counts().unowned + counts().moving, 0u) << now;
+      std::map<LeaseId, std::size_t> loads;
+      for (const auto& [each, worker] : group()->workers) {
+        if (worker.is_active()) loads[each] = 0;
+        EXPECT_EQ(worker.wanted, 0u);
+      }
+      for (const ShardRecord& shard : group()->shards()) {
+        ++loads.at(shard.is_lent() ? shard.setback.lender : shard.owner);
+        lent += shard.is_lent();
+        EXPECT_TRUE(loads.contains(shard.owner) && shard.owner != shard.setback.lender);
+        EXPECT_EQ(shard.share, shard.is_lent() ? 0 : group()->workers.at(shard.owner).share);
+      }
+      for (const auto& [each, load] : loads) EXPECT_LE(load - shards / loads.size(), 1u) << now;
+    }
+    for (std::uint64_t lease = 1; lease <= 6; ++lease) apply(writes({revoke(lease)}));
+    now += 100;
+    apply(advance_locks());
+    expect_nothing_left();
+  }
+  EXPECT_GT(lent, 50u);
 }
 
 TEST_F(WorkerIds, RandomCommands_KeepOneActiveWorker_AndEndInBalance_WithAndWithoutRestarts) {

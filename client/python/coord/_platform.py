@@ -1,4 +1,4 @@
-"""The parts of the standard library that Windows lacks. pytest imports this package wherever it is installed."""
+"""The parts of the standard library that Windows lacks. pytest imports this package in every run."""
 
 import errno
 import os

@@ -6,7 +6,6 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
-#include <iterator>
 #include <map>
 #include <string>
 #include <string_view>
@@ -39,12 +38,11 @@ class FairQueue final {
     return items_.emplace(sender.last_round, std::pair(std::move(item), found));
   }
 
-  // These two require an item. The last one belongs to the sender with the longest wait.
+  // Requires an item.
   Item pop() {
     round_ = items_.begin()->first;
     return erase(items_.begin());
   }
-  Item pop_last() { return erase(std::prev(items_.end())); }
 
   Item erase(Place place) {
     auto node = items_.extract(place);

@@ -31,27 +31,34 @@ constexpr std::size_t kClientsPerTurnMax = 1024;
 constexpr std::uint64_t kClientBytesPerTurnMin = 32 * limits::kKiB;
 constexpr std::uint64_t kClientBytesPerTurnMax = 512 * limits::kKiB;
 constexpr Duration kTurnTime = milliseconds(20);  // a commit takes a few turns
+constexpr std::uint64_t kLightBytes = 512;        // a renewal, or a request for a lock
+constexpr std::uint64_t kMediumBytes = 4096;      // the same with long names or headers
 constexpr Duration kLinger = milliseconds(20);
 // The kernel timer is moved to a later time only when it is this close to firing.
 constexpr Duration kAboutToFire = microseconds(500);
 }  // namespace
 
+// A client is weighed when its turn comes, because it may send more or close while it waits.
 void ClientQueue::push(Stream& stream) {
-  constexpr std::uint64_t kLightBytes = 512;    // a renewal, or a request for a lock
-  constexpr std::uint64_t kMediumBytes = 4096;  // a TLS handshake, or a login
-  const std::uint64_t bytes = empty() ? 0 : stream.pending_bytes();  // saves a system call
-  lanes_[(bytes > kLightBytes ? 1 : 0) + (bytes > kMediumBytes ? 1 : 0)].push_back(&stream);
+  lanes_.front().push_back(&stream);
 }
 
 void ClientQueue::serve(std::uint64_t bytes_max) {
-  const std::size_t shares = lanes_in_use();
-  if (shares == 0) return;
   for (std::deque<Stream*>& lane : lanes_) {
-    std::size_t left = std::min(lane.size(), kClientsPerTurnMax / shares);
-    for (std::uint64_t bytes = 0; left > 0 && bytes < bytes_max / shares; --left) {
+    if (lane.empty()) continue;
+    const std::uint64_t share = bytes_max / lanes_in_use();
+    std::size_t left = std::min(lane.size(), kClientsPerTurnMax);
+    for (std::uint64_t bytes = 0; left > 0 && bytes < share; --left) {
       Stream* const stream = lane.front();
       lane.pop_front();
-      if (stream != nullptr) bytes += stream->transfer();
+      if (stream == nullptr) continue;
+      const bool weighs = &lane == &lanes_.front() && !empty();  // that takes a system call
+      const std::uint64_t pending = weighs ? stream->pending_bytes() : 0;
+      if (pending > kLightBytes) {
+        lanes_[pending > kMediumBytes ? 2 : 1].push_back(stream);
+      } else {
+        bytes += stream->transfer();
+      }
     }
   }
 }

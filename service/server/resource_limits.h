@@ -20,7 +20,7 @@ struct ConnectionLimits {
 };
 
 // For the log, the store, snapshots, outgoing connections (to peers, guests and probed addresses),
-// and two extra connections per port, which are accepted only to be closed.
+// and one extra connection per port, which is accepted only to be closed.
 inline constexpr std::uint64_t kDescriptorReserve = 256;
 // For 10,000 clients: over HTTP a waiter has two connections, and one more during a failover.
 inline constexpr std::uint64_t kClientConnectionsMax = 30'000;

@@ -20,7 +20,7 @@ namespace {
 constexpr std::size_t kStartsPerTurnMax = 32;
 // Accepting costs far less than a login. It keeps the kernel's queue short, in which every host
 // would wait behind one host's flood.
-constexpr int kAcceptsPerTurnMax = 256;
+constexpr int kAcceptsPerTurnMax = 128;
 // A ClientHello is far smaller, and nothing may follow it before the answer.
 constexpr std::size_t kClientHelloBytesMax = 2 * TlsSession::kRecordBytes;
 
@@ -119,6 +119,11 @@ Task<void> refuse_in_text(kj::AsyncIoStream& stream, std::string sentence) {
   co_await close_gently(stream);
 }
 
+struct Acceptor::Waiter {
+  Signal started;
+  bool is_queued = true;
+};
+
 Acceptor::Acceptor(kj::Timer& timer, AcceptorOptions options, Serve serve)
     : timer_(timer),
       options_(std::move(options)),
@@ -139,17 +144,7 @@ kj::Promise<void> Acceptor::listen(kj::Own<kj::ConnectionReceiver> receiver, Rem
 
 Task<void> Acceptor::accept_from(kj::Own<kj::ConnectionReceiver> receiver, Remote preset) {
   while (true) {
-    for (int i = 0; i < kAcceptsPerTurnMax; ++i) {
-      auto stream = co_await receiver->accept();
-      const std::string address = address_of(*stream);
-      backlog_.push(split_port(address).host, {kj::mv(stream), preset});
-      backlog_grown_.notify();
-      if (open_.size() + backlog_.size() <= options_.connections_max + 1) continue;
-      if (backlog_.size() <= kStartsPerTurnMax) break;  // the next turn makes room, or refuses
-      backlog_.pop_last();
-      ++stats_.accepted;
-      ++stats_.refused;
-    }
+    for (int i = 0; i < kAcceptsPerTurnMax; ++i) add(co_await receiver->accept(), preset);
     co_await timer_.afterDelay(1 * kj::NANOSECONDS);
   }
 }
@@ -158,11 +153,20 @@ Task<void> Acceptor::start_in_turns() {
   while (true) {
     for (std::size_t i = 0; i < kStartsPerTurnMax; ++i) {
       while (backlog_.empty()) co_await backlog_grown_.wait();
-      auto next = backlog_.pop();
-      add(kj::mv(next.first), next.second);
+      Waiter& next = *backlog_.pop();
+      next.is_queued = false;
+      next.started.notify();
     }
     co_await timer_.afterDelay(1 * kj::NANOSECONDS);
   }
+}
+
+Task<void> Acceptor::await_turn(const Remote& remote) {
+  Waiter waiter;
+  const auto place = backlog_.push(split_port(remote.address).host, &waiter);
+  KJ_DEFER(if (waiter.is_queued) backlog_.erase(place));
+  backlog_grown_.notify();
+  co_await waiter.started.wait();
 }
 
 void Acceptor::add(kj::Own<kj::AsyncIoStream> stream, const Remote& preset) {
@@ -205,6 +209,8 @@ Task<void> Acceptor::run(Id id, kj::Own<kj::AsyncIoStream> stream, Remote preset
   if (options_.timeout > Duration::zero()) preparing = preparing.exclusiveJoin(time_out(is_queued));
   const bool prepared = co_await kj::mv(preparing);
   if (!prepared) co_return;
+  // The queue of handshakes has paced the others.
+  if (!arrival.remote.encrypted) co_await await_turn(arrival.remote);
   auto serving = serve_(std::move(arrival));
   co_await kj::mv(serving);
 }

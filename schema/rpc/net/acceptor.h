@@ -22,7 +22,6 @@
 #include <set>
 #include <string>
 #include <string_view>
-#include <utility>
 
 #include "raft/base/fair_queue.h"
 #include "raft/base/types.h"
@@ -103,14 +102,16 @@ class Acceptor final : private kj::TaskSet::ErrorHandler {
     if (to > options_.connections_max) options_.connections_max = to;
   }
 
-  std::size_t connections() const { return open_.size() + backlog_.size(); }
+  std::size_t connections() const { return open_.size(); }
   const Stats& stats() const { return stats_; }
 
  private:
   using Id = std::uint64_t;  // in the order of arrival
+  struct Waiter;
 
   Task<void> accept_from(kj::Own<kj::ConnectionReceiver> receiver, Remote preset);
   Task<void> start_in_turns();
+  Task<void> await_turn(const Remote& remote);
   Task<void> run(Id id, kj::Own<kj::AsyncIoStream> stream, Remote preset);
   // These return false if the connection is over. `is_queued`: it waits for the workers.
   Task<bool> time_out(const bool& is_queued);
@@ -126,7 +127,7 @@ class Acceptor final : private kj::TaskSet::ErrorHandler {
   AcceptorOptions options_;
   const Serve serve_;
   Stats stats_;
-  FairQueue<std::pair<kj::Own<kj::AsyncIoStream>, Remote>> backlog_;  // by host, until add()
+  FairQueue<Waiter*> backlog_;  // arrivals that are not served yet, by host
   Signal backlog_grown_;
   std::map<Id, kj::Own<kj::PromiseFulfiller<void>>> open_;  // fulfilling closes the connection
   std::shared_ptr<std::set<Id>> unadmitted_;                // shared with Arrival::admit

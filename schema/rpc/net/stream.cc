@@ -278,6 +278,8 @@ void Stream::receive_into(ReadNode& reader) {
 }
 
 std::size_t Stream::read_ahead_bytes() {
+  // No account is charged while a new connection waits for its turn (acceptor.h).
+  if (meter() == nullptr && received_bytes_ == 0) return kCopiedInputBytesMax;
   const bool is_short = meter() != nullptr && !meter_->account().may_read_ahead();
   return is_short ? kShortReadBytes : kStreamReadBuffer;
 }

@@ -18,15 +18,14 @@
 namespace coord {
 namespace {
 
-TEST(FairQueue, SendersTakeTurns_AndTheLongestQueueIsLast) {
+TEST(FairQueue, SendersTakeTurns_AndAnErasedItemCostsNone) {
   FairQueue<char> queue;
   for (const char item : std::string("abcdefg")) queue.push("busy", item);
   std::string order{queue.pop(), queue.pop()};
   queue.erase(queue.push("quiet", '0'));
   for (const char item : std::string("12")) queue.push("quiet", item);
-  EXPECT_EQ(queue.pop_last(), 'g');
   while (!queue.empty()) order += queue.pop();
-  EXPECT_EQ(order, "abc1d2ef");
+  EXPECT_EQ(order, "abc1d2efg");
 }
 
 // --- Strong types ---

@@ -321,9 +321,9 @@ TEST_F(TlsTest, AtTheLimit_TheOldestUnadmittedConnectionMakesRoom) {
   EXPECT_EQ(acceptor_->stats().refused, 4u);
 }
 
-TEST_F(TlsTest, Connection_OvertakesAnotherHostsFlood_WhichLosesItsNewestAtTheLimit) {
+TEST_F(TlsTest, Connection_OvertakesAnotherHostsFlood) {
   timer_ = &manual_timer_;
-  start(std::nullopt, {.connections_max = 99, .timeout = {}});
+  start(std::nullopt, {.timeout = {}});
   std::vector<kj::AutoCloseFd> sockets;
   for (int i = 0; i <= 120; ++i) {
     const int socket = sockets.emplace_back(::socket(AF_INET, SOCK_STREAM, 0));
@@ -333,7 +333,8 @@ TEST_F(TlsTest, Connection_OvertakesAnotherHostsFlood_WhichLosesItsNewestAtTheLi
     ASSERT_EQ(::connect(socket, reinterpret_cast<sockaddr*>(&address), sizeof(address)), 0);
     ASSERT_EQ(::write(socket, "!", 1), 1);
   }
-  run_until([&] { return acceptor_->stats().refused == 21; });
+  run_until([&] { return acceptor_->connections() == 121 && arrivals_.size() == 32; });
+  one_turn();
   manual_timer_.advanceTo(manual_timer_.now() + 1 * kj::MILLISECONDS);
   run_until([&] { return arrivals_.size() == 64; });
   EXPECT_TRUE(std::ranges::any_of(arrivals_, [](const Arrival& arrival) {

@@ -16,6 +16,7 @@ constexpr milliseconds kWorkerTtl{3000};
 constexpr Duration kWorkStopsWithin = milliseconds(150);
 // For the session of a crashed worker to end, with its grace periods and its delay.
 constexpr Duration kGroupSettlesWithin = seconds(15);
+constexpr Duration kFailingShardsMoveWithin = seconds(60);
 
 std::string shard_key(std::uint32_t shard) {
   return fmt::format("{}{}", kShardKeys, shard);
@@ -24,7 +25,8 @@ std::string shard_key(std::uint32_t shard) {
 }  // namespace
 
 void GroupWorkload::add_worker(ClientHost& host) {
-  const bool has_id = ids_ > 0 && host.rng().chance(9, 10);
+  const bool has_id =
+      ids_ > 0 && !(has_sick_worker_ && workers_.empty()) && host.rng().chance(9, 10);
   workers_.push_back({.host = host,
                       .value = fmt::format("worker {} of client {}", workers_.size(), host.host()),
                       .delay = milliseconds(host.rng().chance(1, 3) ? 2000 : 0),
@@ -73,11 +75,12 @@ rpc::Task<void> GroupWorkload::join_and_leave(Worker& worker) {
 // Returns when the worker should leave.
 rpc::Task<void> GroupWorkload::use_guards(Worker& worker) {
   ClientHost& host = worker.host;
-  while (true) {
+  const bool was_sick = is_sick(worker);
+  while (is_sick(worker) == was_sick) {
     auto thinking = host.think(milliseconds(200));
     if (!co_await std::move(thinking)) break;
     if (simulation_.healed || !host.may_begin()) continue;
-    if (host.rng().chance(1, 40)) break;
+    if (host.rng().chance(1, 40) && !was_sick) break;
     if (worker.grants.empty()) continue;
     const Guard guard = worker.grants[host.rng().below(worker.grants.size())];
     const std::uint32_t shard = guard.shard.value();
@@ -112,6 +115,7 @@ rpc::Task<void> GroupWorkload::work(Worker& worker, Shard granted) {
   worker.grants.push_back(shard.guard());
   worker.running.insert(grant);
 
+  const auto failing = keep_failing(worker, shard);
   auto stop = kj::newPromiseAndFulfiller<void>();
   const std::stop_callback on_stop(shard.stop_token(), [&] { stop.fulfiller->fulfill(); });
   co_await kj::mv(stop.promise);
@@ -120,6 +124,13 @@ rpc::Task<void> GroupWorkload::work(Worker& worker, Shard granted) {
   if (!shard.held()) stopping += worker.delay * 8 / 10;
   co_await worker.host.timer().afterDelay(stopping.count() * kj::NANOSECONDS);
   simulation_.log_event("{} ends '{}'", worker.value, key);
+}
+
+rpc::Task<void> GroupWorkload::keep_failing(Worker& worker, const Shard& shard) {
+  while (is_sick(worker)) {
+    const milliseconds pause = shard.report_failure("sick");
+    co_await worker.host.timer().afterDelay(pause.count() * kj::MILLISECONDS);
+  }
 }
 
 // By the shard's mirror key; zero if it has none.
@@ -160,6 +171,21 @@ std::optional<std::string> GroupWorkload::imbalance() const {
       return worker->value + " sees a wrong owner";
   }
   return std::nullopt;
+}
+
+void GroupWorkload::expect_loans() {
+  if (!has_sick_worker_) return;
+  const Instant deadline = simulation_.now() + kFailingShardsMoveWithin;
+  while (true) {
+    std::size_t running = 0;
+    for (const Worker& worker : workers_) {
+      if (!is_sick(worker) && !worker.host.stopped()) running += worker.running.size();
+    }
+    if (running == shards_) return;
+    if (simulation_.now() > deadline)
+      violated("beside a sick worker, {} of {} shards run", running, shards_);
+    simulation_.run_until(simulation_.now() + milliseconds(100));
+  }
 }
 
 void GroupWorkload::expect_balance() {

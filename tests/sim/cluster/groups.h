@@ -12,18 +12,27 @@
 #include <vector>
 
 #include "tests/sim/cluster/client.h"
+#include "tests/sim/cluster/swarm.h"
 
 namespace coord::sim::cluster {
 
 // Must outlive the clients.
 class GroupWorkload {
  public:
-  // With `ids`, most workers have one of that many, so live ones share them.
-  GroupWorkload(Simulation& simulation, const Truth& truth, std::uint32_t shards, std::uint32_t ids)
-      : simulation_(simulation), truth_(truth), shards_(shards), ids_(ids) {}
+  GroupWorkload(Simulation& simulation, const Truth& truth, const Swarm& swarm)
+      : simulation_(simulation),
+        truth_(truth),
+        shards_(swarm.shards),
+        ids_(swarm.worker_ids),
+        has_sick_worker_(swarm.sick_worker) {}
 
   // The worker stays once the cluster has healed, and leaves when its host stops.
   void add_worker(ClientHost& host);
+
+  // After healing: the sick worker's shards must run at the others.
+  void expect_loans();
+  // Restarts the sick worker, which ends its loans.
+  void recover() { has_sick_worker_ = false; }
 
   // After healing: every shard must get an owner that works on it, and observers must find it.
   void expect_balance();
@@ -46,6 +55,10 @@ class GroupWorkload {
   rpc::Task<void> join_and_leave(Worker& worker);
   rpc::Task<void> use_guards(Worker& worker);
   rpc::Task<void> work(Worker& worker, Shard granted);
+  rpc::Task<void> keep_failing(Worker& worker, const Shard& shard);
+  bool is_sick(const Worker& worker) const {
+    return has_sick_worker_ && &worker == &workers_.front();
+  }
   std::optional<std::string> imbalance() const;
   LockToken token_at(std::uint64_t shard, Revision revision) const;
 
@@ -53,6 +66,7 @@ class GroupWorkload {
   const Truth& truth_;
   const std::uint32_t shards_;
   const std::uint32_t ids_;
+  bool has_sick_worker_;                        // the first
   std::map<std::uint32_t, LockToken> started_;  // the last token whose work began, by shard
   std::list<Worker> workers_;
   std::set<std::pair<std::uint32_t, LockToken>> broken_;  // from when the break is requested

@@ -103,6 +103,8 @@ class World {
     nemesis_.heal();
     const Revision when_healed = truth_.newest();
     expect_progress();
+    if (std::ranges::none_of(members_, &Member::damage_found)) group_.expect_loans();
+    group_.recover();
     if (has_group()) group_.expect_balance();
     expect_agreement();
     checker_.finish();
@@ -410,7 +412,7 @@ class World {
   std::vector<std::unique_ptr<Member>> members_;
   LostDisks lost_disks_{simulation_, network_};
   LeaseChecker lease_checker_{simulation_, truth_, members_};
-  GroupWorkload group_{simulation_, truth_, swarm_.shards, swarm_.worker_ids};
+  GroupWorkload group_{simulation_, truth_, swarm_};
   std::vector<std::unique_ptr<ClientHost>> clients_;
   // Powered off, so without a network. Kept because their coroutines still use their clocks.
   std::vector<std::unique_ptr<ClientHost>> crashed_;

@@ -51,6 +51,7 @@ Swarm draw_cluster_swarm(const Plan& plan) {
     constexpr std::array<std::uint32_t, 5> kShardCounts = {1, 7, 16, 41, 300};
     swarm.shards = kShardCounts[rng.below(kShardCounts.size())];
     swarm.worker_ids = plan.seed % 3 == 0 ? 0 : 4;
+    swarm.sick_worker = plan.seed % 4 == 1;
     swarm.client_crash_every = sometimes(60, seconds(3), seconds(8));
     swarm.client_cut_every = sometimes(60, seconds(3), seconds(10));
   }

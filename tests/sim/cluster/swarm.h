@@ -53,6 +53,7 @@ struct Swarm {
   // If not zero, every client also runs two workers of a group with this many shards.
   std::uint32_t shards = 0;
   std::uint32_t worker_ids = 0;  // how many ids those workers share; zero: they have none
+  bool sick_worker = false;      // all work of one worker fails
   // At the end, disks are emptied.
   bool lost_disks = false;
 };

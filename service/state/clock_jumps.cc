@@ -39,7 +39,7 @@ bool is_time_certain(std::span<const ClockReading> readings, std::size_t next,
 bool is_time_certain(const Keyspace& keys, Revision found, std::uint64_t time_ms,
                      ClockReading last_command, std::uint64_t now_ms) {
   // More than passes between the two clock readings of one command.
-  constexpr std::uint64_t kStandstillMs = 20;
+  constexpr std::int64_t kStandstillMs = 20;
   std::vector<ClockReading> readings;
   const auto add = [&](Revision revision) {
     const auto change = change_from(keys, revision);
@@ -56,10 +56,10 @@ bool is_time_certain(const Keyspace& keys, Revision found, std::uint64_t time_ms
     add(Revision(found.value() + std::min(on, after)));
   }
   // The times of changes stand still instead of going back, which hides how far the offset fell.
+  // So any fall counts as one to the offset before the time.
   for (std::size_t i = readings.size(); next > 0 && i-- > next + 1;) {
     ClockReading& later = readings[i];
-    if (later.wall_ms == readings[i - 1].wall_ms &&
-        later.clock_ms > readings[i - 1].clock_ms + kStandstillMs) {
+    if (clock_offset(later) + kStandstillMs < clock_offset(readings[i - 1])) {
       const ClockReading last = readings[next - 1];
       later.wall_ms = std::min(later.wall_ms, last.wall_ms + (later.clock_ms - last.clock_ms));
     }

@@ -183,7 +183,7 @@ TEST(ArchiveHistory, HasEachChangeOnce_OrReportsTheGap) {
   const auto forget = [&] {
     return std::array{writes({put("other", "")}), compact(a.state().revision().value() + 1)};
   };
-  a.add(writes({put("k", "a"), erase(with_prefix("")), put("k", "b")}));
+  a.add(writes({put("k", "a"), erase(prefix("")), put("k", "b")}));
   for (const auto& command : forget()) a.add(command);
   a.back_up();
   a.add(writes({put("k", "c")}));

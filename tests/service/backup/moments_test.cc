@@ -94,9 +94,9 @@ RC_GTEST_PROP(Moments, AfterClockJumps_AreExactOrRefused, ()) {
     const auto time = typed(true_times[index - 1] + 6000 + any_below(span - 12'000), now);
     if (!time) continue;
     const auto read = a.state().certain_revision_at(*time, now);
-    RC_ASSERT(read.ok() ? *read == a.mark(index).revision : jumps > 0);
+    RC_ASSERT((read.ok() ? *read == a.mark(index).revision : jumps > 0));
     const auto replayed = a.replay_to({Kind::kTime, *time});
-    RC_ASSERT(replayed.ok() ? replayed->digest == a.mark(index).digest : jumps > 0);
+    RC_ASSERT((replayed.ok() ? replayed->digest == a.mark(index).digest : jumps > 0));
   }
 }
 

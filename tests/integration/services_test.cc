@@ -126,6 +126,33 @@ TEST_F(LongRunning, Lead_RunsAgainAfterAnOutageOrABreak_AndEndsWithItsWork) {
   EXPECT_EQ(client.leader("e").error().code, ErrorCode::kNoLeaderElected);
 }
 
+TEST_F(LongRunning, TemporaryErrorThatPersists_ReachesTheHandler_OrIsLogged) {
+  serve();
+  Client client(options_);
+  const auto work = [](auto&) -> Status { return make_error(ErrorCode::kCompacted, "too old"); };
+  std::atomic<int> of_shard = 0;
+  std::atomic<int> of_leader = 0;
+  ::testing::internal::CaptureStderr();
+  const std::jthread plain([&](const std::stop_token& stop) {
+    EXPECT_TRUE(client.join("plain", "", work, {.shards = 1, .stop = stop}).ok());
+  });
+  const std::jthread worker([&](const std::stop_token& stop) {
+    const auto count = [&](const Shard&, const Error&) { ++of_shard; };
+    EXPECT_TRUE(client.join("g", "", work, {.shards = 1, .stop = stop, .on_error = count}).ok());
+  });
+  const std::jthread leader([&](const std::stop_token& stop) {
+    const auto count = [&](const Error&) { ++of_leader; };
+    EXPECT_TRUE(client.lead("e", "", work, {.stop = stop, .on_error = count}).ok());
+  });
+  std::this_thread::sleep_for(seconds(7));  // the loops' patience is on the real clock
+  EXPECT_EQ(of_shard + of_leader, 0);
+  EXPECT_TRUE(eventually([&] { return of_shard >= 4 && of_leader > 0; }));
+  EXPECT_EQ(::testing::internal::GetCapturedStderr(),
+            "coord: the work for \"plain\" keeps failing, and runs again: too old\n");
+  EXPECT_EQ(client.group_show("g")->shards.at(0).reason, "too old");
+  EXPECT_EQ(client.group_show("plain")->failing, 0u);
+}
+
 TEST_F(LongRunning, FailureOfALeader_ReachesTheCaller_AndFreesTheElection) {
   serve();
   Client client(options_);

@@ -1,11 +1,9 @@
 // A queue in which senders take turns. A sender's items keep their order, and its first one waits
-// for at most two items of each other sender, however many those have queued.
+// for at most one item of each other sender, however many those have queued.
 #pragma once
 
-#include <algorithm>
 #include <cstddef>
-#include <cstdint>
-#include <functional>
+#include <list>
 #include <map>
 #include <string>
 #include <string_view>
@@ -16,46 +14,51 @@ namespace coord {
 template <class Item>
 class FairQueue final {
   struct Sender {
-    std::size_t items = 0;
-    std::uint64_t last_round = 0;  // none of its items has a later one
+    std::string name;
+    std::list<Item> items;  // never empty
   };
-  using Senders = std::map<std::string, Sender, std::less<>>;
-  using Items = std::multimap<std::uint64_t, std::pair<Item, typename Senders::iterator>>;
+  using Senders = std::list<Sender>;
 
  public:
   // Valid until its item leaves the queue.
-  using Place = typename Items::iterator;
+  using Place = std::pair<typename Senders::iterator, typename std::list<Item>::iterator>;
 
-  bool empty() const { return items_.empty(); }
-  std::size_t size() const { return items_.size(); }
+  bool empty() const { return size_ == 0; }
+  std::size_t size() const { return size_; }
 
   Place push(std::string_view name, Item item) {
-    auto found = senders_.find(name);
-    if (found == senders_.end()) found = senders_.emplace(name, Sender()).first;
-    Sender& sender = found->second;
-    ++sender.items;
-    sender.last_round = std::max(sender.last_round, round_) + 1;
-    return items_.emplace(sender.last_round, std::pair(std::move(item), found));
+    auto found = by_name_.find(name);
+    if (found == by_name_.end()) {
+      const auto added = senders_.insert(senders_.end(), Sender{std::string(name), {}});
+      found = by_name_.emplace(added->name, added).first;
+    }
+    std::list<Item>& items = found->second->items;
+    ++size_;
+    return {found->second, items.insert(items.end(), std::move(item))};
   }
 
   // Requires an item.
   Item pop() {
-    round_ = items_.begin()->first;
-    return erase(items_.begin());
+    const auto sender = senders_.begin();
+    senders_.splice(senders_.end(), senders_, sender);
+    Item item = std::move(sender->items.front());
+    erase({sender, sender->items.begin()});
+    return item;
   }
 
-  Item erase(Place place) {
-    auto node = items_.extract(place);
-    const auto sender = node.mapped().second;
-    if (node.key() == sender->second.last_round) --sender->second.last_round;
-    if (--sender->second.items == 0) senders_.erase(sender);
-    return std::move(node.mapped().first);
+  void erase(Place place) {
+    const auto [sender, item] = place;
+    --size_;
+    sender->items.erase(item);
+    if (!sender->items.empty()) return;
+    by_name_.erase(sender->name);
+    senders_.erase(sender);
   }
 
  private:
-  Senders senders_;          // those with items
-  Items items_;              // by round, and then by arrival
-  std::uint64_t round_ = 0;  // of the item that pop() returned last
+  Senders senders_;  // in the order of their turns
+  std::map<std::string_view, typename Senders::iterator> by_name_;
+  std::size_t size_ = 0;
 };
 
 }  // namespace coord

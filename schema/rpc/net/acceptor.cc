@@ -21,8 +21,6 @@ constexpr std::size_t kStartsPerTurnMax = 32;
 // Accepting costs far less than a login. It keeps the kernel's queue short, in which every host
 // would wait behind one host's flood.
 constexpr int kAcceptsPerTurnMax = 128;
-// A ClientHello is far smaller, and nothing may follow it before the answer.
-constexpr std::size_t kClientHelloBytesMax = 2 * TlsSession::kRecordBytes;
 
 std::string address_of(kj::AsyncIoStream& stream) {
   SocketAddress address;
@@ -244,7 +242,6 @@ Task<bool> Acceptor::prepare(Id id, Arrival& arrival, bool& is_queued) {
 }
 
 Task<bool> Acceptor::secure(Id id, Stream& stream, const std::string& address, bool& is_queued) {
-  if (stream.buffered().size() > kClientHelloBytesMax) co_return false;
   std::optional<std::string> failure;
   try {
     const bool established = co_await shake_hands(id, stream, is_queued);

@@ -22,8 +22,9 @@ TEST(FairQueue, SendersTakeTurns_AndAnErasedItemCostsNone) {
   FairQueue<char> queue;
   for (const char item : std::string("abcdefg")) queue.push("busy", item);
   std::string order{queue.pop(), queue.pop()};
-  queue.erase(queue.push("quiet", '0'));
+  const auto timed_out = queue.push("quiet", '0');
   for (const char item : std::string("12")) queue.push("quiet", item);
+  queue.erase(timed_out);
   while (!queue.empty()) order += queue.pop();
   EXPECT_EQ(order, "abc1d2efg");
 }

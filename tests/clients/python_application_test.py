@@ -113,7 +113,7 @@ os.dup2(1, 2)
 def work(_, codes=iter(["compacted", "compacted", "wrongCluster"])):
     raise coord.Error(next(codes), "")
 ThreadPoolExecutor().submit(coord.Client().lead, "e", "v", work).exception()"""),
-                         "^.*will run again.*compacted.*\n.*no longer campaigns.*wrongCluster.*\n$")
+                         "^.*will run again.*compacted.*\n.*does not start again.*wrongCluster.*\n$")
 
     def test_one_thread_writes_all_lines(self):
         """Under gevent, each further thread would leak the descriptors of its hub."""

@@ -151,6 +151,26 @@ class Failures(Workers):
         self.assertIn("compacted", self.await_trouble("failing")["reason"])
         self.assertEqual([self.errors.get(timeout=SOON)[1].code for _ in range(2)], ["leaseNotFound", "compacted"])
 
+    def test_last_save_that_fails_with_a_temporary_error_is_logged(self):
+        def work(shard):
+            self.idle(shard)
+            raise coord.Error("storageFull", "no room for the offset")
+        with self.assertLogs("coord") as logs:
+            with self.join(work):
+                self.started()
+            eventually("it is logged", lambda: "no room for the offset" in str(logs.output), SOON)
+
+    def test_end_of_a_loop_is_logged_because_nobody_may_await_it(self):
+        @self.run_async
+        async def _(client):
+            async def join(name, value, work):
+                async with client.join(name, value, shards=1, work=work) as worker:
+                    await worker.wait()
+            for loop in client.lead, join:
+                with self.assertLogs("coord", "ERROR") as logs:
+                    await asyncio.gather(loop("g", "a", lambda _: 1 / 0), return_exceptions=True)
+                    eventually("it is logged", lambda: "ZeroDivisionError" in str(logs.output), SOON)
+
     def test_leader_resigns_before_the_handler_and_campaigns_again(self):
         def work(leadership):
             self.grants.put(leadership.token)

@@ -89,7 +89,7 @@ class Service:
 
     def work_failed(self, duty: Duty, failure: BaseException) -> bool:
         """Returns whether the failure is for the handler. A leader then resigns."""
-        if duty.excuses(failure, self._may_pass) and (not duty.may_run() or self._retries_work(duty, failure)):
+        if duty.excuses(failure, self._may_pass) and self._outlasts(duty, failure):
             return False
         if not self.reports or not isinstance(failure, (Exception, asyncio.CancelledError)):  # such as an exit
             self.fail(failure, duty)
@@ -102,10 +102,14 @@ class Service:
             self.leaving.set()
         return True
 
-    def _retries_work(self, duty: Duty, failure: BaseException) -> bool:
+    def _outlasts(self, duty: Duty, failure: BaseException) -> bool:
         """Logs a temporary error, or returns False if it is for the handler. No grant outlasts an outage of its TTL."""
-        is_answer = isinstance(failure, Error) and failure.code in PASSING - TRANSIENT
-        if duty.relapses.add(0 if is_answer else duty.ttl) and self.reports:
+        code = failure.code if isinstance(failure, Error) else None
+        if not duty.may_run():
+            if duty.held() and code in PASSING - {"cancelled"}:  # probably its last save
+                log.warning("the work for the %s has failed after its signal to stop: %r", duty, failure)
+            return True
+        if duty.relapses.add(0 if code in PASSING - TRANSIENT else duty.ttl) and self.reports:
             return False
         if duty.relapses.count % _RELAPSES_PER_LINE == 1:
             log.warning("the work for the %s will run again: %r", duty, failure)
@@ -139,8 +143,8 @@ class Service:
             with contextlib.suppress(Error):  # then the release continues in the background
                 await _holds.release(core, claim)
         # Its caller may be a task or a future that nobody awaits, in a server that keeps running.
-        if self._round is lead and self.retries.accepted and isinstance(self.failure, Exception):
-            log.error("lead() has ended, and no longer campaigns for the %s: %r", self._terms, self.failure)
+        if self.retries.accepted and isinstance(self.failure, Exception):
+            log.error("the loop for the %s has ended, and does not start again: %r", self._terms, self.failure)
 
     async def unless_stopped(self, claim: Duty, step: Coroutine[Any, Any, object]) -> None:
         """Cancels the step if the claim is lost, or the service is leaving."""

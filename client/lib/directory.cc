@@ -235,13 +235,13 @@ void Directory::connected(Endpoint& endpoint, std::shared_ptr<Connection> connec
   endpoint.unusable = false;
   endpoint.connection = connection;
   endpoint.member = connection->member();
-  if (std::exchange(endpoint.withdrawn, nullptr) != connection)
-    tasks_.add(watch_connection(connection));
+  const bool is_new = std::exchange(endpoint.withdrawn, nullptr) != connection;
+  if (is_new) tasks_.add(watch_connection(connection));
   const auto& login_info = connection->login_info();
   update_view(
       {login_info.members, login_info.members_version, login_info.leader, login_info.header.term});
   // After set_aside(), the login's view is out of date.
-  if (leader_ == nullptr && connection->member() == elected_) set_leader(&endpoint);
+  if (!is_new && leader_ == nullptr && connection->member() == elected_) set_leader(&endpoint);
   update_refusal();
   wanted_ = false;
   wake();

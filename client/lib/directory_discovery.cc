@@ -269,15 +269,15 @@ rpc::Task<void> Directory::query_members(std::shared_ptr<Connection> connection,
                      .term = Term(answer.getHeader().getTerm())};
     connection->named_leader = view.leader;
     // Leave the suspected member only if there is a different leader, to which it does not forward.
-    // Otherwise all we can do is wait.
-    if (suspected != nullptr && (view.leader.is_zero() || view.leader == suspected->member() ||
-                                 view.leader == suspected->named_leader || view.term < term_)) {
-      co_return;
-    }
+    // Otherwise its calls must wait, but later ones should go to the leader of a new term.
+    const bool leaves = suspected != nullptr && !view.leader.is_zero() && view.term >= term_ &&
+                        view.leader != suspected->member() &&
+                        view.leader != suspected->named_leader;
+    if (suspected != nullptr && !leaves && view.term <= term_) co_return;
     for (const auto member : answer.getMembers()) {
       view.members.push_back(to_member_info(member));
     }
-    if (suspected != nullptr) set_aside(suspected);
+    if (leaves) set_aside(suspected);
     Endpoint* const before = leader_;
     update_view(view);
     if (leader_ != before) wake();

@@ -133,7 +133,7 @@ FAULTS: dict[str, Callable[[Patient], None]] = {
     "large-in": lambda patient: patient.drop("meta length > 1400"),
     "large-out": lambda patient: patient.drop("ip saddr {own} meta length > 1400", everywhere=True),
     "no-dns": lose_names,
-    "delay": lambda patient: patient.network.delay(patient.member.name, 0.3),
+    "delay": lambda patient: patient.network.delay(patient.member.name, 0.4),
     "slow-log": lambda patient: patient.delay_syncs("log", 300),
     "stuttering-log": lambda patient: patient.delay_syncs("log", 1100, every=4),
     "slow-state": lambda patient: patient.delay_syncs("state", 4000),

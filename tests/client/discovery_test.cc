@@ -129,6 +129,30 @@ TEST_F(DiscoveryTest, Client_Connects_WhenEveryLoginIsSlow) {
   EXPECT_TRUE(put("a", "1", {.timeout = seconds(10)}).ok());
 }
 
+TEST_F(DiscoveryTest, DistantLeader_GetsNoFurtherWrite_OnceOthersNameItsSuccessor) {
+  ASSERT_TRUE(put("a", "1").ok());
+  member(0).on(kWrite) = {.always = Fault{.response_delay = milliseconds(1600)}};
+  // It names the successor first, and so is not set aside.
+  member(1).on(kMembers).always = member(2).on(kMembers).always = kServeLate;
+  cluster.elect(1);
+  std::optional<Result<PutResult>> slow;
+  client().async_put("a", "2", {}, into(slow));
+  pass(seconds(1));
+  EXPECT_TRUE(put("b", "1").ok());
+  EXPECT_TRUE(wait(slow).ok());
+  EXPECT_EQ(member(0).on(kWrite).calls, 1u);
+}
+
+TEST_F(DiscoveryTest, DistantLeader_ThatHasSteppedDown_GetsNoWrite_ThoughOthersStillNameIt) {
+  member(0).on(kLogin).always = member(0).on(kWrite).always =
+      Fault{.response_delay = milliseconds(1600)};
+  member(0).on(kMembers).always =
+      Fault{.edit_response = [](Reader, Builder response) { response.clear("leader"); }};
+  cluster.on(kWrite).next = {kStall};  // at a follower, until that login has ended
+  EXPECT_TRUE(put("a", "1").ok());
+  EXPECT_EQ(member(0).on(kWrite).calls, 0u);
+}
+
 // A TCP balancer is the only way to the members.
 class BalancerTest : public SimulatedClientTest {
  protected:

@@ -1,5 +1,7 @@
 #include "service/api/writes/merger.h"
 
+#include <capnp/any.h>
+
 #include <algorithm>
 #include <chrono>
 #include <optional>
@@ -26,6 +28,20 @@ bool returns_no_stored_value(schema::Write::Reader write) {
   return write.isLockAcquire() || write.isLockRelease();
 }
 
+// The validator skips unknown fields. A list of empty elements there takes no bytes, but can
+// exhaust the traversal limit of any message that it is copied from.
+bool has_only_byte_lists(capnp::AnyStruct::Reader fields) {
+  for (const auto field : fields.getPointerSection()) {
+    if (field.isNull()) continue;
+    if (field.isStruct()
+            ? !has_only_byte_lists(field.getAs<capnp::AnyStruct>())
+            : field.getAs<capnp::AnyList>().getElementSize() != capnp::ElementSize::BYTE) {
+      return false;
+    }
+  }
+  return true;
+}
+
 // Also counts the requests for locks, because only some results of a call say what blocks them.
 bool may_merge(const Context& api, const WriteMerger::Writes& writes, std::size_t& acquires) {
   // The audit log needs each client's address.
@@ -38,6 +54,7 @@ bool may_merge(const Context& api, const WriteMerger::Writes& writes, std::size_
   try {
     for (const auto write : writes.list) {
       if (!returns_no_stored_value(write) || !api.validator.check(write).ok()) return false;
+      if (!has_only_byte_lists(write)) return false;
       if (write.isLockAcquire()) ++acquires;
     }
     return true;

@@ -1,7 +1,6 @@
 // Passes a follower's write calls to the relay. Small calls of one turn become one call, and so one
 // log entry, if the leader would treat them alike: they have the same author, the cluster has no
-// users, and no result can displace another. Each write keeps its session and its outcome, except
-// that a call which cannot be copied fails all that it was merged with.
+// users, and no result can displace another. Each write keeps its session and its outcome.
 //
 // The calls of a connection leave in the order of forward(). Loop thread.
 #pragma once

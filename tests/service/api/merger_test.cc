@@ -1,4 +1,5 @@
 // Writes of one author that several clients send to a follower in one turn.
+#include <capnp/any.h>
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
@@ -88,6 +89,22 @@ TEST_F(MergedWrites, CancelledCall_LeavesTheOthers) {
   cancelled = nullptr;
   EXPECT_EQ(verdict_of_call(cluster_.wait(kj::mv(kept))), "ok");
   EXPECT_EQ(entries_, Entries{"1 by (a)"});
+}
+
+TEST_F(MergedWrites, HugeEmptyListInAnUnknownField_FailsNoOtherCall) {
+  cluster_.wait(send_writes(first_, {commands::put("k", "0")}));  // later calls share requests
+  auto request = first_.writeRequest();
+  auto write = request.initWrites(1)[0];
+  write.initPut();
+  for (auto field : capnp::AnyStruct::Builder(kj::cp(write)).getPointerSection()) {
+    if (field.isNull()) continue;
+    auto wider_put = field.initAsAnyStruct(8, 8);
+    wider_put.getPointerSection()[7].initAs<capnp::List<capnp::Void>>(1'000'000);
+  }
+  write.getPut().initKey(1)[0] = 'j';
+  auto malformed = request.send();
+  EXPECT_EQ(verdict_of_call(cluster_.wait(send_writes(second_, {commands::put("k", "1")}))), "ok");
+  EXPECT_EQ(verdict_of_call(cluster_.wait(kj::mv(malformed))), "invalidArgument");
 }
 
 TEST_F(MergedWrites, WithUsers_NothingIsMerged) {

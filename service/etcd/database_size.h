@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <cstdint>
 
-#include "service/replica/request_limits.h"
+#include "service/api/endpoint.h"
 
 namespace coord::service::etcd {
 

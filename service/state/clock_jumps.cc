@@ -37,10 +37,13 @@ bool is_time_certain(std::span<const ClockReading> readings, std::size_t next,
 }
 
 bool is_time_certain(const Keyspace& keys, Revision found, std::uint64_t time_ms,
-                     ClockReading last_command, std::uint64_t now_ms) {
+                     const HistoryEnds& ends) {
+  const auto& [raised_ms, last_command, now_ms] = ends;
   // More than passes between the two clock readings of one command.
   constexpr std::int64_t kStandstillMs = 20;
   std::vector<ClockReading> readings;
+  // A history that is still whole began together with the cluster clock.
+  if (keys.compacted() <= Revision(1)) readings.push_back({raised_ms, 0});
   const auto add = [&](Revision revision) {
     const auto change = change_from(keys, revision);
     if (change && change->time_ms != 0) readings.push_back({change->time_ms, change->clock_ms});

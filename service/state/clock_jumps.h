@@ -33,8 +33,14 @@ inline std::int64_t clock_offset(ClockReading reading) {
 bool is_time_certain(std::span<const ClockReading> readings, std::size_t next,
                      std::uint64_t time_ms);
 
+// The clocks that a state knows besides those of its changes.
+struct HistoryEnds {
+  std::uint64_t raised_ms;  // Meta::raised_ms
+  ClockReading last_command;
+  std::uint64_t now_ms;
+};
 // The same for a revision that was found by its time. Reads O(log n) changes.
 bool is_time_certain(const Keyspace& keys, Revision found, std::uint64_t time_ms,
-                     ClockReading last_command, std::uint64_t now_ms);
+                     const HistoryEnds& ends);
 
 }  // namespace coord::service

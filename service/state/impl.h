@@ -39,6 +39,7 @@ class State::Impl {
   std::uint64_t epoch() const { return epoch_; }
   std::uint16_t level() const { return origin_.level; }
   std::uint64_t clock_ms() const { return origin_.clock_ms; }
+  std::uint64_t raised_ms() const { return raised_ms_; }
   const LeaseTime& lease_time() const { return lease_time_; }
   Result<Revision> revision_at(std::uint64_t time_ms) const;
   const Keyspace& keys() const { return keys_; }

@@ -455,8 +455,10 @@ Result<Revision> State::revision_at(std::uint64_t time_ms) const {
 
 Result<Revision> State::certain_revision_at(std::uint64_t time_ms, std::uint64_t now_ms) const {
   auto found = revision_at(time_ms);
-  const ClockReading last_command{clock_ms() + lease_time().offset_ms, clock_ms()};
-  if (!found || is_time_certain(impl_->keys(), *found, time_ms, last_command, now_ms)) return found;
+  const HistoryEnds ends{.raised_ms = impl_->raised_ms(),
+                         .last_command = {clock_ms() + lease_time().offset_ms, clock_ms()},
+                         .now_ms = now_ms};
+  if (!found || is_time_certain(impl_->keys(), *found, time_ms, ends)) return found;
   return make_error(ErrorCode::kUnsupported,
                     "the times of the changes around revision {} are unreliable, because a "
                     "member's clock was or is wrong: read by revision instead",

@@ -102,9 +102,9 @@ RC_GTEST_PROP(Moments, AfterClockJumps_AreExactOrRefused, ()) {
 
 TEST(Moments, AwayFromAJump_AreNotRefused) {
   for (const std::int64_t error_ms : {2 * kHourMs, -2 * kHourMs}) {
-    Archived a(LeaseTime::Reading{kStartMs + kHourMs, kHourMs});
+    Archived a(LeaseTime::Reading{kStartMs + kHourMs, 0});
     for (std::uint64_t hour = 2; hour <= 12; ++hour) {
-      a.set_clocks({kStartMs + hour * kHourMs + (hour == 6 ? error_ms : 0), hour * kHourMs});
+      a.set_clocks({kStartMs + hour * kHourMs + (hour == 6 ? error_ms : 0), (hour - 1) * kHourMs});
       a.add(writes({put("k", "v")}));
     }
     for (const std::uint64_t hour : {1, 2, 3, 4, 8, 9, 10, 11}) {

@@ -202,11 +202,11 @@ tests:
   - name: archives with a gap, or without a start
     interval: 1m
     input_series:
-      # The member of "gap" restarts after the gap. The archive of "late" starts after half an hour.
+      # The member of "gap" restarts after the gap. The archive of "slow" starts after half an hour.
       - {series: 'coord_archive_gap_timestamp_seconds{job="gap",instance="a"}', values: 0x5 360x3 0x70}
-      - {series: 'coord_archive_gap_timestamp_seconds{job="late",instance="a"}', values: 0x70}
-      - {series: 'coord_archive_complete_timestamp_seconds{job="late",instance="a"}', values: 0x29 1800+60x70}
-      - {series: 'coord_archive_complete_timestamp_seconds{job="late",instance="b"}', values: 0x70}
+      - {series: 'coord_archive_gap_timestamp_seconds{job="slow",instance="a"}', values: 0x70}
+      - {series: 'coord_archive_complete_timestamp_seconds{job="slow",instance="a"}', values: 0x29 1800+60x70}
+      - {series: 'coord_archive_complete_timestamp_seconds{job="slow",instance="b"}', values: 0x70}
       - {series: 'coord_archive_complete_timestamp_seconds{job="none",instance="a"}', values: 0x70}
     promql_expr_test:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})

@@ -3,6 +3,7 @@
 #include <array>
 #include <chrono>
 #include <cstdint>
+#include <memory>
 #include <set>
 #include <span>
 #include <string>
@@ -69,7 +70,8 @@ rpc::Task<CallStatus> revoke_lease(Call& call, const pb::LeaseRef& request, pb::
 
 // --- Keep-alive ----------------------------------------------------------------------------------
 
-constexpr milliseconds kTermCheckInterval{250};
+// Time for a renewal that was waiting for a leader to get its answer, so that it needs no copy.
+constexpr milliseconds kCopyDelay{100};
 constexpr milliseconds kRenewalRetryPause{50};
 // After this long the stream ends, and the client continues on another member.
 constexpr seconds kRenewalTimeout{5};
@@ -82,29 +84,26 @@ struct Renewals {
   bool urgent = false;
 };
 
-using RenewReply = capnp::Response<schema::Lease::RenewResults>;
+using RenewReply = std::unique_ptr<DirectRenew>;
 
-rpc::Task<std::uint64_t> await_other_term(Call& call, std::uint64_t term) {
-  pb::Header header;
+rpc::Task<void> await_next_leader(Shared& shared) {
   do {
-    co_await call.shared.timer().afterDelay(to_kj(kTermCheckInterval));
-    co_await local_header(call, header);
-  } while (header.raft_term() == term);
-  co_return header.raft_term();
+    co_await shared.endpoint.leader_changed();
+  } while (!shared.endpoint.has_leader());
+  co_await shared.timer().afterDelay(to_kj(kCopyDelay));
 }
 
-// A renewal without an answer is sent again in each new term, and all copies continue. It may have
-// gone to a leader that has become silent, and the lease could expire before that call times out.
-// Within a term, copies would only add to the load of a slow leader. `ids` must outlive the
-// promise.
-kj::Promise<RenewReply> send_renewals(Call& call, Renewals renewals, std::uint64_t term) {
-  auto request = call.services().getLease().renewRequest();
-  request.setIds(kj::arrayPtr(renewals.ids.data(), renewals.ids.size()));
-  request.setUrgent(renewals.urgent);
-  kj::Promise<RenewReply> reply = request.send();
-  kj::Promise<std::uint64_t> elected = await_other_term(call, term);
-  return reply.exclusiveJoin(elected.then(
-      [&call, renewals](std::uint64_t next) { return send_renewals(call, renewals, next); }));
+// A renewal without an answer is sent again to each new leader, and all copies continue. It may
+// have gone to a leader that has become silent, and the lease could expire before that call times
+// out. Copies for the same leader would only add to its load. `ids` must outlive the promise.
+kj::Promise<RenewReply> send_renewals(Call& call, Renewals renewals) {
+  auto renew = std::make_unique<DirectRenew>(renewals.ids.size_bytes());
+  renew->params().setIds(kj::arrayPtr(renewals.ids.data(), renewals.ids.size()));
+  renew->params().setUrgent(renewals.urgent);
+  kj::Promise<void> sent = call.login->send(*renew);
+  kj::Promise<void> elected = await_next_leader(call.shared);
+  return sent.then([renew = std::move(renew)]() mutable { return std::move(renew); })
+      .exclusiveJoin(elected.then([&call, renewals] { return send_renewals(call, renewals); }));
 }
 
 // Whether a change of leader explains the error. Repeating a renewal does no harm.
@@ -137,7 +136,8 @@ rpc::Task<CallStatus> renew_leases(Call& call, Renewals renewals) {
   pb::LeaseResponse response;
   co_await local_header(call, *response.mutable_header());
   for (Retry retry(call.shared, kRenewalRetryPause, call.shared.now() + kRenewalTimeout);;) {
-    const auto reply = co_await send_renewals(call, renewals, response.header().raft_term());
+    const RenewReply renewed = co_await send_renewals(call, renewals);
+    const auto reply = renewed->results();
     if (!reply.hasFailure())
       co_return answer_renewals(call, renewals.ids, reply.getResults(), response);
     const Error error = decode(reply.getFailure());

@@ -332,7 +332,8 @@ rpc::Task<void> try_to_catch_up(Call& call) {
 }
 
 rpc::Task<void> local_header(Call& call, pb::Header& header) {
-  const auto reply = co_await call.services().getAuth().statusRequest().send();
+  auto request = call.services().getAuth().statusRequest(capnp::MessageSize{4, 0});
+  const auto reply = co_await request.send();
   convert(reply.getHeader(), header);
 }
 

@@ -14,7 +14,7 @@ struct WorkerLoad {
   ShareId share = 0;
   std::size_t kept = 0;
   std::vector<std::uint32_t> shared = {};  // the shards of its share, and those that it lends
-  bool has_moved_shard = false;            // by Setback::moves
+  bool has_moved_shard = false;            // that is on offer
 
   // Two workers without ids never have the same weight for a shard, because each step is a
   // bijection. Inline arithmetic, because one log entry can need 250,000 weights.
@@ -25,6 +25,12 @@ struct WorkerLoad {
     return (n ^ (n >> 29)) * kOdd;
   }
 };
+
+// Whether the shard should go to other workers for its failures. Not after its owner has ended,
+// until its next move: it would end one worker without an error handler after another.
+bool is_on_offer(const ShardRecord& shard) {
+  return !shard.setback.failed_at.is_zero();
+}
 
 // One call of assign_shards().
 class Assigner final {
@@ -85,7 +91,7 @@ class Assigner final {
         lender->shared.push_back(number);
         ++lender->kept;
         if (owner != nullptr && owner->share == 0) --owner->kept;
-      } else if (owner != nullptr) {
+      } else if (owner != nullptr && is_on_offer(shard)) {
         owner->has_moved_shard = true;
       }
     }
@@ -115,8 +121,9 @@ class Assigner final {
     if (load.kept <= quota) return;
     std::vector<std::pair<std::uint64_t, std::uint32_t>> kept;
     const auto add = [&](std::uint32_t shard) {
-      kept.emplace_back(shards_[shard].setback.moves > 0 ? 0 : load.rendezvous_weight(shard),
-                        shard);
+      std::uint64_t weight = load.rendezvous_weight(shard);
+      if (shards_[shard].setback.moves > 0) weight = is_on_offer(shards_[shard]) ? 0 : UINT64_MAX;
+      kept.emplace_back(weight, shard);
     };
     const WorkerRecord& worker = workers_.at(load.lease);
     std::ranges::for_each(load.shared, add);
@@ -147,9 +154,10 @@ class Assigner final {
          ++number) {
       if (!shards_[number].is_free() || waits_[number]) continue;
       const LeaseId heir = heirs_[number];
-      moves_.granted.push_back({number, heir.is_zero()              ? add_to_least_loaded(number)
-                                        : shards_[number].is_lent() ? next_in_turn(number)
-                                                                    : heir});
+      const bool passes_on = shards_[number].is_lent() && is_on_offer(shards_[number]);
+      moves_.granted.push_back({number, heir.is_zero() ? add_to_least_loaded(number)
+                                        : passes_on    ? next_in_turn(number)
+                                                       : heir});
     }
   }
 

@@ -279,8 +279,8 @@ void Groups::drop(LeaseId lease, Locks::Delay delay) {
     WorkerRecord& worker = group.workers.at(lease);
     drop_steps_ += 1 + worker.shards.size() / kShardsMarkedPerStep;
     note_death(group, lease, delay);
-    while (!worker.shards.empty()) end_hold(group, *worker.shards.begin(), delay);
     deactivate(group, lease);
+    while (!worker.shards.empty()) end_hold(group, *worker.shards.begin(), delay);
     finish_write(group, lease);
   }
 }
@@ -292,6 +292,7 @@ void Groups::end_hold(GroupRecord& group, std::uint32_t number, Locks::Delay del
   WorkerRecord& worker = group.workers.at(held.owner);
   worker.shards.erase(number);
   if (held.wanted) --worker.wanted;
+  if (worker.leaving) shard.setback.failed_at = LeaseId();  // see is_on_offer() in assignment.cc
   group.marks.erase(number);
   shard.share = held.share;
   if (held.share != 0) shard.waits_until_ms = origin_.clock_ms + worker.return_within_ms;

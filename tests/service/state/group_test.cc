@@ -544,6 +544,26 @@ TEST_P(ShardLoans, PoisonShard_VisitsAllWorkers_AfterGrowingPauses_AndMovesNoOth
   expect_true_mirror();
 }
 
+TEST_P(ShardLoans, ShardThatEndsItsBorrower_RestsAtItsLender_ForGrowingPauses) {
+  shards_ = 12;
+  join_up_to(3);
+  const std::uint64_t lender = owner(0);
+  for (const int seconds : {10, 20, 40, 80}) {
+    EXPECT_EQ(fail_until_moved(0), seconds);
+    const std::uint64_t borrower = owner(0);
+    ASSERT_NE(borrower, lender);
+    if (seconds <= 20) {
+      leave(borrower);
+    } else {
+      m.apply(expire({m.expiry(borrower)}));
+      m.write(grant(borrower));
+    }
+    ASSERT_EQ(owner(0), lender);
+    join(borrower, id_of(borrower), 60'000);
+    ASSERT_EQ(owner(0), lender);
+  }
+}
+
 TEST_P(ShardLoans, SickWorker_LosesAllShards_UntilTenMinutesHavePassed_OrItRestarts) {
   shards_ = 8;
   join_up_to(2);

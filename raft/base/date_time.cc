@@ -26,16 +26,23 @@ std::optional<std::uint64_t> take_fraction(std::string_view& text) {
   return parse_number(digits);
 }
 
+// For a TZ that it has no file of, as in a container, glibc takes UTC under a part of the name.
+bool is_really_utc(std::string_view abbreviation) {
+  const char* const variable = std::getenv("TZ");
+  if (variable == nullptr) return true;
+  for (const std::string_view known : {"UTC", "GMT", "WET", "+00", "Universal", "localtime"}) {
+    if (abbreviation == known || std::string_view(variable).ends_with(known)) return true;
+  }
+  return false;
+}
+
 // Seconds east of UTC at that time. `zone` is empty for local time, "Z", "UTC", or like "+01:00".
 std::optional<std::time_t> zone_offset(std::string_view zone, std::time_t time) {
   std::tm parts{};
   if (zone.empty()) {
     if (::localtime_r(&time, &parts) == nullptr) return std::nullopt;
-    // For a TZ that it has no file of, as in a container, glibc takes UTC under a part of the name.
-    for (const std::string_view known : {"UTC", "GMT", "WET", "+00", "Universal"}) {
-      if (parts.tm_gmtoff != 0 || parts.tm_zone == known) return parts.tm_gmtoff;
-    }
-    return std::nullopt;
+    if (parts.tm_gmtoff == 0 && !is_really_utc(parts.tm_zone)) return std::nullopt;
+    return parts.tm_gmtoff;
   }
   if (zone.starts_with(' ')) zone.remove_prefix(1);
   if (zone == "UTC" || zone == "utc" || zone == "GMT" || zone == "z") return 0;

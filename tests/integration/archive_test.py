@@ -363,6 +363,29 @@ class Archive(unittest.TestCase):
         self.assertEqual(self.exported(), {"k": "v"})
 
     @slow
+    def test_backups_that_were_lost_during_a_stop_are_reported(self):
+        (member,) = self.start()
+        follower = self.follow()
+        self.await_archived(1)
+        self.await_archived(self.put("k"))
+        follower.terminate()
+        follower.wait()
+        self.assertEqual(reported(member, "gap"), 0)
+        next(self.folder.glob("*.backup")).unlink()
+        self.follow()
+        eventually("the member knows", lambda: reported(member, "gap"))
+
+    @slow
+    def test_utc_needs_no_zone_files(self):
+        self.start()
+        self.put("k")
+        now = self.shell("date -u '+%F %T.%N'").strip()
+        for zone, value in ("Etc/UTC", "v\n"), (":/none/localtime", "v\n"), ("Etc/GMT-2", ""), ("Europe/London", ""):
+            got = self.cluster.coordctl("get", "k", "--at", now, check=False,
+                                        environment={"TZ": zone, "TZDIR": str(self.scratch)})
+            self.assertEqual((got.returncode, got.stdout), (0 if value else 2, value), zone)
+
+    @slow
     def test_a_time_after_a_clock_jump_is_refused_also_hours_later(self):
         if not (library := next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)):
             skip("needs libfaketime")

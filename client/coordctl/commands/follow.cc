@@ -2,6 +2,7 @@
 // archive. Backups and deletions run on a second thread, because the log moves on meanwhile.
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <atomic>
 #include <chrono>
 #include <future>
@@ -81,8 +82,12 @@ struct Upkeep {
     if (complete && !archive::wants_backup(*contents, arguments.keep_for)) {
       return {pruned, true, damaged};
     }
+    // Files may have been lost before this start, and the new backup would hide that.
+    const auto is_finished = [](const archive::EntriesFile& file) { return !file.current; };
+    const bool has_gap = !complete && std::ranges::any_of(contents->entries, is_finished);
+    if (has_gap) notes.add("the newest entries cannot be replayed from any backup");
     const Status saved = save();
-    return {saved ? pruned : saved, complete || saved.ok(), damaged};
+    return {saved ? pruned : saved, complete || saved.ok(), damaged || has_gap};
   }
 
   Status prune(const archive::Contents& contents) const {

@@ -104,7 +104,7 @@ class Assigner final {
   }
 
   void balance(std::size_t count) {
-    std::ranges::stable_partition(loads_, std::logical_not(), &WorkerLoad::has_moved_shard);
+    std::ranges::stable_sort(loads_, {}, &WorkerLoad::has_moved_shard);
     const std::size_t smaller = count / loads_.size();
     std::size_t larger_left = count % loads_.size();
     for (WorkerLoad& load : loads_) {

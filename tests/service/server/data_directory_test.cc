@@ -290,7 +290,7 @@ TEST_F(DataDirectories, Open_Fails_WhenTheDirectoryCannotBeCreated) {
 TEST(Identities, UnknownFormat_IsUnsupported) {
   const std::string text = to_text(
       Identity{.cluster = ClusterId(1), .member = MemberId(1), .name = "n1", .incarnation = {}});
-  const auto found = parse_identity("coord-data 9" + text.substr(text.find('\n')));
+  const auto found = parse_identity("coord-data 99" + text.substr(text.find('\n')));
   ASSERT_FALSE(found.ok());
   EXPECT_EQ(found.error().code, ErrorCode::kUnsupported);
 }

@@ -144,7 +144,8 @@ TEST_F(LongRunning, TemporaryErrorThatPersists_ReachesTheHandler_OrIsLogged) {
     const auto count = [&](const Error&) { ++of_leader; };
     EXPECT_TRUE(client.lead("e", "", work, {.stop = stop, .on_error = count}).ok());
   });
-  std::this_thread::sleep_for(seconds(7));  // the loops' patience is on the real clock
+  // No handler may be called in the first 10 s, which the loops measure on the real clock.
+  std::this_thread::sleep_for(seconds(7));  // an absence has no event to wait for
   EXPECT_EQ(of_shard + of_leader, 0);
   EXPECT_TRUE(eventually([&] { return of_shard >= 4 && of_leader > 0; }));
   EXPECT_EQ(::testing::internal::GetCapturedStderr(),

@@ -26,7 +26,7 @@ struct FailureSeries {
 struct Setback {
   FailureSeries failures{};
   LeaseId lender{};     // an active worker, for which the shard counts; zero: it is not lent
-  LeaseId failed_at{};  // the worker that it was last taken from
+  LeaseId failed_at{};  // the worker that it was last taken from; zero once an owner has ended
   std::uint8_t moves = 0;
 };
 
@@ -95,6 +95,7 @@ struct ShardMoves {
 //   the first process to start would keep the shards of all its small groups.
 // - A lent shard counts for its lender, so its moves cause no others. It goes to all active workers
 //   in turn. Shards that have moved for their failures are the first to be given back.
+//   But one whose owner has ended returns to its lender, and is the last to be given back.
 // Rendezvous hashing picks the shards and that worker. The result is part of what a log entry
 // means.
 ShardMoves assign_shards(const WorkerRecords& workers, std::span<const ShardRecord> shards,

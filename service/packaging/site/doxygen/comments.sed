@@ -3,6 +3,8 @@
 # The first comment describes the file. Dropping the pragma restores the numbers of the lines after it.
 1s|^//|/// @file\n///|
 /^#pragma once/d
+# Doxygen warns about a specialization in std, because it lacks the template. Those follow our namespace.
+/^}  \/\/ namespace coord$/,/^namespace/{/^(}  \/\/ )?namespace/!s|.*||}
 # Friend classes are private. The end of a namespace, and a title under a rule, describe no declaration.
 s/^ *friend (class|struct) .*;//
 s|// namespace.*||

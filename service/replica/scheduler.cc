@@ -11,6 +11,7 @@ namespace {
 constexpr long kHoldersMax = 8;
 // Limit per queue: one connection's, or a whole lane's.
 constexpr std::size_t kQueuedCallsMax = 16 * 1024;
+constexpr std::size_t kIdleSendersKept = 64;
 // An entry lost in a leader change may stay pending until its deadline; do not wait that long.
 constexpr Duration kBulkWaitMax = seconds(1);
 // A slower bulk entry has blocked the members. They get a pause of twice the excess, to serve what
@@ -148,10 +149,11 @@ void Scheduler::refill(Budget& budget) {
   budget.spent -= std::min(budget.spent, records_per_turn_);
 }
 
-rpc::Task<Status> Scheduler::estimate(Instant deadline, std::function<Slice()> slice) {
-  // All estimates share a flow, so each slice queues again.
+rpc::Task<Status> Scheduler::estimate(std::string_view sender, Instant deadline,
+                                      std::function<Slice()> slice) {
+  // A sender's estimates share a flow, so each slice queues again.
   for (bool done = false; !done;) {
-    auto reading = read(estimates_, Lane::kEstimates, deadline, [&](Lane) {
+    auto reading = read(estimates_of(sender), Lane::kEstimates, deadline, [&](Lane) {
       Slice cost = slice();
       done = std::exchange(cost.done, true);
       return cost;
@@ -160,6 +162,17 @@ rpc::Task<Status> Scheduler::estimate(Instant deadline, std::function<Slice()> s
     if (!status.ok()) co_return status;
   }
   co_return Status::success();
+}
+
+Flow& Scheduler::estimates_of(std::string_view sender) {
+  if (const auto found = estimates_.find(sender); found != estimates_.end()) return found->second;
+  if (estimates_.size() >= senders_max_) {
+    std::erase_if(estimates_, [](const auto& each) {
+      return !each.second.reads[index_of(Lane::kEstimates)].locked();
+    });
+    senders_max_ = 2 * estimates_.size() + kIdleSendersKept;
+  }
+  return estimates_[std::string(sender)];
 }
 
 rpc::Task<Status> Scheduler::await_room(Flow& flow, Instant deadline) {

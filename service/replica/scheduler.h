@@ -15,7 +15,10 @@
 #include <array>
 #include <cstddef>
 #include <functional>
+#include <map>
 #include <memory>
+#include <string>
+#include <string_view>
 
 #include "raft/base/slice_timer.h"
 #include "schema/rpc/sync.h"
@@ -75,8 +78,10 @@ class Scheduler final {
   // Runs during each call of a `read`.
   const SliceTimer& timer() const { return timer_; }
 
-  // As read(), in Lane::kEstimates, and whatever the backlog of the connection is.
-  rpc::Task<Status> estimate(Instant deadline, std::function<Slice()> slice);
+  // As read(), in Lane::kEstimates, and whatever the backlog of the connection is. Senders take
+  // turns, as in the window. `sender` must outlive the task.
+  rpc::Task<Status> estimate(std::string_view sender, Instant deadline,
+                             std::function<Slice()> slice);
   // Waits for what a large read would: the client's backlog, and memory.
   rpc::Task<Status> await_room(Flow& flow, Instant deadline);
 
@@ -106,6 +111,7 @@ class Scheduler final {
     std::shared_ptr<char> holding;  // a copy of holders_
   };
 
+  Flow& estimates_of(std::string_view sender);
   bool is_idle(const Flow& flow, Lane lane);
   bool has_budget(Budget& budget);
   void refill(Budget& budget);
@@ -122,7 +128,8 @@ class Scheduler final {
   std::array<Budget, kLanes> budgets_;
   // Its copies count the reads that take turns although they hold much memory.
   const std::shared_ptr<char> holders_ = std::make_shared<char>();
-  Flow estimates_;
+  std::map<std::string, Flow, std::less<>> estimates_;  // by sender
+  std::size_t senders_max_ = 0;                         // at this size, the idle ones are erased
   WriteWindow window_{clock_};
   rpc::FifoMutex bulk_;
   Duration bulk_pause_{0};  // before the next bulk entry

@@ -102,10 +102,11 @@ struct Committing {
 };
 
 // Sets `records` to what applying the entry will read, or to at least kBulkRecords.
-rpc::Task<Status> estimate(Context& api, WriteSpan entry, Instant deadline, std::size_t& records) {
+rpc::Task<Status> estimate(Context& api, const WriteRequest& request, WriteSpan entry,
+                           Instant deadline, std::size_t& records) {
   StoredReads reads(api.deps.state, {});
   for (const auto write : entry) reads.add(write);
-  auto estimating = api.scheduler.estimate(deadline, [&] {
+  auto estimating = api.scheduler.estimate(request.sender(), deadline, [&] {
     Scheduler::Slice slice = reads.advance(api.scheduler.timer());
     if (reads.cost() >= kBulkRecords) slice.bytes = 0;  // the queue of bulk entries paces those
     return slice;
@@ -141,7 +142,7 @@ rpc::Task<Status> propose(Context& api, Flow& flow, const WriteRequest& request,
     // A first-release member relies on its forwarded writes being proposed immediately.
     if (api.deps.state.level() >= 2 &&
         (request.is_bulk || std::ranges::any_of(entries[i], may_be_bulk))) {
-      auto estimating = estimate(api, entries[i], deadline, records);
+      auto estimating = estimate(api, request, entries[i], deadline, records);
       const Status estimated = co_await std::move(estimating);
       if (!estimated.ok()) co_return estimated;
     }

@@ -72,7 +72,7 @@ rpc::Task<Result<std::size_t>> estimate_results(Context& api, WriteRequest& requ
   } catch (const kj::Exception& exception) {
     co_return malformed(exception);
   }
-  auto estimating = api.scheduler.estimate(deadline, [&] {
+  auto estimating = api.scheduler.estimate(request.sender(), deadline, [&] {
     Scheduler::Slice slice = reads.advance(api.scheduler.timer());
     slice.bytes = 0;  // the window paces those
     return slice;
@@ -136,7 +136,7 @@ rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, 
   entered.permit.emplace(api.scheduler.window(),
                          WriteWindow::Call{.bytes = size.bytes + result_bytes,
                                            .is_bulk = request.is_bulk,
-                                           .sender = view(request.origin().getAuthor())});
+                                           .sender = request.sender()});
   auto waiting = api.scheduler.await_grant(*entered.permit, deadline);
   co_return co_await std::move(waiting);
 }

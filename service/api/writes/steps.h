@@ -9,6 +9,7 @@
 #include <memory>
 #include <optional>
 #include <span>
+#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -25,6 +26,7 @@ class WriteRequest {
 
   WriteCall& call() { return call_; }
   schema::Origin::Reader origin() const { return origin_; }
+  std::string_view sender() const { return view(origin_.getAuthor()); }
   RequestTimer& timer() { return timer_; }
   // Call once per attempt. Throws on malformed pointers, like any read of the message.
   schema::Kv::WriteParams::Reader params() {

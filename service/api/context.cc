@@ -150,6 +150,7 @@ Endpoint Context::endpoint() {
               [this](const ProtocolProfile& profile) {
                 return levels.require(profile.feature_level, profile.name);
               },
+          .fill_header = [this](schema::Header::Builder header) { fill(header); },
           .sends_clients_away = [this] { return drain.sends_clients_away(); },
           .streams_must_end = [this] { return drain.streams_must_end(); },
           .term_with_fit_followers = [this]() -> std::optional<Term> {

@@ -189,6 +189,7 @@ struct Context {
   std::map<std::pair<Term, MemberId>, Incarnation> claims;
   std::size_t probes = 0;     // in flight
   std::size_t snapshots = 0;  // open for reading by clients
+  Instant renewal_tick;       // when the gathered renewals pass the gate; past if there are none
   // Held while an archive's entries are read from the disk, which delays the log's writes.
   rpc::FifoMutex reading_log;
   std::uint64_t archived_ms = 0;     // the newest `storedMs` of Maintenance.readLog

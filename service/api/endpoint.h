@@ -83,6 +83,8 @@ struct Endpoint {
   std::function<kj::Promise<void>()> leader_changed;
   // Fails with kUnsupported while this member's state is below the profile's feature level.
   std::function<Status(const ProtocolProfile&)> check_level;
+  // This member's header, as of now.
+  std::function<void(schema::Header::Builder)> fill_header = [](schema::Header::Builder) {};
   // Whether this member asks its clients to use other members: see Drain.
   std::function<bool()> sends_clients_away = [] { return false; };
   // Resolves when streams must end for that reason.

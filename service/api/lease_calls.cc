@@ -24,8 +24,12 @@ using RenewCall = CallRef<schema::Lease::RenewParams, schema::Lease::RenewResult
 using LeaseGetCall = capnp::CallContext<schema::Lease::GetParams, schema::Lease::GetResults>;
 using LeaseListCall = capnp::CallContext<schema::Lease::ListParams, schema::Lease::ListResults>;
 
-// Renewals that are not urgent pass the gate together, at the multiples of 10 ms.
-using RenewalTick = std::chrono::duration<std::int64_t, std::centi>;
+// A fleet's renewals arrive one by one, and each would cost the leader a barrier and a request. So
+// those that are not urgent pass the gate together, at a tick. The leader does not know of them
+// until then, so a lease that is near its end takes the short tick, and gathers with others there.
+constexpr milliseconds kLongTick{100};
+using ShortTick = std::chrono::duration<std::int64_t, std::centi>;
+using Pace = LeaseKeeper::Pace;
 
 constexpr std::size_t kLeasesPerPage = 1000;
 constexpr std::size_t kClaimsPerPage = 10'000;
@@ -37,9 +41,8 @@ Error no_lease(LeaseId id) {
   return make_error(ErrorCode::kLeaseNotFound, "there is no lease {}", id);
 }
 
-rpc::Task<Status> renew_locally(Context& api, RenewCall call, std::vector<LeaseId> leases) {
-  using Pace = LeaseKeeper::Pace;
-  const Pace pace = call.getParams().getUrgent() ? Pace::kUrgent : Pace::kBatched;
+rpc::Task<Status> renew_locally(Context& api, RenewCall call, std::vector<LeaseId> leases,
+                                Pace pace) {
   auto renewing = api.leases.renew(leases, pace);
   const auto renewed = co_await kj::mv(renewing);
   if (!renewed) co_return renewed.error();
@@ -273,7 +276,7 @@ bool may_hold_lock(const Context& api, const Caller& caller, LeaseId id) {
   return lease && lease->attached_keys > 0;
 }
 
-rpc::Task<void> serve_renew(Context& api, Flow&, RenewCall call, CallerPtr caller) {
+rpc::Task<void> serve_renew(Context& api, RenewCall call, CallerPtr caller, Pace pace) {
   const Instant deadline = api.deadline(0);
   const auto ids = call.getParams().getIds();
   Status status = api.validator.check_call_size(ids.size(), 0);
@@ -288,14 +291,14 @@ rpc::Task<void> serve_renew(Context& api, Flow&, RenewCall call, CallerPtr calle
       caller->holder->spare_connection();
     if (!status.ok()) denied.emplace(i, status.error());
   }
-  auto local = [&] { return renew_locally(api, call, leases); };
+  auto local = [&] { return renew_locally(api, call, leases, pace); };
   auto remote = [&](schema::Forward::Client leader) {
     const auto fill = [&](schema::Lease::RenewParams::Builder params) {
-      params.setUrgent(call.getParams().getUrgent());
+      params.setUrgent(pace == Pace::kUrgent);
       auto list = params.initIds(list_size(leases.size()));
       for (unsigned i = 0; i < list.size(); ++i) list.set(i, leases[i].value());
     };
-    // An urgent renewal would have to wait for the answers to the others.
+    // A blocked client would have to wait for the answers to the others.
     const RenewalRelay::Outgoing outgoing{.deadline = deadline,
                                           .bytes = leases.size() * sizeof(LeaseId),
                                           .may_share = !call.getParams().getUrgent()};
@@ -401,19 +404,39 @@ rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call, C
   if (!status.ok()) refuse(api, call, status.error());
 }
 
-kj::Promise<void> admit_renew(ApiConnection& connection, RenewCall call) {
-  // A renewal names no user in the log, so it is decided here alone.
-  const auto rule = user_rule("Lease.renew", kFree, RuleBarrier::kAlways);
-  TypedCall typed(call, &serve_renew);
-  PassOptions options{.timed_as = Operation::kLeaseRenew};
-  const Context& api = connection.api;
-  // A fleet's renewals arrive one by one, and each would cost the leader a barrier or a request.
-  if (connection.caller->kind == Caller::Kind::kClient && !call.getParams().getUrgent() &&
-      !(api.leader.is_local() && api.gate.is_certainly_off())) {
-    options.not_before =
-        Instant(std::chrono::ceil<RenewalTick>(api.deps.clock.now().time_since_epoch()));
+bool have_time_to_spare(const Context& api, capnp::List<std::uint64_t>::Reader ids) {
+  bool all = ids.size() <= limits::kCallOperationsMax;
+  for (unsigned i = 0; all && i < ids.size(); ++i) all = !api.leases.ends_soon(LeaseId(ids[i]));
+  return all;
+}
+
+// On the wall clock, so that the ticks of all members coincide, and share rounds and log entries.
+Instant next_long_tick(Context& api) {
+  const Clock& clock = api.deps.clock;
+  if (api.renewal_tick <= clock.now()) {
+    api.renewal_tick = clock.now() + kLongTick - milliseconds(clock.wall_ms()) % kLongTick;
   }
-  return pass_gate(connection, typed, rule, options);
+  return api.renewal_tick;
+}
+
+kj::Promise<void> admit_renew(ApiConnection& connection, RenewCall call) {
+  Context& api = connection.api;
+  PassOptions options{.timed_as = Operation::kLeaseRenew};
+  Pace pace = call.getParams().getUrgent() ? Pace::kUrgent : Pace::kBatched;
+  const bool gathers = connection.caller->kind == Caller::Kind::kClient && pace == Pace::kBatched &&
+                       !(api.leader.is_local() && api.gate.is_certainly_off());
+  if (gathers && have_time_to_spare(api, call.getParams().getIds())) {
+    options.not_before = next_long_tick(api);
+    pace = Pace::kUrgent;  // it must not wait twice
+  } else if (gathers) {
+    options.not_before = std::chrono::ceil<ShortTick>(api.deps.clock.now());
+  }
+  TypedCall typed(call, [pace](Context& context, Flow&, RenewCall admitted, const CallerPtr& who) {
+    return serve_renew(context, admitted, who, pace);
+  });
+  // A renewal names no user in the log, so it is decided here alone.
+  return pass_gate(connection, typed, user_rule("Lease.renew", kFree, RuleBarrier::kAlways),
+                   options);
 }
 
 class LeaseService final : public Service<schema::Lease> {

@@ -56,6 +56,12 @@ std::optional<Instant> LeaseDeadlines::deadline(LeaseId lease) const {
   return deadline_of(found->second);
 }
 
+bool LeaseDeadlines::ends_before(LeaseId lease, Instant time) const {
+  const auto found = records_.find(lease);
+  return found != records_.end() &&
+         found->second.ttl < std::chrono::ceil<milliseconds>(time - found->second.renewed);
+}
+
 void LeaseDeadlines::hold(LeaseId lease) {
   const auto found = records_.find(lease);
   if (found != records_.end()) ++found->second.held;

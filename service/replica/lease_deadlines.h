@@ -35,6 +35,8 @@ class LeaseDeadlines {
   std::optional<milliseconds> ttl(LeaseId lease) const;
   // Nullopt for an unknown lease, and outside begin() and end().
   std::optional<Instant> deadline(LeaseId lease) const;
+  // By its TTL alone, without a grace period, and so on any member. False for an unknown lease.
+  bool ends_before(LeaseId lease, Instant time) const;
 
   // Keeps the lease from becoming due while a renewal is in flight. Calls nest.
   void hold(LeaseId lease);

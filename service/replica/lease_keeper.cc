@@ -80,6 +80,10 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
                       milliseconds(0), *deadlines_.ttl(lease));
   }
 
+  bool ends_soon(LeaseId lease) const {
+    return deadlines_.ends_before(lease, on_cluster_clock(source_.clock_ms()) + seconds(1));
+  }
+
   // --- Renewals ----------------------------------------------------------------------------------
 
   kj::Promise<Result<std::vector<Renewal>>> renew(std::vector<LeaseId> leases, Pace pace) {
@@ -99,14 +103,17 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     }
     auto paf = kj::newPromiseAndFulfiller<Result<std::vector<Renewal>>>();
     batch_.waiting.push_back({std::move(leases), kj::mv(paf.fulfiller)});
-    if (pace == Pace::kUrgent) batch_.urgent = true;
-    if (batch_.urgent && renewals_in_flight_ == 0) {
-      send_renewals();
+    auto send = [this, number = batch_.number] {
+      if (batch_.number == number) send_renewals();
+    };
+    const bool becomes_urgent = pace == Pace::kUrgent && !batch_.urgent;
+    if (becomes_urgent) batch_.urgent = true;
+    if (becomes_urgent && renewals_in_flight_ == 0) {
+      batch_.due = now;
+      tasks_.add(kj::evalLast(std::move(send)));
     } else if (!batch_.due || due < *batch_.due) {
       batch_.due = due;
-      tasks_.add(timer_.atTime(to_kj(due)).then([this, number = batch_.number] {
-        if (batch_.number == number) send_renewals();
-      }));
+      tasks_.add(timer_.atTime(to_kj(due)).then(std::move(send)));
     }
     return kj::mv(paf.promise);
   }
@@ -377,6 +384,9 @@ kj::Promise<Result<std::vector<LeaseKeeper::Renewal>>> LeaseKeeper::renew(
 }
 std::optional<milliseconds> LeaseKeeper::remaining(LeaseId lease) {
   return impl_->remaining(lease);
+}
+bool LeaseKeeper::ends_soon(LeaseId lease) const {
+  return impl_->ends_soon(lease);
 }
 void LeaseKeeper::shut_down() {
   impl_->shut_down();

@@ -117,7 +117,8 @@ class LeaseKeeper {
   enum class Pace : std::uint8_t {
     // Waits for the batching delay, so any number of sessions costs about ten entries a second.
     kBatched,
-    // For a client that is blocked meanwhile. Waits only while earlier renewals are in flight.
+    // For a blocked client, or a renewal that has waited already. Waits only for the rest of the
+    // turn, and while earlier renewals are in flight.
     kUrgent,
   };
   // Resolves once the renewals are applied here, with one result per id, in order; or fails as a
@@ -127,6 +128,9 @@ class LeaseKeeper {
 
   // Cluster time until the lease may expire. Nullopt for an unknown lease, or if not the leader.
   std::optional<milliseconds> remaining(LeaseId lease);
+  // Whether the lease has under a second left, by the last command that this member has applied.
+  // That covers the clock's unrecorded time and a batching delay. False for an unknown lease.
+  bool ends_soon(LeaseId lease) const;
 
   // Stops proposing. Renewals that are not yet proposed fail with kShuttingDown.
   void shut_down();

@@ -16,7 +16,7 @@ std::span<const Method> maintenance_methods();
 std::span<const Method> auth_methods();
 
 // The header of the member that the client called, as of now. Needs no quorum.
-rpc::Task<void> local_header(Call& call, pb::Header& header);
+void local_header(const Call& call, pb::Header& header);
 // Waits up to a second until that member has applied all that is committed. It may have answered a
 // write before it applied it, which etcd never does.
 rpc::Task<void> try_to_catch_up(Call& call);

@@ -48,8 +48,8 @@ bool is_unknown_lease(schema::Failure::Reader failure) {
 }
 
 // The leader has answered, but the header must name the member that the client called.
-rpc::Task<void> fill_lease_header(Call& call, std::uint64_t revision, pb::Header& header) {
-  co_await local_header(call, header);
+void fill_lease_header(const Call& call, std::uint64_t revision, pb::Header& header) {
+  local_header(call, header);
   header.set_revision(std::max<std::int64_t>(static_cast<std::int64_t>(revision), 1));
 }
 
@@ -64,7 +64,7 @@ rpc::Task<CallStatus> revoke_lease(Call& call, const pb::LeaseRef& request, pb::
   const auto answer = co_await kj::mv(writing);
   if (answer.error) co_return to_status(*answer.error);
   const auto result = answer.result;
-  co_await fill_lease_header(call, result.getRevision(), *response.mutable_header());
+  fill_lease_header(call, result.getRevision(), *response.mutable_header());
   co_return CallStatus();
 }
 
@@ -134,7 +134,7 @@ CallStatus answer_renewals(Call& call, std::span<const std::uint64_t> ids,
 rpc::Task<CallStatus> renew_leases(Call& call, Renewals renewals) {
   // From before the renewal, so that no lease is reported alive at the revision that ended it.
   pb::LeaseResponse response;
-  co_await local_header(call, *response.mutable_header());
+  local_header(call, *response.mutable_header());
   for (Retry retry(call.shared, kRenewalRetryPause, call.shared.now() + kRenewalTimeout);;) {
     const RenewReply renewed = co_await send_renewals(call, renewals);
     const auto reply = renewed->results();
@@ -225,7 +225,7 @@ rpc::Task<CallStatus> time_to_live(Call& call) {
     parts.push_back(part.SerializeAsString());
     more = page.getMore();
   }
-  co_await fill_lease_header(call, revision, *response.mutable_header());
+  fill_lease_header(call, revision, *response.mutable_header());
   call.send_joined(std::move(parts), response);
   co_return CallStatus();
 }
@@ -260,7 +260,7 @@ rpc::Task<CallStatus> list_leases(Call& call) {
     response.Clear();
     co_await clock.timer.afterDelay(0 * kj::NANOSECONDS);
   }
-  co_await local_header(call, *response.mutable_header());
+  local_header(call, *response.mutable_header());
   call.send_joined(std::move(parts), response);
   co_return CallStatus();
 }
@@ -286,7 +286,7 @@ rpc::Task<CallStatus> grant_lease(Call& call, const pb::GrantRequest& request,
   const auto result = answer.result;
   response.set_id(static_cast<std::int64_t>(result.getLeaseGrant().getId()));
   response.set_ttl(ttl);
-  co_await fill_lease_header(call, result.getRevision(), *response.mutable_header());
+  fill_lease_header(call, result.getRevision(), *response.mutable_header());
   co_return CallStatus();
 }
 

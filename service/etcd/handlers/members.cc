@@ -113,7 +113,7 @@ rpc::Task<CallStatus> list_members(Call& call, const pb::MemberListRequest& requ
   // A client whose token has ended must log in again, not shrink its endpoints to one.
   if (status != CallStatus(kInvalidToken) || !call.token.empty()) co_return status;
   // Patroni asks before it logs in, and gives up without a member. It gets the one that it called.
-  co_await local_header(call, *response.mutable_header());
+  local_header(call, *response.mutable_header());
   response.mutable_header()->clear_revision();
   pb::Member& self = *response.add_members();
   self.set_id(response.header().member_id());
@@ -331,10 +331,11 @@ rpc::Task<void> try_to_catch_up(Call& call) {
   if (call.shared.endpoint.has_leader()) co_await passes_barrier(call, timeout);
 }
 
-rpc::Task<void> local_header(Call& call, pb::Header& header) {
-  auto request = call.services().getAuth().statusRequest(capnp::MessageSize{4, 0});
-  const auto reply = co_await request.send();
-  convert(reply.getHeader(), header);
+void local_header(const Call& call, pb::Header& header) {
+  capnp::MallocMessageBuilder message(1 + capnp::sizeInWords<schema::Header>());
+  auto own = message.initRoot<schema::Header>();
+  call.shared.endpoint.fill_header(own);
+  convert(own.asReader(), header);
 }
 
 std::span<const Method> member_methods() {

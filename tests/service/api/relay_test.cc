@@ -30,6 +30,7 @@ class Relayed : public ::testing::Test {
     EXPECT_THAT(clients_[1].renew_all({1}), ElementsAre("ok"));
     secured_.leader.applier().observe_proposals([this](const Bytes& bytes) {
       CommandReader reader(bytes);
+      ++entries_;
       if (reader.get().isWrites()) authors_.emplace_back(reader.get().getAuthor().cStr());
     });
     requests_ = 0;
@@ -72,6 +73,7 @@ class Relayed : public ::testing::Test {
   }
 
   std::vector<std::string> authors_;
+  std::size_t entries_ = 0;
   SecuredCluster secured_{3};
   TestCluster& cluster_ = secured_.cluster;
   TestMember& follower_ = cluster_.follower();
@@ -215,6 +217,30 @@ TEST_F(Relayed, RenewalsOfSeveralTurns_ShareARequest_AndKeepTheirRightsAndOutcom
   EXPECT_EQ(last_verdict(cluster_.wait(kj::mv(foreign))), "permissionDenied");
   EXPECT_EQ(last_verdict(cluster_.wait(kj::mv(missing))), "leaseNotFound");
   EXPECT_EQ(requests_, 1u);
+}
+
+TEST_F(Relayed, SteadyRenewals_CostTenRequestsAndEntriesASecond_AndWaitOnlyOnce) {
+  std::vector<kj::Promise<void>> renewals;
+  for (const Instant end = cluster_.now() + seconds(1); cluster_.now() < end; cluster_.step()) {
+    auto check = [this, sent = cluster_.now()](auto&& response) {
+      EXPECT_EQ(last_verdict(response), "ok");
+      EXPECT_LE(cluster_.now() - sent, milliseconds(110));
+    };
+    renewals.push_back(send_renewal(clients_[1], 1).then(kj::mv(check)).eagerlyEvaluate(nullptr));
+  }
+  cluster_.run(milliseconds(110));
+  for (auto& each : renewals) EXPECT_TRUE(each.poll(cluster_.scope()));
+  EXPECT_LE(requests_, 11u);
+  EXPECT_LE(entries_, 13u);  // the leader also records its clock
+}
+
+TEST_F(Relayed, RenewalInTheLastMoment_KeepsTheLease_WheneverTheTickIs) {
+  for (std::uint64_t lease = 10; lease < 15; ++lease) {
+    cluster_.run(milliseconds(13 * lease));
+    ASSERT_EQ(clients_[1].write(commands::grant(lease, {.ttl_ms = 2000})), "ok");
+    cluster_.run(milliseconds(1975));
+    EXPECT_EQ(last_verdict(cluster_.wait(send_renewal(clients_[1], lease))), "ok");
+  }
 }
 
 TEST_F(Relayed, UrgentRenewal_WaitsForNoOther) {

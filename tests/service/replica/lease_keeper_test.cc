@@ -385,6 +385,8 @@ TEST_F(LeaseKeeperTest, UrgentRenewal_GoesAtOnce_AndOthersGatherWhileItIsInFligh
   member.commit_at_once = false;
   for (std::uint64_t i = 1; i <= 3; ++i) grant(i, seconds(60));
   RenewCall first(member, {1}, kUrgent);
+  RenewCall same_turn(member, {2}, kUrgent);
+  time.scope.poll();
   ASSERT_EQ(member.proposals.size(), 1u);
   RenewCall second(member, {2}, kUrgent);
   RenewCall third(member, {3}, kUrgent);
@@ -392,7 +394,7 @@ TEST_F(LeaseKeeperTest, UrgentRenewal_GoesAtOnce_AndOthersGatherWhileItIsInFligh
   ASSERT_EQ(member.proposals.size(), 1u);
   member.commit_one();
   time.scope.poll();
-  EXPECT_TRUE(first.answered() && !second.answered());
+  EXPECT_TRUE(first.answered() && same_turn.answered() && !second.answered());
   member.commit_one();
   time.scope.poll();
   EXPECT_TRUE(second.answered() && third.answered());
@@ -404,6 +406,7 @@ TEST_F(LeadingKeeper, UrgentRenewal_WaitsNoLongerThanOthers_WhenAnEntryIsStuck) 
   member.commit_at_once = false;
   grant(1, seconds(60));
   RenewCall stuck(member, {1}, LeaseKeeper::Pace::kUrgent);
+  time.scope.poll();
   RenewCall next(member, {1}, LeaseKeeper::Pace::kUrgent);
   time.advance(milliseconds(100));
   EXPECT_EQ(member.proposals.size(), 2u);

@@ -37,7 +37,7 @@ def as_flags(**values: object) -> list[str]:
 
 @contextlib.contextmanager
 def new_cluster(options: Namespace, system: str, *flags: str, binaries: Path | None = None) -> Iterator[Cluster]:
-    """Runs three members. With --login they have TLS and access control, and security_of() has the credentials."""
+    """Runs three voters. With --login they have TLS and access control, and security_of() has the credentials."""
     security = security_of(options)
     cluster = configure(options, system, flags, binaries)
     if security:
@@ -50,7 +50,7 @@ def new_cluster(options: Namespace, system: str, *flags: str, binaries: Path | N
 
 def security_of(options: Namespace) -> Security | None:
     """The credentials for --login and --users, which all clusters share. None: plain text, without users."""
-    return None if options.login == "none" else cached_security(options.login, options.users)
+    return None if options.login == "none" else cached_security(options.login, options.users, 3 + options.learners)
 
 
 def configure(options: Namespace, system: str, flags: tuple[str, ...], binaries: Path | None) -> Cluster:
@@ -66,7 +66,12 @@ def configure(options: Namespace, system: str, flags: tuple[str, ...], binaries:
         for server in ensemble.servers:
             server.jvm_flags = ["-Xmx1000m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
         return ensemble
-    cluster = Cluster(3, [*flags, *options.coord_flag], options.dir)
+    cluster = Cluster(3 + options.learners, [*flags, *options.coord_flag], options.dir)
+    if options.learners:
+        listed, file = cluster.member_list.split(","), cluster.directory / "cluster.conf"
+        file.write_text(f"members = {','.join(listed[:3])}\nlearners = {','.join(listed[3:])}\n")
+        for member in cluster.members:
+            member.flags[:2] = "--cluster-file", str(file)
     binaries = binaries or (options.against if system == "other" else options.coord)
     if binaries != BIN:
         cluster.binaries, cluster.health = binaries, ["health"]  # it may be any release

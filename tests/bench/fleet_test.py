@@ -1,4 +1,4 @@
-"""A small secured fleet of each kind keeps its locks and places through a kill of the leader, with few connections."""
+"""A small secured fleet of each kind keeps its locks and places through a fault, with few connections."""
 
 import json
 import subprocess
@@ -12,24 +12,30 @@ from harness import ROOT, skip
 FLEETS = ["go@100", "libcoord@100", "python@40", "etcd@100"]
 
 
-def kill_leader_under(fleet):
+def run_fleet(fleet, fault, flags):
     with tempfile.TemporaryDirectory() as folder:
         return subprocess.run([sys.executable, ROOT / "tests/bench/run", "idle", f"--fleets={fleet}", "--runs=1",
-                               "--faults=kill", "--no-pin", "--json", f"--dir={folder}"],
+                               f"--faults={fault}", *flags, "--no-pin", "--json", f"--dir={folder}"],
                               capture_output=True, text=True)
 
 
 class Fleet(unittest.TestCase):
     def test_kill_of_the_leader_meets_the_limits(self):
-        with ThreadPoolExecutor(len(FLEETS)) as pool:  # most of a run is a wait
-            runs = dict(zip(FLEETS, pool.map(kill_leader_under, FLEETS)))
+        self.outlast(FLEETS, "kill")
+
+    def test_clients_that_stay_outlast_a_frozen_learner(self):
+        self.outlast(FLEETS[:3], "freeze-learner", "--learners=2")
+
+    def outlast(self, fleets, fault, *flags):
+        with ThreadPoolExecutor(len(fleets)) as pool:  # most of a run is a wait
+            runs = dict(zip(fleets, pool.map(lambda fleet: run_fleet(fleet, fault, flags), fleets)))
         for fleet, run in runs.items():
             with self.subTest(fleet):
                 if run.returncode == 77:
                     skip(run.stderr.rpartition("skipped: ")[2].strip())
                 print(run.stdout, end="")
                 self.assertEqual(run.returncode, 0, run.stderr)
-                self.assertEqual(json.loads(run.stdout.splitlines()[-1])["load"], f"{fleet} kill 1")
+                self.assertEqual(json.loads(run.stdout.splitlines()[-1])["load"], f"{fleet} {fault} 1")
 
 
 if __name__ == "__main__":

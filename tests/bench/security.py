@@ -20,14 +20,15 @@ class Security:
 
     password = "a password for the benchmark"  # of every user, if they log in by password
 
-    def __init__(self, login: str, users: int) -> None:
+    def __init__(self, login: str, users: int, members: int = 3) -> None:
         self.login = login
         self.users = [f"user{number}" for number in range(1, users + 1)]
         self._temporary = tempfile.TemporaryDirectory(prefix="coord-bench-")
         self.folder = Path(self._temporary.name) / "pki"
         self.ca = self.folder / "ca.crt"
         holders = ["root", *(self.users if login == "certificate" else [])]
-        subjects = ["--member", "n1=127.0.0.1,n2=127.0.0.1,n3=127.0.0.1", "--user", ",".join(holders)]
+        hosts = ",".join(f"n{number}=127.0.0.1" for number in range(1, members + 1))
+        subjects = ["--member", hosts, "--user", ",".join(holders)]
         for command in ["init", str(self.folder)], ["issue", str(self.folder), *subjects]:
             subprocess.run([BIN / "coordctl", "cert", *command], check=True, capture_output=True)
 

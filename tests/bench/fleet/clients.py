@@ -69,6 +69,8 @@ class Fleet:
         self.expected = Claims(set(), set())
         self.reported_at = 0.0  # of the last line from any driver
         self.settings = {"ENDPOINTS": cluster.endpoints}
+        if learners := cluster.members[3:]:
+            self.settings = {"ENDPOINTS": ",".join(each.address for each in learners), "STAY": "true"}
         if security:
             user = security.users[0]
             self.settings |= {"TLS_CA": str(security.ca)} | (

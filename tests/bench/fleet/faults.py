@@ -17,7 +17,7 @@ from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
-from driver import build, leader_first, new_cluster, note_other_load, say, security_of
+from driver import build, leader_first, new_cluster, note_other_load, say, security_of, used_s
 from harness import eventually, skip, wait_until
 from reference import Etcd
 from results import Figures
@@ -25,8 +25,8 @@ from world import sandbox
 
 from .clients import Fleet, missing_for, prepare
 
-SIGNALS = {"kill": signal.SIGKILL, "freeze": signal.SIGSTOP, "stop": signal.SIGTERM}  # for the leader
-FAULTS = (*SIGNALS, "rolling", "restart")
+SIGNALS = {"kill": signal.SIGKILL, "freeze": signal.SIGSTOP, "stop": signal.SIGTERM}
+FAULTS = ("none", *SIGNALS, *(f"{each}-learner" for each in SIGNALS), "rolling", "restart")
 # A session that nobody renews ends within a TTL of the cluster's return, whatever its grace period.
 LOSS_SHOWS_S = 10 + 1
 COUNTED_S = 8  # the time after a fault in which new connections count
@@ -52,6 +52,10 @@ def idle(options: Namespace) -> None:
             sys.exit("--systems is only for etcd's client")
     if "restart" in options.faults and options.role != "leaders":
         sys.exit("--faults restart needs --role leaders")
+    if not options.learners and any(each.endswith("-learner") for each in options.faults):
+        sys.exit("a learner's fault needs --learners")
+    if options.learners and systems != ["coord"]:
+        sys.exit("--learners is only for Coord")
     build(*{"fleet-driver" for kind, _ in fleets if kind == "libcoord"})
     options.dir.mkdir(parents=True, exist_ok=True)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
@@ -103,7 +107,10 @@ def live_through_faults(options: Namespace, system: str, command: list[str], kin
                 figures = settle(fleet, usual, options.settle)
                 if kind == "etcd" and fault == "freeze":
                     time.sleep(LOSS_SHOWS_S)  # a new leader moves their streams away, each at a renewal
-                figures |= restart_all(fleet) if fault == "restart" else outlast(fleet, fault, options.pause)
+                if fault == "none":
+                    figures |= measure_idle(fleet, options.duration) | fleet.losses(cluster.members[0])
+                else:
+                    figures |= restart_all(fleet) if fault == "restart" else outlast(fleet, fault, options.pause, run)
                 yield f"{fault} {run}", figures
             reasons = Counter(re.sub(r"\d+", "N", each) for each in fleet.lost.copy().values())
             for reason, count in reasons.most_common(3):
@@ -111,10 +118,8 @@ def live_through_faults(options: Namespace, system: str, command: list[str], kin
 
 
 def measure_idle(fleet: Fleet, seconds: float) -> Figures:
-    def used_s(pid: int) -> float:
-        ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
-        return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
-    members = dict(zip(("leader", "follower1", "follower2"), leader_first(fleet.cluster)))
+    learners = (f"learner{number}" for number in range(1, len(fleet.cluster.members) - 2))
+    members = dict(zip(("leader", "follower1", "follower2", *learners), leader_first(fleet.cluster)))
     groups = {name: [each.process.pid] for name, each in members.items() if each.process}
     groups["clients"] = [each.pid for each in fleet.processes]
     wait_for_quiet(fleet, 0, seconds)
@@ -145,9 +150,12 @@ def wait_for_quiet(fleet: Fleet, usual: float, seconds: float) -> None:
     wait_until(quiet, seconds)
 
 
-def outlast(fleet: Fleet, fault: str, pause: float) -> Figures:
+def outlast(fleet: Fleet, fault: str, pause: float, run: int) -> Figures:
     """A member that has failed stays away until the verdict, so that its return rescues nobody."""
-    leader, survivor, _ = members = leader_first(fleet.cluster)
+    leader, survivor, _, *learners = members = leader_first(fleet.cluster)
+    # The learners take turns, so that each fault hits one that has clients.
+    victim = learners[run % len(learners)] if fault.endswith("-learner") else leader
+    fault = fault.removesuffix("-learner")
     with contextlib.closing(survivor.connect()) as probe:
         await_service(probe)  # connects before the fault
         began, opened = time.monotonic(), [tcp_figure("PassiveOpens")]
@@ -159,10 +167,10 @@ def outlast(fleet: Fleet, fault: str, pause: float) -> Figures:
                 member.stop()
                 fleet.cluster.start()
         else:
-            leader.signal(SIGNALS[fault])
+            victim.signal(SIGNALS[fault])
             if fault != "freeze":
-                eventually("the leader has exited", lambda: not leader.running(), PATIENCE_S)
-                leader.kill()  # lets the cluster start it again
+                eventually("the member has exited", lambda: not victim.running(), PATIENCE_S)
+                victim.kill()  # lets the cluster start it again
             await_service(probe)
     served_s = time.monotonic() - began
     time.sleep(LOSS_SHOWS_S + (3 if isinstance(fleet.cluster, Etcd) else 0))  # etcd's new leader extends all leases

@@ -62,6 +62,10 @@ func New(config Config) (*Client, error) {
 	c.background, c.stopBackground = context.WithCancel(context.Background())
 	c.dialer = &dialer{client: c, lookUp: net.DefaultResolver.LookupHost, settings: settings, hosts: map[string]*host{}}
 	c.directory = newDirectory(c, endpoints)
+	if config.Stay {
+		shuffle(c.directory.targets)
+		c.directory.home = c.directory.targets[0]
+	}
 	c.login = newLogin(c, passwordFile)
 	c.pool = sessionPool{client: c, open: map[*session]struct{}{}, withdrawn: map[*session]claim{},
 		gathering: map[time.Duration]*renewalBatch{}}

@@ -21,6 +21,9 @@ type Config struct {
 	// "HOST:PORT,..." of the members. The port defaults to 4701. COORDCTL_ENDPOINTS, or else
 	// 127.0.0.1:4701.
 	Endpoints string
+	// Keeps the client at Endpoints, where it prefers one that it draws at random. It then discovers
+	// no other member, and does not move to the leader. If false: COORDCTL_STAY.
+	Stay bool
 	// The limit for one call, including its retries. COORDCTL_TIMEOUT, or else 5 s.
 	Timeout time.Duration
 	// How long locks and sessions outlive a dead client. The default is 10 s.
@@ -114,13 +117,17 @@ func (c *Config) readEnvironment() error {
 			return newError(ErrInvalidArgument, "COORDCTL_TIMEOUT must be like 500ms, 10s or 2m, not %q", text)
 		}
 	}
+	if !c.Stay {
+		var err error
+		if c.Stay, err = readSwitch("COORDCTL_STAY"); err != nil {
+			return err
+		}
+	}
 	if c.TLS == nil {
-		switch text := os.Getenv("COORDCTL_TLS"); strings.ToLower(text) {
-		case "true", "1", "yes", "on":
+		if on, err := readSwitch("COORDCTL_TLS"); err != nil {
+			return err
+		} else if on {
 			c.TLS = &tls.Config{}
-		case "false", "0", "no", "off", "":
-		default:
-			return newError(ErrInvalidArgument, "COORDCTL_TLS must be true or false, not %q", text)
 		}
 		if c.CAFile == "" {
 			c.CAFile = os.Getenv("COORDCTL_TLS_CA")
@@ -133,6 +140,17 @@ func (c *Config) readEnvironment() error {
 		return nil
 	}
 	return c.readCredentials()
+}
+
+func readSwitch(variable string) (bool, error) {
+	switch text := os.Getenv(variable); strings.ToLower(trimLine(text)) {
+	case "true", "1", "yes", "on":
+		return true, nil
+	case "false", "0", "no", "off", "":
+		return false, nil
+	default:
+		return false, newError(ErrInvalidArgument, "%s must be true or false, not %q", variable, text)
+	}
 }
 
 func inHours(days string) string {

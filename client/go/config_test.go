@@ -28,6 +28,12 @@ func TestVariables_AreReadAsByCoordctl(t *testing.T) {
 		{Config{}, "ENDPOINTS=a:65536", "is not HOST:PORT"},
 		{Config{}, "TIMEOUT=5", "COORDCTL_TIMEOUT must be"},
 		{Config{}, "TLS=ture", "COORDCTL_TLS must be"},
+		{Config{}, "STAY=On\r\n", "stay=true"},
+		{Config{}, "STAY=0", "stay=false"},
+		{Config{}, "STAY=here", "COORDCTL_STAY must be"},
+		{Config{Endpoints: "a"}, "STAY=1", "stay=true"},
+		{Config{Stay: true}, "STAY=no", "stay=true"},
+		{Config{IgnoreEnvironment: true}, "STAY=1", "stay=false"},
 		{Config{}, "TLS_CERT=a.crt", "go together"},
 		{Config{}, "TLS_CA=missing.crt", "missing.crt: no such file"},
 		{Config{}, "USER=u\n|PASSWORD=p\r\n|TOKEN=t", " u/p/."},
@@ -50,7 +56,7 @@ func TestVariables_AreReadAsByCoordctl(t *testing.T) {
 			}
 			c := test.given
 			endpoints, err := c.complete()
-			got := fmt.Sprintf("%v %v tls=%v %s/%s/%s.", endpoints, c.Timeout, c.TLS != nil, c.User, c.Password, c.Token)
+			got := fmt.Sprintf("%v %v tls=%v %s/%s/%s. stay=%v", endpoints, c.Timeout, c.TLS != nil, c.User, c.Password, c.Token, c.Stay)
 			if err != nil {
 				got = err.Error()
 			}

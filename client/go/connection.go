@@ -30,6 +30,7 @@ type connection struct {
 
 	// Under the directory's mutex.
 	idle         bool
+	renews       bool          // it is in use for a renewal
 	servedAt     time.Duration // when it was opened, or last had a response that was no failure
 	probedAt     time.Duration
 	awaitedUntil time.Duration // until when it holds back other attempts to connect

@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
+	"math"
 	"net"
 	"os"
 	"sync"
@@ -98,7 +99,9 @@ func (d *dialer) resolve(ctx context.Context, name string) ([]string, error) {
 	h := d.hosts[name]
 	if h == nil {
 		h = &host{}
-		d.hosts[name] = h
+		if d.hosts[name] = h; d.client.config.Stay {
+			h.turn = random(math.MaxInt32)
+		}
 	}
 	if h.done == nil {
 		h.done, h.began = make(chan struct{}), time.Now()

@@ -50,6 +50,20 @@ func TestDialer_KeepsTheLastAddresses_UntilALookupSucceeds(t *testing.T) {
 	t.Fatal("the new address is not used")
 }
 
+func TestDialer_OfAClientThatStays_StartsAtAnyAddressOfAName(t *testing.T) {
+	firsts := map[string]int{}
+	for i := 0; i < 600; i++ {
+		client, _ := New(Config{IgnoreEnvironment: true, Endpoints: "members.test", Stay: true})
+		client.dialer.lookUp = func(context.Context, string) ([]string, error) { return []string{"a", "b", "c"}, nil }
+		addresses, _ := client.dialer.resolve(context.Background(), "members.test")
+		firsts[addresses[0]]++
+		client.Close()
+	}
+	if firsts["a"] < 130 || firsts["b"] < 130 || firsts["c"] < 130 { // six standard deviations
+		t.Error(firsts)
+	}
+}
+
 func TestDialer_VerifiesTheName_WithoutItsFinalDot(t *testing.T) {
 	server := httptest.NewTLSServer(nil) // its certificate is for example.com
 	defer server.Close()

@@ -27,6 +27,7 @@ const (
 type directory struct {
 	client     *Client
 	configured []string
+	home       *target // with Config.Stay: drawn from the configured ones, and preferred instead of the leader
 
 	mu      sync.Mutex
 	origin  *view             // decided the cluster; nil until then, and never replaced
@@ -66,6 +67,7 @@ type target struct {
 	askedAt      time.Duration // since when it owes a response
 
 	open      int           // connections, idle or in use
+	renewing  int           // those in use for a renewal, which will soon be idle again
 	idle      []*connection // the one to take next comes last
 	preparing []*connection // connecting or greeting
 	opened    int           // connections since the last failure
@@ -106,6 +108,9 @@ func (d *directory) take(ctx context.Context, r *request, late chan answer) (*co
 			d.survey(func(t *target) bool { return d.origin != nil || t.seen == nil })
 		default:
 			if link := d.find(r, waited); link != nil {
+				if link.renews = r.renews; link.renews {
+					link.target.renewing++
+				}
 				return link, token, nil
 			}
 		}
@@ -127,6 +132,9 @@ func (d *directory) take(ctx context.Context, r *request, late chan answer) (*co
 func (d *directory) release(link *connection, failure *Error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if link.renews {
+		link.target.renewing--
+	}
 	d.put(link, failure)
 }
 
@@ -345,7 +353,7 @@ func (d *directory) beats(t, other *target) bool {
 	case (t.open == 0) != (other.open == 0):
 		return other.open == 0
 	}
-	return t.seen.rank(d.leader) > other.seen.rank(d.leader)
+	return d.rank(t) > d.rank(other)
 }
 
 func (d *directory) count(matches func(*target) bool) (n int) {

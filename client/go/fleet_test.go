@@ -28,8 +28,9 @@ type facade struct {
 
 type poser struct {
 	*proxy
-	probes, renewals atomic.Int32 // that it has answered
-	trouble          atomic.Pointer[fault]
+	probes, renewals, reads atomic.Int32 // that it has answered
+	learns                  atomic.Bool
+	trouble                 atomic.Pointer[fault]
 }
 
 func startFacade(t *testing.T, size int) *facade {
@@ -46,6 +47,8 @@ func startFacade(t *testing.T, size int) *facade {
 					member.probes.Add(1)
 				} else if forward.ServeHTTP(w, r); strings.HasSuffix(r.URL.Path, "/renew") {
 					member.renewals.Add(1)
+				} else if r.URL.Path == "/v1/kv/" {
+					member.reads.Add(1)
 				}
 			}))
 		})
@@ -62,6 +65,9 @@ func (f *facade) writeView(w http.ResponseWriter, id int) {
 	var members []map[string]string
 	for i, each := range f.members {
 		members = append(members, map[string]string{"id": fmt.Sprint(i), "role": "voter", "endpoint": each.address})
+		if each.learns.Load() {
+			members[i]["role"] = "learner"
+		}
 	}
 	w.Header().Set("Coord-Cluster", real.Cluster)
 	json.NewEncoder(w).Encode(map[string]any{"cluster": real.Cluster, "member": fmt.Sprint(id),
@@ -109,6 +115,98 @@ func TestFailOver_NeedsNoNewConnection(t *testing.T) {
 			eventually(t, "another member renews", func() bool { return f.renewals() > f.members[0].renewals.Load() })
 			matches(t, lock.Release(), nil)
 		})
+	}
+}
+
+// stay returns clients that stay at the members, once those have answered them.
+func stay(t *testing.T, count int, members ...*poser) (clients []*coord.Client) {
+	config := coord.Config{Stay: true}
+	for _, member := range members {
+		config.Endpoints += member.address + ","
+	}
+	for len(clients) < count {
+		client := connect(t, config)
+		must(client.Count(ctx, coord.Key("a")))
+		clients = append(clients, client)
+	}
+	for _, member := range members {
+		eventually(t, "the member has answered", func() bool { return int(member.probes.Load()) >= count })
+	}
+	return clients
+}
+
+// spread returns how many of the clients read at each member.
+func (f *facade) spread(clients []*coord.Client) (counts []int32) {
+	for _, member := range f.members {
+		member.reads.Store(0)
+	}
+	for _, client := range clients {
+		must(client.Count(ctx, coord.Key("a"), coord.Stale()))
+	}
+	for _, member := range f.members {
+		counts = append(counts, member.reads.Load())
+	}
+	return counts
+}
+
+func TestStay_SpreadsOverTheGivenMembers_WhateverTheirRoles(t *testing.T) {
+	t.Parallel()
+	f := startFacade(t, 4)
+	f.members[2].learns.Store(true)
+	clients := stay(t, 60, f.members[:3]...)
+	if counts := f.spread(clients); counts[0] < 4 || counts[1] < 4 || counts[2] < 4 {
+		t.Fatal(counts)
+	}
+	f.members[0].kill()
+	f.members[1].kill()
+	f.spread(clients)
+	f.members[2].kill()
+	brief, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+	defer cancel()
+	equal(t, []any{failure(clients[0].Count(brief, coord.Key("a"))) != nil, f.members[3].opened.Load()}, []any{true, int32(0)})
+}
+
+func TestTiming_Stay_ReturnsToARestartedMember(t *testing.T) {
+	timing(t)
+	t.Parallel()
+	f := startFacade(t, 3)
+	clients := stay(t, 24, f.members[1:]...)
+	for _, client := range clients[:12] {
+		must(client.Lease(ctx, time.Hour))
+	}
+	before := f.spread(clients)
+	f.members[1].CloseClientConnections()
+	equal(t, f.spread(clients), []int32{0, 0, 24})
+	eventually(t, "all have returned", func() bool {
+		time.Sleep(time.Second)
+		return f.spread(clients)[1] == before[1]
+	})
+}
+
+func TestTiming_Stay_SlowRenewalsAtBothMembers_OpenNoConnection(t *testing.T) {
+	timing(t)
+	t.Parallel()
+	f := startFacade(t, 3)
+	var leases []*coord.Lease
+	for _, client := range stay(t, 24, f.members[1:]...) {
+		leases = append(leases, must(client.Lease(ctx, 10*time.Second)))
+	}
+	elected := time.Now().Add(4200 * time.Millisecond) // the first renewals wait for 2.5 s
+	for _, member := range f.members {
+		member.suffer(func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+			if strings.HasSuffix(r.URL.Path, "/renew") {
+				time.Sleep(time.Until(elected))
+			}
+			forward.ServeHTTP(w, r)
+		})
+	}
+	time.Sleep(9 * time.Second)
+	for _, lease := range leases {
+		matches(t, lease.Context().Err(), nil)
+	}
+	// A renewal dials if it finds the spare connection in use for a probe.
+	if f.opened() > 2*24+1 || f.closed() > 0 {
+		t.Fatal(f.opened(), f.closed())
 	}
 }
 

@@ -57,8 +57,10 @@ func (d *directory) runRound() {
 		// Other clients of the fleet may still have no connection at all.
 	} else if missing > 0 {
 		d.replenish(standing)
-	} else if leader := d.best(func(t *target) bool { return d.mayChoose(t) && t.seen.Member == d.leader }); leader != nil && leader.open == 0 {
-		d.probe(leader)
+	} else if d.home != nil && d.home != d.chosen && (d.home.open == 0 || len(d.home.idle) > 0) {
+		d.probe(d.home)
+	} else if t := d.best(func(t *target) bool { return d.mayChoose(t) && d.prefers(t) }); t != nil && t.open == 0 {
+		d.probe(t)
 	}
 	for i, link := range standing {
 		if link.idle && (uptime()-link.probedAt > idleMax || (i == 0 && d.busy)) {
@@ -92,7 +94,10 @@ func (d *directory) schedule() {
 		return
 	}
 	now, longest := uptime(), roundPauseMax
-	if standing, missing := d.standing(); now-d.troubledAt < troubleTime && ((missing > 0 && len(standing) < 2) || d.chosen.err != nil) {
+	standing, missing := d.standing()
+	// A fleet that stays at two members must not rush at one that restarts.
+	exposed := missing > 1 || (missing > 0 && len(standing) < 2 && d.home == nil)
+	if now-d.troubledAt < troubleTime && (exposed || d.chosen.err != nil) {
 		longest = urgentPauseMax
 	}
 	pause := longest/8 + random(longest*7/8)
@@ -119,12 +124,16 @@ func (d *directory) standing() (links []*connection, missing int) {
 	if d.shortestTTL != 0 {
 		wanted = clamp(len(d.chosen.seen.Members), 1, standingMax)
 	}
+	if d.home != nil && !d.isBalanced(d.chosen) {
+		wanted = clamp(wanted, 1, len(d.targets))
+	}
 	links = links[:clamp(len(links), 0, wanted)]
 	return links, wanted - len(links)
 }
 
 // replenish connects to a further member. If that may be down, it also adds a connection to a
-// member whose others are in use, or to a balancer.
+// member whose others are in use, or to a balancer. A renewal is no such use: during an election, a
+// whole fleet's renewals wait.
 func (d *directory) replenish(standing []*connection) {
 	further := d.best(func(t *target) bool { return (t.open == 0 || t.seen == nil) && !reaches(standing, t) })
 	if further != nil {
@@ -132,7 +141,8 @@ func (d *directory) replenish(standing []*connection) {
 	}
 	if further == nil || further.err != nil || further.isSilent() {
 		if t := d.best(func(t *target) bool {
-			return t.seen != nil && !t.isSilent() && ((t.open > 0 && !reaches(standing, t)) || (t == d.chosen && d.isBalanced(t)))
+			occupied := t.open > 0 && t.renewing == 0 && !reaches(standing, t)
+			return t.seen != nil && !t.isSilent() && (occupied || (t == d.chosen && d.isBalanced(t)))
 		}); t != nil && t.mayPrepare(1) {
 			d.prepare(d.newConnection(t), true)
 		}

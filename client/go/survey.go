@@ -232,16 +232,16 @@ func (d *directory) decideCluster() {
 	d.origin, d.leader = main, main.Leader
 	d.choose()
 	d.remember(d.chosen.seen)
-	for i := range d.targets { // so that a fleet's clients fail over to different members
-		j := random(i + 1)
-		d.targets[i], d.targets[j] = d.targets[j], d.targets[i]
-	}
+	shuffle(d.targets) // so that a fleet's clients fail over to different members
 	d.schedule()
 }
 
 // remember updates the targets. A member that has just restarted may know no endpoints, and one
 // without a leader may have an old list. Neither must make the client forget a member.
 func (d *directory) remember(seen *view) {
+	if d.home != nil {
+		return
+	}
 	earlier := d.listed
 	if seen.Leader != "" || earlier == nil {
 		d.listed = map[string]string{}
@@ -273,6 +273,35 @@ func (d *directory) remember(seen *view) {
 	d.targets = targets
 }
 
+// prefers reports whether the requests should go to the target while it works: it is the home, or else
+// the leader, which forwards nothing.
+func (d *directory) prefers(t *target) bool {
+	if d.home != nil {
+		return t == d.home
+	}
+	return t.seen != nil && t.seen.Member == d.leader
+}
+
+// rank puts the preferred target before a voter that knows a leader, and that before the rest. A learner
+// may have no data yet, but a client that stays was sent to it. A draining member comes after all that
+// know a leader.
+func (d *directory) rank(t *target) int {
+	switch {
+	case t.seen == nil || t.seen.Leader == "":
+		return 0
+	case t.seen.Draining:
+		return 1
+	case d.prefers(t):
+		return 4
+	}
+	for _, member := range t.seen.Members {
+		if member.ID == t.seen.Member && member.Role != "learner" && d.home == nil {
+			return 3
+		}
+	}
+	return 2
+}
+
 // Members that were started without --initial-cluster each form a cluster, and each would grant the
 // same lock. But a member that has lost its disk is only an isolated fault.
 func mainView(views []*view) (*view, *Error) {
@@ -299,25 +328,6 @@ func (v *view) membersAt(address string) (count int) {
 		}
 	}
 	return count
-}
-
-// rank prefers the leader, which forwards nothing, to a voter that knows a leader, and that to the
-// rest. A learner may have no data yet. A draining member comes after all that know a leader.
-func (v *view) rank(leader string) int {
-	switch {
-	case v == nil || v.Leader == "":
-		return 0
-	case v.Draining:
-		return 1
-	case v.Member == leader:
-		return 4
-	}
-	for _, member := range v.Members {
-		if member.ID == v.Member && member.Role != "learner" {
-			return 3
-		}
-	}
-	return 2
 }
 
 func foreignError(other, own *view) *Error {

@@ -68,6 +68,13 @@ func random[T int | time.Duration](limit T) T {
 	return T(new(maphash.Hash).Sum64() % uint64(limit))
 }
 
+func shuffle[T any](list []T) {
+	for i := range list {
+		j := random(i + 1)
+		list[i], list[j] = list[j], list[i]
+	}
+}
+
 func clamp[T int | time.Duration](d, least, most T) T {
 	if d < least {
 		return least

@@ -52,6 +52,8 @@ class HostPeers {
   virtual std::optional<Outage> outage_of(MemberId peer) = 0;
   // The names and peer addresses that the cluster file prescribes, if any. Nullopt without a file.
   virtual std::optional<std::map<std::string, std::string>> listed_members() = 0;
+  // Whether this member has a cluster file, with that name among its learners.
+  virtual bool lists_learner(const std::string& name) = 0;
 
  protected:
   ~HostPeers() = default;

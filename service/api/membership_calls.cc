@@ -117,6 +117,19 @@ rpc::Task<void> add_condition(Context& api, const raft::CoreStatus& core,
   if (out.getCaughtUp()) out.setObstacle("does not answer the leader");
 }
 
+// Clients may depend on a listed learner, so a rolling restart must wait for it. Every version of
+// `health --strict` fails for a learner that has an obstacle and has not caught up.
+void require_learner(schema::MemberProgress::Builder learner) {
+  if (learner.getObstacle().size() > 0) {
+    learner.setCaughtUp(false);
+  } else if (!learner.getRecentlyActive()) {
+    learner.setCaughtUp(false);
+    learner.setObstacle("is unreachable");
+  } else if (!learner.getCaughtUp()) {
+    learner.setObstacle("is catching up");
+  }
+}
+
 rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant deadline) {
   // Without the barrier, a deposed leader would report an outdated membership.
   auto barrier = api.barrier.wait(deadline);
@@ -154,6 +167,12 @@ rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant dead
     asked.push_back(add_condition(api, core, member, answer_by));
   }
   for (auto& asking : asked) co_await std::move(asking);
+  for (auto member : list) {
+    const MemberId id(member.getId());
+    if (!core.configuration.is_voter(id) && api.deps.peers.lists_learner(api.name_of(id))) {
+      require_learner(member);
+    }
+  }
   co_return Status::success();
 }
 

@@ -123,6 +123,9 @@ Status check_against_file(const Context& api, schema::MemberChange::Reader chang
     return api.deps.node.status().configuration.contains(MemberId(id)) &&
            listed.contains(api.name_of(MemberId(id)));
   };
+  const auto must_not_vote = [&api](std::uint64_t id) {
+    return api.deps.peers.lists_learner(api.name_of(MemberId(id)));
+  };
   bool agrees = true;
   if (change.isAddLearner()) {
     agrees = lists(change.getAddLearner().getName(), change.getAddLearner().getPeerAddress());
@@ -132,9 +135,12 @@ Status check_against_file(const Context& api, schema::MemberChange::Reader chang
     const auto wanted = change.getUpdateAddress();
     agrees = lists(api.name_of(MemberId(wanted.getId())), wanted.getPeerAddress());
   } else if (change.isPromote()) {
-    agrees = is_listed(change.getPromote());
-  } else if (change.isRemove() || change.isReplace()) {
-    agrees = !is_listed(change.isRemove() ? change.getRemove() : change.getReplace().getOld());
+    agrees = is_listed(change.getPromote()) && !must_not_vote(change.getPromote());
+  } else if (change.isRemove()) {
+    agrees = !is_listed(change.getRemove());
+  } else if (change.isReplace()) {
+    agrees =
+        !is_listed(change.getReplace().getOld()) && !must_not_vote(change.getReplace().getNew());
   }
   if (agrees || listed.empty()) return {};
   return make_error(ErrorCode::kInvalidArgument,

@@ -220,7 +220,16 @@ void EventRecorder::poll_membership() {
       record(id, seat, "has moved to " + seat.address, fmt::to_string(core.configuration_index));
     }
     if (seat.votes && (old == before.end() || !old->second.votes)) {
-      record(id, seat, "was promoted to voter", "promoted");
+      // The first promotion has the id that version 0.5 gives it.
+      const auto is_demotion = [prefix = fmt::format("{} demoted", id)](const ClusterEvent& event) {
+        return event.id.starts_with(prefix);
+      };
+      const bool is_repeated = std::ranges::any_of(log_.events(), is_demotion);
+      record(id, seat, "was promoted to voter",
+             is_repeated ? fmt::format("promoted {}", core.configuration_index) : "promoted");
+    } else if (!seat.votes && old != before.end() && old->second.votes) {
+      record(id, seat, "was demoted to learner",
+             fmt::format("demoted {}", core.configuration_index));
     }
   }
 }

@@ -186,6 +186,9 @@ class Member final : private HostPeers, private HostDisk, private HostProcess {
     if (config_.cluster_file.empty()) return std::nullopt;
     return roster_ != nullptr ? roster_->governing_list() : MemberList();
   }
+  bool lists_learner(const std::string& name) override {
+    return roster_ != nullptr && roster_->file().learners.contains(name);
+  }
   std::optional<Error> write_refusal() override { return disk_policy_->refuse_writes(); }
   bool store_has_room() override { return store_->has_room(); }
   bool store_is_nearly_full() override { return store_->is_nearly_full(); }

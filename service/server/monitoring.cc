@@ -443,7 +443,8 @@ rpc::Task<std::vector<http::Check>> Monitoring::readiness() {
   };
   add("member", deps_.membership.why_not_serving());
   // A rollout must not stop the next voter yet. A learner that is to stay one may serve clients.
-  if (deps_.membership.is_meant_to_vote()) {
+  if (deps_.membership.is_meant_to_vote() &&
+      !deps_.api.deps.peers.lists_learner(deps_.membership.identity().name)) {
     const raft::CoreStatus core = deps_.node.status();
     const auto& voters =
         core.configuration.is_joint() ? core.configuration.outgoing : core.configuration.voters;
@@ -505,7 +506,7 @@ void Monitoring::report(schema::MemberCondition::Builder out) const {
   if (risk.empty()) risk = rejections.empty() ? deps_.tls_trial.failure() : rejections.front();
   out.setRestartRisk(to_text(risk));
   if (deps_.roster == nullptr) return;
-  const std::string listed = to_text(deps_.roster->listed());
+  const std::string listed = encode_list(deps_.roster->file());
   out.setMemberList(to_text(listed));
   out.setClusterFileProblem(to_text(deps_.roster->problem()));
 }

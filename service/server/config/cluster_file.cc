@@ -28,17 +28,35 @@ Error bad_file(const std::string& why) {
   return make_error(ErrorCode::kInvalidArgument, "{}", why);
 }
 
-Status set_members(ClusterFile& file, const std::string& value) {
-  auto members = parse_cluster(value);
+bool is_member_list(const std::string& key) {
+  return key == "members" || key == "learners";
+}
+
+Status add_members(ClusterFile& file, const std::string& key, const std::string& value) {
+  const bool are_voters = key == "members";
+  if (!are_voters && value.empty()) return {};
+  const auto members = parse_cluster(value);
   if (!members) return members.error();
-  if (members->size() > limits::kVotersMax) {
-    return bad_file(fmt::format("a cluster has at most {} members", limits::kVotersMax));
+  // A voter joins as a learner, so one such place stays free.
+  const std::size_t count_max = are_voters ? limits::kVotersMax : limits::kLearnersMax - 1;
+  if (members->size() > count_max) {
+    return bad_file(fmt::format("a cluster has at most {} {}", count_max, key));
   }
   for (const auto& [name, address] : *members) {
     if (address.ends_with(":0")) return bad_file(fmt::format("{} needs a port other than 0", name));
+    if (!file.members.emplace(name, address).second) {
+      return bad_file(name + " is in both members and learners: list it in only one of them");
+    }
+    if (!are_voters) file.learners.insert(name);
   }
-  file.members = std::move(*members);
-  return {};
+  const auto both = parse_cluster(to_text(file.members));  // finds a shared address
+  return both.ok() ? Status() : Status(both.error());
+}
+
+MemberList listed_learners(const ClusterFile& file) {
+  MemberList list;
+  for (const std::string& name : file.learners) list.emplace(name, file.members.at(name));
+  return list;
 }
 
 // The usual forms of ISO 8601. The zone is required, because those of the members may differ.
@@ -55,7 +73,7 @@ std::optional<std::uint64_t> parse_deadline(std::string text) {
 
 // An empty value selects the default, as in the settings file.
 Status set_key(ClusterFile& file, const std::string& name, const std::string& value) {
-  if (name == "members") return set_members(file, value);
+  if (is_member_list(name)) return add_members(file, name, value);
   if (name == "found-before") {
     file.found_before_ms = parse_deadline(value);
     if (file.found_before_ms || value.empty()) return {};
@@ -80,9 +98,9 @@ Status set_key(ClusterFile& file, const std::string& name, const std::string& va
     return {};
   }
   return bad_file(
-      "a cluster file has only members, found-before, restore-from, restore-attempt, first-admin "
-      "and first-admin-password-file. To continue the list of members, end the line before with a "
-      "comma");
+      "a cluster file has only members, learners, found-before, restore-from, restore-attempt, "
+      "first-admin and first-admin-password-file. To continue the list of members, end the line "
+      "before with a comma");
 }
 
 // In "a=HOST:1 ; b=HOST:2" the syntax sees a comment, which would drop b. Zero: no such line.
@@ -108,6 +126,38 @@ bool may_be_cut_off(std::string_view text) {
 
 }  // namespace
 
+MemberList ClusterFile::voters() const {
+  MemberList list = members;
+  for (const std::string& name : learners) list.erase(name);
+  return list;
+}
+
+std::string encode_list(const ClusterFile& file) {
+  const std::string voters = to_text(file.voters());
+  return file.learners.empty() ? voters : voters + "\n" + to_text(listed_learners(file));
+}
+
+Result<ClusterFile> decode_list(const std::string& text) {
+  ClusterFile file;
+  const std::size_t end = text.find('\n');
+  Status status = add_members(file, "members", text.substr(0, end));
+  if (status.ok() && end != std::string::npos) {
+    status = add_members(file, "learners", text.substr(end + 1));
+  }
+  if (!status.ok()) return status.error();
+  return file;
+}
+
+std::string list_difference(const ClusterFile& file, const ClusterFile& other) {
+  std::string text = difference(file.members, other.members);
+  for (const auto& [name, address] : other.members) {
+    if (file.learners.contains(name) == other.learners.contains(name)) continue;
+    text += fmt::format("{}{} listed as a {}", text.empty() ? "" : ", ", name,
+                        other.lists_voter(name) ? "voter" : "learner");
+  }
+  return text;
+}
+
 Result<ClusterFile> parse_cluster_file(std::string text, const std::filesystem::path& path) {
   if (const int line = line_with_semicolon_list(text); line != 0) {
     return bad_file(fmt::format("{}:{}: separate members with commas, and begin a comment with #",
@@ -117,24 +167,27 @@ Result<ClusterFile> parse_cluster_file(std::string text, const std::filesystem::
   if (!lines) return bad_file(fmt::format("{}:{}", path.string(), lines.error().message));
   ClusterFile file;
   std::map<std::string, int> set_at;
+  bool ends_with_list = false;
   for (const FileSetting& line : *lines) {
     std::string name = lower_case(line.name);
     std::ranges::replace(name, '_', '-');
     Status status = set_key(file, name, fmt::format("{}", fmt::join(line.values, ",")));
-    if (line.values.size() > 1 && name != "members") {
+    if (line.values.size() > 1 && !is_member_list(name)) {
       status = bad_file("it takes one value (a comma at the end of a line continues it)");
     }
     if (const auto [earlier, added] = set_at.emplace(name, line.line); !added) {
       status = bad_file(fmt::format("it was already set in line {}", earlier->second));
     }
+    ends_with_list = is_member_list(name);
     if (status.ok()) continue;
     return bad_file(fmt::format("{}:{}: {}: {}", path.string(), line.line, printable(line.name),
                                 status.error().message));
   }
-  if (file.members.empty()) {
-    return bad_file(path.string() + " has no line members = NAME=HOST:PORT, ...");
+  if (file.voters().empty()) {
+    return bad_file(path.string() + " has no line members = NAME=HOST:PORT, ..." +
+                    (file.learners.empty() ? "" : " A cluster needs at least one voter"));
   }
-  file.may_be_cut_off = set_at.at("members") == lines->back().line && may_be_cut_off(text);
+  file.may_be_cut_off = ends_with_list && may_be_cut_off(text);
   file.ends_before_value =
       may_be_cut_off(text) && (trim(text).ends_with('=') || trim(text).ends_with(':'));
   file.text = std::move(text);
@@ -159,7 +212,8 @@ std::string to_comments(const ClusterFile& file) {
   const auto add = [&text](const char* key, const std::string& value) {
     text += fmt::format("#   {} = {}\n", key, to_file_value(value));
   };
-  add("members", to_text(file.members));
+  add("members", to_text(file.voters()));
+  if (!file.learners.empty()) add("learners", to_text(listed_learners(file)));
   add("found-before", file.found_before_ms ? format_time_rounded_up(*file.found_before_ms) : "");
   add("restore-from", file.restore_from);
   add("restore-attempt", std::to_string(file.restore_attempt));
@@ -196,7 +250,7 @@ bool ClusterFileWatch::poll(Instant now) {
   }
   problem_.clear();
   if (found->text == file_.text) return false;
-  const std::string changes = difference(file_.members, found->members);
+  const std::string changes = list_difference(file_, *found);
   spdlog::info("the cluster file has changed: {}", changes.empty() ? "the same members" : changes);
   file_ = std::move(*found);
   return true;

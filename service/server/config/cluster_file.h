@@ -7,6 +7,7 @@
 #include <cstdint>
 #include <filesystem>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "raft/base/result.h"
@@ -16,7 +17,8 @@
 namespace coord::service {
 
 struct ClusterFile {
-  MemberList members = {};
+  MemberList members = {};                            // of both roles
+  std::set<std::string> learners = {};                // the names in `members` that must not vote
   std::optional<std::uint64_t> found_before_ms = {};  // since 1970
   std::filesystem::path restore_from = {};
   std::uint64_t restore_attempt = 1;
@@ -26,7 +28,20 @@ struct ClusterFile {
   bool may_be_cut_off = false;
   bool ends_before_value = false;  // in "restore-from =", without a line end
   std::string text = {};
+
+  bool lists_voter(const std::string& name) const {
+    return members.contains(name) && !learners.contains(name);
+  }
+  MemberList voters() const;
 };
+
+// The members and their roles, as peers compare them. Without learners, this is the text that
+// version 0.5 sends. With them it equals none of that version, whose voters so block all changes.
+std::string encode_list(const ClusterFile& file);
+// Sets only `members` and `learners`.
+Result<ClusterFile> decode_list(const std::string& text);
+// How the members and roles of `other` differ from those of `file`. Empty if they do not.
+std::string list_difference(const ClusterFile& file, const ClusterFile& other);
 
 // `path` is for errors, which are kInvalidArgument and name the line.
 Result<ClusterFile> parse_cluster_file(std::string text, const std::filesystem::path& path);

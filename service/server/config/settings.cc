@@ -169,8 +169,8 @@ std::vector<Setting> table() {
   add({.name = "cluster-file",
        .kind = Kind::kFile,
        .help = "File with the line `members = NAME=HOST:PORT,...`, the same on each member. By it, "
-               "members found, join and leave the cluster, and replace lost data. Read again when "
-               "it changes"});
+               "members found, join and leave the cluster, and replace lost data. A line "
+               "`learners` lists members that do not vote. Read again when it changes"});
   add({.name = "initial-cluster",
        .kind = Kind::kMembers,
        .help = "Peer addresses of all members of a new cluster, including this one; must be the "

@@ -210,7 +210,7 @@ class Applicant::Impl {
   // Computes the origin (first_start.h), which covers all that founders must have in common.
   rpc::Task<void> prepare() {
     const ClusterFile& file = facts_.file;
-    config_.initial_cluster = file.members;
+    config_.initial_cluster = file.voters();
     std::uint64_t origin = config_.cluster_id().value();
     if (!file.restore_from.empty()) {
       auto verifying = in_background([this] {
@@ -227,8 +227,8 @@ class Applicant::Impl {
       origin =
           hash64(fmt::format("{} {} {} {}", origin, backup_, file.restore_attempt, kRestoreLevel));
     }
-    facts_.founds = file.members.size() == 1 ? random_id<ClusterId>()
-                                             : ClusterId(std::max<std::uint64_t>(origin, 1));
+    facts_.founds = file.voters().size() == 1 ? random_id<ClusterId>()
+                                              : ClusterId(std::max<std::uint64_t>(origin, 1));
   }
 
   rpc::Task<Status> take_place(ApplicantStep step) {
@@ -240,7 +240,7 @@ class Applicant::Impl {
     if (step.kind == Kind::kFound) {
       identity.cluster = facts_.founds;
       identity.member = config_.member_id(config_.name);
-      for (const auto& [name, address] : facts_.file.members) {
+      for (const auto& [name, address] : facts_.file.voters()) {
         identity.add_initial(config_.member_id(name), name, address);
       }
       spdlog::info("founding a cluster {}, because all listed members are blank",
@@ -347,7 +347,7 @@ class Applicant::Impl {
       self.name = config_.name;
       self.empty = facts_.is_blank;
       self.version = version_text();
-      self.initial_cluster = to_text(facts_.file.members);
+      self.initial_cluster = encode_list(facts_.file);
       self.feature_level = kFeatureLevel;
       self.enrolment = {
           .applies = true, .holds = facts_.holds, .founds = offers_ ? facts_.founds : ClusterId()};

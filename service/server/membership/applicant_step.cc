@@ -88,12 +88,24 @@ std::optional<std::string> obstacle(const ApplicantFacts& facts, const std::stri
     return fmt::format("{} answers at {}, not {}", sanitize(found.name), address, name);
   }
   if (found.enrolment.applies && !found.empty) return name + " has data that it cannot use";
-  const MemberList& ours = facts.file.members;
-  if (found.initial_cluster == to_text(ours)) return std::nullopt;
-  const auto theirs = parse_cluster(found.initial_cluster);
+  const MemberList ours = facts.file.voters();
+  const auto theirs = decode_list(found.initial_cluster);
+  if (theirs.ok() && theirs->voters() == ours) return std::nullopt;
   return fmt::format("{} has another list of members{} ({})", name,
                      found.enrolment.applies ? "" : " in its data directory, which must be emptied",
-                     theirs.ok() ? difference(ours, *theirs) : "none");
+                     theirs.ok() ? difference(ours, theirs->voters()) : "none");
+}
+
+ApplicantFacts without_silent_learners(ApplicantFacts facts) {
+  for (const std::string& name : facts.file.learners) {
+    const auto answer = facts.found.find(facts.file.members.at(name));
+    if (answer == facts.found.end() || answer->second.ok()) continue;
+    facts.found.erase(answer);
+    facts.file.members.erase(name);
+  }
+  std::erase_if(facts.file.learners,
+                [&facts](const std::string& name) { return !facts.file.members.contains(name); });
+  return facts;
 }
 
 ApplicantStep step_to_found(const ApplicantFacts& facts) {
@@ -123,9 +135,12 @@ ApplicantStep step_to_found(const ApplicantFacts& facts) {
         "To found a cluster, set found-before to a time in the future",
         format_time_rounded_up(*facts.file.found_before_ms));
   }
+  if (!facts.file.lists_voter(facts.name)) {
+    return wait_step("this learner waits for the voters to found the cluster");
+  }
   if (facts.file_is_changing) return wait_step("the file is being written");
   // Other founders confirm the list, the deadline and the backup by their own files.
-  const bool is_alone = facts.file.members.size() == 1;
+  const bool is_alone = facts.file.voters().size() == 1;
   if (is_alone && (facts.file.may_be_cut_off || facts.file.ends_before_value)) {
     return wait_step(
         "no cluster of one is founded from a file that may be half-written. If it is complete, "
@@ -134,6 +149,7 @@ ApplicantStep step_to_found(const ApplicantFacts& facts) {
   if (facts.founds.is_zero()) return {.kind = ApplicantStep::Kind::kPrepare};
   for (const auto& [address, other] : facts.found) {
     if (!other.ok() || other->enrolment.founds == facts.founds) continue;
+    if (facts.file.learners.contains(other->name)) continue;
     return {.kind = ApplicantStep::Kind::kOffer,
             .text = sanitize(other->name) +
                     (other->enrolment.founds.is_zero()
@@ -160,7 +176,7 @@ ApplicantStep next_step(const ApplicantFacts& facts) {
         "that cluster's members in the cluster file, or stop them if it is given up",
         sanitize(facts.dialled_by));
   }
-  return step_to_found(facts);
+  return step_to_found(without_silent_learners(facts));
 }
 
 }  // namespace coord::service

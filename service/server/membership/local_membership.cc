@@ -253,8 +253,9 @@ void LocalMembership::log_claim(ClusterId other, const std::string& address) {
             "the other's members. If its cluster was unintended, empty its data directory "
             "and start it with the same --initial-cluster as the others, or with --join"
           : "One of the two has another --initial-cluster, was restored from a backup without the "
-            "other, or has the data directory of an earlier cluster. To make it a member of the "
-            "other's cluster, empty its data directory and start it once with --rebuild",
+            "other, or has the data directory of an earlier cluster. If this cluster was restored "
+            "to replace the other, stop the other's members. Otherwise, to make one a member of "
+            "the other's cluster, empty its data directory and start it once with --rebuild",
       other == identity_.cluster
           ? ". But if it runs version 0.2 and has only missed the first start, upgrade it"
           : "");

@@ -96,7 +96,7 @@ class LocalMembership {
   }
   // Returns nullopt if this member can serve requests.
   std::optional<std::string> why_not_serving() const;
-  // Whether this member becomes a voter by itself, if it is not one.
+  // Whether this member becomes a voter by itself, unless its file lists it as a learner.
   bool is_meant_to_vote() const { return has_cluster_file_ || data_.is_being_rebuilt(); }
 
  private:

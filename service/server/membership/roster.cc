@@ -152,9 +152,16 @@ rpc::Task<Status> Roster::take(RosterStep step) {
     if (begun.ok()) deps_.api.leader_changes.hands_over(LeaderCause::kMembership);
     co_return begun;
   }
-  if (step.kind == Kind::kMove) {
+  if (step.kind == Kind::kMove || step.kind == Kind::kDemote) {
     raft::Configuration target = deps_.node.status().configuration;
-    target.addresses = step.addresses;
+    if (step.kind == Kind::kMove) {
+      target.addresses = step.addresses;
+    } else {
+      std::erase(target.voters, step.member);
+      target.learners.insert(
+          std::upper_bound(target.learners.begin(), target.learners.end(), step.member),
+          step.member);
+    }
     const auto appended = deps_.node.change_configuration(std::move(target));
     co_return appended.ok() ? Status() : Status(appended.error());
   }
@@ -218,7 +225,7 @@ RosterFacts Roster::facts() const {
                                .name = name_of(id, address),
                                .address = address,
                                .is_voter = core.configuration.is_voter(id)};
-    if (id == core.self) member.list = to_text(listed());
+    if (id == core.self) member.list = encode_list(file());
     if (const auto peer = core.peers.find(id); peer != core.peers.end()) {
       member.is_active = peer->second.recently_active;
       member.is_caught_up = peer->second.caught_up;
@@ -243,7 +250,7 @@ Roster::Addresses Roster::addresses(Addresses configured) const {
   }
   // The listed servers cannot find this cluster. Being dialled keeps them from founding another.
   if (!lists_a_member && configured.contains(deps_.membership.identity().member))
-    configured[kNobody] = listed().begin()->second;
+    configured[kNobody] = file().voters().begin()->second;
   for (const auto& [id, address] : found_) configured[id] = address;
   return configured;
 }
@@ -275,12 +282,15 @@ raft::Enrolment Roster::enrolment() const {
 }
 
 std::string Roster::problem() const {
-  MemberList members;
-  for (const RosterFacts::Member& member : facts().members) members[member.name] = member.address;
+  ClusterFile actual;
+  for (const RosterFacts::Member& member : facts().members) {
+    actual.members[member.name] = member.address;
+    if (!member.is_voter) actual.learners.insert(member.name);
+  }
+  const std::string changes = list_difference(actual, file());
   std::vector<std::string> parts = {watch_.problem()};
-  if (!members.empty() && members != listed()) {
-    parts.push_back("the cluster file differs from the membership: " +
-                    difference(members, listed()));
+  if (!actual.members.empty() && !changes.empty()) {
+    parts.push_back("the cluster file differs from the membership: " + changes);
   }
   parts.push_back(waiting_.text());
   std::erase(parts, "");

@@ -49,7 +49,8 @@ class Roster final {
 
   // The members to dial and their addresses, given those in the configuration.
   Addresses addresses(Addresses configured) const;
-  const MemberList& listed() const { return watch_.file().members; }
+  const ClusterFile& file() const { return watch_.file(); }
+  const MemberList& listed() const { return file().members; }
   // The list, unless a voter is known to have no cluster file. For changes by hand.
   MemberList governing_list() const;
   raft::Enrolment enrolment() const;

@@ -6,7 +6,6 @@
 #include <tuple>
 #include <utility>
 
-#include "service/server/config/initial_cluster.h"
 #include "service/server/membership/peer_health.h"
 
 namespace coord::service {
@@ -45,16 +44,16 @@ bool is_listed(const RosterFacts& facts, const Seat& member) {
 
 // Why the voters do not agree on the list. Empty if they do.
 std::string disagreement(const RosterFacts& facts) {
-  const std::string list = to_text(facts.file.members);
+  const std::string list = encode_list(facts.file);
   const auto agrees = [&list](const Seat& member) { return member.list == list; };
   for (const Seat& member : facts.members) {
     if (!member.is_voter || member.is_gone || agrees(member)) continue;
     if (!member.list) return member.name + " has not reported its cluster file yet";
     if (member.list->empty()) return member.name + " has no cluster-file, or an older version";
-    const auto theirs = parse_cluster(*member.list);
-    return fmt::format(
-        "{} has another cluster file than the leader ({}): update it, or stop {}", member.name,
-        theirs.ok() ? difference(facts.file.members, *theirs) : "invalid", member.name);
+    const auto theirs = decode_list(*member.list);
+    return fmt::format("{} has another cluster file than the leader ({}): update it, or stop {}",
+                       member.name, theirs.ok() ? list_difference(facts.file, *theirs) : "invalid",
+                       member.name);
   }
   return most_voters(facts, agrees) ? "" : "no majority of the voters has this cluster file";
 }
@@ -73,19 +72,24 @@ Result<raft::Identification> server_of(const RosterFacts& facts, const std::stri
     return refuse(address + " is missing: " + sanitize(found.name) + " answers");
   const raft::Enrolment& enrolment = found.enrolment;
   if (enrolment.applies && (enrolment.holds.is_zero() || enrolment.holds == facts.cluster)) {
-    const auto theirs = parse_cluster(found.initial_cluster);
-    if (theirs.ok() && theirs->contains(name)) return found;
+    const auto theirs = decode_list(found.initial_cluster);
+    if (theirs.ok() && theirs->members.contains(name)) return found;
     return refuse(address + " is not listed in its own cluster file");
   }
   if (found.cluster == facts.cluster) return found;
-  return refuse(address + " has the data directory of another cluster: to give that up, empty it");
+  return refuse(
+      address +
+      " has the data directory of another cluster. If that cluster was restored to replace this "
+      "one, stop this one's members. Otherwise, to give that data up, empty the directory");
 }
 
 // Brings the listed server into the cluster.
 RosterStep admit(const RosterFacts& facts, const std::string& name, const std::string& address) {
   const Seat* holder = named(facts, name);
+  const bool needs_promotion =
+      holder != nullptr && !holder->is_voter && facts.file.lists_voter(name);
   if (holder != nullptr && holder->is_active && holder->address == address) {
-    if (holder->is_voter) return {};
+    if (!needs_promotion) return {};
     if (!holder->is_caught_up) return {.text = name + " is catching up"};
     return {.kind = StepKind::kPromote, .text = "promoting " + name, .member = holder->id};
   }
@@ -94,9 +98,9 @@ RosterStep admit(const RosterFacts& facts, const std::string& name, const std::s
     const std::string& why = server.error().message;
     if (holder == nullptr) return {.text = why};
     if (holder->address != address) return {.text = why + "; restart it to move it there"};
-    // A voter that is merely down does not differ from the file.
+    // A member that is merely down does not differ from the file.
     const bool answers = facts.found.contains(address) && facts.found.at(address).ok();
-    return {.text = holder->is_voter && !answers ? "" : why};
+    return {.text = needs_promotion || answers ? why : ""};
   }
   if (holder != nullptr && holder->id == server->member) return {};  // see move_members()
   if (holder == nullptr) {
@@ -107,7 +111,7 @@ RosterStep admit(const RosterFacts& facts, const std::string& name, const std::s
   if (holder != nullptr) {
     // With an earlier list it may not find this cluster, and only being dialled as a member keeps
     // it from founding another.
-    if (server->enrolment.applies && server->initial_cluster != to_text(facts.file.members))
+    if (server->enrolment.applies && server->initial_cluster != encode_list(facts.file))
       return {.text = name + " is not replaced until it has the same cluster file as the leader"};
     if (!holder->is_gone)
       return {.text = "the old " + holder->name + " has not been silent for long"};
@@ -140,15 +144,16 @@ RosterStep move_members(const RosterFacts& facts) {
   return step;
 }
 
-// Why no voter is removed for being unlisted. Empty if one may be.
+// Why the voter must keep its vote for now. Empty if it need not.
 std::string why_not_shrink(const RosterFacts& facts, const Seat& leaving) {
-  if (facts.file.members.size() < kListedMin) {
-    return "the list has fewer than three members; coordctl member remove can shrink that far";
+  // An omission can be an accident, whereas an entry among the learners states the intent.
+  if (!is_listed(facts, leaving) && facts.file.voters().size() < kListedMin) {
+    return "the list has fewer than three voters; coordctl member remove can shrink that far";
   }
   if (most_voters(facts, [&facts](const Seat& member) { return !is_listed(facts, member); })) {
     return "the list omits a majority of the voters; shrink the cluster in smaller steps";
   }
-  for (const auto& [name, address] : facts.file.members) {
+  for (const auto& [name, address] : facts.file.voters()) {
     const Seat* member = named(facts, name);
     if (member == nullptr || !member->is_voter) return name + " is not a voter yet";
     if (leaving.is_active && !(member->is_active && member->is_caught_up)) {
@@ -158,27 +163,37 @@ std::string why_not_shrink(const RosterFacts& facts, const Seat& leaving) {
   return {};
 }
 
-RosterStep remove_unlisted(const RosterFacts& facts) {
+// Removes an unlisted member, or demotes a voter that is listed as a learner.
+RosterStep shrink(const RosterFacts& facts) {
+  const auto keeps_seat = [&facts](const Seat& member) {
+    return member.is_voter ? facts.file.lists_voter(member.name) : is_listed(facts, member);
+  };
   // Learners and silent voters first, the leader last.
-  const auto order = [&facts](const Seat& member) {
-    return std::tuple(is_listed(facts, member), member.is_voter, member.is_active,
-                      member.id == facts.self);
+  const auto order = [&](const Seat& member) {
+    return std::tuple(keeps_seat(member), member.is_voter, member.is_active,
+                      member.id == facts.self, is_listed(facts, member));
   };
   const Seat& leaving = *std::ranges::min_element(facts.members, {}, order);
-  if (is_listed(facts, leaving)) return {};
+  if (keeps_seat(leaving)) return {};
+  const bool stays = is_listed(facts, leaving);
   std::string why = leaving.is_voter ? why_not_shrink(facts, leaving) : "";
-  if (facts.file.may_be_cut_off) {
+  if (facts.file.may_be_cut_off && !stays) {
     why = "the file ends within the list, so it may be half-written; add a last line: # end";
   }
-  if (!why.empty()) return {.text = leaving.name + " is not removed, because " + why};
+  if (!why.empty()) {
+    return {.text = fmt::format("{} is not {}, because {}", leaving.name,
+                                stays ? "demoted" : "removed", why)};
+  }
+  const std::string reason = stays ? "is listed as a learner" : "is not listed";
   if (leaving.id != facts.self) {
-    return {.kind = StepKind::kRemove,
-            .text = "removing " + leaving.name + ", which is not listed",
+    return {.kind = stays ? StepKind::kDemote : StepKind::kRemove,
+            .text = fmt::format("{} {}, which {}", stays ? "demoting" : "removing", leaving.name,
+                                reason),
             .member = leaving.id};
   }
-  // By now all other voters are listed.
+  // By now all other voters are listed as voters.
   return {.kind = StepKind::kHandOver,
-          .text = "handing over leadership, because this member is not listed"};
+          .text = "handing over leadership, because this member " + reason};
 }
 
 }  // namespace
@@ -203,9 +218,12 @@ MemberList vacancies(const RosterFacts& facts) {
 
 RosterStep next_step(const RosterFacts& facts) {
   std::vector<RosterStep> steps = {move_members(facts)};
-  for (const auto& [name, address] : facts.file.members)
+  // Voters first, so that a learner whose addition is refused does not keep one out.
+  for (const auto& [name, address] : facts.file.voters())
     steps.push_back(admit(facts, name, address));
-  steps.push_back(remove_unlisted(facts));
+  for (const std::string& name : facts.file.learners)
+    steps.push_back(admit(facts, name, facts.file.members.at(name)));
+  steps.push_back(shrink(facts));
   std::erase_if(steps, [](const RosterStep& step) { return step.text.empty(); });
   if (steps.empty()) return {};
   if (const std::string why = disagreement(facts); !why.empty()) {
@@ -213,7 +231,7 @@ RosterStep next_step(const RosterFacts& facts) {
   }
   // An addition may be refused each time, and must not hold up the other kinds.
   for (const StepKind kind : {StepKind::kMove, StepKind::kPromote, StepKind::kRemove,
-                              StepKind::kHandOver, StepKind::kAdd}) {
+                              StepKind::kDemote, StepKind::kHandOver, StepKind::kAdd}) {
     const auto step = std::ranges::find(steps, kind, &RosterStep::kind);
     if (step != steps.end()) return *step;
   }

@@ -36,7 +36,7 @@ struct RosterFacts {
 };
 
 struct RosterStep {
-  enum class Kind { kNone, kPromote, kAdd, kRemove, kMove, kHandOver };
+  enum class Kind { kNone, kPromote, kDemote, kAdd, kRemove, kMove, kHandOver };
   Kind kind = Kind::kNone;
   std::string text = {};  // what it does; with kNone, what it waits for, if anything
   MemberId member = {};

@@ -97,6 +97,7 @@ class TestMember final : public raft::PeerLinks, HostPeers, HostDisk, HostProces
   std::string describe(MemberId peer) override { return fmt::format("member {}", peer); }
   std::optional<Outage> outage_of(MemberId) override { return {}; }
   std::optional<std::map<std::string, std::string>> listed_members() override { return {}; }
+  bool lists_learner(const std::string&) override { return false; }
   std::optional<Error> write_refusal() override { return refuse_writes; }
   bool store_has_room() override { return true; }
   bool store_is_nearly_full() override { return checkpoint_lags; }

@@ -27,12 +27,57 @@ TEST(ClusterFile, AsPeopleWriteIt_GivesTheSameMembers) {
   }
 }
 
+TEST(ClusterFile, Learners_AreMembersThatDoNotVote) {
+  for (const char* text :
+       {"members = a=h:1\nlearners = b=h:2\n", "Learners=\"b=h:2\"\r\nmembers = a=h:1\r\n",
+        "members:\n  - a=h:1\nlearners:\n  - b=h:2\n# end"}) {
+    const auto file = parse_cluster_file(text, "f");
+    ASSERT_TRUE(file.ok()) << file.error().message;
+    EXPECT_EQ(file->members, kTwoListed) << text;
+    EXPECT_EQ(file->voters(), (MemberList{{"a", "h:1"}})) << text;
+    EXPECT_FALSE(file->may_be_cut_off) << text;
+  }
+  EXPECT_TRUE(parse_cluster_file("members = a=h:1\nlearners = b=h:2", "f")->may_be_cut_off);
+}
+
+TEST(ClusterFile, WithoutLearners_IsEncodedAsByVersion05) {
+  for (const std::string line : {"", "learners =\n", "learners = []\n", "learners = \"\"\n"}) {
+    const auto file = parse_cluster_file("members = b=h:2, a=h:1\n" + line, "f");
+    ASSERT_TRUE(file.ok()) << file.error().message;
+    EXPECT_EQ(encode_list(*file), "a=h:1,b=h:2");
+  }
+}
+
+TEST(ClusterFile, EveryAssignmentOfRoles_SurvivesItsEncoding) {
+  ClusterFile previous;
+  for (int roles = 0; roles < 81; ++roles) {
+    ClusterFile file;
+    for (int i = 0, rest = roles; i < 4; ++i, rest /= 3) {
+      const std::string name(1, "abcd"[i]);
+      if (rest % 3 > 0) file.members.emplace(name, name + ":1");
+      if (rest % 3 > 1) file.learners.insert(name);
+    }
+    const auto decoded = decode_list(encode_list(file));
+    ASSERT_EQ(decoded.ok(), !file.voters().empty()) << roles;
+    if (!decoded.ok()) continue;
+    EXPECT_EQ(decoded->members, file.members);
+    EXPECT_EQ(decoded->learners, file.learners);
+    EXPECT_EQ(list_difference(file, *decoded), "");
+    EXPECT_NE(list_difference(std::exchange(previous, file), file), "");
+  }
+}
+
 TEST(ClusterFile, Mistake_IsRefusedWithItsLine) {
   for (const auto& [text, cause] : std::vector<std::pair<std::string, std::string>>{
            {"# nothing\n", "f has no line members"},
            {"members = a=h:1\n  b=h:2\n", "f:2: \"b\": a cluster file has only"},
            {"members = a=h:1 b=h:2\n", "f:1: "},
            {"members = a=h:1 ; b=h:2\n", "f:1: "},
+           {"learners = a=h:1\n", "f has no line members"},
+           {"members =\nlearners = a=h:1\n", "f:1: "},
+           {"members = a=h:1\nlearners = a=h:1\n", "f:2: \"learners\": a is in both"},
+           {"learners = a=h:1\nmembers = b=h:1\n", "f:2: \"members\": a and b have the same"},
+           {"members = a=h:1\nlearners = a\n", "f:2: "},
            {"members = a=h:0\n", "f:1: "},
            {"members = a=h:1\nmembers = b=h:2\n", "f:2: \"members\": it was already set"},
            {"members = a=h:1\nfound-before = 2027-01-05\n", "f:2: "},

@@ -142,6 +142,26 @@ TEST_F(Applying, Vacancy_IsTakenOnlyAtItsAddress_AndWithoutAnotherClustersData) 
   EXPECT_TRUE(waits(facts_, "until it is listed"));
 }
 
+TEST_F(Applying, Learner_IsNoFounder_ButItsDataPreventsFounding) {
+  facts_.file = {.members = list_of("abcd"), .learners = {"d"}};
+  facts_.found.emplace("d:1", make_error(ErrorCode::kUnreachable, "d:1 is down"));
+  EXPECT_EQ(kind(), ApplicantStep::Kind::kFound);
+  answers(facts_, server_named('d', {})).initial_cluster = encode_list(facts_.file);
+  EXPECT_EQ(kind(), ApplicantStep::Kind::kFound);
+  peer('d').empty = false;
+  EXPECT_TRUE(waits(facts_, "snapshot recover"));
+  answers(facts_, server_named('d', kEarlier));
+  EXPECT_TRUE(waits(facts_, "to have a leader"));
+  answers(facts_, server_named('d', {}, "d"));
+  EXPECT_TRUE(waits(facts_, "d has another list"));
+}
+
+TEST_F(Applying, AsALearner_NeverFounds) {
+  facts_.file.learners = {"a"};
+  peer('b').initial_cluster = peer('c').initial_cluster = encode_list(facts_.file);
+  EXPECT_TRUE(waits(facts_, "waits for the voters"));
+}
+
 // The leader is a, and all voters are up and have its file.
 class Leading : public testing::Test {
  protected:
@@ -153,6 +173,10 @@ class Leading : public testing::Test {
                                 .address = address_of(name),
                                 .list = to_text(list_of(listed))});
     }
+  }
+  void list_as_learners(std::string_view names) {
+    for (const char name : names) facts_.file.learners.insert(std::string(1, name));
+    for (RosterFacts::Member& each : facts_.members) each.list = encode_list(facts_.file);
   }
   RosterFacts::Member& member(char name) {
     return facts_.members.at(static_cast<std::size_t>(name - 'a'));
@@ -261,6 +285,51 @@ TEST_F(Leading, DoubtfulList_RemovesNoVoter) {
   given("abcd", "abc");
   facts_.file.may_be_cut_off = true;
   EXPECT_TRUE(waits(facts_, "half-written"));
+}
+
+TEST_F(Leading, ListedLearner_IsNotPromoted_AndIsReplacedLikeAVoter) {
+  given("abcd", "abcd");
+  list_as_learners("d");
+  member('d').is_voter = false;
+  EXPECT_EQ(next_step(facts_).text, "");
+  gone('d');
+  EXPECT_EQ(next_step(facts_).text, "");
+  answers(facts_, server_named('d', {})).initial_cluster = encode_list(facts_.file);
+  EXPECT_EQ(step(), "replacing d");
+}
+
+TEST_F(Leading, Learners_NeitherHoldUpVoters_NorStandInForThem) {
+  given("abcd", "abcx");
+  list_as_learners("x");
+  EXPECT_EQ(step(), "removing d");
+  given("abc", "abx");
+  list_as_learners("x");
+  EXPECT_TRUE(waits(facts_, "fewer than three"));
+  given("abc", "abcde");
+  list_as_learners("d");
+  for (const char name : {'d', 'e'}) answers(facts_, server_named(name, kOurs));
+  EXPECT_EQ(step(), "adding e");
+}
+
+TEST_F(Leading, Demotion_WaitsForTheRemainingVoters_AndTheLeaderGoesLast) {
+  given("abcde", "abcde");
+  list_as_learners("ab");
+  EXPECT_EQ(step(), "demoting b");
+  member('c').is_active = false;
+  EXPECT_TRUE(waits(facts_, "b is not demoted, because c is down"));
+  member('c').is_active = true;
+  member('c').is_voter = false;
+  EXPECT_EQ(step(), "promoting c");
+  member('c').is_voter = true;
+  member('b').is_voter = false;
+  EXPECT_EQ(step(), "handing over leadership");
+}
+
+TEST_F(Leading, VoterWithOtherRolesInItsFile_BlocksTheChange) {
+  given("abcd", "abcd");
+  list_as_learners("d");
+  member('b').list = to_text(list_of("abcd"));
+  EXPECT_TRUE(waits(facts_, "b has another cluster file than the leader (d listed as a voter)"));
 }
 
 TEST_F(Leading, SwappedAddresses_AreRecordedTogether_OnceBothAnswer) {

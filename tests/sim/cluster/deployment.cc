@@ -1,5 +1,6 @@
 #include "tests/sim/cluster/deployment.h"
 
+#include <fmt/ranges.h>
 #include <spdlog/sinks/base_sink.h>
 #include <spdlog/spdlog.h>
 
@@ -80,17 +81,21 @@ std::string Deployment::listed_address(Host host) const {
 }
 
 void Deployment::deliver(Host host) {
-  std::string text = "members = ";
+  std::vector<std::string> voters;
+  std::vector<std::string> learners;
   for (Host each = 1; each <= file.members; ++each) {
-    text += fmt::format("{}={}{}", Member::name(each), listed_address(each),
-                        each < file.members ? ", " : "\n");
+    (file.learners.contains(each) ? learners : voters)
+        .push_back(Member::name(each) + "=" + listed_address(each));
   }
+  std::string text = fmt::format("members = {}\n", fmt::join(voters, ", "));
+  if (!learners.empty()) text += fmt::format("learners = {}\n", fmt::join(learners, ", "));
   if (file.found_before) {
     text += "found-before = " + format_time_rounded_up(Member::wall_ms(*file.found_before)) + "\n";
   }
   if (file.restores) text += "restore-from = " + (directory_ / "backup").string() + "\n";
   std::ofstream(directory_ / (Member::name(host) + ".conf")) << text;
-  simulation.log_event("{} has a file with {} members", Member::name(host), file.members);
+  simulation.log_event("{} has a file with {} voters and {} learners", Member::name(host),
+                       voters.size(), learners.size());
   const std::string address = listed_address(host);
   if (std::exchange(addresses_[host], address) == address || !at(host).has_process()) return;
   at(host).end(Disk::End::kKilled);
@@ -199,8 +204,9 @@ void Deployment::observe(const Member& member) {
   if (std::exchange(cluster->second.members, members) != members) ++changes_;
   if (!is_founded) return;
   for (const MemberId founder : members.voters) {
-    if (blank_[static_cast<Host>(founder.value())]-- > 0) continue;
-    simulation.fail("a cluster is founded although n{} was not blank", founder.value());
+    const auto host = static_cast<Host>(std::stoul(members.addresses.at(founder).substr(1)));
+    if (blank_[host]-- > 0) continue;
+    simulation.fail("a cluster is founded although n{} was not blank", host);
   }
 }
 
@@ -225,8 +231,10 @@ bool Deployment::matches_file() {
   for (Host host = 1; host <= file.members; ++host) {
     if (at(host).cluster() != cluster->first || at(host).is_damaged()) return false;
     listed.addresses[at(host).id()] = listed_address(host);
+    (file.learners.contains(host) ? listed.learners : listed.voters).push_back(at(host).id());
   }
-  for (const auto& [id, address] : listed.addresses) listed.voters.push_back(id);
+  std::sort(listed.voters.begin(), listed.voters.end());
+  std::sort(listed.learners.begin(), listed.learners.end());
   return listed == cluster->second.members;
 }
 

@@ -23,8 +23,9 @@ class Deployment {
   static constexpr Host kHosts = 7;
 
   struct File {
-    Host members = 3;           // it lists hosts 1 to this
-    std::set<Host> moved = {};  // to a second port
+    Host members = 3;              // it lists hosts 1 to this
+    std::set<Host> moved = {};     // to a second port
+    std::set<Host> learners = {};  // if they are listed
     std::optional<Instant> found_before = {};
     bool restores = false;  // from the backup
   };
@@ -52,7 +53,7 @@ class Deployment {
   void run_for(Duration time) { simulation.run_until(simulation.now() + time); }
   // Runs for longer than a replacement takes. No cluster may be founded or change its members.
   void expect_no_change(const char* when);
-  // Waits until the listed members are the voters, accept writes, and have all earlier ones.
+  // Waits until the listed members have their roles, accept writes, and have all earlier ones.
   ClusterId converge();
   void expect_writes();
   void expect_backup_restored();

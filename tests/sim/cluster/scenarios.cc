@@ -191,10 +191,60 @@ void no_agreed_list(Deployment& d) {
   run_with(d, d.file.members);
 }
 
+// Leaves at least three voters.
+void draw_roles(Deployment& d) {
+  d.file.learners.clear();
+  for (Host i = 3; i < d.file.members; ++i) d.file.learners.insert(any_listed(d));
+}
+
+void roles(Deployment& d) {
+  d.file.members = 5;
+  const Host absent = any_listed(d);
+  d.file.learners = {absent, after(d, absent, 1)};
+  d.isolate(absent);
+  d.publish();
+  d.start();
+  d.run_for(seconds(10));
+  d.start_load();
+  d.expect_writes();
+  d.network.heal();
+  const ClusterId cluster = d.converge();
+  d.empty(absent);
+  d.converge();
+  const raft::Configuration before = d.members_of(cluster);
+
+  const Host leader = d.leader().host();
+  d.file.learners = {absent, leader};
+  d.deliver(leader);
+  d.expect_no_change("although only the leader has the new roles");
+  run_with(d, 5);
+
+  d.file.learners.clear();
+  run_with(d, 5);
+  for (Host i = 0; i < 2; ++i) d.at(after(d, absent, i)).end(Disk::End::kKilled);
+  d.file.learners = {after(d, absent, 2), after(d, absent, 3)};
+  d.publish();
+  d.expect_no_change("although the remaining voters have no quorum");
+  d.expect_writes();
+  expect(d.members_of(run_with(d, 5)).members() == before.members(),
+         "a change of role replaces a member");
+
+  for (Host host = 1; host <= d.file.members; ++host) {
+    if (!d.file.learners.contains(host)) d.empty(host);
+  }
+  d.expect_no_change("although the learners still have the data");
+  d.expect_logged("snapshot recover");
+  d.save_backup(d.at(*d.file.learners.begin()));
+  d.file.restores = true;
+  found_again(d);
+}
+
 // Edits, lost and returning volumes, and the faults of the seed's swarm.
+template <bool kWithLearners>
 void random_life(Deployment& d) {
   d.swarm.damage_every = Duration(0);
   d.file.members = static_cast<Host>(d.rng.between(3, 5));
+  if (kWithLearners) draw_roles(d);
   if (d.rng.chance(1, 2)) d.file.found_before = d.simulation.now() + up_to(d.rng, seconds(30));
   d.publish();
   d.start();
@@ -213,6 +263,7 @@ void random_life(Deployment& d) {
     may_need_person |= is_risky;
     if (what < 3) {
       d.file.members = static_cast<Host>(d.rng.between(3, 5));
+      if (kWithLearners) draw_roles(d);
       d.start();
     } else if (what == 3) {
       if (!d.file.moved.insert(host).second) d.file.moved.erase(host);
@@ -264,7 +315,9 @@ constexpr Scenario kScenarios[] = {{"all-volumes-lost", all_volumes_lost},
                                    {"members-stop", members_stop},
                                    {"no-quorum", no_quorum},
                                    {"no-agreed-list", no_agreed_list},
-                                   {"random", random_life}};
+                                   {"roles", roles},
+                                   {"random", random_life<false>},
+                                   {"random-roles", random_life<true>}};
 
 }  // namespace
 

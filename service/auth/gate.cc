@@ -277,6 +277,12 @@ kj::Promise<Status> Gate::catch_up() {
   return kj::mv(waiter.promise);
 }
 
+void Gate::keep_rules_current() {
+  if (!enabled() || running_barriers_ || deps_.node.leader().is_zero()) return;
+  const auto age = deps_.barrier.staleness();
+  if (!age || 2 * *age >= kRulesAgeMax) (void)catch_up();
+}
+
 rpc::Task<void> Gate::run_barriers() {
   while (!catching_up_.empty()) {
     auto waiters = std::exchange(catching_up_, {});

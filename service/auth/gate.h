@@ -164,6 +164,9 @@ class Gate final {
   // A read barrier that gives up after a second. One runs at a time and all callers share the next,
   // so a flood of bad credentials costs little and leaves room for reads.
   kj::Promise<Status> catch_up();
+  // Starts a barrier before the rules are too old, so that no stale read waits for a distant
+  // leader. Must be called periodically.
+  void keep_rules_current();
 
   // --- Counting and auditing ---
 

@@ -645,6 +645,7 @@ rpc::Task<void> Member::run_periodic_tasks() {
     checkpoints_->poll(environment_.now());
     scrubber_->poll(environment_.now());
     contact_->poll();
+    api_->gate.keep_rules_current();
     recorder_->poll();
   }
 }

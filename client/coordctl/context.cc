@@ -77,7 +77,8 @@ ClientOptions Context::anonymous_options() const {
           .timeout = globals_.timeout,
           .name = "coordctl",
           .tls = globals_.tls,
-          .administrative = globals_.administrative};
+          .administrative = globals_.administrative,
+          .stay = globals_.stay};
 }
 
 Client& Context::client(milliseconds session_ttl) {
@@ -119,6 +120,8 @@ Context::Variables Context::child_environment(Variables variables) {
     std::error_code ignored;
     if (!file.empty()) variables.emplace_back(name, std::filesystem::absolute(file, ignored));
   };
+  if (globals_.stay || std::getenv("COORDCTL_STAY") != nullptr)
+    variables.emplace_back("COORDCTL_STAY", globals_.stay ? "true" : "false");
   if (globals_.tls.enable) variables.emplace_back("COORDCTL_TLS", "true");
   add_file("COORDCTL_TLS_CA", globals_.tls.ca_file);
   add_file("COORDCTL_TLS_CERT", globals_.tls.cert_file);

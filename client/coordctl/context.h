@@ -16,6 +16,7 @@ namespace coord::ctl {
 
 struct Globals {
   std::vector<std::string> endpoints = {"127.0.0.1:4701"};
+  bool stay = false;
   milliseconds timeout{5000};
   bool json = false;
   TlsOptions tls;

@@ -89,6 +89,13 @@ void add_cluster(CLI::App& app, Action& action) {
   });
 }
 
+std::string true_or_false(const std::string& text) {
+  for (const char* word : {"true", "false", "1", "0", "yes", "no", "on", "off"}) {
+    if (::strcasecmp(text.c_str(), word) == 0) return std::string();
+  }
+  return "must be true or false, not " + brief(text);
+}
+
 void add_globals(CLI::App& app, Globals& globals) {
   app.add_option_function<std::string>(
          "--endpoints",
@@ -100,6 +107,9 @@ void add_globals(CLI::App& app, Globals& globals) {
          "Client addresses of members; default: 127.0.0.1:4701")
       ->type_name("HOST:PORT,...")
       ->envname("COORDCTL_ENDPOINTS");
+  app.add_flag("--stay", globals.stay, "Use only --endpoints, and do not move to the leader")
+      ->envname("COORDCTL_STAY")
+      ->check(true_or_false);
   add_duration(app, "--timeout", globals.timeout,
                "Timeout of a request, including retries; default: 5s")
       ->envname("COORDCTL_TIMEOUT");
@@ -125,12 +135,7 @@ void add_credentials(CLI::App& app, Globals& globals) {
            "Use TLS, and verify the members with this CA certificate");
   app.add_flag("--tls", globals.tls.enable, "Use TLS; without --tls-ca, trust the system's CAs")
       ->envname("COORDCTL_TLS")
-      ->check([](const std::string& text) {
-        for (const char* word : {"true", "false", "1", "0", "yes", "no", "on", "off"}) {
-          if (::strcasecmp(text.c_str(), word) == 0) return std::string();
-        }
-        return "must be true or false, not " + brief(text);
-      });
+      ->check(true_or_false);
   add_path("--tls-cert", "COORDCTL_TLS_CERT", globals.tls.cert_file,
            "A client certificate; its common name is the user");
   add_path("--tls-key", "COORDCTL_TLS_KEY", globals.tls.key_file, "The key of --tls-cert");

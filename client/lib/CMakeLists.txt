@@ -31,6 +31,7 @@ coord_library(coord SOURCES
   directory_discovery.cc
   directory_redial.cc
   directory_spares.cc
+  directory_stay.cc
   logins.cc
   perform/auth.cc
   perform/cluster.cc

@@ -188,6 +188,7 @@ rpc::Task<Status> Calls::retry(Call call, Send send) {
       if (!logs_in && is_final(call, result.error().code))
         co_return with_outcome(in_doubt, result.error());
       last = result.error();
+      if (call.route == Route::kAny) directory_.pass_over(*connection);
       if (last.code == ErrorCode::kNotLeader || last.code == ErrorCode::kNoQuorum ||
           last.code == ErrorCode::kShuttingDown) {
         directory_.not_leader(connection, last.leader_hint);

@@ -140,6 +140,7 @@ class Calls final {
   std::string connect_error() const { return directory_.connect_error(); }
   ErrorCode connect_error_code() const { return directory_.connect_error_code(); }
   bool connected() const { return directory_.has_connection(); }
+  bool stays() const { return directory_.stays(); }
   bool ever_connected() const { return directory_.ever_connected(); }
   void set_shortest_ttl(Duration ttl) { directory_.set_shortest_ttl(ttl); }
 

@@ -36,6 +36,7 @@ Directory::Directory(Environment& environment, Logins& logins, const ClientOptio
       logins_(logins),
       dialer_(environment, options.tls),
       changed_(std::move(changed)),
+      stay_(options.stay),
       tasks_(*this) {
   for (const std::string& address : options.endpoints) {
     if (find(address) != nullptr) continue;
@@ -53,6 +54,7 @@ Directory::Directory(Environment& environment, Logins& logins, const ClientOptio
   update_refusal();
   // A random start spreads clients with the same endpoint list over the members.
   if (!endpoints_.empty()) next_pick_ = next_connect_ = environment_.random() % endpoints_.size();
+  if (stay_) draw_order();
   refresh_periodically();
   keep_spares();
 }
@@ -76,8 +78,10 @@ std::shared_ptr<Connection> Directory::pick(Route route) {
   // The first request triggers the cluster check, and waits for it.
   if (!std::exchange(check_started_, true)) check_endpoints();
   std::shared_ptr<Connection> connection;
-  if (cluster_check_passed()) connection = route == Route::kLeader ? pick_leader() : pick_voter();
-  if (connection == nullptr) connect_to_others();
+  if (cluster_check_passed()) {
+    connection = stay_ ? pick_in_order() : route == Route::kLeader ? pick_leader() : pick_voter();
+  }
+  if (connection == nullptr && !(stay_ && is_served())) connect_to_others();
   return connection;
 }
 
@@ -165,14 +169,17 @@ void Directory::connect_next() {
 Directory::Endpoint* Directory::next_candidate() {
   const Instant now = environment_.clock();
   int pending = 0;
+  std::size_t recent = 0;
   Instant latest{};
   for (const auto& endpoint : endpoints_) {
+    recent += endpoint->connecting && now < endpoint->connecting_since + kRedialAfter;
     // An address that has never responded may be out of reach, as behind a balancer.
     if (!endpoint->connecting || !endpoint->belongs || endpoint->withdrawn != nullptr) continue;
     ++pending;
     latest = std::max(latest, endpoint->connecting_since);
   }
   if (now < latest + pending * std::min(kSessionStaggerMax, shortest_ttl_ / 10)) return nullptr;
+  if (stay_ && recent >= kMembersWanted) return nullptr;
   bool voters = false;  // connected, or about to be
   for (const bool last_resort : {false, true}) {
     if (last_resort && voters) break;
@@ -220,6 +227,7 @@ rpc::Task<void> Directory::connect_to(Endpoint& endpoint) {
 }
 
 void Directory::connected(Endpoint& endpoint, std::shared_ptr<Connection> connection) {
+  const bool is_first_attempt = endpoint.successes + endpoint.failures == 0;
   endpoint.connecting = false;
   ++endpoint.successes;
   for (kj::Canceler& attempt : endpoint.attempts) attempt.cancel("another attempt has succeeded");
@@ -243,6 +251,12 @@ void Directory::connected(Endpoint& endpoint, std::shared_ptr<Connection> connec
   // After set_aside(), the login's view is out of date.
   if (!is_new && leader_ == nullptr && connection->member() == elected_) set_leader(&endpoint);
   update_refusal();
+  if (stay_ && !check_passed_) connect_unchecked();
+  // A member that has restarted may still be catching up.
+  if (stay_ && is_new && (!is_first_attempt || login_info.leader.is_zero())) {
+    connection->passed_over = 1;
+    tasks_.add(check_recovery(connection));
+  }
   wanted_ = false;
   wake();
 }
@@ -337,6 +351,13 @@ std::string Directory::connect_error() const {
     all += connect_error;
   }
   return all;
+}
+
+bool Directory::knows_leader() const {
+  if (!stay_) return leader_ != nullptr;
+  return std::ranges::any_of(endpoints_, [](const auto& endpoint) {
+    return endpoint->connection != nullptr && !endpoint->connection->named_leader.is_zero();
+  });
 }
 
 bool Directory::has_connection() const {

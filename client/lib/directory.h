@@ -12,7 +12,7 @@
 // goes for a member that is draining.
 //
 // All members must belong to one cluster: see directory_cluster_check.cc. An address may be a
-// balancer: see directory_redial.cc.
+// balancer: see directory_redial.cc. A client that stays routes differently: see directory_stay.cc.
 //
 // Every response carries a membership version, and a newer one triggers a refresh. An idle client
 // also refreshes periodically, because all of its original endpoints may eventually be replaced.
@@ -25,6 +25,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "client/lib/connection.h"
@@ -85,7 +86,13 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   // Of the open sessions; zero if there is none. A client with a session keeps spare connections.
   void set_shortest_ttl(Duration ttl) { shortest_ttl_ = ttl; }
 
-  bool knows_leader() const { return leader_ != nullptr; }
+  bool stays() const { return stay_; }
+  // A client that stays then prefers its other members, until this one has recovered.
+  void pass_over(Connection& connection);
+  // True if a client that stays should move a watch away from this connection.
+  bool prefers_another(const Connection& connection) const;
+
+  bool knows_leader() const;
   // A message that explains why nothing is connected; empty if something is.
   std::string connect_error() const;
   // The code for that message: kUnreachable, unless members respond but refuse the client.
@@ -106,10 +113,17 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   static constexpr Duration kMembersInterval = seconds(10);
   // Long, because a busy member has wasted its work on a handshake that is given up.
   static constexpr Duration kConnectTimeout = seconds(8);
+  // An attempt to connect that has taken this long is slow.
+  static constexpr Duration kRedialAfter = milliseconds(500);
+  // How long after its first login a client that stays waits for the first address in its order.
+  static constexpr Duration kFirstPlaceWait = milliseconds(200);
+  // Of three voters, a majority is then still connected after one failure: see reach_majority().
+  static constexpr std::size_t kMembersWanted = 3;
 
   struct Endpoint {
     std::string address;
-    MemberId member;  // the one that is expected at this address
+    MemberId member;        // the one that is expected at this address
+    std::size_t place = 0;  // of the address, in the order of a client that stays
     bool configured = false;
     bool connecting = false;
     Instant connecting_since{};
@@ -172,6 +186,17 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   bool connect_spare(Endpoint& endpoint);
   void move_to_leader();
 
+  // A client that stays (directory_stay.cc).
+  void draw_order();
+  std::pair<std::size_t, std::uint64_t> rank(const Endpoint& endpoint) const;
+  // Null if nothing is connected.
+  std::shared_ptr<Connection> preferred() const;
+  // True if a connected member is neither passed over nor draining.
+  bool is_served() const;
+  std::shared_ptr<Connection> pick_in_order();
+  void restore_order();
+  rpc::Task<void> check_recovery(std::shared_ptr<Connection> connection);
+
   // Further connections to one address (directory_redial.cc).
   bool may_be_balancer(const Endpoint& endpoint) const;
   void redial_slow_endpoints();
@@ -192,6 +217,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   bool cluster_check_passed();
   bool majority_in_cluster() const;
   void check_endpoints();
+  bool connect_unchecked();
   void update_refusal();
 
   // Discovery of members and the leader (directory_discovery.cc).
@@ -230,6 +256,9 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   Logins& logins_;
   Dialer dialer_;
   std::function<void()> changed_;
+  const bool stay_;               // leader_ is then always null
+  std::uint64_t order_seed_ = 0;  // see rank()
+  std::uint64_t passes_ = 1;      // the highest Connection::passed_over
   std::vector<std::unique_ptr<Endpoint>> endpoints_;
   Endpoint* leader_ = nullptr;
   ClusterId cluster_;                       // the only cluster used; zero until the first login

@@ -36,6 +36,7 @@ Status Directory::admit(const Endpoint& endpoint, const Connection& connection) 
     first_login_at_ = environment_.clock();
     wake_at(first_login_at_ + kWaitWithMajority);
     wake_at(first_login_at_ + kWaitWithoutMajority);
+    if (stay_) wake_at(first_login_at_ + kFirstPlaceWait);
   }
   return check_cluster(connection);
 }
@@ -46,7 +47,7 @@ bool Directory::should_switch_cluster(const Endpoint& endpoint,
                                       const Connection::LoginInfo& login_info) const {
   if (check_passed_) return false;
   const bool mutual = has_address(members_, endpoint.address);
-  if (mutual && (leader_ != nullptr || login_info.leader.is_zero())) return false;
+  if (mutual && (knows_leader() || login_info.leader.is_zero())) return false;
   return std::all_of(endpoints_.begin(), endpoints_.end(), [&](const auto& other) {
     return other->connection == nullptr || has_address(login_info.members, other->address);
   });
@@ -89,7 +90,7 @@ bool Directory::cluster_check_passed() {
   const Duration waited = environment_.clock() - first_login_at_;
   // A member without a leader may run on a disk of an earlier cluster with the same addresses. So
   // its member list proves nothing, and a minority of such members must not decide.
-  const bool has_leader = leader_ != nullptr;
+  const bool has_leader = knows_leader();
   const bool disputed = std::any_of(endpoints_.begin(), endpoints_.end(), [](const auto& endpoint) {
     return endpoint->configured && endpoint->foreign;
   });
@@ -113,16 +114,25 @@ bool Directory::majority_in_cluster() const {
   return 2 * ours > given;
 }
 
-// Connects to each configured endpoint not yet seen in our cluster, and retries until all are.
-void Directory::check_endpoints() {
+// Connects to each configured endpoint not yet seen in our cluster. Returns false if there is none.
+bool Directory::connect_unchecked() {
   bool missing = false;
   for (auto& endpoint : endpoints_) {
+    // A client that stays may have many addresses, and must not cost every member a handshake.
+    const bool surplus = endpoint->place >= kMembersWanted;
+    if (surplus && knows_leader() && has_address(members_, endpoint->address))
+      endpoint->belongs = true;
     if (!endpoint->configured || endpoint->belongs) continue;
     missing = true;
-    if (rejected_until_.has_value()) continue;
+    if (rejected_until_.has_value() || (surplus && cluster_.is_zero())) continue;
     if (endpoint->may_connect(environment_.clock())) start_connecting(*endpoint);
   }
-  if (!missing) return;
+  return missing;
+}
+
+// Repeats until all configured endpoints have been seen in our cluster.
+void Directory::check_endpoints() {
+  if (!connect_unchecked()) return;
   after(environment_.jittered(check_backoff_.next()), [this] {
     if (!closed_) check_endpoints();
   });

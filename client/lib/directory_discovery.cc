@@ -36,6 +36,7 @@ void Directory::update_view(const ClusterView& view) {
   if (view.term > term_) leader_unreachable_ = false;
   term_ = view.term;
   elected_ = view.leader;
+  if (stay_) return mark_leader_unreachable();
   Endpoint* endpoint = elected_endpoint();
   if (endpoint == nullptr) return;
   // A whole fleet sees a new leader at the same time, so only a new client connects at once.
@@ -63,6 +64,7 @@ void Directory::update_members(const ClusterView& view) {
     return !endpoint->configured && endpoint->connection == nullptr && !endpoint->connecting &&
            leader_ != endpoint.get() && !view.members.empty() && !is_listed(endpoint->address);
   });
+  if (stay_) return;
   for (const MemberInfo& member : view.members) {
     const std::string& address = member.client_address;
     if (address.empty() || endpoints_.size() >= kEndpointsMax || find(address) != nullptr) continue;
@@ -77,6 +79,7 @@ void Directory::update_members(const ClusterView& view) {
 
 bool Directory::is_last_resort(const Endpoint& endpoint) const {
   if (endpoint.connection != nullptr && endpoint.connection->draining) return true;
+  if (stay_) return false;
   return std::any_of(members_.begin(), members_.end(), [&](const MemberInfo& member) {
     if (!member.learner) return false;
     return endpoint.connection != nullptr ? endpoint.connection->member() == member.id
@@ -117,10 +120,11 @@ void Directory::refresh_periodically() {
   after(kMembersInterval, [this] {
     if (closed_) return;
     if (const auto connection = pick_any()) tasks_.add(query_members(connection, nullptr));
-    // Nothing else would show that a drain was undone.
+    // Nothing else would show that a drain was undone. Forwarded responses do not even show its
+    // start.
     for (const auto& endpoint : endpoints_) {
       const auto& connection = endpoint->connection;
-      if (connection != nullptr && connection->draining)
+      if (connection != nullptr && (connection->draining || (stay_ && connection == preferred())))
         tasks_.add(query_members(connection, nullptr));
     }
     refresh_periodically();
@@ -128,6 +132,7 @@ void Directory::refresh_periodically() {
 }
 
 void Directory::set_leader(Endpoint* endpoint) {
+  if (stay_) return;
   leader_ = endpoint;
   if (leader_ == nullptr) return;
   if (leader_->connection != nullptr) {
@@ -176,7 +181,8 @@ void Directory::answered(Connection& connection, schema::Header::Reader header) 
 bool Directory::not_leader(const std::shared_ptr<Connection>& connection, const std::string& hint) {
   Endpoint* endpoint = endpoint_of(*connection);
   if (leader_ == endpoint) leader_ = nullptr;
-  if (!hint.empty() && hint != connection->address()) {
+  pass_over(*connection);
+  if (!stay_ && !hint.empty() && hint != connection->address()) {
     if (find(hint) == nullptr && endpoints_.size() < kEndpointsMax) {
       endpoints_.push_back(std::make_unique<Endpoint>());
       endpoints_.back()->address = hint;
@@ -203,6 +209,7 @@ void Directory::look_for_leader() {
 
 void Directory::suspect(const std::shared_ptr<Connection>& connection, Route route) {
   if (endpoint_of(*connection) == nullptr) return;
+  pass_over(*connection);
   tasks_.add(probe(connection, route == Route::kLeader ? kSilenceMax : kAskTimeout));
   if (route == Route::kAny) return;
   reach_majority(*connection);

@@ -12,8 +12,6 @@
 namespace coord::internal {
 namespace {
 
-// An attempt to connect that has taken this long is slow.
-constexpr Duration kRedialAfter = milliseconds(500);
 constexpr Duration kBypassPollInterval = milliseconds(10);
 // A list of this many endpoints is taken for the members themselves, until those are known.
 constexpr std::size_t kEndpointsOfMembersMin = 3;
@@ -62,6 +60,7 @@ rpc::Task<void> Directory::redial(Endpoint& endpoint) {
     endpoint.spare_backoff.reset();
     endpoints_.push_back(std::make_unique<Endpoint>());
     endpoints_.back()->address = address;
+    endpoints_.back()->place = endpoint.place;
     connected(*endpoints_.back(), std::move(connection));
   }
 }

@@ -11,8 +11,6 @@
 namespace coord::internal {
 namespace {
 
-// Of three voters, a majority is then still connected after one failure: see reach_majority().
-constexpr std::size_t kMembersWanted = 3;
 // The longest pause between two rounds of attempts in the background.
 constexpr Duration kSpareSpread = seconds(6);
 
@@ -41,7 +39,7 @@ Directory::Endpoint* Directory::connected_to(MemberId member) {
 // The member of `stuck` is slow, or cannot reach a leader. A majority includes a member of any
 // quorum, so more connections than that would not help.
 void Directory::reach_majority(const Connection& stuck) {
-  if (closed_ || (voters() > 0 && 2 * reached() > voters())) return;
+  if (closed_ || (stay_ && is_served()) || (voters() > 0 && 2 * reached() > voters())) return;
   connect_to_others();
   Endpoint* endpoint = find(stuck.address());
   if (endpoint != nullptr && may_be_balancer(*endpoint) && !stuck.congested())
@@ -53,6 +51,7 @@ void Directory::keep_spares() {
     if (closed_) return;
     keep_spares();
     if (!check_passed_ || !has_connection()) return;
+    if (stay_) return restore_order();
     move_to_leader();
     if (shortest_ttl_ == Duration(0)) return;
     std::size_t expected = reached();

@@ -93,7 +93,9 @@ Engine::~Engine() {
 void Engine::run(ClientOptions options) {
   rpc::Loop loop;
   const bool administrative = options.administrative;
-  core_.emplace(Environment{.network = loop.network(),
+  kj::Own<kj::Network> rotating = rpc::rotating_network(loop, random_());
+  kj::Network& network = options.stay ? *rotating : loop.network();
+  core_.emplace(Environment{.network = network,
                             .timer = loop.timer(),
                             .clock = clock_,
                             .random = random_,

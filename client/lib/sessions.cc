@@ -381,7 +381,7 @@ rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
         {.deadline = session->valid_until(), .attempt_timeout = attempt_timeout, .urgent = true},
         send);
     if (session->ended.load()) co_return;
-    set_proven(renewed.ok() && leader == used->member() ? used : nullptr);
+    set_proven(renewed.ok() && (leader == used->member() || calls_.stays()) ? used : nullptr);
     if (renewed.ok()) {
       session->refusal.reset();
       extend(*session, sent);

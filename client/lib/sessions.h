@@ -125,7 +125,8 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   void protect_work(const std::shared_ptr<LiveLock>& hold);
 
   // The connection on which the leader itself acknowledged the last renewal. Null if that was
-  // forwarded, or if an attempt has failed since. A call that waits there needs no short timeout.
+  // forwarded, unless the client stays, or if an attempt has failed since. A call that waits there
+  // needs no short timeout.
   std::shared_ptr<Connection> proven() const { return proven_.lock(); }
   // Returns when `connection` is no longer the proven one, or the session has ended.
   rpc::Task<void> while_proven(const Connection& connection, const LiveSession& session);

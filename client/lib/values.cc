@@ -51,12 +51,15 @@ Result<ClientOptions> ClientOptions::from_environment() {
     }
     options.endpoints = std::move(endpoints).value();
   }
-  const std::optional<bool> tls = parse_switch(variable("COORDCTL_TLS"));
-  if (!tls.has_value()) {
-    return make_error(ErrorCode::kInvalidArgument, "COORDCTL_TLS must be true or false, not {:?}",
-                      variable("COORDCTL_TLS"));
+  for (const auto& [name, option] : {std::pair("COORDCTL_TLS", &options.tls.enable),
+                                     std::pair("COORDCTL_STAY", &options.stay)}) {
+    const std::optional<bool> value = parse_switch(variable(name));
+    if (!value.has_value()) {
+      return make_error(ErrorCode::kInvalidArgument, "{} must be true or false, not {:?}", name,
+                        variable(name));
+    }
+    *option = *value;
   }
-  options.tls.enable = *tls;
   options.tls.ca_file = variable("COORDCTL_TLS_CA");
   options.tls.cert_file = variable("COORDCTL_TLS_CERT");
   options.tls.key_file = variable("COORDCTL_TLS_KEY");

@@ -336,6 +336,8 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
                   return false;
                 }));
         if (ended) break;
+        const bool is_busy = watch->list_pending() || watch->is_blocking_sender();
+        if (!is_busy && directory_.prefers_another(*connection)) break;
       }
       failure = subscription->failure;
     }
@@ -361,6 +363,7 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
       directory_.log_in_again(connection)) {
     co_return false;
   }
+  if (failure.has_value() && is_transient(failure->code)) directory_.pass_over(*connection);
   if (failure.has_value() && failure->code == ErrorCode::kOverloaded) {
     overload = failure;
     directory_.connect_to_others();
@@ -372,6 +375,7 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
       future = co_await is_future(connection, watch->next_revision());
     }
     if (!future) {
+      directory_.pass_over(*connection);
       directory_.connect_to_others();
       co_return false;
     }

@@ -50,7 +50,7 @@
 namespace coord {
 
 struct ClientOptions {
-  // HOST:PORT of some members. The client discovers the others from them.
+  // HOST:PORT of some members. The client discovers the others from them, unless `stay` is set.
   std::vector<std::string> endpoints = {"127.0.0.1:4701"};
   // Default timeout of an operation, including all retries.
   milliseconds timeout{5'000};
@@ -84,11 +84,14 @@ struct ClientOptions {
   // For a client with a lent token: a file in which the lender keeps the line "CURRENT ORIGINAL".
   // If `token` is ORIGINAL, the client continues with CURRENT after a refusal.
   std::string token_updates_file = {};
+  // Use only `endpoints`, in a random order, instead of discovering members and following the
+  // leader. Weak reads and watches are served there, also by learners.
+  bool stay = false;
 
   // Returns the defaults, overridden by coordctl's variables where they are set and not empty:
   // COORDCTL_ENDPOINTS, _TLS (true or false), _TLS_CA, _TLS_CERT, _TLS_KEY, _USER, _PASSWORD,
-  // _PASSWORD_FILE, _TOKEN and _TOKEN_UPDATES. The library reads them nowhere else.
-  // kInvalidArgument names a malformed variable.
+  // _PASSWORD_FILE, _TOKEN, _TOKEN_UPDATES and _STAY (true or false). The library reads them
+  // nowhere else. kInvalidArgument names a malformed variable.
   static Result<ClientOptions> from_environment();
 };
 

@@ -7,8 +7,11 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
+#include <map>
 #include <memory>
+#include <optional>
 #include <system_error>
 #include <utility>
 #include <vector>
@@ -140,11 +143,22 @@ kj::Promise<kj::Own<kj::AsyncIoStream>> connect_to(Loop::Impl& loop, const Socke
   return kj::newAdaptedPromise<kj::Own<kj::AsyncIoStream>, Connecting>(loop, address);
 }
 
-Destination any_of(Loop::Impl& loop, const std::vector<SocketAddress>& addresses) {
+std::vector<SocketAddress> rotated(std::vector<SocketAddress> addresses, std::uint64_t turn) {
+  if (addresses.empty()) return addresses;
+  std::ranges::sort(addresses, {}, &SocketAddress::to_string);
+  const auto first = static_cast<std::ptrdiff_t>(turn % addresses.size());
+  std::rotate(addresses.begin(), addresses.begin() + first, addresses.end());
+  return addresses;
+}
+
+// Without `turn`, each connection tries the addresses in the given order.
+Destination any_of(Loop::Impl& loop, const std::vector<SocketAddress>& addresses,
+                   std::uint64_t* turn = nullptr) {
   std::string text;
   for (const SocketAddress& each : addresses) text += (text.empty() ? "" : ",") + each.to_string();
-  auto connect = [&loop, addresses] {
-    return connect_to_any(loop.timer(), interleave_families(addresses),
+  auto connect = [&loop, addresses, turn] {
+    const auto order = turn == nullptr ? addresses : rotated(addresses, (*turn)++);
+    return connect_to_any(loop.timer(), interleave_families(order),
                           [&loop](const SocketAddress& to) { return connect_to(loop, to); });
   };
   auto listen = [&loop, addresses]() -> kj::Own<kj::ConnectionReceiver> {
@@ -158,7 +172,8 @@ Destination any_of(Loop::Impl& loop, const std::vector<SocketAddress>& addresses
 
 class SocketNetwork final : public TextNetwork {
  public:
-  SocketNetwork(Loop::Impl& loop, Resolver& resolver) : loop_(loop), resolver_(resolver) {}
+  SocketNetwork(Loop::Impl& loop, Resolver& resolver, std::optional<std::uint64_t> first_turn = {})
+      : loop_(loop), resolver_(resolver), first_turn_(first_turn) {}
 
   kj::Promise<kj::Own<kj::NetworkAddress>> parseAddress(kj::StringPtr text,
                                                         kj::uint port_hint) override {
@@ -178,15 +193,19 @@ class SocketNetwork final : public TextNetwork {
     if (const auto known = known_addresses(*where); !known.empty()) {
       return address_of(any_of(loop_, known));
     }
+    std::uint64_t* turn =
+        first_turn_ ? &turns_.try_emplace(text.cStr(), *first_turn_).first->second : nullptr;
     return resolver_.resolve(loop_, *where)
-        .then([&loop = loop_](const std::vector<SocketAddress>& addresses) {
-          return address_of(any_of(loop, addresses));
+        .then([&loop = loop_, turn](const std::vector<SocketAddress>& addresses) {
+          return address_of(any_of(loop, addresses, turn));
         });
   }
 
  private:
   Loop::Impl& loop_;
   Resolver& resolver_;
+  const std::optional<std::uint64_t> first_turn_;  // see rotating_network()
+  std::map<std::string, std::uint64_t> turns_;     // the next one for each name
 };
 
 Result<SocketAddress> first_address(Loop::Impl& loop, const HostAndPort& where) {
@@ -204,6 +223,10 @@ Result<SocketAddress> first_address(Loop::Impl& loop, const HostAndPort& where) 
 
 kj::Own<kj::Network> make_network(Loop::Impl& loop, Resolver& resolver) {
   return kj::heap<SocketNetwork>(loop, resolver);
+}
+
+kj::Own<kj::Network> rotating_network(Loop& loop, std::uint64_t first) {
+  return kj::heap<SocketNetwork>(loop.impl(), Resolver::of_process(), first);
 }
 
 kj::Own<kj::AsyncIoStream> adopt_socket(Loop::Impl& loop, int fd, int family) {

@@ -25,6 +25,11 @@ inline constexpr std::size_t kStreamWriteBufferMax = 4 * limits::kMiB;
 // A connected pair of streams on this loop (a socket pair), for tests and for use within a process.
 kj::TwoWayPipe make_pipe(Loop& loop);
 
+// Like Loop::network(), but spreads the connections to a name over its addresses, which the system
+// would sort in the same way for all clients. The first connection starts at the address with the
+// index `first`, modulo their number, and each further one at the next. Must outlive its addresses.
+kj::Own<kj::Network> rotating_network(Loop& loop, std::uint64_t first);
+
 // Binds and listens on "HOST:PORT" synchronously, so that the caller can report errors (kInUse,
 // kInvalidArgument, kIo) before it starts anything. Port 0 picks a free port; see Listener::port.
 // kUnreachable: HOST is a name that does not resolve to an address of this machine, which may

@@ -52,6 +52,7 @@ nav:
       - client/docs/groups.md
       - client/docs/shard-trouble.md
       - client/docs/services.md
+      - client/docs/stay.md
       - The contract: client/docs/contract.md
       - client/docs/errors.md
   - Running Coord:

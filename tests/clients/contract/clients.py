@@ -9,6 +9,7 @@ variables. The first line of its input is `TTL_MS TIMEOUT_MS`, and the others ar
     job JOB#N ID WINDOW_MS FAILS        call the job, by the id unless it is -; work until `end` or a loss
     end NAME                            release, cancel the wait, or leave
     write NAME                          put the key NAME with the guard of the ended claim
+    read NAME                           get the key NAME with the consistency `local`, between `asked` and `ended`
 
 It prints `NAME EVENT MONOTONIC_NS [DETAIL]` for the events of history.Claim and history.Call. An error is
 `CODE OUTCOME MESSAGE`.
@@ -117,6 +118,10 @@ class Library:
 
     def write(self, claim):
         self.send(f"write {claim.name}")
+
+    def read_locally(self, claim):
+        self.claims[claim.name] = claim
+        self.send(f"read {claim.name}")
 
 
 class Coordctl:

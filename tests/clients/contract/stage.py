@@ -30,8 +30,9 @@ PATIENCE = 3  # in TTLs, before the fault and after it; longer than any limit of
 
 
 class Stage:
-    def __init__(self, row, commands, ttl):
+    def __init__(self, row, commands, ttl, stay):
         self.row, self.history, self.site = row, History(ttl), Site(table.surroundings_of(row), ttl)
+        self.site.variables["COORDCTL_STAY"] = str(stay)
         self.rival = Rival(self.site)
         self.commands, self.code, self.clients = commands, table.code_of(row), []
         self.victims = []  # loops, each with the run that misbehaves or is broken
@@ -129,9 +130,9 @@ def enter_sandbox():
     sys.excepthook = lambda _, error, __: abort(error)
 
 
-def main(row, commands, ttl, verbose):
+def main(row, commands, ttl, stay, verbose):
     enter_sandbox()
-    stage = Stage(row, commands, ttl)
+    stage = Stage(row, commands, ttl, stay)
     stage.play()
     finish(stage.report(verbose))
 

@@ -243,6 +243,12 @@ int main() {
       continue;
     }
     claim.name = name;
+    if (command == "read") {
+      claim.report("asked", "");
+      claim.report("ended",
+                   error_of(client.get(name, {.consistency = coord::Consistency::local()})));
+      continue;
+    }
     if (command == "job") {
       std::string id;
       std::cin >> id;

@@ -152,6 +152,11 @@ func main() {
 			}
 			claims[name] = claim{name: name, end: make(chan struct{})}
 			go claims[name].callJob(client, run, fails == 1)
+		case "read":
+			c.name = name
+			c.report("asked", nil)
+			_, err := client.Get(context.Background(), name, coord.Stale())
+			c.report("ended", err)
 		case "write":
 			go func() {
 				_, err := client.Put(context.Background(), name, []byte("late"), coord.Guard(<-c.granted))

@@ -223,17 +223,19 @@ class AsyncLoop(Loop):
         self.end = asyncio.create_task(function()).cancel
 
 
-class JobCall(Reporter):
-    def __init__(self, client, ttl, name, run_id, window_ms, fails):
-        self.client, self.name, self.job, self.fails = client, name, name.partition("#")[0], fails == "1"
-        self.options = {"ttl": ttl} | ({"window": int(window_ms) / 1000} if run_id == "-" else {"id": run_id})
-        self.over = False
-
+class Call(Reporter):
     def start(self):
         if isinstance(self.client, coord.AsyncClient):
             self.task = asyncio.create_task(self.run_async())
         else:
             threading.Thread(target=self.run, daemon=True).start()
+
+
+class JobCall(Call):
+    def __init__(self, client, ttl, name, run_id, window_ms, fails):
+        self.client, self.name, self.job, self.fails = client, name, name.partition("#")[0], fails == "1"
+        self.options = {"ttl": ttl} | ({"window": int(window_ms) / 1000} if run_id == "-" else {"id": run_id})
+        self.over = False
 
     def end(self):
         self.over = True
@@ -261,6 +263,21 @@ class JobCall(Reporter):
             await self.client.run_once(self.job, work, **self.options)
 
 
+class LocalRead(Call):
+    def __init__(self, client, name):
+        self.client, self.name = client, name
+
+    def run(self):
+        self.report("asked")
+        with self.reporting("ended"):
+            self.client.get(self.name, consistency="local")
+
+    async def run_async(self):
+        self.report("asked")
+        with self.reporting("ended"):
+            await self.client.get(self.name, consistency="local")
+
+
 class Driver:
     def __init__(self, client_type, claim_type, loop_type, first_line):
         self.ttl, timeout = (int(word) / 1000 for word in first_line.split())
@@ -273,6 +290,9 @@ class Driver:
             self.claims[name].end()
         elif command == "job":
             self.claims[name] = JobCall(self.client, self.ttl, name, *arguments)
+            self.claims[name].start()
+        elif command == "read":
+            self.claims[name] = LocalRead(self.client, name)
             self.claims[name].start()
         elif command == "write":
             self.claims[name].start(self.claims[name].write)

@@ -76,9 +76,30 @@ class Chart(unittest.TestCase):
         self.assertRaisesRegex(Refused, "shrink to 4 first", upgrade, six, {"members": 3})
         self.assertRaisesRegex(Refused, "of its own", upgrade, six, {"members": 5, "image": {"tag": "next"}})
 
+    def test_learners_are_the_last_pods_and_change_no_other(self):
+        before = render(DEADLINE | {"members": 7, "learners": None})
+        self.assertNotIn("learner", json.dumps(before["ConfigMap"]["data"]))
+        after = upgrade(before, {"members": 3, "learners": 2})
+        self.assertEqual(after["StatefulSet"]["spec"], before["StatefulSet"]["spec"] | {"replicas": 5})
+        listed = cluster_file(before)["members"].split(", ")
+        self.assertEqual([cluster_file(after)[key].split(", ") for key in ("members", "learners")],
+                         [listed[:3], listed[3:5]])
+        self.assertEqual(after["ConfigMap"]["data"]["learner-endpoints"].split(","),
+                         [f"prod-coord-{n}.prod-coord-members.apps.svc.cluster.local:4701" for n in (3, 4)])
+        del before["ConfigMap"]["metadata"]["annotations"]["coord/learners"]  # as installed by 0.5
+        self.assertRaisesRegex(Refused, "finish this upgrade first", upgrade, before, {"members": 7, "learners": 1})
+
+    def test_rollout_waits_between_members_on_every_version(self):
+        for values, seconds in ({}, 30), ({"minReadySeconds": None}, 30), ({"minReadySeconds": 0}, 0):
+            for version, delay in ("1.33.5-gke.1", seconds), ("1.34.0-eks-1", None):
+                spec = render(DEADLINE | values, flags=[f"--kube-version={version}"])["StatefulSet"]["spec"]
+                probe = spec["template"]["spec"]["containers"][0]["readinessProbe"]
+                self.assertEqual((spec["minReadySeconds"], probe.get("initialDelaySeconds")), (seconds, delay))
+
     def test_mistakes_are_refused_by_name(self):
         for values, message in (
                 ({"members": 2}, "members"), ({"replicas": 5}, "replicas"), ({"foundBefore": "soon"}, "foundBefore"),
+                ({"learners": 31}, "learners"), ({"minReadySeconds": "30s"}, "minReadySeconds"),
                 ({"foundBefore": "2027-13-05T10:00:00Z"}, "foundBefore"),
                 ({"foundBefore": "2027-02-30T10:00:00+01:00"}, "foundBefore"),
                 ({"settings": {"listen-peer": "0.0.0.0:2380"}}, "settings.listen-peer"),
@@ -110,7 +131,7 @@ class Chart(unittest.TestCase):
                 self.assertRaisesRegex(Refused, message, render, DEADLINE | values)
 
     def test_coordd_accepts_the_settings(self):
-        objects = render(DEADLINE | {"zookeeper": True,
+        objects = render(DEADLINE | {"zookeeper": True, "learners": 1,
                                      "settings": {"max-watches": 2000000, "etcd-metrics": False,
                                                   "max-prefix-keys": 'a: "b"#=5'}})
         variables = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]["env"]
@@ -121,6 +142,7 @@ class Chart(unittest.TestCase):
             shown = subprocess.check_output([BIN / "coordd", "--check-config", "--cluster-file", file.name],
                                             env=environment, text=True)
         self.assertIn("max-watches = 2000000", shown)
+        self.assertIn("learners = prod-coord-3=", shown)
         self.assertIn("etcd-metrics = false", shown)
         self.assertIn("listen-zookeeper = 0.0.0.0:2181", shown)
         self.assertEqual(environment["COORD_MAX_PREFIX_KEYS"], 'a: "b"#=5')

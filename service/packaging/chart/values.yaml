@@ -5,7 +5,9 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []  # names of Secrets
 
-members: 3
+members: 3  # that vote
+learners: 0  # further members, without a vote: the pods with the highest numbers
+minReadySeconds: 30  # the wait between two members in a rollout, in which clients restore their spare connections
 # Until this time, members that are all empty found a cluster: 2027-01-05T10:00:00Z.
 # Default: one hour after `helm install`, and never renewed. Tools that only render the chart must set it.
 foundBefore: ""

@@ -23,6 +23,17 @@
 {{- define "coord.clientPort" }}{{ include "coord.port" (list . "listen-client" 4701) }}{{ end -}}
 {{- define "coord.metricsPort" }}{{ include "coord.port" (list . "listen-metrics" 4703) }}{{ end -}}
 
+{{/* An upgrade with --reuse-values from an older chart has neither `learners` nor `minReadySeconds`. */}}
+{{- define "coord.replicas" }}{{ add (int .Values.members) (int .Values.learners) }}{{ end -}}
+{{- define "coord.wait" }}{{ ternary 30 (int .Values.minReadySeconds) (kindIs "invalid" .Values.minReadySeconds) }}{{ end -}}
+
+{{/* The learners' client addresses, with commas. A Service cannot select pods by a range of numbers. */}}
+{{- define "coord.learnerEndpoints" -}}
+{{- range $i, $number := untilStep (int .Values.members) (include "coord.replicas" . | int) 1 -}}
+{{ if $i }},{{ end }}{{ include "coord.name" $ }}-{{ $number }}.{{ include "coord.domain" $ }}:{{ include "coord.clientPort" $ }}
+{{- end -}}
+{{- end -}}
+
 {{/* The labels of all objects, and those of the members' pods, as the entries of a flow mapping. */}}
 {{- define "coord.labels" }}app.kubernetes.io/name: coord, app.kubernetes.io/instance: {{ quote .Release.Name }}{{ end -}}
 {{- define "coord.memberLabels" }}{{ include "coord.labels" . }}, app.kubernetes.io/component: member{{ end -}}

@@ -57,7 +57,7 @@
 {{- omit (merge $all $own) "name" | toJson -}}
 {{- end -}}
 
-{{/* The pod template of the members. It must not depend on their number. */}}
+{{/* The pod template of the members. It must not depend on their number or their roles. */}}
 {{- define "coord.member" -}}
 {{- $restore := .Values.restore -}}
 {{- if ne (empty $restore.file) (empty (or $restore.volume $restore.download)) -}}
@@ -100,7 +100,14 @@ spec:
       {{- /* A start may read a large backup, or convert the data of an older version. */}}
       startupProbe: {httpGet: {path: /livez, port: metrics}, periodSeconds: 2, failureThreshold: 1800}
       livenessProbe: {httpGet: {path: /livez, port: metrics}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
-      readinessProbe: {httpGet: {path: /readyz, port: metrics}, periodSeconds: 2, timeoutSeconds: 2}
+      readinessProbe:
+        httpGet: {path: /readyz, port: metrics}
+        periodSeconds: 2
+        timeoutSeconds: 2
+        {{- /* These versions ignore minReadySeconds with the policy Parallel (kubernetes/kubernetes#119234). */}}
+        {{- if semverCompare "<1.34.0-0" .Capabilities.KubeVersion.Version }}
+        initialDelaySeconds: {{ include "coord.wait" . }}
+        {{- end }}
       volumeMounts:
         - {name: data, mountPath: /var/lib/coord}
         {{- /* Whole folders: the kubelet does not update a file that is mounted by subPath. */}}

@@ -1,6 +1,7 @@
 {{- /* The cluster file is not part of the pod template, so a change of size restarts no pod. */ -}}
 {{- $name := include "coord.name" . -}}
 {{- $members := int .Values.members -}}
+{{- $replicas := include "coord.replicas" . | int -}}
 {{- $template := include "coord.member" . | sha256sum -}}
 
 {{- /* Without an API server this is empty. With one it is a list, even in a namespace that does not exist yet. */ -}}
@@ -23,15 +24,19 @@
 
 {{- /* Kubernetes stops the pods before the file reaches the others, which then need a quorum of the old members. */ -}}
 {{- $before := get $installed "coord/members" | int -}}
-{{- if le (mul 2 $members) $before -}}
-  {{- fail (printf "%d of %d members are no quorum: shrink to %d first, and wait until `coordctl member list` shows that" $members $before (add1 (div $before 2))) -}}
+{{- if le (mul 2 $replicas) $before -}}
+  {{- fail (printf "%d of %d members are no quorum: shrink to %d first, and wait until `coordctl member list` shows that" $replicas $before (add1 (div $before 2))) -}}
 {{- end -}}
-{{- if and (lt $members $before) (ne $template (get $installed "coord/pod-template")) -}}
+{{- if and (lt $replicas $before) (ne $template (get $installed "coord/pod-template")) -}}
   {{- fail "this upgrade would restart members while others leave, which can lose the quorum: change `members` in an upgrade of its own" -}}
+{{- end -}}
+{{- /* Members of 0.5 admit no learner, and a rollout waits for the learners' pods before it replaces those members. */ -}}
+{{- if and .Values.learners $before (not (hasKey $installed "coord/learners")) -}}
+  {{- fail "learners need version 0.6 on all members: finish this upgrade first, and then set `learners`" -}}
 {{- end -}}
 
 {{- $list := list -}}
-{{- range until $members -}}
+{{- range until $replicas -}}
   {{- $list = append $list (printf "%s-%d=%s-%d.%s:4702" $name . $name . (include "coord.domain" $)) -}}
 {{- end -}}
 apiVersion: v1
@@ -41,10 +46,17 @@ metadata:
   annotations:
     coord/found-before: {{ quote $deadline }}
     coord/members: {{ quote $members }}
+    coord/learners: {{ int .Values.learners | quote }}
     coord/pod-template: {{ quote $template }}
 data:
+  {{- with include "coord.learnerEndpoints" . }}
+  learner-endpoints: {{ quote . }}
+  {{- end }}
   cluster.conf: |
-    members = {{ join ", " $list }}
+    members = {{ slice $list 0 $members | join ", " }}
+    {{- with slice $list $members }}
+    learners = {{ join ", " . }}
+    {{- end }}
     found-before = {{ $deadline }}
     {{- with .Values.restore.file }}
     restore-from = /backups/{{ . }}

@@ -4,10 +4,10 @@ kind: StatefulSet
 metadata:
   {{- include "coord.metadata" (list . "") | nindent 2 }}
 spec:
-  replicas: {{ int .Values.members }}
+  replicas: {{ include "coord.replicas" . }} {{- /* one set for both roles, so that only one member restarts at a time */}}
   serviceName: {{ include "coord.name" . }}-members
   podManagementPolicy: Parallel {{- /* no member is ready alone */}}
-  minReadySeconds: 5 {{- /* clients reconnect to one member before the next one stops */}}
+  minReadySeconds: {{ include "coord.wait" . }}
   selector:
     matchLabels: { {{- include "coord.memberLabels" . -}} }
   template:

@@ -71,7 +71,7 @@ coord_python_test(Archive.ReplaysAnyMoment archive_test.py FIRST_TIER)
 coord_python_test(Archive.OutlastsFaults archive_test.py)
 coord_python_test(Archive.LacksUnderTwoSeconds archive_test.py TIMING)
 foreach(case Size EmptiedVolumes StoppedMember ListOfOnlyNewNames Rebuild Addresses LostCluster
-             ClusterOfInitialCluster)
+             ClusterOfInitialCluster Learners Roles LearnerByHand)
   coord_python_test(ClusterFile.${case}_UnderLoad cluster_file_test.py -k test_${case}_)
 endforeach()
 foreach(case Late Undo Place)

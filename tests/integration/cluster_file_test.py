@@ -9,7 +9,7 @@ import unittest
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException
 
-from harness import Cluster, eventually, free_port
+from harness import Cluster, Group, eventually, free_port
 
 ELECTION_SECONDS = 0.2
 SILENCE_SECONDS = 20 * ELECTION_SECONDS  # before a member is replaced
@@ -24,6 +24,7 @@ class ClusterFile(unittest.TestCase):
         for member in self.all:
             member.flags = ["--cluster-file", str(self.file), *self.timing]
         self.cluster.members = self.all[:3]
+        self.learners = []  # among the cluster's members
         self.acknowledged = []
         self.ended = threading.Event()
 
@@ -52,7 +53,10 @@ class ClusterFile(unittest.TestCase):
     def edit(self, *lines):
         """Lists the cluster's members."""
         draft = self.file.with_suffix(".new")
-        draft.write_text("".join(f"{line}\n" for line in (f"members = {self.cluster.member_list}", *lines)))
+        voters = Group([member for member in self.cluster.members if member not in self.learners])
+        if self.learners:
+            lines += (f"learners = {Group(self.learners).member_list}",)
+        draft.write_text("".join(f"{line}\n" for line in (f"members = {voters.member_list}", *lines)))
         os.replace(draft, self.file)
 
     def found(self):
@@ -60,26 +64,27 @@ class ClusterFile(unittest.TestCase):
         self.start_load()
         return self.settle()
 
-    def voters(self):
+    def in_their_roles(self):
+        learners = [member.name for member in self.learners]
         members = self.cluster.members[0].request("GET", "/v1/members").json().get("members", [])
-        return {each["name"]: each for each in members if each["role"] != "learner"}
+        return {each["name"]: each for each in members if (each["role"] == "learner") == (each["name"] in learners)}
 
     def settle(self, keys=None):
-        """Starts the listed members, and waits until they are the voters and accept writes. Each must have all
+        """Starts the listed members, and waits until they have their roles and accept writes. Each must have all
         acknowledged writes, or `keys`. Returns their ids."""
         for member in self.cluster.members:
             if member.process is None:
                 member.start()
         listed = {member.name: member.peer_address for member in self.cluster.members}
-        eventually("the voters are the listed members", lambda: self.cluster.healthy() and listed == {
-            name: voter["peer"] for name, voter in self.voters().items()}, 90)
+        eventually("the members are as listed", lambda: self.cluster.healthy() and listed == {
+            name: each["peer"] for name, each in self.in_their_roles().items()}, 90)
         count = len(self.acknowledged)
         eventually("the load makes progress", lambda: len(self.acknowledged) > count + 10)
         expected = set(self.acknowledged if keys is None else keys)
         for member in self.cluster.members:
             self.assertEqual(expected - eventually("a read succeeds", lambda: self.stored(member)), set(), member.name)
         self.assertEqual([m.name for m in self.all if m.process and not m.running()], [], "members have exited")
-        return {name: voter["id"] for name, voter in self.voters().items()}
+        return {name: each["id"] for name, each in self.in_their_roles().items()}
 
     def stored(self, member):
         keys, cursor = set(), ""
@@ -199,6 +204,53 @@ class ClusterFile(unittest.TestCase):
         self.acknowledged += saved
         self.empty(self.all[0])  # it must not go back to the backup
         self.expect_replaced(self.all[0], ids)
+
+    def test_Learners_JoinHealAndLeave(self):
+        self.cluster.members, self.learners = self.all[:], self.all[3:]
+        self.edit()
+        for member in self.all[:4]:
+            member.start()
+        learner = self.all[3]
+        eventually("a learner is ready without the other", lambda: learner.request("GET", "/readyz").status == 200)
+        ids = self.found()
+        self.assertIn("contradicts", self.cluster.coordctl("member", "promote", "n4", check=False).stderr)
+        self.empty(learner)
+        self.assertFalse(self.cluster.healthy())
+        ids = self.expect_replaced(learner, ids)
+        learner.stop()
+        for segment in learner.data.glob("log/*.log"):
+            with segment.open("r+b") as file:
+                file.write(b"damaged")
+        ids = self.expect_replaced(learner, ids)
+        self.assertEqual(self.move([learner]), ids)
+        self.learners = [learner]
+        self.resize(4)
+        eventually("n5 has left", lambda: "n5" not in self.cluster.coordctl("member", "list").stdout)
+
+    def test_Roles_FollowTheFile_EvenForTheLeader(self):
+        self.cluster.members, self.learners = self.all[:4], self.all[1:4]
+        ids = self.found()
+        for learners in self.all[:1], self.all[1:2], []:
+            self.learners = learners
+            self.edit()
+            self.assertEqual(self.settle(), ids)
+        eventually("both promotions are events",
+                   lambda: self.cluster.coordctl("events").stdout.count("n2 was promoted") >= 2)
+        self.assertIn("n1 was demoted", self.cluster.coordctl("events").stdout)
+
+    def test_LearnerByHand_KeepsItsRoleWithTheFile(self):
+        for member in self.cluster.members:
+            member.start("--initial-cluster", self.cluster.member_list, *self.timing)
+        self.found()
+        learner = self.all[3]
+        learner.start("--join", self.cluster.endpoints, "--listen-peer", learner.peer_address, *self.timing)
+        eventually("n4 is added", lambda: self.cluster.coordctl(
+            "member", "add", "n4", "--peer", learner.peer_address, "--learner", check=False).returncode == 0)
+        self.learners = [learner]
+        ids = self.resize(4)
+        for member in self.cluster.members:
+            member.stop()
+            self.assertEqual(self.settle(), ids)
 
     def test_ClusterOfInitialCluster_SwitchesToTheFile(self):
         for member in self.cluster.members:

@@ -63,6 +63,7 @@ nav:
           - service/docs/first-cluster.md
           - service/docs/containers.md
           - service/docs/sizing.md
+          - service/docs/regions.md
       - Security:
           - service/docs/secured-cluster.md
           - service/docs/tls.md

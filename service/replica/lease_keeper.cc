@@ -23,6 +23,8 @@ Instant on_cluster_clock(std::uint64_t ms) {
 }
 
 constexpr Duration kTick = ClusterClock::kReadInterval;
+// An urgent renewal may have waited at the gate already, so it must not wait out a slow commit too.
+constexpr Duration kUrgentDelayMax = milliseconds(10);
 
 Error not_found(LeaseId lease) {
   return make_error(ErrorCode::kLeaseNotFound, "there is no lease {}", lease);
@@ -96,7 +98,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     }
     if (batch_.leases.size() + leases.size() > kRenewalsMax) send_renewals();
     const Instant now = from_kj(timer_.now());
-    Instant due = now + options_.batch_delay_max;
+    Instant due = now + (pace == Pace::kUrgent ? kUrgentDelayMax : options_.batch_delay_max);
     for (const LeaseId lease : leases) {
       if (batch_.leases.insert(lease).second) deadlines_.hold(lease);
       if (const auto ttl = deadlines_.ttl(lease)) due = std::min(due, now + Duration(*ttl) / 10);

@@ -390,7 +390,7 @@ TEST_F(LeaseKeeperTest, UrgentRenewal_GoesAtOnce_AndOthersGatherWhileItIsInFligh
   ASSERT_EQ(member.proposals.size(), 1u);
   RenewCall second(member, {2}, kUrgent);
   RenewCall third(member, {3}, kUrgent);
-  time.advance(milliseconds(10));
+  time.advance(milliseconds(9));
   ASSERT_EQ(member.proposals.size(), 1u);
   member.commit_one();
   time.scope.poll();
@@ -402,13 +402,13 @@ TEST_F(LeaseKeeperTest, UrgentRenewal_GoesAtOnce_AndOthersGatherWhileItIsInFligh
   EXPECT_TRUE(member.proposals.empty());
 }
 
-TEST_F(LeadingKeeper, UrgentRenewal_WaitsNoLongerThanOthers_WhenAnEntryIsStuck) {
+TEST_F(LeadingKeeper, UrgentRenewal_WaitsOnlyBriefly_WhenAnEntryIsSlow) {
   member.commit_at_once = false;
   grant(1, seconds(60));
   RenewCall stuck(member, {1}, LeaseKeeper::Pace::kUrgent);
   time.scope.poll();
   RenewCall next(member, {1}, LeaseKeeper::Pace::kUrgent);
-  time.advance(milliseconds(100));
+  time.advance(milliseconds(10));
   EXPECT_EQ(member.proposals.size(), 2u);
 }
 

@@ -120,6 +120,15 @@ void Core::Impl::on(Tick event) {
       !quorum_is_heard(*leader)) {
     become_follower(term(), {}, Loss::kQuorum);
   }
+  // A learner has no election timer, but must not name a silent leader to its clients forever.
+  Follower* follower = std::get_if<Follower>(&role_);
+  if (follower != nullptr && follower->heard &&
+      std::min(now_, received_until_) >= *follower->heard + 2 * options_.election_timeout_max &&
+      !may_campaign()) {
+    follower->leader = {};
+    follower->heard.reset();
+    asked_reads_.forget_asking();
+  }
 }
 
 void Core::Impl::on(Propose event) {

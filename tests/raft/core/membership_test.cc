@@ -69,6 +69,21 @@ TEST(Membership, Learner_ReceivesEntries_ButCountsInNoQuorum) {
   EXPECT_NE(cluster.core(1).role(), RoleName::kLeader) << "nor do they elect one";
 }
 
+TEST(Membership, Learner_ForgetsASilentLeader_UntilItsNextMessage) {
+  Cluster cluster = with_new_leader({.members = 3, .learners = 1});
+  const auto leader_after = [&](Duration time) {
+    cluster.run(time);
+    cluster.step(4, Tick{});
+    return cluster.core(4).leader();
+  };
+  cluster.isolate(4);
+  EXPECT_EQ(leader_after(milliseconds(200)), MemberId(1));
+  EXPECT_EQ(leader_after(seconds(5)), MemberId());
+  EXPECT_EQ(cluster.core(4).role(), RoleName::kFollower);
+  cluster.heal();
+  EXPECT_EQ(leader_after(seconds(1)), MemberId(1));
+}
+
 TEST(Membership, Learner_ServesReads_AtTheLeadersIndex) {
   Cluster cluster = with_new_leader({.members = 3, .learners = 1});
   const Index place = cluster.propose(1, "a").value().index;

@@ -42,6 +42,8 @@ coord_python_test(PythonClient.OutlastsMembersAndTokens python_connect_test.py)
 coord_python_test(PythonClient.NamesWrongEndpointsInTime python_connect_test.py TIMING)
 coord_python_test(PythonClient.RenewsOverASecondConnection python_fleet_test.py FIRST_TIER)
 coord_python_test(PythonClient.FailsOverWithFewConnections python_fleet_test.py TIMING)
+coord_python_test(PythonClient.StaysAtItsEndpoints python_stay_test.py)
+coord_python_test(PythonClient.ReturnsHomeAfterEachFault python_stay_test.py TIMING)
 coord_python_test(PythonClient.InstallsFromAWheelAndFromGit python_install_test.py)
 coord_python_test(Clients.HoldThroughAKillOfTheLeader handover_test.py
                   libcoord coordctl python python-asyncio http etcd zookeeper FIRST_TIER)

@@ -40,6 +40,7 @@ class Settings(Test):
                                 ("no endpoint", {"ENDPOINTS": ","}),
                                 ("COORDCTL_TIMEOUT", {"TIMEOUT": "5"}),
                                 ("COORDCTL_TLS must", {"TLS": "ture"}),
+                                ("COORDCTL_STAY must", {"STAY": "here"}),
                                 ("go together", {"TLS_CERT": "a.crt"}),
                                 ("^there is no password(?!.*secret)", {"USER": "ada:secret"}),
                                 ("no user", {"PASSWORD": "secret"})]:

@@ -3,6 +3,8 @@
 The client stays connected to two members. When the current one fails, the requests go to the second, so a fleet needs
 no handshakes to survive a failover. Without a second, a search visits one endpoint after another. Moving to the leader
 and replacing the second are left to a review, which each client holds at a random time.
+
+A client that stays discovers no endpoints. One of the configured ones, its home, takes the leader's place.
 """
 
 import asyncio
@@ -40,7 +42,9 @@ class Directory:
         self._listed: dict[str, str] = {}  # the addresses that views have shown, by member id
         self._leader: str | None = None  # the id in the latest view that had one
         self._suspects: dict[Endpoint, float] = {}  # since when; until a visit or a later request succeeds
-        self._lots = defaultdict[Endpoint, float](random.random)  # spread a fleet over equal members
+        # They spread a fleet over equal members, even if all its processes call random.seed() alike.
+        self._lots = defaultdict[Endpoint, float](random.SystemRandom().random)
+        self._home = max(self._configured, key=self._lots.__getitem__) if settings.stay else None
         self._foreign_since: float | None = None  # searches have found another cluster, and no member of this one
 
     async def choose(self) -> Endpoint:
@@ -106,16 +110,18 @@ class Directory:
         self._pool.close_idle()
         current = await self.choose()
         await self._visit_together([current, *filter(self._is_usable, self._others())][:2])
-        leader = next((each for each in self._endpoints if _is_leader(each, self._leader)), None)
+        preferred = self._home or next((each for each in self._endpoints if _is_leader(each, self._leader)), None)
         if address := self._listed.get(self._leader or ""):
-            leader = leader or self._pool.endpoint(address)
-        if leader and leader is not current:
-            await self._visit_together([leader])
-            if self._is_fit(leader) and _is_leader(leader, leader.view["leader"]):
-                self._pool.current = leader
+            preferred = preferred or self._pool.endpoint(address)
+        if preferred and preferred is not current:
+            await self._visit_together([preferred])
+            if self._is_fit(preferred) and (self._home or _is_leader(preferred, preferred.view["leader"])):
+                self._pool.current = preferred
         for endpoint in self._others():
             if not self._has_second():
                 await self._visit_together([endpoint])
+        if self._home and self._has_second():  # local reads succeed at a member that is cut off, and start no search
+            self._pool.current = self._ranked()[0]
         if not self._has_second() and current.may_be_balancer and len(self._listed) > 1:
             await self._visit_together([current, current])  # a second connection probably leads to another member
 
@@ -217,6 +223,8 @@ class Directory:
         listed = {member["id"]: member["endpoint"] or self._listed.get(member["id"], "") for member in view["members"]}
         self._listed = listed if view["leader"] is not None else {**self._listed, **listed}
         self._leader = view["leader"] or self._leader
+        if self._home:
+            return
         # A member that has responded at a configured address needs no second one, which the client may not reach.
         reached = [each.members for each in self._configured if each not in self._suspects]
         discovered = [self._pool.endpoint(address) for member, address in self._listed.items()
@@ -245,9 +253,9 @@ class Directory:
         def rank(each: Endpoint) -> tuple[float, ...]:
             view = each.view
             learns = any(one["id"] == view["member"] and one["role"] == "learner" for one in view.get("members", []))
+            role = () if self._home else (_is_leader(each, view.get("leader")), not learns)
             return (self._is_fit(each), self._is_usable(each), each.is_connected(), each not in self._suspects,
-                    not each.draining, each is self._pool.current, _is_leader(each, view.get("leader")), not learns,
-                    self._lots[each])
+                    not each.draining, each is self._pool.current, *role, self._lots[each])
         return sorted(self._endpoints, key=rank, reverse=True)
 
 

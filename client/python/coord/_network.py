@@ -7,6 +7,7 @@ import functools
 import ipaddress
 import math
 import os
+import random
 import socket
 import ssl
 from typing import Any
@@ -33,9 +34,9 @@ _spare_users: set["Network"] = set()
 
 
 class Network:
-    def __init__(self, tls: Tls | None) -> None:
+    def __init__(self, tls: Tls | None, *, spread: bool) -> None:
         self._tls = _TlsFiles(tls) if tls else None
-        self._host = functools.cache(_Host)
+        self._host = functools.cache(functools.partial(_Host, spread=spread))
 
     async def resolve(self, address: str) -> list[_Target]:
         return await self._host(address).resolve()
@@ -133,7 +134,7 @@ async def _connect(sock: socket.socket, target: Any) -> None:
 class _Host:
     """The IP addresses of an endpoint. The last good ones stay in use while lookups fail or are slow."""
 
-    def __init__(self, address: str) -> None:
+    def __init__(self, address: str, *, spread: bool) -> None:
         name, _, port = address.rpartition(":")
         self.name, self._port = name.strip("[]"), int(port)
         self._targets: list[_Target] = []
@@ -141,7 +142,7 @@ class _Host:
         self._asked_at = -math.inf
         self._answered = asyncio.Event()
         self._answered.set()
-        self._turn = -1
+        self._turn = random.SystemRandom().getrandbits(32) if spread else -1
         with contextlib.suppress(ValueError):
             family = socket.AF_INET if ipaddress.ip_address(self.name).version == 4 else socket.AF_INET6
             self._targets, self._asked_at = [(family, (self.name, self._port))], math.inf

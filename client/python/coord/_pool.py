@@ -49,7 +49,7 @@ class Pool:
         self.cluster: str | None = None  # its id; never changes once set
         self.current: Endpoint | None = None  # gets the requests
         self.reserved = 0  # how many idle connections to each endpoint are left for renewals
-        self.settings, self.network, self.lag = settings, Network(settings.tls), lag
+        self.settings, self.network, self.lag = settings, Network(settings.tls, spread=settings.stay), lag
         self._endpoints: dict[str, Endpoint] = {}
 
     def endpoint(self, address: str) -> "Endpoint":

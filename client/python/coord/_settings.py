@@ -42,6 +42,7 @@ class Settings:
     name: str
     tls: Tls | None
     credentials: Credentials
+    stay: bool = False
 
 
 def _variable(name: str) -> str:
@@ -80,16 +81,21 @@ def read_name(given: str | None) -> str:
     return name.encode(errors="replace").decode() if name not in ("", "-", "-c") else "python"
 
 
+def read_switch(given: bool | None, name: str) -> bool:
+    if given is None:
+        word = _variable(name).lower()
+        given = word in ("1", "true", "yes", "on")
+        if not given and word not in ("", "0", "false", "no", "off"):
+            raise invalid(f"COORDCTL_{name} must be true or false, not {word!r}")
+    return given
+
+
 def read_tls(enable: bool | None, ca: File | None, cert: File | None, key: File | None) -> Tls | None:
     if enable is not False:
         ca = ca or _variable("TLS_CA")
         if not cert and not key:
             cert, key = _variable("TLS_CERT"), _variable("TLS_KEY")
-    if enable is None:
-        word = _variable("TLS").lower()
-        enable = word in ("1", "true", "yes", "on")
-        if not enable and word not in ("", "0", "false", "no", "off"):
-            raise invalid(f"COORDCTL_TLS must be true or false, not {word!r}")
+    enable = read_switch(enable, "TLS")
     if bool(cert) != bool(key):
         raise invalid("tls_cert and tls_key (COORDCTL_TLS_CERT and COORDCTL_TLS_KEY) go together")
     # Absolute, because the files are read again after the program may have changed its directory.

@@ -121,7 +121,8 @@ func (d *directory) standing() (links []*connection, missing int) {
 		links = append(links, d.chosen.idle[i])
 	}
 	wanted := 1
-	if d.shortestTTL != 0 {
+	// Local reads succeed at a member that is cut off, so only its view shows that another is needed.
+	if d.shortestTTL != 0 || (d.home != nil && d.chosen.seen.Leader == "") {
 		wanted = clamp(len(d.chosen.seen.Members), 1, standingMax)
 	}
 	if d.home != nil && !d.isBalanced(d.chosen) {

@@ -34,6 +34,18 @@ func TestFurtherDial_WaitsItsTurn_ForEachPendingOne(t *testing.T) {
 	expect("the second has connected", true)
 }
 
+func TestStayingReader_WantsASpare_OnlyWhileItsMemberKnowsNoLeader(t *testing.T) {
+	d := newDirectory(nil, []string{"a:1", "b:1"})
+	d.home, d.chosen = d.targets[0], d.targets[0]
+	d.home.idle = []*connection{{target: d.home}}
+	for leader, want := range map[string]int{"c": 0, "": 1} {
+		d.home.seen = &view{Leader: leader, Members: []struct{ ID, Role, Endpoint string }{{Endpoint: "a:1"}, {}, {}}}
+		if _, missing := d.standing(); missing != want {
+			t.Errorf("with the leader %q, %d connections are missing", leader, missing)
+		}
+	}
+}
+
 func TestForeignAddress_BesideADeadOne_IsFinalAfterAWhile(t *testing.T) {
 	const long = replacedAfter + time.Second
 	own := &http.Response{Header: http.Header{clusterHeader: {"own"}}}

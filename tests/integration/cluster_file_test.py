@@ -206,13 +206,13 @@ class ClusterFile(unittest.TestCase):
         self.expect_replaced(self.all[0], ids)
 
     def test_Learners_JoinHealAndLeave(self):
+        self.found()
         self.cluster.members, self.learners = self.all[:], self.all[3:]
         self.edit()
-        for member in self.all[:4]:
-            member.start()
         learner = self.all[3]
+        learner.start()
         eventually("a learner is ready without the other", lambda: learner.request("GET", "/readyz").status == 200)
-        ids = self.found()
+        ids = self.settle()
         self.assertIn("contradicts", self.cluster.coordctl("member", "promote", "n4", check=False).stderr)
         self.empty(learner)
         self.assertFalse(self.cluster.healthy())
@@ -243,7 +243,7 @@ class ClusterFile(unittest.TestCase):
             member.start("--initial-cluster", self.cluster.member_list, *self.timing)
         self.found()
         learner = self.all[3]
-        learner.start("--join", self.cluster.endpoints, "--listen-peer", learner.peer_address, *self.timing)
+        learner.start("--join", self.cluster.endpoints, *self.timing)
         eventually("n4 is added", lambda: self.cluster.coordctl(
             "member", "add", "n4", "--peer", learner.peer_address, "--learner", check=False).returncode == 0)
         self.learners = [learner]

@@ -96,18 +96,6 @@ std::optional<std::string> obstacle(const ApplicantFacts& facts, const std::stri
                      theirs.ok() ? difference(ours, theirs->voters()) : "none");
 }
 
-ApplicantFacts without_silent_learners(ApplicantFacts facts) {
-  for (const std::string& name : facts.file.learners) {
-    const auto answer = facts.found.find(facts.file.members.at(name));
-    if (answer == facts.found.end() || answer->second.ok()) continue;
-    facts.found.erase(answer);
-    facts.file.members.erase(name);
-  }
-  std::erase_if(facts.file.learners,
-                [&facts](const std::string& name) { return !facts.file.members.contains(name); });
-  return facts;
-}
-
 ApplicantStep step_to_found(const ApplicantFacts& facts) {
   std::string obstacles;
   for (const auto& [name, address] : facts.file.members) {
@@ -176,7 +164,7 @@ ApplicantStep next_step(const ApplicantFacts& facts) {
         "that cluster's members in the cluster file, or stop them if it is given up",
         sanitize(facts.dialled_by));
   }
-  return step_to_found(without_silent_learners(facts));
+  return step_to_found(facts);
 }
 
 }  // namespace coord::service

@@ -1,9 +1,9 @@
 // The next step of a member that has a cluster file and no usable data. Pure.
 //
 // It joins a cluster whose leader reports its name as vacant, so an earlier member of that name is
-// removed before anything is erased. It founds a cluster only if every listed voter answers, is
-// blank, and is ready to found the same one. A voter's silence never counts as blank. Learners are
-// no founders: a silent one is ignored, but one that answers with data prevents a founding.
+// removed before anything is erased. It founds a cluster only if every listed member answers and
+// is blank, and all voters are ready to found the same one. Silence never counts as blank, because
+// even a learner may have the last copy of the data.
 #pragma once
 
 #include <cstdint>

@@ -78,6 +78,8 @@ TEST(ClusterFile, Mistake_IsRefusedWithItsLine) {
            {"members = a=h:1\nlearners = a=h:1\n", "f:2: \"learners\": a is in both"},
            {"learners = a=h:1\nmembers = b=h:1\n", "f:2: \"members\": a and b have the same"},
            {"members = a=h:1\nlearners = a\n", "f:2: "},
+           {"members = a=h:1,\nlearners = b=h:2, c=h:3\n", "f:1: \"members\": remove the comma"},
+           {"learners = a=h:1,\nMembers = b=h:2\n", "f:1: \"learners\": remove the comma"},
            {"members = a=h:0\n", "f:1: "},
            {"members = a=h:1\nmembers = b=h:2\n", "f:2: \"members\": it was already set"},
            {"members = a=h:1\nfound-before = 2027-01-05\n", "f:2: "},

@@ -142,10 +142,10 @@ TEST_F(Applying, Vacancy_IsTakenOnlyAtItsAddress_AndWithoutAnotherClustersData) 
   EXPECT_TRUE(waits(facts_, "until it is listed"));
 }
 
-TEST_F(Applying, Learner_IsNoFounder_ButItsDataPreventsFounding) {
+TEST_F(Applying, Learner_IsNoFounder_ButMustBeKnownToBeBlank) {
   facts_.file = {.members = list_of("abcd"), .learners = {"d"}};
   facts_.found.emplace("d:1", make_error(ErrorCode::kUnreachable, "d:1 is down"));
-  EXPECT_EQ(kind(), ApplicantStep::Kind::kFound);
+  EXPECT_TRUE(waits(facts_, "d:1 is down"));
   answers(facts_, server_named('d', {})).initial_cluster = encode_list(facts_.file);
   EXPECT_EQ(kind(), ApplicantStep::Kind::kFound);
   peer('d').empty = false;

@@ -204,9 +204,7 @@ void roles(Deployment& d) {
   d.isolate(absent);
   d.publish();
   d.start();
-  d.run_for(seconds(10));
-  d.start_load();
-  d.expect_writes();
+  d.expect_no_change("before a learner has answered");
   d.network.heal();
   const ClusterId cluster = d.converge();
   d.empty(absent);
@@ -235,6 +233,8 @@ void roles(Deployment& d) {
   d.expect_no_change("although the learners still have the data");
   d.expect_logged("snapshot recover");
   d.save_backup(d.at(*d.file.learners.begin()));
+  for (const Host host : d.file.learners) d.at(host).end(Disk::End::kKilled);
+  d.expect_no_change("because the learners were stopped for a recovery");
   d.file.restores = true;
   found_again(d);
 }

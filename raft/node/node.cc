@@ -126,7 +126,9 @@ class Node::Impl {
   void pump(Instant now) {
     now_ = std::max(now_, now);
     if (time() >= core_.deadline()) wants_output_ = true;
+    const RoleName role = core_.role();
     core_.step(now_, Tick{.received_until = now});
+    if (core_.role() != role) wants_output_ = true;  // a repeated CheckQuorum has no deadline
     run_senders();
     for (int i = 0; i < kOutputsPerPumpMax && (i == 0 || wants_output_); ++i) {
       if (std::exchange(wants_output_, false)) {

@@ -486,6 +486,19 @@ TEST_F(NodeTest, Leader_DoesNotStepDown_BeforeItHasReadWhatArrivedInALongTurn) {
   EXPECT_EQ(node_->role(), RoleName::kFollower);
 }
 
+TEST_F(NodeTest, Leader_ReportsItsStepDown_InATurnWithoutEventsOrTimers) {
+  clock_ = [this] { return now_; };
+  lead_three();
+  now_ += CoreOptions{}.election_timeout_min;
+  node_->pump(now_ - milliseconds(1));
+  ASSERT_EQ(node_->role(), RoleName::kLeader);
+  observer_.facts.clear();
+  pump();
+  ASSERT_EQ(node_->role(), RoleName::kFollower);
+  ASSERT_FALSE(observer_.facts.empty());
+  EXPECT_TRUE(std::holds_alternative<SteppedDown>(observer_.facts.front()));
+}
+
 // Any step runs the core's timers that are due. Their output must not wait for the next step.
 TEST_F(NodeTest, TimerOutput_IsExecuted_WhenARefusedProposalRunsTheTimers) {
   clock_ = [this] { return now_; };

@@ -201,6 +201,7 @@ rpc::Task<Status> Calls::retry(Call call, Send send) {
       if (exception.getType() == kj::Exception::Type::OVERLOADED) {
         last = no_answer(call, *connection);
         suspected = connection;
+        directory_.pass_over(*connection);
         call.attempt_timeout += call.attempt_timeout / 2;
         if (environment_.clock() < call.deadline) directory_.suspect(connection, call.route);
       } else {

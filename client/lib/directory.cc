@@ -312,6 +312,7 @@ void Directory::set_aside(const std::shared_ptr<Connection>& connection) {
   if (endpoint == nullptr) return;
   endpoint->withdrawn = std::exchange(endpoint->connection, nullptr);
   endpoint->silent = true;
+  pass_over(*connection);
   endpoint->pending_step = fmt::format("{} does not answer", endpoint->address);
   start_connecting(*endpoint);
   if (leader_ == endpoint) mark_leader_unreachable();

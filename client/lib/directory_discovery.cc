@@ -209,7 +209,8 @@ void Directory::look_for_leader() {
 
 void Directory::suspect(const std::shared_ptr<Connection>& connection, Route route) {
   if (endpoint_of(*connection) == nullptr) return;
-  pass_over(*connection);
+  // A call for the leader is also slow at a healthy member that is far from it.
+  if (route == Route::kAny) pass_over(*connection);
   tasks_.add(probe(connection, route == Route::kLeader ? kSilenceMax : kAskTimeout));
   if (route == Route::kAny) return;
   reach_majority(*connection);
@@ -241,6 +242,7 @@ rpc::Task<void> Directory::probe(std::shared_ptr<Connection> connection, Duratio
     const MemberId leader =
         co_await environment_.timer.timeoutAfter(to_kj(silence_max), kj::mv(asking));
     connection->named_leader = leader;
+    if (leader.is_zero()) pass_over(*connection);
     answered = true;
   } catch (const kj::Exception&) {
     // The response may be queued behind a large one that is still arriving.
@@ -275,6 +277,7 @@ rpc::Task<void> Directory::query_members(std::shared_ptr<Connection> connection,
                      .leader = MemberId(answer.getLeader()),
                      .term = Term(answer.getHeader().getTerm())};
     connection->named_leader = view.leader;
+    if (view.leader.is_zero() && connection->passed_over == 0) pass_over(*connection);
     // Leave the suspected member only if there is a different leader, to which it does not forward.
     // Otherwise its calls must wait, but later ones should go to the leader of a new term.
     const bool leaves = suspected != nullptr && !view.leader.is_zero() && view.term >= term_ &&

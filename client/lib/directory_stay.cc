@@ -1,6 +1,6 @@
 // Routing for ClientOptions::stay: a random order of the configured addresses replaces the leader.
 //
-// All requests go to the first member in that order that serves. A member that is slow or refuses
+// All requests go to the first member in that order that serves. A member that times out or fails
 // is passed over until a linearizable read succeeds there. The order never changes, so a fleet is
 // evenly spread again after its members have restarted.
 #include <algorithm>

@@ -228,6 +228,8 @@ void Pipeline::attempt_failed(std::unique_ptr<Request> request, Batch& batch, Er
     pause(rest);
     overload_ = error;
   }
+  // Also without a retry: a member that lags fails each request just before its deadline.
+  if (is_transient(error.code) && !overloaded) parts_.directory.pass_over(*batch.connection);
   if (!again || too_late || !(logs_in || is_transient(error.code))) {
     return finish(std::move(request), std::move(error));
   }

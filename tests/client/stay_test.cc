@@ -74,6 +74,21 @@ TEST_F(StayTest, Holder_LeavesADrainingMember_AndReturns) {
   });
 }
 
+TEST_F(StayTest, Reader_LeavesACutOffMember) {
+  const std::size_t home = serving();
+  cluster.isolate(home);
+  pass(seconds(11));
+  EXPECT_EQ(serving(), 3 - home);
+}
+
+TEST_F(StayTest, Holder_KeepsItsMember_WhenTheLeaderIsFarAway) {
+  const std::size_t home = serving();
+  cluster.on(kRenew).always = Fault{.response_delay = milliseconds(700)};
+  const Result<Lock> held = lock("l");
+  pass(seconds(30));
+  EXPECT_EQ(member(3 - home).on(kRenew).calls, 0u);
+}
+
 TEST_F(StayTest, Fleet_SpreadsEvenly_DespiteASlowAndADeadMember) {
   options.endpoints.emplace_back("member4:1");
   member(1).on(kLogin).always = Fault{.response_delay = milliseconds(100)};

@@ -68,8 +68,9 @@ class Regions(Group):
 
 
 def coordctl(environment, *arguments):
-    return subprocess.run([BIN / "coordctl", *arguments], env=environment, check=True, stdout=subprocess.PIPE,
-                          text=True, timeout=60).stdout
+    done = subprocess.run([BIN / "coordctl", *arguments], env=environment, capture_output=True, text=True, timeout=60)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
 
 
 class NearbyTest(unittest.TestCase):
@@ -89,13 +90,17 @@ class NearbyTest(unittest.TestCase):
         self.assertEqual(read.details["ended"], "")
         return read["ended"] - read["asked"]
 
-    def time_coordctl(self):
-        """Includes connecting and logging in, but not the start of the program."""
+    def time_coordctl(self, *flags):
         start = time.monotonic()
-        coordctl(ENVIRONMENT, "version")
-        middle = time.monotonic()
-        self.assertEqual(coordctl(self.regions.with_token, "get", "key", "--stale").strip(), "value")
-        return (time.monotonic() - middle) - (middle - start)
+        self.assertEqual(coordctl(self.regions.with_token, *flags, "get", "key", "--stale"), "value\n")
+        return time.monotonic() - start
+
+    def test_the_distance_adds_less_than_a_tenth_of_the_round_trip_to_coordctl(self):
+        """Starting the program and TLS takes most of its time, so the same command beside the leader is the base."""
+        pairs = [(self.time_coordctl(), self.time_coordctl("--endpoints", "127.0.1.1")) for _ in range(30)]
+        here, base = map(min, zip(*pairs))
+        print(f"coordctl: {1000 * here:.1f} ms, and {1000 * base:.1f} ms beside the leader", flush=True)
+        self.assertLess(here - base, ROUND_TRIP / 10)
 
     def test_local_reads_take_a_tenth_of_the_round_trip_also_after_a_pause(self):
         accepted = self.regions.metric("coord_client_connections_accepted_total")[0]
@@ -108,7 +113,6 @@ class NearbyTest(unittest.TestCase):
             libraries.rotate()
             for library in libraries:
                 times[library.name].append(self.time_library(library))
-            times["coordctl"].append(self.time_coordctl())
         for name, seconds in times.items():
             print(f"{name}: {' '.join(f'{1000 * each:.1f}' for each in seconds)} ms", flush=True)
             with self.subTest(name):

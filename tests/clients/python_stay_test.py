@@ -121,5 +121,25 @@ class Stay(unittest.TestCase):
         self.assertEqual(self.far.dials, far_dials)
 
 
+class Reviews(unittest.TestCase):
+    def test_missing_second_is_sought_well_within_the_wait_of_a_rolling_restart(self):
+        clock, pauses = [0.0], []
+
+        async def sleep(seconds):
+            clock[0] += seconds
+
+        async def review():
+            pauses.append(clock[0])
+            clock[0] = 0.0
+            if len(pauses) == 100:
+                raise EOFError
+        pool = mock.Mock(**{"lag.of_dial": 0})
+        directory = coord._directory.Directory(mock.Mock(endpoints=["a:1", "b:1"], stay=True), pool)
+        with (mock.patch.multiple(directory, _review=review, _has_second=lambda: False),
+              mock.patch("coord._directory.now", lambda: clock[0]), mock.patch("asyncio.sleep", sleep)):
+            self.assertRaises(EOFError, asyncio.run, directory.review_periodically())
+        self.assertLess(max(pauses), 20)
+
+
 if __name__ == "__main__":
     unittest.main()

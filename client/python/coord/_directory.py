@@ -95,6 +95,8 @@ class Directory:
         interval = 1.0  # short at first, because the members of a new cluster publish their endpoints late
         while True:
             current, had_second = self._pool.current, self._has_second()
+            if self._home and not had_second and len(self._configured) > 1:  # its only other member may be restarting
+                interval = min(interval, _REVIEW_INTERVAL / 2)
             due = now() + interval * random.uniform(0.5, 1.5)
             while (left := due + self._pool.lag.of_dial - now()) > 0:  # a starved client has more urgent work
                 await asyncio.sleep(min(_LOSS_CHECK_INTERVAL, left))

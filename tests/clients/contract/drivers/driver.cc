@@ -245,8 +245,8 @@ int main() {
     claim.name = name;
     if (command == "read") {
       claim.report("asked", "");
-      claim.report("ended",
-                   error_of(client.get(name, {.consistency = coord::Consistency::local()})));
+      const auto read = client.get(name, {.consistency = coord::Consistency::local()});
+      claim.report("ended", error_of(read));
       continue;
     }
     if (command == "job") {

@@ -35,8 +35,11 @@ struct Claim {
   coord::Guard guard;  // read after the thread was joined
   std::jthread thread;
 
-  void report(std::string_view event, const std::string& detail,
-              Clock::time_point at = Clock::now()) const {
+  // A default argument could read the clock before the call that computes `detail`.
+  void report(std::string_view event, const std::string& detail) const {
+    report(event, detail, Clock::now());
+  }
+  void report(std::string_view event, const std::string& detail, Clock::time_point at) const {
     static std::mutex mutex;
     const std::lock_guard lock(mutex);
     std::cout << name << ' ' << event << ' ' << at.time_since_epoch().count() << ' ' << detail

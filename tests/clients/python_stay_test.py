@@ -121,6 +121,7 @@ class Stay(unittest.TestCase):
         self.assertEqual(self.far.dials, far_dials)
 
 
+@slow
 class Reviews(unittest.TestCase):
     def test_missing_second_is_sought_well_within_the_wait_of_a_rolling_restart(self):
         clock, pauses = [0.0], []

@@ -246,7 +246,10 @@ func (d *directory) find(r *request, waited time.Duration) *connection {
 		d.connect(chosen)
 		return nil
 	}
-	if r.lasts() && d.shortestTTL != 0 && len(from.idle) == 1 && d.count((*target).isReady) == 1 {
+	isSpare := func(t *target) bool { // a member that is shutting down will soon close its connections
+		return t != from && t.isReady() && (t.err == nil || t.err.Code != errShuttingDown)
+	}
+	if r.lasts() && d.shortestTTL != 0 && len(from.idle) == 1 && d.count(isSpare) == 0 {
 		// The last connection is for renewals. Another member's is worth more than a second to this one.
 		if other := d.best(func(t *target) bool { return t.seen != nil && t.open == 0 && !t.isDown() && !t.isSilent() }); other != nil {
 			chosen = other

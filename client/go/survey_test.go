@@ -73,3 +73,17 @@ func TestForeignAddress_BesideADeadOne_IsFinalAfterAWhile(t *testing.T) {
 		}
 	}
 }
+
+func TestLongPoll_LeavesTheLastConnection_WhenTheSpareIsShuttingDown(t *testing.T) {
+	for code, polls := range map[Code]bool{ErrDeadlineExceeded: true, errShuttingDown: false} {
+		d := newDirectory(nil, []string{"a:1", "b:1"})
+		d.shortestTTL, d.calmAt = time.Hour, forever
+		for _, each := range d.targets {
+			each.seen, each.open, each.idle = &view{}, 1, []*connection{{target: each}}
+		}
+		d.targets[1].err, d.targets[1].failedAt = &Error{Code: code}, uptime()
+		if link := d.find(&request{wait: confirmedPoll}, 0); (link != nil) != polls {
+			t.Errorf("after %v at the other member, the poll got %v", code, link)
+		}
+	}
+}

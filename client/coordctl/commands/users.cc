@@ -147,15 +147,13 @@ ExitCode fail_unless_gone(const Printer& out, const Error& error, bool ensure, J
 }
 
 ExitCode report_auth_change(const Printer& out, const Result<AuthChanged>& changed,
-                            JsonWriter fields, const std::string& text) {
+                            JsonWriter fields, const std::string& text, const char* risk) {
   if (!changed) return out.fail(changed.error());
   const std::vector<std::string>& late = changed->unconfirmed;
   out.result(fields.texts("unconfirmed", late), text);
   if (!late.empty()) {
-    out.note(
-        fmt::format("{} did not confirm the change, and may serve stale reads and watches by "
-                    "the old rules for up to 5s",
-                    fmt::join(late, ", ")));
+    out.note(fmt::format("{} did not confirm the change, and may serve stale reads and watches {}",
+                         fmt::join(late, ", "), risk));
   }
   return ExitCode::kOk;
 }
@@ -321,9 +319,9 @@ ExitCode user_revoke(Context& context, const GrantArguments& arguments) {
 }
 
 ExitCode auth_enable(Context& context) {
-  const ExitCode code =
-      report_auth_change(context.out(), context.client().enable_auth(),
-                         json_object().boolean("enabled", true), "access control is on");
+  const ExitCode code = report_auth_change(
+      context.out(), context.client().enable_auth(), json_object().boolean("enabled", true),
+      "access control is on", "to anyone for as long as the leader is out of reach");
   if (code == ExitCode::kOk) {
     context.out().note("clients now need --user, COORDCTL_TOKEN or a user's certificate");
   }

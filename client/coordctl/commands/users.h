@@ -15,7 +15,8 @@ inline JsonWriter json_done(std::string_view done) {
 // Prints the error, or `text` and a warning about the members that did not confirm the change. In
 // JSON, prints `fields` and those members.
 ExitCode report_auth_change(const Printer& out, const Result<AuthChanged>& changed,
-                            JsonWriter fields, const std::string& text);
+                            JsonWriter fields, const std::string& text,
+                            const char* risk = "by the old rules for up to 5s");
 
 // Fails with the error. With `ensure`, a missing user or role is success, and is printed as such.
 ExitCode fail_unless_gone(const Printer& out, const Error& error, bool ensure, JsonWriter fields);

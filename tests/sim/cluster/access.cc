@@ -20,16 +20,24 @@ constexpr const char* kTenantKey = "tenant/key";
 constexpr Duration kRevocationLag = seconds(5);
 constexpr kj::Duration kProbeTimeout = 2 * kj::SECONDS;
 
+// Without a reply, any member may have missed the change.
+bool may_have_missed(Host member, const std::optional<AuthChanged>& reply) {
+  return !reply || std::ranges::count(reply->unconfirmed, Member::name(member)) > 0;
+}
+
+// A member that has missed the enabling of access control serves its older state to anyone.
+struct Enabling {
+  std::optional<AuthChanged> reply = {};
+  Revision revision = {};  // when it was acknowledged
+};
+
 struct Tenant {
+  Enabling enabling = {};
   std::string name = {};                  // of the user and the role, and the password
   bool revoking = false;                  // the revocation has been sent
   std::optional<Instant> revoked = {};    // when it was acknowledged
   std::optional<AuthChanged> reply = {};  // empty: the first reply was lost
   std::uint64_t marker = UINT64_MAX;      // the value that was written after the revocation
-
-  bool may_lag(Host member) const {
-    return !reply || std::ranges::count(reply->unconfirmed, Member::name(member)) > 0;
-  }
 };
 
 // Repeats a change until it has been made. Returns nothing if only an earlier attempt made it.
@@ -80,50 +88,57 @@ class TenantSink final : public schema::WatchSink::Server {
 enum class Probe : std::uint8_t { kPut, kGet, kLocalGet, kHistory };
 
 template <class Response>
-Status status_of_batch(const Response& response) {
+Result<Revision> revision_served(const Response& response) {
   if (response.hasFailure()) return decode(response.getFailure());
-  const auto result = response.getResults()[0];
-  return result.isFailure() ? decode(result.getFailure()) : Status::success();
+  if constexpr (requires { response.getResults(); }) {
+    const auto result = response.getResults()[0];
+    if (result.isFailure()) return decode(result.getFailure());
+  }
+  return Revision(response.getHeader().getRevision());
 }
 
-kj::Promise<Status> send_probe(schema::Kv::Client kv, Probe probe) {
+// Resolves with the revision of the member that has served the probe.
+kj::Promise<Result<Revision>> send_probe(schema::Kv::Client kv, Probe probe) {
   const auto key = to_data(kTenantKey);
   if (probe == Probe::kPut) {
     auto request = kv.writeRequest();
     request.initWrites(1)[0].initPut().setKey(key);
-    return request.send().then([](auto&& response) { return status_of_batch(response); });
+    return request.send().then([](auto&& response) { return revision_served(response); });
   }
   if (probe == Probe::kHistory) {
     auto request = kv.historyRequest();
     request.setKey(key);
     request.setLimit(1);
-    return request.send().then([](auto&& response) {
-      return response.hasFailure() ? decode(response.getFailure()) : Status::success();
-    });
+    return request.send().then([](auto&& response) { return revision_served(response); });
   }
   auto request = kv.readRequest();
   request.initReads(1)[0].initRange().setBegin(key);
   if (probe == Probe::kLocalGet) request.initConsistency().setLocal();
-  return request.send().then([](auto&& response) { return status_of_batch(response); });
+  return request.send().then([](auto&& response) { return revision_served(response); });
+}
+
+bool may_lag(const Tenant& tenant, Host member, Instant began, Revision revision) {
+  if (!may_have_missed(member, tenant.reply)) return false;
+  return began <= *tenant.revoked + kRevocationLag ||
+         (may_have_missed(member, tenant.enabling.reply) && revision <= tenant.enabling.revision);
 }
 
 void check_probe(Simulation& simulation, const Tenant& tenant, Host member, Probe probe,
-                 Instant began, const Status& status) {
+                 Instant began, const Result<Revision>& served) {
   const bool too_late = tenant.revoked && began > *tenant.revoked;
-  if (!status.ok()) {
-    if (status.error().code != ErrorCode::kPermissionDenied &&
-        status.error().code != ErrorCode::kUnauthenticated) {
+  if (!served.ok()) {
+    if (served.error().code != ErrorCode::kPermissionDenied &&
+        served.error().code != ErrorCode::kUnauthenticated) {
       return;
     }
     if (too_late) simulation.reached(Situation::kClusterRevoked);
-    if (!tenant.revoking && status.error().code == ErrorCode::kPermissionDenied) {
+    if (!tenant.revoking && served.error().code == ErrorCode::kPermissionDenied) {
       simulation.fail("{} refuses {}, who has the right: {}", Member::name(member), tenant.name,
-                      status.error().message);
+                      served.error().message);
     }
   } else if (!too_late) {
     simulation.reached(Situation::kClusterAuthorized);
-  } else if (probe == Probe::kLocalGet && tenant.may_lag(member) &&
-             began <= *tenant.revoked + kRevocationLag) {
+  } else if (probe == Probe::kLocalGet && may_lag(tenant, member, began, *served)) {
     simulation.reached(Situation::kClusterRevocationLagged);
   } else {
     simulation.fail("{} serves request {} of {}, sent {} ms after the revocation was acknowledged",
@@ -165,8 +180,8 @@ rpc::Task<void> probe_connection(ClientHost& host, std::shared_ptr<const Tenant>
     const Instant began = host.simulation().now();
     // Each in a task of its own, so that local reads go on while the others wait for a quorum.
     auto checked = send_probe(login.getServices().getKv(), probe)
-                       .then([&host, tenant, member, probe, began](const Status& status) {
-                         check_probe(host.simulation(), *tenant, member, probe, began, status);
+                       .then([&host, tenant, member, probe, began](const Result<Revision>& served) {
+                         check_probe(host.simulation(), *tenant, member, probe, began, served);
                        });
     host.begin(checked.catch_([](kj::Exception&&) {}));
     auto pausing = host.think(milliseconds(tenant->revoking && !tenant->revoked ? 10 : 200))
@@ -216,21 +231,25 @@ rpc::Task<void> create_tenant(ClientHost& host, const std::string& name) {
                        {.kind = AuthKind::kGrantRole, .user = name, .role = name}});
 }
 
-rpc::Task<void> enable_access_control(ClientHost& host) {
+rpc::Task<void> create_administrator(ClientHost& host) {
   return make_changes(
       host, {{.kind = AuthKind::kAddUser, .user = kAdministrator, .password = kAdministrator},
-             {.kind = AuthKind::kGrantRole, .user = kAdministrator, .role = "admin"},
-             {.kind = AuthKind::kEnable}});
+             {.kind = AuthKind::kGrantRole, .user = kAdministrator, .role = "admin"}});
 }
 
 }  // namespace
 
 rpc::Task<void> administer_access(ClientHost& host, std::function<Host()> members) {
-  auto enabling = enable_access_control(host);
-  co_await std::move(enabling);
+  auto preparing = create_administrator(host);
+  co_await std::move(preparing);
+  auto enabling = insist(host, {.kind = AuthKind::kEnable});
+  Enabling enabled;
+  enabled.reply = co_await std::move(enabling);
+  enabled.revision = host.truth().newest();
   host.truth().access_control = true;
   for (std::uint64_t number = 1; !host.stopped(); ++number) {
     const auto tenant = std::make_shared<Tenant>();
+    tenant->enabling = enabled;
     tenant->name = fmt::format("tenant{}", number);
     auto creating = create_tenant(host, tenant->name);
     co_await std::move(creating);

@@ -189,7 +189,9 @@ rpc::Task<void> Deployment::write(ClientHost& host) {
 
 // The first term of a cluster is random, so two clusters differ in the term of every entry.
 void Deployment::observe(const Member& member) {
-  if (member.cluster().is_zero() || member.server().node().leader().is_zero()) return;
+  if (const ClusterId id = member.server().cluster(); !id.is_zero()) ids_.insert(id);
+  const raft::Node& node = member.server().node();
+  if (member.cluster().is_zero() || node.applied().is_zero() || node.leader().is_zero()) return;
   const service::StatePosition position = member.server().state().position();
   const std::pair seen(position.applied.term, position.digest);
   const auto [cluster, is_founded] = clusters_.try_emplace(member.cluster());
@@ -243,8 +245,8 @@ ClusterId Deployment::converge() {
     violated("the cluster does not converge to its file");
   }
   const ClusterId id = at(1).cluster();
-  // A client never switches clusters.
-  if (std::exchange(clusters_at_login_, clusters()) != clusters() && clusters() > 1) start_load();
+  // A client never switches clusters, even if its first one has never had a leader.
+  if (std::exchange(ids_at_login_, ids_.size()) != ids_.size() && ids_.size() > 1) start_load();
   expect_writes();
   const Truth& truth = truth_of(id);
   const Revision newest = truth.newest();

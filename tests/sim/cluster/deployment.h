@@ -64,8 +64,6 @@ class Deployment {
   raft::Configuration members_of(ClusterId id) const { return clusters_.at(id).members; }
   // The committed members are the listed ones, and all have their volumes.
   bool matches_file();
-  // Replaces the client, which stays with the first cluster id that it sees.
-  void start_load();
   // Waits for one.
   Member& leader();
 
@@ -87,6 +85,8 @@ class Deployment {
   Truth& truth_of(ClusterId id) { return truths_.try_emplace(id, simulation).first->second; }
   void observe(const Member& member);
   void check_erasure(const Member& member);
+  // Replaces the client, which stays with the first cluster id that it sees.
+  void start_load();
   rpc::Task<void> write(ClientHost& host);
 
   const std::filesystem::path directory_;
@@ -104,7 +104,8 @@ class Deployment {
   std::vector<std::unique_ptr<Member>> members_;  // by host
   std::vector<std::unique_ptr<Member>> detached_;
   std::unique_ptr<ClientHost> client_;
-  std::size_t clusters_at_login_ = 0;
+  std::set<ClusterId> ids_;  // that the client may have seen
+  std::size_t ids_at_login_ = 0;
 };
 
 // Plays the scenario that the plan names.

@@ -21,6 +21,7 @@ void LostDisks::observe(Member& member) {
 
 // The first term of a cluster is random, so two clusters differ in the term of every entry.
 void LostDisks::check_position(const Member& member) {
+  if (member.server().node().applied().is_zero()) return;
   const ClusterId cluster = member.server().cluster();
   const raft::LogId applied = member.server().state().position().applied;
   if (applied_.try_emplace({cluster, applied.index}, applied.term).first->second != applied.term) {

@@ -128,7 +128,7 @@ class Member::Running final : public Process {
     member->end_turn();
     if (data->has_participated()) host_.cluster_ = member->cluster();
     if (host_.truth_.cluster.is_zero()) host_.truth_.cluster = member->cluster();
-    if (host_.runs() && !member->node().applied().is_zero()) host_.turn_ended(host_);
+    if (host_.runs()) host_.turn_ended(host_);
     host_.truth_.level = std::max(host_.truth_.level, member->state().level());
     for (const auto& [table, what] : kMetered) {
       const std::size_t reads = tables->take_reads(table);

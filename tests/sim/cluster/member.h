@@ -62,7 +62,7 @@ class Member {
   // A stopped member for the same host with an empty disk, numbered `disk`.
   std::unique_ptr<Member> with_new_disk(std::uint64_t disk, Truth& truth) const;
   bool is_initial() const { return options_.host <= options_.initial_members; }
-  // Called at the end of each turn in which it has a state.
+  // Called at the end of each turn, unless it is an applicant.
   std::function<void(const Member&)> turn_ended = [](const Member&) {};
 
   // With a cluster file.

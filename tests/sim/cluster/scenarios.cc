@@ -120,7 +120,6 @@ void volume_lost_while_founding(Deployment& d) {
   if (!d.simulation.run_until(d.simulation.now() + seconds(90), [&] { return d.matches_file(); })) {
     d.expect_logged(has_committed() ? "snapshot recover" : "empty their data directories");
     d.empty_all();
-    d.start_load();
   }
   d.converge();
 }

@@ -56,6 +56,7 @@ type target struct {
 	address  string
 	seen     *view  // by the last successful probe
 	checks   bool   // a member that checks clusterHeader has responded
+	draining bool   // by the last response: its connections will soon be closed
 	err      *Error // of the last attempt or probe
 	refusals int    // errors in a row that are not transient
 
@@ -158,7 +159,8 @@ func (d *directory) noteResponse(link *connection, response *http.Response) {
 	if d.origin != nil && response.Header.Get(clusterHeader) == d.origin.Cluster {
 		d.foreignAt = 0
 	}
-	if response.Header.Get("Coord-Draining") != "" && !isTransient(response.StatusCode) { // which is for fail
+	t.draining = response.Header.Get("Coord-Draining") != ""
+	if t.draining && !isTransient(response.StatusCode) { // which is for fail
 		t.failedAt, d.roams = uptime(), true
 		d.noteTrouble()
 	}
@@ -246,9 +248,7 @@ func (d *directory) find(r *request, waited time.Duration) *connection {
 		d.connect(chosen)
 		return nil
 	}
-	isSpare := func(t *target) bool { // a member that is shutting down will soon close its connections
-		return t != from && t.isReady() && (t.err == nil || t.err.Code != errShuttingDown)
-	}
+	isSpare := func(t *target) bool { return t != from && t.isReady() && !t.draining }
 	if r.lasts() && d.shortestTTL != 0 && len(from.idle) == 1 && d.count(isSpare) == 0 {
 		// The last connection is for renewals. Another member's is worth more than a second to this one.
 		if other := d.best(func(t *target) bool { return t.seen != nil && t.open == 0 && !t.isDown() && !t.isSilent() }); other != nil {

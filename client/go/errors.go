@@ -92,7 +92,6 @@ const (
 	ErrWrongCluster     Code = "wrongCluster"
 
 	errLockCancelled Code = "lockCancelled"
-	errShuttingDown  Code = "shuttingDown"
 )
 
 func (c Code) Error() string { return "coord: " + string(c) }

@@ -12,6 +12,9 @@ const (
 	// The longest pause between two rounds; and the same while one more failure would hurt.
 	roundPauseMax  = 16 * time.Second
 	urgentPauseMax = 4 * time.Second
+	// The longest pause after a slow handshake. With the next round, it must end within the 30 s
+	// between two members of a rolling restart.
+	calmPauseMax = 12 * time.Second
 	// For this long after a failure, rounds can be urgent.
 	troubleTime = 10 * time.Second
 	// A connection is then probed, or else closed. A member closes it after two minutes, and many
@@ -27,6 +30,12 @@ type standby struct {
 	troubledAt  time.Duration
 	round       *time.Timer
 	roundAt     time.Duration
+}
+
+// calmPause draws the pause after a handshake that took so long.
+func calmPause(took time.Duration) time.Duration {
+	longest := clamp(6*took, 0, calmPauseMax)
+	return longest/3 + random(longest*2/3)
 }
 
 func (d *directory) noteSession(ttl time.Duration) {

@@ -117,8 +117,7 @@ func (d *directory) prepare(link *connection, greets bool) {
 		if opened && isNew {
 			t.open, t.opened = t.open+1, t.opened+1
 			if took := uptime() - began; took > overlapAfter {
-				// A longer pause would outlast the wait of a rolling restart.
-				d.calmAt = uptime() + clamp(2*took+random(4*took), 0, roundPauseMax)
+				d.calmAt = uptime() + calmPause(took)
 			}
 		}
 		// A member closes a new connection that stays silent.

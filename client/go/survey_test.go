@@ -74,16 +74,32 @@ func TestForeignAddress_BesideADeadOne_IsFinalAfterAWhile(t *testing.T) {
 	}
 }
 
-func TestLongPoll_LeavesTheLastConnection_WhenTheSpareIsShuttingDown(t *testing.T) {
-	for code, polls := range map[Code]bool{ErrDeadlineExceeded: true, errShuttingDown: false} {
+func TestLongPoll_LeavesTheLastConnection_WhileTheSpareIsDraining(t *testing.T) {
+	for _, status := range []int{http.StatusOK, http.StatusServiceUnavailable} {
 		d := newDirectory(nil, []string{"a:1", "b:1"})
 		d.shortestTTL, d.calmAt = time.Hour, forever
 		for _, each := range d.targets {
 			each.seen, each.open, each.idle = &view{}, 1, []*connection{{target: each}}
 		}
-		d.targets[1].err, d.targets[1].failedAt = &Error{Code: code}, uptime()
-		if link := d.find(&request{wait: confirmedPoll}, 0); (link != nil) != polls {
-			t.Errorf("after %v at the other member, the poll got %v", code, link)
+		for _, draining := range []string{"true", ""} {
+			header := http.Header{clusterHeader: {"1"}, "Coord-Draining": {draining}}
+			d.noteResponse(d.targets[1].idle[0], &http.Response{StatusCode: status, Header: header})
+			if link := d.find(&request{wait: confirmedPoll}, 0); (link != nil) != (draining == "") {
+				t.Fatalf("after %d with %v from the other member, the poll got %v", status, header, link)
+			}
 		}
+	}
+}
+
+func TestVerySlowHandshakes_SpreadAFleet_WithinTheWaitOfARollingRestart(t *testing.T) {
+	seconds := map[time.Duration]bool{}
+	for i := 0; i < 1000; i++ {
+		pause := calmPause(time.Minute)
+		if seconds[pause/time.Second] = true; pause+roundPauseMax >= 30*time.Second {
+			t.Fatalf("a pause of %v", pause)
+		}
+	}
+	if len(seconds) < 5 {
+		t.Errorf("all pauses end within %d s of each other", len(seconds))
 	}
 }

@@ -184,6 +184,7 @@ func (d *directory) succeed(t *target, wrote bool) {
 func (d *directory) fail(t *target, sent time.Duration, err *Error) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	t.draining = t.draining || err.Code == errShuttingDown // the head of a stream is older than the drain
 	// A member that still commits is only slow. Moving all connections would add to the load.
 	now, timedOut := uptime(), err.Code == ErrDeadlineExceeded
 	isSlow := timedOut && t.wroteAt > (sent+now)/2

@@ -92,6 +92,7 @@ const (
 	ErrWrongCluster     Code = "wrongCluster"
 
 	errLockCancelled Code = "lockCancelled"
+	errShuttingDown  Code = "shuttingDown"
 )
 
 func (c Code) Error() string { return "coord: " + string(c) }

@@ -75,18 +75,27 @@ func TestForeignAddress_BesideADeadOne_IsFinalAfterAWhile(t *testing.T) {
 }
 
 func TestLongPoll_LeavesTheLastConnection_WhileTheSpareIsDraining(t *testing.T) {
-	for _, status := range []int{http.StatusOK, http.StatusServiceUnavailable} {
+	respond := func(d *directory, status int, draining string) {
+		header := http.Header{clusterHeader: {"1"}, "Coord-Draining": {draining}}
+		d.noteResponse(d.targets[1].idle[0], &http.Response{StatusCode: status, Header: header})
+	}
+	for sign, show := range map[string]func(*directory){
+		"a greeting":         func(d *directory) { respond(d, http.StatusOK, "true") },
+		"a refusal":          func(d *directory) { respond(d, http.StatusServiceUnavailable, "true") },
+		"the end of a watch": func(d *directory) { d.fail(d.targets[1], uptime(), &Error{Code: errShuttingDown}) },
+	} {
 		d := newDirectory(nil, []string{"a:1", "b:1"})
 		d.shortestTTL, d.calmAt = time.Hour, forever
 		for _, each := range d.targets {
 			each.seen, each.open, each.idle = &view{}, 1, []*connection{{target: each}}
 		}
-		for _, draining := range []string{"true", ""} {
-			header := http.Header{clusterHeader: {"1"}, "Coord-Draining": {draining}}
-			d.noteResponse(d.targets[1].idle[0], &http.Response{StatusCode: status, Header: header})
-			if link := d.find(&request{wait: confirmedPoll}, 0); (link != nil) != (draining == "") {
-				t.Fatalf("after %d with %v from the other member, the poll got %v", status, header, link)
-			}
+		if show(d); d.find(&request{wait: confirmedPoll}, 0) != nil {
+			t.Fatalf("after %s, the poll took the last connection", sign)
+		}
+		respond(d, http.StatusOK, "")
+		d.fail(d.targets[1], uptime(), &Error{Code: ErrDeadlineExceeded})
+		if d.find(&request{wait: confirmedPoll}, 0) == nil {
+			t.Errorf("after %s, the poll still waits when the drain has ended", sign)
 		}
 	}
 }

@@ -319,9 +319,9 @@ ExitCode user_revoke(Context& context, const GrantArguments& arguments) {
 }
 
 ExitCode auth_enable(Context& context) {
-  const ExitCode code = report_auth_change(
-      context.out(), context.client().enable_auth(), json_object().boolean("enabled", true),
-      "access control is on", "to anyone for as long as the leader is out of reach");
+  const ExitCode code = report_auth_change(context.out(), context.client().enable_auth(),
+                                           json_object().boolean("enabled", true),
+                                           "access control is on", "to anyone until caught up");
   if (code == ExitCode::kOk) {
     context.out().note("clients now need --user, COORDCTL_TOKEN or a user's certificate");
   }

@@ -86,7 +86,7 @@ struct Evicted {
 // The result of a change to users, roles or access control.
 struct AuthChanged {
   // Names of the members that did not confirm the change in time. They may serve local reads and
-  // watches by the old rules for up to 5 s more.
+  // watches by the old rules for up to 5 s more, or after enable_auth() until they have caught up.
   std::vector<std::string> unconfirmed = {};
   // Set only by ensure_user().
   bool existed = false;

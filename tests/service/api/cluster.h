@@ -77,7 +77,7 @@ class TestMember final : public raft::PeerLinks, HostPeers, HostDisk, HostProces
   bool lags = false;
   // If set, the member rejects writes with this error.
   std::optional<Error> refuse_writes;
-  // If set, its store is nearly full.
+  // If set, its store is nearly full, and has access control off on the disk.
   bool checkpoint_lags = false;
   // What it reports as the start of its process.
   Instant started;
@@ -107,7 +107,7 @@ class TestMember final : public raft::PeerLinks, HostPeers, HostDisk, HostProces
     return Result<raft::Log::Slice>(make_error(ErrorCode::kCompacted, "there is no disk"));
   }
   std::string why_no_snapshot() override { return {}; }
-  bool access_control_is_durable() override { return true; }
+  bool access_control_is_durable() override { return !checkpoint_lags || !api().gate.enabled(); }
   void inform(const std::string&) override {}
   void warn(const std::string&) override {}
   Result<std::string> log_level(std::string_view) override {

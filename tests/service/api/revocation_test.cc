@@ -203,6 +203,17 @@ TEST(Enable, IsRefused_NamingTheMemberThatIsCutOff) {
   EXPECT_FALSE(secured.leader.api().gate.enabled());
 }
 
+TEST(Enable, NamesTheMember_ThatARestartWouldOpenAgain) {
+  for (const bool leads : {false, true}) {
+    SecuredCluster secured(3);
+    TestMember& member = leads ? secured.leader : secured.cluster.follower();
+    member.checkpoint_lags = true;
+    ASSERT_EQ(secured.root.enable(), "ok");
+    ASSERT_TRUE(member.api().gate.enabled());
+    EXPECT_THAT(secured.root.unconfirmed, ElementsAre(member.api().name_of(member.id())));
+  }
+}
+
 TEST(Enable, HoldsAtANewMember_ThatHasAppliedNothing) {
   SecuredCluster secured(1);
   secured.enable();

@@ -117,14 +117,23 @@ kj::Promise<Result<Revision>> send_probe(schema::Kv::Client kv, Probe probe) {
   return request.send().then([](auto&& response) { return revision_served(response); });
 }
 
-bool may_lag(const Tenant& tenant, Host member, Instant began, Revision revision) {
-  if (!may_have_missed(member, tenant.reply)) return false;
-  return began <= *tenant.revoked + kRevocationLag ||
-         (may_have_missed(member, tenant.enabling.reply) && revision <= tenant.enabling.revision);
+struct SentProbe {
+  Host member;
+  Probe probe;
+  Instant began;
+  bool was_open;  // the member had access control off at the login
+};
+
+bool may_lag(const Tenant& tenant, const SentProbe& sent, Revision revision) {
+  if (sent.probe != Probe::kLocalGet || !may_have_missed(sent.member, tenant.reply)) return false;
+  if (sent.began <= *tenant.revoked + kRevocationLag) return true;
+  return sent.was_open && may_have_missed(sent.member, tenant.enabling.reply) &&
+         revision <= tenant.enabling.revision;
 }
 
-void check_probe(Simulation& simulation, const Tenant& tenant, Host member, Probe probe,
-                 Instant began, const Result<Revision>& served) {
+void check_probe(Simulation& simulation, const Tenant& tenant, const SentProbe& sent,
+                 const Result<Revision>& served) {
+  const auto [member, probe, began, was_open] = sent;
   const bool too_late = tenant.revoked && began > *tenant.revoked;
   if (!served.ok()) {
     if (served.error().code != ErrorCode::kPermissionDenied &&
@@ -138,7 +147,7 @@ void check_probe(Simulation& simulation, const Tenant& tenant, Host member, Prob
     }
   } else if (!too_late) {
     simulation.reached(Situation::kClusterAuthorized);
-  } else if (probe == Probe::kLocalGet && may_lag(tenant, member, began, *served)) {
+  } else if (may_lag(tenant, sent, *served)) {
     simulation.reached(Situation::kClusterRevocationLagged);
   } else {
     simulation.fail("{} serves request {} of {}, sent {} ms after the revocation was acknowledged",
@@ -176,12 +185,14 @@ rpc::Task<void> probe_connection(ClientHost& host, std::shared_ptr<const Tenant>
   watch.setSink(kj::heap<TenantSink>(host.simulation(), tenant));
   const auto watching = watch.send();
   while (keeps_probing(host, *tenant)) {
-    const auto probe = static_cast<Probe>(host.rng().below(4));
-    const Instant began = host.simulation().now();
+    const SentProbe sent{.member = member,
+                         .probe = static_cast<Probe>(host.rng().below(4)),
+                         .began = host.simulation().now(),
+                         .was_open = !login.getLogin().getEnabled()};
     // Each in a task of its own, so that local reads go on while the others wait for a quorum.
-    auto checked = send_probe(login.getServices().getKv(), probe)
-                       .then([&host, tenant, member, probe, began](const Result<Revision>& served) {
-                         check_probe(host.simulation(), *tenant, member, probe, began, served);
+    auto checked = send_probe(login.getServices().getKv(), sent.probe)
+                       .then([&host, tenant, sent](const Result<Revision>& served) {
+                         check_probe(host.simulation(), *tenant, sent, served);
                        });
     host.begin(checked.catch_([](kj::Exception&&) {}));
     auto pausing = host.think(milliseconds(tenant->revoking && !tenant->revoked ? 10 : 200))

@@ -258,6 +258,14 @@ TEST_F(Relayed, UrgentRenewal_WaitsForNoOther) {
   EXPECT_LT(cluster_.now() - sent, 2 * alone);
 }
 
+TEST_F(Relayed, UrgentRenewals_ShareNoRequest) {
+  auto first = send_renewal(clients_[0], 2, true);
+  auto second = send_renewal(clients_[1], 1, true);
+  EXPECT_EQ(last_verdict(cluster_.wait(kj::mv(first))), "ok");
+  EXPECT_EQ(last_verdict(cluster_.wait(kj::mv(second))), "ok");
+  EXPECT_EQ(requests_, 2u);
+}
+
 TEST_F(Relayed, Renewal_PassesAFloodOfWritesThatTheLeaderRefuses) {
   secured_.leader.log().held = follower_.log().held = true;
   Applier& applier = secured_.leader.applier();

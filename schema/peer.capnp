@@ -139,19 +139,19 @@ struct MemberCondition {
   noSnapshot @5 :Text;        # human-readable: why it cannot take the leader's snapshot
   memberList @6 :Text;        # the members in its cluster file; empty: it has no such file
   clusterFileProblem @7 :Text;  # as in Api.MemberProgress
-  # For the choice of a leader: see service/replica/succession.h. Version 0.2 sends none of these.
+  # For the choice of a leader: see service/health/succession.h. Version 0.2 sends none of these.
   priority @8 :UInt32;
   draining @9 :Bool;
   stopping @10 :Bool;
   leader @11 :UInt64;         # the one that it knows
   uptimeMs @12 :UInt64;
-  # Version 0.4 sends none of these. The first two are explained in service/replica/fitness.h.
+  # Version 0.4 sends none of these. The first two are explained in service/health/fitness.h.
   stallMs @13 :UInt32;
   logWriteMs @14 :UInt32;
   wallMs @15 :UInt64;         # its machine's clock, since 1970
   # Version 0.5 sends neither of these.
   expired @16 :Bool;          # a certificate that one of its ports requires has expired
-  commitsNothing @17 :Bool;   # it leads: see service/replica/commit_watch.h
+  commitsNothing @17 :Bool;   # it leads: see service/health/commit_watch.h
 
   enum Room { enough @0; short @1; none @2; }
 }

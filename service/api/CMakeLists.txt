@@ -48,4 +48,4 @@ coord_library(
     status_calls.cc
     target_configuration.cc
     upgrade_calls.cc
-  DEPS service_auth service_state service_watch service_replica raft_node schema schema_rpc)
+  DEPS service_auth service_state service_watch service_upkeep raft_node schema schema_rpc)

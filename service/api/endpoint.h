@@ -16,13 +16,13 @@
 
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
+#include "service/admission/pools.h"
+#include "service/admission/request_limits.h"
 #include "service/api/direct_calls.h"
 #include "service/api/profile.h"
 #include "service/api/tree/feed.h"
 #include "service/auth/secrets.h"
 #include "service/replica/clock.h"
-#include "service/replica/pools.h"
-#include "service/replica/request_limits.h"
 #include "service/watch/shared_watches.h"
 
 namespace coord::service {

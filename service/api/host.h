@@ -17,7 +17,7 @@
 #include "raft/storage/log.h"
 #include "schema/peer.capnp.h"
 #include "service/api/profile.h"
-#include "service/replica/cluster_space.h"
+#include "service/health/cluster_space.h"
 
 namespace coord::service {
 

@@ -14,7 +14,7 @@
 #include "service/api/codec.h"
 #include "service/api/forward.h"
 #include "service/api/service.h"
-#include "service/replica/lease_keeper.h"
+#include "service/upkeep/lease_keeper.h"
 
 namespace coord::service {
 

@@ -15,7 +15,7 @@
 #include "service/api/forward.h"
 #include "service/api/service.h"
 #include "service/replica/commands.h"
-#include "service/replica/compactor.h"
+#include "service/upkeep/compactor.h"
 
 namespace coord::service {
 

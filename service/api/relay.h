@@ -16,8 +16,8 @@
 #include "raft/base/result.h"
 #include "schema/peer.capnp.h"
 #include "schema/rpc/task.h"
+#include "service/admission/scheduler.h"
 #include "service/api/direct_calls.h"
-#include "service/replica/scheduler.h"
 
 namespace coord::service {
 

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "service/replica/scheduler.h"
+#include "service/admission/scheduler.h"
 #include "service/state/range.h"
 
 namespace coord::service {

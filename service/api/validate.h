@@ -12,7 +12,7 @@
 #include "raft/base/types.h"
 #include "schema/coord.capnp.h"
 #include "schema/limits.h"
-#include "service/replica/request_limits.h"
+#include "service/admission/request_limits.h"
 #include "service/state/state.h"
 
 namespace coord::service {

@@ -6,7 +6,7 @@
 
 #include "service/api/activity/client_activity.h"
 #include "service/api/connection.h"
-#include "service/replica/compactor.h"
+#include "service/upkeep/compactor.h"
 #include "service/watch/watch_hub.h"
 
 namespace coord::service {

@@ -6,7 +6,7 @@
 //   above 3/8  stalled holders are evicted, the largest first
 //   above 1/2  has_room() is false: large reads wait
 //   above 5/8  requests over 1 KiB take turns, as large ones always do (request_queue.h)
-//   above all  holders are evicted at once, those of the largest client first (replica/pools.h)
+//   above all  holders are evicted at once, those of the largest client first (admission/pools.h)
 //
 // Responses to writes and watch events cannot be refused, so the upper half is left to them and to
 // one large range. A read that waits for room holds no response, and does not wait for the memory
@@ -26,8 +26,8 @@
 #include "raft/base/limits.h"
 #include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
+#include "service/admission/pools.h"
 #include "service/frontend/request_queue.h"
-#include "service/replica/pools.h"
 
 namespace coord::frontend {
 

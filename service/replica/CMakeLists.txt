@@ -1,31 +1,3 @@
-coord_library(
-  service_replica
-  SOURCES
-    applier.cc
-    client_quotas.cc
-    cluster_space.cc
-    commands.cc
-    compactor.cc
-    delete_finisher.cc
-    digest_checker.cc
-    events/event.cc
-    events/event_log.cc
-    events/leader_changes.cc
-    feature_levels.cc
-    fitness.cc
-    fitness_monitor.cc
-    leader_tracker.cc
-    lease_deadlines.cc
-    lease_keeper.cc
-    lock_waiters.cc
-    peer_clocks.cc
-    peer_table.cc
-    pools.cc
-    prefix_quotas.cc
-    quota_checks.cc
-    read_barrier.cc
-    request_stats.cc
-    scheduler.cc
-    succession.cc
-    write_window.cc
-  DEPS service_state raft_node schema schema_rpc absl::flat_hash_map)
+coord_library(service_replica
+  SOURCES applier.cc commands.cc digest_checker.cc leader_tracker.cc read_barrier.cc
+  DEPS service_state raft_node schema schema_rpc)

@@ -16,7 +16,7 @@ coord_library(service_server
           membership/roster_step.cc
   DEPS service_api service_backup service_directory service_etcd service_http service_metrics
        service_etcd_snapshot service_zookeeper service_zookeeper_words
-       service_replica service_migration service_state service_store service_watch raft_node
+       service_upkeep service_migration service_state service_store service_watch raft_node
        raft_storage raft_transport raft_base schema schema_rpc spdlog::spdlog CLI11::CLI11)
 target_compile_definitions(service_server PRIVATE COORD_VERSION="${PROJECT_VERSION}")
 
@@ -24,7 +24,7 @@ add_executable(coordd main.cc)
 coord_optimize_little(coordd)
 # The linker keeps the first copy of an inline function, so the optimized code comes first.
 foreach(library raft_core raft_node raft_storage raft_transport schema_rpc service_api service_auth service_etcd
-                service_frontend service_http service_replica service_state service_store service_watch
+                service_frontend service_http service_upkeep service_state service_store service_watch
                 service_zookeeper)
   target_sources(coordd PRIVATE $<TARGET_OBJECTS:${library}>)
 endforeach()

@@ -20,7 +20,7 @@ namespace coord::service {
 class Keyspace;
 using ClockReading = LeaseTime::Reading;
 
-// Two leaders' clocks may differ by this much without being corrected (replica/peer_clocks.h).
+// Two leaders' clocks may differ by this much without being corrected (health/peer_clocks.h).
 inline constexpr std::int64_t kClockJumpMs = 5000;
 
 inline std::int64_t clock_offset(ClockReading reading) {

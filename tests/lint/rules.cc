@@ -64,18 +64,31 @@ const std::vector<Row>& table() {
        {"capnp", "kj", "fmt", "absl"}},
       {"service/replica",
        {"raft/base", "raft/core", "raft/node", "service/state", "schema", "schema/rpc"},
+       {"capnp", "kj", "fmt"}},
+      {"service/admission",
+       {"raft/base", "raft/core", "raft/node", "service/state", "service/replica", "schema",
+        "schema/rpc"},
+       {"capnp", "kj", "fmt"}},
+      {"service/health",
+       {"raft/base", "raft/core", "raft/node", "service/state", "service/replica", "schema",
+        "schema/rpc"},
+       {"capnp", "kj", "fmt"}},
+      {"service/upkeep",
+       {"raft/base", "raft/core", "raft/node", "service/state", "service/replica",
+        "service/admission", "service/health", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt", "absl"}},
       {"service/auth",
-       {"raft/base", "raft/core", "service/state", "service/replica", "service/store/worker.h",
-        "schema", "schema/rpc"},
+       {"raft/base", "raft/core", "service/state", "service/replica", "service/admission",
+        "service/store/worker.h", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt", "openssl", "argon2", "xcrypt", "cjose", "posix"}},
       {"service/api",
        {"raft/base", "raft/core", "raft/node", "service/state", "service/watch", "service/replica",
-        "service/auth", "schema", "schema/rpc", "raft/storage/log.h"},
+        "service/admission", "service/health", "service/upkeep", "service/auth", "schema",
+        "schema/rpc", "raft/storage/log.h"},
        {"capnp", "kj", "fmt"}},
       // The front ends reach the state only through the API's capabilities.
       {"service/frontend",
-       {"raft/base", "service/api/endpoint.h", "service/replica/pools.h", "schema", "schema/rpc"},
+       {"raft/base", "service/api/endpoint.h", "service/admission/pools.h", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt", "openssl"}},
       {"service/http",
        {"raft/base", "service/api/endpoint.h", "service/frontend", "schema", "schema/rpc"},
@@ -209,11 +222,11 @@ bool is_ours(std::string_view header) {
 // node.
 bool is_endpoint(std::string_view path) {
   static const std::set<std::string_view> headers = {
-      "service/api/endpoint.h",  "service/api/direct_calls.h",
-      "service/api/profile.h",   "service/watch/shared_watches.h",
-      "service/api/tree/feed.h", "service/auth/secrets.h",
-      "service/replica/clock.h", "service/replica/request_limits.h",
-      "service/replica/pools.h"};
+      "service/api/endpoint.h",   "service/api/direct_calls.h",
+      "service/api/profile.h",    "service/watch/shared_watches.h",
+      "service/api/tree/feed.h",  "service/auth/secrets.h",
+      "service/replica/clock.h",  "service/admission/request_limits.h",
+      "service/admission/pools.h"};
   return headers.contains(path);
 }
 

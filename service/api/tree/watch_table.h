@@ -19,8 +19,8 @@
 #include <utility>
 #include <vector>
 
+#include "service/admission/client_quotas.h"
 #include "service/api/tree/feed.h"
-#include "service/replica/client_quotas.h"
 #include "service/replica/clock.h"
 
 namespace coord::service {

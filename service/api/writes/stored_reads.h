@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "schema/coord.capnp.h"
-#include "service/replica/scheduler.h"
+#include "service/admission/scheduler.h"
 #include "service/state/command_reader.h"
 #include "service/state/state.h"
 

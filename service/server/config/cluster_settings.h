@@ -9,8 +9,8 @@
 #include <string>
 
 #include "raft/base/result.h"
+#include "service/admission/quota_lists.h"
 #include "service/api/host.h"
-#include "service/replica/quota_lists.h"
 #include "service/server/config/config.h"
 #include "service/server/config/settings.h"
 

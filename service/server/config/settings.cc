@@ -16,7 +16,7 @@
 #include "raft/base/text.h"
 #include "schema/limits.h"
 #include "schema/rpc/net/socket_address.h"
-#include "service/replica/request_limits.h"
+#include "service/admission/request_limits.h"
 #include "service/server/config/addresses.h"
 #include "service/server/config/config.h"
 #include "service/server/config/settings_file.h"

@@ -9,11 +9,11 @@
 
 #include "raft/node/durable_log.h"
 #include "service/api/context.h"
-#include "service/replica/compactor.h"
 #include "service/server/disk/ballast.h"
 #include "service/server/disk/checkpoints.h"
 #include "service/server/disk/disk_space.h"
 #include "service/server/disk/storage.h"
+#include "service/upkeep/compactor.h"
 
 namespace coord::service {
 

@@ -17,7 +17,7 @@
 #include "raft/base/limits.h"
 #include "raft/base/result.h"
 #include "raft/core/message.h"
-#include "service/replica/cluster_space.h"
+#include "service/health/cluster_space.h"
 #include "service/store/store.h"
 
 namespace coord::service {

@@ -1,5 +1,5 @@
 // History retention and compaction.
-#include "service/replica/compactor.h"
+#include "service/upkeep/compactor.h"
 
 #include <fmt/format.h>
 #include <gmock/gmock.h>

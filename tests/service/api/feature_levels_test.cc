@@ -1,5 +1,5 @@
 // The cluster's feature level during a rolling upgrade.
-#include "service/replica/feature_levels.h"
+#include "service/health/feature_levels.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

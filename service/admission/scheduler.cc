@@ -1,0 +1,234 @@
+#include "service/admission/scheduler.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace coord::service {
+
+namespace {
+
+// Reads that may take turns with more than kSmallBytes held. Each holds up to two responses' worth.
+constexpr long kHoldersMax = 8;
+// Limit per queue: one connection's, or a whole lane's.
+constexpr std::size_t kQueuedCallsMax = 16 * 1024;
+constexpr std::size_t kIdleSendersKept = 64;
+// An entry lost in a leader change may stay pending until its deadline; do not wait that long.
+constexpr Duration kBulkWaitMax = seconds(1);
+// A slower bulk entry has blocked the members. They get a pause of twice the excess, to serve what
+// arrived meanwhile, before the next one blocks them again.
+constexpr Duration kBulkTimeUsual = milliseconds(50);
+constexpr Duration kBulkPauseMax = milliseconds(300);
+// Interleaved reads would all miss their deadlines together, so a started read may finish.
+constexpr Duration kStartedReadMax = std::chrono::hours(1);
+
+std::size_t index_of(Lane lane) {
+  return static_cast<std::size_t>(lane);
+}
+
+Error queued_too_long() {
+  Error error =
+      make_error(ErrorCode::kOverloaded, "too many large requests are queued before this one");
+  error.retry_after = milliseconds(50);
+  return error;
+}
+
+Error no_room() {
+  Error error = make_error(ErrorCode::kOverloaded,
+                           "this member's memory for clients is in use (client-memory)");
+  error.retry_after = milliseconds(50);
+  return error;
+}
+
+kj::Maybe<kj::Promise<void>> ask(const Flow::Backlog& backlog) {
+  if (!backlog) return nullptr;
+  return backlog();
+}
+
+}  // namespace
+
+Scheduler::Scheduler(Committer& committer, Clock clock, std::size_t records_per_turn)
+    : committer_(committer), clock_(std::move(clock)), records_per_turn_(records_per_turn) {}
+
+rpc::Task<Status> Scheduler::read(Flow& flow, Lane lane, Instant deadline,
+                                  std::function<Slice(Lane)> read) {
+  bool at_once = lane == Lane::kSmall && is_idle(flow, Lane::kLarge);
+  if (at_once) lane = Lane::kLarge;
+  if (lane == Lane::kSmall || lane == Lane::kEstimates) at_once = is_idle(flow, lane);
+  Place place;
+  bool was_late = false;
+  for (;;) {
+    if (!std::exchange(at_once, false)) {
+      auto entering = enter(flow, lane, deadline, place);
+      const Status entered = co_await std::move(entering);
+      if (!entered.ok()) co_return entered;
+    }
+    Budget& budget = budgets_[index_of(lane)];
+    timer_.start();
+    KJ_DEFER(budget.time += timer_.stop());
+    const Slice slice = read(lane);
+    const bool discarded = lane == Lane::kSmall && !slice.done;
+    budget.spent += slice.records + (discarded ? 0 : slice.bytes / kBytesPerRecord);
+    if (slice.done) co_return Status::success();
+    if (discarded) {
+      place = {};
+      // It may only have been preempted, or have waited for a page that is now in memory.
+      if (was_late || !timer_.is_over()) lane = Lane::kLarge;
+      was_late = true;
+      continue;
+    }
+    deadline = clock_.now() + kStartedReadMax;
+    // A read that is filling its response keeps its place: it ends within a few slices, and taking
+    // turns would keep a partial response in memory for every connection in the queue.
+    // A sorted read, or one from a slow disk, holds memory for long, so some of those do take
+    // turns.
+    const bool holds = slice.bytes_held > kSmallBytes;
+    if (holds && holders_.use_count() <= kHoldersMax) place.holding = holders_;
+    if (slice.bytes <= kSmallBytes && (!holds || place.holding)) place.in_lane.reset();
+  }
+}
+
+template <class T>
+kj::Promise<T> Scheduler::until(Instant deadline, kj::Promise<T> promise) {
+  auto timeout = clock_.timer.afterDelay(to_kj(deadline - clock_.now())).then([] { return T(); });
+  return waits_.wrap(promise.exclusiveJoin(kj::mv(timeout)));
+}
+
+kj::Promise<bool> Scheduler::in_time(Instant deadline, kj::Promise<void> promise) {
+  return until(deadline, promise.then([] { return true; }));
+}
+
+rpc::Task<Status> Scheduler::enter(Flow& flow, Lane lane, Instant deadline, Place& place) {
+  Budget& budget = budgets_[index_of(lane)];
+  if (place.in_flow == nullptr) {
+    auto guard = co_await lock(flow.reads[index_of(lane)], deadline);
+    if (!guard) co_return guard.error();
+    place.in_flow = std::move(*guard);
+    auto backlog = ask(flow.backlog);
+    KJ_IF_MAYBE (taken, backlog) {
+      auto waiting = in_time(deadline, kj::mv(*taken));
+      const bool has_read = co_await kj::mv(waiting);
+      if (!has_read) co_return queued_too_long();
+    }
+  }
+  while (place.in_lane == nullptr) {
+    auto guard = co_await lock(budget.queue, deadline);
+    if (!guard) co_return guard.error();
+    place.in_lane = std::move(*guard);
+    if (lane != Lane::kLarge) break;
+    // Only at the head of the lane, because the reads before it may have taken the room.
+    auto room = ask(flow.room);
+    KJ_IF_MAYBE (freed, room) {
+      place.in_lane.reset();
+      auto waiting = in_time(deadline, kj::mv(*freed));
+      const bool has_room = co_await kj::mv(waiting);
+      if (!has_room) co_return no_room();
+    }
+  }
+  while (!has_budget(budget)) {
+    auto next_turn = waits_.wrap(clock_.timer.afterDelay(0 * kj::NANOSECONDS));
+    co_await kj::mv(next_turn);
+    refill(budget);
+  }
+  co_return Status::success();
+}
+
+bool Scheduler::is_idle(const Flow& flow, Lane lane) {
+  Budget& budget = budgets_[index_of(lane)];
+  return !budget.queue.locked() && has_budget(budget) && !flow.reads[index_of(lane)].locked() &&
+         ask(flow.backlog) == nullptr && ask(flow.room) == nullptr;
+}
+
+bool Scheduler::has_budget(Budget& budget) {
+  if (budget.turn != clock_.now()) refill(budget);
+  return budget.spent < records_per_turn_ && budget.time < SliceTimer::kSliceTime;
+}
+
+void Scheduler::refill(Budget& budget) {
+  budget.turn = clock_.now();
+  budget.time = {};
+  budget.spent -= std::min(budget.spent, records_per_turn_);
+}
+
+rpc::Task<Status> Scheduler::estimate(std::string_view sender, Instant deadline,
+                                      std::function<Slice()> slice) {
+  // A sender's estimates share a flow, so each slice queues again.
+  for (bool done = false; !done;) {
+    auto reading = read(estimates_of(sender), Lane::kEstimates, deadline, [&](Lane) {
+      Slice cost = slice();
+      done = std::exchange(cost.done, true);
+      return cost;
+    });
+    const Status status = co_await std::move(reading);
+    if (!status.ok()) co_return status;
+  }
+  co_return Status::success();
+}
+
+Flow& Scheduler::estimates_of(std::string_view sender) {
+  if (const auto found = estimates_.find(sender); found != estimates_.end()) return found->second;
+  if (estimates_.size() >= senders_max_) {
+    std::erase_if(estimates_, [](const auto& each) {
+      return !each.second.reads[index_of(Lane::kEstimates)].locked();
+    });
+    senders_max_ = 2 * estimates_.size() + kIdleSendersKept;
+  }
+  return estimates_[std::string(sender)];
+}
+
+rpc::Task<Status> Scheduler::await_room(Flow& flow, Instant deadline) {
+  while (true) {
+    auto blocked = ask(flow.backlog);
+    const bool by_backlog = blocked != nullptr;
+    if (!by_backlog) blocked = ask(flow.room);
+    if (blocked == nullptr) co_return Status::success();
+    auto waiting = in_time(deadline, kj::mv(blocked).orDefault(kj::Promise<void>(kj::READY_NOW)));
+    const bool freed = co_await kj::mv(waiting);
+    if (!freed) co_return by_backlog ? queued_too_long() : no_room();
+  }
+}
+
+rpc::Task<Status> Scheduler::await_grant(WriteWindow::Permit& permit, Instant deadline) {
+  if (permit.granted()) co_return Status::success();
+  auto waiting = in_time(deadline, permit.when_granted());
+  co_await kj::mv(waiting);
+  if (permit.granted() && clock_.now() < deadline) co_return Status::success();
+  permit.finish();
+  Error error =
+      make_error(ErrorCode::kOverloaded, "the writes before this one did not commit in time");
+  error.retry_after = milliseconds(50);
+  co_return error;
+}
+
+rpc::Task<Result<CommandResults>> Scheduler::commit_bulk(Bytes command, Instant deadline) {
+  auto guard = co_await lock(bulk_, deadline);
+  if (!guard) co_return guard.error();
+  if (bulk_pause_ > Duration(0)) {
+    // From the next turn on: timers count from the start of this one, which was long.
+    auto pausing = waits_.wrap(clock_.timer.afterDelay(0 * kj::NANOSECONDS).then([this] {
+      return clock_.timer.afterDelay(to_kj(std::exchange(bulk_pause_, {})));
+    }));
+    co_await kj::mv(pausing);
+  }
+  // Unlike now(), this clock also runs within the turn that applies the entry.
+  const Instant proposed = clock_.boot_clock();
+  const auto unlock_late = clock_.timer.afterDelay(to_kj(kBulkWaitMax))
+                               .then([&guard] { (*guard).reset(); })
+                               .eagerlyEvaluate(nullptr);
+  auto committing = committer_.commit(std::move(command), deadline);
+  auto applied = co_await kj::mv(committing);
+  const Duration excess = clock_.boot_clock() - proposed - window_.idle_time() - kBulkTimeUsual;
+  bulk_pause_ = std::min(2 * excess, kBulkPauseMax);
+  co_return applied;
+}
+
+rpc::Task<Result<rpc::FifoMutex::Guard>> Scheduler::lock(rpc::FifoMutex& mutex, Instant deadline) {
+  rpc::FifoMutex::Guard guard = mutex.try_lock();
+  if (guard == nullptr && mutex.waiters() < kQueuedCallsMax) {
+    auto locking = until(deadline, mutex.lock());
+    guard = co_await kj::mv(locking);
+  }
+  if (guard == nullptr) co_return queued_too_long();
+  co_return guard;
+}
+
+}  // namespace coord::service

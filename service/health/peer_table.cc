@@ -1,0 +1,137 @@
+#include "service/health/peer_table.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace coord::service {
+
+namespace {
+// A busy or distant member keeps its entry. A dead one loses it sooner, with its connection.
+constexpr Duration kAnswerTimeMax = seconds(2);
+// Fills a packet of Ethernet. LeaderTracker and CommitWatch notice the loss of larger messages.
+constexpr unsigned kTrialBytes = 1500;
+}  // namespace
+
+Vitals decode_vitals(schema::MemberCondition::Reader condition) {
+  Vitals vitals{.stall = milliseconds(condition.getStallMs()),
+                .log_write = milliseconds(condition.getLogWriteMs()),
+                .expired = condition.getExpired()};
+  for (const std::uint64_t other : condition.getUnreached()) {
+    if (vitals.unreached.size() == 2 * limits::kVotersMax) break;
+    vitals.unreached.emplace_back(other);
+  }
+  // The reason is given from the first warning on.
+  if (condition.getNoRoom().size() > 0) vitals.room = Vitals::Room::kLittle;
+  if (condition.getRoom() == schema::MemberCondition::Room::NONE) vitals.room = Vitals::Room::kNone;
+  return vitals;
+}
+
+void PeerTable::poll() {
+  const bool leads = deps_.node.role() == raft::RoleName::kLeader;
+  const raft::Configuration configuration = deps_.node.status().configuration;
+  for (auto next = reports_.begin(); next != reports_.end();) {
+    const MemberId member = (next++)->first;
+    if (!(leads ? configuration.contains(member) : configuration.is_voter(member))) set(member, {});
+  }
+  polls_.add(refresh(leads ? Scope::kMembers : Scope::kVoters,
+                     std::max(kAnswerTimeMax, deps_.election_timeout)));
+  std::erase_if(trials_, [&](const auto& entry) { return !configuration.is_voter(entry.first); });
+  for (const auto& [member, report] : reports_) {
+    if (configuration.is_voter(member)) try_link(member);
+  }
+}
+
+void PeerTable::try_link(MemberId voter) {
+  if (deps_.clock.now() < trials_[voter].due) return;
+  auto service = deps_.bulk_service(voter);
+  KJ_IF_MAYBE (capability, service) {
+    trials_[voter].due = Instant::max();
+    auto request = capability->castAs<schema::Forward>().conditionRequest();
+    request.initPadding(kTrialBytes);
+    auto failed = [this, voter](kj::Exception&& broken) {
+      Trial& trial = trials_[voter];
+      trial.failed = broken.getType() == kj::Exception::Type::DISCONNECTED;
+      trial.due = deps_.clock.now() + trial.pause.next();
+    };
+    polls_.add(
+        request.send().then([this, voter](auto&&) { trials_.erase(voter); }, kj::mv(failed)));
+  }
+}
+
+bool PeerTable::reaches(MemberId voter) const {
+  return is_connected(voter) && !(trials_.contains(voter) && trials_.at(voter).failed);
+}
+
+kj::Promise<void> PeerTable::refresh(Scope scope, Duration timeout) {
+  const raft::CoreStatus core = deps_.node.status();
+  kj::Vector<kj::Promise<void>> answers;
+  for (const MemberId member : core.configuration.members()) {
+    if (member != core.self && (scope == Scope::kMembers || core.configuration.is_voter(member)))
+      answers.add(ask(member, timeout));
+  }
+  return kj::joinPromises(answers.releaseAsArray());
+}
+
+kj::Promise<void> PeerTable::ask(MemberId member, Duration timeout) {
+  auto service = deps_.peer_service(member);
+  KJ_IF_MAYBE (capability, service) {
+    const Instant now = deps_.clock.now();
+    auto asked = capability->castAs<schema::Forward>().conditionRequest().send();
+    return deps_.clock.timer.timeoutAfter(to_kj(timeout), kj::mv(asked))
+        .then([this, member, now](auto&& answer) { note(member, answer.getCondition(), now); },
+              [this, member, now](kj::Exception&& broken) {
+                if (broken.getType() != kj::Exception::Type::UNIMPLEMENTED) return set(member, {});
+                note(member, {}, now);  // the first release does not implement this call
+              })
+        .eagerlyEvaluate(nullptr);
+  }
+  set(member, {});
+  return kj::READY_NOW;
+}
+
+void PeerTable::note(MemberId member, schema::MemberCondition::Reader condition, Instant asked) {
+  const raft::CoreStatus core = deps_.node.status();
+  const Instant now = deps_.clock.now();
+  PeerReport report{.level = std::max<std::uint16_t>(1, condition.getLevel()),
+                    .room = condition.getRoom(),
+                    .no_room = condition.getNoRoom().cStr(),
+                    .member_list = condition.getMemberList().cStr(),
+                    .priority = condition.getPriority(),
+                    .draining = condition.getDraining(),
+                    .stopping = condition.getStopping(),
+                    .commits_nothing = condition.getCommitsNothing(),
+                    .leader = MemberId(condition.getLeader()),
+                    .vitals = decode_vitals(condition),
+                    .round_trip = now - asked};
+  if (condition.getUptimeMs() > 0) report.started = now - milliseconds(condition.getUptimeMs());
+  // Of the disk of version 0.4, only its leader knows something: whether it keeps up.
+  if (condition.getWallMs() == 0) {
+    report.vitals.log_write = Duration::max();
+    if (!core.peers.contains(member) || !core.peers.at(member).caught_up)
+      report.vitals.stall = Duration::max();
+  }
+  set(member, std::move(report));
+  if (deps_.clocks == nullptr || now - asked > PeerClocks::kTolerance / 2) return;
+  deps_.clocks->note(member, {.wall_ms = condition.getWallMs(), .boot = deps_.clock.boot_clock()},
+                     core.configuration.voters);
+}
+
+void PeerTable::set(MemberId member, std::optional<PeerReport> report) {
+  const auto previous = reports_.extract(member);
+  if (report) reports_.emplace(member, std::move(*report));
+  for (const Observer& notify : observers_) notify(member, previous ? &previous.mapped() : nullptr);
+}
+
+const PeerReport* PeerTable::find(MemberId member) const {
+  const auto found = reports_.find(member);
+  return found == reports_.end() ? nullptr : &found->second;
+}
+
+std::map<MemberId, PeerReport> PeerTable::voters() const {
+  const raft::Configuration configuration = deps_.node.status().configuration;
+  auto voters = reports_;
+  std::erase_if(voters, [&](const auto& entry) { return !configuration.is_voter(entry.first); });
+  return voters;
+}
+
+}  // namespace coord::service

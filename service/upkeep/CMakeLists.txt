@@ -1,0 +1,3 @@
+coord_library(service_upkeep
+  SOURCES compactor.cc delete_finisher.cc lease_deadlines.cc lease_keeper.cc lock_waiters.cc
+  DEPS service_admission service_health absl::flat_hash_map)

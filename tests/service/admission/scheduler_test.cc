@@ -1,0 +1,73 @@
+// The order in which the scheduler estimates writes.
+#include "service/admission/scheduler.h"
+
+#include <gtest/gtest.h>
+
+#include <list>
+#include <string>
+#include <utility>
+#include <vector>
+
+namespace coord::service {
+namespace {
+
+class SchedulerTest : public testing::Test, private Committer {
+ protected:
+  static constexpr std::size_t kRecordsPerTurn = 1000;
+
+  ~SchedulerTest() noexcept override {}
+
+  // Each estimate takes a whole turn.
+  void estimate(std::string name) {
+    const std::string& sender = senders_.emplace_back(std::move(name));
+    tasks_.push_back(scheduler_.estimate(sender, now() + seconds(60), [this, &sender] {
+      served_.push_back(sender);
+      return Scheduler::Slice{.records = kRecordsPerTurn};
+    }));
+  }
+
+  void run_turns(int count) {
+    for (int turn = 0; turn < count; ++turn) {
+      timer_.advanceTo(timer_.now() + kj::MILLISECONDS);
+      scope_.poll();
+    }
+  }
+
+  std::vector<std::string> served_;
+
+ private:
+  Stamp stamp() override { return {}; }
+  kj::Promise<Result<CommandResults>> commit(Bytes, Instant) override { return kj::NEVER_DONE; }
+  Instant now() const { return from_kj(timer_.now()); }
+
+  kj::EventLoop loop_;
+  kj::WaitScope scope_{loop_};
+  kj::TimerImpl timer_{kj::origin<kj::TimePoint>()};
+  Scheduler scheduler_{*this,
+                       Clock{.timer = timer_, .now = [this] { return now(); }, .wall_ms = {}},
+                       kRecordsPerTurn};
+  std::list<std::string> senders_;
+  std::list<rpc::Task<Status>> tasks_;
+};
+
+TEST_F(SchedulerTest, Estimate_OvertakesTheBacklogOfAnotherSender) {
+  for (int i = 0; i < 100; ++i) estimate("busy");
+  estimate("quiet");
+  run_turns(5);
+  served_.resize(4);
+  EXPECT_EQ(served_, (std::vector<std::string>{"busy", "busy", "quiet", "busy"}));
+}
+
+TEST_F(SchedulerTest, WaitingSender_KeepsItsQueue_WhenIdleOnesAreErased) {
+  constexpr std::size_t kOthers = 200;
+  for (int i = 0; i < 3; ++i) estimate("busy");
+  for (std::size_t i = 0; i < kOthers; ++i) estimate(std::to_string(i));
+  estimate("busy");
+  estimate("quiet");
+  run_turns(2 * kOthers);
+  ASSERT_EQ(served_.size(), kOthers + 5);
+  EXPECT_EQ(served_[kOthers + 2], "quiet");
+}
+
+}  // namespace
+}  // namespace coord::service

@@ -32,7 +32,6 @@ coord_library(
     writes/commit.cc
     writes/enter.cc
     writes/forward.cc
-    writes/merger.cc
     writes/serve.cc
     writes/stored_reads.cc
   COLD

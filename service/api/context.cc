@@ -183,7 +183,6 @@ void Context::set_limits(const RequestLimits& limits) {
 
 void Context::flush_relays() {
   renewal_relay.flush();
-  merger.flush();
   write_relay.flush();
 }
 

@@ -26,7 +26,6 @@
 #include "service/api/host.h"
 #include "service/api/relay.h"
 #include "service/api/validate.h"
-#include "service/api/writes/merger.h"
 #include "service/auth/audit_log.h"
 #include "service/auth/gate.h"
 #include "service/auth/login_throttle.h"
@@ -118,7 +117,7 @@ struct Context {
   // Sends the calls that this turn has gathered for the leader.
   void flush_relays();
   bool relays_need_flush() const {
-    return merger.needs_flush() || write_relay.needs_flush() || renewal_relay.needs_flush();
+    return write_relay.needs_flush() || renewal_relay.needs_flush();
   }
   // Fails all pending and future requests with kShuttingDown.
   void shut_down();
@@ -163,7 +162,6 @@ struct Context {
   Forwarder forwarder;
   WriteRelay write_relay{*this};
   RenewalRelay renewal_relay{*this};
-  WriteMerger merger{*this};
   ReadBarrier barrier;
   Scheduler scheduler;
   LockWaiters locks;

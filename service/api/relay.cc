@@ -97,9 +97,7 @@ class Relay<Params, Results>::Batch final {
            bytes_ + outgoing.bytes <= kSharedBytesMax;
   }
   bool has_call_of(const Flow* flow) const {
-    return std::ranges::any_of(parts_, [flow](const Part& part) {
-      return part.flow == flow || part.flow == nullptr || flow == nullptr;
-    });
+    return std::ranges::count(parts_, flow, &Part::flow) > 0;
   }
 
   // The answer is valid as long as the batch.

@@ -30,7 +30,7 @@ class Relay final {
  public:
   struct Outgoing {
     Instant deadline = {};
-    const Flow* flow = nullptr;  // of its connection; null: it may be of any
+    const Flow* flow = nullptr;  // calls with the same one keep their order
     std::size_t bytes = 0;       // of its parameters
     bool may_share = true;
   };

@@ -6,7 +6,6 @@
 #include <vector>
 
 #include "service/api/forward.h"
-#include "service/api/writes/merger.h"
 #include "service/api/writes/steps.h"
 #include "service/api/writes/stored_reads.h"
 
@@ -125,13 +124,16 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
     may_queue = may_queue || needed.level > kAutomaticLevel;
   }
   if (may_queue) outgoing.may_share = false;
-  const WriteMerger::Writes forwarded{.caller = caller,
-                                      .list = writes,
-                                      .outgoing = outgoing,
-                                      .tag = own ? own->tag() : 0,
-                                      .is_bulk = request.is_bulk};
+  const auto fill = [&](schema::Kv::WriteParams::Builder params) {
+    params.setOrigin(*caller->origin);
+    params.setDeadlineMs(api.remaining_ms(deadline));
+    params.setTag(own ? own->tag() : 0);
+    params.setBulk(request.is_bulk);
+    // As they are: only the leader has limits for them, and may know more of their fields.
+    params.setWrites(writes);
+  };
   try {
-    auto sent = api.merger.forward(kj::mv(leader), request.call(), forwarded);
+    auto sent = api.write_relay.forward(kj::mv(leader), request.call(), outgoing, std::cref(fill));
     // Hold the order guard only if the leader may queue this call, where later ones would overtake.
     if (!may_queue) in_order->reset();
     const Status answered = co_await std::move(sent);

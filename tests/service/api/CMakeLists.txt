@@ -7,7 +7,7 @@ coord_test(
           scheduling_test.cc compactor_test.cc digest_checker_test.cc etcd_origin_test.cc
           feature_levels_test.cc full_disk_test.cc kv_test.cc lease_time_test.cc lock_test.cc
           target_configuration_test.cc membership_test.cc relay_test.cc reload_test.cc
-          merger_test.cc snapshot_test.cc
+          snapshot_test.cc
           quota_test.cc validate_test.cc watch_test.cc
           activity_test.cc direct_calls_test.cc group_test.cc health_test.cc
           drain_test.cc login_test.cc revocation_test.cc rights_test.cc tree_test.cc

@@ -61,6 +61,7 @@ struct RequestLimits {
   std::size_t waiting_calls_max = 64 * 1024;
   // Keys that one slice of a scan examines before it yields to the loop.
   std::size_t scan_keys_per_slice = 2000;
+  std::size_t write_window_bytes = 0;  // zero: by measurement
   ClientLimits clients = {};
   PrefixLimits prefixes = {};
   TreeLimits tree = {};

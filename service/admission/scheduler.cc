@@ -216,7 +216,7 @@ rpc::Task<Result<CommandResults>> Scheduler::commit_bulk(Bytes command, Instant 
                                .eagerlyEvaluate(nullptr);
   auto committing = committer_.commit(std::move(command), deadline);
   auto applied = co_await kj::mv(committing);
-  const Duration excess = clock_.boot_clock() - proposed - window_.idle_time() - kBulkTimeUsual;
+  const Duration excess = clock_.boot_clock() - proposed - window_.typical_time() - kBulkTimeUsual;
   bulk_pause_ = std::min(2 * excess, kBulkPauseMax);
   co_return applied;
 }

@@ -7,21 +7,20 @@ namespace coord::service {
 
 namespace {
 
-// What the window itself may add to a write. The rest of the 50 ms is for the one call by which
-// each member exceeds its window.
-constexpr Duration kDelay = milliseconds(30);
+// The time that a write may take. Under any concurrency it also waits for the previous sync, and
+// syncs vary. A smaller window shortens neither, so the goal must be far above both.
+constexpr Duration kGoalMin = milliseconds(400);
+constexpr int kTypicalTimesPerGoal = 4;
+// The typical time includes the load of other members, whose goals could raise each other.
+constexpr Duration kGoalMax = milliseconds(1200);
 // With its origin, its entry's header and its answer, no call takes less.
 constexpr std::size_t kCallBytesMin = 512;
 // The largest call in each queue but the last. A request for a lock fits in the first.
 constexpr std::array kQueueCallBytes = {3 * limits::kKiB, 16 * limits::kKiB, 128 * limits::kKiB};
-// The idle time rises by this fraction of a difference, so that a few slow writes hardly move it.
-constexpr int kIdleTimeSteps = 16;
-// If no write meets the goal for this long, the disks or links may have become slower, so the idle
-// time is taken again. Under a load that never pauses, that could raise it without end.
-constexpr Duration kMissedGoalTime = seconds(30);
-constexpr Duration kRetakenTimeMax = milliseconds(250);
-// An abandoned call counts for this multiple of its expected time: other members share the log.
-constexpr int kAbandonedTimes = 8;
+// The typical time moves by this fraction of a difference, once in the time of a write.
+constexpr int kTypicalTimeSteps = 4;
+// Abandoned calls leave the window at one member's share of a slow link.
+constexpr Duration kAbandonedTimePerByte = microseconds(1);
 // Below the default deadline of the calls that wait meanwhile.
 constexpr Duration kAbandonedMax = seconds(3);
 
@@ -51,10 +50,15 @@ WriteWindow::WriteWindow(Clock clock)
 
 void WriteWindow::on_leader_changed() {
   ++epoch_;
-  idle_time_.reset();
+  typical_time_.reset();
   abandoned_.clear();
   bulk_.bytes = 0;
   for (Queue& queue : queues_) queue.bytes = 0;
+  grant_waiting();
+}
+
+void WriteWindow::fix_size(std::size_t bytes) {
+  fixed_bytes_ = bytes;
   grant_waiting();
 }
 
@@ -71,7 +75,7 @@ std::size_t WriteWindow::bytes() const {
 }
 
 Duration WriteWindow::goal() const {
-  return idle_time() + kDelay;
+  return std::clamp(kTypicalTimesPerGoal * typical_time(), kGoalMin, kGoalMax);
 }
 
 WriteWindow::Queue& WriteWindow::queue_for(Call call) {
@@ -102,13 +106,13 @@ void WriteWindow::grant_waiting() {
 void WriteWindow::abandon(const Permit& permit) {
   const Duration waited = clock_.now() - *permit.granted_at_;
   if (waited > goal() && &permit.queue_ != &bulk_) resize(permit, waited);
-  const auto windows = static_cast<Duration::rep>(1 + permit.in_flight_ / bytes_max());
   // One client that is interrupted must delay nobody.
   const std::size_t counted = abandoned_.empty() ? 0 : permit.bytes_;
   permit.queue_.bytes += counted;
+  const Instant start = abandoned_.empty() ? *permit.granted_at_ : abandoned_.back().counts_until;
+  const Duration time = static_cast<Duration::rep>(permit.bytes_) * kAbandonedTimePerByte;
   abandoned_.push_back(
-      {&permit.queue_, counted, *permit.granted_at_,
-       *permit.granted_at_ + std::min(kAbandonedTimes * windows * goal(), kAbandonedMax)});
+      {&permit.queue_, counted, *permit.granted_at_, start + std::min(time, kAbandonedMax)});
   sweeper_.wake();
 }
 
@@ -131,15 +135,12 @@ void WriteWindow::measure(const Permit& permit) {
     release_first_abandoned();
   const Instant now = clock_.now();
   const Duration time = std::max<Duration>(now - *permit.granted_at_, microseconds(1));
-  const bool is_outdated = now - met_goal_at_ >= kMissedGoalTime && time <= kRetakenTimeMax &&
-                           permit.in_flight_ <= 2 * kBytesMin;
-  if (!idle_time_ || time < *idle_time_ || is_outdated) {
-    idle_time_ = time;
-  } else if (permit.in_flight_ <= kQueueCallBytes[0]) {
-    // Not under load, or the goal would rise with the delay that it allows.
-    *idle_time_ += std::min(time - *idle_time_, kDelay) / kIdleTimeSteps;
+  // Not behind more bytes, or the goal would rise with the delay that it allows.
+  if (permit.in_flight_ - permit.bytes_ <= 2 * kBytesMin && *permit.granted_at_ >= sampled_at_) {
+    const Duration before = typical_time_.value_or(time);
+    typical_time_ = before + (time - before) / kTypicalTimeSteps;
+    sampled_at_ = now;
   }
-  if (time <= goal()) met_goal_at_ = now;
   resize(permit, time);
 }
 

@@ -1,5 +1,5 @@
 // Admission control for the writes of one member's clients. A renewal waits for all entries before
-// it, so the window admits only as many bytes as add about 50 ms to a write.
+// it, so the window admits only as many bytes as commit well within a TTL.
 //
 // The size follows from the times of whole calls. So it covers whatever is slowest, be that a link,
 // a disk or a loop, and it shrinks under the load that other members admit.
@@ -32,9 +32,11 @@ class WriteWindow final {
   static constexpr std::size_t kBytesMin = 128 * limits::kKiB;
   // The windows of seven members fit into the leader's log, so a burst waits instead of failing.
   static constexpr std::size_t kBytesMax = limits::kUncommittedBytesMax / 8;
+  // Enough for an ordinary burst. On a slow link it delays renewals once, by a few seconds.
+  static constexpr std::size_t kBytesAtStart = kBytesMax / 2;
 
   struct Call {
-    std::size_t bytes = 0;  // of its request and its result
+    std::size_t bytes = 0;  // of its request or its result
     // It will wait for other bulk entries (scheduler.h), so its time says nothing about the window.
     bool is_bulk = false;
     std::string_view sender = {};  // senders take turns in each queue
@@ -74,11 +76,13 @@ class WriteWindow final {
 
   // Stops counting the granted calls, which may wait for long now.
   void on_leader_changed();
-  // The nearest majority may be further away.
-  void on_voter_lost() { idle_time_.reset(); }
+  // Zero lets the size follow the measurements.
+  void fix_size(std::size_t bytes);
 
-  std::size_t bytes_max() const { return static_cast<std::size_t>(bytes_max_); }
-  Duration idle_time() const { return idle_time_.value_or(Duration(0)); }
+  std::size_t bytes_max() const {
+    return fixed_bytes_ != 0 ? fixed_bytes_ : static_cast<std::size_t>(bytes_max_);
+  }
+  Duration typical_time() const { return typical_time_.value_or(Duration(0)); }
   std::size_t waiting() const;
 
  private:
@@ -110,9 +114,10 @@ class WriteWindow final {
   std::array<Queue, 4> queues_;
   Queue bulk_;               // outside the window
   std::uint64_t epoch_ = 0;  // counts the changes of leader
-  double bytes_max_ = kBytesMin;
-  std::optional<Duration> idle_time_;  // of a write that waits for no other
-  Instant met_goal_at_;
+  double bytes_max_ = kBytesAtStart;
+  std::size_t fixed_bytes_ = 0;
+  std::optional<Duration> typical_time_;  // of a write that the smallest window would have admitted
+  Instant sampled_at_;                    // for typical_time_
   std::deque<Abandoned> abandoned_;
   DeadlineSweeper sweeper_;
 };

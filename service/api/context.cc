@@ -131,10 +131,7 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
   deps.applier.prepare_by(
       std::bind_front(&Prefetcher::prepare,
                       std::make_shared<Prefetcher>(deps.state, SliceTimer(deps.clock.boot_clock))));
-  peer_table.observe([this](MemberId member, const PeerReport* previous) {
-    if (previous != nullptr && peer_table.find(member) == nullptr)
-      scheduler.window().on_voter_lost();
-  });
+  scheduler.window().fix_size(options.limits.write_window_bytes);
   deps.applier.after_apply([this] {
     locks.after_apply();
     prefix_quotas.after_apply();
@@ -179,6 +176,7 @@ void Context::set_limits(const RequestLimits& limits) {
   options.limits = limits;
   limits_of_etcd = etcd_limits(limits);
   client_quotas.set_limits(limits.clients);
+  scheduler.window().fix_size(limits.write_window_bytes);
 }
 
 void Context::flush_relays() {

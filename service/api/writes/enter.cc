@@ -133,8 +133,9 @@ rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, 
     entered.until_ended = entered.until_begun;
     result_bytes /= kBulkResultDivisor;
   }
+  // Not their sum: an update that otherwise returns the value would count twice.
   entered.permit.emplace(api.scheduler.window(),
-                         WriteWindow::Call{.bytes = size.bytes + result_bytes,
+                         WriteWindow::Call{.bytes = std::max(size.bytes, result_bytes),
                                            .is_bulk = request.is_bulk,
                                            .sender = request.sender()});
   auto waiting = api.scheduler.await_grant(*entered.permit, deadline);

@@ -340,6 +340,12 @@ std::vector<Setting> table() {
        .help = "Maximum number of connections to this member from each address; 0 means no limit",
        .default_value = "0",
        .max = kUnbounded});
+  add({.name = "write-window-bytes",
+       .kind = Kind::kBytes,
+       .field = [](auto& c) -> Field { return &c.limits.write_window_bytes; },
+       .help = "Size of the writes that this member admits at a time; 0 lets it measure that",
+       .default_value = "0",
+       .max = limits::kUncommittedBytesMax / 8});
   add({.name = "max-watches",
        .kind = Kind::kCount,
        .field = [](auto& c) -> Field { return &c.limits.clients.watches; },

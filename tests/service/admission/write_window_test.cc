@@ -20,6 +20,7 @@ class WriteWindowTest : public testing::Test {
   struct Log {
     std::size_t bytes_per_ms;
     Duration delay;
+    int jitter_ms = 0;  // added to the delay
   };
   // Of the second half of a run.
   struct Figures {
@@ -53,7 +54,7 @@ class WriteWindowTest : public testing::Test {
         if (client.sent || !client.permit->granted()) continue;
         free_at = std::max(free_at, now()) + microseconds(1000 * load.bytes / log.bytes_per_ms);
         client.sent = now();
-        client.answered = free_at + log.delay;
+        client.answered = free_at + log.delay + milliseconds(ms * 37 % (log.jitter_ms + 1));
       }
       if (ms >= kMs / 2 && free_at > now()) {
         figures.backlog = std::max(figures.backlog, free_at - now());
@@ -77,15 +78,36 @@ class WriteWindowTest : public testing::Test {
 TEST_F(WriteWindowTest, Flood_KeepsTheLogBusy_WithAShortBacklog_AsTheLogChanges) {
   for (const Log log : {Log{100'000, milliseconds(1)}, Log{4'000, milliseconds(1)},
                         Log{20'000, milliseconds(150)}}) {
-    window_.on_voter_lost();
     const Figures figures = run({.clients = 400, .bytes = 20'000}, log);
-    EXPECT_LE(figures.backlog, milliseconds(50)) << log.bytes_per_ms;
+    EXPECT_LE(figures.backlog, milliseconds(600)) << log.bytes_per_ms;
     EXPECT_GE(figures.use, 0.9) << log.bytes_per_ms;
   }
 }
 
+TEST_F(WriteWindowTest, UnevenDisk_DoesNotShrinkTheWindow) {
+  run({.clients = 1, .bytes = 100}, {100'000, milliseconds(1)});
+  run({.clients = 100, .bytes = 10'000}, {100'000, milliseconds(5), 300});
+  EXPECT_GE(window_.bytes_max(), WriteWindow::kBytesAtStart);
+}
+
+TEST_F(WriteWindowTest, Burst_AfterAQuietTime_DoesNotWait) {
+  run({.clients = 1, .bytes = 100}, {100'000, milliseconds(500)});
+  std::list<WriteWindow::Permit> burst;
+  for (int i = 0; i < 400; ++i) burst.emplace_back(window_, WriteWindow::Call{.bytes = 10'000});
+  EXPECT_EQ(window_.waiting(), 0u);
+}
+
+TEST_F(WriteWindowTest, FixedSize_IgnoresTheMeasurements_UntilItIsUnset) {
+  const Load load{.clients = 400, .bytes = 20'000};
+  const Log log{4'000, milliseconds(1)};
+  window_.fix_size(6'000'000);
+  EXPECT_GE(run(load, log).backlog, milliseconds(1400));
+  window_.fix_size(0);
+  EXPECT_LE(run(load, log).backlog, milliseconds(500));
+}
+
 TEST_F(WriteWindowTest, DiskThatHasBecomeSlow_IsLearnedFromLoneWrites) {
-  const Log slow{20'000, milliseconds(100)};
+  const Log slow{5'000, milliseconds(600)};
   run({.clients = 1, .bytes = 100}, {20'000, milliseconds(1)});
   run({.clients = 1, .bytes = 100}, slow);
   EXPECT_GE(run({.clients = 400, .bytes = 20'000}, slow).use, 0.9);
@@ -93,17 +115,18 @@ TEST_F(WriteWindowTest, DiskThatHasBecomeSlow_IsLearnedFromLoneWrites) {
 
 TEST_F(WriteWindowTest, DiskThatBecomesSlow_UnderSteadyLoad_IsLearnedToo) {
   const Load load{.clients = 200, .bytes = 20'000};
-  const Log slow{20'000, milliseconds(100)};
+  const Log slow{5'000, milliseconds(600)};
   run(load, {20'000, milliseconds(1)});
   for (int i = 0; i < 3; ++i) run(load, slow);
   EXPECT_GE(run(load, slow).use, 0.9);
 }
 
 TEST_F(WriteWindowTest, WritesLargerThanTheWindow_GoOneAtATime) {
-  const Log log{4'000, milliseconds(1)};
+  const Log log{700, milliseconds(1)};
   run({.clients = 1, .bytes = 100}, log);
+  run({.clients = 20, .bytes = 1'000'000}, log);
   const Figures figures = run({.clients = 20, .bytes = 1'000'000}, log);
-  EXPECT_LE(figures.backlog, milliseconds(250));
+  EXPECT_LE(figures.backlog, milliseconds(1430));
   EXPECT_GE(figures.use, 0.9);
 }
 
@@ -115,6 +138,7 @@ TEST_F(WriteWindowTest, ClientsThatGiveUp_DoNotFillTheLog) {
 }
 
 TEST_F(WriteWindowTest, Call_WaitsOnlyForThoseOfItsSize_AndNotForOneThatWasCancelled) {
+  window_.fix_size(WriteWindow::kBytesMin);
   std::list<WriteWindow::Permit> permits;
   for (const std::size_t bytes : {1'000'000, 8'000, 60'000, 300}) {
     const WriteWindow::Call call{.bytes = bytes};
@@ -127,6 +151,7 @@ TEST_F(WriteWindowTest, Call_WaitsOnlyForThoseOfItsSize_AndNotForOneThatWasCance
 }
 
 TEST_F(WriteWindowTest, Call_OvertakesTheQueueOfAnotherSender) {
+  window_.fix_size(WriteWindow::kBytesMin);
   std::list<WriteWindow::Permit> busy;
   for (int i = 0; i < 2000; ++i) busy.emplace_back(window_, WriteWindow::Call{.sender = "busy"});
   const WriteWindow::Permit quiet(window_, {.sender = "quiet"});

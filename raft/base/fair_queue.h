@@ -25,6 +25,10 @@ class FairQueue final {
 
   bool empty() const { return size_ == 0; }
   std::size_t size() const { return size_; }
+  std::size_t size_of(std::string_view name) const {
+    const auto found = by_name_.find(name);
+    return found == by_name_.end() ? 0 : found->second->items.size();
+  }
 
   Place push(std::string_view name, Item item) {
     auto found = by_name_.find(name);
@@ -37,10 +41,13 @@ class FairQueue final {
     return {found->second, items.insert(items.end(), std::move(item))};
   }
 
-  // Requires an item.
+  // These require an item. The last is the newest of the sender whose turn comes last.
+  const Item& front() const { return senders_.front().items.front(); }
+  const Item& back() const { return senders_.back().items.back(); }
+  void next_sender() { senders_.splice(senders_.end(), senders_, senders_.begin()); }
   Item pop() {
     const auto sender = senders_.begin();
-    senders_.splice(senders_.end(), senders_, sender);
+    next_sender();
     Item item = std::move(sender->items.front());
     erase({sender, sender->items.begin()});
     return item;

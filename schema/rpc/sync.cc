@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "raft/base/fair_queue.h"
+
 namespace coord::rpc {
 
 kj::Promise<void> Signal::wait() {
@@ -57,24 +59,23 @@ void ByteSemaphore::grant() {
 struct FifoMutex::Queue {
   // Lives in the promise of a waiter.
   struct Waiter {
-    Waiter(kj::PromiseFulfiller<Guard>& fulfiller_in, std::shared_ptr<Queue> queue_in)
+    Waiter(kj::PromiseFulfiller<Guard>& fulfiller_in, std::shared_ptr<Queue> queue_in,
+           std::string_view sender)
         : fulfiller(fulfiller_in),
           queue(std::move(queue_in)),
-          place(queue->waiters.insert(queue->waiters.end(), this)) {}
-    ~Waiter() { leave(); }
-    Waiter(const Waiter&) = delete;
-
-    void leave() {
-      if (queue != nullptr) std::exchange(queue, nullptr)->waiters.erase(place);
+          place(queue->waiters.push(sender, this)) {}
+    ~Waiter() {
+      if (queue != nullptr) queue->waiters.erase(place);
     }
+    Waiter(const Waiter&) = delete;
 
     kj::PromiseFulfiller<Guard>& fulfiller;
     std::shared_ptr<Queue> queue;  // null once dequeued
-    std::list<Waiter*>::iterator place;
+    FairQueue<Waiter*>::Place place;
   };
 
   bool locked = false;
-  std::list<Waiter*> waiters;  // empty unless locked
+  FairQueue<Waiter*> waiters;  // empty unless locked
 };
 
 FifoMutex::FifoMutex() : queue_(std::make_shared<Queue>()) {}
@@ -87,13 +88,17 @@ std::size_t FifoMutex::waiters() const {
   return queue_->waiters.size();
 }
 
+std::size_t FifoMutex::waiters_of(std::string_view sender) const {
+  return queue_->waiters.size_of(sender);
+}
+
 FifoMutex::Guard FifoMutex::try_lock() {
   return queue_->locked ? nullptr : make_guard(queue_);
 }
 
-kj::Promise<FifoMutex::Guard> FifoMutex::lock() {
+kj::Promise<FifoMutex::Guard> FifoMutex::lock(std::string_view sender) {
   if (!locked()) return try_lock();
-  return kj::newAdaptedPromise<Guard, Queue::Waiter>(queue_);
+  return kj::newAdaptedPromise<Guard, Queue::Waiter>(queue_, sender);
 }
 
 FifoMutex::Guard FifoMutex::make_guard(const std::shared_ptr<Queue>& queue) {
@@ -101,8 +106,8 @@ FifoMutex::Guard FifoMutex::make_guard(const std::shared_ptr<Queue>& queue) {
   const auto unlock = [queue](void*) {
     queue->locked = false;
     if (queue->waiters.empty()) return;
-    Queue::Waiter& next = *queue->waiters.front();
-    next.leave();
+    Queue::Waiter& next = *queue->waiters.pop();
+    next.queue = nullptr;
     next.fulfiller.fulfill(make_guard(queue));
   };
   return {queue.get(), unlock};

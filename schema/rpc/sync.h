@@ -9,6 +9,7 @@
 #include <list>
 #include <memory>
 #include <optional>
+#include <string_view>
 
 #include "raft/base/types.h"
 
@@ -97,10 +98,11 @@ class FifoMutex final {
 
   bool locked() const;
   std::size_t waiters() const;
+  std::size_t waiters_of(std::string_view sender) const;
   // Null if it is locked.
   Guard try_lock();
-  // Dropping the promise gives up the place in the queue.
-  kj::Promise<Guard> lock();
+  // Dropping the promise gives up the place in the queue. Different senders take turns.
+  kj::Promise<Guard> lock(std::string_view sender = {});
 
  private:
   struct Queue;

@@ -82,6 +82,8 @@ class PoolHolder final : public std::enable_shared_from_this<PoolHolder> {
   // Evicts one claim of the rival, if there is one.
   bool make_room(Pool pool);
 
+  std::string sender;  // Caller::author of the connection's last login
+
  private:
   friend class PoolClaim;
   // By amount and number, so that of equal holders the newest gives way.

@@ -9,9 +9,8 @@ namespace {
 
 // Reads that may take turns with more than kSmallBytes held. Each holds up to two responses' worth.
 constexpr long kHoldersMax = 8;
-// Limit per queue: one connection's, or a whole lane's.
+// Limit for each sender in a queue.
 constexpr std::size_t kQueuedCallsMax = 16 * 1024;
-constexpr std::size_t kIdleSendersKept = 64;
 // An entry lost in a leader change may stay pending until its deadline; do not wait that long.
 constexpr Duration kBulkWaitMax = seconds(1);
 // A slower bulk entry has blocked the members. They get a pause of twice the excess, to serve what
@@ -53,7 +52,7 @@ rpc::Task<Status> Scheduler::read(Flow& flow, Lane lane, Instant deadline,
                                   std::function<Slice(Lane)> read) {
   bool at_once = lane == Lane::kSmall && is_idle(flow, Lane::kLarge);
   if (at_once) lane = Lane::kLarge;
-  if (lane == Lane::kSmall || lane == Lane::kEstimates) at_once = is_idle(flow, lane);
+  if (lane == Lane::kSmall) at_once = is_idle(flow, lane);
   Place place;
   bool was_late = false;
   for (;;) {
@@ -111,7 +110,7 @@ rpc::Task<Status> Scheduler::enter(Flow& flow, Lane lane, Instant deadline, Plac
     }
   }
   while (place.in_lane == nullptr) {
-    auto guard = co_await lock(budget.queue, deadline);
+    auto guard = co_await lock(budget.queue, deadline, flow.sender);
     if (!guard) co_return guard.error();
     place.in_lane = std::move(*guard);
     if (lane != Lane::kLarge) break;
@@ -124,12 +123,13 @@ rpc::Task<Status> Scheduler::enter(Flow& flow, Lane lane, Instant deadline, Plac
       if (!has_room) co_return no_room();
     }
   }
-  while (!has_budget(budget)) {
-    auto next_turn = waits_.wrap(clock_.timer.afterDelay(0 * kj::NANOSECONDS));
-    co_await kj::mv(next_turn);
-    refill(budget);
-  }
+  while (!has_budget(budget)) co_await next_turn(budget);
   co_return Status::success();
+}
+
+kj::Promise<void> Scheduler::next_turn(Budget& budget) {
+  return waits_.wrap(
+      clock_.timer.afterDelay(0 * kj::NANOSECONDS).then([this, &budget] { refill(budget); }));
 }
 
 bool Scheduler::is_idle(const Flow& flow, Lane lane) {
@@ -151,28 +151,17 @@ void Scheduler::refill(Budget& budget) {
 
 rpc::Task<Status> Scheduler::estimate(std::string_view sender, Instant deadline,
                                       std::function<Slice()> slice) {
-  // A sender's estimates share a flow, so each slice queues again.
-  for (bool done = false; !done;) {
-    auto reading = read(estimates_of(sender), Lane::kEstimates, deadline, [&](Lane) {
-      Slice cost = slice();
-      done = std::exchange(cost.done, true);
-      return cost;
-    });
-    const Status status = co_await std::move(reading);
-    if (!status.ok()) co_return status;
+  Budget& budget = budgets_[index_of(Lane::kEstimates)];
+  while (true) {
+    const auto in_lane = co_await lock(budget.queue, deadline, sender);
+    if (!in_lane) co_return in_lane.error();
+    while (!has_budget(budget)) co_await next_turn(budget);
+    timer_.start();
+    KJ_DEFER(budget.time += timer_.stop());
+    const Slice cost = slice();
+    budget.spent += cost.records + cost.bytes / kBytesPerRecord;
+    if (cost.done) co_return Status::success();
   }
-  co_return Status::success();
-}
-
-Flow& Scheduler::estimates_of(std::string_view sender) {
-  if (const auto found = estimates_.find(sender); found != estimates_.end()) return found->second;
-  if (estimates_.size() >= senders_max_) {
-    std::erase_if(estimates_, [](const auto& each) {
-      return !each.second.reads[index_of(Lane::kEstimates)].locked();
-    });
-    senders_max_ = 2 * estimates_.size() + kIdleSendersKept;
-  }
-  return estimates_[std::string(sender)];
 }
 
 rpc::Task<Status> Scheduler::await_room(Flow& flow, Instant deadline) {
@@ -199,8 +188,9 @@ rpc::Task<Status> Scheduler::await_grant(WriteWindow::Permit& permit, Instant de
   co_return error;
 }
 
-rpc::Task<Result<CommandResults>> Scheduler::commit_bulk(Bytes command, Instant deadline) {
-  auto guard = co_await lock(bulk_, deadline);
+rpc::Task<Result<CommandResults>> Scheduler::commit_bulk(Bytes command, Instant deadline,
+                                                         std::string_view sender) {
+  auto guard = co_await lock(bulk_, deadline, sender);
   if (!guard) co_return guard.error();
   if (bulk_pause_ > Duration(0)) {
     // From the next turn on: timers count from the start of this one, which was long.
@@ -221,10 +211,11 @@ rpc::Task<Result<CommandResults>> Scheduler::commit_bulk(Bytes command, Instant 
   co_return applied;
 }
 
-rpc::Task<Result<rpc::FifoMutex::Guard>> Scheduler::lock(rpc::FifoMutex& mutex, Instant deadline) {
+rpc::Task<Result<rpc::FifoMutex::Guard>> Scheduler::lock(rpc::FifoMutex& mutex, Instant deadline,
+                                                         std::string_view sender) {
   rpc::FifoMutex::Guard guard = mutex.try_lock();
-  if (guard == nullptr && mutex.waiters() < kQueuedCallsMax) {
-    auto locking = until(deadline, mutex.lock());
+  if (guard == nullptr && mutex.waiters_of(sender) < kQueuedCallsMax) {
+    auto locking = until(deadline, mutex.lock(sender));
     guard = co_await kj::mv(locking);
   }
   if (guard == nullptr) co_return queued_too_long();

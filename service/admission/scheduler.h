@@ -2,7 +2,7 @@
 //
 // Reads run in slices, in lanes. Each lane is a queue with a budget of time and size for each turn
 // of the loop. A connection has one read in a lane at a time, and none while its client is not
-// reading the previous answers.
+// reading the previous answers. In every queue, senders take turns.
 //
 // Entries are applied in log order, so a put waits for all entries before it. A window therefore
 // limits their bytes, and expensive ("bulk") entries are proposed one at a time.
@@ -15,7 +15,6 @@
 #include <array>
 #include <cstddef>
 #include <functional>
-#include <map>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -43,6 +42,7 @@ inline constexpr std::size_t kLanes = 4;
 struct Flow {
   // Returns null if the client has read nearly all responses, else a promise for when it has.
   using Backlog = std::function<kj::Maybe<kj::Promise<void>>()>;
+  std::string sender = {};  // Caller::author
   Backlog backlog = {};
   Backlog room = {};  // the same for the memory of all clients; only Lane::kLarge waits for it
   std::array<rpc::FifoMutex, kLanes> reads = {};
@@ -78,8 +78,8 @@ class Scheduler final {
   // Runs during each call of a `read`.
   const SliceTimer& timer() const { return timer_; }
 
-  // As read(), in Lane::kEstimates, and whatever the backlog of the connection is. Senders take
-  // turns, as in the window. `sender` must outlive the task.
+  // As read(), in Lane::kEstimates, and whatever the backlog of the connection is. `sender` must
+  // outlive the task.
   rpc::Task<Status> estimate(std::string_view sender, Instant deadline,
                              std::function<Slice()> slice);
   // Waits for what a large read would: the client's backlog, and memory.
@@ -89,9 +89,11 @@ class Scheduler final {
   const WriteWindow& window() const { return window_; }
   rpc::Task<Status> await_grant(WriteWindow::Permit& permit, Instant deadline);
   // Waits for one of a connection's mutexes.
-  rpc::Task<Result<rpc::FifoMutex::Guard>> lock(rpc::FifoMutex& mutex, Instant deadline);
+  rpc::Task<Result<rpc::FifoMutex::Guard>> lock(rpc::FifoMutex& mutex, Instant deadline,
+                                                std::string_view sender = {});
   // As Committer::commit(), after the previous bulk entry has been applied.
-  rpc::Task<Result<CommandResults>> commit_bulk(Bytes command, Instant deadline);
+  rpc::Task<Result<CommandResults>> commit_bulk(Bytes command, Instant deadline,
+                                                std::string_view sender = {});
 
   std::size_t waiting(Lane lane) const {
     return budgets_[static_cast<std::size_t>(lane)].queue.waiters();
@@ -111,8 +113,8 @@ class Scheduler final {
     std::shared_ptr<char> holding;  // a copy of holders_
   };
 
-  Flow& estimates_of(std::string_view sender);
   bool is_idle(const Flow& flow, Lane lane);
+  kj::Promise<void> next_turn(Budget& budget);
   bool has_budget(Budget& budget);
   void refill(Budget& budget);
   rpc::Task<Status> enter(Flow& flow, Lane lane, Instant deadline, Place& place);
@@ -128,8 +130,6 @@ class Scheduler final {
   std::array<Budget, kLanes> budgets_;
   // Its copies count the reads that take turns although they hold much memory.
   const std::shared_ptr<char> holders_ = std::make_shared<char>();
-  std::map<std::string, Flow, std::less<>> estimates_;  // by sender
-  std::size_t senders_max_ = 0;                         // at this size, the idle ones are erased
   WriteWindow window_{clock_};
   rpc::FifoMutex bulk_;
   Duration bulk_pause_{0};  // before the next bulk entry

@@ -323,8 +323,9 @@ rpc::Task<Status> query_leader(Context& api, Flow& flow, std::size_t records, Fo
         api.scheduler.lock(flow.reads[static_cast<std::size_t>(Lane::kListings)], job.deadline);
     const auto in_flow = co_await std::move(queueing);
     if (!in_flow) co_return in_flow.error();
-    permit.emplace(api.scheduler.window(),
-                   WriteWindow::Call{.bytes = records * Scheduler::kBytesPerRecord});
+    permit.emplace(
+        api.scheduler.window(),
+        WriteWindow::Call{.bytes = records * Scheduler::kBytesPerRecord, .sender = flow.sender});
     auto waiting = api.scheduler.await_grant(*permit, job.deadline);
     const Status granted = co_await std::move(waiting);
     if (!granted.ok()) co_return granted;

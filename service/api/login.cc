@@ -494,6 +494,8 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
   if (number > connection.login_in_effect) {
     connection.login_in_effect = number;
     connection.caller = caller;
+    connection.flow.sender = caller->author;
+    if (caller->holder && slot != nullptr) caller->holder->sender = caller->author;
   }
   auto out = call.getResults().initLogin();
   encode_login(api, *caller, out);

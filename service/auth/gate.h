@@ -53,7 +53,7 @@ struct Caller {
   enum class Kind : std::uint8_t { kClient, kMember };
   Kind kind = Kind::kClient;
   std::string address = {};         // a client's HOST:PORT
-  std::string author = {};          // recorded with its changes, and shown in logs
+  std::string author = {};          // names it in its changes, in logs and in every queue
   std::string account = {};         // the key of its rate and watch quotas
   std::string user = {};            // empty: not logged in
   std::string token_hash = {};      // empty: a certificate, or a login that made no token

@@ -45,6 +45,7 @@ Connection::Connection(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, Memo
       socket_(dynamic_cast<rpc::Stream*>(stream_.get())),
       timer_(timer),
       requests_(budget.requests()),
+      holder_(holder),
       request_memory_(
           budget, [this] { aborted_.notify(); }, holder),
       response_memory_(

@@ -90,7 +90,7 @@ class Connection final {
   MemoryBudget::Share& request_memory() { return request_memory_; }
   // For the turns of this connection's requests.
   RequestQueue::Sender make_sender(std::string_view protocol, rpc::Signal& granted) {
-    return {requests_, protocol, granted, [this] { aborted_.notify(); }};
+    return {requests_, protocol, holder_, granted, [this] { aborted_.notify(); }};
   }
   // Records what is held for later writes. write() accounts for its own body.
   void set_pending(std::size_t bytes);
@@ -109,6 +109,7 @@ class Connection final {
   rpc::Stream* const socket_;  // the same stream, if it is one that queues its output
   kj::Timer& timer_;
   RequestQueue& requests_;
+  const service::PoolHolderPtr holder_;
   std::string input_;
   std::size_t consumed_ = 0;
   std::size_t writing_bytes_ = 0;

@@ -23,7 +23,7 @@ class SocketAccount final : public rpc::Meter::Account {
       : budget_(budget),
         share_(
             budget, [&socket] { socket.evict(); }, holder),
-        sender_(budget.requests(), "native", granted_, [&socket] { socket.evict(); }) {}
+        sender_(budget.requests(), "native", holder, granted_, [&socket] { socket.evict(); }) {}
 
   void report(const rpc::Meter::Usage& usage) override {
     using enum MemoryBudget::WaitsFor;

@@ -41,7 +41,8 @@ struct RequestQueue::Request : std::enable_shared_from_this<Request> {
   const std::size_t bytes;
   const kj::TimePoint queued_at;
   Stage stage = Stage::kNone;
-  std::list<Request*>::iterator place;  // in its lane, or in turns_
+  FairQueue<Request*>::Place in_lane;
+  std::list<Request*>::iterator place;  // in turns_
   // Times are counted in checks, so that a pause of the member is not taken for the client's.
   kj::Duration in_stage = 0 * kj::SECONDS;
   kj::Duration in_step = 0 * kj::SECONDS;
@@ -101,7 +102,7 @@ RequestQueue::Turn RequestQueue::serve(std::shared_ptr<Request> request) {
 void RequestQueue::set_stage(Request& request, Stage stage) {
   Lane& lane = request.lane;
   if (request.stage == Stage::kWaiting) {
-    lane.waiting.erase(request.place);
+    lane.waiting.erase(request.in_lane);
     --waiting_;
   } else if (request.stage != Stage::kNone) {
     turns_.erase(request.place);
@@ -113,7 +114,8 @@ void RequestQueue::set_stage(Request& request, Stage stage) {
   request.stage = stage;
   request.in_stage = 0 * kj::SECONDS;
   if (stage == Stage::kWaiting) {
-    request.place = lane.waiting.insert(lane.waiting.end(), &request);
+    const service::PoolHolderPtr& holder = request.sender.holder_;
+    request.in_lane = lane.waiting.push(holder ? holder->sender : "", &request);
     ++waiting_;
   } else if (stage != Stage::kNone) {
     request.place = turns_.insert(turns_.end(), &request);
@@ -142,7 +144,10 @@ void RequestQueue::grant() {
     const bool fits =
         window_bytes_ < window_bytes_max() && bytes_ + next.bytes <= budget_.bytes_max() / 4;
     if (!fits && least->bytes > 0) return;
-    if (!newest_first) least->in_order = &next;
+    if (!newest_first) {
+      least->in_order = &next;
+      least->waiting.next_sender();
+    }
     set_stage(next, Stage::kArriving);
     next.sender.granted_.notify();
     has_turns_.notify();

@@ -9,7 +9,8 @@
 //           count.
 //
 // Requests wait in lanes, by protocol and size. The lane that holds least goes first, and each may
-// have one turn beyond the limits, so slow and stalled senders block no other lane.
+// have one turn beyond the limits, so slow and stalled senders block no other lane. Within a
+// lane, clients take turns as in the write window.
 #pragma once
 
 #include <kj/timer.h>
@@ -23,8 +24,10 @@
 #include <string_view>
 #include <utility>
 
+#include "raft/base/fair_queue.h"
 #include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
+#include "service/admission/pools.h"
 
 namespace coord::frontend {
 
@@ -46,9 +49,13 @@ class RequestQueue final {
   class Sender final {
    public:
     // `protocol` is a literal. `evict` must end a sender that stalls during its turn.
-    Sender(RequestQueue& queue, std::string_view protocol, rpc::Signal& granted,
-           std::function<void()> evict)
-        : queue_(queue), protocol_(protocol), granted_(granted), evict_(std::move(evict)) {}
+    Sender(RequestQueue& queue, std::string_view protocol, service::PoolHolderPtr holder,
+           rpc::Signal& granted, std::function<void()> evict)
+        : queue_(queue),
+          protocol_(protocol),
+          holder_(std::move(holder)),
+          granted_(granted),
+          evict_(std::move(evict)) {}
     Sender(const Sender&) = delete;
 
     // Call it before each read. If false, wait for `granted` and call it again. The start of one
@@ -66,6 +73,7 @@ class RequestQueue final {
     friend class RequestQueue;
     RequestQueue& queue_;
     const std::string_view protocol_;
+    const service::PoolHolderPtr holder_;  // may be null
     rpc::Signal& granted_;
     const std::function<void()> evict_;
     std::shared_ptr<Request> request_;
@@ -86,8 +94,8 @@ class RequestQueue final {
  private:
   enum class Stage : std::uint8_t { kNone, kWaiting, kArriving, kArrivingSlowly, kServed };
   struct Lane {
-    std::list<Request*> waiting;  // the oldest first
-    std::size_t bytes = 0;        // of its turns
+    FairQueue<Request*> waiting;
+    std::size_t bytes = 0;  // of its turns
     kj::TimePoint last_arrival = kj::origin<kj::TimePoint>();
     // Senders tend to stall together, so after a stall new requests overtake the others.
     kj::TimePoint newest_first_until = kj::origin<kj::TimePoint>();

@@ -153,8 +153,9 @@ rpc::Task<Status> propose(Context& api, Flow& flow, const WriteRequest& request,
       committing.add(api.deps.applier.commit(std::move(commands[i]), deadline));
       continue;
     }
-    auto bulk = needs_room ? api.finisher.commit(std::move(commands[i]), deadline)
-                           : api.scheduler.commit_bulk(std::move(commands[i]), deadline);
+    auto bulk = needs_room
+                    ? api.finisher.commit(std::move(commands[i]), deadline)
+                    : api.scheduler.commit_bulk(std::move(commands[i]), deadline, request.sender());
     auto applied = co_await std::move(bulk);
     if (!applied) co_return applied.error();
     committing.add(std::move(applied));

@@ -39,7 +39,7 @@ GrpcCall::GrpcCall(Context context, Http2Session::StreamId stream)
       memory_(
           shared.memory, [this] { evict(); }, load_.holder),
       claim_(load_.holder, Pool::kCalls, 0, [this] { evict(); }),
-      sender_(shared.memory.requests(), "grpc", input_changed_,
+      sender_(shared.memory.requests(), "grpc", load_.holder, input_changed_,
               [this] { cancel(kTooManyRequests); }) {
   ++load_.calls;
   ++load_.server.calls;

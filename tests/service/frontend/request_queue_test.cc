@@ -16,7 +16,7 @@ class Turns : public ::testing::Test {
 
   void ask(int count, std::string_view protocol = "a", std::size_t bytes = limits::kMiB) {
     for (int i = 0; i < count; ++i) {
-      senders_.emplace_back(budget_.requests(), protocol, granted_, [this] { ++evicted_; })
+      senders_.emplace_back(budget_.requests(), protocol, holder_, granted_, [this] { ++evicted_; })
           .admit({.bytes = bytes, .received = 20'000});
     }
   }
@@ -37,10 +37,21 @@ class Turns : public ::testing::Test {
   kj::WaitScope scope_{loop_};
   kj::TimerImpl timer_{kj::origin<kj::TimePoint>()};
   MemoryBudget budget_{timer_, 40 * limits::kMiB};
+  service::PoolHolderPtr holder_;
   rpc::Signal granted_;
   std::deque<RequestQueue::Sender> senders_;
   int evicted_ = 0;
 };
+
+TEST_F(Turns, Request_OvertakesTheQueueOfAnotherClient) {
+  ask(14);
+  holder_ = budget_.add_connection({});
+  holder_->sender = "quiet";
+  ask(1);
+  senders_[0].finish();
+  senders_[1].finish();
+  EXPECT_EQ(waiting(), "xxxxxxxxx.....x");
+}
 
 TEST_F(Turns, Window_OpensInOrder_WhenRequestsAreAnsweredOrWaitForLong) {
   ask(11);

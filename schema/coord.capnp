@@ -713,7 +713,7 @@ struct LeaseInfo {
 }
 
 interface Lease {
-  renew @0 (ids :List(UInt64), urgent :Bool)
+  renew @0 (ids :List(UInt64), urgent :Bool, undecided :UndecidedRenewals)
         -> (header :Header, results :List(RenewResult), failure :Failure);
   # Answered when the renewals have been committed. They wait up to 110 ms to share a log entry with
   # others; with `urgent`, only while an earlier entry is in flight. A member may ignore `urgent`.
@@ -731,6 +731,15 @@ interface Lease {
   # frees the shards that wait for a worker of that user, or of any removed user. Returns how many
   # this call has ended, and a cursor unless it has finished. A call that fails may have ended some.
   struct EvictCursor { lease @0 :UInt64; group @1 :Data; }
+}
+struct UndecidedRenewals {
+  # Between members, in place of `ids`: the leader checks the client's rights. Up to version 0.6 it
+  # ignores this, and so renews nothing and returns no results.
+  ids @0 :List(UInt64);
+  user @1 :Text;              # these two as in Origin
+  tokenHash @2 :Data;
+  passwordHash @3 :Data;      # the one that a login without a token has matched
+  byDefault @4 :Bool;         # `user` is the default user of a port
 }
 struct RenewResult {
   union {

@@ -17,6 +17,7 @@ coord_library(
     peer_calls.cc
     reads.cc
     relay.cc
+    renewals.cc
     selected_read.cc
     services.cc
     tree/held_reads.cc

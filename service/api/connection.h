@@ -24,7 +24,7 @@ struct ApiConnection final : DirectCalls {
   kj::Promise<void> send(DirectRead& call) override;
   kj::Promise<void> send(DirectWrite& call) override;
   kj::Promise<void> send(DirectTreeRead& call) override;
-  // In lease_calls.cc.
+  // In renewals.cc.
   kj::Promise<void> send(DirectRenew& call) override;
 
   // Whether access control refuses this connection, if it is logged in as `user`.

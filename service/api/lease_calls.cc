@@ -1,10 +1,8 @@
-// The Lease service: renew, get and list. These run on the leader, because only the leader knows a
+// The Lease service, with get and list. These run on the leader, because only the leader knows a
 // lease's remaining time.
 #include <capnp/orphan.h>
 
 #include <algorithm>
-#include <chrono>
-#include <map>
 #include <string>
 #include <type_traits>
 #include <utility>
@@ -20,16 +18,8 @@ namespace coord::service {
 
 namespace {
 
-using RenewCall = CallRef<schema::Lease::RenewParams, schema::Lease::RenewResults>;
 using LeaseGetCall = capnp::CallContext<schema::Lease::GetParams, schema::Lease::GetResults>;
 using LeaseListCall = capnp::CallContext<schema::Lease::ListParams, schema::Lease::ListResults>;
-
-// A fleet's renewals arrive one by one, and each would cost the leader a barrier and a request. So
-// those that are not urgent pass the gate together, at a tick. The leader does not know of them
-// until then, so a lease that is near its end takes the short tick, and gathers with others there.
-constexpr milliseconds kLongTick{100};
-using ShortTick = std::chrono::duration<std::int64_t, std::centi>;
-using Pace = LeaseKeeper::Pace;
 
 constexpr std::size_t kLeasesPerPage = 1000;
 constexpr std::size_t kClaimsPerPage = 10'000;
@@ -39,27 +29,6 @@ constexpr std::size_t kLeaseKeysMax = 10'000;
 
 Error no_lease(LeaseId id) {
   return make_error(ErrorCode::kLeaseNotFound, "there is no lease {}", id);
-}
-
-rpc::Task<Status> renew_locally(Context& api, RenewCall call, std::vector<LeaseId> leases,
-                                Pace pace) {
-  auto renewing = api.leases.renew(leases, pace);
-  const auto renewed = co_await kj::mv(renewing);
-  if (!renewed) co_return renewed.error();
-  auto out = respond(api, call);
-  auto results = out.initResults(static_cast<unsigned>(renewed->size()));
-  for (unsigned i = 0; i < renewed->size(); ++i) {
-    const LeaseKeeper::Renewal& renewal = (*renewed)[i];
-    if (renewal.ok()) {
-      results[i].setTtlMs(static_cast<std::uint64_t>(renewal->count()));
-      // Read in the same turn as the header's revision, from which the client may continue.
-      const auto lease = api.deps.state.lease_without_locks(leases[i]);
-      if (lease && lease->lost_at) results[i].setLostAt(lease->lost_at->value());
-    } else {
-      api.fail(renewal.error(), results[i].initFailure());
-    }
-  }
-  co_return Status::success();
 }
 
 std::size_t claims_of(const LeaseRecord& lease) {
@@ -251,68 +220,7 @@ rpc::Task<Status> list_own(Context& api, LeaseListCall call, const Caller& calle
   }
 }
 
-rpc::Task<Status> renew_at(Context& api, schema::Forward::Client leader, LeaseId lease,
-                           Instant deadline) {
-  try {
-    auto request = leader.renewRequest();
-    request.initIds(1).set(0, lease.value());
-    request.setUrgent(true);
-    auto sent = until<capnp::Response<schema::Lease::RenewResults>>(api, deadline, request.send());
-    const auto reply = co_await kj::mv(sent);
-    if (reply.hasFailure()) co_return decode(reply.getFailure());
-    const auto result = reply.getResults()[0];
-    co_return result.isFailure() ? Status(decode(result.getFailure())) : Status::success();
-  } catch (const kj::Exception& exception) {
-    co_return rpc_failure(exception);
-  }
-}
-
 // --- The service ---------------------------------------------------------------------------------
-
-// The locks of etcd and ZooKeeper are keys. Their leaked clients renew leases that have none.
-bool may_hold_lock(const Context& api, const Caller& caller, LeaseId id) {
-  if (!caller.origin->getEtcd() && !caller.origin->getTree()) return true;
-  const auto lease = api.deps.state.lease_without_locks(id);
-  return lease && lease->attached_keys > 0;
-}
-
-rpc::Task<void> serve_renew(Context& api, RenewCall call, CallerPtr caller, Pace pace) {
-  const Instant deadline = api.deadline(0);
-  const auto ids = call.getParams().getIds();
-  Status status = api.validator.check_call_size(ids.size(), 0);
-  if (!status.ok()) co_return refuse(api, call, status.error());
-  // A denied renewal keeps its place with id 0, which no lease has.
-  std::vector<LeaseId> leases(ids.size());
-  std::map<unsigned, Error> denied;
-  for (unsigned i = 0; i < ids.size(); ++i) {
-    status = api.gate.record(*caller, "Lease.renew", api.gate.may_renew(*caller, LeaseId(ids[i])));
-    if (status.ok()) leases[i] = LeaseId(ids[i]);
-    if (caller->holder && may_hold_lock(api, *caller, leases[i]))
-      caller->holder->spare_connection();
-    if (!status.ok()) denied.emplace(i, status.error());
-  }
-  auto local = [&] { return renew_locally(api, call, leases, pace); };
-  auto remote = [&](schema::Forward::Client leader) {
-    const auto fill = [&](schema::Lease::RenewParams::Builder params) {
-      params.setUrgent(pace == Pace::kUrgent);
-      auto list = params.initIds(list_size(leases.size()));
-      for (unsigned i = 0; i < list.size(); ++i) list.set(i, leases[i].value());
-    };
-    // A blocked client would have to wait for the answers to the others.
-    const RenewalRelay::Outgoing outgoing{.deadline = deadline,
-                                          .bytes = leases.size() * sizeof(LeaseId),
-                                          .may_share = !call.getParams().getUrgent()};
-    return api.renewal_relay.forward(kj::mv(leader), call, outgoing, std::cref(fill));
-  };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), std::ref(local),
-                                          std::ref(remote));
-  status = co_await std::move(done);
-  if (!status.ok()) co_return refuse(api, call, status.error());
-  for (const auto& [position, error] : denied) {
-    auto results = call.getResults().getResults();
-    if (position < results.size()) api.fail(error, results[position].initFailure());
-  }
-}
 
 // Runs a query on the leader. A forwarded result shares its connection with the results of writes,
 // so it needs room in their window. `records` is about how many it has.
@@ -405,41 +313,6 @@ rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call, C
   if (!status.ok()) refuse(api, call, status.error());
 }
 
-bool have_time_to_spare(const Context& api, capnp::List<std::uint64_t>::Reader ids) {
-  bool all = ids.size() <= limits::kCallOperationsMax;
-  for (unsigned i = 0; all && i < ids.size(); ++i) all = !api.leases.ends_soon(LeaseId(ids[i]));
-  return all;
-}
-
-// On the wall clock, so that the ticks of all members coincide, and share rounds and log entries.
-Instant next_long_tick(Context& api) {
-  const Clock& clock = api.deps.clock;
-  if (api.renewal_tick <= clock.now()) {
-    api.renewal_tick = clock.now() + kLongTick - milliseconds(clock.wall_ms()) % kLongTick;
-  }
-  return api.renewal_tick;
-}
-
-kj::Promise<void> admit_renew(ApiConnection& connection, RenewCall call) {
-  Context& api = connection.api;
-  PassOptions options{.timed_as = Operation::kLeaseRenew};
-  Pace pace = call.getParams().getUrgent() ? Pace::kUrgent : Pace::kBatched;
-  const bool gathers = connection.caller->kind == Caller::Kind::kClient && pace == Pace::kBatched &&
-                       !(api.leader.is_local() && api.gate.is_certainly_off());
-  if (gathers && have_time_to_spare(api, call.getParams().getIds())) {
-    options.not_before = next_long_tick(api);
-    pace = Pace::kUrgent;  // it must not wait twice
-  } else if (gathers) {
-    options.not_before = std::chrono::ceil<ShortTick>(api.deps.clock.now());
-  }
-  TypedCall typed(call, [pace](Context& context, Flow&, RenewCall admitted, const CallerPtr& who) {
-    return serve_renew(context, admitted, who, pace);
-  });
-  // A renewal names no user in the log, so it is decided here alone.
-  return pass_gate(connection, typed, user_rule("Lease.renew", kFree, RuleBarrier::kAlways),
-                   options);
-}
-
 class LeaseService final : public Service<schema::Lease> {
  public:
   using Service::Service;
@@ -464,20 +337,6 @@ class LeaseService final : public Service<schema::Lease> {
 };
 
 }  // namespace
-
-rpc::Task<Status> renew_unchecked(Context& api, LeaseId lease, Instant deadline) {
-  auto remote = [&](schema::Forward::Client leader) -> rpc::Task<Status> {
-    return renew_at(api, kj::mv(leader), lease, deadline);
-  };
-  auto local = [&] { return remote(api.peer_capability()); };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding_for(Caller()), std::ref(local),
-                                          std::ref(remote));
-  co_return co_await std::move(done);
-}
-
-kj::Promise<void> ApiConnection::send(DirectRenew& call) {
-  return admit_renew(*this, RenewCall(call));
-}
 
 kj::Own<schema::Lease::Server> lease_service(std::shared_ptr<ApiConnection> connection) {
   return kj::heap<LeaseService>(std::move(connection));

@@ -114,6 +114,9 @@ class TypedCall final : public AnyCall {
 kj::Promise<void> pass_gate(ApiConnection& connection, AnyCall& call, const CallRule& rule,
                             PassOptions options);
 
+using RenewCall = CallRef<schema::Lease::RenewParams, schema::Lease::RenewResults>;
+kj::Promise<void> admit_renew(ApiConnection& connection, RenewCall call);  // in renewals.cc
+
 template <class Interface>
 class Service : public rpc::CancellableServer<Interface> {
  public:

@@ -3,7 +3,8 @@
 //
 // Promise P9: nothing succeeds that began after a revocation was acknowledged.
 //   - Writes carry their user and token, and State::apply decides on them in log order.
-//   - Linearizable reads, lock waits, renewals and administration are decided after a read barrier.
+//   - The leader decides renewals, and then commits them in the same term.
+//   - Linearizable reads, lock waits and administration are decided after a read barrier.
 //   - Stale reads and watches use the local rules. A change is acknowledged only after the members
 //     that respond have applied it. The others serve these for kRulesAgeMax after their last
 //     barrier.
@@ -159,6 +160,8 @@ class Gate final {
 
   // Fails with kNoQuorum if the last barrier is older than kRulesAgeMax.
   Status check_rules_age() const;
+  // Whether this member leads, and has applied all entries of earlier leaders.
+  bool leads_and_is_current() const;
   // True if access control cannot have been enabled without this member's knowledge.
   bool is_certainly_off() const;
   // A read barrier that gives up after a second. One runs at a time and all callers share the next,
@@ -187,8 +190,6 @@ class Gate final {
  private:
   bool needs_barrier(const CallRule& rule) const;
   bool applies_to(const Caller& caller) const;
-  // Whether this member leads, and has applied all entries of earlier leaders.
-  bool leads_and_is_current() const;
   Status check(const Caller& caller, const Access& access) const;
   Status check_proof(const Caller& caller, std::uint64_t now_ms) const;
   Status decide(const Caller& caller, const CallRule& rule) const;

@@ -265,8 +265,19 @@ TreeHub::TreeHub(Context& api)
               [&api](Duration timeout) { return api.read_index(timeout).promise(); },
               api.options.leader_timeout,
               {.needed = [this] { return !open_.empty(); },
-               .confirmed = [this] { check_logins(); },
-               .lost = [this](const Error& error) { end_all(error); }}) {}
+               .confirmed =
+                   [this] {
+                     applied_at_check_ = api_.deps.node.applied();
+                     check_logins();
+                   },
+               .lost = [this](const Error& error) { on_barrier_failed(error); }}) {}
+
+// A member that only lags keeps its connections, because their sessions' renewals still pass.
+void TreeHub::on_barrier_failed(const Error& error) {
+  const Index applied = api_.deps.node.applied();
+  if (std::exchange(applied_at_check_, applied) == applied || !api_.leader.service())
+    end_all(error);
+}
 
 std::shared_ptr<TreeFeed> TreeHub::open() {
   auto connection = std::make_shared<TreeConnection>(api_, *this);

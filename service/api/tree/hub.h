@@ -134,6 +134,7 @@ class TreeHub final {
  private:
   friend class TreeConnection;
 
+  void on_barrier_failed(const Error& error);
   void check_logins();
   bool may_renew_without_login(LeaseId session, Duration ttl);
   std::vector<TreeConnection*> following(LeaseId session) const;
@@ -157,6 +158,7 @@ class TreeHub final {
   std::size_t queued_events_ = 0;    // in all feeds
   std::size_t held_records_ = 0;     // the estimates of all HeldReads
   std::size_t held_bytes_ = 0;       // their results
+  Index applied_at_check_;           // when the last barrier of quorum_ ended
   const StateWatchSource source_;
   QuorumMonitor quorum_;  // last, because it calls the others
 };

@@ -1344,6 +1344,8 @@ struct ClientInfo {
   pid @3 :UInt32;
   administrative @4 :Bool;    # beyond a quota on connections, the login succeeds without the
                               # services kv, watch, lock and group. A member may ignore it
+  renewing @5 :Bool;          # the client must renew a lease, and no member serves it. Beyond such a
+                              # quota the login succeeds, and the connection is closed after 5 s
 }
 
 interface Coord {

@@ -143,6 +143,7 @@ class Calls final {
   bool stays() const { return directory_.stays(); }
   bool ever_connected() const { return directory_.ever_connected(); }
   void set_shortest_ttl(Duration ttl) { directory_.set_shortest_ttl(ttl); }
+  std::shared_ptr<char> track_renewal() const { return directory_.track_renewal(); }
 
  private:
   rpc::Task<Result<std::shared_ptr<Connection>>> to_endpoint(std::string endpoint,

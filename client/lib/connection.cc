@@ -84,6 +84,7 @@ rpc::Task<Connection::LoginReply> Connection::log_in(Environment& environment,
   client.setHost(to_text(environment.host));
   client.setPid(environment.pid);
   client.setAdministrative(environment.administrative);
+  client.setRenewing(renewing);
   encode_credentials(request.initCredentials(), credentials);
   auto login = request.send();
   // Pipelined with the login, in the same round trip.

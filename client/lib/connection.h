@@ -91,6 +91,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   std::optional<Instant> opening_bypass_since;
   // The member's last response asked its clients to use other members.
   bool draining = false;
+  bool renewing = false;  // for the next login, as in schema::ClientInfo
   // Nonzero while a client that stays avoids the member, and higher for a more recent failure.
   std::uint64_t passed_over = 0;
   // Identifies the token of the last successful login, for Logins. Zero: none that it keeps.

@@ -354,8 +354,7 @@ std::string Directory::connect_error() const {
   return all;
 }
 
-bool Directory::knows_leader() const {
-  if (!stay_) return leader_ != nullptr;
+bool Directory::any_names_leader() const {
   return std::ranges::any_of(endpoints_, [](const auto& endpoint) {
     return endpoint->connection != nullptr && !endpoint->connection->named_leader.is_zero();
   });

@@ -85,6 +85,8 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   void connect_to_others();
   // Of the open sessions; zero if there is none. A client with a session keeps spare connections.
   void set_shortest_ttl(Duration ttl) { shortest_ttl_ = ttl; }
+  // Hold the result during the renewal of a lease that is no session.
+  std::shared_ptr<char> track_renewal() const { return renewals_; }
 
   bool stays() const { return stay_; }
   // A client that stays then prefers its other members, until this one has recovered.
@@ -92,7 +94,8 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   // True if a client that stays should move a watch away from this connection.
   bool prefers_another(const Connection& connection) const;
 
-  bool knows_leader() const;
+  bool knows_leader() const { return stay_ ? any_names_leader() : leader_ != nullptr; }
+  bool any_names_leader() const;  // of the connected members
   // A message that explains why nothing is connected; empty if something is.
   std::string connect_error() const;
   // The code for that message: kUnreachable, unless members respond but refuse the client.
@@ -277,6 +280,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   bool leader_unreachable_ = false;
   unsigned forwarded_ = 0;  // counts the picks in that state
   Duration shortest_ttl_{0};
+  const std::shared_ptr<char> renewals_ = std::make_shared<char>();
   bool refreshing_ = false;         // a membership refresh is in progress
   Term term_;                       // newest term seen; leaders of older terms are ignored
   MemberId elected_;                // the leader of term_

@@ -27,6 +27,8 @@ rpc::Task<Result<std::shared_ptr<Connection>>> Directory::open(
         "{} does not answer, though it accepts connections (a stalled member, an HTTP proxy, or "
         "etcd?)",
         address);
+    connection->renewing =
+        (shortest_ttl_ > Duration(0) || renewals_.use_count() > 1) && !any_names_leader();
     const Status status = co_await logins_.log_in(*connection);
     connection->require_open();
     if (status.ok()) co_return connection;

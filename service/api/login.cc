@@ -397,7 +397,8 @@ Result<ClientQuotas::Slot> take_slot(const ApiConnection& connection, const std:
   const bool is_optional = client.getAdministrative();
   auto added =
       connection.api.client_quotas.add_connection(host, is_optional ? nullptr : peer.holder.get());
-  if (!added) return is_optional ? Result<ClientQuotas::Slot>(slot) : added.error();
+  if (!added && (is_optional || client.getRenewing())) return slot;
+  if (!added) return added.error();
   struct Place {
     ClientQuotas::UniqueSlot counted;
     std::optional<PoolClaim> claim;

@@ -168,7 +168,7 @@ class LoginService final : public Service<schema::Coord> {
     auto out = call.getResults();
     api().fill(out.initHeader());
     auto services = out.initServices();
-    if (!beyond_quota) {
+    if (!beyond_quota || call.getParams().getClient().getRenewing()) {
       services.setKv(kv_);
       services.setWatch(watch_);
       services.setLock(lock_);

@@ -57,8 +57,7 @@ bool lacks_leader(const Call& call) {
 }
 
 bool lacks_level(const Method& method, const Call& call) {
-  return (method.kind == Method::Kind::kData || method.kind == Method::Kind::kWatch) &&
-         !call.shared.endpoint.check_level(kProfile).ok();
+  return method.kind <= Method::Kind::kWatch && !call.shared.endpoint.check_level(kProfile).ok();
 }
 
 // Waits for the leader, the login and the feature level that the handler needs.
@@ -76,6 +75,13 @@ rpc::Task<CallStatus> prepare_call(const Method& method, Call& call) {
     status = co_await std::move(logging_in);
   }
   if (!status.ok()) co_return not_started(method, call, to_status(status.error()));
+  // A client with a password authenticates before each stream of renewals.
+  const bool needs_slot =
+      method.kind != Method::Kind::kRenewal && method.kind != Method::Kind::kOpen;
+  if (needs_slot && !call.login->needs_user() && !call.logins.has_slot()) {
+    call.login = nullptr;
+    co_return kTooManyRequests;
+  }
   if (!lacks_level(method, call)) co_return CallStatus();
   if (!call.shared.endpoint.has_leader()) {
     const bool elected = co_await await_election(call, call.shared.now(), kLeaderTimeout);

@@ -37,7 +37,9 @@ struct Logins final : frontend::Logins {
                                                  .parse = frontend::set_token,
                                                  .concurrent = true,
                                                  .renews_client_tokens = true};
-  Logins(Shared& shared, ClientPeer peer) : frontend::Logins(shared, kPolicy, std::move(peer)) {}
+  Logins(Shared& shared, ClientPeer peer) : frontend::Logins(shared, kPolicy, std::move(peer)) {
+    set_renewing();
+  }
 };
 
 class Call {
@@ -88,7 +90,8 @@ using Handler = rpc::Task<CallStatus>(Call& call);
 struct Method {
   enum class Kind : std::uint8_t {
     kData,           // needs the feature level that has etcd's transactions
-    kWatch,          // the same, and with an unknown token the stream opens but refuses watches
+    kRenewal,        // the same, and it is served beyond a quota on connections
+    kWatch,          // as kData, and with an unknown token the stream opens but refuses watches
     kCluster,        // works without a quorum if its handler does
     kOptionalLogin,  // the same, and a client with a refused certificate continues anonymously
     kOpen,           // the same, and the client's token and certificate are ignored

@@ -176,6 +176,7 @@ Logins::LoginRequest Logins::login_request(std::string_view client_name, bool wi
   const std::string name(client_name.empty() ? policy_.client_name : client_name);
   request.initClient().setName(to_text(name));
   request.getClient().setAdministrative(administrative_);
+  request.getClient().setRenewing(renewing_);
   return request;
 }
 
@@ -228,6 +229,7 @@ rpc::Task<Result<LoginPtr>> Logins::send_login(std::string_view credentials,
     // as soon as access control is disabled.
     if (is_anonymous(reply.getLogin())) co_return login;
     slot_ = peer_.shared_slot->lock();
+    if (!has_slot()) co_return login;  // likewise, as soon as the quotas have room
   }
   logins_[Key{service::Secret(credentials)}] = {login, std::string(client_name), ++uses_};
   co_return login;

@@ -126,8 +126,11 @@ class Logins {
   // this when it ends.
   rpc::Task<void> release();
 
-  // For the logins from now on: see ClientInfo.administrative in schema/coord.capnp.
+  // For the logins from now on: see ClientInfo in schema/coord.capnp.
   void set_administrative() { administrative_ = true; }
+  void set_renewing() { renewing_ = true; }
+  // Whether concurrent logins have their place in the quotas on connections.
+  bool has_slot() const { return slot_ != nullptr; }
 
   bool has_certificate() const { return !peer_.certificate_name.empty(); }
 
@@ -169,6 +172,7 @@ class Logins {
   std::shared_ptr<void> slot_;
   std::uint64_t uses_ = 0;
   bool administrative_ = false;
+  bool renewing_ = false;
   Table<Kept> logins_;
   Table<kj::ForkedPromise<Result<LoginPtr>>> attempts_;
 };

@@ -191,6 +191,8 @@ std::size_t Session::operations_max() const {
 rpc::Task<Status> Session::open(const Handshake& asked, std::function<bool()> has_left) {
   const Status usable = co_await check_member(asked.last_zxid);
   if (!usable.ok()) co_return usable;
+  // A session has one connection, and no new session begins beyond a quota on connections.
+  if (asked.session != 0) logins_.set_renewing();
   auto logging_in = logins_.log_in({});
   const Result<frontend::LoginPtr> login = co_await kj::mv(logging_in);
   if (!login && login.error().code != ErrorCode::kUnauthenticated) co_return login.error();

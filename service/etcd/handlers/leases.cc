@@ -295,7 +295,7 @@ std::span<const Method> lease_methods() {
       Method{"/etcdserverpb.Lease/LeaseGrant", "/lease/grant", unary<grant_lease>},
       Method{"/etcdserverpb.Lease/LeaseRevoke", "/lease/revoke", unary<revoke_lease>},
       Method{"/etcdserverpb.Lease/LeaseKeepAlive", "/lease/keepalive", keep_alive,
-             Method::Kind::kData, Method::Shape::kBothStreams},
+             Method::Kind::kRenewal, Method::Shape::kBothStreams},
       Method{"/etcdserverpb.Lease/LeaseTimeToLive", "/lease/timetolive", time_to_live},
       Method{"/etcdserverpb.Lease/LeaseLeases", "/lease/leases", list_leases},
   };

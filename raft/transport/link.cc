@@ -131,6 +131,17 @@ Link::Dialled Link::connect_once(std::string address) {
   if (unresolved) resolved = known_->clone();
   std::optional<DialFailure> failure;
   try {
+    if (unresolved) {
+      // Another server may have that address by now, and would take a greeting for a claim on it.
+      auto stream = co_await timer_.timeoutAfter(connect_timeout(options_), resolved->connect());
+      auto asked = rpc::Connection::client(kj::mv(stream), timer_, connection_options(options_));
+      auto asking = timer_.timeoutAfter(connect_timeout(options_), identify(*asked).promise());
+      const Result<Identification> found = co_await kj::mv(asking);
+      if (!found.ok() || found->cluster != options_.cluster || found->member != peer_) {
+        known_ = nullptr;
+        co_return unresolved;
+      }
+    }
     auto running = run_connections(std::move(address), *resolved);
     failure = co_await std::move(running);
   } catch (const kj::Exception& exception) {

@@ -516,6 +516,7 @@ void Member::warn(const std::string& line) {
 std::vector<std::string> Member::warnings() {
   auto all = monitoring_ != nullptr ? monitoring_->warnings() : std::vector<std::string>();
   all.insert(all.end(), setting_warnings_.begin(), setting_warnings_.end());
+  if (auto claim = membership_.claim_warning()) all.push_back(std::move(*claim));
   const PeerClocks::Time own{environment_.wall_ms(), environment_.boot_clock()};
   const milliseconds skew = peer_clocks_.skew(own);
   const std::string by = format_duration(std::chrono::round<seconds>(std::chrono::abs(skew)));

@@ -241,6 +241,11 @@ void LocalMembership::stop_as_claimed(Error error) {
   stop(std::move(error));
 }
 
+std::optional<std::string> LocalMembership::claim_warning() const {
+  if (!claim_logged_at_ || timer_.now() - *claim_logged_at_ > 2 * kClaimLogInterval) return {};
+  return "another cluster counts this member as its own, and may also grant locks: see the log";
+}
+
 void LocalMembership::log_claim(ClusterId other, const std::string& address) {
   if (claim_logged_at_ && timer_.now() - *claim_logged_at_ < kClaimLogInterval) return;
   claim_logged_at_ = timer_.now();

@@ -87,6 +87,8 @@ class LocalMembership {
   void accepted_by(MemberId other) { refused_by_.erase(other); }
   void refused(MemberId other, const Error& error);
   void dialled_by_other_cluster(ClusterId other, const std::string& address);
+  // For `status`, while that has happened in the last minutes.
+  std::optional<std::string> claim_warning() const;
 
   // While false, the node must not run.
   bool participates() const { return !first_start_; }

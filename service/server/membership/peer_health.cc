@@ -189,7 +189,9 @@ std::string PeerHealth::why_no_leader(const raft::Configuration& configuration) 
   const bool majority = 2 * in_reach > configuration.voters.size();
   std::string text = majority ? "no leader is known: none has been elected yet"
                               : "no leader is known: a majority of the members is out of reach";
-  if (!missing.empty()) text += (majority ? "; out of reach: " : ": ") + missing;
+  const bool votes = configuration.is_voter(self_);
+  if (!votes) text = "no leader is known: there is none, or it does not reach this learner";
+  if (!missing.empty()) text += (majority || !votes ? "; out of reach: " : ": ") + missing;
   return text + wait_reasons();
 }
 

@@ -21,6 +21,7 @@ class SliceTimer final {
       : clock_(std::move(clock)) {}
 
   void start() { started_ = clock_(); }
+  Instant now() const { return clock_(); }
   // Returns the time since start().
   Duration stop() { return clock_() - std::exchange(started_, {}).value(); }
   // False outside a slice. Ask after a step, so that every slice makes progress.

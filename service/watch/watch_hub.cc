@@ -18,6 +18,8 @@ constexpr Duration kProgressIntervalMax = seconds(60);
 constexpr std::size_t kPermitsPerCheck = 1024;
 // Ending a watch, or checking its progress, costs about as much as examining this many changes.
 constexpr std::size_t kUpkeepCost = 8;
+// A commit takes a few turns, and a heartbeat waits for one.
+constexpr Duration kShareOfTurnMax = milliseconds(25);
 }  // namespace
 
 WatchHub::Impl::Impl(const WatchSource& source, kj::Timer& timer, FillHeader fill_header,
@@ -150,15 +152,28 @@ void WatchHub::Impl::enqueue(Entry& entry) {
 
 void WatchHub::Impl::schedule() {
   if (std::exchange(scheduled_, true)) return;
-  // The timer's time is constant within a turn. If this turn's budget is spent, wait for the next.
+  // The timer's time is constant within a turn.
   if (timer_.now() == budget_turn_ && !budget_.left()) {
-    tasks_.add(timer_.afterDelay(0 * kj::SECONDS).then([this] {
-      budget_ = WatchBudget();
-      run();
-    }));
+    // After the sinks, whose time counts too.
+    tasks_.add(kj::evalLast([this] { continue_after_slice(); }));
   } else {
     tasks_.add(kj::evalLater([this] { run(); }));
   }
+}
+
+// One write can have events for thousands of watches, so a fixed share would fall ever further
+// behind. A watch that waits for its client, or reads the past, does not raise the share.
+void WatchHub::Impl::continue_after_slice() {
+  auto next_slice = [this] {
+    budget_ = WatchBudget();
+    run();
+  };
+  if (std::exchange(sent_new_events_, false)) {
+    const Duration spent = shared_.timer.now() - began_;
+    if (spent < share_) return next_slice();
+    share_ = std::min(spent + spent / 2, kShareOfTurnMax);
+  }
+  tasks_.add(timer_.afterDelay(0 * kj::SECONDS).then(std::move(next_slice)));
 }
 
 void WatchHub::Impl::run() {
@@ -166,6 +181,9 @@ void WatchHub::Impl::run() {
   sync_revision();
   if (timer_.now() != budget_turn_) {
     budget_turn_ = timer_.now();
+    began_ = shared_.timer.now();
+    share_ -= share_ / 16;
+    sent_new_events_ = false;
     budget_ = WatchBudget();
   }
   wake_waiting();
@@ -201,6 +219,7 @@ void WatchHub::Impl::step(WatchId id, WatchBudget& budget) {
     if (const auto* events = std::get_if<WatchEvents>(&*batch); events && entry.outlet->serial) {
       entry.outlet->splitting = events->partial ? std::optional(id) : std::nullopt;
     }
+    sent_new_events_ |= entry.watcher.is_past_start();
     const std::size_t bytes = words_of(*batch) * sizeof(capnp::word);
     if (WatchPermit* permit = entry.watcher.spec().permit.get()) {
       const auto* events = std::get_if<WatchEvents>(&*batch);

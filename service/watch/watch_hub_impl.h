@@ -116,7 +116,8 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   void offer_all(WatchBudget& budget);
   void enqueue(Entry& entry);
   void schedule();
-  // One turn's work.
+  void continue_after_slice();
+  // One slice's work.
   void run();
   void step(WatchId id, WatchBudget& budget);
 
@@ -180,6 +181,9 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   // The remaining budget, and the turn that it belongs to.
   WatchBudget budget_;
   kj::TimePoint budget_turn_ = kj::origin<kj::TimePoint>();
+  Instant began_;                 // that turn's first slice
+  Duration share_{0};             // of a turn, within which further slices may start
+  bool sent_new_events_ = false;  // in this slice; see Watcher::is_past_start()
 
   kj::TaskSet tasks_;  // last: its tasks use everything above
 };

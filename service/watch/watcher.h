@@ -47,7 +47,7 @@ struct WatchSpec {
 // state alone determines them.
 std::optional<WatchEvents> events_without_history(const WatchSpec& spec, const WatchSource& source);
 
-// The work that is still allowed in this turn of the loop.
+// The work that is still allowed in one slice of delivery.
 class WatchBudget {
  public:
   static constexpr std::size_t kChanges = 4096;
@@ -94,6 +94,8 @@ class Watcher {
   WatchId id() const { return id_; }
   const WatchSpec& spec() const { return spec_; }
   bool live() const { return mode_ == Mode::kLive; }
+  // Whether it has reached the changes that were committed after it began.
+  bool is_past_start() const { return mode_ != Mode::kListing && next_ >= ring_from_; }
 
   // Delivers `events` in place of all revisions through `through`. Call before the first batch.
   void begin_with(WatchEvents events, Revision through);

@@ -1,6 +1,7 @@
 // Failure reporting: the names of error codes, and the abort behind a failed CHECK.
 #include "raft/base/error.h"
 
+#include <array>
 #include <cstdio>
 #include <cstdlib>
 
@@ -144,6 +145,21 @@ std::string_view to_string(Outcome outcome) {
       return "unknown";
   }
   return "unknown";
+}
+
+std::string_view overload_name(ErrorCause cause) {
+  static constexpr std::array kNames = {
+      "logins",      "connections",    "client_memory",   "large_requests",
+      "rate",        "read_barrier",   "small_reads",     "large_reads",
+      "listings",    "response_size",  "write_estimates", "writes",
+      "leader",      "earlier_writes", "prefix_usage",    "disk",
+      "bulk_writes", "proposals",      "session_replies", "applying",
+      "locks",       "watches",        "administration"};
+  constexpr auto kFirst = static_cast<std::size_t>(kFirstOverloadCause);
+  static_assert(kFirst + kNames.size() - 1 ==
+                static_cast<std::size_t>(ErrorCause::kAdministration));
+  const std::size_t index = static_cast<std::size_t>(cause) - kFirst;
+  return index < kNames.size() ? kNames[index] : "";
 }
 
 void check_failed(const char* file, int line, std::string_view what, std::string_view details) {

@@ -100,7 +100,34 @@ enum class ErrorCause : std::uint16_t {
   kLacksAdminRight = 9,      // kPermissionDenied
   kLacksRight = 10,          // kPermissionDenied
   kQuotaOnAllBytes = 11,     // kQuotaExceeded: max-prefix-bytes with the empty prefix
+  // kOverloaded: where the request waited or was refused. See service/admission/README.md.
+  kLogins = 32,
+  kConnections = 33,
+  kClientMemory = 34,
+  kLargeRequests = 35,
+  kRate = 36,
+  kReadBarrier = 37,
+  kSmallReads = 38,
+  kLargeReads = 39,
+  kListings = 40,
+  kResponseSize = 41,
+  kWriteEstimates = 42,
+  kWrites = 43,
+  kLeader = 44,
+  kEarlierWrites = 45,
+  kPrefixUsage = 46,
+  kDisk = 47,
+  kBulkWrites = 48,
+  kProposals = 49,
+  kSessionReplies = 50,
+  kApplying = 51,
+  kLocks = 52,
+  kWatches = 53,
+  kAdministration = 54,
 };
+inline constexpr ErrorCause kFirstOverloadCause = ErrorCause::kLogins;
+// "large_reads", as metrics and JSON spell a cause of kOverloaded. Empty for any other value.
+std::string_view overload_name(ErrorCause cause);
 
 struct Error {
   ErrorCode code = ErrorCode::kInternal;

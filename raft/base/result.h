@@ -89,4 +89,13 @@ Error make_error(ErrorCode code, fmt::format_string<Args...> format, Args&&... a
   return error;
 }
 
+template <class... Args>
+Error make_overload(ErrorCause cause, milliseconds retry_after, fmt::format_string<Args...> format,
+                    Args&&... args) {
+  return {.code = ErrorCode::kOverloaded,
+          .message = fmt::format(format, std::forward<Args>(args)...),
+          .retry_after = retry_after,
+          .cause = cause};
+}
+
 }  // namespace coord

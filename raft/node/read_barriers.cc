@@ -9,7 +9,8 @@ Error to_error(Refusal refusal) {
     case Refusal::kNotLeader:
       return make_error(ErrorCode::kNotLeader, "this member is not the leader");
     case Refusal::kOverloaded:
-      return make_error(ErrorCode::kOverloaded, "too many entries are waiting to be committed");
+      return make_overload(ErrorCause::kProposals, {},
+                           "too many entries are waiting to be committed");
     case Refusal::kTransferring:
       return make_error(ErrorCode::kNotLeader, "this member is transferring leadership");
     case Refusal::kNoLeader:

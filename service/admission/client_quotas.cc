@@ -16,11 +16,6 @@ constexpr Duration kBurst = seconds(1);
 // Nothing predicts when another client closes a connection or a watch.
 constexpr milliseconds kSlotRetryDelay{1000};
 
-Error quota_refusal(Error error, milliseconds retry_after) {
-  error.retry_after = retry_after;
-  return error;
-}
-
 Duration cost_of(const QuotaUsage& rate) {
   return rate.limit == 0 ? Duration(0)
                          : Duration(seconds(1)) / static_cast<std::int64_t>(rate.limit);
@@ -32,10 +27,9 @@ Status check_rate(QuotaUsage& rate, std::string_view client, Instant& full_at, I
   const Duration wait = full_at + cost_of(rate) - kBurst - now;
   if (wait <= Duration::zero()) return Status::success();
   ++rate.refused;
-  return quota_refusal(make_error(ErrorCode::kOverloaded,
-                                  "{} has exceeded its limit of {} operations per second ({})",
-                                  client, rate.limit, rate.name),
-                       std::chrono::ceil<milliseconds>(wait));
+  return make_overload(ErrorCause::kRate, std::chrono::ceil<milliseconds>(wait),
+                       "{} has exceeded its limit of {} operations per second ({})", client,
+                       rate.limit, rate.name);
 }
 
 std::uint64_t rate_used(const QuotaUsage& rate, Duration drained) {
@@ -54,7 +48,7 @@ struct ClientQuotas::Count {
 
 struct ClientQuotas::Slots {
   Pool pool;
-  std::string_view what;
+  ErrorCause cause;
   QuotaUsage total;
   QuotaUsage each;
   std::map<std::string, Count> by_client = {};
@@ -72,11 +66,13 @@ void ClientQuotas::ReleaseOwn::operator()(Count* count) const {
 
 ClientQuotas::ClientQuotas(const ClientLimits& limits, std::function<Instant()> now)
     : connections_(std::make_shared<Slots>(Slots{Pool::kConnections,
-                                                 "connections",
+                                                 ErrorCause::kConnections,
                                                  {.name = "max-connections"},
                                                  {.name = "max-client-connections"}})),
-      watches_(std::make_shared<Slots>(Slots{
-          Pool::kWatches, "watches", {.name = "max-watches"}, {.name = "max-client-watches"}})),
+      watches_(std::make_shared<Slots>(Slots{Pool::kWatches,
+                                             ErrorCause::kWatches,
+                                             {.name = "max-watches"},
+                                             {.name = "max-client-watches"}})),
       now_(std::move(now)) {
   set_limits(limits);
   change({kUserRateQuota, {}, limits.user_rates});
@@ -119,10 +115,9 @@ Result<ClientQuotas::OwnSlot> ClientQuotas::add_own(const std::shared_ptr<Slots>
   if (slots->each.limit != 0 && own != slots->by_client.end() &&
       own->second.used / factor >= slots->each.limit) {
     ++slots->each.refused;
-    return quota_refusal(
-        make_error(ErrorCode::kOverloaded, "{} has reached its limit of {} {} to this member ({})",
-                   client, slots->each.limit, slots->what, slots->each.name),
-        kSlotRetryDelay);
+    return make_overload(slots->cause, kSlotRetryDelay,
+                         "{} has reached its limit of {} {} to this member ({})", client,
+                         slots->each.limit, overload_name(slots->cause), slots->each.name);
   }
   Count& count = own != slots->by_client.end()
                      ? own->second
@@ -138,10 +133,9 @@ Result<ClientQuotas::UniqueSlot> ClientQuotas::add(const std::shared_ptr<Slots>&
   if (slots->total.limit != 0 && slots->total.used >= slots->total.limit &&
       (holder == nullptr || !holder->make_room(slots->pool))) {
     ++slots->total.refused;
-    return quota_refusal(
-        make_error(ErrorCode::kOverloaded, "this member has reached its limit of {} {} ({})",
-                   slots->total.limit, slots->what, slots->total.name),
-        kSlotRetryDelay);
+    return make_overload(slots->cause, kSlotRetryDelay,
+                         "this member has reached its limit of {} {} ({})", slots->total.limit,
+                         overload_name(slots->cause), slots->total.name);
   }
   ++slots->total.used;
   return UniqueSlot(own->release());

@@ -26,12 +26,10 @@ std::int64_t with_leeway(std::int64_t bytes) {
 }
 
 Error unknown_usage(const QuotaUsage& quota, bool counted) {
-  Error error = make_error(
-      ErrorCode::kOverloaded, "the usage of {} is not known yet ({}): {}", printable(quota.prefix),
-      quota.name,
+  return make_overload(
+      ErrorCause::kPrefixUsage, milliseconds(counted ? 10 : 100),
+      "the usage of {} is not known yet ({}): {}", printable(quota.prefix), quota.name,
       counted ? "writes in flight may take the rest of its quota" : "it is being counted");
-  error.retry_after = milliseconds(counted ? 10 : 100);
-  return error;
 }
 
 }  // namespace

@@ -16,6 +16,10 @@ constexpr std::array<std::string_view, kOperations> kOperationNames = {
 constexpr std::array<std::string_view, kStages> kStageNames = {
     "serving", "finding the leader", "at the leader", "queued", "committing", "read barrier"};
 
+constexpr Duration kCountedWaitMin = milliseconds(100);
+constexpr Duration kSeriesGap = seconds(60);
+constexpr std::uint64_t kManyTimeouts = 10;
+
 std::int64_t whole_ms(Duration duration) {
   return std::chrono::duration_cast<milliseconds>(duration).count();
 }
@@ -27,7 +31,32 @@ std::string_view to_string(Operation operation) {
 }
 
 RequestStats::RequestStats(Options options, std::function<Instant()> now)
-    : options_(std::move(options)), now_(std::move(now)) {}
+    : options_(std::move(options)), now_(std::move(now)) {
+  for (auto i = static_cast<int>(kFirstOverloadCause); !overload_name(ErrorCause(i)).empty(); ++i)
+    causes_.try_emplace(ErrorCause(i));
+}
+
+void RequestStats::count_error(const Error& error) {
+  ++errors_[error.code];
+  if (causes_.contains(error.cause)) ++causes_[error.cause].refused;
+}
+
+void RequestStats::count_timeout(ErrorCause queue, Duration waited) {
+  if (waited < kCountedWaitMin) return;
+  OfCause& counts = causes_.at(queue);
+  if (now_() - std::exchange(counts.newest, now_()) > kSeriesGap) counts.in_series = 0;
+  ++counts.in_series;
+  ++counts.timed_out;
+}
+
+void RequestStats::add_warnings(std::vector<std::string>& warnings) const {
+  for (const auto& [queue, counts] : causes_) {
+    if (counts.in_series < kManyTimeouts || now_() - counts.newest > kSeriesGap) continue;
+    warnings.push_back(
+        fmt::format("{} requests have timed out in the queue {:?}: coordctl top shows the load",
+                    counts.in_series, overload_name(queue)));
+  }
+}
 
 bool RequestStats::may_log(Instant now) {
   if (logged_at_ && now - *logged_at_ < seconds(1)) return false;

@@ -1,4 +1,4 @@
-// Latencies by operation, errors by code, and the log of slow requests.
+// Latencies by operation, errors by code and cause, and the log of slow requests.
 //
 // Loop thread.
 #pragma once
@@ -10,6 +10,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "raft/base/duration_histogram.h"
 #include "raft/base/error.h"
@@ -56,7 +57,10 @@ class RequestStats final {
   };
   RequestStats(Options options, std::function<Instant()> now);
 
-  void count_error(ErrorCode code) { ++errors_[code]; }
+  void count_error(const Error& error);
+  // A request has left a queue unserved: at its deadline, or because its client gave up. A short
+  // wait does not count.
+  void count_timeout(ErrorCause queue, Duration waited);
   void count_failed_writes(std::size_t count) { failed_writes_ += count; }
 
   // Of the requests that clients sent to this member.
@@ -65,6 +69,17 @@ class RequestStats final {
   }
   // Calls, writes and reads that this member rejected or could not complete.
   const std::map<ErrorCode, std::uint64_t>& errors() const { return errors_; }
+  struct OfCause {
+    std::uint64_t refused = 0;
+    std::uint64_t timed_out = 0;
+    // The timeouts since the queue last went a minute without one, and the time of the newest.
+    std::uint64_t in_series = 0;
+    Instant newest = {};
+  };
+  // Has every cause of kOverloaded.
+  const std::map<ErrorCause, OfCause>& causes() const { return causes_; }
+  // Appends one for each queue in which many requests time out.
+  void add_warnings(std::vector<std::string>& warnings) const;
   std::uint64_t slow_requests() const { return slow_requests_; }
   // Writes of this member's clients that were not committed in time, or found no leader.
   std::uint64_t failed_writes() const { return failed_writes_; }
@@ -78,6 +93,7 @@ class RequestStats final {
   const std::function<Instant()> now_;
   std::array<DurationHistogram, kOperations> latencies_ = {};
   std::map<ErrorCode, std::uint64_t> errors_;
+  std::map<ErrorCause, OfCause> causes_;
   std::uint64_t slow_requests_ = 0;
   std::uint64_t failed_writes_ = 0;
   std::uint64_t unlogged_ = 0;

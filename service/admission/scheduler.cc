@@ -24,18 +24,13 @@ std::size_t index_of(Lane lane) {
   return static_cast<std::size_t>(lane);
 }
 
-Error queued_too_long() {
-  Error error =
-      make_error(ErrorCode::kOverloaded, "too many large requests are queued before this one");
-  error.retry_after = milliseconds(50);
-  return error;
-}
-
-Error no_room() {
-  Error error = make_error(ErrorCode::kOverloaded,
-                           "this member's memory for clients is in use (client-memory)");
-  error.retry_after = milliseconds(50);
-  return error;
+Error queued_too_long(ErrorCause queue) {
+  constexpr milliseconds kPause{50};
+  if (queue == ErrorCause::kClientMemory)
+    return make_overload(queue, kPause,
+                         "this member's memory for clients is in use (client-memory)");
+  return make_overload(queue, kPause, "too many requests are before this one in the queue {:?}",
+                       overload_name(queue));
 }
 
 kj::Maybe<kj::Promise<void>> ask(const Flow::Backlog& backlog) {
@@ -45,8 +40,12 @@ kj::Maybe<kj::Promise<void>> ask(const Flow::Backlog& backlog) {
 
 }  // namespace
 
-Scheduler::Scheduler(Committer& committer, Clock clock, std::size_t records_per_turn)
-    : committer_(committer), clock_(std::move(clock)), records_per_turn_(records_per_turn) {}
+Scheduler::Scheduler(Committer& committer, RequestStats& stats, Clock clock,
+                     std::size_t records_per_turn)
+    : committer_(committer),
+      stats_(stats),
+      clock_(std::move(clock)),
+      records_per_turn_(records_per_turn) {}
 
 rpc::Task<Status> Scheduler::read(Flow& flow, Lane lane, Instant deadline,
                                   std::function<Slice(Lane)> read) {
@@ -87,30 +86,41 @@ rpc::Task<Status> Scheduler::read(Flow& flow, Lane lane, Instant deadline,
 }
 
 template <class T>
-kj::Promise<T> Scheduler::until(Instant deadline, kj::Promise<T> promise) {
+kj::Promise<T> Scheduler::until(ErrorCause queue, Instant deadline, kj::Promise<T> promise) {
+  auto served = std::make_shared<bool>(false);
+  auto count = kj::defer([this, queue, served, since = clock_.now()] {
+    if (!*served) stats_.count_timeout(queue, clock_.now() - since);
+  });
+  promise = promise.then([served](T value) {
+    *served = true;
+    return value;
+  });
   auto timeout = clock_.timer.afterDelay(to_kj(deadline - clock_.now())).then([] { return T(); });
-  return waits_.wrap(promise.exclusiveJoin(kj::mv(timeout)));
+  return waits_.wrap(promise.exclusiveJoin(kj::mv(timeout)).attach(kj::mv(count)));
 }
 
-kj::Promise<bool> Scheduler::in_time(Instant deadline, kj::Promise<void> promise) {
-  return until(deadline, promise.then([] { return true; }));
+kj::Promise<Status> Scheduler::wait(ErrorCause queue, Instant deadline, kj::Promise<void> promise) {
+  return until(queue, deadline, promise.then([] { return true; })).then([queue](bool in_time) {
+    return in_time ? Status::success() : Status(queued_too_long(queue));
+  });
 }
 
 rpc::Task<Status> Scheduler::enter(Flow& flow, Lane lane, Instant deadline, Place& place) {
   Budget& budget = budgets_[index_of(lane)];
+  const ErrorCause queue = kLaneCauses[index_of(lane)];
   if (place.in_flow == nullptr) {
-    auto guard = co_await lock(flow.reads[index_of(lane)], deadline);
+    auto guard = co_await lock(flow.reads[index_of(lane)], queue, deadline);
     if (!guard) co_return guard.error();
     place.in_flow = std::move(*guard);
     auto backlog = ask(flow.backlog);
     KJ_IF_MAYBE (taken, backlog) {
-      auto waiting = in_time(deadline, kj::mv(*taken));
-      const bool has_read = co_await kj::mv(waiting);
-      if (!has_read) co_return queued_too_long();
+      auto waiting = wait(queue, deadline, kj::mv(*taken));
+      const Status has_read = co_await kj::mv(waiting);
+      if (!has_read.ok()) co_return has_read;
     }
   }
   while (place.in_lane == nullptr) {
-    auto guard = co_await lock(budget.queue, deadline, flow.sender);
+    auto guard = co_await lock(budget.queue, queue, deadline, flow.sender);
     if (!guard) co_return guard.error();
     place.in_lane = std::move(*guard);
     if (lane != Lane::kLarge) break;
@@ -118,9 +128,9 @@ rpc::Task<Status> Scheduler::enter(Flow& flow, Lane lane, Instant deadline, Plac
     auto room = ask(flow.room);
     KJ_IF_MAYBE (freed, room) {
       place.in_lane.reset();
-      auto waiting = in_time(deadline, kj::mv(*freed));
-      const bool has_room = co_await kj::mv(waiting);
-      if (!has_room) co_return no_room();
+      auto waiting = wait(ErrorCause::kClientMemory, deadline, kj::mv(*freed));
+      const Status has_room = co_await kj::mv(waiting);
+      if (!has_room.ok()) co_return has_room;
     }
   }
   while (!has_budget(budget)) co_await next_turn(budget);
@@ -153,7 +163,7 @@ rpc::Task<Status> Scheduler::estimate(std::string_view sender, Instant deadline,
                                       std::function<Slice()> slice) {
   Budget& budget = budgets_[index_of(Lane::kEstimates)];
   while (true) {
-    const auto in_lane = co_await lock(budget.queue, deadline, sender);
+    const auto in_lane = co_await lock(budget.queue, ErrorCause::kWriteEstimates, deadline, sender);
     if (!in_lane) co_return in_lane.error();
     while (!has_budget(budget)) co_await next_turn(budget);
     timer_.start();
@@ -170,27 +180,25 @@ rpc::Task<Status> Scheduler::await_room(Flow& flow, Instant deadline) {
     const bool by_backlog = blocked != nullptr;
     if (!by_backlog) blocked = ask(flow.room);
     if (blocked == nullptr) co_return Status::success();
-    auto waiting = in_time(deadline, kj::mv(blocked).orDefault(kj::Promise<void>(kj::READY_NOW)));
-    const bool freed = co_await kj::mv(waiting);
-    if (!freed) co_return by_backlog ? queued_too_long() : no_room();
+    auto waiting = wait(by_backlog ? ErrorCause::kLargeReads : ErrorCause::kClientMemory, deadline,
+                        kj::mv(blocked).orDefault(kj::Promise<void>(kj::READY_NOW)));
+    const Status freed = co_await kj::mv(waiting);
+    if (!freed.ok()) co_return freed;
   }
 }
 
 rpc::Task<Status> Scheduler::await_grant(WriteWindow::Permit& permit, Instant deadline) {
   if (permit.granted()) co_return Status::success();
-  auto waiting = in_time(deadline, permit.when_granted());
+  auto waiting = wait(ErrorCause::kWrites, deadline, permit.when_granted()).ignoreResult();
   co_await kj::mv(waiting);
   if (permit.granted() && clock_.now() < deadline) co_return Status::success();
   permit.finish();
-  Error error =
-      make_error(ErrorCode::kOverloaded, "the writes before this one did not commit in time");
-  error.retry_after = milliseconds(50);
-  co_return error;
+  co_return queued_too_long(ErrorCause::kWrites);
 }
 
 rpc::Task<Result<CommandResults>> Scheduler::commit_bulk(Bytes command, Instant deadline,
                                                          std::string_view sender) {
-  auto guard = co_await lock(bulk_, deadline, sender);
+  auto guard = co_await lock(bulk_, ErrorCause::kBulkWrites, deadline, sender);
   if (!guard) co_return guard.error();
   if (bulk_pause_ > Duration(0)) {
     // From the next turn on: timers count from the start of this one, which was long.
@@ -211,14 +219,15 @@ rpc::Task<Result<CommandResults>> Scheduler::commit_bulk(Bytes command, Instant 
   co_return applied;
 }
 
-rpc::Task<Result<rpc::FifoMutex::Guard>> Scheduler::lock(rpc::FifoMutex& mutex, Instant deadline,
+rpc::Task<Result<rpc::FifoMutex::Guard>> Scheduler::lock(rpc::FifoMutex& mutex, ErrorCause queue,
+                                                         Instant deadline,
                                                          std::string_view sender) {
   rpc::FifoMutex::Guard guard = mutex.try_lock();
   if (guard == nullptr && mutex.waiters_of(sender) < kQueuedCallsMax) {
-    auto locking = until(deadline, mutex.lock(sender));
+    auto locking = until(queue, deadline, mutex.lock(sender));
     guard = co_await kj::mv(locking);
   }
-  if (guard == nullptr) co_return queued_too_long();
+  if (guard == nullptr) co_return queued_too_long(queue);
   co_return guard;
 }
 

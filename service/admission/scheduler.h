@@ -22,6 +22,7 @@
 #include "raft/base/slice_timer.h"
 #include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
+#include "service/admission/request_stats.h"
 #include "service/admission/write_window.h"
 #include "service/replica/clock.h"
 #include "service/replica/commands.h"
@@ -37,6 +38,9 @@ enum class Lane {
   kEstimates,  // cost estimates of writes; this also paces their proposals
 };
 inline constexpr std::size_t kLanes = 4;
+inline constexpr std::array<ErrorCause, kLanes> kLaneCauses = {
+    ErrorCause::kSmallReads, ErrorCause::kLargeReads, ErrorCause::kListings,
+    ErrorCause::kWriteEstimates};
 
 // The scheduling state of one connection.
 struct Flow {
@@ -68,7 +72,7 @@ class Scheduler final {
     std::size_t bytes_held = 0;  // for a response that is not yet put together
   };
 
-  Scheduler(Committer& committer, Clock clock, std::size_t records_per_turn);
+  Scheduler(Committer& committer, RequestStats& stats, Clock clock, std::size_t records_per_turn);
 
   // Calls `read` until it is done. In kSmall it must either finish or keep nothing. Error:
   // kOverloaded, if a queue is full or the deadline passes before the read starts; the same for
@@ -89,8 +93,8 @@ class Scheduler final {
   const WriteWindow& window() const { return window_; }
   rpc::Task<Status> await_grant(WriteWindow::Permit& permit, Instant deadline);
   // Waits for one of a connection's mutexes.
-  rpc::Task<Result<rpc::FifoMutex::Guard>> lock(rpc::FifoMutex& mutex, Instant deadline,
-                                                std::string_view sender = {});
+  rpc::Task<Result<rpc::FifoMutex::Guard>> lock(rpc::FifoMutex& mutex, ErrorCause queue,
+                                                Instant deadline, std::string_view sender = {});
   // As Committer::commit(), after the previous bulk entry has been applied.
   rpc::Task<Result<CommandResults>> commit_bulk(Bytes command, Instant deadline,
                                                 std::string_view sender = {});
@@ -118,12 +122,13 @@ class Scheduler final {
   bool has_budget(Budget& budget);
   void refill(Budget& budget);
   rpc::Task<Status> enter(Flow& flow, Lane lane, Instant deadline, Place& place);
-  // Resolves with T() at the deadline.
+  // Resolves with T() at the deadline. Counts a wait that ends so, or is cancelled.
   template <class T>
-  kj::Promise<T> until(Instant deadline, kj::Promise<T> promise);
-  kj::Promise<bool> in_time(Instant deadline, kj::Promise<void> promise);
+  kj::Promise<T> until(ErrorCause queue, Instant deadline, kj::Promise<T> promise);
+  kj::Promise<Status> wait(ErrorCause queue, Instant deadline, kj::Promise<void> promise);
 
   Committer& committer_;
+  RequestStats& stats_;
   const Clock clock_;
   SliceTimer timer_{clock_.boot_clock};
   const std::size_t records_per_turn_;

@@ -88,7 +88,8 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
       // no member records until then either, because publishing one is a command.
       barrier(deps.node, leader, deps.clock, options.limits.waiting_calls_max,
               [this] { return deps.state.epoch() == 0 || !deps.state.members().empty(); }),
-      scheduler(deps.applier, deps.clock, options.limits.scan_keys_per_slice),
+      requests({.slow = options.slow_request, .log = warning_log(deps)}, deps.clock.now),
+      scheduler(deps.applier, requests, deps.clock, options.limits.scan_keys_per_slice),
       locks(deps.state, deps.clock, options.limits.waiting_calls_max),
       peer_table({deps.node, deps.clock, peer_services(deps),
                   [this](MemberId peer) { return deps.peers.bulk_service_of(peer); },
@@ -108,7 +109,6 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
                [this] { return deps.disk.store_is_nearly_full(); }),
       client_quotas(options.limits.clients, deps.clock.now),
       prefix_quotas(options.limits.prefixes, deps.state, deps.clock, warning_log(deps)),
-      requests({.slow = options.slow_request, .log = warning_log(deps)}, deps.clock.now),
       activity(std::make_shared<ClientActivity>(deps.clock.timer, options.seed)),
       audit(options.audit_log, {deps.clock, [this] { return name_of(options.self); },
                                 warning_log(deps), deps.post, deps.run}),
@@ -225,7 +225,7 @@ void Context::fail(Error error, schema::Failure::Builder failure) const {
   if (error.leader_hint.empty() && !leads.is_zero() && leads != options.self) {
     error.leader_hint = member(leads).client_address;
   }
-  requests.count_error(error.code);
+  requests.count_error(error);
   encode(error, failure);
 }
 

@@ -163,6 +163,7 @@ struct Context {
   WriteRelay write_relay{*this};
   RenewalRelay renewal_relay{*this};
   ReadBarrier barrier;
+  mutable RequestStats requests;
   Scheduler scheduler;
   LockWaiters locks;
   PeerTable peer_table;
@@ -172,7 +173,6 @@ struct Context {
   DeleteFinisher finisher;
   ClientQuotas client_quotas;
   PrefixQuotas prefix_quotas;
-  mutable RequestStats requests;
   std::shared_ptr<ClientActivity> activity = {};
   AuditLog audit;
   std::shared_ptr<Issuers> issuers;

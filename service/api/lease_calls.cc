@@ -227,8 +227,8 @@ rpc::Task<Status> list_own(Context& api, LeaseListCall call, const Caller& calle
 rpc::Task<Status> query_leader(Context& api, Flow& flow, std::size_t records, Forwarder::Job job) {
   std::optional<WriteWindow::Permit> permit;
   if (!api.leader.is_local() && job.forwarding == Forwarding::kAllowed) {
-    auto queueing =
-        api.scheduler.lock(flow.reads[static_cast<std::size_t>(Lane::kListings)], job.deadline);
+    auto queueing = api.scheduler.lock(flow.reads[static_cast<std::size_t>(Lane::kListings)],
+                                       ErrorCause::kListings, job.deadline);
     const auto in_flow = co_await std::move(queueing);
     if (!in_flow) co_return in_flow.error();
     permit.emplace(

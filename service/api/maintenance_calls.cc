@@ -246,10 +246,10 @@ rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller
     co_return refuse(api, call, joined.error());
   }
   if (api.snapshots >= kReadersMax) {
-    Error error = make_error(ErrorCode::kOverloaded, "{} snapshots are being read from {} already",
-                             api.snapshots, api.name_of(api.options.self));
-    error.retry_after = kRetryAfter;
-    co_return refuse(api, call, error);
+    co_return refuse(api, call,
+                     make_overload(ErrorCause::kAdministration, kRetryAfter,
+                                   "{} snapshots are being read from {} already", api.snapshots,
+                                   api.name_of(api.options.self)));
   }
   if (format == SnapshotFormat::kEtcd && api.gate.enabled()) {
     api.deps.process.warn(fmt::format(

@@ -180,9 +180,10 @@ class ReadBatch {
       }
     }
     if (full()) {
-      results_.emplace_back(make_error(ErrorCode::kOverloaded,
-                                       "earlier results have filled the response: send this read "
-                                       "in a call of its own"));
+      results_.emplace_back(
+          make_overload(ErrorCause::kResponseSize, {},
+                        "earlier results have filled the response: send this read "
+                        "in a call of its own"));
       return;
     }
     cursor_ = view(read.getCursor());

@@ -294,10 +294,8 @@ constexpr std::size_t kProbesMax = 16;
 constexpr milliseconds kProbeTimeout{2000};
 
 Error too_many_probes() {
-  Error error =
-      make_error(ErrorCode::kOverloaded, "{} addresses are already being probed", kProbesMax);
-  error.retry_after = kProbeTimeout;
-  return error;
+  return make_overload(ErrorCause::kAdministration, kProbeTimeout,
+                       "{} addresses are already being probed", kProbesMax);
 }
 
 // A learner that merely has no record may be running under an id of its own.

@@ -272,6 +272,7 @@ void encode_status(const Context& api, schema::MemberStatus::Builder status,
   if (const Status commits = api.fitness.check_commits(); !commits.ok() && api.leader.is_local())
     warnings.push_back(commits.error().message);
   if (!state.alarms().empty()) warnings.push_back(describe_alarms(api));
+  api.requests.add_warnings(warnings);
   encode(warnings, status.initWarnings(list_size(warnings.size())));
   encode_load(api.requests, status.initLoad());
   api.deps.process.report(status);

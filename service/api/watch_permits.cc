@@ -18,8 +18,8 @@ constexpr CallRule kShareRule{
     .method = "Watch.share", .needs = CallRule::Needs::kLogin, .operations = 0};
 
 Error watch_evicted() {
-  return make_error(
-      ErrorCode::kOverloaded,
+  return make_overload(
+      ErrorCause::kWatches, {},
       "this member has reached its limit of watches (max-watches), and this client has the most");
 }
 

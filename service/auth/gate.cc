@@ -220,9 +220,8 @@ Status Gate::may_write(schema::Origin::Reader origin, schema::Write::Reader writ
     if (deps_.state.access().is_admin(user)) return default_is_admin(user);
     // State::apply cannot tell a default user, and an entry ahead may make it an administrator.
     if (write.isTree() && (changes_.use_count() > 1 || !leads_and_is_current())) {
-      Error error = make_error(ErrorCode::kOverloaded, "the rights of users may be changing");
-      error.retry_after = milliseconds(5);
-      return error;
+      return make_overload(ErrorCause::kEarlierWrites, milliseconds(5),
+                           "the rights of users may be changing");
     }
   }
   if (!enabled() || !leads_and_is_current()) return Status::success();
@@ -268,8 +267,8 @@ bool Gate::is_certainly_off() const {
 
 kj::Promise<Status> Gate::catch_up() {
   if (catching_up_.size() >= kCatchingUpMax) {
-    return Status(with_retry_delay(make_error(
-        ErrorCode::kOverloaded, "{} calls are waiting to be authorized", catching_up_.size())));
+    return Status(make_overload(ErrorCause::kLogins, kGateRetryAfter,
+                                "{} calls are waiting to be authorized", catching_up_.size()));
   }
   auto waiter = kj::newPromiseAndFulfiller<Status>();
   catching_up_.push_back(kj::mv(waiter.fulfiller));

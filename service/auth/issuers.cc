@@ -93,9 +93,8 @@ Status Issuers::check_files(const std::vector<std::string>& sources) {
 
 rpc::Task<Result<JwtVerdict>> Issuers::verify(Secret token) {
   if (queued_bytes_ >= kQueuedJwtBytesMax) {
-    Error error = make_error(ErrorCode::kOverloaded, "too many tokens are waiting to be verified");
-    error.retry_after = milliseconds(200);
-    co_return error;
+    co_return make_overload(ErrorCause::kLogins, milliseconds(200),
+                            "too many tokens are waiting to be verified");
   }
   const auto secret = std::make_shared<Secret>(std::move(token));
   const auto verdict = std::make_shared<JwtVerdict>();

@@ -68,10 +68,8 @@ Result<LoginThrottle::Attempt> LoginThrottle::admit(Source source) {
   }
   if (wait == Duration::zero()) return attempt;
   const auto retry_after = std::chrono::ceil<milliseconds>(wait);
-  Error error = make_error(ErrorCode::kOverloaded, "too many failed logins: try again in {}",
-                           format_duration(retry_after));
-  error.retry_after = retry_after;
-  return error;
+  return make_overload(ErrorCause::kLogins, retry_after, "too many failed logins: try again in {}",
+                       format_duration(retry_after));
 }
 
 void LoginThrottle::charge(const Attempt& attempt) {

@@ -25,9 +25,8 @@ Error argon_failure(int code) {
 }
 
 Error too_many_hashes() {
-  Error error = make_error(ErrorCode::kOverloaded, "too many passwords are waiting to be checked");
-  error.retry_after = milliseconds(500);
-  return error;
+  return make_overload(ErrorCause::kLogins, milliseconds(500),
+                       "too many passwords are waiting to be checked");
 }
 
 // libargon2 wipes its own working memory.

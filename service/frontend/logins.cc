@@ -115,7 +115,7 @@ kj::Promise<Result<LoginPtr>> Logins::log_in(std::string_view credentials,
     drop_unused();
     if (logins_.size() + attempts_.size() >= kMax) {
       return Result<LoginPtr>(
-          make_error(ErrorCode::kOverloaded, "this connection uses {} tokens at once", kMax));
+          make_overload(ErrorCause::kLogins, {}, "this connection uses {} tokens at once", kMax));
     }
     auto started = attempt(service::Secret(credentials), std::string(client_name)).promise();
     found = attempts_.emplace(Key{service::Secret(credentials)}, started.fork()).first;

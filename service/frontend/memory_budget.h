@@ -102,6 +102,7 @@ class MemoryBudget final {
 
   std::size_t bytes() const { return bytes_; }
   std::size_t bytes_max() const { return bytes_max_; }
+  const RequestQueue& requests() const { return requests_; }
   std::uint64_t evictions() const { return evictions_ + requests_.evictions(); }
 
  private:

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <vector>
 
-#include "raft/base/limits.h"
 #include "service/frontend/memory_budget.h"
 
 namespace coord::frontend {
@@ -31,6 +30,8 @@ struct RequestQueue::Request : std::enable_shared_from_this<Request> {
       : queue(from.queue_), sender(from), lane(in), bytes(size), queued_at(queue.timer_.now()) {}
   ~Request() {
     if (stage == Stage::kNone) return;
+    if (stage == Stage::kWaiting)
+      queue.member_.left_unserved(from_kj(queue.timer_.now()) - from_kj(queued_at));
     queue.set_stage(*this, Stage::kNone);
     queue.grant();
   }
@@ -127,8 +128,7 @@ void RequestQueue::set_stage(Request& request, Stage stage) {
 
 // The next requests arrive while those in the write window commit.
 std::size_t RequestQueue::window_bytes_max() const {
-  if (!write_window_) return kWindowBytesMax;
-  return std::min(kWindowBytesMax, 2 * write_window_() + limits::kMiB);
+  return std::min(kWindowBytesMax, 2 * member_.write_window() + limits::kMiB);
 }
 
 void RequestQueue::grant() {

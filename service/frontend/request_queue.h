@@ -25,6 +25,7 @@
 #include <utility>
 
 #include "raft/base/fair_queue.h"
+#include "raft/base/limits.h"
 #include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 #include "service/admission/pools.h"
@@ -82,10 +83,13 @@ class RequestQueue final {
   RequestQueue(kj::Timer& timer, const MemoryBudget& budget);
   ~RequestQueue() noexcept;
 
-  // `write_window` returns its bytes. While it is null, the window has its largest size.
-  void follow(std::function<std::size_t()> write_window) {
-    write_window_ = std::move(write_window);
-  }
+  struct Member {
+    std::function<std::size_t()> write_window = [] {
+      return limits::kUncommittedBytesMax;
+    };  // bytes
+    std::function<void(Duration waited)> left_unserved = [](Duration) {};
+  };
+  void follow(Member member) { member_ = std::move(member); }
 
   bool needs_turn(std::size_t bytes) const;
   std::size_t waiting() const { return waiting_; }
@@ -115,7 +119,7 @@ class RequestQueue final {
   kj::Timer& timer_;
   const MemoryBudget& budget_;
   std::map<std::pair<std::string_view, int>, Lane> lanes_;
-  std::function<std::size_t()> write_window_;
+  Member member_;
   std::list<Request*> turns_;
   std::size_t waiting_ = 0;       // requests, in all lanes
   std::size_t bytes_ = 0;         // of turns_

@@ -33,6 +33,7 @@ bool invites_retry(unsigned status) {
 void write_error(JsonWriter& json, unsigned status, const Error& error) {
   write_problem(json, status, to_string(error.code), error.message, error.outcome);
   if (!error.leader_hint.empty()) json.text("leader", error.leader_hint);
+  if (const auto cause = overload_name(error.cause); !cause.empty()) json.text("cause", cause);
   if (error.retry_after.count() > 0) {
     json.number("retry_after_ms", static_cast<std::uint64_t>(error.retry_after.count()));
   }

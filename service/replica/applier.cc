@@ -127,10 +127,8 @@ kj::Promise<Result<CommandResults>> Applier::commit(Bytes command, Instant deadl
   if (shut_down_) return Answer(shutting_down(Outcome::kNotApplied));
   CommandReader reader(command);
   if (pending_.size() >= kPendingMax && !reader.get().isRenew()) {
-    Error error = make_error(ErrorCode::kOverloaded, "{} proposals are waiting to be committed",
-                             pending_.size());
-    error.retry_after = milliseconds(20);
-    return Answer(std::move(error));
+    return Answer(make_overload(ErrorCause::kProposals, milliseconds(20),
+                                "{} proposals are waiting to be committed", pending_.size()));
   }
   // It was queued during a change of leader, and would make the clock jump ahead.
   if (reader.get().getClockMs() > read_cluster_clock()) {
@@ -159,8 +157,8 @@ kj::Promise<Status> Applier::reached(Revision revision, Instant deadline) {
   if (state_.revision() >= revision) return Status::success();
   if (shut_down_) return Status(shutting_down(Outcome::kNotApplied));
   if (readers_.size() >= kPendingMax) {
-    const Error full =
-        make_error(ErrorCode::kOverloaded, "{} reads are waiting for a revision", readers_.size());
+    const Error full = make_overload(ErrorCause::kApplying, {},
+                                     "{} reads are waiting for a revision", readers_.size());
     // Waits for a distant revision must not shut out those for a write that has just committed.
     if (readers_.rbegin()->first <= revision) return Status(full);
     readers_.extract(std::prev(readers_.end())).mapped().answer->fulfill(Status(full));
@@ -175,8 +173,8 @@ kj::Promise<Status> Applier::applied(Index index, Instant deadline) {
   if (state_.position().applied.index >= index) return Status::success();
   if (shut_down_) return Status(shutting_down(Outcome::kNotApplied));
   if (index_readers_.size() >= kPendingMax) {
-    return Status(make_error(ErrorCode::kOverloaded, "{} calls are waiting for an entry",
-                             index_readers_.size()));
+    return Status(make_overload(ErrorCause::kApplying, {}, "{} calls are waiting for an entry",
+                                index_readers_.size()));
   }
   auto waiter = kj::newPromiseAndFulfiller<Status>();
   index_readers_.emplace(index, Waiting{kj::mv(waiter.fulfiller), deadline});

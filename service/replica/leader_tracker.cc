@@ -95,8 +95,8 @@ kj::Promise<Status> LeaderTracker::wait(bool reachable, Instant deadline) {
   if (satisfied(reachable) && !shut_down_) return Status::success();
   if (auto error = refusal(deadline)) return Status(std::move(*error));
   if (waiting_.size() >= waiting_max_) {
-    return Status(make_error(ErrorCode::kOverloaded, "{} requests are waiting for a leader",
-                             waiting_.size()));
+    return Status(make_overload(ErrorCause::kLeader, {}, "{} requests are waiting for a leader",
+                                waiting_.size()));
   }
   auto waiter = kj::newPromiseAndFulfiller<Status>();
   waiting_.push_back(Waiting{kj::mv(waiter.fulfiller), reachable, deadline});

@@ -82,7 +82,8 @@ rpc::Task<Status> ReadBarrier::wait(Instant deadline, Index* index) {
   for (;;) {
     if (shut_down_) co_return shutting_down();
     if (waiters_.size() >= waiting_max_) {
-      co_return make_error(ErrorCode::kOverloaded, "{} reads are waiting", waiters_.size());
+      co_return make_overload(ErrorCause::kReadBarrier, {}, "{} reads are waiting",
+                              waiters_.size());
     }
     if (node_.leader().is_zero()) {
       // The node would also wait for a leader, but without a timeout.

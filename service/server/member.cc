@@ -217,7 +217,11 @@ void Member::connect_peers(kj::Own<kj::ConnectionReceiver> receiver) {
 }
 
 void Member::build_front_ends() {
-  client_memory_.requests().follow([this] { return api_->scheduler.window().bytes_max(); });
+  client_memory_.requests().follow({[this] { return api_->scheduler.window().bytes_max(); },
+                                    [this](Duration waited) {
+                                      api_->requests.count_timeout(ErrorCause::kLargeRequests,
+                                                                   waited);
+                                    }});
   etcd_ = std::make_unique<etcd::Server>(etcd_options(), api_->endpoint(), client_memory_);
   http_ =
       std::make_unique<http::Server>(http_options(config_), http_dependencies(), client_memory_);
@@ -341,7 +345,7 @@ void Member::disconnect() {
   contact_.reset();
   roster_.reset();
   transport_.reset();
-  client_memory_.requests().follow(nullptr);
+  client_memory_.requests().follow({});
 }
 
 kj::Promise<void> Member::drain() {

@@ -135,23 +135,30 @@ void add_requests(Exposition& out, const RequestStats& requests) {
               requests.slow_requests());
 }
 
-void add_queues(Exposition& out, const Context& api) {
-  const auto add = [&out](std::string_view queue, std::size_t length) {
+void add_queues(Exposition& out, const Context& api, const frontend::RequestQueue& large) {
+  const auto add = [&out](ErrorCause queue, std::size_t length) {
     out.gauge("coord_queue_length", "Requests that wait inside this member.", length,
-              {{"queue", queue}});
+              {{"queue", overload_name(queue)}});
   };
   out.gauge("coord_write_window_bytes", "Bytes of writes that this member admits at a time.",
             api.scheduler.window().bytes_max());
-  add("leader", api.leader.waiting());
-  add("writes", api.scheduler.window().waiting());
-  add("proposals", api.deps.applier.pending());
-  add("bulk_writes", api.scheduler.bulk_waiting());
-  add("write_estimates", api.scheduler.waiting(Lane::kEstimates));
-  add("read_barrier", api.barrier.waiting());
-  add("small_reads", api.scheduler.waiting(Lane::kSmall));
-  add("large_reads", api.scheduler.waiting(Lane::kLarge));
-  add("listings", api.scheduler.waiting(Lane::kListings));
-  add("locks", api.locks.waiting());
+  add(ErrorCause::kLeader, api.leader.waiting());
+  add(ErrorCause::kWrites, api.scheduler.window().waiting());
+  add(ErrorCause::kProposals, api.deps.applier.pending());
+  add(ErrorCause::kBulkWrites, api.scheduler.bulk_waiting());
+  add(ErrorCause::kReadBarrier, api.barrier.waiting());
+  for (std::size_t i = 0; i < kLanes; ++i) add(kLaneCauses[i], api.scheduler.waiting(Lane(i)));
+  add(ErrorCause::kLargeRequests, large.waiting());
+  add(ErrorCause::kLocks, api.locks.waiting());
+  for (const auto& [cause, counts] : api.requests.causes()) {
+    out.counter("coord_overloaded_total", "Requests that failed with overloaded.", counts.refused,
+                {{"cause", overload_name(cause)}});
+  }
+  for (const auto& [cause, counts] : api.requests.causes()) {
+    out.counter("coord_queue_timeouts_total",
+                "Requests that timed out or were given up in a queue.", counts.timed_out,
+                {{"queue", overload_name(cause)}});
+  }
 }
 
 // Three series for each of thousands of quotas would block the loop. Alerts need only the fullest.
@@ -397,7 +404,7 @@ std::string Monitoring::metrics(const http::PrefixFilter& may_see) const {
               dropped_log_lines());
   add_peers(out, core, deps_.transport, deps_.api);
   add_requests(out, api.requests);
-  add_queues(out, api);
+  add_queues(out, api, deps_.client_memory.requests());
   add_quotas(out, scraped_quotas(api.quotas()), may_see);
   add_connections(out, deps_.clients.stats());
   add_http(out, deps_.http.stats().responses);

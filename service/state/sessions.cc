@@ -62,8 +62,9 @@ std::optional<Error> Sessions::admit(ReplyCache& session, const RequestNumber& r
   }
   if (session.replies.size() >= limits::kSessionRepliesMax ||
       session.bytes >= limits::kSessionReplyBytesMax) {
-    return make_error(ErrorCode::kOverloaded, "session {} has too many unacknowledged replies ({})",
-                      request.session, session.replies.size());
+    return make_overload(ErrorCause::kSessionReplies, {},
+                         "session {} has too many unacknowledged replies ({})", request.session,
+                         session.replies.size());
   }
   return std::nullopt;
 }

@@ -42,10 +42,8 @@ Error in_the_future(Revision compact_to, Revision newest) {
 }
 
 Error too_many(std::size_t waiting) {
-  Error error =
-      make_error(ErrorCode::kOverloaded, "{} compaction requests are already waiting", waiting);
-  error.retry_after = milliseconds(100);
-  return error;
+  return make_overload(ErrorCause::kAdministration, milliseconds(100),
+                       "{} compaction requests are already waiting", waiting);
 }
 
 Error still_compacting(Revision compact_to, Revision oldest) {

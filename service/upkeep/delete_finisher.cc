@@ -40,11 +40,9 @@ rpc::Task<Status> DeleteFinisher::wait(Size size, Instant deadline) {
   while (size == Size::kSmall ? space_.status().deletes_wait : committing_ || !has_room()) {
     if (clock_.now() + 2 * kPause >= deadline) {
       const std::string& reason = space_.status().reason;
-      Error error =
-          make_error(ErrorCode::kOverloaded, "{}; deletes wait until more history is compacted",
-                     reason.empty() ? "the disk is nearly full" : reason);
-      error.retry_after = milliseconds(100);
-      co_return error;
+      co_return make_overload(ErrorCause::kDisk, milliseconds(100),
+                              "{}; deletes wait until more history is compacted",
+                              reason.empty() ? "the disk is nearly full" : reason);
     }
     co_await clock_.timer.afterDelay(to_kj(kPause));
   }

@@ -78,8 +78,8 @@ kj::Promise<Status> LockWaiters::wait_until(Subject subject, LeaseId lease,
 }
 
 Error LockWaiters::full() const {
-  return make_error(ErrorCode::kOverloaded, "{} requests are waiting for locks or shards",
-                    waiting_.size());
+  return make_overload(ErrorCause::kLocks, {}, "{} requests are waiting for locks or shards",
+                       waiting_.size());
 }
 
 void LockWaiters::answer(Waiting& waiting, Status answer) {

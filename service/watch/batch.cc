@@ -50,7 +50,7 @@ class Encoder {
     out_.setPartial(batch.partial);
   }
   void operator()(const WatchProgress& progress) { out_.setProgress(progress.through.value()); }
-  void operator()(const Error& error) { encode_failure(error, out_.initFailure()); }
+  void operator()(const Error& error) { encode(error, out_.initFailure()); }
 
  private:
   schema::WatchBatch::Builder out_;
@@ -109,15 +109,6 @@ bool same(const WatchBatch& a, const WatchBatch& b) {
 
 void encode_batch(const WatchBatch& batch, schema::WatchBatch::Builder out) {
   std::visit(Encoder(out), batch);
-}
-
-void encode_failure(const Error& error, schema::Failure::Builder out) {
-  out.setCode(static_cast<std::uint16_t>(error.code));
-  out.setOutcome(static_cast<schema::Outcome>(error.outcome));
-  out.setMessage(error.message.c_str());
-  if (!error.leader_hint.empty()) out.setLeader(error.leader_hint.c_str());
-  out.setRetryAfterMs(static_cast<std::uint32_t>(error.retry_after.count()));
-  out.setRevision(error.revision.value());
 }
 
 std::size_t words_of(const WatchBatch& batch) {

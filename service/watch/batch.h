@@ -41,7 +41,6 @@ using WatchBatch = std::variant<WatchListed, WatchListEnd, WatchEvents, WatchPro
 bool same(const WatchBatch& a, const WatchBatch& b);
 
 void encode_batch(const WatchBatch& batch, schema::WatchBatch::Builder out);
-void encode_failure(const Error& error, schema::Failure::Builder out);
 // The approximate size of the encoded message.
 std::size_t words_of(const WatchBatch& batch);
 

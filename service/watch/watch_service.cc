@@ -4,7 +4,7 @@
 #include <vector>
 
 #include "raft/base/check.h"
-#include "service/watch/batch.h"
+#include "schema/codec.h"
 #include "service/watch/watch_hub.h"
 #include "service/watch/watch_hub_impl.h"
 
@@ -193,7 +193,7 @@ class WatchHub::Service final : public schema::Watch::Server, public SharedWatch
 
   template <class Context>
   void fail(Context& context, const Error& error) const {
-    encode_failure(error, respond(context).initFailure());
+    encode(error, respond(context).initFailure());
   }
 
   const std::weak_ptr<Impl> hub_;

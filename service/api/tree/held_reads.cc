@@ -103,8 +103,8 @@ class TreeConnection::Held final : public HeldReads {
       feed_.hub_.held_bytes_ += *bytes;
       if (feed_.hub_.held_bytes_ > kAllHeldBytesMax &&
           bytes_ > records_ * Scheduler::kBytesPerRecord + Scheduler::kSmallBytes) {
-        return feed_.end(make_error(ErrorCode::kOverloaded,
-                                    "the results of its pipelined reads have grown too large"));
+        return feed_.end(make_overload(ErrorCause::kResponseSize, {},
+                                       "the results of its pipelined reads have grown too large"));
       }
     }
   }

@@ -194,7 +194,7 @@ bool TreeConnection::offer(const TreeEvent& event, std::string_view acl) {
   }
   if (!acl_admits(api_, *who, acl, NodePermission::kRead)) return false;
   if (hub_.queued_events_ >= kQueuedEventsMax && events_.size() >= kFewEvents) {
-    end(make_error(ErrorCode::kOverloaded, "too many events are waiting for their clients"));
+    end(make_overload(ErrorCause::kWatches, {}, "too many events are waiting for their clients"));
     return false;
   }
   events_.push_back(event);

@@ -126,9 +126,8 @@ Status check_room(Context& api, const SpaceStatus& space_status, schema::Origin:
     auto reserved = api.prefix_quotas.reserve(write, origin);
     if (!reserved) status = reserved.error();
     if (!reserved && validated.may_free_nodes) {
-      Error error = make_error(ErrorCode::kOverloaded, "an earlier write may make room in a quota");
-      error.retry_after = milliseconds(1);
-      status = error;
+      status = make_overload(ErrorCause::kPrefixUsage, milliseconds(1),
+                             "an earlier write may make room in a quota");
     }
     if (reserved && *reserved) validated.reservations.push_back(std::move(*reserved));
   }
@@ -211,10 +210,8 @@ Status check_deletes_ahead(const State& state, std::span<const schema::Write::Re
   for (const Access& access : accesses) {
     if (access.writes_one_key()) bytes += state.bytes_deleted_ahead(access.range.begin);
     if (bytes <= limits::kWriteBytesMax) continue;
-    Error error = make_error(ErrorCode::kOverloaded,
-                             "a large delete has yet to reach the keys of this request; try again");
-    error.retry_after = milliseconds(100);
-    return error;
+    return make_overload(ErrorCause::kEarlierWrites, milliseconds(100),
+                         "a large delete has yet to reach the keys of this request; try again");
   }
   return Status::success();
 }

@@ -149,7 +149,7 @@ void answer_writes(Context& api, WriteRequest& request, const ValidatedWrites& v
         add_blockers(api, request.origin(), validated.valid[next_applied - 1], results[i]);
       }
       if (const auto* error = std::get_if<Error>(&result.value)) {
-        api.requests.count_error(error->code);
+        api.requests.count_error(*error);
       }
     }
   }

@@ -121,7 +121,7 @@ rpc::Task<Status> estimate(Context& api, const WriteRequest& request, WriteSpan 
 rpc::Task<Status> propose(Context& api, Flow& flow, const WriteRequest& request,
                           const ValidatedWrites& validated, Committing& committing,
                           Instant deadline) {
-  auto ordering = api.scheduler.lock(flow.writes, deadline);
+  auto ordering = api.scheduler.lock(flow.writes, ErrorCause::kEarlierWrites, deadline);
   const auto in_order = co_await std::move(ordering);
   if (!in_order) co_return in_order.error();
   if (api.space.status().deletes_wait && std::ranges::any_of(validated.valid, only_deletes)) {

@@ -113,7 +113,7 @@ Result<CallSize> measure_call(const Context& api, WriteCall& call) {
 rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, CallSize size,
                                Instant deadline, Entered& entered) {
   request.timer().enter(Stage::kQueued);
-  auto ordering = api.scheduler.lock(flow.entering, deadline);
+  auto ordering = api.scheduler.lock(flow.entering, ErrorCause::kWrites, deadline);
   auto in_order = co_await std::move(ordering);
   if (!in_order) co_return in_order.error();
   entered.until_begun = std::move(*in_order);

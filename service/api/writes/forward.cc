@@ -88,7 +88,7 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
   schema::Forward::Client leader = bulk_leader(api);
   request.timer().enter(Stage::kForwarded);
   KJ_DEFER(request.timer().enter(Stage::kFindingLeader));
-  auto ordering = api.scheduler.lock(flow.writes, deadline);
+  auto ordering = api.scheduler.lock(flow.writes, ErrorCause::kEarlierWrites, deadline);
   auto in_order = co_await std::move(ordering);
   if (!in_order) co_return in_order.error();
   WriteRelay::Outgoing outgoing{.deadline = deadline, .flow = &flow};

@@ -77,7 +77,8 @@ rpc::Task<Status> write_locally(Context& api, Flow* flow, WriteRequest& request,
     validated->reservations.clear();
     if (flow != nullptr) {
       // The connection's later writes must not overtake. commit_writes() must not wait again.
-      auto ordering = api.scheduler.lock(std::exchange(flow, nullptr)->writes, deadline);
+      auto ordering = api.scheduler.lock(std::exchange(flow, nullptr)->writes,
+                                         ErrorCause::kEarlierWrites, deadline);
       auto guard = co_await std::move(ordering);
       if (!guard) co_return guard.error();
       in_order.emplace(std::move(*guard));

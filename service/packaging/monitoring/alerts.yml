@@ -81,6 +81,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: 1% of the requests take more than 500 ms"
           description: The "slow request" lines of its log show where the time goes.
+      - alert: CoordQueueTimeouts
+        expr: increase(coord_queue_timeouts_total[2m]) > 20
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: requests time out in the queue {{ $labels.queue }}"
+          description: coordctl top shows who causes the load.
       - alert: CoordLogSyncSlow
         expr: histogram_quantile(0.99, rate(coord_log_sync_duration_seconds_bucket[5m])) > 0.1
         for: 10m
@@ -116,7 +123,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has a watch that is more than 10,000 revisions behind"
-          description: Its client reads too slowly. The watch fails once its position is compacted.
+          description: Its client reads too slowly, or the member is too busy. The watch fails once its position is compacted.
 
   - name: coord-resources
     rules:

@@ -77,6 +77,8 @@ tests:
       - {series: 'coord_event_loop_turn_duration_seconds_count{instance="good"}', values: 0+1000x19 20001}
       - {series: 'coord_event_loop_turn_duration_seconds_bucket{instance="bad",le="0.25"}', values: 0+999x20}
       - {series: 'coord_event_loop_turn_duration_seconds_count{instance="bad"}', values: 0+1000x20}
+      - {series: 'coord_queue_timeouts_total{instance="good",queue="writes"}', values: 0x17 500 500 500}
+      - {series: 'coord_queue_timeouts_total{instance="bad",queue="writes"}', values: 0+60x20}
       # A peer that is down lags too, and has an alert of its own.
       - {series: 'coord_peer_lag_entries{peer="good"}', values: 20000x20}
       - {series: 'coord_peer_reachable{peer="good"}', values: 1x18 0 0}
@@ -91,6 +93,7 @@ tests:
         eval_time: 20m
         exp_samples:
           - {value: 1, labels: '{alertname="CoordRequestsSlow",instance="bad"}'}
+          - {value: 1, labels: '{alertname="CoordQueueTimeouts",instance="bad"}'}
           - {value: 1, labels: '{alertname="CoordLogSyncSlow",instance="bad"}'}
           - {value: 1, labels: '{alertname="CoordEventLoopBlocked",instance="bad"}'}
           - {value: 1, labels: '{alertname="CoordFollowerBehind",peer="bad"}'}

@@ -21,10 +21,8 @@ constexpr std::uint64_t kPollEveryBytes = 2 * limits::kMiB;
 
 std::optional<Error> DiskPolicy::refuse_writes() const {
   if (deps_.store.has_room() || deps_.applier.pending() < kWritesWaitingMax) return std::nullopt;
-  Error error =
-      make_error(ErrorCode::kOverloaded, "the disk is too slow: the write backlog is full");
-  error.retry_after = milliseconds(100);
-  return error;
+  return make_overload(ErrorCause::kDisk, milliseconds(100),
+                       "the disk is too slow: the write backlog is full");
 }
 
 std::uint64_t DiskPolicy::pending_bytes() const {

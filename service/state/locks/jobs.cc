@@ -282,9 +282,9 @@ Result<std::string> Jobs::new_run_id(schema::JobWrite::Reader write, const Locks
   }
   if (record != nullptr && record->runs >= limits::kJobRunsMax &&
       locks.has_callers(lock_of_job(write), record->oldest)) {
-    return make_error(ErrorCode::kOverloaded,
-                      "the job {} has {} runs, and the oldest still has callers", printable(name),
-                      record->runs);
+    return make_overload(ErrorCause::kLocks, {},
+                         "the job {} has {} runs, and the oldest still has callers",
+                         printable(name), record->runs);
   }
   if (terms.getId().size() > 0) return std::string(to_view(terms.getId()));
   std::string id = time_as_run_id(now().wall_ms);

@@ -185,8 +185,8 @@ Result<LockStanding> Locks::try_acquire(const LockRequest& request, std::uint64_
   }
   for (const LockName& name : request.names) {
     if (waiters(name) < limits::kLockWaitersMax) continue;
-    return make_error(ErrorCode::kOverloaded, "{} waiters are already queued for the {} {}",
-                      waiters(name), noun(name), printable(name.name));
+    return make_overload(ErrorCause::kLocks, {}, "{} waiters are already queued for the {} {}",
+                         waiters(name), noun(name), printable(name.name));
   }
   const LockName& first = request.names.front();
   LockWaiter waiter{.lease = request.lease,

@@ -43,7 +43,17 @@ class SchedulerTest : public testing::Test, private Committer {
     }
   }
 
+  void cancel_all() {
+    while (!tasks_.empty()) tasks_.pop_back();
+  }
+  std::vector<std::string> warnings() const {
+    std::vector<std::string> all;
+    stats_.add_warnings(all);
+    return all;
+  }
+
   std::vector<std::string> served_;
+  RequestStats stats_{{}, [this] { return now(); }};
 
  private:
   Stamp stamp() override { return {}; }
@@ -53,7 +63,7 @@ class SchedulerTest : public testing::Test, private Committer {
   kj::EventLoop loop_;
   kj::WaitScope scope_{loop_};
   kj::TimerImpl timer_{kj::origin<kj::TimePoint>()};
-  Scheduler scheduler_{*this,
+  Scheduler scheduler_{*this, stats_,
                        Clock{.timer = timer_, .now = [this] { return now(); }, .wall_ms = {}},
                        kRecordsPerTurn};
   std::list<std::string> senders_;
@@ -75,6 +85,21 @@ TEST_F(SchedulerTest, Read_OvertakesTheConnectionsOfAnotherSender) {
   run_turns(5);
   served_.resize(4);
   EXPECT_EQ(served_.back(), "quiet");
+}
+
+TEST_F(SchedulerTest, WaitsThatExpireOrAreCancelled_AreCounted_AndWarnedOfForAMinute) {
+  const auto& counts = stats_.causes().at(ErrorCause::kLargeReads);
+  for (int i = 0; i < 400; ++i) read("a");
+  for (int i = 0; i < 5; ++i) read("a", milliseconds(200));
+  run_turns(300);
+  EXPECT_EQ(counts.timed_out, 5u);
+  EXPECT_TRUE(warnings().empty());
+  cancel_all();
+  EXPECT_GT(counts.timed_out, 50u);
+  ASSERT_EQ(warnings().size(), 1u);
+  EXPECT_NE(warnings()[0].find("large_reads"), std::string::npos);
+  run_turns(61'000);
+  EXPECT_TRUE(warnings().empty());
 }
 
 }  // namespace

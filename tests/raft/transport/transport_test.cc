@@ -92,6 +92,7 @@ class Member {
       }
       return refuses ? Status(make_error(ErrorCode::kMemberRemoved, "gone")) : Status();
     };
+    handlers.dialled_by_other_cluster = [this](ClusterId, const std::string&) { ++claims; };
     handlers.identify = [this] {
       return Identification{.cluster = cluster_,
                             .member = self_,
@@ -125,6 +126,11 @@ class Member {
     listening_ = nullptr;
     transport.reset();
   }
+  void restart_in(ClusterId cluster) {
+    stop();
+    cluster_ = cluster;
+    start({});
+  }
   void restart() {
     stop();
     start(peers_);
@@ -140,6 +146,7 @@ class Member {
   std::vector<MemberId> handshake_done;
   std::vector<DialFailure> failures;
   std::vector<Introduction> verified;
+  int claims = 0;
   bool refuses = false;
   bool verification_waits = false;
   std::vector<kj::Own<kj::PromiseFulfiller<Status>>> verifications;  // pending
@@ -427,6 +434,20 @@ TEST_F(TransportTest, Peer_IsRedialledWhereItWas_WhileItsNameDoesNotResolve) {
     b_.restart();
     EXPECT_TRUE(eventually([&] { return connected(); }));
   }
+  a_.stop();
+}
+
+TEST_F(TransportTest, OtherServer_AtTheAddressOfAVanishedName_IsNotGreeted) {
+  FailingNames names(loop_.network());
+  a_.network = &names;
+  start();
+  names.fails = true;
+  b_.restart_in(ClusterId(78));
+  a_.failures.clear();
+  EXPECT_TRUE(eventually([&] { return a_.failures.size() >= 3; }));
+  EXPECT_EQ(b_.claims, 0);
+  names.fails = false;
+  EXPECT_TRUE(eventually([&] { return b_.claims > 0; }));
   a_.stop();
 }
 

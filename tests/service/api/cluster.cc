@@ -29,6 +29,17 @@ std::uint64_t wall_ms_of(Instant now) {
 
 // Simulates a peer connection that can break, or that leads to an old version.
 struct TestCluster::Cut final : public capnp::MembranePolicy, public kj::Refcounted {
+  // Knows only the ids of a renewal.
+  struct OldRenewals final : schema::Lease::Server {
+    explicit OldRenewals(schema::Lease::Client service) : inner(kj::mv(service)) {}
+    kj::Promise<void> renew(RenewContext call) override {
+      auto request = inner.renewRequest();
+      request.setIds(call.getParams().getIds());
+      return call.tailCall(kj::mv(request));
+    }
+    schema::Lease::Client inner;
+  };
+
   Cut(std::function<bool()> old, std::size_t& count) : Cut(kj::newPromiseAndFulfiller<void>()) {
     forwarded = &count;
     is_old = std::move(old);
@@ -37,7 +48,7 @@ struct TestCluster::Cut final : public capnp::MembranePolicy, public kj::Refcoun
       : breaking(pair.promise.fork()), breaker(kj::mv(pair.fulfiller)) {}
 
   kj::Maybe<capnp::Capability::Client> inboundCall(std::uint64_t interface, std::uint16_t method,
-                                                   capnp::Capability::Client) override {
+                                                   capnp::Capability::Client target) override {
     constexpr std::uint16_t kWaitsFor = 2;  // the last call of Forward that the first release has
     constexpr std::uint16_t kWriteEach = 9;
     const bool is_forward = interface == capnp::typeId<schema::Forward>();
@@ -45,6 +56,8 @@ struct TestCluster::Cut final : public capnp::MembranePolicy, public kj::Refcoun
         (is_forward && method >= kWriteEach)) {
       ++*forwarded;
     }
+    if (interface == capnp::typeId<schema::Lease>() && method == 0 && is_old())
+      return capnp::Capability::Client(kj::heap<OldRenewals>(target.castAs<schema::Lease>()));
     if (!is_forward || method <= kWaitsFor || !is_old()) return nullptr;
     return capnp::Capability::Client(KJ_EXCEPTION(UNIMPLEMENTED, "not in the first release"));
   }

@@ -83,6 +83,46 @@ TEST_F(Revocation, LaggingMember_ServesNothing_ThatBeganAfterwards) {
   EXPECT_EQ(verdict_of_call(cluster_.wait(kj::mv(compacting))), "permissionDenied");
 }
 
+TEST_F(Revocation, LaggingMember_PassesRenewalsOn_ForTheLeaderToDecide) {
+  follower_.api().fitness.shut_down();
+  follower_.lags = true;
+  ASSERT_EQ(root_.write(commands::grant(8, {.ttl_ms = 60'000})), "ok");
+  ASSERT_EQ(worker_.write(commands::grant(7, {.ttl_ms = 60'000})), "ok");
+  TestClient without_token = secured_.connect(follower_, "worker");
+  ASSERT_FALSE(without_token.login().hasToken());
+  for (TestClient* client : {&worker_, &without_token}) {
+    EXPECT_THAT(client->renew_all({7, 8, 9}),
+                ElementsAre("ok", "permissionDenied", "leaseNotFound"));
+  }
+  EXPECT_EQ(follower_.api().gate.stats().denied, 2U);
+  ASSERT_EQ(root_.set_password("worker", "another"), "ok");
+  for (TestClient* client : {&worker_, &without_token}) {
+    EXPECT_THAT(client->renew_all({7}), ElementsAre("unauthenticated"));
+  }
+}
+
+TEST_F(Revocation, UnderAnOlderLeader_TheFollowerDecidesRenewals_AfterABarrier) {
+  ASSERT_THAT(worker_.write_all({commands::grant(7, {.ttl_ms = 60'000}),
+                                 commands::acquire(commands::lock("app/l"), 7)}),
+              ElementsAre("ok", "ok"));
+  cluster_.make_old(secured_.leader.id());
+  EXPECT_THAT(worker_.renew_all({7}), ElementsAre("ok"));
+  follower_.api().fitness.shut_down();
+  follower_.lags = true;
+  ASSERT_EQ(root_.revoke("worker", "app"), "ok");
+  EXPECT_THAT(worker_.renew_all({7}), ElementsAre("noQuorum"));
+  follower_.lags = false;
+  EXPECT_THAT(worker_.renew_all({7}), ElementsAre("permissionDenied"));
+}
+
+TEST_F(Revocation, Client_CannotRenewInTheNameOfAnother) {
+  ASSERT_EQ(root_.write(commands::grant(8, {.ttl_ms = 60'000})), "ok");
+  auto renew = worker_.services().getLease().renewRequest();
+  renew.initUndecided().setUser("root");
+  renew.getUndecided().initIds(1).set(0, 8);
+  EXPECT_EQ(cluster_.wait(renew.send()).getResults().size(), 0U);
+}
+
 TEST_F(Revocation, LaggingMember_WaitsForANewTokenOrRight_RatherThanRefusing) {
   TestClient guest = secured_.connect(follower_, "guest");
   follower_.lags = true;

@@ -386,6 +386,29 @@ TEST(WatchHub, WorkOfATurn_IsBounded) {
   EXPECT_EQ(h.hub->stats().behind, 0u);
 }
 
+// The turns in which 50 watches deliver 1,000 events each. Every reading of the clock takes 10 us.
+int turns_to_deliver(bool are_past) {
+  Instant now;
+  Harness h({.timer = SliceTimer([&now] { return now += microseconds(10); })});
+  const auto write = [&h] {
+    for (int i = 0; i < 1000; ++i) h.put("a", std::string(1000, 'x'));
+  };
+  if (are_past) write();
+  for (int i = 0; i < 50; ++i) h.watch({.intervals = {single("a")}, .from = 1});
+  h.scope.poll();
+  if (!are_past) write();
+  int turns = 0;
+  for (h.scope.poll(); h.hub->stats().lag_max > 0; h.scope.poll(), ++turns) {
+    h.timer.advanceTo(h.timer.now() + 1 * kj::MILLISECONDS);
+  }
+  return turns;
+}
+
+TEST(WatchHub, ShareOfATurn_GrowsWithABacklogOfNewEvents_ButNotOfPastOnes) {
+  EXPECT_LT(turns_to_deliver(/*are_past=*/false), 20);
+  EXPECT_GT(turns_to_deliver(/*are_past=*/true), 60);
+}
+
 TEST_F(DefaultHub, UpkeepOfManyWatches_IsSpreadOverTurns) {
   for (int i = 0; i < 2000; ++i) h.watch({.intervals = {single("a")}, .progress_ms = 100});
   h.run();

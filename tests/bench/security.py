@@ -5,6 +5,7 @@ import json
 import ssl
 import subprocess
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 
 from harness import BIN, Cluster, eventually, free_port
@@ -20,17 +21,19 @@ class Security:
 
     password = "a password for the benchmark"  # of every user, if they log in by password
 
-    def __init__(self, login: str, users: int, members: int = 3) -> None:
+    def __init__(self, login: str, users: int, members: int = 3, hosts: Sequence[str] = (),
+                 binaries: Path = BIN) -> None:
+        """The members are on loopback, unless `hosts` lists their addresses."""
         self.login = login
         self.users = [f"user{number}" for number in range(1, users + 1)]
         self._temporary = tempfile.TemporaryDirectory(prefix="coord-bench-")
         self.folder = Path(self._temporary.name) / "pki"
         self.ca = self.folder / "ca.crt"
         holders = ["root", *(self.users if login == "certificate" else [])]
-        hosts = ",".join(f"n{number}=127.0.0.1" for number in range(1, members + 1))
-        subjects = ["--member", hosts, "--user", ",".join(holders)]
+        listed = ",".join(f"n{number}={host}" for number, host in enumerate(hosts or ["127.0.0.1"] * members, 1))
+        subjects = ["--member", listed, "--user", ",".join(holders)]
         for command in ["init", str(self.folder)], ["issue", str(self.folder), *subjects]:
-            subprocess.run([BIN / "coordctl", "cert", *command], check=True, capture_output=True)
+            subprocess.run([binaries / "coordctl", "cert", *command], check=True, capture_output=True)
 
     def certificate(self, name: str) -> Path:
         return self.folder / f"{name}.crt"
@@ -51,7 +54,7 @@ class Security:
                 member.flags += files(member.name)
                 continue
             # On a TLS port that it shares with HTTP, etcd serves gRPC through Go's slower HTTP/2 server.
-            member.http_address = f"127.0.0.1:{free_port()}"
+            member.http_address = f"{member.address.split(':')[0]}:{free_port()}"
             peer_url = f"https://{member.peer_address}"
             member.flags += [f"--listen-peer-urls={peer_url}", f"--initial-advertise-peer-urls={peer_url}",
                              f"--initial-cluster={cluster.member_list.replace('http:', 'https:')}",

@@ -25,6 +25,7 @@ VARIANTS = 64  # of each request, with different keys; each is encoded once
 NAME_BYTES_MAX = 1024
 RETRY_S = 0.05  # keeps refusals from taking all of the neighbour's processor
 PATIENCE_S = 0.5  # of a connection that ignores or abandons its answers, before it sends more
+IMPORT_VALUES, IMPORT_VALUE_BYTES = 40, 1_000_000  # 16 s on a link of 20 Mbit/s
 
 
 async def fill(wire: Wire, plan: Plan) -> None:
@@ -68,6 +69,8 @@ class Neighbour:
         plan = self.plan
         asyncio.get_running_loop().set_exception_handler(
             lambda _, context: setattr(self.work, "bug", repr(context.get("exception", context["message"]))))
+        if plan.learner_mbit:
+            spawn(self.import_values())
         if "watch" in plan.operations:
             spawn(self.keep_connection(self.addresses[0], ["touch"], "read"))
         # With their head start, these show that the operations work, even if the others never get an answer.
@@ -82,6 +85,13 @@ class Neighbour:
             spawn(self.keep_connection(self.addresses[number % len(self.addresses)],
                                        list(itertools.islice(operations, plan.in_flight)), plan.answers))
         await asyncio.Event().wait()
+
+    async def import_values(self) -> None:
+        """Makes the learner lag, even if the plan's operations write nothing."""
+        value = self.plan.value(IMPORT_VALUE_BYTES)
+        with contextlib.suppress(OSError):
+            wire = await Native(self.addresses[0], self.work.tenant).open()
+            await asyncio.gather(*(wire.store([b"busy/imported"], value) for _ in range(IMPORT_VALUES)))
 
     async def keep_connection(self, address: str, slots: list[str], answers: str) -> None:
         while True:

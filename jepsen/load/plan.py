@@ -36,6 +36,8 @@ CHOICES: dict[str, list[Any]] = {
     "rtt_ms": [0, 0, 10, 60, 150],
     "disk": ["warm", "warm", "cold"],
     "users": [0, 1],
+    "quiet_bytes": [10, 4000, 60_000, 70_000, 200_000, 2 * MIB],  # above 64 KiB, a request has another queue
+    "learner_mbit": [0, 0, 0, 0, 20, 10],
 }
 
 
@@ -58,6 +60,8 @@ class Plan:
     rtt_ms: int
     disk: str
     users: int
+    quiet_bytes: int  # of a value that a quiet user writes, as far as its protocol allows
+    learner_mbit: int  # between a distant learner and each voter; with 0 there is no learner
 
     def __str__(self) -> str:
         return " ".join(f"{name}={value}" for name, value in asdict(self).items())
@@ -97,4 +101,6 @@ def draw(seed: int, overrides: dict[str, Any]) -> Plan:
         drawn[size] = min(drawn[size], VALUE_BYTES_MAX[drawn["protocol"]])
     drawn["keys"] = min(drawn["keys"], STORED_BYTES_MAX // (drawn["key_bytes"] + drawn["stored_bytes"] + 100))
     drawn["in_flight"] = min(drawn["in_flight"], REQUESTS_MAX // max(drawn["connections"], 1))
+    if drawn["learner_mbit"]:
+        drawn["users"] = 1  # so that a renewal needs a right, which the lagging learner cannot check
     return Plan(**drawn | overrides)

@@ -1,26 +1,34 @@
-"""A quiet user of locks, which stays with one member and one protocol."""
+"""Quiet users of locks and keys. Each stays with one member and one protocol."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import time
-from collections.abc import Awaitable, Callable
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterator
 from typing import TypeVar
 
-from load.wire import Wire
+from load.wire import Wire, spawn
 
 TTL_S = 10
 CALL_S_MAX = TTL_S / 2  # with its retries; as in jepsen/majority. Not much more, and a renewal comes too late
 PAUSE_S = 0.2
+STEPS = "renewal", "lock", "write"  # a lock includes its release
 T = TypeVar("T")
 
 
 class QuietUser:
-    def __init__(self, name: str, wire: Wire) -> None:
-        self.name, self.wire = name, wire
-        self.durations: list[float] = []  # of a lock with its release
-        self.error = ""  # of the call that was not served
+    """The `writers` take turns, because a dozen large writes at once would be a second neighbour."""
+
+    def __init__(self, name: str, wire: Wire, value: bytes, writers: deque[QuietUser]) -> None:
+        self.name, self.wire, self.value, self.writers = name, wire, value, writers
+        self.lock_name = f"quiet/{name}".encode()
+        self.keys = (f"quiet/{name}-{number}".encode() for number in itertools.count())  # ZooKeeper creates each once
+        self.durations: dict[str, list[float]] = {step: [] for step in STEPS}
+        self.unserved = ""  # the step that took too long, and ended this user's run
+        self.error = ""  # of that step's call
 
     async def prepare(self) -> None:
         await self.wire.open()
@@ -28,18 +36,33 @@ class QuietUser:
 
     async def run(self, stop: asyncio.Event) -> None:
         """Every third round starts on a new connection, which needs room in the member's pools."""
-        for number in itertools.takewhile(lambda _: not stop.is_set(), itertools.count(1)):
-            began = time.monotonic()
-            try:
-                await self.insist(lambda: self.wire.renew(self.lease), reconnect=number % 3 == 0)
-                began = time.monotonic()
-                release = await self.insist(lambda: self.wire.lock(f"quiet/{self.name}".encode(), self.lease))
+        with contextlib.suppress(TimeoutError):
+            for number in itertools.takewhile(lambda _: not stop.is_set(), itertools.count(1)):
+                with self.step("renewal"):
+                    await self.insist(lambda: self.wire.renew(self.lease), reconnect=number % 3 == 0)
+                await self.work()
+                await asyncio.sleep(PAUSE_S)
+
+    async def work(self) -> None:
+        if self.writers[0] is self:
+            with self.step("write"):
+                await self.insist(lambda: self.wire.store([next(self.keys)], self.value))
+            self.writers.rotate()
+        else:
+            with self.step("lock"):
+                release = await self.insist(lambda: self.wire.lock(self.lock_name, self.lease))
                 await self.insist(lambda: self.wire.call(release))
-            except TimeoutError:
-                return
-            finally:
-                self.durations.append(time.monotonic() - began)
-            await asyncio.sleep(PAUSE_S)
+
+    @contextlib.contextmanager
+    def step(self, name: str) -> Iterator[None]:
+        began = time.monotonic()
+        try:
+            yield
+        except TimeoutError:
+            self.unserved = name
+            raise
+        finally:
+            self.durations[name].append(time.monotonic() - began)
 
     async def insist(self, call: Callable[[], Awaitable[T]], reconnect: bool = False) -> T:
         self.error = "no answer"
@@ -48,9 +71,29 @@ class QuietUser:
                 try:
                     if reconnect or self.wire.closed:
                         self.wire = await self.wire.reconnect()
-                    result = await call()
-                    self.error = ""
-                    return result
+                    return await call()
                 except OSError as error:
                     self.error = str(error)[:80]
                     await asyncio.sleep(PAUSE_S)
+
+
+class DistantUser(QuietUser):
+    """Holds one lock at a member that lags. Only renewals are judged: a write's answer may wait for the backlog."""
+
+    writing = False
+
+    async def prepare(self) -> None:
+        await super().prepare()
+        await self.wire.lock(self.lock_name, self.lease)
+
+    async def work(self) -> None:
+        if self.writers[0] is self and not self.writing:
+            self.writing = True
+            spawn(self.write())
+
+    async def write(self) -> None:
+        """On another connection, because a request may delay those behind it."""
+        with contextlib.suppress(OSError), contextlib.closing(await self.wire.another()) as wire:
+            await wire.store([next(self.keys)], self.value)
+        self.writers.rotate()
+        self.writing = False

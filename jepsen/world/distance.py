@@ -10,6 +10,7 @@ import select
 import socket
 import time
 from collections import deque
+from collections.abc import Iterable
 
 from world.network import Network, open_link
 from world.sandbox import sh
@@ -18,10 +19,12 @@ SO_RCVBUFFORCE = 33
 BUFFER_BYTES = 16 << 20  # more than TCP has in flight, so that the carrier loses no frame
 
 
-def separate(network: Network, *, mbit: int, rtt_ms: int) -> None:
-    """Gives each pair of nodes a link of its own, with that rate in each direction. A rate of 0 is unlimited."""
+def separate(network: Network, *, mbit: int, rtt_ms: int, pairs: Iterable[tuple[str, str]] = ()) -> None:
+    """Gives each pair of nodes a link of its own, with that rate in each direction. A rate of 0 is unlimited.
+    Without `pairs`, it links all nodes."""
+    pairs = list(pairs or itertools.combinations(network.address, 2))
     other_end: dict[socket.socket, socket.socket] = {}
-    for a, b in itertools.combinations(network.address, 2):
+    for a, b in pairs:
         if rtt_ms:
             for node, peer in (a, b), (b, a):
                 sh("ip", "link", "add", "name", node + peer, "type", "veth", "peer", "name", peer, "netns", node)
@@ -29,7 +32,7 @@ def separate(network: Network, *, mbit: int, rtt_ms: int) -> None:
             other_end |= {near: far, far: near}
         else:
             sh("ip", "-n", a, "link", "add", "name", b, "type", "veth", "peer", "name", a, "netns", b)
-    for node, peer in itertools.permutations(network.address, 2):
+    for node, peer in pairs + [(b, a) for a, b in pairs]:
         sh(*network.on(node), "ip", "-batch", "-", stdin=f"link set dev {peer} up\n"
            f"route add {network.address[peer]} dev {peer} src {network.address[node]}\n")
         if mbit:

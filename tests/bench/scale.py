@@ -27,7 +27,7 @@ PENDING = re.compile(rb"^coord_checkpoint_pending_bytes (\d+)", re.MULTILINE)
 # Each group runs on a new cluster, in this order. Watches and leases get their own, so that memory is theirs alone.
 GROUPS = [["fill", "update", "list", "unpaged", "recover", "shrink", "delete"], ["watches"], ["leases"]]
 CLIENT_FLAGS = {"keys": 100_000, "value_bytes": 2048, "outstanding": 256, "updates": 100_000, "rate": 0,
-                "watches": 500_000, "leases": 500_000, "ttl": 60, "seconds": 0}
+                "watchers": 3, "stalled_watchers": 0, "watches": 500_000, "leases": 500_000, "ttl": 60, "seconds": 0}
 
 
 def read_key(member: Member) -> Any:
@@ -209,7 +209,8 @@ def scale(options: argparse.Namespace) -> None:
         if "update" in only and not device_statistics(options.dir).exists():
             sys.exit(f"{options.dir} has no block device to count writes at: choose a --dir on ext4 or XFS")
         quota = (8 << 30) + 4 * (options.keys + options.updates) * options.value_bytes
-        limit = f"--quota-backend-bytes={quota}" if system == "etcd" else f"--max-watches={max(options.watches, 3)}"
+        watches = max(options.watches, options.watchers + options.stalled_watchers)
+        limit = f"--quota-backend-bytes={quota}" if system == "etcd" else f"--max-watches={watches}"
         with new_cluster(options, system, limit) as cluster:
             yield from ((name, getattr(Bench(cluster, options), name)()) for name in group if name in only)
     only = set(options.only)

@@ -13,6 +13,7 @@
 #include <future>
 #include <map>
 #include <thread>
+#include <unordered_map>
 
 #include "raft/base/prng.h"
 #include "tests/bench/etcd/connection.h"
@@ -35,6 +36,8 @@ struct Plan {
   std::size_t outstanding = 256;
   std::uint64_t updates = 100'000;
   std::uint64_t rate = 0;
+  std::size_t watchers = 3;
+  std::size_t stalled_watchers = 0;
   std::uint64_t watches = 500'000;
   std::uint64_t leases = 500'000;
   std::uint32_t ttl_s = 60;
@@ -280,19 +283,69 @@ struct Revisions {
   friend bool operator==(const Revisions&, const Revisions&) = default;
 };
 
-void record_events(const Plan& plan, std::string_view response, Revisions& seen) {
-  if (number_in(response, 4) != 0) fail("the server canceled a watch");
-  while (const auto event = Message::take(response, 11)) {
-    for (const unsigned kv : {2u, 3u}) {
-      if (require(require(event->bytes, kv).bytes, 5).bytes.size() != plan.value_bytes) {
-        fail("an event has a value of another size than --value-bytes");
+// Watchers of all keys, each with its own connection. They read whenever the loop turns.
+class Watchers final {
+ public:
+  Watchers(const Plan& plan, Loop& loop, std::uint64_t start_revision)
+      : plan_(plan), loop_(loop), start_revision_(start_revision) {}
+
+  // Returns once the watch exists.
+  void add(const std::string& endpoint) {
+    Watcher& watcher = watchers_.emplace_back(loop_, endpoint);
+    watcher.connection.open(kWatch, watcher.stream, [this, &watcher](std::string_view response) {
+      record(watcher, response);
+    });
+    const Message create = key_range("bench/", "bench0").add(3, start_revision_).add(6, 1);
+    watcher.connection.write(watcher.stream, Message().add(1, create.bytes()).bytes());
+    while (!watcher.created) loop_.turn();
+  }
+  void acknowledged(std::uint64_t revision) { acknowledged_at_.emplace(revision, Clock::now()); }
+  void await(const Revisions& updated) {
+    for (const Watcher& watcher : watchers_) {
+      const Revisions& seen = watcher.seen;
+      while (seen.last < updated.last) loop_.turn();
+      if (seen != updated) fail(fmt::format("{} events for {} updates", seen.count, updated.count));
+    }
+  }
+  // The longest time from an update's response to its event.
+  Clock::duration lag_max() const { return lag_max_; }
+
+ private:
+  struct Watcher {
+    Watcher(Loop& loop, const std::string& endpoint) : connection(loop, endpoint) {}
+    Stream stream;
+    Connection connection;
+    bool created = false;
+    Revisions seen;
+  };
+
+  void record(Watcher& watcher, std::string_view response) {
+    if (number_in(response, 4) != 0) fail("the server canceled a watch");
+    if (number_in(response, 3) != 0) watcher.created = true;
+    const auto now = Clock::now();
+    while (const auto event = Message::take(response, 11)) {
+      for (const unsigned kv : {2u, 3u}) {
+        if (require(require(event->bytes, kv).bytes, 5).bytes.size() != plan_.value_bytes) {
+          fail("an event has a value of another size than --value-bytes");
+        }
+      }
+      const std::uint64_t revision = number_in(require(event->bytes, 2).bytes, 3);
+      if (revision <= watcher.seen.last) fail("an event is repeated or out of order");
+      watcher.seen.add(revision);
+      // An event may overtake the response.
+      if (const auto found = acknowledged_at_.find(revision); found != acknowledged_at_.end()) {
+        lag_max_ = std::max(lag_max_, now - found->second);
       }
     }
-    const std::uint64_t revision = number_in(require(event->bytes, 2).bytes, 3);
-    if (revision <= seen.last) fail("an event is repeated or out of order");
-    seen.add(revision);
   }
-}
+
+  const Plan& plan_;
+  Loop& loop_;
+  const std::uint64_t start_revision_;
+  std::deque<Watcher> watchers_;
+  std::unordered_map<std::uint64_t, Clock::time_point> acknowledged_at_;  // by revision
+  Clock::duration lag_max_{0};
+};
 
 // If the key is unchanged, put; otherwise get.
 Message update_request(const std::string& key, std::uint64_t revision, std::string_view value) {
@@ -305,19 +358,14 @@ Message update_request(const std::string& key, std::uint64_t revision, std::stri
 Figures update(const Plan& plan) {
   std::vector<std::uint64_t> revisions = read_modify_revisions(plan);
   Client client(plan);
-  std::array<Revisions, 3> watchers;
-  std::size_t created = 0;
-  for (std::size_t i = 0; i < watchers.size(); ++i) {
-    client.open(plan.endpoints[i % plan.endpoints.size()], kWatch,
-                [&, i](std::string_view response) {
-                  created += number_in(response, 3);
-                  record_events(plan, response, watchers[i]);
-                });
-    const std::uint64_t start = std::ranges::max(revisions) + 1;
-    client.write(i,
-                 Message().add(1, key_range("bench/", "bench0").add(3, start).add(6, 1).bytes()));
+  const std::uint64_t start = std::ranges::max(revisions) + 1;
+  Watchers watchers(plan, plan.loop, start);
+  for (std::size_t i = 0; i < plan.watchers; ++i) {
+    watchers.add(plan.endpoints[i % plan.endpoints.size()]);
   }
-  while (created < watchers.size()) client.exchange();
+  Loop stalled_loop;  // does not turn during the updates
+  Watchers stalled(plan, stalled_loop, start);
+  for (std::size_t i = 0; i < plan.stalled_watchers; ++i) stalled.add(plan.leader);
 
   std::signal(SIGTERM, [](int) { stop_requested = 1; });
   Prng prng(revisions.front());
@@ -333,6 +381,7 @@ Figures update(const Plan& plan) {
       if (number_in(response, 2) == 0) return;
       revisions[key] = revision_of(response);
       updated.add(revisions[key]);
+      watchers.acknowledged(revisions[key]);
     });
   };
   const auto begun = Clock::now();
@@ -349,15 +398,13 @@ Figures update(const Plan& plan) {
   }
   client.drain();
   const auto acknowledged = Clock::now();
-  for (const Revisions& seen : watchers) {
-    while (seen.last < updated.last) client.exchange();
-    if (seen != updated) fail(fmt::format("{} events for {} updates", seen.count, updated.count));
-  }
+  watchers.await(updated);
   return {{"updates", real(updated.count)},
           {"updates_per_s", real(updated.count) / in_s(Clock::now() - begun)},
           {"p50_ms", 1000 * in_s(latencies.percentile(0.5))},
           {"p99_ms", 1000 * in_s(latencies.percentile(0.99))},
           {"slowest_ms", 1000 * in_s(latencies.max())},
+          {"watch_lag_max_ms", 1000 * in_s(watchers.lag_max())},
           {"last_event_after_ms", 1000 * in_s(Clock::now() - acknowledged)}};
 }
 
@@ -563,6 +610,11 @@ int main(int argc, char** argv) {
   add_count("--outstanding", plan.outstanding, "Outstanding updates or grants");
   add_count("--updates", plan.updates, "Number of updates; SIGTERM ends them early");
   app.add_option("--rate", plan.rate, "Updates a second; 0 means no limit");
+  app.add_option("--watchers", plan.watchers, "Watchers of the updates, spread over the members")
+      ->check(CLI::NonNegativeNumber);
+  app.add_option("--stalled-watchers", plan.stalled_watchers,
+                 "Further watchers at the leader, which do not read")
+      ->check(CLI::NonNegativeNumber);
   add_count("--watches", plan.watches, "Number of watches");
   add_count("--leases", plan.leases, "Number of leases");
   add_count("--ttl", plan.ttl_s, "TTL of the leases in seconds");

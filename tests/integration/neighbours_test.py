@@ -1,0 +1,222 @@
+"""In every protocol, a quiet user is served despite another user's backlog, connections or large writes."""
+
+import asyncio
+import contextlib
+import itertools
+import math
+import sys
+import unittest
+
+from harness import ROOT, STEADY, Cluster, eventually
+from proxy import Proxy
+
+sys.path += [str(ROOT / "jepsen"), str(ROOT / "tests/zookeeper")]
+from load.busy import WIRES, fill  # noqa: E402
+from load.plan import draw  # noqa: E402
+from load.wire import PASSWORD, Refused, Tenant  # noqa: E402
+
+HOST = "127.0.0.1"
+PROMPT_S = 3  # a call that waits for its deadline takes 5 s
+TTL_S = 60  # a ZooKeeper session has 10 s
+
+
+class Case(unittest.IsolatedAsyncioTestCase):
+    def start(self, size, *flags):
+        """n1 leads, and each other member has a proxy in `links` for its incoming traffic."""
+        asyncio.get_running_loop().slow_callback_duration = math.inf  # the harness blocks
+        asyncio.get_running_loop().set_debug(False)  # which would slow the load down
+        self.cluster = Cluster(size, [*STEADY, *flags])
+        self.leader, *followers = self.cluster.members
+        self.links = [self.enterContext(contextlib.closing(Proxy(each, peers=True))) for each in followers]
+        for member, (follower, link) in itertools.product(self.cluster.members, zip(followers, self.links)):
+            member.flags = [flag.replace(follower.peer_address, link.address) for flag in member.flags]
+        self.enterContext(self.cluster)
+        for command in ("upgrade", "finish"), ("leader", "transfer", "n1"):
+            eventually(f"{command} succeeds", lambda: self.cluster.coordctl(*command, check=False).returncode == 0)
+
+    def add_users(self, *names):
+        """Turns access control on. Returns the tenants, which have the role `app`."""
+        self.cluster.ctl_flags = ["--timeout", "25s"]  # a busy machine hashes passwords slowly
+        ctl = self.cluster.coordctl
+        ctl("role", "add", "app")
+        ctl("role", "allow", "app", "read,write,lock", "--all")
+        ctl("role", "allow", "app", "read,write", "_coord/zk/")
+        for name in "root", *names:
+            ctl("user", "add", name, "--role", "admin" if name == "root" else "app", "--password-stdin", stdin=PASSWORD)
+        ctl("auth", "enable")
+        self.root = self.log_in("root")
+        return [self.log_in(name) for name in names]
+
+    def log_in(self, name):
+        login = self.leader.served("POST", "/v1/login", {"user": name, "password": PASSWORD})
+        return Tenant(name, HOST, login.json()["token"])
+
+    async def connect(self, protocol, member, tenant):
+        return self.enterContext(contextlib.closing(await WIRES[protocol](member.address, tenant).open()))
+
+    async def reconnect(self, wire):
+        return self.enterContext(contextlib.closing(await wire.reconnect()))
+
+    async def hold(self, protocol, member, tenant):
+        """Returns a connection, and a lease that holds a lock."""
+        wire = await self.connect(protocol, member, tenant)
+        lease = await wire.grant(TTL_S)
+        await wire.lock(f"lock-{protocol}".encode(), lease)
+        return wire, lease
+
+    async def check_each(self, check, protocols=WIRES):
+        """At the same time, so that no session expires while another protocol fails."""
+        for protocol, result in zip(protocols, await asyncio.gather(*map(check, protocols), return_exceptions=True)):
+            with self.subTest(protocol):
+                if result:
+                    raise result
+
+
+class LaggingMember(Case):
+    async def asyncSetUp(self):
+        self.start(3)
+        self.quiet, = self.add_users("quiet")
+        self.holders = {each: await self.hold(each, self.cluster.members[-1], self.quiet) for each in WIRES}
+        await self.fall_behind()
+
+    async def fall_behind(self):
+        """By 30 s. The rate applies to each connection, so heartbeats still pass."""
+        self.links[-1].rate = 200_000
+        importer = await self.connect("native", self.leader, self.root)
+        for _ in range(12):
+            await asyncio.gather(*(importer.store([b"imported"], bytes(50_000)) for _ in range(10)))
+
+    def administer(self, *command):
+        self.cluster.coordctl(*command, environment={"COORDCTL_TOKEN": self.root.token})
+
+    async def expect_refusal(self, protocol):
+        wire, lease = self.holders[protocol]
+        with self.assertRaises(ConnectionError if protocol == "zookeeper" else Refused):  # a ping has no error
+            await asyncio.wait_for(wire.renew(lease), PROMPT_S)
+
+    async def keep_renewing(self, protocol, *, reconnect):
+        """For longer than a ZooKeeper session, and than the 5 s for which a member trusts its access rules."""
+        wire, lease = self.holders[protocol]
+        for _ in range(12):
+            await asyncio.sleep(1)
+            async with asyncio.timeout(PROMPT_S):
+                wire = await self.reconnect(wire) if reconnect else wire
+                await wire.renew(lease)
+
+    async def test_Renewals_AreAnsweredPromptly(self):
+        await self.check_each(lambda each: self.keep_renewing(each, reconnect=False))
+
+    async def test_Renewals_OnNewConnections_AreAnsweredPromptly(self):
+        """A ZooKeeper client resumes only at a member that has caught up."""
+        await self.check_each(lambda each: self.keep_renewing(each, reconnect=True), ["native", "http", "etcd"])
+
+    async def test_Renewal_OfARemovedUser_IsRefused(self):
+        self.administer("user", "remove", "quiet")
+        await self.check_each(self.expect_refusal)
+
+    async def test_Renewal_WithARevokedToken_IsRefused(self):
+        """A ZooKeeper client logs in with its password."""
+        logout = self.leader.served("POST", "/v1/logout", headers={"Authorization": f"Bearer {self.quiet.token}"})
+        self.assertLess(logout.status, 300)
+        await self.check_each(self.expect_refusal, ["native", "http", "etcd"])
+
+    async def test_Renewal_WithoutTheRightToItsLock_IsRefused(self):
+        """The locks of etcd and ZooKeeper are keys, which a renewal does not check."""
+        self.administer("user", "revoke", "quiet", "app")
+        await self.check_each(self.expect_refusal, ["native", "http"])
+
+
+class FullMember(Case):
+    LIMIT = 24
+    PLAN = draw(0, {"keys": 1, "batch": 1, "key_bytes": 20, "sent_bytes": 10, "stored_bytes": 10})
+
+    def tenant(self):
+        return Tenant("", HOST)
+
+    async def use_up_connections(self, tenant):
+        """With one for each host, all of the holders' user, so that no client is large enough to give way."""
+        admitted = 0
+        async with asyncio.timeout(30):
+            while admitted < self.LIMIT:
+                wire = await self.connect("http", self.leader, Tenant("", f"127.0.0.{2 + admitted}", tenant.token))
+                try:
+                    await wire.call(wire.encode("get", self.PLAN, 0))
+                    admitted += 1
+                except OSError:  # a closed connection still counts
+                    await asyncio.sleep(0.1)
+
+    async def test_Holder_ThatConnectsAgain_Renews_ButCannotReadOrWrite(self):
+        self.start(1, f"--max-connections={self.LIMIT}")
+        tenant = self.tenant()
+        holders = {each: await self.hold(each, self.leader, tenant) for each in WIRES}
+        await holders["zookeeper"][0].store([b"busy", b"busy/stored"], b"")
+        for wire, _ in holders.values():
+            await fill(wire, self.PLAN)
+            for operation in "get", "put":  # which succeed within the limit
+                await wire.call(wire.encode(operation, self.PLAN, 0))
+            wire.close()
+        await self.use_up_connections(tenant)
+
+        async def check(protocol):
+            wire, lease = holders[protocol]
+            for operation in "get", "put":
+                async with asyncio.timeout(PROMPT_S):
+                    wire = await self.reconnect(wire)
+                    await wire.renew(lease)
+                with self.assertRaises(OSError, msg=operation):  # a refusal, a disconnection or a timeout
+                    await asyncio.wait_for(wire.call(wire.encode(operation, self.PLAN, 0)), PROMPT_S)
+                wire.close()
+        await self.check_each(check)
+
+
+class FullMemberWithUsers(FullMember):
+    def tenant(self):
+        return self.add_users("quiet")[0]
+
+
+class LargeWrites(Case):
+    CONNECTIONS = 80
+    QUIET_BYTES = 70_000
+
+    async def check(self, protocol):
+        """Counts the writes that finish first, so the machine's speed does not matter. Both users have one host."""
+        self.start(3)
+        quiet, busy = self.add_users("quiet", "busy")
+        wires = []
+        for number, tenant in enumerate([busy] * self.CONNECTIONS + [quiet]):
+            wires.append(await self.connect(protocol, self.leader, tenant))
+            await wires[-1].store([b"small-%d" % number], b"")  # completes the login
+            if protocol == "zookeeper":  # its logins take long enough for a session to expire
+                await asyncio.gather(*(wire.renew(0) for wire in wires))
+        for link in self.links:
+            link.rate = 12_500_000
+        keys, value, written = (b"large-%d" % each for each in itertools.count()), bytes(1_000_000), asyncio.Queue()
+
+        async def load(wire):
+            while not wire.closed:
+                with contextlib.suppress(OSError):
+                    written.put_nowait(await wire.store([next(keys)], value))
+        for wire in wires[:-1]:
+            self.addCleanup(asyncio.create_task(load(wire)).cancel)
+        async with asyncio.timeout(60):
+            for _ in range(15):
+                await written.get()
+            before = written.qsize()
+            await wires[-1].store([b"quiet"], bytes(self.QUIET_BYTES))
+        self.assertLess(written.qsize() - before, self.CONNECTIONS / 3)
+
+    async def test_SecondUser_Native_DoesNotWaitForAll(self):
+        await self.check("native")
+
+    async def test_SecondUser_OverHttp_DoesNotWaitForAll(self):
+        await self.check("http")
+
+    async def test_SecondUser_OfEtcd_DoesNotWaitForAll(self):
+        await self.check("etcd")
+
+    async def test_SecondUser_OfZooKeeper_DoesNotWaitForAll(self):
+        await self.check("zookeeper")
+
+
+if __name__ == "__main__":
+    unittest.main()

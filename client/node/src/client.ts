@@ -1,0 +1,209 @@
+// The public methods, and the one place that builds the client's parts.
+
+import { write } from "node:fs";
+import { Claim } from "./claim";
+import { Cluster } from "./cluster";
+import { asLoss, CoordError, except, hasCode, ignore, invalid, LockLostError } from "./errors";
+import { Holds } from "./hold";
+import { runOnce } from "./job";
+import { Candidate } from "./lead";
+import { Sessions } from "./sessions";
+import { readSettings } from "./settings";
+import { type Limit, within } from "./timing";
+import type { Request } from "./transport";
+import type {
+  Bytes, CallOptions, ClientOptions, Expiry, Item, JobOptions, Leader, LeadOptions, Listing, ListOptions, Lock,
+  LockOptions, Range, ReadOptions, Run, RunResult, Txn, TxnResult, Update, WaitOptions, WatchOptions, WriteOptions,
+} from "./types";
+import { watch } from "./watch";
+import { encodeJson, itemOf, textOf, toBuffer, toRange, type WireBytes, type WireInteger, type WireItem } from "./wire";
+
+interface WirePage { items: WireItem[]; revision: WireInteger; more: boolean; cursor: string }
+interface WireTxn {
+  succeeded: boolean; revision: WireInteger; failed_compare?: number; found?: WireItem | null;
+  results: { items?: WireItem[]; more?: boolean; deleted?: number; number?: WireInteger; key?: WireBytes }[];
+}
+
+/** A client of one cluster. One is enough for a process, and its calls may overlap. */
+export class Client {
+  readonly #cluster: Cluster;
+  readonly #sessions: Sessions;
+  readonly #holds: Holds;
+  readonly #closing = new AbortController();
+  #closed?: Promise<void>;
+
+  /** Checks the settings. The first call connects. */
+  constructor(options: ClientOptions = {}) {
+    this.#cluster = new Cluster(readSettings(options));
+    this.#sessions = new Sessions(this.#cluster, this.#closing.signal);
+    this.#holds = new Holds((message) => void Promise.resolve(message).then(options.log ?? logToStderr).catch(ignore));
+  }
+
+  /**
+   * Waits for the lock, runs the work, releases the lock when the work has settled, and returns the work's result.
+   * A loss aborts the work's signal, and the call then rejects with `LockLostError`. The lock is not reentrant.
+   */
+  async lock<T>(name: string, work: (lock: Lock) => T | PromiseLike<T>, options: LockOptions = {}): Promise<T> {
+    return this.#holds.hold(new Claim(this.#sessions, "lock", name, { ...options }), callable(work));
+  }
+
+  /**
+   * Runs the work whenever this caller leads the election, and publishes the value meanwhile. It waits through any
+   * outage, and campaigns again after each loss. It resolves when the work returns before its signal, or when
+   * `options.signal` is aborted and the work has settled.
+   */
+  async lead(name: string, value: string, work: (leadership: Lock) => unknown,
+    options: LeadOptions = {}): Promise<void> {
+    return new Candidate(this.#sessions, this.#holds, name, options).lead(value, callable(work));
+  }
+
+  /** Leads the election only once, with the rules of `lock`. */
+  async campaign<T>(name: string, value: string, work: (leadership: Lock) => T | PromiseLike<T>,
+    options: WaitOptions = {}): Promise<T> {
+    return this.#holds.hold(new Claim(this.#sessions, "election", name, { ...options, value }), callable(work));
+  }
+
+  /** Returns the leader of the election, if it has one. */
+  async leader(name: string, options: CallOptions = {}): Promise<Leader | undefined> {
+    const shown = await this.#read<{ value: WireBytes; holders: { token: WireInteger }[] }>(
+      "elections/", { name, ...options }).catch(except("noLeaderElected"));
+    return shown?.holders[0] && { value: textOf(shown.value), token: BigInt(shown.holders[0].token) };
+  }
+
+  /** Yields the current leader, and then each change, until the signal is aborted. Nobody leads at `undefined`. */
+  async *observe(name: string, { signal }: CallOptions = {}): AsyncGenerator<Leader | undefined, void, void> {
+    const range = { key: `_coord/election/${name}` }, options = { signal, list: true };
+    for (let last: string | undefined; !signal?.aborted;) {
+      try {
+        for await (const { events } of watch(this.#cluster, this.#closing.signal, range, options, !!last)) {
+          const event = events.at(-1);
+          const leader = event?.type === "put" ? { value: event.value, token: event.createRevision } : undefined;
+          const identity = `${leader?.token} ${leader?.value}`;
+          if (identity !== last) yield leader;
+          last = identity;
+        }
+      } catch (error) {
+        if (!hasCode(error, "compacted")) throw error;
+      }
+    }
+  }
+
+  /**
+   * Runs the work unless the job's run is done, and waits while another caller attempts it. It resolves only if the
+   * cluster has recorded the run as done. Work that throws, or whose signal was aborted, does not make it done.
+   */
+  async runOnce<T>(name: string, work: (run: Run) => T | PromiseLike<T>, options: JobOptions): Promise<RunResult<T>> {
+    return runOnce(this.#sessions, this.#holds, name, callable(work), options);
+  }
+
+  /** Reads a key, if it exists. */
+  async get(key: Bytes, options: ReadOptions = {}): Promise<Item | undefined> {
+    const item = await this.#read<WireItem>("kv/", { key, ...options }).catch(except("notFound"));
+    return item && itemOf(item);
+  }
+
+  /** Reads the keys with a prefix, or of a range, at one revision. The client's timeout applies to each page. */
+  async list(prefix: Bytes | Exclude<Range, { key: Bytes }>, { limit, ...rest }: ListOptions = {}): Promise<Listing> {
+    const items: Item[] = [], query = { ...toRange(prefix, "prefix"), ...rest };
+    for (let cursor: string | undefined; ;) {
+      const page: WirePage = await this.#read("kv/", { ...query, cursor, limit: limit && limit - items.length });
+      for (const item of page.items) items.push(itemOf(item));
+      if (!page.more || items.length === limit) return { items, revision: BigInt(page.revision), more: page.more };
+      cursor = page.cursor;
+    }
+  }
+
+  /** Sets a key, and returns the revision of the write. */
+  async put(key: Bytes, value: Bytes, options: WriteOptions & Expiry = {}): Promise<bigint> {
+    const request: Request = { method: "PUT", path: "kv/", query: { key }, body: toBuffer(value) };
+    return BigInt((await this.#write<{ revision: WireInteger }>(request, options)).revision);
+  }
+
+  /** Deletes a key or a range, and returns the number of deleted keys. Deleting every key needs `all`. */
+  async delete(keys: Bytes | Range, options: WriteOptions & { all?: boolean } = {}): Promise<number> {
+    const request: Request = { method: "DELETE", path: "kv/", query: toRange(keys, "key") };
+    return (await this.#write<{ deleted: number }>(request, options)).deleted;
+  }
+
+  /**
+   * Sets a key if it is as expected, and returns whether it was. Expect a value, or an item from `get` that must
+   * not have changed since, or with `undefined` that the key does not exist.
+   */
+  async cas(key: Bytes, expected: Bytes | Item | undefined, value: Bytes,
+    { guard, signal, ...expiry }: WriteOptions & Expiry = {}): Promise<boolean> {
+    const condition = typeof expected === "string" || ArrayBuffer.isView(expected) ? { value: expected }
+      : expected === undefined || expected === null ? { exists: false } : { modRevision: expected.modRevision };
+    const txn: Txn = { if: [{ key, ...condition }], then: [{ op: "put", key, value: toBuffer(value), ...expiry }] };
+    return (await this.txn(txn, { guard, signal })).succeeded;
+  }
+
+  /** Adds to a decimal value, and returns the sum. A key that does not exist counts as 0. */
+  async increment(key: Bytes, by: number | bigint = 1,
+    { guard, signal, ...expiry }: WriteOptions & Expiry = {}): Promise<bigint> {
+    return (await this.txn({ then: [{ op: "increment", key, by, ...expiry }] }, { guard, signal })).results[0]!.number!;
+  }
+
+  /** Applies a transaction. A condition that does not hold is not an error. */
+  async txn({ if: compares, ...branches }: Txn, options: WriteOptions = {}): Promise<TxnResult> {
+    const body = encodeJson({ compares, ...branches });
+    const done = await this.#write<WireTxn>({ method: "POST", path: "txn", body }, options);
+    return {
+      succeeded: done.succeeded, revision: BigInt(done.revision), failed: done.failed_compare,
+      found: done.found ? itemOf(done.found) : undefined,
+      results: done.results.map(({ items, more, deleted, number, key }) => ({
+        items: items?.map(itemOf), more, deleted, key: key && textOf(key),
+        number: number === undefined ? undefined : BigInt(number),
+      })),
+    };
+  }
+
+  /**
+   * Yields every change of a key or range once and in order, across failovers and outages, until the signal is
+   * aborted. It starts with the iteration, and fails with `compacted` if the history that it needs is gone.
+   */
+  watch(keys: Bytes | Range, options: WatchOptions = {}): AsyncGenerator<Update, void, void> {
+    return watch(this.#cluster, this.#closing.signal, toRange(keys, "key"), options);
+  }
+
+  /** Cancels all calls, and closes the sessions. A lock whose work still runs is lost, and left to expire. */
+  close(): Promise<void> {
+    this.#closing.abort(new CoordError("cancelled", "the client was closed"));
+    const limit = within(this.#cluster.settings.timeout);
+    return this.#closed ??= this.#sessions.close(limit).then(() => this.#cluster.close(limit));
+  }
+
+  async #read<T>(path: string, { signal, ...query }: CallOptions & Record<string, unknown>): Promise<T> {
+    return (await this.#cluster.call<T>({ method: "GET", path, query }, this.#limit(signal))).body;
+  }
+
+  async #write<T>(request: Request, { signal, guard: holder, ...options }: WriteOptions): Promise<T> {
+    const guard = typeof holder === "string" ? holder : holder?.guard;
+    if (holder !== undefined && !guard) throw invalid("the guard must be the work's argument, or its field guard");
+    const query = { ...request.query, ...options, guard };
+    try {
+      return await this.#sessions.write<T>({ ...request, query }, this.#limit(signal));
+    } catch (error) {
+      // A LockLostError comes from the signal, which may be another lock's.
+      if (!guard || !hasCode(error, "staleToken") || error instanceof LockLostError) throw error;
+      this.#holds.refuse(guard, error as CoordError);
+      throw asLoss(error as CoordError);
+    }
+  }
+
+  #limit(signal?: AbortSignal): Limit {
+    return within(this.#cluster.settings.timeout, signal, this.#closing.signal);
+  }
+}
+
+function callable<T>(work: T): T {
+  if (typeof work !== "function") throw invalid("the work must be a function, and the options come after it");
+  return work;
+}
+
+let logging = false;
+
+// At a full pipe, process.stderr could block the event loop, and so the deadlines. Lines are dropped meanwhile.
+function logToStderr(message: string): void {
+  if (!logging) write(2, `coord: ${message}\n`, () => logging = false);
+  logging = true;
+}

@@ -1,0 +1,74 @@
+// New connections. While DNS fails or TLS files are half replaced, the last good ones stay in use.
+
+import { X509Certificate } from "node:crypto";
+import dns from "node:dns";
+import net from "node:net";
+import tls from "node:tls";
+import { CoordError, describe, ignore } from "./errors";
+import { type Address, readText, type Settings } from "./settings";
+
+export function shuffled<T>(list: readonly T[]): T[] {
+  return list.map((item) => ({ item, rank: Math.random() })).sort((a, b) => a.rank - b.rank).map(({ item }) => item);
+}
+
+export class Dialer {
+  /** The sockets over which a request may have left. */
+  readonly established = new WeakSet<net.Socket>();
+  readonly #resolved = new Map<string, dns.LookupAddress[]>();
+  readonly #resolving = new Map<string, Promise<dns.LookupAddress[]>>();
+  #context?: tls.SecureContext;
+  /** The contents of the files from which the context was made. */
+  #loaded?: string;
+
+  constructor(private readonly settings: Settings) {
+    this.#loadTls();
+  }
+
+  dial({ host, port }: Address): net.Socket {
+    // A failover must find the other names resolved.
+    for (const { host: other } of this.settings.addresses) {
+      if (!net.isIP(other) && (other === host || !this.#resolved.has(other))) this.#resolve(other).catch(ignore);
+    }
+    this.#loadTls();
+    const options = { host, port, lookup: this.#lookup, autoSelectFamily: true }, secureContext = this.#context;
+    const servername = net.isIP(host) ? undefined : host.replace(/\.$/, "");
+    const socket: net.Socket = secureContext
+      ? tls.connect({ ...options, servername, secureContext, rejectUnauthorized: true, ALPNProtocols: ["http/1.1"] })
+      : net.connect(options);
+    return socket.setNoDelay().once(secureContext ? "secureConnect" : "connect", () => this.established.add(socket));
+  }
+
+  readonly #lookup: net.LookupFunction = (host, { all }, reply) => {
+    // Not in a microtask: a connection that fails at once would do so before its request listens for errors.
+    Promise.resolve(this.#resolved.get(host) ?? this.#resolve(host)).then(shuffled).then(
+      (found) => setImmediate(() => reply(null, all ? found : found[0]!.address, found[0]!.family)),
+      (error: Error) => setImmediate(() => reply(error, [])));
+  };
+
+  #resolve(host: string): Promise<dns.LookupAddress[]> {
+    const lookup = this.#resolving.get(host) ?? dns.promises.lookup(host, { all: true }).then((found) => {
+      this.#resolved.set(host, found);
+      return found;
+    }).finally(() => this.#resolving.delete(host));
+    this.#resolving.set(host, lookup);
+    return lookup;
+  }
+
+  #loadTls(): void {
+    if (!this.settings.tls) return;
+    const files = [this.settings.tls.ca, this.settings.tls.cert, this.settings.tls.key];
+    try {
+      const texts = files.map((file) => file && readText(file).toString()), [ca, cert, key] = texts;
+      if (texts.join() === this.#loaded) return;
+      // Node accepts an empty file, and a CA that is cut short.
+      if (texts.some((text) => text?.includes("-----END") === false)) throw new Error("a file is not in PEM format");
+      for (const pem of ca?.match(/-----BEGIN CERTIFICATE-----[^-]*.*/g) ?? []) new X509Certificate(pem);
+      const options = { ca, cert, key, allowPartialTrustChain: true };
+      this.#context = tls.createSecureContext(options);
+      this.#loaded = texts.join();
+    } catch (error) {
+      const names = files.filter(Boolean).join(", ");
+      if (!this.#context) throw new CoordError("tls", `cannot use ${names}: ${describe(error)}`);
+    }
+  }
+}

@@ -1,0 +1,5 @@
+// The package's public names. It is one CommonJS module, so `import` and `require` get the same classes.
+
+export { Client } from "./client";
+export { CoordError, LockLostError, type Outcome } from "./errors";
+export * from "./types";

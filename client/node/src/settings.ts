@@ -1,0 +1,104 @@
+// The client's settings, from its options and from the variables of coordctl.
+
+import { readFileSync } from "node:fs";
+import { basename, resolve } from "node:path";
+import { describe, invalid } from "./errors";
+import type { ClientOptions, Duration } from "./types";
+
+export interface Address { host: string; port: number; text: string }
+export type Settings = ReturnType<typeof readSettings>;
+type Variables = NonNullable<ClientOptions["env"]>;
+
+const UNIT_MS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+
+export function readSettings(options: ClientOptions) {
+  const env = options.env ?? process.env, endpoints = options.endpoints ?? (env.COORDCTL_ENDPOINTS || "127.0.0.1");
+  return {
+    addresses: parseEndpoints(typeof endpoints === "string" ? endpoints : endpoints.join()),
+    timeout: milliseconds("timeout or COORDCTL_TIMEOUT", options.timeout ?? (env.COORDCTL_TIMEOUT || 5000), 1),
+    ttl: milliseconds("ttl", options.ttl ?? 10_000, 1),
+    name: options.name ?? basename(process.argv[1] ?? "node"),
+    tls: readTls(options, env),
+    credentials: readCredentials(options, env),
+  };
+}
+
+function readTls(options: ClientOptions, env: Variables) {
+  if (options.tls === false) env = {};
+  const pair = options.certFile || options.keyFile ? [options.certFile, options.keyFile]
+    : [env.COORDCTL_TLS_CERT, env.COORDCTL_TLS_KEY];
+  const [ca, cert, key] = [options.caFile || env.COORDCTL_TLS_CA, ...pair].map(absolute);
+  if (!cert !== !key) throw invalid("a client certificate and its key go together");
+  const word = (env.COORDCTL_TLS ?? "").trim(), on = options.tls || /^(true|1|yes|on)$/i.test(word);
+  if (!on && !/^(false|0|no|off|)$/i.test(word)) throw invalid(`COORDCTL_TLS must be true or false, not "${word}"`);
+  return on || ca || cert ? { ca, cert, key } : undefined;
+}
+
+/** With a user the secret is a password, and without one a token or empty. */
+function readCredentials(options: ClientOptions, env: Variables) {
+  const secret = (user: string, text = "", file?: string) => ({
+    user, secret: file ? readSecret(file) : Buffer.from(text), file: absolute(file),
+    updates: absolute(env.COORDCTL_TOKEN_UPDATES),
+  });
+  if (options.token || options.tokenFile) return secret("", trimLine(options.token), options.tokenFile);
+  const user = trimLine(options.user || env.COORDCTL_USER), explicit = options.password || options.passwordFile;
+  const [password, file] = explicit ? [options.password, options.passwordFile]
+    : [trimLine(env.COORDCTL_PASSWORD), env.COORDCTL_PASSWORD_FILE];
+  // A token may be another user's, left over in the shell, so a user with a password comes first.
+  if (user && (password || file)) return secret(user, password, file);
+  if (env.COORDCTL_TOKEN && !options.user && !explicit) return secret("", trimLine(env.COORDCTL_TOKEN));
+  if (user || password || file) throw invalid("a user and a password go together");
+  return secret("");
+}
+
+// The program may change its directory.
+function absolute(file?: string): string | undefined {
+  return file ? resolve(file) : undefined;
+}
+
+function trimLine(text = ""): string {
+  return text.replace(/^\ufeff|[\r\n]+$/g, "");
+}
+
+/** Drops a byte order mark, and converts UTF-16, which PowerShell writes. */
+export function readText(file: string): Buffer {
+  const bytes = readFileSync(file);
+  if (bytes.toString("hex", 0, 2) === "feff") bytes.swap16();
+  if (bytes.toString("hex", 0, 2) === "fffe") return Buffer.from(bytes.toString("utf16le", 2));
+  return bytes.toString("hex", 0, 3) === "efbbbf" ? bytes.subarray(3) : bytes;
+}
+
+/** Returns the file's only line, which need not be UTF-8. */
+export function readSecret(file: string): Buffer {
+  let lines;
+  try {
+    lines = readText(file).toString("latin1").split(/[\r\n]/).filter((line) => /[^ \t]/.test(line));
+  } catch (error) {
+    throw invalid(`cannot read ${file}: ${describe(error)}`);
+  }
+  if (lines.length !== 1) throw invalid(`${file} must have one line, the password or token, but has ${lines.length}`);
+  return Buffer.from(lines.join(), "latin1");
+}
+
+export function parseEndpoints(list: string): Address[] {
+  const addresses = new Map<string, Address>();
+  for (const item of list.match(/[^,;\s]+/g) ?? []) {
+    if (item.includes("://")) throw invalid(`the endpoint "${item}" is a URL: write HOST:PORT, and set TLS apart`);
+    const [, host, digits = "4701"] = /^([\w.-]+|\[[\w:.%-]+\])(?::(\d+))?$/.exec(item) ?? [];
+    const port = Number(digits), text = `${host}:${port}`;
+    if (!host || port < 1 || port > 65535) throw invalid(`the endpoint "${item}" is not HOST:PORT`);
+    addresses.set(text, { host: host.replace(/[[\]]/g, ""), port, text });
+  }
+  if (addresses.size === 0) throw invalid("no endpoint is given");
+  return [...addresses.values()];
+}
+
+export function milliseconds(name: string, duration: Duration, least = 0): number {
+  let total = typeof duration === "number" ? duration : NaN;
+  if (typeof duration === "string" && /^((\d+(\.\d*)?|\.\d+)(ms|[smhd]))+$|^0$/.test(duration.trim())) {
+    total = [...duration.matchAll(/([\d.]+)([a-z]+)/g)]
+      .reduce((sum, [, count, unit]) => sum + Number(count) * UNIT_MS[unit as keyof typeof UNIT_MS], 0);
+  }
+  if (total >= least) return Math.round(total);
+  throw invalid(`${name} must be at least ${least} ms, and a text must be like 500ms, 10s or 2m, not "${duration}"`);
+}

@@ -1,0 +1,205 @@
+// The arguments and results of the client's methods.
+
+/** Milliseconds, or a text with units, such as `"500ms"`, `"10s"` or `"1h30m"`. */
+export type Duration = number | string;
+
+/** A key or a value. A string is stored as UTF-8. */
+export type Bytes = string | Uint8Array;
+
+/** One key, the keys with a prefix, or the keys from `from` up to `end`, which is excluded. */
+export type Range = { key: Bytes } | { prefix: Bytes } | { from: Bytes; end?: Bytes };
+
+/** The settings of a client. What they leave unset comes from the variables of `coordctl`. */
+export interface ClientOptions {
+  /** `HOST:PORT` of each member to use. `COORDCTL_ENDPOINTS`, or else `127.0.0.1:4701`. */
+  endpoints?: string | readonly string[];
+  /** The limit for one call, including its retries. `COORDCTL_TIMEOUT`, or else 5 s. */
+  timeout?: Duration;
+  /** How long locks outlive a dead client. The default is 10 s. */
+  ttl?: Duration;
+  /** Shown with the client's sessions and locks. The default is the script's name. */
+  name?: string;
+  /** Turns TLS on, as each of the three files does. `COORDCTL_TLS`, `_TLS_CA`, `_TLS_CERT` and `_TLS_KEY`. */
+  tls?: boolean;
+  caFile?: string;
+  certFile?: string;
+  keyFile?: string;
+  /** `COORDCTL_USER`, with `_PASSWORD` or `_PASSWORD_FILE`. The file may have a platform's signed token. */
+  user?: string;
+  password?: string;
+  passwordFile?: string;
+  /** A token from `coordctl login`, or a file that has one. `COORDCTL_TOKEN`. */
+  token?: string;
+  tokenFile?: string;
+  /** The variables to read instead of `process.env`. */
+  env?: Readonly<Record<string, string | undefined>>;
+  /** Gets the errors that `lead` outlasts, and reports of work that ignores its signal. Default: standard error. */
+  log?: (message: string) => unknown;
+}
+
+export interface CallOptions {
+  /** Cancels the call. If the call runs work, the work's signal is aborted too. */
+  signal?: AbortSignal;
+}
+
+export interface ReadOptions extends CallOptions {
+  /** Reads the past. */
+  revision?: bigint;
+  /** A `local` read needs no quorum, and may be stale. */
+  consistency?: "linearizable" | "local";
+}
+
+export interface ListOptions extends ReadOptions {
+  /** The most keys to return. The default is all. */
+  limit?: number;
+  keysOnly?: boolean;
+}
+
+export interface WriteOptions extends CallOptions {
+  /** Applies the write only while this lock, leadership or attempt lasts. A string is the `guard` of one. */
+  guard?: Lock | string;
+}
+
+/** Without one of these options, a write removes the key's expiry. */
+export interface Expiry {
+  ttl?: Duration;
+  keepLease?: boolean;
+}
+
+export interface WatchOptions extends CallOptions {
+  /** Starts after this revision. */
+  after?: bigint;
+  /** Starts with an update that has the existing keys. */
+  list?: boolean;
+  /** Adds the key's earlier state to each event. */
+  previous?: boolean;
+}
+
+export interface ClaimOptions extends CallOptions {
+  /** Instead of the client's TTL. */
+  ttl?: Duration;
+  /** Keeps the lock free for this long if it is lost instead of released. */
+  delay?: Duration;
+}
+
+export interface WaitOptions extends ClaimOptions {
+  /** Limits the wait, after which the call fails with `lockBusy`. With 0 it does not wait. */
+  wait?: Duration;
+}
+
+export interface LockOptions extends WaitOptions {
+  /** Shared holders admit each other. */
+  mode?: "exclusive" | "shared";
+  /** Makes the lock a semaphore, of which this holder takes `take` permits, by default 1. */
+  permits?: number;
+  take?: number;
+}
+
+export interface LeadOptions extends ClaimOptions {
+  /** Gets a failure of the work, which then does not end the loop. */
+  onError?: (error: unknown) => unknown;
+}
+
+export interface JobOptions extends WaitOptions {
+  /** Names the run. A call needs either this or `window`. */
+  id?: string;
+  /** Joins the latest run if that began within this time, and else starts a new one. */
+  window?: Duration;
+  /** Makes the job overdue if no run is done for this long. */
+  expectEvery?: Duration;
+  /** With `false` the run gets no second attempt, and later callers fail with `runFailed`. */
+  retry?: boolean;
+  /** Aborts the work's signal after this time. The attempt is recorded as failed when the work has settled. */
+  maxTime?: Duration;
+}
+
+/** What the work of a lock gets. */
+export interface Lock {
+  readonly name: string;
+  /** The fencing token, which grows with every grant. */
+  readonly token: bigint;
+  /** Aborted at a loss, with the caller's signal, and when the work has settled. */
+  readonly signal: AbortSignal;
+  /** Reads the clock, so it is right even in the first moment after a pause. */
+  readonly held: boolean;
+  /** For the option `guard` in another thread or process. */
+  readonly guard: string;
+}
+
+/** One attempt at a run of a job. */
+export interface Run extends Lock {
+  readonly id: string;
+  /** The same for all attempts of the run: an idempotency key for other systems. */
+  readonly key: string;
+  /** Counts from 1. */
+  readonly attempt: number;
+}
+
+/** The run is done, by this call or by another. */
+export type RunResult<T> = { ran: true; value: T } | { ran: false };
+
+/** The leader of an election, as others see it. */
+export interface Leader {
+  value: string;
+  token: bigint;
+}
+
+/** A key at one revision. */
+export interface Item {
+  /** Decoded as UTF-8. */
+  readonly key: string;
+  readonly value: string;
+  /** Exactly as stored. */
+  readonly keyBytes: Uint8Array;
+  readonly valueBytes: Uint8Array;
+  readonly createRevision: bigint;
+  readonly modRevision: bigint;
+  readonly version: number;
+  /** The id of its lease, if it has one. */
+  readonly lease?: string;
+  /** What is left of its TTL, if it has one. */
+  readonly remainingMs?: number;
+}
+
+/** The keys of a range at one revision. `more` means that the limit has left some out. */
+export interface Listing {
+  items: Item[];
+  revision: bigint;
+  more: boolean;
+}
+
+/** All events of one revision or, if `listed`, the keys that existed then. */
+export interface Update {
+  revision: bigint;
+  listed: boolean;
+  events: (Item & { type: "put" | "delete"; previous?: Item })[];
+}
+
+/** Compares one attribute of a key, or the number of keys in a range. The default of `op` is `=`. */
+export type Condition = Range & { op?: "=" | "!=" | "<" | "<=" | ">" | ">=" } & (
+  | { value: Bytes } | { exists: boolean } | { version: number } | { count: number }
+  | { createRevision: bigint } | { modRevision: bigint } | { lease: string });
+
+export type Operation =
+  | { op: "get"; limit?: number; keysOnly?: boolean } & Range
+  | { op: "put"; key: Bytes; value: Bytes } & Expiry
+  | { op: "delete"; all?: boolean } & Range
+  | { op: "increment"; key: Bytes; by?: number | bigint } & Expiry
+  | { op: "sequential"; key: Bytes; value: Bytes };
+
+/** Applies `then` if all conditions hold, and otherwise `else`, in one atomic step. */
+export interface Txn {
+  if?: readonly Condition[];
+  then?: readonly Operation[];
+  else?: readonly Operation[];
+}
+
+export interface TxnResult {
+  succeeded: boolean;
+  revision: bigint;
+  /** The index of the first condition that failed, and that condition's key if it exists. */
+  failed?: number;
+  found?: Item;
+  /** One for each operation that was applied, with the fields that this operation sets. */
+  results: { items?: Item[]; more?: boolean; deleted?: number; number?: bigint; key?: string }[];
+}

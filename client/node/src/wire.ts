@@ -1,0 +1,81 @@
+// The encoding of requests and responses, as client/docs/http.md describes it.
+
+import { invalid } from "./errors";
+import { milliseconds } from "./settings";
+import type { Bytes, Duration, Item, Range } from "./types";
+
+export type Fields = Record<string, unknown>;
+export type WireBytes = string | { base64: string };
+export type WireInteger = number | string;
+export interface WireItem {
+  key: WireBytes; value?: WireBytes; create_revision?: WireInteger; mod_revision: WireInteger; version?: number;
+  lease?: string; remaining_ms?: number;
+}
+
+const DURATIONS = new Set(["ttl", "delay", "wait", "window", "expectEvery", "elapsed"]);
+
+/** Translates options to the API's arguments. Unknown ones go along, so that the member refuses a misspelled one. */
+function translate(options: object): [string, unknown][] {
+  return Object.entries(options as Fields).flatMap(([name, value]): [string, unknown][] => {
+    if (value === undefined) return [];
+    if (name === "prefix") return [["key", value], ["prefix", true]];
+    if (DURATIONS.has(name)) value = `${milliseconds(name, value as Duration)}ms`;
+    return [[name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`), value]];
+  });
+}
+
+/** Keys and names go into the query, because a proxy would resolve ".." in a path. */
+export function encodeQuery(options: object): string {
+  return translate(options).map(([name, value]) => {
+    const bytes = toBuffer(/number|bigint|boolean/.test(typeof value) ? String(value) : value as Bytes, name);
+    const escape = (byte: string) => `%${byte.charCodeAt(0).toString(16).padStart(2, "0")}`;
+    return `${encodeURIComponent(name)}=${bytes.toString("latin1").replace(/[^\w./,:-]/g, escape)}`;
+  }).join("&");
+}
+
+export function encodeJson(value: unknown): string {
+  if (typeof value === "bigint") return String(value);
+  if (typeof value === "number" && !Number.isSafeInteger(value)) throw invalid(`${value} is not an exact integer`);
+  // Escapes would make control characters six times as large, and a member refuses half a surrogate pair.
+  if (ArrayBuffer.isView(value) || (typeof value === "string" && /[\p{Cc}\p{Cs}]/u.test(value))) {
+    return `{"base64":"${toBuffer(value as Bytes).toString("base64")}"}`;
+  }
+  if (Array.isArray(value)) return `[${value.map(encodeJson).join()}]`;
+  if (typeof value !== "object" || value === null) return JSON.stringify(value);
+  return `{${translate(value).map(([name, field]) => `${JSON.stringify(name)}:${encodeJson(field)}`).join()}}`;
+}
+
+/** Long integers become strings, and so lose no digit. The pattern cannot occur in a string, which escapes quotes. */
+export function decodeJson(text: string): unknown {
+  try {
+    return JSON.parse(text.replace(/([{,]\s*"\w+":\s*)(-?\d{16,})(?=\s*[,}])/g, '$1"$2"'));
+  } catch {
+    return undefined;
+  }
+}
+
+export function toBuffer(bytes: Bytes, name = "the value"): Buffer {
+  if (typeof bytes === "string") return Buffer.from(bytes);
+  if (!ArrayBuffer.isView(bytes)) throw invalid(`${name} must be a string or a Uint8Array`);
+  return Buffer.from(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength));  // a copy, for the retries
+}
+
+export function toRange(keys: Bytes | Range, kind: "key" | "prefix"): object {
+  return typeof keys === "object" && !ArrayBuffer.isView(keys) ? keys : { [kind]: keys ?? null };
+}
+
+function bytesOf(bytes: WireBytes = ""): Buffer {
+  return typeof bytes === "string" ? Buffer.from(bytes) : Buffer.from(bytes.base64, "base64");
+}
+
+export function textOf(bytes: WireBytes = ""): string {
+  return typeof bytes === "string" ? bytes : bytesOf(bytes).toString();
+}
+
+export function itemOf(item: WireItem): Item {
+  return {
+    key: textOf(item.key), value: textOf(item.value), keyBytes: bytesOf(item.key), valueBytes: bytesOf(item.value),
+    createRevision: BigInt(item.create_revision ?? 0), modRevision: BigInt(item.mod_revision),
+    version: item.version ?? 0, lease: item.lease === "0" ? undefined : item.lease, remainingMs: item.remaining_ms,
+  };
+}

@@ -156,6 +156,10 @@ export class Sessions {
   async #retryWithdrawals(): Promise<void> {
     for (this.#retrying = true; this.#withdrawn.size > 0 && !this.closing.aborted;) {
       await pause(inBackground(RETRY_PAUSE_MS));
+      // During an outage only one is tried, because each attempt costs a handshake.
+      const [first] = this.#withdrawn;
+      if (first) await this.#revoke(first);
+      if (first && this.#withdrawn.has(first)) continue;
       await Promise.all([...this.#withdrawn].map((session) => this.#revoke(session)));
     }
     this.#retrying = false;

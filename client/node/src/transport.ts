@@ -13,6 +13,8 @@ import { decodeJson, encodeQuery } from "./wire";
 export const PATIENCE_MS = 1000;
 const UPLOAD_BYTES_PER_MS = 256;
 const LINGER_MS = 5000;
+/** With more overdue requests than this, all repeat more slowly. Otherwise they would add to an overload. */
+const CROWD = 16;
 const OPEN_ATTEMPTS_MAX = 6;
 /** Below the 120 s after which a member closes an idle connection. */
 const IDLE_MS_MAX = 50_000;
@@ -58,6 +60,8 @@ export class Transport {
   cluster?: string;
   /** Of the latest attempt, unless one has succeeded since. It explains a timeout best. */
   #lastFailure?: CoordError;
+  /** How many requests in progress have met a silence. */
+  #overdue = 0;
   /** The first one is in use, and the second one is the spare. */
   readonly #addresses: Address[];
   readonly #dialer: Dialer;
@@ -120,7 +124,7 @@ export class Transport {
         });
         open.add(attempt);
         schedule((wait ?? 0) + this.#patience(request, silences), () => {
-          silences++;
+          if (silences++ === 0) this.#overdue++;
           this.#suspect(address, request);
           launch();
         });
@@ -134,6 +138,7 @@ export class Transport {
       if (latest && attempts === 1 && open.size > 0 && isOver(limit)) this.#suspect(latest, request);
       throw thrown;
     } finally {
+      if (silences > 0) this.#overdue--;
       clearTimeout(timer);
       open.forEach(abandon);
     }
@@ -171,7 +176,8 @@ export class Transport {
     if (path === "login") return PATIENCE_MS * 3 ** Math.min(silences, 3);  // each attempt costs a member a hash
     const first = Math.min(urgent && this.#addresses.length === 1 ? PATIENCE_MS / 2 : PATIENCE_MS, sustains / 6);
     const factor = Math.min(Math.max(silences - (urgent ? 8 : 2), 1), 3);
-    return Math.ceil(first * factor + body.length / UPLOAD_BYTES_PER_MS);
+    const crowding = sustains === Infinity ? this.#overdue / CROWD : 0;
+    return Math.ceil(first * Math.max(factor, crowding) + body.length / UPLOAD_BYTES_PER_MS);
   }
 
   #suspect(address: Address, request: Request): void {

@@ -32,6 +32,9 @@ std::vector<std::string> all_files() {
       if (entry.is_regular_file()) paths.push_back(entry.path().lexically_relative(kRoot));
     }
   }
+  // npm leaves other projects' files there when the client is installed from a clone.
+  std::erase_if(
+      paths, [](const std::string& path) { return path.starts_with("client/node/node_modules/"); });
   return paths;
 }
 

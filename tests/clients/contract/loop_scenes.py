@@ -25,10 +25,13 @@ EXITS = {
 
 def staying(scene):
     """The rival may take over during the fault. Afterwards it leaves, and the client must run everything again."""
-    _, rival = scene.start_with_rival()
+    loop, rival = scene.start_with_rival()
     scene.stage.healed.wait()
     scene.stage.sleep_until(1)
     scene.end(rival)
+    # Just after a pause, work that the rival has superseded still counts as running.
+    scene.await_state(lambda: not any(run.shard == other.shard and run.token < other.token
+                                      for run in loop.running() for other in rival.runs))
     scene.await_balance()
 
 

@@ -1,4 +1,4 @@
-"""The snippets of client/docs/http-locks.md and the example stop their work before anybody else can lead.
+"""The snippet of client/docs/http-locks.md and the example stop their work before anybody else can lead.
 
 Each runs as printed, with its TTL of 10 s, so all run at the same time, each against a member of its own. Only the
 members' addresses are replaced, and a snippet's one line of work is followed by work that never ends.
@@ -7,7 +7,6 @@ members' addresses are replaced, and a snippet's one line of work is followed by
 import contextlib
 import os
 import re
-import shutil
 import signal
 import subprocess
 import time
@@ -16,13 +15,12 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness import ENVIRONMENT, ROOT, Cluster, eventually, skip
+from harness import ENVIRONMENT, ROOT, Cluster, eventually
 from proxy import Proxy
 
 PAGE = (ROOT / "client/docs/http-locks.md").read_text()
 SNIPPETS = dict(re.findall(r"^```(\w+)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL))
 ENDLESS_WORK = {
-    "js": 'console.log("holding"); await sleep(1e6);',
     "sh": "sh -c 'trap \"\" TERM; echo holding; sleep 1000'",
 }
 EXAMPLES = ["service.sh"]
@@ -81,13 +79,13 @@ class Scenario(contextlib.ExitStack):
         if self.program in EXAMPLES:
             return [ROOT / "client/examples/http" / self.program, "host-17", "jobs/",
                     *(f"http://{proxy.address}" for proxy in self.proxies)]
-        text, count = re.subn(r"(#|//) the work$", lambda line: f"{line[0]}\n{ENDLESS_WORK[self.program]}",
+        text, count = re.subn(r"# the work$", lambda line: f"{line[0]}\n{ENDLESS_WORK[self.program]}",
                               SNIPPETS[self.program], flags=re.MULTILINE)
         assert count == 1, "no line is marked as the work"
         text = re.sub(r"10\.0\.0\.(\d):4701", lambda address: self.proxies[int(address[1]) - 1].address, text)
-        file = self.cluster.directory / f"snippet.{self.program.replace('js', 'mjs')}"
+        file = self.cluster.directory / f"snippet.{self.program}"
         file.write_text(text)
-        return [{"js": "node", "sh": "sh"}[self.program], file]
+        return [self.program, file]
 
     def start(self):
         login = self.cluster.coordctl("login", environment={"COORDCTL_USER": "app", "COORDCTL_PASSWORD": "secret"})
@@ -188,6 +186,4 @@ class Holders(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    if shutil.which("node") is None:
-        skip("needs node")
     unittest.main()

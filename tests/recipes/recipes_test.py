@@ -28,7 +28,8 @@ from pages import Page  # noqa: E402
 
 PAGE = Page(ROOT, "client/docs/recipes.md")
 FILES = {block.text.split()[1]: block.text for block in PAGE.blocks}
-assert [block.text.split()[1] for block in PAGE.blocks] == [
+# tests/clients/node_install_test.py runs the block in JavaScript.
+assert [block.text.split()[1] for block in PAGE.blocks if block.language != "js"] == [
     "crontab", "charges.sql", "bill.sh", "start.sh", "v42.sql", "fence.sql", "billing.py", "limit.py", "background.py",
     "gunicorn.conf.py", "asgi.py", "Billing.java"], "every block of the page needs a test"
 # What the page leaves to the reader. No constraint here may hide a repetition.

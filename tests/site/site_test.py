@@ -160,6 +160,7 @@ class BrowserTest(unittest.TestCase):
         for screen in SCREENS:
             for name, query, text in (("python", "Client.lease_renew", "Restarts the lease's TTL"),
                                       ("go", "LockAll", "LockAll is Lock for several names"),
+                                      ("node", "Client.runOnce", "Runs the work unless the job"),
                                       ("http", "WatchMessage", "Identifies the worker across restarts"),
                                       ("coordctl", "coordctl lease grant", "coordctl lease grant [OPTIONS]")):
                 self.follow(self.search(query, f"reference/{name}.html#", screen), f"{name}.html")

@@ -45,6 +45,7 @@ nav:
           - The Python client: client/python/README.md
           - client/docs/python-services.md
       - Go: client/go/README.md
+      - Node.js: client/node/README.md
       - HTTP:
           - client/docs/http.md
           - client/docs/http-locks.md
@@ -111,6 +112,7 @@ nav:
       - C++: reference/cpp.md
       - Python: reference/python.md
       - Go: reference/go.md
+      - Node.js: reference/node.md
       - HTTP: reference/http.md
   - service/docs/releases.md
   - Inside Coord:

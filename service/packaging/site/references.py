@@ -1,4 +1,5 @@
 """Generates the references: C++ by Doxygen, Go by `go doc`, coordctl by mandoc, and Python by `inspect`.
+The one for Node.js comes from the text of its sources.
 
 Each generator yields the blocks of a Markdown page, with a heading for each name, so that the site's search finds it.
 """
@@ -67,6 +68,25 @@ def go(root: Path) -> Iterator[str]:
                 yield f"{'###' if named[1] == 'type' else level} `{name}` {{#{clause.split()[1]}.{name}}}"
                 level = "####" if named[1] == "type" else level  # the functions that follow belong to a type
             yield from (declaration("go", code), prose(textwrap.dedent(comment)))
+
+
+def node(root: Path) -> Iterator[str]:
+    def text_of(comment: str) -> str:
+        return prose(re.sub(r"^ *(/\*\*|\*(?!/)) ?| *\*/", "", comment, flags=re.M))
+    client, errors, types = ((root / f"client/node/src/{name}.ts").read_text()
+                             for name in ("client", "errors", "types"))
+    comment = r"(/\*\*(?:(?!\*/)[\s\S])*\*/\s+)?"
+    yield "# Node.js reference"
+    yield "[The Node.js client](../client/node/README.md) shows how to use the package `coord`."
+    yield "## `Client`"
+    method = r"(?<=\n  )(?:async \*?)?((\w+)[<(][\s\S]*?) \{\n"
+    for text, code, name in re.findall(comment + method, client.partition("export class")[2].partition("\n}")[0]):
+        yield from (f"### `Client.{name}` {{#Client.{name}}}", declaration("ts", code), text_of(text))
+    # A declaration continues while its lines are indented or empty.
+    exported = r"export ((?:class|interface|type) (\w+).*(?:\n+[ }].*)*)"
+    for text, code, name in re.findall(comment + exported, errors + types):
+        code = re.sub(r"\n  override .*|\n\n  constructor[\s\S]*?\n  }", "", code)
+        yield from (f"## `{name}`", declaration("ts", code), text_of(text))
 
 
 def python_function(name: str, function: Any, *, is_method: bool) -> Iterator[str]:
@@ -144,5 +164,5 @@ def command_line(root: Path, coordctl: Path) -> Iterator[str]:
 def write_all(root: Path, coordctl: Path, out: Path, environment: dict[str, str]) -> None:
     out.mkdir()
     for name, blocks in (("cpp", cpp(root, out, environment)), ("python", python(root)), ("go", go(root)),
-                         ("http", http(root)), ("coordctl", command_line(root, coordctl))):
+                         ("node", node(root)), ("http", http(root)), ("coordctl", command_line(root, coordctl))):
         (out / f"{name}.md").write_text("\n\n".join(blocks))

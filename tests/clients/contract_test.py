@@ -32,7 +32,8 @@ class Table(unittest.TestCase):
         for client, part in itertools.product(CLIENTS, [*table.SURROUNDINGS, *table.FAULTS]):
             met = {(play.__name__, terms) for row in FAULT_ROWS if part in row.split("/")
                    for play, terms in table.loops_of(row, client)}
-            self.assertLessEqual(set(itertools.product(["staying", "leaving"], table.LOOP_TERMS)), met)
+            wanted = [terms for terms in table.LOOP_TERMS if (client, terms[0]) != ("node", "join")]
+            self.assertLessEqual(set(itertools.product(["staying", "leaving"], wanted)), met)
 
     def test_every_row_has_a_holder_with_and_without_a_delay(self):
         for row, client in itertools.product(FAULT_ROWS, CLIENTS):

@@ -47,6 +47,8 @@ class Site:
         if name in PROTOCOLS:
             return PROTOCOLS[name](self)
         environment = ENVIRONMENT | {"COORDCTL_ENDPOINTS": self.leader.address}  # it must discover the others
+        if name == "node":  # which discovers none
+            environment["COORDCTL_ENDPOINTS"] = self.cluster.endpoints
         if name != "coordctl":
             return self.stack.enter_context(closing(clients.Library(name, command, environment, TTL)))
         client = clients.Coordctl(name, command, environment, TTL)
@@ -190,7 +192,7 @@ class Contest:
 
 
 def main(names):
-    for program, title in ("go", "Go"), ("etcdctl", "etcdctl"):
+    for program, title in ("go", "Go"), ("node", "Node.js"), ("etcdctl", "etcdctl"):
         if program in names and not shutil.which(program):
             skip(f"needs {title}")
     with ExitStack() as stack:

@@ -1,4 +1,4 @@
-"""The six clients and the rival, each with ask(claim), start_loop(loop) and end(either). They record the events.
+"""The seven clients and the rival, each with ask(claim), start_loop(loop) and end(either). They record the events.
 
 A library runs in a program of drivers/, which uses only its public interface, and takes its settings from coordctl's
 variables. The first line of its input is `TTL_MS TIMEOUT_MS`, and the others are commands:
@@ -30,13 +30,15 @@ import subprocess
 import time
 from pathlib import Path
 
+import node_package
+
 from .history import RIVAL, TIMEOUT, Loop
 from .network import background
 
 DRIVERS = Path(__file__).with_name("drivers")
 CUES = Path("/run/cues")
 PYTHON = ["python", "python-asyncio", "python-gevent"]
-CLIENTS = ["libcoord", "coordctl", *PYTHON, "go"]
+CLIENTS = ["libcoord", "coordctl", *PYTHON, "go", "node"]
 NATIVE = {"libcoord", "coordctl"}
 
 
@@ -45,11 +47,11 @@ def missing_for(client):
         return "Go"
     if client == "python-gevent" and importlib.util.find_spec("gevent") is None:
         return "gevent"
-    return None
+    return node_package.missing() if client == "node" else None
 
 
 def prepare(client, source, binaries, build):
-    """Returns the client's command line. Go's driver is compiled in `build`."""
+    """Returns the client's command line. Go's driver and the package for Node.js are compiled in `build`."""
     if client in NATIVE:
         return [str(binaries / ("coordctl" if client == "coordctl" else "contract-driver"))]
     if client == "go":
@@ -60,6 +62,9 @@ def prepare(client, source, binaries, build):
         subprocess.run(["go", "build", "-buildvcs=false"], cwd=build, check=True,
                        env=os.environ | {"GO111MODULE": "on", "GOPROXY": "off", "GOWORK": "off"})
         return [str(build / "driver")]
+    if client == "node":
+        node_package.install(build, source)
+        return ["node", shutil.copy(DRIVERS / "driver.js", build)]
     # A copy, so that its bytecode is cached outside the checkout.
     shutil.copytree(source / "client/python/coord", build / "coord", dirs_exist_ok=True)
     compileall.compile_dir(build / "coord", quiet=1)

@@ -55,11 +55,11 @@ CODES = {
     "hangs": CLIENTS,  # ignores its signal
     "threads": CLIENTS,  # works in another thread, or in a child process
     "blocks-log": CLIENTS,  # standard error is a full pipe; libcoord writes to it in on_joined and on_retry
-    "blocks-on-error": ["libcoord", *PYTHON, "go"],
+    "blocks-on-error": ["libcoord", *PYTHON, "go", "node"],
     "blocks-watch": ["libcoord"],  # in a watch's callback
     "blocks-stop": ["libcoord"],  # in a std::stop_callback of each grant
     "return": ["libcoord", *PYTHON, "go"],  # from main, while another thread or task runs the loop
-    "exit": ["libcoord", *PYTHON, "go"],  # from the work
+    "exit": ["libcoord", *PYTHON, "go", "node"],  # from the work
     "uncaught": CLIENTS,
     "sigterm": CLIENTS,  # with a handler that leaves
     "ctrl-c": CLIENTS,  # without a handler
@@ -111,7 +111,13 @@ def parts_of(row, client):
 
 
 def loops_of(row, client):
-    """Yields the scenes of lead, join and view, each with its terms."""
+    """Yields the scenes of lead, join and view, each with its terms. The client for Node.js has only lead."""
+    for play, (kind, has_options) in all_loops_of(row, client):
+        if client != "node" or kind == "lead":
+            yield play, (kind, has_options)
+
+
+def all_loops_of(row, client):
     place, fault = row.split("/")
     if place in SURROUNDINGS:
         turn = list(SURROUNDINGS).index(place) + list(FAULTS).index(fault)
@@ -135,6 +141,10 @@ def jobs_of(row):
     if place == "jobs":
         for turn, play in enumerate([jobs.completing, jobs.failing, jobs.working], JOB_FAULTS.index(fault)):
             yield play, ["id", "window"][turn % 2]
+
+
+def concerns(row, client):
+    return any([*parts_of(row, client), *loops_of(row, client), *jobs_of(row)])
 
 
 def sample(rows, count, seed, turn=0):

@@ -1,0 +1,96 @@
+// The contract's driver for Node.js. ../clients.py describes its input and output.
+const { once } = require("node:events");
+const { existsSync } = require("node:fs");
+const { createInterface } = require("node:readline");
+const { setTimeout: sleep } = require("node:timers/promises");
+const { Worker } = require("node:worker_threads");
+const { Client, LockLostError } = require("coord");
+
+const now = process.hrtime.bigint;
+const say = (...words) => process.stdout.write(`${words.join(" ")}\n`);
+const aborted = (signal) => signal.aborted ? Promise.resolve() : once(signal, "abort");
+const nap = (ms, signal) => sleep(ms, null, { signal }).catch(() => {});
+const ends = new Map(), locks = new Map();
+let client, ttl;
+
+function report(name, event, call) {
+  return call.then(() => say(name, event, now()),
+    (error) => say(name, event, now(), error.code, error.outcome, error.message));
+}
+
+function endOf(name) {
+  return ends.set(name, new AbortController()).get(name).signal;
+}
+
+function hold(name, acquire, delay, wait) {
+  return report(name, "ended", acquire(async (lock) => {
+    const { signal } = locks.set(name, lock).get(name);
+    let heldAt = now();
+    say(name, "granted", heldAt, lock.token);
+    // `held` reads the clock itself, so a holder with a delay relies on its signal alone, unless it was paused.
+    for (let at = heldAt; !signal.aborted; at = now()) {
+      if ((Number(delay) && at - heldAt < 1e9) || lock.held) heldAt = at;
+      await nap(100, signal);
+    }
+    if (signal.reason instanceof LockLostError) say(name, "lost", now(), lock.held ? "held" : signal.reason.message);
+    else if (lock.held) heldAt = now();
+    else say(name, "lost", now());
+    say(name, "stopped", heldAt);
+  }, { signal: endOf(name), delay: Number(delay), wait: Number(wait) || undefined }));
+}
+
+async function lead(name, code, _, id) {
+  const cued = (...codes) => codes.includes(code) && existsSync(`/run/cues/${name}.0`);
+  async function work({ token, signal }) {
+    const note = (event) => say(name, event, now(), 0, token);
+    note("granted");
+    const thread = code === "threads" ? new Worker("setInterval(() => {}, 100)", { eval: true }) : undefined;
+    try {
+      while (await nap(200, signal), !signal.aborted) {
+        if (cued("exit")) process.exit(0);
+        if (cued("throws", "uncaught", "blocks-on-error")) {
+          note("failed");
+          throw new Error("poison");
+        }
+      }
+      note("signalled");
+      do await sleep(ttl / 50); while (cued("hangs"));
+    } finally {
+      await thread?.terminate();
+      note("stopped");
+    }
+  }
+  async function onError() {
+    say(name, "reported", now(), 0, 0);
+    while (cued("blocks-on-error")) await sleep(100);
+  }
+  const leading = client.lead(name, "value", work, { signal: endOf(name), onError: id === "-" ? undefined : onError });
+  if (code === "sigterm") process.once("SIGTERM", () => ends.get(name).abort());
+  await (code === "uncaught" ? leading : report(name, "ended", leading));
+  if (code === "sigterm") process.stdin.destroy();  // nothing of the client may keep the process alive now
+}
+
+const commands = {
+  lead,
+  lock: (name, ...terms) => hold(name, (...rest) => client.lock(name, ...rest), ...terms),
+  elect: (name, ...terms) => hold(name, (...rest) => client.campaign(name, "value", ...rest), ...terms),
+  end: (name) => ends.get(name).abort(),
+  write: (name) => report(name, "wrote", client.put(name, "late", { guard: locks.get(name) })),
+  job(name, id, window, fails) {
+    const end = endOf(name);
+    report(name, "ended", client.runOnce(name.split("#")[0], async (run) => {
+      say(name, "granted", now(), run.token, run.attempt, run.key);
+      await Promise.race([aborted(end), aborted(run.signal)]);
+      if (run.signal.aborted) return;
+      say(name, "completed", now());
+      if (fails === "1") throw new Error("poison");
+    }, id === "-" ? { window: Number(window) } : { id }));
+  },
+};
+
+createInterface({ input: process.stdin }).on("line", (line) => {
+  const [first, ...words] = line.split(" ");
+  if (client) commands[first](...words);
+  else client = new Client({ ttl: ttl = Number(first), timeout: Number(words[0]) });
+});
+process.stdin.on("end", () => process.exit(0));

@@ -1,0 +1,147 @@
+// Keys, transactions, watches, and the outcomes of failed calls.
+const assert = require("node:assert/strict");
+const { getEventListeners } = require("node:events");
+const http = require("node:http");
+const { api, connect, listen, member, proxy, random, some, test } = require("./support");
+
+test("any bytes work as keys and values", async (name) => {
+  const client = connect(), bytes = () => Buffer.from(some(20, () => random(256)));
+  await Promise.all(["/../a+b &=%?#é", "\0\n", ...Array.from({ length: 20 }, bytes)].map(async (text, index) => {
+    const value = Buffer.from(text), key = Buffer.concat([Buffer.from(`${name}${index}/`), value]);
+    const revision = await client.put(key, text), item = await client.get(key);
+    assert.deepEqual([item.keyBytes, item.valueBytes, item.modRevision], [key, value, revision]);
+    assert.ok(await client.cas(key, text, ""));
+    assert.equal(await client.delete(key), 1);
+    assert.equal(await client.get(key), undefined);
+  }));
+});
+
+test("a list and a watch's list cover many pages", async (name) => {
+  const client = connect(), value = "é".repeat(250_000), keys = [..."abcdefghij"].map((letter) => name + letter);
+  await Promise.all(keys.map((key) => client.put(key, value)));
+  assert.deepEqual((await client.list(name)).items.map((item) => item.value === value && item.key), keys);
+  const { items, more } = await client.list({ from: keys[1], end: `${name}z` }, { limit: 8 });
+  assert.deepEqual([items.map(({ key }) => key), more], [keys.slice(1, 9), true]);
+  const { value: update } = await client.watch({ prefix: name }, { list: true }).next();
+  assert.deepEqual([update.listed, update.events.map(({ key }) => key)], [true, keys]);
+  assert.equal(await client.delete({ prefix: name }), 10);
+});
+
+test("comparisons, counters and TTLs", async (key) => {
+  const client = connect();
+  assert.deepEqual([await client.cas(key, undefined, "1"), await client.cas(key, undefined, "2")], [true, false]);
+  const old = await client.get(key);
+  assert.deepEqual([await client.cas(key, old, "1", { ttl: "1h" }), await client.cas(key, old, "3")], [true, false]);
+  assert.equal(await client.increment(key, 2n ** 62n, { keepLease: true }), 2n ** 62n + 1n);
+  assert.ok((await client.get(key)).remainingMs > 3e6);
+  assert.equal((await client.get(key, { revision: old.modRevision })).value, "1");
+  const { succeeded, failed, found, results } = await client.txn({
+    if: [{ prefix: key, count: 1 }, { key, op: "<", version: 3 }],
+    else: [{ op: "get", prefix: key }, { op: "delete", key }, { op: "sequential", key, value: "" }],
+  });
+  assert.deepEqual([succeeded, failed, found.version, results[0].items[0].key, results[1].deleted],
+    [false, 1, 3, key, 1]);
+  assert.ok(await client.get(results[2].key));
+});
+
+test("mistakes in plain JavaScript are refused, and change nothing", async (key) => {
+  const client = connect(), revision = await client.put(key, "1"), then = [{ op: "delete", key }];
+  for (const call of [() => client.put(key, {}), () => client.put(key, "", { gaurd: "x" }), () => client.delete(),
+    () => client.put(key, "", { guard: 7n }), () => client.delete({ prefix: "" }), () => client.increment(key, 2 ** 60),
+    () => client.txn({ when: [], then }), () => client.lock(key), () => client.runOnce(key, assert.fail),
+    () => client.put(key, "", { signal: new AbortController() }),
+    () => client.delete({ from: key, end: null }), () => client.lock(key, assert.fail, { wait: "5" })]) {
+    await assert.rejects(call, { code: "invalidArgument", outcome: "notApplied" }, String(call));
+  }
+  assert.equal((await client.get(key)).modRevision, revision);
+});
+
+test("writes whose responses are lost apply once, and leave no listener", async (key) => {
+  const { endpoints } = await proxy((request) => request.includes("/txn") && random(3) === 0 && "lose");
+  const client = connect({ endpoints }), { signal } = new AbortController();
+  const sums = await Promise.all(Array.from({ length: 70 }, () => client.increment(key, 1, { signal })));
+  assert.deepEqual([new Set(sums).size, (await client.get(key)).value], [70, "70"]);
+  assert.deepEqual(getEventListeners(signal, "abort"), []);
+});
+
+test("a cancelled write is in doubt only if it was sent", async (key) => {
+  const stop = new AbortController();
+  const { endpoints } = await proxy((request) => request.startsWith("PUT") && stop.abort());
+  const client = connect({ endpoints });
+  for (const outcome of ["unknown", "notApplied"]) {
+    await assert.rejects(client.put(key, "", { signal: stop.signal }), { code: "cancelled", outcome });
+  }
+});
+
+test("a write gets a new session, unless the old one may have applied it", async (key) => {
+  const way = await proxy(), client = connect({ endpoints: way.endpoints });
+  const endSession = () => api("DELETE", `sessions/${way.sent.join().match(/(?<=Idempotency-Key: )\d+/g).at(-1)}`);
+  await client.increment(key);
+  await endSession();
+  await client.increment(key).catch((error) => assert.equal(error.outcome, "unknown"));  // only after a stall
+  await client.put(key, "2");
+  const changed = connect().watch(key, { after: (await client.get(key)).modRevision }).next();
+  way.fault = (request) => request.includes("/txn") && "lose";
+  changed.then(endSession).then(() => way.fault = () => {});
+  await assert.rejects(client.increment(key), { code: "sessionExpired", outcome: "unknown" });
+  assert.equal((await client.get(key)).value, "3");
+});
+
+test("calls leave addresses that are silent, broken or no member's", async (key) => {
+  const stranger = await listen(http.createServer((_, response) => response.end("{}")));
+  const bad = [stranger, (await proxy(() => "ignore")).endpoints, (await proxy(() => "refuse")).endpoints];
+  await Promise.all(Array.from({ length: 12 }, () => connect({ endpoints: [...bad, member] }).increment(key)));
+  assert.equal((await connect().get(key)).value, "12");
+  await assert.rejects(connect({ endpoints: stranger }).get(key), { code: "unsupported" });
+  await assert.rejects(connect({ endpoints: bad[1], timeout: 50 }).lock(key, assert.fail),
+    { code: "deadlineExceeded" });
+});
+
+test("one foreign address does not end a loop while the others are down", async (name) => {
+  const foreign = await listen(http.createServer((_, response) =>
+    response.writeHead(409).end('{"code":"wrongCluster","outcome":"notApplied","message":""}')));
+  await assert.rejects(connect({ endpoints: foreign }).lead(name, "", assert.fail), { code: "wrongCluster" });
+  const endpoints = [foreign, (await proxy(() => "refuse")).endpoints];
+  await Promise.all(Array.from({ length: 8 }, () => new AbortController()).map((stop) =>
+    connect({ endpoints, timeout: 100, log: () => stop.abort() })
+      .lead(name, "", assert.fail, { signal: stop.signal })));
+});
+
+test("a client names its cluster, and takes no result from another", async (key) => {
+  const named = [], endpoints = await listen(http.createServer((request, response) => {
+    named.push(request.headers["coord-cluster"]);
+    response.setHeader("Coord-Cluster", named.at(-1) ? "8" : "7").end('{"mod_revision":18446744073709551615}');
+  }));
+  const client = connect({ endpoints });
+  assert.equal((await client.get(key)).modRevision, 2n ** 64n - 1n);
+  await assert.rejects(client.get(key), /of this cluster/);
+  assert.equal(named.at(-1), "7");
+});
+
+test("a watch has each change once through lost connections, and ends with its signal", async (key) => {
+  const way = await proxy(), writer = connect(), stop = new AbortController(), seen = [];
+  const options = { list: true, previous: true, signal: stop.signal };
+  for await (const { events } of connect({ endpoints: way.endpoints }).watch(key, options)) {
+    seen.push(events.map(({ type, value, previous }) => `${type} ${previous?.value ?? ""}>${value}`).join());
+    way.cut();
+    if (seen.length < 4) await writer.increment(key);
+    else if (seen.length === 4) await writer.delete(key);
+    else stop.abort();
+  }
+  assert.deepEqual(seen, ["", "put >1", "put 1>2", "put 2>3", "delete 3>"]);
+});
+
+test("a compaction ends a watch, but not the observation of a leader", async (name) => {
+  const way = await proxy(), client = connect(), leaders = connect({ endpoints: way.endpoints }).observe(name);
+  assert.deepEqual(await leaders.next(), { done: false, value: undefined });
+  way.cut();
+  await client.campaign(name, "ada", async ({ token }) => {
+    await client.put(name, "");
+    await api("POST", `compact?revision=${await client.put(name, "")}`);
+    await assert.rejects(client.watch(name, { after: 1n }).next(), { code: "compacted" });
+    assert.deepEqual((await leaders.next()).value, { value: "ada", token });
+    assert.deepEqual(await client.leader(name), { value: "ada", token });
+  });
+  assert.deepEqual(await leaders.next(), { done: false, value: undefined });
+  assert.equal(await client.leader(name), undefined);
+});

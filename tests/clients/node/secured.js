@@ -1,0 +1,53 @@
+// TLS and logins. The variables name the CA and the user root, and the folders ca and other have certificates.
+const assert = require("node:assert/strict");
+const { execFileSync } = require("node:child_process");
+const fs = require("node:fs");
+const { connect, member, proxy, test } = require("./support");
+
+const anonymous = { env: {}, endpoints: member, caFile: "ca/ca.crt" };
+const coordctl = (line, input) =>
+  String(execFileSync(process.env.COORDCTL, line.split(" "), { input, stdio: "pipe" })).trim();
+
+test("a wrong CA, name, protocol or login is named", async (key) => {
+  for (const [options, code] of [[{ caFile: "other/ca.crt" }, "tls"], [{ caFile: undefined }, "tls"],
+    [{ endpoints: member.replace("127.0.0.1", "localhost") }, "tls"], [{}, "unauthenticated"],
+    [{ certFile: "other/app.crt", keyFile: "other/app.key" }, "tls"],
+    [{ user: "app", password: "wrong" }, "unauthenticated"], [{ token: "wrong" }, "unauthenticated"]]) {
+    await assert.rejects(connect({ ...anonymous, ...options }).lead(key, "", assert.fail),
+      { code, outcome: "notApplied" });
+  }
+});
+
+test("new connections use the last good TLS files", async (key) => {
+  const way = await proxy(), use = (from, kind) => fs.copyFileSync(`${from}/app.${kind}`, `used.${kind}`);
+  for (const kind of ["crt", "key"]) use("other", kind);
+  const client = connect({ ...anonymous, endpoints: way.endpoints, certFile: "used.crt", keyFile: "used.key" });
+  for (const kind of ["crt", "key"]) use("ca", kind);
+  await client.put(key, "");
+  for (const damage of [() => use("other", "key"), () => fs.truncateSync("used.key"), () => fs.rmSync("used.key")]) {
+    damage();
+    way.cut();
+    await client.put(key, "");
+  }
+});
+
+test("a changed password is read from its file", async (key) => {
+  fs.writeFileSync("password", "secret\r\n");
+  const client = connect({ user: "app", passwordFile: "password" });
+  await client.lock(key, async (guard) => {
+    coordctl("user add app --ensure --password-stdin", "second");
+    await assert.rejects(client.get(key), { code: "unauthenticated" });
+    fs.writeFileSync("password", "second");
+    await client.put(key, "", { guard });
+  });
+});
+
+test("a refused token is replaced from its file, or from coordctl's", async (key) => {
+  fs.writeFileSync("token", "old");
+  const clients = [{ tokenFile: "token" }, { env: { COORDCTL_TOKEN: "old", COORDCTL_TOKEN_UPDATES: "updates" } }]
+    .map((options) => connect({ ...anonymous, ...options }));
+  const token = coordctl("login");
+  fs.writeFileSync("token", `${token}\n`);
+  fs.writeFileSync("updates", `${token} old\n`);
+  for (const client of clients) await client.put(key, "").then(() => client.close());
+});

@@ -1,0 +1,89 @@
+// What the tests share. ../node_test.py starts their member.
+const { once } = require("node:events");
+const http = require("node:http");
+const net = require("node:net");
+const { test: plainTest } = require("node:test");
+const { setTimeout: sleep } = require("node:timers/promises");
+const { Client } = require("coord");
+
+const member = process.env.COORDCTL_ENDPOINTS;
+const cleanups = [];
+let names = 0, seed = Number(process.env.SEED) % 2147483646 + 1;
+
+process.on("warning", (warning) => {
+  if (warning.name !== "ExperimentalWarning") throw warning;
+});
+
+/** The body gets a name of its own, for its keys and locks. */
+function test(title, body) {
+  plainTest(title, { timeout: 60_000 }, async () => {
+    try {
+      await body(`t${process.pid}.${++names}.`);
+    } finally {
+      for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
+    }
+  });
+}
+
+function connect(options) {
+  const client = new Client({ timeout: "20s", ttl: "30s", log() {}, ...options });
+  cleanups.push(() => client.close());
+  return client;
+}
+
+async function api(method, path) {
+  const request = http.request(`http://${member}/v1/${path}`, { method, agent: false }).end();
+  const [response] = await once(request, "response");
+  return JSON.parse(Buffer.concat(await response.toArray()));
+}
+
+async function until(condition) {
+  for (const began = Date.now(); !await condition(); await sleep(10)) {
+    if (Date.now() > began + 30_000) throw new Error(`timed out: ${condition}`);
+  }
+}
+
+async function listen(server) {
+  await once(server.listen(0, "127.0.0.1").unref(), "listening");
+  return `127.0.0.1:${server.address().port}`;
+}
+
+/** `fault(request)` may return "refuse", "ignore", or "lose" for the response. `sent` has the requests. */
+async function proxy(fault = () => {}) {
+  const self = { fault, sent: [], sockets: [], cut: () => self.sockets.splice(0).forEach((each) => each.destroy()) };
+  self.endpoints = await listen(net.createServer({ noDelay: true }, (near) => {
+    const far = net.connect(member.split(":")[1], "127.0.0.1").setNoDelay();
+    let action;
+    self.sockets.push(near);
+    for (const [one, other] of [[near, far], [far, near]]) {
+      one.unref().on("error", () => {}).on("close", () => other.destroy());
+    }
+    near.on("data", (data) => {
+      self.sent.push(String(data));
+      action ||= self.fault(String(data));
+      if (action === "refuse") near.destroy();
+      else if (action !== "ignore") far.write(data);
+    });
+    far.on("data", (data) => {
+      if (action === "lose") near.destroy();
+      else if (self.delay) setTimeout(() => near.write(data), self.delay);
+      else near.write(data);
+    });
+  }));
+  return self;
+}
+
+/** Starts a call whose work lasts until `finish()`, whatever its signal says. */
+function holding(call) {
+  return new Promise((resolve, reject) => {
+    const done = call((lock) => new Promise((end) => resolve({ lock, finish: () => (end(), done) })));
+    done.catch(reject);
+  });
+}
+
+const aborted = (signal) => signal.aborted ? Promise.resolve() : once(signal, "abort");
+const random = (limit) => (seed = seed * 48271 % 2147483647) % limit;
+const pick = (list) => list[random(list.length)];
+const some = (limit, make) => Array.from({ length: random(limit) }, make);
+
+module.exports = { aborted, api, connect, holding, listen, member, pick, proxy, random, sleep, some, test, until };

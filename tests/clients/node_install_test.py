@@ -1,0 +1,118 @@
+"""Installs the package for Node.js as its page says, and runs the printed examples. It needs npm and its registry."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+import unittest
+from pathlib import Path
+
+from harness import ENVIRONMENT, ROOT, STEADY, Cluster, eventually, skip, slow, timing
+
+sys.path.append(str(ROOT / "tests/manual"))
+from pages import Page  # noqa: E402
+
+PAGE = Page(ROOT, "client/node/README.md")
+FROM_TARBALL, FROM_CLONE = (block.text for block in PAGE.blocks if block.heading == "Install")
+EXAMPLES = [block.text for block in PAGE.blocks if block.language == "js"]
+PRINTED = "42 pages\nbilling 2027-01\ntrue\nleading\nnobody leads\ntrue\nput config/mode green\n"
+(RECIPE,) = (block.text for block in Page(ROOT, "client/docs/recipes.md").blocks if block.language == "js")
+TOOLS = json.loads((ROOT / "client/node/package.json").read_text())["devDependencies"]
+# The first attempt of all dies, and the second one hangs until its signal.
+BILL = """import { appendFileSync, readFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+export async function bill(day, key, signal) {
+  const earlier = readFileSync("attempts", "utf8").split("\\n").length - 1;
+  appendFileSync("attempts", `${day} ${key}\\n`);
+  if (earlier === 0) process.kill(process.pid, "SIGKILL");
+  if (earlier === 1) await sleep(1e6, null, { signal });
+  appendFileSync("charges", `${day} ${key}\\n`);
+}"""
+
+
+@slow
+class Installed(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        if not shutil.which("npm"):
+            skip("needs npm")
+        cls.dist = Path(cls.enterClassContext(tempfile.TemporaryDirectory(prefix="coord-test-")))
+        subprocess.run([ROOT / "service/packaging/npm-package", cls.dist], check=True)
+
+    def setUp(self):
+        self.project = Path(tempfile.mkdtemp(dir=self.dist))
+        (self.project / "package.json").write_text("{}")
+        self.environment = ENVIRONMENT | {"DIST": str(self.dist), "CHECKOUT": str(self.dist / "a clone"),
+                                          "npm_config_audit": "false", "npm_config_loglevel": "error",
+                                          "npm_config_prefer_offline": "true"}
+
+    def shell(self, script):
+        done = subprocess.run(["sh", "-ec", script], cwd=self.project, env=self.environment, text=True,
+                              stdout=subprocess.PIPE, timeout=200)
+        self.assertEqual(done.returncode, 0, done.stdout)
+        return done.stdout
+
+    def start_member(self):
+        self.environment["COORDCTL_ENDPOINTS"] = self.enterContext(Cluster(1, STEADY)).endpoints
+
+    def run_examples(self):
+        self.assertEqual([name for name in os.listdir(self.project / "node_modules") if name[0] != "."], ["coord"])
+        program = "".join(EXAMPLES)
+        required = re.sub(r"import (.*) from (.*);", r"const \1 = require(\2);", program.replace(" as ", ": "))
+        typed = program + '// @ts-expect-error\nexport const wrong = () => client.put("key", 7);\n'
+        for name, text in ("a.mjs", program), ("b.cjs", f"(async () => {{\n{required}}})();"), ("c.mts", typed):
+            (self.project / name).write_text(text)
+        self.shell(f"npm install typescript@{TOOLS['typescript']} @types/node@{TOOLS['@types/node']}\n"
+                   "node_modules/.bin/tsc --strict --module node16 --target es2022 --lib es2022 c.mts")
+        for name in "a.mjs", "b.cjs", "c.mjs":
+            self.start_member()
+            self.assertEqual(self.shell(f"node {name}"), PRINTED)
+
+    def test_from_the_tarball(self):
+        self.shell(FROM_TARBALL)
+        self.run_examples()
+
+    def test_from_a_clone(self):
+        clone = Path(self.environment["CHECKOUT"])
+        shutil.copytree(ROOT / "client/node", clone / "client/node",
+                        ignore=shutil.ignore_patterns("node_modules", "dist"))
+        self.shell(FROM_CLONE)
+        shutil.rmtree(clone)
+        self.run_examples()
+
+    def test_the_recipe_bills_each_day_once(self):
+        """A day lasts three seconds here, and the hosts are in different time zones."""
+        self.shell(FROM_TARBALL + "npm install node-cron@4.2.1; touch attempts charges")
+        recipe = RECIPE
+        for old, new in ('"0 3 * * *"', '"*/3 * * * * *"'), ("(0, 10)", "(0, 19)"), ('"1h"', '"1s"'):
+            self.assertIn(old, recipe)
+            recipe = recipe.replace(old, new)
+        (self.project / "schedule.mjs").write_text(recipe)
+        (self.project / "bill.mjs").write_text(BILL)
+        self.start_member()
+        time.sleep(3 - time.time() % 3)  # all hosts start on the same day
+        for zone in "UTC", "Asia/Tokyo", "America/Lima":
+            self.addCleanup(self.enterContext(subprocess.Popen(
+                ["node", "schedule.mjs"], cwd=self.project, env=self.environment | {"TZ": zone})).kill)
+
+        def lines(name):
+            return (self.project / name).read_text().splitlines()
+        eventually("eight days are billed", lambda: len(lines("charges")) >= 8, 90)
+        days = [line.split()[0] for line in lines("charges")]
+        self.assertCountEqual(days, set(days))
+        self.assertLessEqual(set(lines("attempts")[:2]), set(lines("charges")))
+
+    @timing
+    def test_it_is_as_fast_as_etcd3(self):
+        self.shell(FROM_TARBALL + "npm install --ignore-scripts etcd3@1.1.2")
+        shutil.copy(ROOT / "tests/clients/node/rate.js", self.project)
+        self.start_member()
+        print(self.shell("node rate.js"))
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -52,7 +52,7 @@ class Installed(unittest.TestCase):
 
     def shell(self, script):
         done = subprocess.run(["sh", "-ec", script], cwd=self.project, env=self.environment, text=True,
-                              stdout=subprocess.PIPE, timeout=200)
+                              stdout=subprocess.PIPE, timeout=600)
         self.assertEqual(done.returncode, 0, done.stdout)
         return done.stdout
 

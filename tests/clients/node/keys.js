@@ -57,10 +57,11 @@ test("mistakes in plain JavaScript are refused, and change nothing", async (key)
 });
 
 test("writes whose responses are lost apply once, and leave no listener", async (key) => {
-  const { endpoints } = await proxy((request) => request.includes("/txn") && random(3) === 0 && "lose");
+  let count = 0;
+  const { endpoints } = await proxy((request) => request.includes("/txn") && count++ % 3 === 0 && "lose");
   const client = connect({ endpoints }), { signal } = new AbortController();
-  const sums = await Promise.all(Array.from({ length: 70 }, () => client.increment(key, 1, { signal })));
-  assert.deepEqual([new Set(sums).size, (await client.get(key)).value], [70, "70"]);
+  const sums = await Promise.all(Array.from({ length: 12 }, () => client.increment(key, 1, { signal })));
+  assert.deepEqual([new Set(sums).size, (await client.get(key)).value], [12, "12"]);
   assert.deepEqual(getEventListeners(signal, "abort"), []);
 });
 

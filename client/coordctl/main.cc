@@ -84,9 +84,6 @@ void add_cluster(CLI::App& app, Action& action) {
       ->check(not_empty);
   log.footer("  coordctl log-level debug --member n2");
   add_upgrade(app, action);
-  app.add_subcommand("version", "Print coordctl's version")->callback([&action] {
-    action = version;
-  });
 }
 
 std::string true_or_false(const std::string& text) {
@@ -240,9 +237,18 @@ void warn_about_unknown_variables(const CLI::App& app, const Printer& out) {
 }
 
 void add_commands(CLI::App& app, Action& action, const Globals& globals) {
+  // Puts the commands that have no heading yet under this one in --help.
+  const auto list_under = [&app](const char* heading) {
+    const auto is_new = [&app](CLI::App* command) {
+      return command->get_group() == app.get_group();
+    };
+    for (CLI::App* command : app.get_subcommands(is_new)) command->group(heading);
+  };
   add_keys(app, action);
+  list_under("Keys");
   add_locks(app, action, globals);
   add_job(app, action, globals);
+  list_under("Coordination");
   add_cluster(app, action);
   add_activity(app, action);
   add_member(app, action);
@@ -250,8 +256,14 @@ void add_commands(CLI::App& app, Action& action, const Globals& globals) {
   add_events(app, action);
   add_config(app, action);
   add_snapshot(app, action);
+  list_under("Cluster");
   add_security(app, action);
+  list_under("Security");
   add_completion(app, action);
+  app.add_subcommand("version", "Print coordctl's version")->callback([&action] {
+    action = version;
+  });
+  list_under("Other commands");
 }
 
 // Otherwise the next file that is opened would get a closed stream's number, and with it the
@@ -305,6 +317,11 @@ int run_command_line(int argc, const char* const* argv) {
   }
   warn_about_unknown_variables(app, Printer(globals.json));
   for (const std::string& note : sorter.notes()) Printer(globals.json).note(note);
+  // A question needs its warning, which JSON output would suppress.
+  if (const std::string warning = sorter.mistaken_verb();
+      !warning.empty() && !confirmed(Printer(globals.json && !is_interactive()), warning)) {
+    return static_cast<int>(not_confirmed(Printer(globals.json)));
+  }
   globals.user_is_flag = sorter.was_given(app.get_option("--user"));
   globals.password = take_secret_variable("COORDCTL_PASSWORD");
   globals.token = take_secret_variable("COORDCTL_TOKEN");

@@ -27,7 +27,7 @@ Core::Core(Environment environment, ClientOptions options, std::weak_ptr<Engine>
       linearizable_(parts(), Route::kLeader),
       relaxed_(parts(), Route::kAny),
       locks_(environment_, calls_, sessions_, writes_),
-      watches_(environment_, directory_, options_.timeout),
+      watches_(environment_, directory_, options_),
       tasks_(*this) {
   tasks_.add(logins_.keep_alive(calls_));
 }

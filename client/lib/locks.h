@@ -42,6 +42,7 @@ class LiveLock final {
   std::atomic<bool> in_use{true};
   std::stop_source stop;
   std::atomic<bool> is_watched{false};  // by the DeadlineWatchdog
+  std::atomic<bool> timed_out{false};   // JobOptions::max_time has passed; set before `stop`
 
   void lose() {
     if (!gone.exchange(true)) stop.request_stop();

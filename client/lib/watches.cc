@@ -238,13 +238,22 @@ rpc::Task<void> Watches::run(std::shared_ptr<LiveWatch> watch) {
   Backoff backoff(kReopenPauseMin, kReopenPauseMax);
   backoff.next();  // the shortest delay is only for a subscription that worked
   const Instant deadline = environment_.clock() + timeout_;
-  unsigned overloads = 0;  // in a row
+  unsigned overloads = 0;                   // in a row
+  Instant login_deadline = Instant::max();  // set while logins are refused
   while (!watch->ended()) {
     auto connection = co_await directory_.wait_for(Route::kAny);
     if (!connection.ok()) {
+      // The successor of a signed token may reach the file a little late.
+      login_deadline = std::min<Instant>(login_deadline, environment_.clock() + timeout_);
+      if (connection.error().code == ErrorCode::kUnauthenticated && has_password_file_ &&
+          watch->position_is_known() && environment_.clock() < login_deadline) {
+        co_await environment_.timer.afterDelay(to_kj(kReopenPauseMax));
+        continue;
+      }
       watch->end(connection.error());
       break;
     }
+    login_deadline = Instant::max();
     if ((*connection)->closed()) continue;
     std::optional<Error> overload;
     const bool useful = co_await serve(watch, std::move(connection).value(), overload);

@@ -111,9 +111,14 @@ class LiveWatch final {
 
 class Watches final : private kj::TaskSet::ErrorHandler {
  public:
-  // A new watch fails if members refuse it as overloaded for `timeout`.
-  Watches(Environment& environment, Directory& directory, milliseconds timeout)
-      : environment_(environment), directory_(directory), timeout_(timeout), tasks_(*this) {}
+  // A new watch fails if members refuse it as overloaded for `options.timeout`. A running one
+  // waits as long for a new password in `options.password_file`.
+  Watches(Environment& environment, Directory& directory, const ClientOptions& options)
+      : environment_(environment),
+        directory_(directory),
+        timeout_(options.timeout),
+        has_password_file_(!options.password_file.empty()),
+        tasks_(*this) {}
   ~Watches() { close(); }
 
   void open(std::shared_ptr<LiveWatch> watch);
@@ -152,6 +157,7 @@ class Watches final : private kj::TaskSet::ErrorHandler {
   Environment& environment_;
   Directory& directory_;
   const milliseconds timeout_;
+  const bool has_password_file_;
   std::vector<Open> open_;
   std::vector<std::shared_ptr<Group>> groups_;  // one for each connection that has had watches
   kj::TaskSet tasks_;

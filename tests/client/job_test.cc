@@ -58,6 +58,27 @@ TEST_F(JobCallTest, UnansweredReport_HasAnUnknownOutcome_IfTheWaitIsLimited) {
   EXPECT_EQ(wait(finished_).error().outcome, Outcome::kUnknown);
 }
 
+TEST_F(JobCallTest, AttemptPastItsMaxTime_IsStopped_ButKeepsTheLockUntilItFails) {
+  JobAttempt held = attempt({.id = "a", .max_time = milliseconds(2500)});
+  client().async_attempt("j", {.id = "a"}, into(called_));
+  pass(seconds(2));
+  EXPECT_FALSE(held.stop_token().stop_requested());
+  pass(seconds(1));
+  EXPECT_TRUE(held.stop_token().stop_requested());
+  pass(seconds(30));
+  EXPECT_FALSE(called_.has_value());
+  held.async_finish({}, into(finished_));
+  EXPECT_EQ(wait(finished_).error().code, ErrorCode::kDeadlineExceeded);
+  EXPECT_TRUE(wait(called_)->has_value());
+}
+
+TEST_F(JobCallTest, RefusedReport_IsALoss) {
+  JobAttempt held = attempt({.id = "a"});
+  cluster.on(kWrite).always = refuse(ErrorCode::kPermissionDenied);
+  held.async_finish({}, into(finished_));
+  EXPECT_EQ(wait(finished_).error().code, ErrorCode::kLockNotHeld);
+}
+
 TEST_F(JobCallTest, AttemptThatSeemsLost_IsNotDone) {
   JobAttempt held = attempt({.id = "a"});
   freeze(seconds(9));

@@ -171,6 +171,25 @@ TEST_F(LoginTest, LockAndWatch_Survive_WhenTheTokenIsEvicted) {
   EXPECT_FALSE(watch_error.has_value());
 }
 
+TEST_F(LoginTest, Watch_WaitsForALatePasswordFile_UntilTheTimeout) {
+  const test::TemporaryDirectory directory;
+  options.password_file = directory.path() / "password";
+  std::ofstream(options.password_file) << "secret of ada";
+  const Watcher watcher = watch_all();
+  pass(seconds(1));
+  set_password("second secret");
+  pass(seconds(2));
+  std::ofstream(options.password_file) << "second secret";
+  pass(seconds(2));
+  ASSERT_TRUE(put("a", "1").ok());
+  pass(seconds(1));
+  EXPECT_EQ(seen, std::vector<std::string>{"a"});
+  set_password("third secret");
+  pass(seconds(20));
+  ASSERT_TRUE(watch_error.has_value());
+  EXPECT_EQ(watch_error->code, ErrorCode::kUnauthenticated);
+}
+
 TEST_F(LoginTest, FirstWatchOfAConnection_Opens_WhenItsTokenWasEvicted) {
   ASSERT_TRUE(put("a", "1").ok());
   evict_tokens();

@@ -153,6 +153,7 @@ void ArgumentSorter::take_command(const std::string& name) {
 }
 
 void ArgumentSorter::take_dashes() {
+  has_dashes_ = true;
   if (holds() && std::ranges::count(flags_, "--list") == 0) check_words_around_dashes();
   if (runs_program() && !texts_.empty()) {
     program_ = rest();
@@ -194,6 +195,20 @@ void ArgumentSorter::note_flags_of_program() {
         fmt::format("{} is an argument of {}; to pass it to coordctl, put it before the program",
                     flag_name(program_[i]), brief(program_.front())));
   }
+}
+
+// `job` and `group` have these verbs as subcommands, but `lock` and `elect` as flags.
+std::string ArgumentSorter::mistaken_verb() const {
+  const std::string& command = command_->get_name();
+  if (command != "lock" && command != "elect") return {};
+  if (has_dashes_ || texts_.empty() || std::ranges::count(flags_, "--list") != 0) return {};
+  const std::string& name = texts_.front().word;
+  if (name != "show" && name != "break" && name != "list") return {};
+  return fmt::format(
+      "warning: this {0} named \"{1}\"{2}: did you mean {3} --{1}? If not, put -- before {4}",
+      command == "lock" ? "acquires a lock" : "campaigns in an election", name,
+      program_.empty() ? "" : " and runs the program " + brief(program_.front()), command,
+      program_.empty() ? "the name" : "the program");
 }
 
 ArgumentSorter::Words ArgumentSorter::rest() {

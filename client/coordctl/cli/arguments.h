@@ -30,6 +30,8 @@ class ArgumentSorter final {
   bool was_given(const CLI::Option* flag) const { return given_.contains(flag); }
   // Warnings about input that is valid but probably not what the user meant.
   const std::vector<std::string>& notes() const { return notes_; }
+  // The warning for a line such as `lock show NAME`, which takes a lock named "show". Else empty.
+  std::string mistaken_verb() const;
 
  private:
   struct Text {
@@ -62,6 +64,7 @@ class ArgumentSorter final {
   CLI::App* command_;
   bool wants_help_ = false;
   bool texts_only_ = false;  // after --
+  bool has_dashes_ = false;  // a -- that is not an argument of the program
   Words words_;
   std::size_t next_ = 0;  // index into words_
   Words global_flags_;

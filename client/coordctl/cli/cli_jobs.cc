@@ -37,20 +37,27 @@ void add_job_run(CLI::App& job, Action& action, const Globals& globals) {
                "How long the others wait for a host that has died; default: 10s");
   add_delay(run, options.delay);
   add_wait(run, options.wait);
+  add_duration(run, "--max-time", options.max_time,
+               "Terminate the command after this time, and exit with 5; default: no limit");
   run.footer(
       "Exits with 0 if the run is done, by this host or another. While another host attempts\n"
       "it, coordctl waits, and runs the command only if that attempt fails or is lost. The run\n"
       "is done when a command exits with 0, unless it was asked to terminate. Other exit codes,\n"
-      "signals and the watchdog are as for lock.\n\n"
+      "signals and the watchdog are as for lock. After a failed attempt, all descendants of the\n"
+      "command get SIGTERM, and SIGKILL within 5 s. The next attempt waits for their end.\n\n"
+      "Name a run by its schedule, with --id. Use --window only for work that may repeat.\n\n"
       "An attempt can die after its effect, so give COORD_JOB_KEY to other systems as an\n"
       "idempotency key: it is the same for all attempts of a run. The command's environment\n"
       "also has COORD_JOB_NAME, COORD_JOB_ID, COORD_JOB_ATTEMPT (from 1), COORD_JOB_TOKEN (the\n"
       "fencing token) and the variables of lock, so --guard lock works.\n\n"
-      "  coordctl job run billing --window 12h --expect-every 25h -- ./bill\n"
+      "  coordctl job run billing --id \"$(date -u +%F)\" --wait 3h --max-time 1h -- ./bill\n"
       "  coordctl job run schema --id v42 -- ./migrate");
   run.callback([&action, &globals, arguments] {
     if (arguments->options.id->empty() && arguments->options.window.count() == 0) {
       throw CLI::RequiredError("--id, or a --window that is not 0,");
+    }
+    if (arguments->options.max_time == milliseconds(0)) {
+      throw CLI::ValidationError("--max-time", "must be above 0; omit it for no limit");
     }
     if (globals.program.empty()) throw CLI::RequiredError("COMMAND");
     action = [arguments](Context& context) { return job_run(context, *arguments); };

@@ -112,8 +112,11 @@ struct Holding {
   Session session;
   // Called if coordctl must exit even if the hold was lost at the same time.
   std::function<void()> on_exit = [] {};
-  // The exit code 0 counts only if the command was not asked to terminate.
+  // The exit code 0 counts only if the command was not asked to terminate. After any other end the
+  // next holder repeats the work, so no descendant may stay.
   bool must_complete = false;
+  std::optional<milliseconds> max_time = {};
+  std::function<void()> on_timeout = [] {};
 };
 
 // Why the last renewal of an ended session was refused, in parentheses; empty if it was not.
@@ -162,7 +165,9 @@ ExitCode hold_while_running(Context& context, SignalWaiter& signals, const Holdi
                           .lost = token,
                           .remaining = [&holding] { return holding.session.remaining(); },
                           .notice = notice_for(holding.session.ttl()),
-                          .warn = [&context](std::string_view text) { context.out().note(text); }});
+                          .warn = [&context](std::string_view text) { context.out().note(text); },
+                          .max_time = holding.max_time,
+                          .failure_ends_descendants = holding.must_complete});
   if (!child || (child->signal != 0 && child->signal != SIGHUP)) holding.on_exit();
   if (!child) return context.out().fail(child.error());
   if (!child->failure.empty()) {
@@ -174,6 +179,11 @@ ExitCode hold_while_running(Context& context, SignalWaiter& signals, const Holdi
     context.out().fail(ExitCode::kOther, "cannotRun",
                        fmt::format("cannot run {}: {}{}", command.front(), child->failure,
                                    child->exit_code == kNoSuchCommand ? hint : ""));
+  } else if (child->timed_out) {
+    holding.on_timeout();
+    return context.out().fail(
+        ExitCode::kNotHeld, "deadlineExceeded",
+        fmt::format("{} took more than --max-time; its command was terminated", holding.what));
   } else if (child->lost) {
     // If this process was stopped, the deadline may have passed before the token is triggered.
     const bool is_over = token.stop_requested() || holding.session.remaining() == milliseconds(0);
@@ -395,6 +405,7 @@ ExitCode job_run(Context& context, const JobRunArguments& arguments) {
   JobOptions options = arguments.options;
   options.stop = pending.stop_token();
   options.on_wait = pending.on_wait();
+  options.max_time.reset();  // the watchdog enforces it, also while this process is stopped
   context.client(arguments.ttl)
       .async_attempt(arguments.name, std::move(options),
                      [&pending](Result<Turn> result) { pending.set(std::move(result)); });
@@ -404,10 +415,17 @@ ExitCode job_run(Context& context, const JobRunArguments& arguments) {
   if (!turn->value().has_value()) return ExitCode::kOk;
 
   JobAttempt& attempt = *turn->value();
-  const ExitCode code = hold_while_running(context, signals, holding_of(attempt),
-                                           attempt.stop_token(), context.globals().program);
+  Holding holding = holding_of(attempt);
+  std::string reason;
+  holding.max_time = arguments.options.max_time;
+  holding.on_timeout = [&] {
+    reason = fmt::format("took more than {} ms", holding.max_time->count());
+  };
+  const ExitCode code = hold_while_running(context, signals, holding, attempt.stop_token(),
+                                           context.globals().program);
   if (code != ExitCode::kOk) {
-    (void)attempt.finish(make_error(ErrorCode::kInternal, "exit code {}", static_cast<int>(code)));
+    if (reason.empty()) reason = fmt::format("exit code {}", static_cast<int>(code));
+    (void)attempt.finish(make_error(ErrorCode::kInternal, "{}", reason));
     return code;
   }
   attempt.async_finish({}, [&pending](const Status& status) {

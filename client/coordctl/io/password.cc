@@ -15,6 +15,7 @@
 #include <cstring>
 
 #include "client/coordctl/io/text.h"
+#include "schema/identity.h"
 #include "schema/rpc/line_reader.h"
 
 namespace coord::ctl {
@@ -112,11 +113,15 @@ Result<Secret> read_password_file(const Printer& out, const std::string& path) {
     return make_error(ErrorCode::kIo, "cannot open the password file {}: {}", path,
                       std::strerror(errno));
   }
+  Result<Secret> password = read_password(out, file, path);
+  // Kubernetes projects a token with mode 644, on a volume that is read-only and private to its
+  // pod.
+  const bool is_signed_token = password && looks_like_jwt(password->reveal());
   struct stat status {};
-  if (::fstat(file, &status) == 0 && S_ISREG(status.st_mode) && (status.st_mode & S_IROTH) != 0) {
+  if (!is_signed_token && ::fstat(file, &status) == 0 && S_ISREG(status.st_mode) &&
+      (status.st_mode & S_IROTH) != 0) {
     out.note(fmt::format("every user can read the password file: chmod 600 {}", shell_word(path)));
   }
-  Result<Secret> password = read_password(out, file, path);
   ::close(file);
   return password;
 }

@@ -74,7 +74,12 @@ Error watchdog_killed() {
 // Computes when the command must get SIGTERM and SIGKILL.
 class Deadlines {
  public:
-  explicit Deadlines(const ChildOptions& options) : options_(options) {}
+  explicit Deadlines(const ChildOptions& options) : options_(options) {
+    if (!options.max_time) return;
+    constexpr milliseconds kTimeMax = std::chrono::years(100);  // fits into nanoseconds
+    time_limit_ = Watchdog::now() + ns(std::min(*options.max_time, kTimeMax));
+    grace_until_ = time_limit_ + ns(options.grace);
+  }
 
   Watchdog::Schedule schedule() {
     // Read the clock first: a suspend right after this line then makes the deadlines early, not
@@ -86,11 +91,16 @@ class Deadlines {
     }
     const bool lost = options_.lost.stop_requested();
     if (lost) start_grace();
-    return {.term_at = lost ? now : exclusive_until_ - ns(options_.notice),
+    return {.term_at = lost ? now : std::min(time_limit_, exclusive_until_ - ns(options_.notice)),
             .kill_at = std::min(exclusive_until_, grace_until_)};
   }
   void start_grace() {
     grace_until_ = std::min(grace_until_, Watchdog::now() + ns(options_.grace));
+  }
+  // Whether the time limit has passed, and the lock is not at risk.
+  bool only_timed_out() const {
+    return !options_.lost.stop_requested() &&
+           time_limit_ <= std::min(Watchdog::now(), exclusive_until_ - ns(options_.notice));
   }
 
  private:
@@ -99,6 +109,7 @@ class Deadlines {
   const ChildOptions& options_;
   std::int64_t exclusive_until_ = options_.remaining ? 0 : INT64_MAX;
   std::int64_t grace_until_ = INT64_MAX;
+  std::int64_t time_limit_ = INT64_MAX;
 };
 
 // The command's process, forked by its watchdog. It calls exec() only after start(), and exits if
@@ -220,6 +231,7 @@ class RunningChild {
     result.interrupted = interrupted_;
     if (result.signal == 0 && std::ranges::count(early, SIGHUP) != 0) result.signal = SIGHUP;
     result.lost = result.lost || is_lost();
+    if (deadlines_.only_timed_out()) result.timed_out = std::exchange(result.lost, false);
     return result;
   }
 
@@ -262,7 +274,8 @@ class RunningChild {
     const bool group_was_signalled = terminal_.stop_listening() || group_was_signalled_;
     interrupted_ = group_was_signalled || termination_signal_ != 0;
     if (watchdog_status_) return;
-    if (!interrupted_ && !is_lost() && WIFEXITED(*report_.wait_status)) {
+    const bool failed = options_.failure_ends_descendants && *report_.wait_status != 0;
+    if (!interrupted_ && !is_lost() && !failed && WIFEXITED(*report_.wait_status)) {
       daemons_may_stay_ = true;
       ::kill(watchdog_.pid(), SIGKILL);
       return;

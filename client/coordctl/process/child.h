@@ -31,6 +31,10 @@ struct ChildOptions {
   // Receives warnings about processes that keep running when they should not. Optional.
   std::function<void(std::string_view)> warn = {};
   bool has_input = true;  // false: its standard input is /dev/null
+  // After this time the command gets SIGTERM, and after `grace` SIGKILL. Unset: no limit.
+  std::optional<milliseconds> max_time = {};
+  // Descendants may outlive the command only if it exits with 0.
+  bool failure_ends_descendants = false;
 };
 
 // ChildOptions::notice for a session: long enough for most commands to clean up, short enough to
@@ -47,6 +51,8 @@ struct ChildResult {
   std::string failure = {};
   // While it ran, it got a signal to terminate from this process or from the terminal.
   bool interrupted = false;
+  // It was terminated because of ChildOptions::max_time. `lost` is then false.
+  bool timed_out = false;
 };
 
 // Runs the command in its own process group and returns when the command has exited. If it exited

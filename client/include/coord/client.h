@@ -366,7 +366,7 @@ class Client {
   // Runs `work` on this thread unless the run is done, and waits while another caller attempts it.
   // Succeeds only if the run is done: true if by this call. An error or exception of the work fails
   // the attempt, and reaches the caller. The work must end when the attempt's stop token is
-  // triggered, by a loss or by `options.stop`. Its result then does not make the run done.
+  // triggered, by a loss, `options.stop` or `options.max_time`. The run is then not done.
   Result<bool> run_once(std::string job, const std::function<Status(const JobAttempt&)>& work,
                         JobOptions options);
   // The same in steps. Completes with an attempt, which the caller must finish, or with nothing if

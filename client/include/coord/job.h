@@ -32,6 +32,9 @@ struct JobOptions {
   OptionValue<std::stop_token> stop = {};
   milliseconds delay{0};
   OptionValue<WaitCallback> on_wait = {};
+  // After this time the attempt's stop token is triggered, but the lock stays held until finish().
+  // That then records the attempt as failed, with kDeadlineExceeded. Unset: no limit.
+  std::optional<milliseconds> max_time = {};
 };
 
 // One attempt at a run, which holds the lock with the job's name. If it is released or destroyed
@@ -48,7 +51,8 @@ class [[nodiscard]] JobAttempt final : public Lock {
 
   // Records the run as done if `outcome` is ok, and else the attempt as failed, and releases the
   // lock. Succeeds only if that was committed. A done run is reported through outages, until
-  // JobOptions::stop, or for the longer of JobOptions::wait and the TTL.
+  // JobOptions::stop, or for the longer of JobOptions::wait and the TTL. A refusal of the
+  // report, as after the end of a login, is kLockNotHeld.
   Status finish(Status outcome);
   template <class Token>
   auto async_finish(Status outcome, Token&& token);

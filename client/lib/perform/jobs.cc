@@ -12,10 +12,19 @@
 #include "schema/limits.h"
 
 namespace coord {
+namespace {
+
+Error attempt_timed_out(std::string_view job, milliseconds max_time) {
+  return make_error(ErrorCode::kDeadlineExceeded, "the attempt at the job {} took more than {} ms",
+                    printable(job), max_time.count());
+}
+
+}  // namespace
 
 Result<bool> Client::run_once(std::string job, const std::function<Status(const JobAttempt&)>& work,
                               JobOptions options) {
   const std::stop_token stop = options.stop.get();
+  const std::optional<milliseconds> max_time = options.max_time;
   const Error cancelled =
       make_error(ErrorCode::kCancelled, "the call of the job {} was cancelled", printable(job));
   if (stop.stop_requested()) return cancelled;
@@ -39,6 +48,11 @@ Result<bool> Client::run_once(std::string job, const std::function<Status(const 
   }
   // Work that was asked to stop may have returned early.
   if (outcome.ok() && stop.stop_requested()) outcome = cancelled;
+  if (hold.timed_out.load()) {
+    Error late = attempt_timed_out(attempt.name(), *max_time);
+    if (!outcome.ok()) late.message += ": " + outcome.error().message;
+    outcome = std::move(late);
+  }
   const Status recorded = attempt.finish(outcome);
   if (!outcome.ok()) return outcome.error();
   if (!recorded.ok()) return recorded.error();
@@ -73,6 +87,14 @@ namespace internal {
 namespace {
 
 constexpr std::size_t kRunsPerPageMax = 256;
+
+// After these errors, a caller would assume that its work has not run.
+bool implies_no_work(ErrorCode code) {
+  return code == ErrorCode::kUnauthenticated || code == ErrorCode::kPermissionDenied ||
+         code == ErrorCode::kOverloaded || code == ErrorCode::kQuotaExceeded ||
+         code == ErrorCode::kStorageFull || code == ErrorCode::kKeyTooLarge ||
+         code == ErrorCode::kRequestTooLarge;
+}
 
 // It has no sequence number, so that a repetition gets its result after the session has ended.
 kj::Promise<Status> send_finish(Attempt attempt, const op::FinishAttempt& op) {
@@ -110,6 +132,8 @@ rpc::Task<Status> perform(Core& core, op::FinishAttempt& op, NoValue&) {
                          "the attempt at the job {} was lost, or has ended",
                          printable(hold->lock.name));
   }
+  const bool too_late = op.outcome.ok() && hold->timed_out.load();
+  if (too_late) op.outcome = attempt_timed_out(hold->lock.name, *op.options.max_time);
   const milliseconds patience =
       std::max(op.options.wait.value_or(milliseconds::max()), hold->session->ttl);
   const Send send = [&op](Attempt attempt) { return send_finish(attempt, op); };
@@ -128,11 +152,13 @@ rpc::Task<Status> perform(Core& core, op::FinishAttempt& op, NoValue&) {
         continue;
       }
       error.outcome = in_doubt ? Outcome::kUnknown : Outcome::kNotApplied;
-      error.message = fmt::format("cannot record the outcome of the job {}: {}",
+      if (implies_no_work(error.code)) error.code = ErrorCode::kLockNotHeld;
+      error.message = fmt::format("cannot record the outcome of the job {}, whose work has run: {}",
                                   printable(hold->lock.name), error.message);
       status = std::move(error);
     }
     core.locks().end(*hold, status);
+    if (too_late) status = op.outcome;
     co_return status;
   }
 }

@@ -92,6 +92,23 @@ std::optional<milliseconds> left(Core& core, std::optional<Instant> until) {
       std::max(Duration(0), *until - core.environment().clock()));
 }
 
+// Sleeps in steps, so that the timers of finished attempts do not pile up.
+rpc::Task<void> limit_attempt(Environment& environment, std::shared_ptr<LiveLock> hold,
+                              milliseconds max_time) {
+  const Instant began = environment.clock();
+  while (!hold->gone.load()) {
+    const milliseconds left =
+        max_time - std::chrono::floor<milliseconds>(environment.clock() - began);
+    if (left.count() <= 0) {
+      hold->timed_out.store(true);
+      hold->stop.request_stop();
+      break;
+    }
+    const Duration step = std::min(left, milliseconds(1000));
+    co_await environment.timer.afterDelay(to_kj(step));
+  }
+}
+
 }  // namespace
 
 rpc::Task<Status> perform(Core& core, op::OpenSession& op, Session& result) {
@@ -162,6 +179,9 @@ rpc::Task<Status> perform(Core& core, op::CallJob& op, std::optional<JobAttempt>
         ErrorCode::kInvalidArgument,
         "a job needs either an id that is not empty or a window, and no negative duration");
   }
+  if (options.max_time.has_value() && options.max_time->count() <= 0) {
+    co_return make_error(ErrorCode::kInvalidArgument, "max_time must be above 0, or unset");
+  }
   const auto job = std::make_shared<JobCall>();
   job->options = options;
   job->elapsed = [&core, began = core.environment().clock()] {
@@ -178,6 +198,9 @@ rpc::Task<Status> perform(Core& core, op::CallJob& op, std::optional<JobAttempt>
   if (job->run.done()) co_return Status();
   if (!hold.ok()) co_return hold.error();
   core.sessions().protect_work(hold.value()->live);
+  if (options.max_time.has_value()) {
+    core.spawn(limit_attempt(core.environment(), hold.value()->live, *options.max_time));
+  }
   result = Access::attempt(std::move(hold).value(), job->run, options);
   co_return Status();
 }

@@ -577,6 +577,7 @@ TEST(CoordctlAlone, UsageError_IsExitCode2_WithAHelpfulLine) {
   }
   EXPECT_EQ(json_field(ctl({"-o", "json", "fly"}).err, "error"), "usage");
   EXPECT_EQ(ctl({"--help"}).exit_code, 0);
+  EXPECT_THAT(ctl({"--help"}).out, HasSubstr("\nCoordination:\n  lease "));
   EXPECT_EQ(ctl({"lock", "--help"}).exit_code, 0);
   EXPECT_EQ(ctl({"version"}).exit_code, 0);
 }

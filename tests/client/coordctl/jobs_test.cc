@@ -55,6 +55,39 @@ TEST_F(CoordctlJobs, CommandThatExitsWithZero_IsNotDone_AfterASignalOrABreak) {
   EXPECT_THAT(out("coordctl job show j"), ::testing::ContainsRegex(" 2 +lost"));
 }
 
+TEST_F(CoordctlJobs, DescendantsOfAFailedAttempt_EndBeforeTheNextOne) {
+  out("cat >part", "trap 'sleep 0.3; echo ended; exit' TERM; echo ready; sleep 60 & wait");
+  Process first = call("setsid sh part >>steps & until test -e go; do sleep 0.05; done; exit 9");
+  ASSERT_TRUE(prints("cat steps", "ready"));
+  Process second = call("echo next >>steps");
+  ASSERT_TRUE(prints("coordctl lock --show j", "1 waiting"));
+  out("touch go");
+  EXPECT_EQ(first.wait(kExitWait), 9);
+  EXPECT_EQ(second.wait(kExitWait), 0);
+  EXPECT_EQ(out("cat steps"), "ready\nended\nnext\n");
+}
+
+TEST_F(CoordctlJobs, CommandPastItsMaxTime_Fails_AndHoldsTheLockUntilItEnds) {
+  out("cat >work", "trap 'coordctl put k held --guard lock; exit 0' TERM; sleep 60 & wait");
+  expect_error("coordctl job run j --id a --ttl 60s --max-time 1s -- sh work", 5, "--max-time");
+  EXPECT_EQ(out("coordctl get k"), "held\n");
+  EXPECT_THAT(out("coordctl job show j"), ::testing::ContainsRegex(" 1 +failed.*took more than"));
+  out("coordctl job run j --id a --try --max-time 1h -- true");
+  expect_error("coordctl job run j --id b --max-time 0s -- true", 2, "above 0");
+}
+
+TEST_F(CoordctlJobs, RunOnce_Fails_AfterItsMaxTime) {
+  Client client(
+      {.endpoints = {cluster_->endpoints()}, .timeout = seconds(20), .session_ttl = seconds(60)});
+  const auto hanging = [](const JobAttempt& attempt) {
+    EXPECT_TRUE(eventually([&] { return attempt.stop_token().stop_requested(); }));
+    return Status();
+  };
+  EXPECT_EQ(client.run_once("j", hanging, {.id = "a", .max_time = milliseconds(50)}).error().code,
+            ErrorCode::kDeadlineExceeded);
+  EXPECT_THAT(client.job_show("j")->runs.at(0).reason, ::testing::HasSubstr("more than 50 ms"));
+}
+
 TEST_F(CoordctlJobs, RunWithoutRetry_StaysFailed_UntilItIsForgotten) {
   EXPECT_EQ(sh("coordctl job run j --id a --no-retry -- false").exit_code, 1);
   expect_error("coordctl job run j --id a -- true", 5, "no second attempt");

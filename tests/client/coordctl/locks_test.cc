@@ -338,6 +338,27 @@ TEST_F(CoordctlLocks, InterruptedStandby_LeavesAHungMember_AtASecondSignalOrAfte
   cluster_.process(0).signal(SIGCONT);
 }
 
+TEST_F(CoordctlLocks, VerbAsAName_GetsAWarning_UnlessThereAreDashes) {
+  for (const std::string verb : {"show", "break", "list"}) {
+    const RunResult warned = ctl({"lock", verb, "echo", "ran"});
+    EXPECT_EQ(warned.out, "ran\n");
+    EXPECT_THAT(warned.err, HasSubstr("did you mean lock --" + verb));
+    EXPECT_THAT(ctl({"elect", verb, "v", "true"}).err, HasSubstr("did you mean elect --" + verb));
+    EXPECT_EQ(ctl({"lock", verb, "--", "true"}).err, "");
+    EXPECT_THAT(ctl({"lock", "--list", verb}).err, Not(HasSubstr("did you mean")));
+  }
+}
+
+TEST_F(CoordctlLocks, VerbAsAName_NeedsConsent_OnATerminal) {
+  for (const bool agrees : {false, true}) {
+    Terminal terminal(coordctl_ + " lock show touch " + path("ran") + "; echo code $?");
+    ASSERT_TRUE(terminal.shows("Continue?")) << terminal.screen();
+    terminal.type(agrees ? "y\n" : "\n");
+    EXPECT_TRUE(terminal.shows(agrees ? "code 0" : "code 1")) << terminal.screen();
+    EXPECT_EQ(std::filesystem::exists(path("ran")), agrees);
+  }
+}
+
 TEST_F(CoordctlLocks, Standby_Ends_WhenItsTerminalHangsUp) {
   Process holder = start({"lock", "l"}, "holder");
   ASSERT_TRUE(eventually_printed("holder", "token"));

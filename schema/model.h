@@ -28,9 +28,10 @@ namespace coord::service {
 //   5  groups
 //   6  workers have ids, and mark their shards
 //   7  jobs; a shard that keeps failing is lent to another worker
-inline constexpr std::uint16_t kFeatureLevel = 7;
-// A cluster rises to this level by itself, and further only on request, so that an upgrade can be
-// taken back.
+//   8  the keys of issuers; a failure that workers share moves only a few shards
+inline constexpr std::uint16_t kFeatureLevel = 8;
+// An upgraded cluster rises to this level by itself, and further only on request, so that the
+// upgrade can be taken back.
 inline constexpr std::uint16_t kAutomaticLevel = 4;
 inline constexpr std::uint16_t kAccessControlLevel = 3;
 inline constexpr std::uint16_t kEtcdLevel = 3;
@@ -47,10 +48,13 @@ inline constexpr std::uint16_t kShardLoansLevel = 7;
 inline constexpr std::uint16_t kKeyTtlLevel = 7;
 inline constexpr std::uint16_t kIdentitiesLevel = 7;
 inline constexpr std::uint16_t kJobsLevel = 7;
+inline constexpr std::uint16_t kIssuersLevel = 8;
+inline constexpr std::uint16_t kShardTrialsLevel = 8;
 
 // The first release that supports a level.
 constexpr const char* oldest_version(std::uint16_t level) {
-  constexpr const char* kVersions[] = {"0.1", "0.1", "0.2", "0.2", "0.3", "0.4", "0.5", "0.6"};
+  constexpr const char* kVersions[] = {"0.1", "0.1", "0.2", "0.2", "0.3",
+                                       "0.4", "0.5", "0.6", "0.7"};
   static_assert(std::size(kVersions) == kFeatureLevel + 1, "add the new level's release");
   return kVersions[level < kFeatureLevel ? level : kFeatureLevel];
 }

@@ -17,6 +17,10 @@ constexpr std::uint64_t kFailureGapMsMax = 180'000;
 // Only a trial shows whether the lender has recovered. If it has not, the shard is idle for about
 // 2% of the time.
 constexpr std::uint64_t kLoanMs = 600'000;
+// While other workers fail alike, this many shards may move. A trial has succeeded if its shard
+// runs for kTrialMs.
+constexpr std::size_t kTrialsMax = 2;
+constexpr std::uint64_t kTrialMs = 60'000;
 
 // The series after one more failure of the shard's current hold.
 FailureSeries extended(FailureSeries series, const GroupRecord& group, std::uint32_t number,
@@ -37,6 +41,31 @@ bool must_move(const GroupRecord& group, const ShardRecord& shard, const Failure
   return !shard.wanted &&
          series.last_ms >= series.first_ms + (kFirstMoveAfterMs << shard.setback.moves) &&
          std::ranges::any_of(group.workers, may_take);
+}
+
+// Whether the fault seems to be the worker's own, or one more trial may find that out. It seems so
+// if the worker's shards fail over twice as often as the others'.
+bool is_worth_lending(const GroupRecord& group, LeaseId worker, std::uint64_t now_ms) {
+  struct Tally {
+    std::size_t shards = 0;
+    std::size_t failing = 0;
+  };
+  Tally own;
+  Tally others;
+  std::size_t trials = 0;
+  for (const ShardRecord& shard : group.shards()) {
+    const FailureSeries& failures = shard.setback.failures;
+    const bool fails = !failures.token.is_zero() && failures.token == shard.token &&
+                       now_ms <= failures.last_ms + kFailureGapMsMax;
+    const bool is_on_trial =
+        shard.setback.moves > 0 && (fails || now_ms < failures.last_ms + kTrialMs);
+    trials += is_on_trial;
+    if (shard.owner.is_zero() || (is_on_trial && !fails)) continue;  // no evidence yet
+    Tally& tally = shard.owner == worker ? own : others;
+    ++tally.shards;
+    tally.failing += fails;
+  }
+  return trials < kTrialsMax || own.failing * others.shards > 2 * others.failing * own.shards;
 }
 
 }  // namespace
@@ -62,6 +91,10 @@ void Groups::add_failure(GroupRecord& group, std::uint32_t number) {
   FailureSeries& series = lends ? setback.failures : group.symptoms.change(number).failures;
   series = extended(series, group, number, origin_.clock_ms);
   if (!lends || !must_move(group, shard, series)) return;
+  if (origin_.level >= kShardTrialsLevel && setback.moves == 0 &&
+      !is_worth_lending(group, shard.owner, origin_.clock_ms)) {
+    return;
+  }
   const LeaseId lender = shard.is_lent() ? setback.lender : shard.owner;
   shard.leave_share();
   setback.lender = lender;
@@ -92,6 +125,8 @@ std::optional<std::uint64_t> Groups::end_loans(GroupRecord& group) {
       want_back(group, number);
       affected.insert(shard.owner);
     }
+    if (shard.is_lent() && origin_.level >= kShardTrialsLevel)
+      change(group, number).share = lender->second.share;  // so it returns to its id
     change(group, number).setback = {};
   }
   for (const LeaseId lease : affected) observer_.on_assignment_changed(group.name, lease);

@@ -496,13 +496,16 @@ TEST_F(WorkerIds, FailingShard_Stays_BelowItsLevel) {
 }
 
 // The parameter: whether the workers have ids.
-class ShardLoans : public WorkerIds, public ::testing::WithParamInterface<bool> {
+class ShardLoans : public WorkerIds,
+                   public ::testing::WithParamInterface<std::tuple<bool, std::uint16_t>> {
  protected:
-  ShardLoans() { m.apply(raise_level(kShardLoansLevel)); }
+  ShardLoans() { m.apply(raise_level(std::get<std::uint16_t>(GetParam()))); }
   void join_up_to(std::uint64_t last) {
     for (std::uint64_t lease = 1; lease <= last; ++lease) join(lease, id_of(lease), 60'000);
   }
-  static std::string id_of(std::uint64_t lease) { return GetParam() ? std::to_string(lease) : ""; }
+  static std::string id_of(std::uint64_t lease) {
+    return std::get<bool>(GetParam()) ? std::to_string(lease) : "";
+  }
   std::uint64_t owner(std::uint32_t number) { return group()->slots[number].owner.value(); }
   void pass(std::uint64_t ms) {
     m.restart();
@@ -527,7 +530,60 @@ class ShardLoans : public WorkerIds, public ::testing::WithParamInterface<bool> 
     return tokens;
   }
 };
-INSTANTIATE_TEST_SUITE_P(Ids, ShardLoans, ::testing::Bool());
+INSTANTIATE_TEST_SUITE_P(
+    Ids, ShardLoans,
+    ::testing::Combine(::testing::Bool(), ::testing::Values(kShardLoansLevel, kShardTrialsLevel)));
+
+class ShardTrials : public ShardLoans {
+ protected:
+  ShardTrials() {
+    shards_ = 16;
+    join_up_to(4);
+    for (std::uint32_t number = 0; number < shards_; ++number) homes_.push_back(owner(number));
+  }
+  void fail_for(int seconds, const std::function<bool(std::uint32_t)>& fails) {
+    for (; seconds > 0; seconds -= 10) {
+      for (std::uint32_t number = 0; number < shards_; ++number) {
+        if (fails(number)) m.write(failure(number));
+        hand_over_all();
+      }
+      pass(10'000);
+    }
+  }
+  int away() {
+    int count = 0;
+    for (std::uint32_t number = 0; number < shards_; ++number)
+      count += owner(number) != homes_[number];
+    return count;
+  }
+
+  std::vector<std::uint64_t> homes_;
+};
+INSTANTIATE_TEST_SUITE_P(Ids, ShardTrials,
+                         ::testing::Combine(::testing::Bool(),
+                                            ::testing::Values(kShardTrialsLevel)));
+
+TEST_P(ShardTrials, SharedOutage_MovesTwoShards_WhichReturnToTheirIds) {
+  fail_for(20, [](std::uint32_t) { return true; });
+  EXPECT_EQ(away(), 2);
+  fail_for(400, [](std::uint32_t) { return true; });
+  EXPECT_LE(away(), 2);
+  pass(600'000);
+  hand_over_all();
+  EXPECT_EQ(who(), "1:4 2:4 3:4 4:4");
+  EXPECT_TRUE(id_of(1).empty() || away() == 0);
+}
+
+TEST_P(ShardTrials, SickMajority_LosesItsShards_AsTrialsSucceed) {
+  fail_for(580, [&](std::uint32_t number) { return owner(number) != 4; });
+  EXPECT_EQ(who(), "1:0 2:0 3:0 4:16");
+}
+
+TEST_P(ShardTrials, PoisonShards_DoNotKeepShardsAtASickWorker) {
+  fail_for(30, [](std::uint32_t number) { return number < 3; });
+  fail_for(30, [&](std::uint32_t number) { return number < 3 || owner(number) == 1; });
+  for (std::uint32_t number = 3; number < shards_; ++number) EXPECT_NE(owner(number), 1u);
+}
 
 TEST_P(ShardLoans, PoisonShard_VisitsAllWorkers_AfterGrowingPauses_AndMovesNoOther) {
   join_up_to(4);

@@ -104,7 +104,7 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
                   options.election_timeout},
                  options.leader_priority, options.leader_timeout),
       levels({deps.node, deps.state, deps.applier, deps.clock, peer_table,
-              [this](MemberId member) { return name_of(member); }}),
+              [this](MemberId member) { return name_of(member); }, options.initial_level}),
       finisher(deps.state, deps.applier, scheduler, space, deps.clock,
                [this] { return deps.disk.store_is_nearly_full(); }),
       client_quotas(options.limits.clients, deps.clock.now),

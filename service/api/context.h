@@ -75,6 +75,7 @@ struct ApiOptions {
   std::string version = {};
   std::vector<std::string> jwt_issuers = {};  // these two as for Issuers
   std::string jwt_audience = {};
+  std::uint16_t initial_level = kAutomaticLevel;  // as for FeatureLevels
 };
 
 struct ApiDependencies {

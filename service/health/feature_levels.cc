@@ -113,7 +113,9 @@ rpc::Task<void> FeatureLevels::run() {
     // Yield first: run() is started from within the node's leadership callback.
     co_await deps_.clock.timer.afterDelay(to_kj(milliseconds(1)));
     co_await deps_.peers.refresh(PeerTable::Scope::kMembers, kPollTimeout);
-    if (deps_.state.level() < kAutomaticLevel && deps_.node.confirmed_leader()) {
+    // A state that is still replaying an upgraded cluster's log looks like a new cluster's.
+    if (deps_.state.level() < kAutomaticLevel && deps_.node.confirmed_leader() &&
+        deps_.state.position().applied.term == deps_.node.term()) {
       auto raising = raise_automatically();
       co_await std::move(raising);
     }
@@ -125,7 +127,9 @@ rpc::Task<void> FeatureLevels::raise_automatically() {
   // Use the current configuration: a member may have joined during the poll.
   const auto known = lowest_supported_level();
   if (known && *known > deps_.state.level()) {
-    auto raising = commit_level(std::min(*known, kAutomaticLevel), deps_.clock.now() + kCommitTime);
+    const bool is_new = started_empty_ && deps_.state.level() == 1;
+    auto raising = commit_level(std::min(*known, is_new ? deps_.initial_level : kAutomaticLevel),
+                                deps_.clock.now() + kCommitTime);
     static_cast<void>(co_await kj::mv(raising));  // retried after the next poll
   } else if (known) {
     waited_ = true;

@@ -1,6 +1,6 @@
 // The leader raises the cluster's feature level (schema/model.h) to the highest one that all
-// members support: up to kAutomaticLevel by itself, and further on request. An unresponsive member
-// blocks the raise.
+// members support: up to kAutomaticLevel by itself, and further on request. A new cluster has no
+// way back to keep, so it goes further at once. An unresponsive member blocks the raise.
 //
 // Loop thread.
 #pragma once
@@ -37,6 +37,7 @@ class FeatureLevels {
     Clock clock;
     PeerTable& peers;
     std::function<std::string(MemberId)> name_of;
+    std::uint16_t initial_level;  // the highest at which a new cluster starts
   };
 
   explicit FeatureLevels(Dependencies dependencies) : deps_(std::move(dependencies)) {}
@@ -83,6 +84,8 @@ class FeatureLevels {
   void stop();
 
   const Dependencies deps_;
+  // Distinguishes a new cluster from one of version 0.1, which is at level 1 too.
+  const bool started_empty_ = deps_.state.revision().is_zero();
   std::uint16_t raising_to_ = 0;
   // Holds that are proposed and not applied. A raise must not follow them into the log.
   unsigned pending_holds_ = 0;

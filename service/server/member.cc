@@ -496,6 +496,7 @@ ApiOptions Member::api_options() const {
   options.version = version_text();
   options.seed = environment_.random();
   options.slow_request = config_.slow_request;
+  options.initial_level = static_cast<std::uint16_t>(config_.initial_level);
   options.token_ttl = config_.token_ttl;
   options.jwt_issuers = config_.jwt_issuers;
   options.jwt_audience = config_.jwt_audience;

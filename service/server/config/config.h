@@ -13,6 +13,7 @@
 #include "raft/base/limits.h"
 #include "raft/base/result.h"
 #include "raft/base/types.h"
+#include "schema/model.h"
 #include "schema/rpc/tls/tls.h"
 #include "service/api/validate.h"
 #include "service/auth/passwords.h"
@@ -70,7 +71,8 @@ struct ServerConfig {
   MemberList initial_cluster;
   bool initial_cluster_given = false;
   std::string initial_cluster_token;
-  bool as_etcd = false;  // started under that name
+  std::uint32_t initial_level = kAutomaticLevel;  // the simulation raises the level on request
+  bool as_etcd = false;                           // started under that name
   // Client addresses of members of the cluster to join.
   std::vector<std::string> join;
   // Peer addresses of a cluster that has reserved a place for this member.

@@ -106,7 +106,7 @@ void PrefixQuotas::Demand::add(schema::Write::Reader write) {
               [&] { return group_demand(state_, write.getGroup()); });
   } else if (write.isJob() && write.getJob().isCall()) {
     const LockName lock{false, std::string(to_view(write.getJob().getName()))};
-    const Footprint growth = job_growth(state_, write.getJob(), quotas_.clock_.wall_ms());
+    const Footprint growth = job_growth(state_, lock.name);
     grow(quotas_.covering(lock.name), growth);
     add_claim(kLockMirrorPrefix, lock.name, [&] {
       ClaimDemand claim = lock_demand(state_, lock, LeaseId(write.getJob().getLease()), 0);

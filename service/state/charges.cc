@@ -69,12 +69,9 @@ Charge group_charge(std::string_view key, std::optional<std::string_view> record
   return charge;
 }
 
-Charge job_charge(std::string_view key) {
-  const bool is_job = key.front() == kJobSpace;
-  if (!is_job && key.front() != kRunSpace) return {};
-  const std::string_view name = is_job ? key.substr(1) : KeyDecoder(key.substr(1)).bytes();
-  return {.name = std::string(name),
-          .base = {is_job, footprint_of(1, name.size() + kJobRecordCharge).bytes}};
+// Runs are free: their number is bounded, and their owner could not make room for the next one.
+Charge job_charge(std::string_view name) {
+  return {.name = std::string(name), .base = footprint_of(1, name.size() + kJobRecordCharge)};
 }
 
 Charge acl_charge(std::string_view key, std::string_view record) {
@@ -95,7 +92,8 @@ Charge charge_of(Table table, std::string_view key, std::optional<std::string_vi
   }
   if (!record) return {};
   if (table == Table::kNodes) return acl_charge(key, *record);
-  if (table == Table::kLocks) return job_charge(key);
+  if (table == Table::kLocks)
+    return key.front() == kJobSpace ? job_charge(key.substr(1)) : Charge();
   return {.name = read_record<LeaseRecord>(table, key, *record).owner, .base = {.keys = 1}};
 }
 
@@ -142,16 +140,8 @@ ClaimDemand group_demand(const State& state, schema::GroupWrite::Reader write) {
   return demand;
 }
 
-Footprint job_growth(const State& state, schema::JobWrite::Reader write, std::uint64_t wall_ms) {
-  const std::string_view name = to_view(write.getName());
-  const Footprint record = footprint_of(1, name.size() + kJobRecordCharge);
-  const JobRecord* job = state.jobs().find(name);
-  if (job == nullptr) return {record.keys, 2 * record.bytes};
-  // With callers, the oldest run may have to stay.
-  const bool replaces = job->runs >= limits::kJobRunsKept &&
-                        !state.tables().get(Table::kLocks, lock_key({false, std::string(name)}));
-  if (replaces || state.jobs().run_of_call(write, {wall_ms, state.clock_ms()})) return {};
-  return {.bytes = record.bytes};
+Footprint job_growth(const State& state, std::string_view name) {
+  return state.jobs().find(name) == nullptr ? job_charge(name).base : Footprint();
 }
 
 }  // namespace coord::service

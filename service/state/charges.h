@@ -43,7 +43,7 @@ ClaimDemand lock_demand(const State& state, const LockName& name, LeaseId lease,
                         std::size_t value_bytes);
 // Requires join_of(write).
 ClaimDemand group_demand(const State& state, schema::GroupWrite::Reader write);
-// What a call would add to the job's memory of its runs.
-Footprint job_growth(const State& state, schema::JobWrite::Reader write, std::uint64_t wall_ms);
+// What a call would add, besides its claim.
+Footprint job_growth(const State& state, std::string_view name);
 
 }  // namespace coord::service

@@ -378,7 +378,8 @@ void add_du(CLI::App& app, Action& action) {
   add_separator(command, *arguments);
   add_listing(command, *arguments);
   command.footer(
-      "The size is that of the keys and their current values. The last line is the total.\n\n"
+      "The size is that of the keys and their current values. The last line is the total.\n"
+      "Quotas count more than keys, so notes on standard error give their figures.\n\n"
       "  coordctl du --depth 2 --sort size --limit 10");
 }
 

@@ -15,13 +15,13 @@
 
 namespace coord::ctl {
 
-namespace {
-
 void write_quota(JsonWriter& json, const QuotaStatus& quota) {
   // Not "name": scripts that match text would take it for the member's.
   json.bytes("setting", quota.name).bytes("prefix", quota.prefix).number("limit", quota.limit);
   json.number("used", quota.used).number("refused", quota.refused);
 }
+
+namespace {
 
 JsonWriter json_of_member(const MemberStatus& status) {
   JsonWriter json = json_object().bytes("name", status.info.name).number("id", status.info.id);

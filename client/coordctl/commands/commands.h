@@ -463,6 +463,7 @@ ExitCode config_unset(Context& context, std::string name);
 ExitCode config_list(Context& context);
 // For a setting whose values differ: which, and what to do.
 std::string difference_text(const SettingStatus& setting);
+void write_quota(JsonWriter& json, const QuotaStatus& quota);
 
 struct ActivityArguments {
   ActivityQuery query;

@@ -29,6 +29,17 @@ std::string sums_text(std::uint64_t keys, std::uint64_t bytes) {
   return fmt::format("keys {}\tbytes {}\t{}", keys, bytes, format_size(bytes));
 }
 
+// Those that cover the prefix, or a part of it. None if the member does not answer.
+std::vector<QuotaStatus> quotas_around(Client& client, const std::string& prefix) {
+  Result<MemberStatus> status = client.status();
+  if (!status) return {};
+  std::erase_if(status->quotas, [&prefix](const QuotaStatus& quota) {
+    return !quota.name.starts_with("max-prefix-") ||
+           !(prefix.starts_with(quota.prefix) || quota.prefix.starts_with(prefix));
+  });
+  return std::move(status->quotas);
+}
+
 void print_sums(const Printer& out, const ListEntry& entry) {
   if (out.json()) return out.object(json_of_sums(entry));
   out.line(sums_text(entry.keys, entry.bytes) + '\t' + escape(entry.name));
@@ -125,7 +136,15 @@ ExitCode du(Context& context, const ListArguments& arguments) {
   if (!total->cursor.empty() && !arguments.largest_first) return ExitCode::kOk;
   JsonWriter json = json_object().number("keys", total->keys).number("bytes", total->bytes);
   json.number("revision", total->revision);
+  const std::vector<QuotaStatus> quotas = quotas_around(context.client(), arguments.prefix);
+  if (!quotas.empty()) json.objects("quotas", quotas, write_quota);
   out.result(json, sums_text(total->keys, total->bytes));
+  if (out.json()) return ExitCode::kOk;
+  for (const QuotaStatus& quota : quotas) {
+    out.note(
+        fmt::format("{} of {} counts {} of {}, including locks, elections, groups, jobs and ACLs",
+                    quota.name, brief(quota.prefix), quota.used, quota.limit));
+  }
   return ExitCode::kOk;
 }
 

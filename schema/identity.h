@@ -11,6 +11,7 @@
 #include <cstddef>
 #include <string_view>
 
+#include "raft/base/ascii.h"
 #include "raft/base/printable.h"
 #include "raft/base/result.h"
 
@@ -20,6 +21,15 @@ inline constexpr std::size_t kIdentityBytesMax = 1024;
 inline constexpr std::size_t kUserIdentitiesMax = 64;
 inline constexpr std::size_t kIdentitiesMax = 20'000;  // of all users
 inline constexpr std::size_t kJwtBytesMax = 16 * 1024;
+
+// Followed by an issuer, the name of the cluster's setting with its keys. The value has the
+// audience in its first line, and then a key set (JWKS).
+inline constexpr std::string_view kIssuerSettingPrefix = "issuer:";
+inline constexpr std::string_view kSpiffeScheme = "spiffe:";
+
+inline bool is_spiffe_id(std::string_view uri) {
+  return equals_ignoring_case(uri.substr(0, kSpiffeScheme.size()), kSpiffeScheme);
+}
 
 // Whether a password may be a signed token: `{` in base64, and further parts.
 inline bool looks_like_jwt(std::string_view text) {

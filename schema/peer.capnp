@@ -152,6 +152,7 @@ struct MemberCondition {
   # Version 0.5 sends neither of these.
   expired @16 :Bool;          # a certificate that one of its ports requires has expired
   commitsNothing @17 :Bool;   # it leads: see service/health/commit_watch.h
+  signingKeys @18 :List(UInt64);  # of its jwt-issuers, ascending: see key_name() in service/auth/jwt.h
 
   enum Room { enough @0; short @1; none @2; }
 }

@@ -19,7 +19,8 @@ add_executable(coordctl
   commands/cert.cc commands/certificate.cc
   io/folder.cc io/backup_folder.cc io/backup_io.cc io/input_file.cc io/output_file.cc
   io/partial_file.cc io/temporary_folder.cc context.cc
-  commands/cluster.cc commands/config.cc commands/kv.cc commands/lease.cc commands/listing.cc
+  commands/cluster.cc commands/config.cc commands/issuers.cc
+  commands/kv.cc commands/lease.cc commands/listing.cc
   commands/lock_hold.cc commands/group_inspect.cc commands/group_join.cc commands/job_inspect.cc
   commands/lock_inspect.cc commands/member_add.cc commands/members.cc commands/roles.cc
   commands/snapshot.cc commands/transfer.cc commands/tree.cc commands/txn.cc commands/users.cc

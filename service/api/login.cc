@@ -150,8 +150,13 @@ rpc::Task<Status> by_certificate(Context& api, const ApiConnection& connection,
                                  LoginIdentity& identity) {
   const ClientPeer& peer = connection.peer;
   const std::string& name = peer.certificate_name;
-  if (api.deps.state.access().user(name) == nullptr && user_of_uri(api, peer) == nullptr &&
-      !api.gate.is_certainly_off()) {
+  IdentityProof by_name;
+  if (const auto id = std::ranges::find_if(peer.certificate_uris, is_spiffe_id);
+      id != peer.certificate_uris.end()) {
+    by_name.unbound_spiffe_id = *id;
+  }
+  const auto check_name = [&] { return api.gate.check_login({.user = name, .proof = by_name}); };
+  if (user_of_uri(api, peer) == nullptr && !check_name().ok() && !api.gate.is_certainly_off()) {
     auto catching_up = api.gate.catch_up();
     const Status current = co_await kj::mv(catching_up);
     if (!current.ok() && api.gate.enabled() && !peer.member_certificate) co_return current;
@@ -161,6 +166,9 @@ rpc::Task<Status> by_certificate(Context& api, const ApiConnection& connection,
   // Such a certificate may only secure the connection, for health checks or for a password.
   if (name.empty()) co_return Status::success();
   const bool exists = api.deps.state.access().user(name) != nullptr;
+  if (exists && !check_name().ok())
+    co_return api.gate.enabled() && !peer.member_certificate ? check_name() : Status::success();
+  identity.proof = by_name;
   identity.awaits_user = !exists && peer.profile.keeps_certificate_name && !api.gate.enabled() &&
                          name.size() <= limits::kAccountNameBytesMax;
   if (exists || identity.awaits_user) identity.user = name;
@@ -308,7 +316,15 @@ rpc::Task<Status> match_jwt(Context& api, const ApiConnection& connection,
         fmt::format("has the issuer and subject {:?}, which is no identity of this user",
                     verdict->identity.substr(0, kIdentityBytesMax));
   }
-  const Error refusal = mismatch(barrier, verdict->refusal);
+  Error refusal = mismatch(barrier, verdict->refusal);
+  // A new file reaches the members at different times. Clients try another after this error.
+  for (const auto& [member, report] : api.peer_table.members()) {
+    if (std::ranges::count(report.signing_keys, verdict->missing_key) == 0) continue;
+    refusal =
+        make_error(ErrorCode::kNoQuorum,
+                   "this member's jwt-issuers lack the key of the signed token, but {} has it",
+                   api.name_of(member));
+  }
   // Made-up tokens take the steps of a wrong password, so that they reveal no user.
   const bool is_token = is_bound || verdict->signer != 0;
   if (credentials.secret.view().size() > Passwords::kPasswordBytesMax ||
@@ -352,8 +368,7 @@ rpc::Task<Status> by_default(Context& api, const std::string& user, Status other
     if (!current.ok() && api.gate.enabled()) co_return current;
   }
   if (!is_usable()) co_return otherwise;
-  identity.user = user;
-  identity.by_default = true;
+  identity = {.user = user, .by_default = true};
   co_return Status::success();
 }
 

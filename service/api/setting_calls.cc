@@ -12,6 +12,7 @@
 #include "service/api/calls.h"
 #include "service/api/codec.h"
 #include "service/api/forward.h"
+#include "service/auth/stored_issuer.h"
 #include "service/replica/commands.h"
 
 namespace coord::service {
@@ -19,6 +20,33 @@ namespace coord::service {
 namespace {
 
 constexpr std::uint32_t kSettingsTimeoutMs = 1000;
+
+rpc::Task<Status> commit_setting(Context& api, const SettingChange& change, Instant deadline) {
+  Bytes command = encode_setting(change.name, change.value, api.deps.applier.stamp());
+  auto committing = api.deps.applier.commit(std::move(command), deadline);
+  const auto applied = co_await kj::mv(committing);
+  if (!applied) co_return applied.error();
+  if (applied->failure) co_return *applied->failure;
+  co_return Status::success();
+}
+
+// A timer repeats this call, so keys that have not changed leave no entry and no event.
+rpc::Task<Status> commit_issuer(Context& api, const SettingChange& change, Instant deadline) {
+  const auto& stored = api.deps.state.settings();
+  if (stored.contains(change.name) && stored.at(change.name) == change.value)
+    co_return Status::success();
+  const LevelRequest request{.level = kIssuersLevel, .what = "storing the keys of an issuer"};
+  auto raising = request_level(api, request, deadline);
+  Status status = co_await std::move(raising);
+  if (!status.ok()) co_return status;
+  auto committing = commit_setting(api, change, deadline);
+  status = co_await std::move(committing);
+  if (!status.ok()) co_return status;
+  api.events.announce({.kind = event_kind::kSetting,
+                       .text = fmt::format("{} has the {}", change.name,
+                                           summarize_issuer(change.name, *change.value))});
+  co_return status;
+}
 
 rpc::Task<Status> change_setting_locally(Context& api, ChangeSettingCall call, Instant deadline) {
   // A new leader may not have applied the other settings yet.
@@ -29,16 +57,17 @@ rpc::Task<Status> change_setting_locally(Context& api, ChangeSettingCall call, I
   if (!call.getParams().getUnset()) written.value = view(call.getParams().getValue());
   const Result<SettingChange> change = api.deps.process.check_setting(written);
   if (!change) co_return change.error();
-  Bytes command = encode_setting(change->name, change->value, api.deps.applier.stamp());
-  auto committing = api.deps.applier.commit(std::move(command), deadline);
-  const auto applied = co_await kj::mv(committing);
-  if (!applied) co_return applied.error();
-  if (applied->failure) co_return *applied->failure;
+  const bool has_keys = change->value && names_issuer(change->name);
+  auto committing = (has_keys ? commit_issuer : commit_setting)(api, *change, deadline);
+  const Status committed = co_await std::move(committing);
+  if (!committed.ok()) co_return committed;
   auto finding = find_unconfirmed(api);
   const std::vector<std::string> unconfirmed = co_await std::move(finding);
   auto out = respond(api, call);
   out.setName(to_text(change->name));
-  if (change->value) out.setValue(to_text(*change->value));
+  if (change->value)
+    out.setValue(
+        to_text(has_keys ? summarize_issuer(change->name, *change->value) : *change->value));
   service::encode(unconfirmed, out.initUnconfirmed(list_size(unconfirmed.size())));
   co_return Status::success();
 }
@@ -78,10 +107,15 @@ rpc::Task<void> serve_change_setting(Context& api, Flow&, ChangeSettingCall call
                                      CallerPtr caller) {
   const auto params = call.getParams();
   const Instant deadline = api.deadline(params.getDeadlineMs());
+  const bool has_keys = !params.getUnset() && names_issuer(view(params.getName()));
   // Also without access control, unlike other administration: this changes every client's limits.
   std::optional<AuditedCall> audited;
   if (caller->kind == Caller::Kind::kClient) {
-    audited.emplace(api.audit, caller, "Maintenance.changeSetting " + describe(params));
+    // A key file may be the private one by mistake.
+    const std::string what =
+        has_keys ? fmt::format("{:?}", view(params.getName()).substr(0, kIdentityBytesMax))
+                 : describe(params);
+    audited.emplace(api.audit, caller, "Maintenance.changeSetting " + what);
   }
   auto local = [&] { return change_setting_locally(api, call, deadline); };
   auto remote = [&](schema::Forward::Client leader) {
@@ -101,7 +135,7 @@ rpc::Task<void> serve_change_setting(Context& api, Flow&, ChangeSettingCall call
   }
   if (audited) audited->finish(status);
   if (!status.ok()) co_return refuse(api, call, status.error());
-  if (!audited) co_return;
+  if (!audited || has_keys) co_return;
   const auto made = call.getResults().asReader();
   api.events.announce(
       {.kind = event_kind::kSetting,

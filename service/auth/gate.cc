@@ -38,6 +38,15 @@ Error default_is_admin(std::string_view user) {
                     printable(user));
 }
 
+// A platform may copy a name that any team can choose into the common name.
+Status check_common_name(const UserRecord& user, const std::string& spiffe_id) {
+  if (user.identities.empty() || user.identities.contains(spiffe_id)) return Status::success();
+  return make_error(ErrorCode::kUnauthenticated,
+                    "the client certificate's SPIFFE id {:?} is none of the identities of user {}",
+                    spiffe_id, printable(user.name))
+      .because(ErrorCause::kCertificateOfNoUser);
+}
+
 Error with_retry_delay(Error error) {
   error.retry_after = kGateRetryAfter;
   return error;
@@ -120,6 +129,8 @@ Status Gate::check_login(const Caller& caller) const {
   const std::uint64_t now_ms = deps_.clock.wall_ms();
   Status status = access.authenticate(principal_of(caller, now_ms));
   if (status.ok() && !caller.proof.added_at.is_zero()) return check_proof(caller, now_ms);
+  if (status.ok() && !caller.proof.unbound_spiffe_id.empty())
+    return check_common_name(*access.user(caller.user), caller.proof.unbound_spiffe_id);
   if (!status.ok() || caller.password_hash.empty()) return status;
   if (access.user(caller.user)->password_hash == caller.password_hash) return status;
   return make_error(ErrorCode::kUnauthenticated, "the password has changed: log in again");
@@ -138,7 +149,7 @@ Status Gate::check_proof(const Caller& caller, std::uint64_t now_ms) const {
   if (proof.signer == 0) return Status::success();
   if (now_ms >= proof.ends_ms) return ended("its signed token has expired");
   if (deps_.issuers.trusts(proof.signer)) return Status::success();
-  return ended("this member's jwt-issuers lack the key of its signed token");
+  return ended("this member lacks the key of its signed token");
 }
 
 Status Gate::authenticate(const Caller& caller) const {

@@ -39,12 +39,13 @@ namespace coord::service {
 class Issuers;
 struct MeteredLink;
 
-// What a login by one of its user's identities rests on.
+// How a login depends on its user's identities.
 struct IdentityProof {
   Index added_at = {};  // see UserRecord::identities; zero: the login is of another kind
   // Of a signed token, as in JwtVerdict. A certificate's login ends with its connection.
   std::uint64_t signer = 0;
   std::uint64_t ends_ms = 0;
+  std::string unbound_spiffe_id = {};  // of a certificate that logged in by its common name
 };
 
 // The identity behind a call. A login creates a new one, so a call or a watch keeps the one it

@@ -12,6 +12,7 @@
 
 #include "schema/limits.h"
 #include "schema/rpc/line_reader.h"
+#include "service/auth/stored_issuer.h"
 
 namespace coord::service {
 
@@ -51,7 +52,9 @@ struct Issuers::Files {
 
   void read() {
     signers.clear();
+    names.clear();
     warnings.clear();
+    failure.clear();
     for (std::size_t i = 0; i < paths.size(); ++i) {
       Result<std::string> text = read_key_file(paths[i]);
       Status status = text ? Status::success() : Status(text.error());
@@ -66,8 +69,12 @@ struct Issuers::Files {
         failure = fmt::format("cannot use {} of jwt-issuers: {}", paths[i], status.error().message);
         warnings.push_back(failure + "; its previous keys stay in use");
       }
-      for (const SigningKey& key : issuers[i].keys) signers.insert(key.signer);
+      for (const SigningKey& key : issuers[i].keys) {
+        signers.insert(key.signer);
+        names.push_back(key_name(issuers[i].name, key.id));
+      }
     }
+    std::ranges::sort(names);
   }
 
   // These three have one item for each file.
@@ -75,6 +82,7 @@ struct Issuers::Files {
   std::vector<std::string> paths;
   std::vector<std::optional<std::string>> texts;  // in use
   std::set<std::uint64_t> signers;
+  std::vector<std::uint64_t> names;
   std::vector<std::string> warnings;
   std::string failure;  // the latest
 };
@@ -82,6 +90,7 @@ struct Issuers::Files {
 Issuers::Issuers(const std::vector<std::string>& sources, const std::string& audience,
                  Dependencies dependencies)
     : deps_(std::move(dependencies)), files_(std::make_shared<Files>(sources, audience)) {
+  combine();
   if (!sources.empty()) following_.emplace(follow_files());
 }
 
@@ -91,6 +100,28 @@ Status Issuers::check_files(const std::vector<std::string>& sources) {
   return make_error(ErrorCode::kInvalidArgument, "{}", files.failure);
 }
 
+void Issuers::follow(const std::map<std::string, std::string>& settings) {
+  std::erase_if(stored_, [&settings](const auto& entry) {
+    const auto found = settings.find(entry.first);
+    return found == settings.end() || found->second != entry.second.value;
+  });
+  for (const auto& [name, value] : settings) {
+    if (!names_issuer(name) || stored_.contains(name)) continue;
+    if (auto issuer = read_stored_issuer(name, value)) stored_[name] = {value, *std::move(issuer)};
+  }
+  combine();
+}
+
+void Issuers::combine() {
+  std::vector<Issuer> all = files_->issuers;
+  signers_ = files_->signers;
+  for (const auto& [name, stored] : stored_) {
+    all.push_back(stored.issuer);
+    for (const SigningKey& key : stored.issuer.keys) signers_.insert(key.signer);
+  }
+  all_ = std::make_shared<std::vector<Issuer>>(std::move(all));
+}
+
 rpc::Task<Result<JwtVerdict>> Issuers::verify(Secret token) {
   if (queued_bytes_ >= kQueuedJwtBytesMax) {
     co_return make_overload(ErrorCause::kLogins, milliseconds(200),
@@ -98,8 +129,8 @@ rpc::Task<Result<JwtVerdict>> Issuers::verify(Secret token) {
   }
   const auto secret = std::make_shared<Secret>(std::move(token));
   const auto verdict = std::make_shared<JwtVerdict>();
-  auto job = [secret, verdict, files = files_, now_ms = deps_.clock.wall_ms()] {
-    *verdict = verify_jwt(secret->view(), files->issuers, now_ms);
+  auto job = [secret, verdict, issuers = all_, now_ms = deps_.clock.wall_ms()] {
+    *verdict = verify_jwt(secret->view(), *issuers, now_ms);
   };
   auto running = run(std::move(job), kJwtJobBytes + secret->view().size());
   co_await kj::mv(running);
@@ -107,11 +138,28 @@ rpc::Task<Result<JwtVerdict>> Issuers::verify(Secret token) {
 }
 
 bool Issuers::trusts(std::uint64_t signer) const {
-  return files_->signers.contains(signer);
+  return signers_.contains(signer);
 }
 
-const std::vector<std::string>& Issuers::warnings() const {
-  return files_->warnings;
+const std::vector<std::uint64_t>& Issuers::names_of_file_keys() const {
+  return files_->names;
+}
+
+std::vector<std::string> Issuers::warnings() const {
+  std::vector<std::string> warnings = files_->warnings;
+  std::map<std::string_view, int> listed;
+  for (const Issuer& issuer : *all_) {
+    if (++listed[issuer.name] != 2) continue;
+    warnings.push_back(
+        fmt::format("the issuer {:?} is listed twice, in jwt-issuers or also by `auth trust`, so "
+                    "the keys of each can sign for all its identities",
+                    issuer.name));
+  }
+  return warnings;
+}
+
+const std::string& Issuers::failure() const {
+  return files_->failure;
 }
 
 rpc::Task<void> Issuers::follow_files() {
@@ -126,7 +174,7 @@ rpc::Task<void> Issuers::follow_files() {
     for (const std::string& warning : next->warnings) {
       if (std::ranges::count(logged, warning) == 0) deps_.warn(warning);
     }
-    files_ = next;
+    if (std::exchange(files_, next)->texts != next->texts) combine();
   }
 }
 

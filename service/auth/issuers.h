@@ -1,5 +1,6 @@
-// The issuers of signed tokens that this member trusts. Reads their key files every second, and
-// verifies tokens. A file that cannot be used, such as a half-written one, keeps its previous keys.
+// The issuers of signed tokens that this member trusts: those of the cluster, and those of its own
+// key files. Reads the files every second, and verifies tokens. A file that cannot be used, such as
+// a half-written one, keeps its previous keys.
 //
 // Loop thread. The work runs on a thread of its own, so that no token waits for a password's hash.
 #pragma once
@@ -10,8 +11,10 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -40,20 +43,37 @@ class Issuers final {
   // Fails with kInvalidArgument if one of the files cannot be used.
   static Status check_files(const std::vector<std::string>& sources);
 
+  // Takes the cluster's issuers from its settings, with immediate effect.
+  void follow(const std::map<std::string, std::string>& settings);
+
   // Fails with kOverloaded if too many tokens are waiting.
   rpc::Task<Result<JwtVerdict>> verify(Secret token);
-  // Whether a file still has the key with that SigningKey::signer.
+  // Whether an issuer still has the key with that SigningKey::signer.
   bool trusts(std::uint64_t signer) const;
-  const std::vector<std::string>& warnings() const;
+  // Their key_name(), in ascending order.
+  const std::vector<std::uint64_t>& names_of_file_keys() const;
+  std::vector<std::string> warnings() const;
+  // Why check_files() would fail now; empty if it would not.
+  const std::string& failure() const;
 
  private:
-  struct Files;  // immutable once it is shared with the worker
+  struct Files;
+  struct Stored {
+    std::string value;
+    Issuer issuer;
+  };
+
+  void combine();
 
   rpc::Task<void> follow_files();
   kj::Promise<void> run(std::function<void()> job, std::size_t bytes);
 
   const Dependencies deps_;
   std::shared_ptr<const Files> files_;
+  std::map<std::string, Stored> stored_;  // by setting
+  // Of both together. The worker shares the first.
+  std::shared_ptr<const std::vector<Issuer>> all_;
+  std::set<std::uint64_t> signers_;
   std::deque<kj::Own<kj::PromiseFulfiller<void>>> waiters_;  // one for each job, in their order
   std::size_t queued_bytes_ = 0;
   std::optional<Worker> worker_;  // its callbacks use everything above

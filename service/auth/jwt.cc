@@ -9,6 +9,7 @@
 #include <optional>
 #include <utility>
 
+#include "raft/base/hash.h"
 #include "raft/base/printable.h"
 #include "schema/identity.h"
 #include "schema/rpc/tls/tls.h"
@@ -62,6 +63,16 @@ std::string from_base64url(std::string_view text) {
   return decoded;
 }
 
+std::string public_members(const json_t* key) {
+  const JoseJson kept(json_object(), json_decref);
+  for (const char* name : {"kid", "kty", "n", "e", "crv", "x", "y"}) {
+    if (json_t* value = json_object_get(key, name)) json_object_set(kept.get(), name, value);
+  }
+  std::string text(json_dumpb(kept.get(), nullptr, 0, JSON_COMPACT), ' ');
+  json_dumpb(kept.get(), text.data(), text.size(), JSON_COMPACT);
+  return text;
+}
+
 std::optional<SigningKey> read_signing_key(const json_t* given, const Issuer& issuer) {
   const bool is_rsa = jose_text(given, "kty") == "RSA";
   const std::string_view algorithm = is_rsa ? "RS256" : "ES256";
@@ -105,7 +116,7 @@ std::optional<SigningKey> read_signing_key(const json_t* given, const Issuer& is
   const std::string digest =
       keyed_digest(Secret(issuer.name + '#' + issuer.audience), first + second);
   return SigningKey{std::string(jose_text(given, "kid")), algorithm, Decoder(digest).u64() | 1,
-                    std::shared_ptr<void>(key, cjose_jwk_release)};
+                    std::shared_ptr<void>(key, cjose_jwk_release), public_members(given)};
 }
 
 bool is_signed_by(std::string_view token, const SigningKey& key) {
@@ -162,6 +173,10 @@ std::string check_jwt_claims(const json_t* claims, const Issuer& issuer, std::ui
 
 }  // namespace
 
+std::uint64_t key_name(std::string_view issuer, std::string_view id) {
+  return hash64(id, hash64(issuer)) | 1;
+}
+
 Status read_key_set(std::string_view text, Issuer& issuer) {
   json_error_t error{};
   const JoseJson set = parse_jose(text, &error);
@@ -199,16 +214,20 @@ JwtVerdict verify_jwt(std::string_view token, const std::vector<Issuer>& issuers
                      .identity = fmt::format("{}#{}", name, jose_text(claims.get(), "sub")),
                      .ends_ms = claimed_ms(json_object_get(claims.get(), "exp"))};
   if (!verdict.refusal.empty()) return verdict;
+  if (name.empty()) return {.refusal = "has no issuer (iss)"};
   const std::string_view id = jose_text(header.get(), "kid");
   verdict.refusal =
       std::ranges::any_of(issuers, [name](const Issuer& each) { return each.name == name; })
-          ? fmt::format("is from a key that its issuer's file lacks (kid {})", printable(id))
-          : fmt::format("has the issuer {}, which is not in jwt-issuers", printable(name));
+          ? fmt::format("is from an unknown key of its issuer (kid {})", printable(id))
+          : fmt::format("has the issuer {:?}, which neither `auth trust` nor jwt-issuers has named",
+                        name.substr(0, kIdentityBytesMax));
+  verdict.missing_key = key_name(name, id);
   for (const Issuer& issuer : issuers) {
     if (issuer.name != name) continue;
     for (const SigningKey& key : issuer.keys) {
       if (key.algorithm != jose_text(header.get(), "alg")) continue;
       if (!id.empty() && !key.id.empty() && key.id != id) continue;
+      verdict.missing_key = 0;
       verdict.refusal = "has a signature that no key of its issuer made";
       if (!is_signed_by(token, key)) continue;
       verdict.signer = key.signer;

@@ -17,6 +17,7 @@ struct SigningKey {
   std::string_view algorithm;  // RS256 or ES256
   std::uint64_t signer = 0;    // a hash of the key, its issuer and the audience; never zero
   std::shared_ptr<void> key;   // cjose's
+  std::string json = {};       // its public members
 };
 
 struct Issuer {
@@ -24,6 +25,9 @@ struct Issuer {
   std::string audience;
   std::vector<SigningKey> keys = {};
 };
+
+// A hash of an issuer and a "kid"; never zero.
+std::uint64_t key_name(std::string_view issuer, std::string_view id);
 
 // Replaces the issuer's keys. Skips those of other types or uses, and RSA keys under 2,048 bits.
 // Fails with kInvalidArgument, and changes nothing, if the text is no complete key set.
@@ -34,6 +38,7 @@ struct JwtVerdict {
   std::string identity = {};  // ISSUER#SUBJECT, as claimed
   std::uint64_t signer = 0;   // zero unless the signature is right
   std::uint64_t ends_ms = 0;  // since 1970
+  std::uint64_t missing_key = 0;  // its key_name(), if no key has that
 };
 // An issuer may be listed several times.
 JwtVerdict verify_jwt(std::string_view token, const std::vector<Issuer>& issuers,

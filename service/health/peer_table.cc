@@ -104,6 +104,7 @@ void PeerTable::note(MemberId member, schema::MemberCondition::Reader condition,
                     .vitals = decode_vitals(condition),
                     .round_trip = now - asked};
   if (condition.getUptimeMs() > 0) report.started = now - milliseconds(condition.getUptimeMs());
+  for (const std::uint64_t key : condition.getSigningKeys()) report.signing_keys.push_back(key);
   // Of the disk of version 0.4, only its leader knows something: whether it keeps up.
   if (condition.getWallMs() == 0) {
     report.vitals.log_write = Duration::max();

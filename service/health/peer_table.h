@@ -40,6 +40,7 @@ struct PeerReport {
   Vitals vitals;
   Duration round_trip;
   std::optional<Instant> started = {};  // version 0.2 does not report it
+  std::vector<std::uint64_t> signing_keys = {};
 };
 
 Vitals decode_vitals(schema::MemberCondition::Reader condition);

@@ -11,6 +11,8 @@
 #include "service/api/codec.h"
 #include "service/api/reconfigure.h"
 #include "service/api/target_configuration.h"
+#include "service/auth/issuers.h"
+#include "service/auth/stored_issuer.h"
 #include "service/directory/backup_label.h"
 #include "service/directory/random.h"
 #include "service/etcd/gateway/gateway.h"
@@ -292,7 +294,8 @@ void Member::follow_settings() {
   cluster_settings_ = state_->settings();
   ServerConfig config = with_cluster_settings(config_, cluster_settings_);
   StoredSettings shown;
-  for (const auto& [name, value] : cluster_settings_) shown[name] = abbreviated(value);
+  for (const auto& [name, value] : cluster_settings_)
+    shown[name] = names_issuer(name) ? "(keys)" : abbreviated(value);
   spdlog::info("the cluster's settings override this member's: {}",
                shown.empty() ? "none" : fmt::format("{}", shown));
   setting_warnings_ = std::move(config.warnings);
@@ -309,6 +312,7 @@ void Member::follow_settings() {
   for (const std::string& warning : setting_warnings_) spdlog::warn("{}", warning);
   config.limits.clients.connections = connections.logins;
   clients_->make_room_for(connections);
+  api_->issuers->follow(cluster_settings_);
   api_->set_limits(config.limits);
   http_->set_limits(config.limits);
   etcd_->shared().set_limits(etcd_limits(config.limits));

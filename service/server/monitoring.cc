@@ -15,6 +15,7 @@
 #include <utility>
 #include <vector>
 
+#include "schema/identity.h"
 #include "service/api/target_configuration.h"
 #include "service/auth/issuers.h"
 #include "service/etcd/grpc/server.h"
@@ -511,7 +512,10 @@ void Monitoring::report(schema::MemberCondition::Builder out) const {
   out.setExpired(!risk.empty());
   if (risk.empty()) risk = deps_.scrubber.warning();
   if (risk.empty()) risk = rejections.empty() ? deps_.tls_trial.failure() : rejections.front();
+  if (risk.empty()) risk = deps_.api.issuers->failure();
   out.setRestartRisk(to_text(risk));
+  const std::vector<std::uint64_t>& keys = deps_.api.issuers->names_of_file_keys();
+  out.setSigningKeys(kj::arrayPtr(keys.data(), keys.size()));
   if (deps_.roster == nullptr) return;
   const std::string listed = encode_list(deps_.roster->file());
   out.setMemberList(to_text(listed));
@@ -521,6 +525,16 @@ void Monitoring::report(schema::MemberCondition::Builder out) const {
 std::vector<std::string> Monitoring::warnings() const {
   std::vector<std::string> all = deps_.tls.warnings(deps_.state.access().enabled());
   for (const std::string& warning : deps_.api.issuers->warnings()) all.push_back(warning);
+  for (const auto& [member, report] : deps_.api.peer_table.members()) {
+    if (!std::ranges::includes(deps_.api.issuers->names_of_file_keys(), report.signing_keys))
+      all.push_back(deps_.api.name_of(member) + " has keys in jwt-issuers that this member lacks");
+  }
+  if (deps_.tls.certificates_log_in() && !deps_.tls.is_strict_with_spiffe() &&
+      deps_.state.access().has_identity_under(kSpiffeScheme)) {
+    all.emplace_back(
+        "a certificate with an unbound SPIFFE id can log in by its common name, as a user without "
+        "identities: set tls-strict-spiffe = true");
+  }
   all.push_back(deps_.scrubber.warning());
   all.push_back(deps_.tls_trial.failure());
   if (const std::string why = deps_.api.deps.disk.why_no_snapshot(); !why.empty()) {

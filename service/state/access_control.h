@@ -96,6 +96,9 @@ class AccessControl final {
   const UserRecord* user_with(std::string_view identity) const {
     return accounts_.user_with(identity);
   }
+  bool has_identity_under(std::string_view prefix) const {
+    return accounts_.has_identity_under(prefix);
+  }
   const RoleRecord* role(std::string_view name) const;
   // Null if there is none or it has ended. It may have expired. Valid as above.
   const TokenRecord* token(std::string_view hash) const;

@@ -284,6 +284,27 @@ void add_auth_file(CLI::App& auth, Action& action) {
       "    root: {roles: [admin]}");
 }
 
+void add_issuers(CLI::App& auth, Action& action) {
+  CLI::App& trust = *auth.add_subcommand("trust", "Store the public keys of an issuer of tokens");
+  auto arguments = bind_arguments<TrustArguments>(trust, action, auth_trust);
+  trust.add_option("ISSUER", arguments->issuer, "The tokens' claim iss")->required();
+  trust.add_option("FILE", arguments->file, "Its key set (JWKS); - is standard input")
+      ->required()
+      ->check(not_empty);
+  trust.add_option("--audience", arguments->audience, "The claim aud that its tokens must have")
+      ->required();
+  trust.footer(
+      "Replaces the issuer's keys on all members. A file without a usable key changes nothing.\n"
+      "Issuers change their keys, so repeat this on a timer. config list shows the issuers.\n\n"
+      "  coordctl auth trust https://kubernetes.default.svc keys.json --audience coord");
+  CLI::App& untrust = *auth.add_subcommand(
+      "untrust", "Remove the stored keys of an issuer, which ends their logins");
+  untrust
+      .add_option("ISSUER", *bind_argument<std::string>(untrust, action, auth_untrust),
+                  "As for auth trust")
+      ->required();
+}
+
 void add_auth(CLI::App& app, Action& action) {
   CLI::App& auth = *app.add_subcommand("auth", "Turn access control on or off; rights from a file");
   auth.require_subcommand(1);
@@ -302,6 +323,7 @@ void add_auth(CLI::App& app, Action& action) {
     action = auth_status;
   });
   add_auth_file(auth, action);
+  add_issuers(auth, action);
 }
 
 void add_logins(CLI::App& app, Action& action) {

@@ -401,6 +401,13 @@ struct AuthApplyArguments {
   bool prune = false;
 };
 ExitCode auth_apply(Context& context, const AuthApplyArguments& arguments);
+struct TrustArguments {
+  std::string issuer;
+  std::string file;  // "-": standard input
+  std::string audience;
+};
+ExitCode auth_trust(Context& context, const TrustArguments& arguments);
+ExitCode auth_untrust(Context& context, std::string issuer);
 ExitCode whoami(Context& context);
 ExitCode login(Context& context);
 ExitCode logout(Context& context);

@@ -199,6 +199,23 @@ class ClusterRights final {
   Names unconfirmed_;
 };
 
+void note_likely_mistakes(const Printer& out, const Rights& rights) {
+  for (const auto& [name, user] : rights.users) {
+    for (const std::string& identity : user.identities) {
+      if (identity.find('*') != std::string::npos)
+        out.note(
+            fmt::format("the identity {} is matched exactly: * is no pattern", brief(identity)));
+    }
+  }
+  for (const QuotaKind& kind : kQuotaKinds) {
+    if (kind.subject != "user" || !rights.quotas.contains(kind.setting)) continue;
+    for (const auto& [name, limit] : rights.quotas.at(kind.setting)) {
+      if (!rights.users.contains(name))
+        out.note(fmt::format("{} names {}, which is no user", kind.setting, brief(name)));
+    }
+  }
+}
+
 }  // namespace
 
 ExitCode auth_export(Context& context) {
@@ -236,6 +253,7 @@ ExitCode auth_apply(Context& context, const AuthApplyArguments& arguments) {
 
   const auto lines = print_difference(cluster.current(), *wanted, notation_of(out));
   for (const std::string& line : lines) out.line(line);
+  note_likely_mistakes(out, *wanted);
   if (!login->enabled)
     out.note("access control is off, so roles have no effect: coordctl auth enable");
   const char* const done = lines.empty() ? "unchanged" : arguments.dry_run ? "planned" : "applied";

@@ -9,6 +9,7 @@
 #include "raft/base/text.h"
 #include "schema/model.h"
 #include "service/api/codec.h"
+#include "service/auth/stored_issuer.h"
 #include "service/server/config/settings_file.h"
 #include "service/server/resource_limits.h"
 
@@ -59,6 +60,26 @@ Result<std::string> read_change(const Setting& setting, std::string_view written
   return read_value(setting, written);
 }
 
+std::size_t count_issuers(const StoredSettings& stored) {
+  return static_cast<std::size_t>(
+      std::ranges::count_if(stored, [](const auto& entry) { return names_issuer(entry.first); }));
+}
+
+Result<SettingChange> check_issuer(const StoredSettings& stored, const SettingChange& written) {
+  if (!written.value) {
+    return make_error(
+        ErrorCode::kInvalidArgument,
+        "the cluster has no keys of that issuer; `coordctl config list` shows its issuers");
+  }
+  if (!stored.contains(written.name) && count_issuers(stored) >= kStoredIssuersMax) {
+    return make_error(ErrorCode::kInvalidArgument, "the cluster has {} issuers, which is the limit",
+                      kStoredIssuersMax);
+  }
+  const Result<Issuer> issuer = read_stored_issuer(written.name, *written.value);
+  if (!issuer) return issuer.error();
+  return SettingChange{written.name, stored_value(*issuer)};
+}
+
 }  // namespace
 
 Status check_request_limits(const RequestLimits& limits) {
@@ -87,7 +108,7 @@ std::string too_few_descriptors(std::uint64_t connections) {
 ServerConfig with_cluster_settings(ServerConfig own, const StoredSettings& stored) {
   own.warnings.clear();
   for (const auto& [name, text] : stored) {
-    if (name == kUpgradeHoldSetting) continue;
+    if (name == kUpgradeHoldSetting || names_issuer(name)) continue;
     if (const Setting* known = find_setting(name); known && known->has_limits_by_name()) continue;
     if (const auto value = read_stored(name, text)) {
       assign_setting(*find_setting(name), *value, own);
@@ -138,7 +159,8 @@ std::string abbreviated(const std::string& value) {
 void encode_settings(const ServerConfig& own, const StoredSettings& stored,
                      schema::Maintenance::SettingsResults::Builder out) {
   auto all = out.initSettings(
-      static_cast<unsigned>(std::ranges::count_if(settings(), belongs_to_cluster)));
+      static_cast<unsigned>(std::ranges::count_if(settings(), belongs_to_cluster)) +
+      list_size(count_issuers(stored)));
   unsigned next = 0;
   for (const Setting& setting : settings()) {
     if (!belongs_to_cluster(setting)) continue;
@@ -160,6 +182,13 @@ void encode_settings(const ServerConfig& own, const StoredSettings& stored,
     here.setSource(to_text(in_force.source));
     here.setOwn(to_text(comparable(setting, mine.value)));
   }
+  for (const auto& [name, value] : stored) {
+    if (!names_issuer(name)) continue;
+    all[next].setName(to_text(name));
+    auto here = all[next++].initMembers(1)[0];
+    here.setValue(to_text(summarize_issuer(name, value)));
+    here.setSource("cluster");
+  }
 }
 
 Result<SettingChange> check_setting(const ServerConfig& own, StoredSettings stored,
@@ -167,6 +196,7 @@ Result<SettingChange> check_setting(const ServerConfig& own, StoredSettings stor
   constexpr ErrorCode kInvalid = ErrorCode::kInvalidArgument;
   // Also one that another version has set.
   if (!written.value && stored.contains(written.name)) return written;
+  if (names_issuer(written.name)) return check_issuer(stored, written);
   const std::string_view name =
       trim(std::string_view(written.name).substr(0, limits::kNameBytesMax));
   const Setting* setting = find_setting(name);

@@ -64,6 +64,7 @@ struct ServerConfig {
   PortTls peer_tls;
   bool client_certificates_required = false;
   bool certificates_log_in = true;
+  bool tls_strict_spiffe = false;
   bool tls_close_expired = false;
   bool metrics_require_tls = false;
   std::vector<std::string> tls_ciphers;  // empty: all

@@ -432,6 +432,13 @@ std::vector<Setting> table() {
        .help = "Whether a client certificate logs in, by its URI name or its common name",
        .default_value = "true",
        .choices = {"true", "false"}});
+  add({.name = "tls-strict-spiffe",
+       .kind = Kind::kChoice,
+       .field = [](auto& c) -> Field { return &c.tls_strict_spiffe; },
+       .help = "Whether a certificate with a SPIFFE id logs in only by that id, and never by its "
+               "common name",
+       .default_value = "false",
+       .choices = {"true", "false"}});
   add({.name = "tls-close-expired",
        .kind = Kind::kChoice,
        .field = [](auto& c) -> Field { return &c.tls_close_expired; },

@@ -354,9 +354,10 @@ std::string Directory::connect_error() const {
   return all;
 }
 
-bool Directory::any_names_leader() const {
-  return std::ranges::any_of(endpoints_, [](const auto& endpoint) {
-    return endpoint->connection != nullptr && !endpoint->connection->named_leader.is_zero();
+bool Directory::any_names_leader(std::string_view except) const {
+  return std::ranges::any_of(endpoints_, [except](const auto& endpoint) {
+    return endpoint->connection != nullptr && endpoint->connection->address() != except &&
+           !endpoint->connection->named_leader.is_zero();
   });
 }
 

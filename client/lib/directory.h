@@ -95,7 +95,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   bool prefers_another(const Connection& connection) const;
 
   bool knows_leader() const { return stay_ ? any_names_leader() : leader_ != nullptr; }
-  bool any_names_leader() const;  // of the connected members
+  bool any_names_leader(std::string_view except = {}) const;  // of the connected members
   // A message that explains why nothing is connected; empty if something is.
   std::string connect_error() const;
   // The code for that message: kUnreachable, unless members respond but refuse the client.

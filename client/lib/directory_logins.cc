@@ -28,7 +28,7 @@ rpc::Task<Result<std::shared_ptr<Connection>>> Directory::open(
         "etcd?)",
         address);
     connection->renewing =
-        (shortest_ttl_ > Duration(0) || renewals_.use_count() > 1) && !any_names_leader();
+        (shortest_ttl_ > Duration(0) || renewals_.use_count() > 1) && !any_names_leader(address);
     const Status status = co_await logins_.log_in(*connection);
     connection->require_open();
     if (status.ok()) co_return connection;

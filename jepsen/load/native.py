@@ -53,7 +53,8 @@ class Native(Wire):
         self.send(capnp((words(BOOTSTRAP), (words(0),))))
         self.targets = {COORD: capabilities(await self.expect(0))[0]}
         credentials = (words(2), self.tenant.token.encode() + b"\0") if self.tenant.token else None
-        payload = await self.ask(next(self.questions), method(COORD, 0, (b"", None, credentials)))
+        client = (words(self.renewing << 33),)
+        payload = await self.ask(next(self.questions), method(COORD, 0, (b"", client, credentials)))
         for index, interface in enumerate([KV, WATCH, LEASE, LOCK]):
             self.targets[interface] = capabilities(payload)[payload[0][1].pointer(index) >> 32]
 

@@ -56,7 +56,8 @@ class Wire(ABC):
         self.outbox: deque[bytes | memoryview] = deque()  # holds references, so that a large request exists once
         self.has_output = asyncio.Event()
 
-    async def open(self) -> Self:
+    async def open(self, *, renewing: bool = False) -> Self:
+        self.renewing = renewing
         host, port = self.address.split(":")
         link = socket.socket(proto=socket.IPPROTO_TCP)  # for which asyncio sets TCP_NODELAY
         link.setblocking(False)
@@ -81,7 +82,7 @@ class Wire(ABC):
     async def reconnect(self) -> Self:
         """Leases and locks carry over."""
         self.close()
-        return await self.another()
+        return await type(self)(self.address, self.tenant).open(renewing=True)
 
     def close(self) -> None:
         if not self.closed:

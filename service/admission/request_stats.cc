@@ -44,8 +44,8 @@ void RequestStats::count_error(const Error& error) {
 void RequestStats::count_timeout(ErrorCause queue, Duration waited) {
   if (waited < kCountedWaitMin) return;
   OfCause& counts = causes_.at(queue);
-  if (now_() - std::exchange(counts.newest, now_()) > kSeriesGap) counts.in_series = 0;
-  ++counts.in_series;
+  if (now_() - counts.newest > kSeriesGap) counts.in_series = 0;
+  if (++counts.in_series == 1 || counts.in_series % kManyTimeouts == 0) counts.newest = now_();
   ++counts.timed_out;
 }
 

@@ -72,7 +72,7 @@ class RequestStats final {
   struct OfCause {
     std::uint64_t refused = 0;
     std::uint64_t timed_out = 0;
-    // The timeouts since the queue last went a minute without one, and the time of the newest.
+    // The timeouts since the queue last had under ten in a minute, and when it last reached ten.
     std::uint64_t in_series = 0;
     Instant newest = {};
   };

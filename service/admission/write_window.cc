@@ -104,15 +104,14 @@ void WriteWindow::grant_waiting() {
 }
 
 void WriteWindow::abandon(const Permit& permit) {
-  const Duration waited = clock_.now() - *permit.granted_at_;
-  if (waited > goal() && &permit.queue_ != &bulk_) resize(permit, waited);
+  if (permit.age() > goal() && &permit.queue_ != &bulk_) resize(permit, permit.age());
   // One client that is interrupted must delay nobody.
   const std::size_t counted = abandoned_.empty() ? 0 : permit.bytes_;
   permit.queue_.bytes += counted;
-  const Instant start = abandoned_.empty() ? *permit.granted_at_ : abandoned_.back().counts_until;
+  if (abandoned_.empty()) draining_since_ = *permit.granted_at_;
   const Duration time = static_cast<Duration::rep>(permit.bytes_) * kAbandonedTimePerByte;
   abandoned_.push_back(
-      {&permit.queue_, counted, *permit.granted_at_, start + std::min(time, kAbandonedMax)});
+      {&permit.queue_, counted, *permit.granted_at_, std::min(time, kAbandonedMax)});
   sweeper_.wake();
 }
 
@@ -122,8 +121,10 @@ void WriteWindow::release_first_abandoned() {
 }
 
 bool WriteWindow::sweep() {
-  while (!abandoned_.empty() && abandoned_.front().counts_until <= clock_.now())
+  while (!abandoned_.empty() && draining_since_ + abandoned_.front().drain_time <= clock_.now()) {
+    draining_since_ += abandoned_.front().drain_time;
     release_first_abandoned();
+  }
   grant_waiting();
   return !abandoned_.empty();
 }

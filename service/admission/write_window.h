@@ -52,6 +52,7 @@ class WriteWindow final {
     Permit(const Permit&) = delete;
 
     bool granted() const { return granted_at_.has_value(); }
+    Duration age() const { return window_.clock_.now() - granted_at_.value(); }
     // Only while it is not granted.
     kj::Promise<void> when_granted() { return signal_.wait(); }
     // The call has just committed, at its first attempt.
@@ -94,7 +95,7 @@ class WriteWindow final {
     Queue* queue;
     std::size_t bytes;
     Instant granted_at;
-    Instant counts_until;
+    Duration drain_time;
   };
 
   Queue& queue_for(Call call);
@@ -119,6 +120,7 @@ class WriteWindow final {
   std::optional<Duration> typical_time_;  // of a write that the smallest window would have admitted
   Instant sampled_at_;                    // for typical_time_
   std::deque<Abandoned> abandoned_;
+  Instant draining_since_;  // of the first of those
   DeadlineSweeper sweeper_;
 };
 

@@ -412,8 +412,6 @@ Result<ClientQuotas::Slot> take_slot(const ApiConnection& connection, const std:
   const bool is_optional = client.getAdministrative();
   auto added =
       connection.api.client_quotas.add_connection(host, is_optional ? nullptr : peer.holder.get());
-  if (!added && peer.profile.etcd)
-    connection.api.requests.count_error(added.error());  // see etcd/call.cc
   if (!added && (is_optional || client.getRenewing())) return slot;
   if (!added) return added.error();
   struct Place {

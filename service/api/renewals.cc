@@ -14,9 +14,9 @@ namespace {
 
 constexpr CallRule kRenewRule = user_rule("Lease.renew", kFree);
 
-// A fleet's renewals arrive one by one, and each would cost the leader a request. So
-// those that are not urgent pass the gate together, at a tick. The leader does not know of them
-// until then, so a lease that is near its end takes the short tick, and gathers with others there.
+// A fleet's renewals arrive one by one, and each would cost the leader a request. So those that are
+// not urgent pass the gate together, at a tick. The leader does not know of them until then, so a
+// lease that is near its end takes the short tick, and gathers with others there.
 constexpr milliseconds kLongTick{100};
 using ShortTick = std::chrono::duration<std::int64_t, std::centi>;
 using Pace = LeaseKeeper::Pace;

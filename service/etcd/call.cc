@@ -69,19 +69,15 @@ rpc::Task<CallStatus> prepare_call(const Method& method, Call& call) {
     const bool elected = co_await frontend::await_leader(call.shared, until);
     if (!elected) co_return kNoLeader;
   }
+  // A client with a password authenticates before each stream of renewals.
+  call.logins.set_renewing(method.kind == Method::Kind::kRenewal ||
+                           method.kind == Method::Kind::kOpen);
   Status status = co_await log_in(call, call.token);
   if (!status.ok() && continues_anonymously(method, call, status.error())) {
     auto logging_in = log_in(call, std::string(Logins::kNoCredentials));
     status = co_await std::move(logging_in);
   }
   if (!status.ok()) co_return not_started(method, call, to_status(status.error()));
-  // A client with a password authenticates before each stream of renewals.
-  const bool needs_slot =
-      method.kind != Method::Kind::kRenewal && method.kind != Method::Kind::kOpen;
-  if (needs_slot && !call.login->needs_user() && !call.logins.has_slot()) {
-    call.login = nullptr;
-    co_return kTooManyRequests;
-  }
   if (!lacks_level(method, call)) co_return CallStatus();
   if (!call.shared.endpoint.has_leader()) {
     const bool elected = co_await await_election(call, call.shared.now(), kLeaderTimeout);

@@ -37,9 +37,7 @@ struct Logins final : frontend::Logins {
                                                  .parse = frontend::set_token,
                                                  .concurrent = true,
                                                  .renews_client_tokens = true};
-  Logins(Shared& shared, ClientPeer peer) : frontend::Logins(shared, kPolicy, std::move(peer)) {
-    set_renewing();
-  }
+  Logins(Shared& shared, ClientPeer peer) : frontend::Logins(shared, kPolicy, std::move(peer)) {}
 };
 
 class Call {

@@ -94,7 +94,6 @@ class Batcher::Batch final {
   static constexpr bool kWrites = std::is_same_v<Operation, schema::Write>;
 
   kj::Promise<void> begin_call() {
-    KJ_REQUIRE(batcher_.calls_ != nullptr, "this login is only for administration");
     auto params = call_->params();
     if constexpr (kWrites) {
       fill(params.initWrites(list_size(entries_.size())));

@@ -46,7 +46,7 @@ class Batcher final {
   using FillRead = std::function<void(schema::Read::Builder)>;
   enum class Freshness { kLinearizable, kSerializable };
 
-  // `address` is the client's HOST:PORT. Without `calls`, every operation fails.
+  // `address` is the client's HOST:PORT.
   Batcher(Context& context, service::DirectCalls* calls, schema::Coord::LoginResults::Reader login,
           std::string_view address);
   ~Batcher() noexcept {}

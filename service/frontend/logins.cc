@@ -37,10 +37,9 @@ Login::Login(Context& context, const LoginPolicy& policy, schema::Coord::LoginRe
       renews_by_use_(has_own_token() || policy.renews_client_tokens),
       has_user_(reply.getLogin().getUser().size() > 0),
       needs_user_(is_anonymous(reply.getLogin())),
-      has_kv_(reply.getServices().hasKv()),
       services_(capnp::clone(reply.getServices())),
       direct_(std::move(direct)),
-      batcher_(context, has_kv_ ? direct_.get() : nullptr, reply, peer.address) {
+      batcher_(context, direct_.get(), reply, peer.address) {
   schedule_renewal(reply.getLogin());
 }
 
@@ -175,7 +174,6 @@ Logins::LoginRequest Logins::login_request(std::string_view client_name, bool wi
   }
   const std::string name(client_name.empty() ? policy_.client_name : client_name);
   request.initClient().setName(to_text(name));
-  request.getClient().setAdministrative(administrative_);
   request.getClient().setRenewing(renewing_);
   return request;
 }
@@ -229,7 +227,7 @@ rpc::Task<Result<LoginPtr>> Logins::send_login(std::string_view credentials,
     // as soon as access control is disabled.
     if (is_anonymous(reply.getLogin())) co_return login;
     slot_ = peer_.shared_slot->lock();
-    if (!has_slot()) co_return login;  // likewise, as soon as the quotas have room
+    if (slot_ == nullptr) co_return login;  // likewise, as soon as the quotas have room
   }
   logins_[Key{service::Secret(credentials)}] = {login, std::string(client_name), ++uses_};
   co_return login;

@@ -56,11 +56,8 @@ class Login final : public std::enable_shared_from_this<Login> {
   // As DirectCalls::send. The login must outlive the promise.
   template <class Call>
   kj::Promise<void> send(Call& call) {
-    if (!has_kv_) return KJ_EXCEPTION(FAILED, "this login is only for administration");
     return direct_->send(call);
   }
-  // Also for a login that is only for administration.
-  kj::Promise<void> send(service::DirectRenew& call) { return direct_->send(call); }
   Batcher& batcher() { return batcher_; }
   // Both as of the login. The second: access control is on, so the services refuse this client.
   bool has_user() const { return has_user_; }
@@ -88,7 +85,6 @@ class Login final : public std::enable_shared_from_this<Login> {
   const bool renews_by_use_;
   const bool has_user_;
   const bool needs_user_;
-  const bool has_kv_;
   std::optional<Instant> renew_at_;  // none: there is no token to renew, or it has ended
   std::optional<Instant> stale_at_;  // from then on, new requests log in again
   milliseconds renewal_retry_{0};
@@ -127,10 +123,7 @@ class Logins {
   rpc::Task<void> release();
 
   // For the logins from now on: see ClientInfo in schema/coord.capnp.
-  void set_administrative() { administrative_ = true; }
-  void set_renewing() { renewing_ = true; }
-  // Whether concurrent logins have their place in the quotas on connections.
-  bool has_slot() const { return slot_ != nullptr; }
+  void set_renewing(bool renewing) { renewing_ = renewing; }
 
   bool has_certificate() const { return !peer_.certificate_name.empty(); }
 
@@ -171,7 +164,6 @@ class Logins {
   // If they are: their shared place in the connection quotas, from the first login of a user.
   std::shared_ptr<void> slot_;
   std::uint64_t uses_ = 0;
-  bool administrative_ = false;
   bool renewing_ = false;
   Table<Kept> logins_;
   Table<kj::ForkedPromise<Result<LoginPtr>>> attempts_;

@@ -84,9 +84,7 @@ class RequestQueue final {
   ~RequestQueue() noexcept;
 
   struct Member {
-    std::function<std::size_t()> write_window = [] {
-      return limits::kUncommittedBytesMax;
-    };  // bytes
+    std::function<std::size_t()> write_window = [] { return limits::kUncommittedBytesMax; };
     std::function<void(Duration waited)> left_unserved = [](Duration) {};
   };
   void follow(Member member) { member_ = std::move(member); }

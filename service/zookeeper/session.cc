@@ -191,8 +191,10 @@ std::size_t Session::operations_max() const {
 rpc::Task<Status> Session::open(const Handshake& asked, std::function<bool()> has_left) {
   const Status usable = co_await check_member(asked.last_zxid);
   if (!usable.ok()) co_return usable;
-  // A session has one connection, and no new session begins beyond a quota on connections.
-  if (asked.session != 0) logins_.set_renewing();
+  // Only a session that may hold a lock resumes beyond a quota on connections.
+  const auto resumed =
+      feed_->check_session(LeaseId(asked.session), hash_of(EVP_sha256(), asked.password));
+  logins_.set_renewing(resumed && resumed->has_nodes);
   auto logging_in = logins_.log_in({});
   const Result<frontend::LoginPtr> login = co_await kj::mv(logging_in);
   if (!login && login.error().code != ErrorCode::kUnauthenticated) co_return login.error();

@@ -36,6 +36,10 @@ class VerdictTest(unittest.TestCase):
         self.assertEqual(judge(medians([bad, good, good])), "ok")
         self.assertEqual(judge(medians([bad, good, bad])), "MISSED: p99_ms above 400")
 
+    def test_Failure_Misses_InAnyRun(self):
+        runs = [{"coord": side(fails=count), "release": side()} for count in (1, 0, 0)]
+        self.assertEqual(judge(medians(runs)), "MISSED: fails above 0")
+
     def test_WrongResult_Misses_InAnyRunOfAnyCase(self):
         runs = [{"coord": side(wrong=count), "release": side(fails=1)} for count in (0, 1, 0)]
         self.assertEqual(judge(medians(runs)), "MISSED: wrong above 0")

@@ -145,7 +145,7 @@ class FullMember(Case):
                 except OSError:  # a closed connection still counts
                     await asyncio.sleep(0.1)
 
-    async def test_Holder_ThatConnectsAgain_Renews_ButCannotReadOrWrite(self):
+    async def test_Holder_ThatConnectsAgain_Renews_ButNoNewClientIsServed(self):
         self.start(1, f"--max-connections={self.LIMIT}")
         tenant = self.tenant()
         holders = {each: await self.hold(each, self.leader, tenant) for each in WIRES}
@@ -164,7 +164,10 @@ class FullMember(Case):
                     wire = await self.reconnect(wire)
                     await wire.renew(lease)
                 with self.assertRaises(OSError, msg=operation):  # a refusal, a disconnection or a timeout
-                    await asyncio.wait_for(wire.call(wire.encode(operation, self.PLAN, 0)), PROMPT_S)
+                    async with asyncio.timeout(PROMPT_S):
+                        serves_holder = protocol in ("native", "zookeeper")
+                        other = await self.connect(protocol, self.leader, tenant) if serves_holder else wire
+                        await other.call(other.encode(operation, self.PLAN, 0))
                 wire.close()
         await self.check_each(check)
 

@@ -58,6 +58,7 @@ class TreeFeed {
     std::uint32_t attaches = 0;  // the upper half of its first sequence
     bool is_usable = false;      // by the connection's present login
     bool is_imported = false;    // so it has no owner
+    bool has_nodes = false;
   };
   // The operation for which a write was refused as a whole.
   struct Blame {

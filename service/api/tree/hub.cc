@@ -135,7 +135,8 @@ std::optional<TreeFeed::SessionCheck> TreeConnection::check_session(
       .ttl = lease->ttl,
       .attaches = static_cast<std::uint32_t>(api_.deps.state.session_attachments(session)),
       .is_usable = caller() != nullptr && api_.gate.may_use(*caller(), session).ok(),
-      .is_imported = lease->owner == kAnyWriter};
+      .is_imported = lease->owner == kAnyWriter,
+      .has_nodes = lease->attached_keys > 0};
 }
 
 // The log index, because that is how the time of a password is stored. Session ids are random, so

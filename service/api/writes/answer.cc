@@ -123,12 +123,13 @@ void answer_writes(Context& api, WriteRequest& request, const ValidatedWrites& v
   CHECK_EQ(applied.size(), validated.valid.size());
   audit_writes(api, request, validated, applied);
   const std::size_t total = validated.valid.size() + validated.refused.size();
-  auto out = request.call().getResults(answer_size(total));
+  auto out = request.call().getResults(capnp::MessageSize{total * 16 + 24, 0});  // approximately
   api.fill(out.initHeader());
   auto results = out.initResults(static_cast<unsigned>(total));
   std::size_t next_applied = 0;
   std::size_t next_refused = 0;
   std::size_t sent_bytes = 0;
+  constexpr std::size_t kBlockedResultsMax = 16;  // that say what blocks them
   std::size_t blocked = 0;
   for (unsigned i = 0; i < total; ++i) {
     const bool refused =

@@ -225,7 +225,11 @@ rpc::Task<void> serve_client(Context& api, Flow& flow, WriteCall call, CallerPtr
   } else if (has_committed(call)) {
     entered.permit->measure();
   }
-  if (status.ok() || status.error().code != ErrorCode::kDeadlineExceeded) entered.permit->finish();
+  if (status.ok() || status.error().code != ErrorCode::kDeadlineExceeded) {
+    entered.permit->finish();
+  } else {
+    api.requests.count_timeout(ErrorCause::kProposals, entered.permit->age());
+  }
   if (!status.ok()) fail(status.error());
 }
 

@@ -110,14 +110,6 @@ rpc::Task<Status> finish_delete(Context& api, WriteRequest& request, schema::Wri
 
 // --- answer.cc -----------------------------------------------------------------------------------
 
-// Limit on the results of one call that say what blocks them.
-constexpr std::size_t kBlockedResultsMax = 16;
-
-// The approximate response size. A larger response takes another segment.
-inline capnp::MessageSize answer_size(std::size_t writes) {
-  return {writes * 16 + 24, 0};
-}
-
 // Limit on all results in one response. Connections accept only slightly larger messages.
 constexpr std::size_t kAnswerBytesMax = 2 * limits::kConfigurableRequestBytesMax;
 

@@ -243,7 +243,7 @@ rpc::Task<Response> dispatch(Exchange& exchange) {
       const bool overloaded = !login && login.error().code == ErrorCode::kOverloaded;
       if (overloaded) exchange.close_afterwards();
       if (overloaded && route->kind == RouteKind::kRescue) {
-        exchange.logins.set_administrative();
+        exchange.logins.set_renewing(true);
         login = co_await exchange.logins.log_in(credentials, name);
       }
       if (!login) co_return login.error();

@@ -128,6 +128,7 @@ TEST_F(HeavyRequests, LargeResult_WaitsForMemory_ButASmallOneDoesNot) {
 }
 
 TEST_F(HeavyRequests, LargeWrites_WaitOutsideTheLog_AndKeepTheOrderOfTheirConnection) {
+  follower_.api().scheduler.window().fix_size(WriteWindow::kBytesMin);
   auto busy = connect(follower_);
   leader_.lags = true;
   std::vector<capnp::RemotePromise<schema::Kv::WriteResults>> sent;
@@ -148,6 +149,7 @@ TEST_F(HeavyRequests, LargeWrites_WaitOutsideTheLog_AndKeepTheOrderOfTheirConnec
 }
 
 TEST_F(HeavyRequests, CutOffLeader_ReportsNoQuorum_ThoughItsWindowWasFull) {
+  leader_.api().scheduler.window().fix_size(WriteWindow::kBytesMin);
   cluster_.isolate(leader_.id());
   auto pending = send_writes(connect(leader_), {commands::put("k", large_)}, 60'000);
   cluster_.run(seconds(5));

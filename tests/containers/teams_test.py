@@ -30,7 +30,11 @@ class Teams(unittest.TestCase):
             "job": self.pair("theirs/job"), "admin": {"password": "the password"},
             "spire-bundle": {"bundle.crt": (self.folder / "theirs/ca.crt").read_text()},
             "issuer-keys": {"jwks.json": json.dumps({"keys": [{"kty": "RSA", "e": "AQAB", "n": modulus}]})}}
-        self.values = DEADLINE | yaml.safe_load(EXAMPLE) | {"settings": {"tls-client-certs": "required"}}
+        self.values = DEADLINE | yaml.safe_load(EXAMPLE)
+        self.values["settings"]["tls-client-certs"] = "required"
+        issuer, = self.values["auth"]["issuers"]  # service_accounts_test.py has the refresh
+        self.values["auth"]["issuers"] = [{"name": issuer["name"],
+                                           "keys": {"configMap": "issuer-keys", "key": "jwks.json"}}]
         self.values["tls"]["secret"] = "tls"
         self.values["auth"] |= {"secret": "admin", "certificate": "job"}
 

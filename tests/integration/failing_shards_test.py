@@ -6,12 +6,12 @@ The row `sick-host` of tests/clients/contract has the moves for the libraries an
 import time
 import unittest
 
-from harness import STEADY, Cluster, eventually
+from harness import AS_UPGRADED, STEADY, Cluster, eventually
 
 
 class Groups(unittest.TestCase):
     def start(self, members=1):
-        self.cluster = self.enterContext(Cluster(members, STEADY))
+        self.cluster = self.enterContext(Cluster(members, [*STEADY, *AS_UPGRADED]))
         self.ctl = self.cluster.coordctl
         self.ctl("--timeout", "30s", "put", "k", "v")
 

@@ -204,12 +204,25 @@ class Logins(Platform):
             self.assertEqual(put(self.link(pem), basic(self.signer.token())), 200)
         self.assertIn(f"identity {URI}", self.audit())
 
+    def test_UnboundSpiffeId_IsNoUserWithIdentities_AndNoUserAtAllIfStrict(self):
+        for strict in False, True:
+            self.start(1, f"--tls-strict-spiffe={strict}")
+            self.assertEqual("tls-strict-spiffe" in self.ctl("status"), not strict)
+            self.ctl("user add backup --role app --no-password")
+            for uris in [URI + "x"], [URI.upper()], ["a:b", URI + "x"]:
+                self.assertEqual(put(self.link(self.pod(*uris, common_name="app"))), 401)
+            self.assertEqual(put(self.link(self.pod(URI, common_name="app"))), 200)
+            stranger = self.link(self.pod(URI + "x", common_name="backup"))
+            self.assertEqual(put(stranger), 401 if strict else 200)
+            self.ctl("user bind backup a:c")
+            self.assertEqual(put(stranger), 401)
+
     def test_Token_IsRefusedWithItsReason_WhichNeverQuotesIt(self):
         self.start()
         sign, now = self.signer.token, int(time.time())
         refused = [(sign(aud="other"), "audience"), (sign(aud=None), "audience"), (sign(iss=ISSUER + "/"), "issuer"),
                    (sign(sub="App"), "no identity of this user"), (sign(sub=None), "no subject"),
-                   (self.other.token(iss=OTHER_ISSUER), "no identity of this user"), (self.other.token(), "file lacks"),
+                   (self.other.token(iss=OTHER_ISSUER), "no identity of this user"), (self.other.token(), "unknown key"),
                    (self.other.token(header={"kid": "ec", "jwk": self.other.public}), "no key of its issuer"),
                    (sign(header={"alg": "HS256"}), "algorithm"), (self.rsa.token(header={"alg": "RS512"}), "algorithm"),
                    (sign(header={"alg": "none"}).rpartition(".")[0] + ".", "no signature"),
@@ -311,9 +324,11 @@ class TokenEnds(Platform):
         replace(self.folder / "keys", '{"keys": [')
         self.member.expect_log("previous keys stay in use")
         self.assertIn("previous keys stay in use", self.ctl("status"))
+        self.assertIn("jwt-issuers", self.ctl("health --strict", 6))
         self.assertEqual(put(link, other), 200)
         self.publish(self.rsa)
         await_end()
+        self.ctl("health --strict")
         self.assertEqual(put(self.link(), other), 200)
 
     def test_RemovedIdentity_EndsItsLogins(self):

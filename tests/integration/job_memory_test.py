@@ -4,12 +4,12 @@ import shutil
 import subprocess
 import unittest
 
-from harness import BIN, ENVIRONMENT, STEADY, Cluster, eventually
+from harness import AS_UPGRADED, BIN, ENVIRONMENT, STEADY, Cluster, eventually
 
 
 class JobMemory(unittest.TestCase):
     def setUp(self):
-        self.cluster = self.enterContext(Cluster(1, STEADY))
+        self.cluster = self.enterContext(Cluster(1, [*STEADY, *AS_UPGRADED]))
         self.ctl, self.member = self.cluster.coordctl, self.cluster.members[0]
         self.backup = str(self.cluster.directory / "backup")
         self.session = self.ask("POST", "/v1/sessions?ttl=1h")["id"]

@@ -5,7 +5,7 @@ import shutil
 import unittest
 from functools import partial
 
-from harness import STEADY, Cluster, eventually, slow
+from harness import AS_UPGRADED, STEADY, Cluster, eventually, slow
 
 
 def data_format(member):
@@ -14,7 +14,7 @@ def data_format(member):
 
 class WayBack(unittest.TestCase):
     def setUp(self):
-        self.cluster = self.enterContext(Cluster(1, STEADY))
+        self.cluster = self.enterContext(Cluster(1, [*STEADY, *AS_UPGRADED]))
         self.ctl, self.member = partial(self.cluster.coordctl, "--timeout", "30s"), self.cluster.members[0]
         self.ctl("put", "k", "v")
         eventually("level 4 is in force", lambda: self.status()[0] == 4)
@@ -31,6 +31,11 @@ class WayBack(unittest.TestCase):
         self.member.kill()
         self.cluster.start()
         self.ctl("get", "k")
+
+    def test_a_cluster_that_replays_its_log_is_not_taken_for_a_new_one(self):
+        self.member.flags = [flag for flag in self.member.flags if flag not in AS_UPGRADED]
+        self.restart()
+        self.assertEqual(self.status(), (4, "0.3", False, 6))
 
     def test_a_hold_lasts_until_it_is_undone(self):
         self.assertIn("held at feature level 4", self.ctl("upgrade", "hold").stdout)
@@ -63,24 +68,30 @@ class WayBack(unittest.TestCase):
     def test_finish_ends_a_hold_and_marks_a_restored_directory_too(self):
         self.ctl("upgrade", "hold")
         for _ in range(2):
-            self.assertIn("can run this cluster is 0.6", self.ctl("upgrade", "finish").stdout)
+            self.assertIn("can run this cluster is 0.7", self.ctl("upgrade", "finish").stdout)
         eventually("it is audited", lambda: "step = finish" in (self.member.data / "audit.log").read_text())
         self.restart()
-        self.assertEqual(self.status(), (7, "0.6", False, 9))
+        self.assertEqual(self.status(), (8, "0.7", False, 10))
         backup = str(self.cluster.directory / "backup")
         self.ctl("snapshot", "save", backup)
         self.member.kill()
         shutil.rmtree(self.member.data)
         self.ctl("snapshot", "restore", backup, "--data-dir", str(self.member.data), "--name", "n1",
                  "--initial-cluster", self.cluster.member_list)
-        self.assertEqual(data_format(self.member), 9)
+        self.assertEqual(data_format(self.member), 10)
         self.restart()
 
 
 @slow
 class MemberDown(unittest.TestCase):
-    def test_an_event_names_the_member_that_blocks_the_first_join(self):
+    def test_a_new_cluster_needs_no_member_for_its_first_job(self):
         cluster = self.enterContext(Cluster(3))
+        eventually("it has the highest level", lambda: data_format(cluster.members[0]) == 10)
+        cluster.members[2].kill()
+        cluster.coordctl("--timeout", "30s", "job", "run", "j", "--id", "1", "--", "true")
+
+    def test_an_event_names_the_member_that_blocks_the_first_join(self):
+        cluster = self.enterContext(Cluster(3, AS_UPGRADED))
         member, _, down = cluster.members
         eventually("level 4 is in force", lambda: member.request("GET", "/v1/status").json()["feature_level"] == 4)
         session = eventually("a session opens", lambda: member.request("POST", "/v1/sessions?ttl=1h").json().get("id"))

@@ -29,6 +29,7 @@ ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.sta
 TIERS = os.environ.get("COORD_TEST_TIER", "first,slow,timing").split(",")
 SEED = int(os.environ.get("COORD_TEST_SEED", 1))
 STEADY = ("--election-ms", "3000")  # flags with which a stall of 2 s deposes no leader
+AS_UPGRADED = ("--initial-feature-level", "4")  # flags with which the level rises only on request
 T = TypeVar("T")
 C = TypeVar("C", bound="Cluster")
 

@@ -11,13 +11,13 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 import raw_client as zk
-from harness import BIN, eventually, free_port, slow
+from harness import AS_UPGRADED, BIN, eventually, free_port, slow
 from secured import Secured, errors, login
 
 
 class DefaultUser(unittest.TestCase):
     def start(self, size=1, *flags, enabled=True):
-        self.cluster = self.enterContext(Secured(size, "--zookeeper-default-user", "guest", *flags))
+        self.cluster = self.enterContext(Secured(size, "--zookeeper-default-user", "guest", *AS_UPGRADED, *flags))
         self.member = self.cluster.follower() if size > 1 else self.cluster.members[0]
         self.port = self.cluster.ports[self.member]
         self.cluster.add_tenant("guest", "/guest")

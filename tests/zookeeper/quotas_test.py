@@ -63,12 +63,14 @@ class Quotas(unittest.TestCase):
             self.assertEqual(self.used(), {("max-user-leases", "ann"): 2})
 
     @slow
-    def test_RunsAndLargeAcls_Count_AlsoAfterARestart(self):
+    def test_JobsAndLargeAcls_Count_AlsoAfterARestart(self):
         self.start()
-        self.ctl("config", "set", "max-prefix-bytes", "ann/=1600,_coord/zk/ann=1500")
-        runs = [self.as_ann("job", "run", "ann/j", "--id", run, "--", "true") for run in "abca"]
-        self.assertEqual([run.returncode == 0 for run in runs], [True, True, False, True])
-        self.assertIn("max-prefix-bytes", runs[2].stderr)
+        self.ctl("config", "set", "max-prefix-bytes", "ann/=600,_coord/zk/ann=1500")
+        runs = [self.as_ann("job", "run", f"ann/{job}", "--id", str(number), "--", "true")
+                for number, job in enumerate("jjjkj")]
+        self.assertEqual([run.returncode == 0 for run in runs], [True, True, True, False, True])
+        self.assertIn("max-prefix-bytes", runs[3].stderr)
+        self.assertIn("counts 517 of 600", self.cluster.coordctl("du", "ann/").stderr)
         acl = [*zk.OPEN, zk.Acl(zk.ALL, "digest", "x" * 1000 + ":y")]
         with zk.Client(self.cluster.endpoints) as client:
             requests = [login("ann"), zk.create("/ann", acl=acl), zk.create("/ann/a", acl=acl), zk.create("/ann/a"),

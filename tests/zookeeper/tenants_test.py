@@ -5,7 +5,7 @@ import unittest
 
 import raw_client as zk
 from access_test import reads, silent, writes
-from harness import slow
+from harness import AS_UPGRADED, slow
 from import_test import restore, run_import
 from reference import ZooKeeper
 from secured import Secured, errors, login
@@ -132,7 +132,7 @@ class Sasl(unittest.TestCase):
 
     @slow
     def test_NewAcl_RaisesTheLevel_AndMatchesOnlyThatUser(self):
-        cluster = self.enterContext(Secured(2))
+        cluster = self.enterContext(Secured(2, *AS_UPGRADED))
         ann, bob = self.secure(cluster)
         cluster.coordctl("upgrade", "hold")
         self.assertEqual(errors(ann, zk.create("/shared", acl=SASL)), [zk.INVALID_ACL])
@@ -150,7 +150,7 @@ class Sasl(unittest.TestCase):
     @slow
     def test_ImportedAcl_MatchesOnlyThatUser(self):
         provider = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
-        cluster = Secured(2)
+        cluster = Secured(2, *AS_UPGRADED)
         self.addCleanup(cluster.close)
         with ZooKeeper(settings=[provider]) as source, zk.Client(source.endpoints) as client:
             client.ok(zk.create("/shared", acl=SASL))

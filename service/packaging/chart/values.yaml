@@ -34,7 +34,10 @@ auth:
   rights: ""  # the text of a file for `coordctl auth apply`, which a Job applies at each install and upgrade
   prune: false  # whether that removes the users, roles and quotas that the file does not list
   certificate: ""  # a Secret with tls.crt and tls.key for that Job; needed with `tls-client-certs: required`
-  issuers: []  # of signed tokens, each with its `name` and its `keys`: a JWKS, in any form of tls.clientCa
+  # Of signed tokens. Each has a `name`, and the `url` from which a CronJob refreshes its keys, with an optional
+  # `schedule` and `audience`. Or it has fixed `keys`: a JWKS, in any form of tls.clientCa.
+  issuers: []
+  downloadImage: curlimages/curl:8.11.1  # for that CronJob; needs sh, sed and curl
   audience: coord  # that those tokens must name
 
 backup:

@@ -6,7 +6,7 @@ import time
 import unittest
 
 import yaml
-from harness import BIN, ENVIRONMENT, STEADY, Cluster, eventually, slow
+from harness import AS_UPGRADED, BIN, ENVIRONMENT, STEADY, Cluster, eventually, slow
 
 TEAM = """\
 quotas:
@@ -77,7 +77,7 @@ class Apply(unittest.TestCase):
         self.assertEqual(self.ctl("auth", "export", user="ann"), successor)
 
     def test_refused_file_changes_nothing(self):
-        self.serve()
+        self.serve(1, *AS_UPGRADED)
         before = self.ctl("auth", "export")
         self.assertIn("standard input:11: there is no role", self.apply(TEAM + "  zoe: {roles: tema}", code=2))
         self.assertIn("empty", self.apply("", "--prune", code=2))

@@ -9,12 +9,12 @@
   {{- end -}}
   {{- $files = set $files "clients.crt" . -}}
 {{- end -}}
-{{- range .Values.auth.issuers -}}
+{{- range .Values.auth.issuers }}{{ if not .url -}}
   {{- if or (not .keys) (hasKey $files (include "coord.issuerFile" .)) (and (kindIs "string" .keys) (not (contains "\"kty\"" (toString .keys)))) -}}
     {{- fail (printf "auth.issuers must have %s once, with a JWKS as its keys: pass a file with --set-file" .name) -}}
   {{- end -}}
   {{- $files = set $files (include "coord.issuerFile" .) .keys -}}
-{{- end -}}
+{{- end }}{{ end -}}
 {{- toJson $files -}}
 {{- end -}}
 
@@ -28,9 +28,11 @@
 {{- if .Values.auth.secret -}}
   {{- $own = merge $own (dict "first-admin" .Values.auth.admin "first-admin-password-file" "/etc/coord/admin/password") -}}
 {{- end -}}
-{{- with .Values.auth.issuers -}}
-  {{- $list := list -}}
-  {{- range . }}{{ $list = append $list (printf "%s=/etc/coord/trust/%s" .name (include "coord.issuerFile" .)) }}{{ end -}}
+{{- $list := list -}}
+{{- range .Values.auth.issuers -}}
+  {{- if .keys }}{{ $list = append $list (printf "%s=/etc/coord/trust/%s" .name (include "coord.issuerFile" .)) }}{{ end -}}
+{{- end -}}
+{{- if $list -}}
   {{- $own = merge $own (dict "jwt-issuers" (join "," $list) "jwt-audience" ($.Values.auth.audience | default "coord")) -}}
 {{- end -}}
 {{- if .Values.zookeeper -}}

@@ -1,3 +1,42 @@
+{{- /* The fields of a container that runs coordctl as the administrator, with coord.adminFiles at /etc/coord. */ -}}
+{{- define "coord.asAdmin" -}}
+{{- $auth := .Values.auth -}}
+{{- if not $auth.secret -}}
+  {{- fail "an issuer's url or auth.rights needs auth.secret: without access control, neither has an effect" -}}
+{{- end -}}
+{{- if and (not $auth.certificate) (get (include "coord.settings" . | fromJson) "tls-client-certs" | lower | eq "required") -}}
+  {{- fail "with settings.tls-client-certs: required, an issuer's url or auth.rights needs auth.certificate: a Secret with a client's tls.crt and tls.key" -}}
+{{- end -}}
+{{ include "coord.container" . }}
+resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 256Mi}}
+command: [coordctl, --endpoints, "{{ include "coord.host" . }}:4701", --timeout, 1m]
+env:
+  - {name: COORDCTL_USER, value: {{ quote $auth.admin }}}
+  - {name: COORDCTL_PASSWORD_FILE, value: /etc/coord/password}
+  {{- if .Values.tls.secret }}
+  - {name: COORDCTL_TLS_CA, value: /etc/coord/ca.crt}
+  {{- end }}
+  {{- if $auth.certificate }}
+  - {name: COORDCTL_TLS_CERT, value: /etc/coord/tls.crt}
+  - {name: COORDCTL_TLS_KEY, value: /etc/coord/tls.key}
+  {{- end }}
+{{- end -}}
+
+{{- /* A volume. Further sources may follow. */ -}}
+{{- define "coord.adminFiles" -}}
+- name: files
+  projected:
+    defaultMode: 0440
+    sources:
+      - secret: {name: {{ quote .Values.auth.secret }}, items: [{key: password, path: password}]}
+      {{- with .Values.tls.secret }}
+      - secret: {name: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}
+      {{- end }}
+      {{- with .Values.auth.certificate }}
+      - secret: {name: {{ quote . }}, items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]}
+      {{- end }}
+{{- end -}}
+
 {{- define "coord.applyRights" -}}
 {{- $auth := .Values.auth -}}
 metadata:
@@ -7,34 +46,12 @@ spec:
   restartPolicy: OnFailure
   containers:
     - name: apply
-      {{- include "coord.container" . | nindent 6 }}
-      resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 256Mi}}
-      command: [coordctl, --endpoints, "{{ include "coord.host" . }}:4701", --timeout, 1m]
+      {{- include "coord.asAdmin" . | nindent 6 }}
       args: [auth, apply, /etc/coord/rights.yaml{{ if $auth.prune }}, --prune{{ end }}]
-      env:
-        - {name: COORDCTL_USER, value: {{ quote $auth.admin }}}
-        - {name: COORDCTL_PASSWORD_FILE, value: /etc/coord/password}
-        {{- if .Values.tls.secret }}
-        - {name: COORDCTL_TLS_CA, value: /etc/coord/ca.crt}
-        {{- end }}
-        {{- if $auth.certificate }}
-        - {name: COORDCTL_TLS_CERT, value: /etc/coord/tls.crt}
-        - {name: COORDCTL_TLS_KEY, value: /etc/coord/tls.key}
-        {{- end }}
       volumeMounts: [{name: files, mountPath: /etc/coord}]
   volumes:
-    - name: files
-      projected:
-        defaultMode: 0440
-        sources:
+    {{- include "coord.adminFiles" . | nindent 4 }}
           - configMap: {name: {{ include "coord.name" . }}{{ include "coord.rightsSuffix" . }}}
-          - secret: {name: {{ quote $auth.secret }}, items: [{key: password, path: password}]}
-          {{- with .Values.tls.secret }}
-          - secret: {name: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}
-          {{- end }}
-          {{- with $auth.certificate }}
-          - secret: {name: {{ quote . }}, items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]}
-          {{- end }}
 {{- end -}}
 
 {{- /* Named by its content, so that no Job gets an earlier file from the kubelet's cache. */ -}}
@@ -55,12 +72,6 @@ data: {{ toJson $texts }}
 
 {{- $auth := .Values.auth }}
 {{- if $auth.rights }}
-{{- if not $auth.secret }}
-  {{- fail "auth.rights needs auth.secret: without access control, rights have no effect" }}
-{{- end }}
-{{- if and (not $auth.certificate) (get (include "coord.settings" . | fromJson) "tls-client-certs" | lower | eq "required") }}
-  {{- fail "with settings.tls-client-certs: required, auth.rights needs auth.certificate: a Secret with a client's tls.crt and tls.key" }}
-{{- end }}
 {{- $file := fromYaml $auth.rights }}
 {{- with $file.Error }}
   {{- fail (printf "auth.rights must be the text of a file, as --set-file passes it: %s" .) }}

@@ -5,6 +5,7 @@ import random
 import re
 import subprocess
 import tempfile
+from datetime import datetime, timezone
 from pathlib import Path
 from urllib.parse import quote
 
@@ -133,6 +134,11 @@ class ActionsTest(ConsoleTest):
         token = eventually("it starts", lambda: member.request("POST", job, terms).json().get("token"))
         call("PUT", job, {**run, "token": token, "outcome": "failed", "reason": HOSTILE})
         call("DELETE", f"/v1/sessions/{run['session']}")
+        browser.click("Cluster")
+        self.assertIn("Overdue", browser.find(".failures", "1 job in trouble").text)
+        browser.inspect("cluster-failures")
+        browser.click("billing/")
+        browser.find("th", "Duration")
         browser.click("Jobs")
         self.assertIn("Overdue", browser.find("tr", "Failed").text)
         browser.inspect("jobs")
@@ -142,6 +148,12 @@ class ActionsTest(ConsoleTest):
         call("DELETE", job + "&all")
         browser.refresh_now()
         browser.find("main", "There is no such job")
+
+    def test_Key_WithATtl_ShowsWhenItExpires(self):
+        eventually("it is written", lambda: member.request("PUT", "/v1/kv/expiring?ttl=1h", "").status == 200)
+        open_key("expiring")
+        shown = datetime.fromisoformat(browser.find(".key dl time").get_attribute("datetime"))
+        self.assertAlmostEqual((shown - datetime.now(timezone.utc)).total_seconds(), 3600, delta=120)
 
     def test_Group_NamesItsTroubledShards_AndBreakEndsAWait(self):
         group = "/v1/groups/mailers"
@@ -156,6 +168,8 @@ class ActionsTest(ConsoleTest):
         for shard, mark, reason in (shards[0], "failing", HOSTILE), (shards[2], "hung", "in a query"):
             call("PUT", group, {"session": active, "mark": mark, "shard": shard["number"], "token": shard["token"],
                                 "reason": reason})
+        browser.click("Cluster")
+        self.assertIn("1 failing", browser.find(".failures p", "mailers").text)
         browser.click("Groups")
         self.assertIn("1 hung", browser.find("td", "1 failing").text)
         browser.click("mailers")

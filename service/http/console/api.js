@@ -11,7 +11,7 @@ import { allowed, contains, isPrefix, isSingle, prefixRange } from "./rights.js"
 
 /**
  * @typedef {{key: Bytes, value: Bytes, createRevision: number, modRevision: number, version: number,
- *   lease: string | null, hasTtl: boolean}} Item
+ *   lease: string | null, expires: string | null}} Item
  * @typedef {{path: Bytes, isFolder: boolean}} Entry
  * @typedef {{keys: number | null, bytes: number}} Usage of a folder, or the size of a key's value
  * @typedef {{revision: number, time: string | null, author: Bytes, value: Bytes | null,
@@ -109,7 +109,7 @@ export async function getKey(key, signal = undefined, known = null) {
       modRevision: item.mod_revision,
       version: item.version,
       lease: item.lease === "0" ? null : item.lease,
-      hasTtl: "remaining_ms" in item,
+      expires: "remaining_ms" in item ? new Date(Date.now() + item.remaining_ms).toISOString() : null,
     };
   } catch (error) {
     if (error instanceof ApiError && error.status === 304) return known;
@@ -126,7 +126,7 @@ export async function getKey(key, signal = undefined, known = null) {
 export async function swap(key, expected, value) {
   /** @type {Record<string, string>} */
   const headers = expected ? { "If-Match": `"${expected.modRevision}"` } : { "If-None-Match": "*" };
-  const query = { key, lease: expected?.lease, keep_lease: expected?.hasTtl ? "true" : null };
+  const query = { key, lease: expected?.lease, keep_lease: expected?.expires ? "true" : null };
   try {
     if (value === null) await requestText("DELETE", kKeys, { query: { key }, headers });
     else await requestText("PUT", kKeys, { query, headers, body: toArray(value) });

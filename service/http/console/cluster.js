@@ -1,10 +1,11 @@
-// The cluster view: health, the members with their lag and disks, warnings, recent events and quotas.
+// The cluster view: failed work, health, the members with their lag and disks, warnings, recent events and quotas.
 
 import { downloadBackup, moveLeader } from "./api.js";
 import { fromJson } from "./bytes.js";
 import {
   badge, button, card, field, h, meter, muted, name, notice, pageHeader, table, text, twoLines, update,
 } from "./dom.js";
+import { failures } from "./failures.js";
 import { count, duration, plural, size, timestamp } from "./format.js";
 import { following, hasLeader, health, isDiskFull, isUp, samples } from "./monitor.js";
 import { isAdmin, mayBackUp } from "./rights.js";
@@ -32,7 +33,7 @@ export function clusterView(_, signal) {
     mayBackUp() && button("Download a backup", askToBackUp),
   );
   const events = card("Recent events", ...timeline(kEventsShown, signal));
-  return { element: h("div", "stack cluster", header, problem, body, events, quotas) };
+  return { element: h("div", "stack cluster", header, problem, failures(signal), body, events, quotas) };
 }
 
 function askToMoveLeader() {

@@ -4,7 +4,7 @@ import { breakShard, getNamed, listNamed } from "./api.js";
 import { fromJson } from "./bytes.js";
 import { badge, button, card, data, empty, h, muted, name, pageHeader, table, twoLines, update } from "./dom.js";
 import { count, duration, plural } from "./format.js";
-import { allowed, isAdmin, isPrefix, isSingle } from "./rights.js";
+import { isAdmin, listableLocks } from "./rights.js";
 import { processLink } from "./sessions.js";
 import { preview } from "./value.js";
 import { Pages, act, chained, filterForm, href, refreshing } from "./view.js";
@@ -22,7 +22,7 @@ export function groupsView({ group, prefix = "" }, signal) {
 }
 
 /** @param {Group} group */
-function condition({ moving, unowned, failing = 0, hung = 0, waiting = 0 }) {
+export function groupCondition({ moving, unowned, failing = 0, hung = 0, waiting = 0 }) {
   const badges = [
     failing > 0 && badge("bad", `${count(failing)} failing`),
     hung > 0 && badge("bad", `${count(hung)} hung`),
@@ -36,7 +36,7 @@ function condition({ moving, unowned, failing = 0, hung = 0, waiting = 0 }) {
 /** @param {string} prefix @param {AbortSignal} signal */
 function overview(prefix, signal) {
   const body = h("div");
-  const listable = () => allowed("lock", prefix).filter((range) => isPrefix(range) || isSingle(range));
+  const listable = () => listableLocks(prefix);
   const pages = new Pages(chained(listable, kGroupsMin, (range, cursor) => listNamed("groups", range, cursor, signal)));
   /** @param {string} group */
   const link = (group) => h("a", { href: href("groups", { group }) }, name(group));
@@ -45,7 +45,7 @@ function overview(prefix, signal) {
     const scope = isAdmin() ? prefix && "with this prefix" : "among the prefixes and names that you may lock";
     const rows = table(groups, (group) => fromJson(group.name), [
       { label: "Name", cell: (group) => link(fromJson(group.name)) },
-      { label: "State", cell: condition },
+      { label: "State", cell: groupCondition },
       { label: "Workers", class: "number", cell: (group) => count(group.worker_count) },
       { label: "Shards", class: "number", cell: (group) => count(group.shard_count) },
     ]);
@@ -63,7 +63,8 @@ function detail(id, signal) {
     const group = await getNamed("groups", id, signal);
     if (!group) return update(body, empty("This group has no worker", name(id)));
     const size = muted(`${plural(group.shard_count, "shard")}, ${plural(group.worker_count, "worker")}`);
-    update(body, h("div", "row", h("h2", "", name(id)), size, condition(group)), troubles(group, now), owners(group));
+    const title = h("div", "row", h("h2", "", name(id)), size, groupCondition(group));
+    update(body, title, troubles(group, now), owners(group));
   };
   const { problem, now } = refreshing(signal, load, { body });
   return h("div", "stack group", pageHeader("Group", h("a", { href: href("groups") }, "All groups")), problem, body);

@@ -4,7 +4,7 @@ import { getNamed, listNamed } from "./api.js";
 import { fromJson } from "./bytes.js";
 import { badge, card, empty, h, muted, name, pageHeader, table, text, twoLines, update } from "./dom.js";
 import { count, duration, plural, timestamp } from "./format.js";
-import { allowed, isAdmin, isPrefix, isSingle } from "./rights.js";
+import { isAdmin, listableLocks } from "./rights.js";
 import { Pages, chained, filterForm, href, refreshing } from "./view.js";
 
 /** @typedef {import("./api.js").Job} Job */
@@ -17,7 +17,10 @@ export function jobsView({ job, prefix = "" }, signal) {
 }
 
 /** @param {Job} job */
-function condition({ failed, overdue, running }) {
+export const isInTrouble = (job) => job.failed || job.overdue;
+
+/** @param {Job} job */
+export function jobCondition({ failed, overdue, running }) {
   const badges = [failed && badge("bad", "Failed"), overdue && badge("bad", "Overdue")];
   return h("span", "row", ...badges, running ? badge("good", "Running") : !failed && !overdue && muted("Idle"));
 }
@@ -25,17 +28,17 @@ function condition({ failed, overdue, running }) {
 /** @param {string} prefix @param {AbortSignal} signal */
 function overview(prefix, signal) {
   const body = h("div");
-  const listable = () => allowed("lock", prefix).filter((range) => isPrefix(range) || isSingle(range));
+  const listable = () => listableLocks(prefix);
   const pages = new Pages(chained(listable, kJobsMin, (range, cursor) => listNamed("jobs", range, cursor, signal)));
   /** @param {string} job */
   const link = (job) => h("a", { href: href("jobs", { job }) }, name(job));
   const load = async () => {
     const jobs = await pages.load();
-    jobs.sort((a, b) => Number(b.failed || b.overdue) - Number(a.failed || a.overdue));
+    jobs.sort((a, b) => Number(isInTrouble(b)) - Number(isInTrouble(a)));
     const scope = isAdmin() ? prefix && "with this prefix" : "among the prefixes and names that you may lock";
     const rows = table(jobs, (job) => fromJson(job.name), [
       { label: "Name", cell: (job) => link(fromJson(job.name)) },
-      { label: "State", cell: condition },
+      { label: "State", cell: jobCondition },
       { label: "Last done", cell: (job) => timestamp(job.last_done) ?? muted("never") },
       { label: "Expected every", cell: (job) => job.expect_every_ms !== null && duration(job.expect_every_ms) },
     ]);
@@ -54,6 +57,8 @@ function detail(id, signal) {
     const tone = outcome === "done" ? "good" : outcome === "failed" || outcome === "lost" ? "bad" : "warn";
     return twoLines(badge(tone, outcome), reason && text(reason));
   };
+  /** @param {import("./api.js").Run} run */
+  const took = ({ started, ended }) => started && ended && duration(Date.parse(ended) - Date.parse(started));
   const load = async () => {
     const job = await getNamed("jobs", id, signal);
     if (!job) return update(body, empty("There is no such job", name(id)));
@@ -62,11 +67,13 @@ function detail(id, signal) {
       { label: "Outcome", cell: result },
       { label: "Attempts", class: "number", cell: (run) => count(run.attempts) },
       { label: "Started, ended", cell: (run) => twoLines(timestamp(run.started), timestamp(run.ended)) },
+      { label: "Duration", class: "number", cell: took },
       { label: "Host", cell: (run) => run.host && text(run.host) },
     ]);
-    const title = h("div", "row", h("h2", "", name(id)), muted(plural(job.run_count, "run")), condition(job));
+    const title = h("div", "row", h("h2", "", name(id)), muted(plural(job.run_count, "run")), jobCondition(job));
     update(body, title, card("Latest runs", rows));
   };
   const { problem } = refreshing(signal, load, { body });
-  return h("div", "stack group", pageHeader("Job", h("a", { href: href("jobs") }, "All jobs")), problem, body);
+  const callers = h("a", { href: href("locks", { prefix: id }) }, "Callers");
+  return h("div", "stack group", pageHeader("Job", callers, h("a", { href: href("jobs") }, "All jobs")), problem, body);
 }

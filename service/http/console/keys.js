@@ -166,7 +166,7 @@ class KeyPanel {
       ["Modified", `revision ${item.modRevision}`],
       ["Created", `revision ${item.createRevision}`],
       ["Lease", item.lease && h("a", { class: "mono", href: href("sessions", { id: item.lease }) }, item.lease)],
-      ["Expires", item.hasTtl ? "when its TTL ends" : null],
+      ["Expires", item.expires && h("span", "", "about ", timestamp(item.expires))],
     ]);
     update(this.#content, valueBlock(item.value, "Value"), details);
   }

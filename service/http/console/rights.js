@@ -71,6 +71,12 @@ export function allowed(right, prefix) {
   return parts;
 }
 
+/**
+ * The parts of a prefix in which the user can list locks, jobs and groups.
+ * @param {Bytes} prefix
+ */
+export const listableLocks = (prefix) => allowed("lock", prefix).filter((range) => isPrefix(range) || isSingle(range));
+
 /** @param {Bytes} key */
 export const mayWrite = (key) => allowed("write", key)[0]?.from === key;
 

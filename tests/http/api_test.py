@@ -20,7 +20,7 @@ from harness import STEADY, TIERS, Cluster, Member, eventually, timing
 
 JSON = {"Accept": "application/json"}
 cluster = Cluster(flags=[*STEADY, "--http-hosts", "Coord.Example", "--max-prefix-keys", "full/=1"])
-document = {}
+published, document = {}, {}  # as served, and with closed objects
 used = set()
 
 
@@ -28,19 +28,32 @@ def setUpModule():
     unittest.addModuleCleanup(cluster.close)
     cluster.start()
     cluster.await_discoverable()
-    document.update(cluster.members[0].request("GET", "/v1/openapi.json").json())
+    for each in published, document:
+        each.update(cluster.members[0].request("GET", "/v1/openapi.json").json())
+    # Clients must accept new fields, but this release must document all that it sends.
+    for node in list(nodes(document)):
+        if "properties" in node:
+            node.setdefault("additionalProperties", False)
+        if "anyOf" in node:
+            node["oneOf"] = node.pop("anyOf")
 
 
-def resolved(node):
-    return resolver().resolve(node["$ref"])[1] if "$ref" in node else node
+def nodes(tree):
+    """Yields all objects of a JSON value."""
+    if isinstance(tree, dict):
+        yield tree
+        tree = list(tree.values())
+    if isinstance(tree, list):
+        for child in tree:
+            yield from nodes(child)
 
 
-def resolver():
-    return jsonschema.RefResolver.from_schema(document)
+def resolved(node, root=document):
+    return jsonschema.RefResolver.from_schema(root).resolve(node["$ref"])[1] if "$ref" in node else node
 
 
-def conforms(value, schema):
-    jsonschema.Draft202012Validator(schema, resolver=resolver()).validate(value)
+def conforms(value, schema, root=document):
+    jsonschema.Draft202012Validator(schema, resolver=jsonschema.RefResolver.from_schema(root)).validate(value)
 
 
 def template_of(path):
@@ -66,6 +79,9 @@ def call(method, target, body=None, headers=None, status=200, member=None):
     if not kind.endswith("json"):
         return response
     conforms(response.json(), content["schema"])
+    if status < 400:  # open objects must not make a `oneOf` ambiguous
+        served = published["paths"][template][method.lower()]["responses"][str(status)]
+        conforms(response.json(), resolved(served, published)["content"][kind]["schema"], published)
     return response.json()
 
 
@@ -91,6 +107,36 @@ class Case(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         call.member = cluster.follower()
+
+
+class Generators(unittest.TestCase):
+    def test_integers_have_64_bits(self):
+        for node in nodes(published):
+            if "integer" in node.get("type", ()):
+                self.assertEqual(node.get("format"), "int64", node)
+
+    def test_each_operation_has_one_tag(self):
+        for node in nodes(published):
+            if "operationId" in node:
+                self.assertIn(node.get("tags"), [[tag["name"]] for tag in published["tags"]], node["operationId"])
+
+    def test_no_parameter_is_in_both_the_path_and_the_query(self):
+        """A generator may keep only the latter, and leave the placeholder in the path."""
+        for node in nodes(published["paths"]):
+            names = [resolved(each)["name"] for each in node.get("parameters", [])]
+            self.assertCountEqual(names, set(names))
+
+    def test_responses_name_their_fields_and_may_gain_more(self):
+        pending = [node["responses"] for node in nodes(published) if "responses" in node]
+        pending.append(published["components"]["schemas"]["WatchMessage"])
+        seen = {"#/components/schemas/Bytes"}  # an encoding, which requests use too
+        while pending:
+            for node in nodes(pending.pop()):
+                self.assertIsNot(node.get("additionalProperties"), False, node)
+                self.assertNotIn("patternProperties", node)
+                if "$ref" in node and node["$ref"] not in seen:
+                    seen.add(node["$ref"])
+                    pending.append(resolved(node, published))
 
 
 class Keys(Case):
@@ -596,7 +642,7 @@ class Operations(Case):
     def test_upgrade(self):
         self.assertTrue(call("POST", "/v1/upgrade/hold")["upgrade_held"])
         self.assertFalse(call("DELETE", "/v1/upgrade/hold")["upgrade_held"])
-        self.assertEqual(call("POST", "/v1/upgrade/finish")["oldest_version"], "0.6")
+        self.assertEqual(call("POST", "/v1/upgrade/finish")["oldest_version"], "0.7")
 
     def test_events(self):
         self.assertIn("leader", [event["kind"] for event in call("GET", "/v1/events?since=1h")["events"]])

@@ -19,6 +19,10 @@ def table(head: str, rows: Iterable[Iterable[str]]) -> str:
     return "\n".join(f"| {line} |" for line in (head, re.sub(r"\w+", "---", head), *lines)) if lines else ""
 
 
+def choices(schema: Json) -> list[Json]:
+    return [*schema.get("oneOf", []), *schema.get("anyOf", [])]
+
+
 def type_of(schema: Json) -> str:
     if name := schema.get("$ref", "").rpartition("/")[2]:
         return f"[{name}](#{name})"
@@ -26,17 +30,17 @@ def type_of(schema: Json) -> str:
         return f"list of {type_of(schema['items'])}"
     if values := [schema["const"]] if "const" in schema else schema.get("enum"):
         return ", ".join(f"`{json.dumps(value)}`" for value in values)
-    kinds = schema.get("type") or [type_of(each) for each in schema.get("oneOf", [])] or "any"
+    kinds = schema.get("type") or [type_of(each) for each in choices(schema)] or "any"
     return kinds if isinstance(kinds, str) else " or ".join(dict.fromkeys(kinds))
 
 
 def fields(schema: Json, path: str = "") -> Iterator[tuple[str, str, str]]:
     """Includes those of nested objects that have no name of their own."""
-    for name, field in (schema.get("properties", {}) | schema.get("patternProperties", {})).items():
+    for name, field in schema.get("properties", {}).items():
         inner = f"{path}.{name}".lstrip(".")
         yield f"`{inner}`", type_of(field) + ", required" * (name in schema.get("required", [])), described(field)
         yield from fields(field, inner)
-    forms = [rows for choice in schema.get("oneOf", []) if (rows := list(fields(choice, path)))]
+    forms = [rows for choice in choices(schema) if (rows := list(fields(choice, path)))]
     for number, rows in enumerate(forms, 1):
         if len(forms) > 1:
             yield f"**form {number}**", "", ""

@@ -43,7 +43,7 @@ func ExampleClient_RunOnce() {
 		ran, err := client.RunOnce(ctx, "invoices", func(ctx context.Context, run *coord.Run) error {
 			_, err := client.Put(ctx, "invoices/2027-01", []byte(run.Key()), coord.Guard(run))
 			return err
-		}, coord.RunID("2027-01"))
+		}, coord.RunID("2027-01"), coord.Wait(4*time.Hour), coord.MaxTime(time.Hour))
 		fmt.Println("ran:", ran)
 		return err
 	})

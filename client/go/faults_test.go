@@ -276,6 +276,21 @@ func TestRotatedFiles_CostNoCall(t *testing.T) {
 	matches(t, failure(byToken.Get(ctx, "a")), nil)
 }
 
+// Not parallel, because it sets variables.
+func TestWatch_OutlastsALatePasswordFile(t *testing.T) {
+	slow(t)
+	folder := t.TempDir()
+	file := write(folder, "password", "first")
+	t.Setenv("COORDCTL_ENDPOINTS", startMember(t, "--first-admin", "root", "--first-admin-password-file", file))
+	t.Setenv("COORDCTL_USER", "root")
+	t.Setenv("COORDCTL_PASSWORD_FILE", file)
+	watcher := must(connect(t, coord.Config{}).Watch(ctx, coord.Prefix("a")))
+	coordctl(t, "", "user", "passwd", "root", "--new-password-file", write(folder, "next", "second"))
+	must(connect(t, coord.Config{User: "root", Password: "second"}).Put(ctx, "a", nil))
+	defer time.AfterFunc(2*time.Second, func() { write(folder, "password", "second") }).Stop()
+	matches(t, failure(watcher.Next()), nil)
+}
+
 func TestInterimResponse_OfAProxy_IsNotTheStartOfTheResponse(t *testing.T) {
 	t.Parallel()
 	for name, pause := range map[string]time.Duration{"prompt": 0, "slow": 3 * time.Second} {

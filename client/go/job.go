@@ -50,9 +50,13 @@ func ExpectEvery(period time.Duration) LockOption {
 // NoRetry allows the run no second attempt. After a failed one, its callers get ErrRunFailed.
 func NoRetry() LockOption { return func(c *claim) { c.more["no_retry"] = true } }
 
+// MaxTime ends the context of RunOnce's work after this time. The lock stays held until the work
+// returns. The attempt has then failed, and the error matches ErrDeadlineExceeded.
+func MaxTime(limit time.Duration) LockOption { return func(c *claim) { c.maxTime = &limit } }
+
 // RunOnce calls work unless the job's run is done, and waits while another caller attempts it. It
-// needs RunID or Window, and also takes Wait, TTL and Delay. The error is nil only if the run is
-// done, and ran reports whether by this call.
+// needs RunID or Window, and also takes Wait, MaxTime, TTL and Delay. The error is nil only if the
+// run is done, and ran reports whether by this call.
 //
 // An error or a panic of the work fails the attempt, and reaches the caller. The work's context ends
 // with ctx and at a loss. The work must then return, and even nil does not make the run done.
@@ -66,12 +70,10 @@ func (c *Client) RunOnce(ctx context.Context, name string, work func(context.Con
 	} else if err != nil {
 		return false, err
 	}
-	run, working := &Run{lock, call.run}, lock.Context()
+	run := &Run{lock, call.run}
 	finish := func(failure error) error { return lock.end(func() *Error { return run.report(ctx, failure) }) }
 	defer finish(errors.New("the work has panicked, or ended its goroutine")) // only the first call counts
-	if working.Err() == nil {
-		err = work(working, run)
-	}
+	err = run.perform(ctx, work)
 	if err == nil && ctx.Err() != nil {
 		err = contextError(ctx, nil)
 	}
@@ -82,6 +84,33 @@ func (c *Client) RunOnce(ctx context.Context, name string, work func(context.Con
 		return false, &shutdownError{err, recorded}
 	}
 	return false, err
+}
+
+// perform calls the work within its MaxTime.
+func (r *Run) perform(caller context.Context, work func(context.Context, *Run) error) (err error) {
+	working, limit := r.lock.Context(), r.lock.claim.maxTime
+	if limit != nil {
+		limited, cancel := context.WithTimeout(r.lock.ctx, *limit)
+		defer cancel()
+		working = holdContext{limited, r.lock.session, r.lock.hold}
+	}
+	if working.Err() == nil {
+		err = work(working, r)
+	}
+	if limit == nil || working.Err() != context.DeadlineExceeded || caller.Err() != nil {
+		return err
+	}
+	late := newError(ErrDeadlineExceeded, "the attempt at the job %q took more than %v", r.lock.claim.names[0], *limit)
+	if late.cause = context.DeadlineExceeded; err != nil {
+		return &shutdownError{err, late}
+	}
+	return late
+}
+
+// impliesNoWork reports whether a caller that gets this code would assume that its work has not run.
+func impliesNoWork(code Code) bool {
+	return code == ErrUnauthenticated || code == ErrPermissionDenied || code == ErrOverloaded ||
+		code == ErrQuotaExceeded || code == ErrStorageFull
 }
 
 // The report has no number, so that a repetition gets its result after the session has ended. An
@@ -95,19 +124,26 @@ func (r *Run) report(caller context.Context, failure error) *Error {
 	}
 	for began, outcome := time.Now(), NotApplied; ; {
 		ctx, cancel := context.WithTimeout(c.background, c.config.Timeout)
-		err := c.send(ctx, &request{method: http.MethodPut, path: "jobs/", query: query, urgent: true}, nil)
+		put := &request{method: http.MethodPut, path: "jobs/", query: query, urgent: true}
+		err := c.send(ctx, put, nil)
 		if cancel(); err == nil {
 			c.pool.put(s)
 			return nil
+		} else if failure != nil && put.repeated {
+			outcome = Unknown // a recorded failure is refused too, once the next attempt has begun
 		} else if err.Code.isVerdict() {
 			outcome, err.cause = NotApplied, ErrLockLost
 		} else if err.Outcome != NotApplied {
 			outcome = Unknown
 		}
-		overdue := wanted.wait != nil && time.Since(began) > *wanted.wait && time.Since(began) > s.ttl
+		// Without a login the session expires, unlike in an outage.
+		overdue := time.Since(began) > s.ttl && (err.Code == ErrUnauthenticated || (wanted.wait != nil && time.Since(began) > *wanted.wait))
 		if failure != nil || overdue || !c.mayPass(err) || !sleep(caller, retryPause) {
 			c.pool.withdraw(s, wanted)
-			err.Outcome, err.Message = outcome, fmt.Sprintf("cannot record the outcome of the job %q: %s", wanted.names[0], err.Message)
+			if failure == nil && impliesNoWork(err.Code) {
+				err.Code, err.cause = ErrLockNotHeld, ErrLockLost
+			}
+			err.Outcome, err.Message = outcome, fmt.Sprintf("cannot record the outcome of the job %q, whose work has run: %s", wanted.names[0], err.Message)
 			return err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"runtime"
 	"testing"
 	"time"
@@ -79,6 +80,44 @@ func TestRunOnce_ReportOutlastsItsResponseAndItsSession(t *testing.T) {
 	}))
 	equal(t, must(client.RunOnce(ctx, "job-reported", succeed, coord.RunID("a"))), true)
 	equal(t, latestRun(client, "job-reported"), "done 1")
+}
+
+func TestRunOnce_WorkPastItsMaxTimeFails_AndKeepsTheLockUntilItReturns(t *testing.T) {
+	t.Parallel()
+	client, id := connect(t, coord.Config{}), coord.RunID("a")
+	for _, result := range []error{nil, errors.New("stopped")} {
+		_, err := client.RunOnce(ctx, "job-slow", func(working context.Context, run *coord.Run) error {
+			<-working.Done()
+			matches(t, failure(client.RunOnce(ctx, "job-slow", nil, id, coord.Wait(0))), coord.ErrLockBusy)
+			return result
+		}, id, coord.MaxTime(50*time.Millisecond))
+		matches(t, err, coord.ErrDeadlineExceeded, context.DeadlineExceeded)
+	}
+	equal(t, latestRun(client, "job-slow"), "failed 2")
+	equal(t, must(client.RunOnce(ctx, "job-slow", succeed, id, coord.MaxTime(time.Hour))), true)
+	matches(t, failure(client.RunOnce(ctx, "job-slow", nil, id, coord.MaxTime(60))), coord.ErrInvalidArgument)
+	matches(t, failure(client.Lock(ctx, "job-slow", coord.MaxTime(time.Hour))), coord.ErrInvalidArgument)
+}
+
+func TestRunOnce_RepeatedReportOfAFailureIsNoLoss(t *testing.T) {
+	t.Parallel()
+	proxy, other, declined := startProxy(t, shared), connect(t, coord.Config{}), errors.New("declined")
+	client := connect(t, coord.Config{Endpoints: proxy.address})
+	proxy.inject("PUT /v1/jobs", inTurn(func(_ http.ResponseWriter, r *http.Request, forward http.Handler) {
+		forward.ServeHTTP(httptest.NewRecorder(), r)
+		other.RunOnce(ctx, "job-repeated", succeed, coord.RunID("a"))
+		panic(http.ErrAbortHandler)
+	}))
+	_, err := client.RunOnce(ctx, "job-repeated", func(context.Context, *coord.Run) error { return declined }, coord.RunID("a"))
+	equal(t, err, declined)
+}
+
+func TestRunOnce_RefusedReportIsALoss(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, shared)
+	proxy.inject("PUT /v1/jobs", refuse(401, "unauthenticated"))
+	client := connect(t, coord.Config{Endpoints: proxy.address})
+	matches(t, failure(client.RunOnce(ctx, "job-refused", succeed, coord.RunID("a"))), coord.ErrLockLost, coord.ErrLockNotHeld)
 }
 
 func TestRunOnce_IsUnsupportedAtAnOlderMember(t *testing.T) {

@@ -28,8 +28,9 @@ type claim struct {
 
 	onError      func(error)
 	returnWithin time.Duration
-	worker       *worker  // of a group
-	job          *jobCall // of RunOnce
+	worker       *worker        // of a group
+	job          *jobCall       // of RunOnce
+	maxTime      *time.Duration // of RunOnce; nil: no limit
 }
 
 // Wait limits the wait, after which the call fails with ErrLockBusy. With 0 it does not wait.
@@ -115,6 +116,9 @@ func (c *claim) apply(client *Client, options []LockOption) error {
 	}
 	if id, window := c.more["id"], c.more["window"]; c.job != nil && ((id == nil) == (window == nil) || id == blob("") || window == "0ms") {
 		return newError(ErrInvalidArgument, "RunOnce needs either a RunID that is not empty, or a Window with a unit, as in time.Hour")
+	}
+	if c.maxTime != nil && (c.job == nil || *c.maxTime < time.Millisecond) {
+		return newError(ErrInvalidArgument, "MaxTime is only for RunOnce, must be positive and needs a unit, as in time.Hour")
 	}
 	if c.returnWithin != 0 {
 		if c.returnWithin < time.Millisecond || c.more["id"] == nil {

@@ -46,6 +46,7 @@ type request struct {
 	target   *target
 	sent     time.Duration // by uptime
 	revision uint64        // the header Coord-Revision
+	repeated bool          // an earlier one may have been applied
 }
 
 // An answer is the end of an attempt, or its timeout.
@@ -87,6 +88,7 @@ func (c *Client) sendUntil(ctx, attempts context.Context, r *request, result any
 	inDoubt := false // an attempt may have been applied
 	began, timeouts, backoff, late := uptime(), 0, backoffMin, make(chan answer, 1)
 	for ctx.Err() == nil {
+		r.repeated = inDoubt
 		err := c.accept(r, c.attempt(ctx, attempts, r, timeouts, late), result)
 		if err == nil {
 			return nil

@@ -3,13 +3,15 @@
 import asyncio
 import contextlib
 import json
+import os
 import threading
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import python_test
-from harness import eventually, slow
+from harness import STEADY, Cluster, eventually, slow
 from python_test import AWKWARD, Test, break_lock, coord, setUpModule, waiters  # noqa: F401
 
 
@@ -53,6 +55,32 @@ class Blocking(JobTest):
             self.call(lambda run: run.stop.set())
         with self.fails("runFailed"):
             self.call(retry=False)
+
+    def test_work_past_its_max_time_keeps_the_lock_and_fails(self):
+        def work(run):
+            if run.stop.wait(60):
+                self.client.put("saved", "", guard=run)
+        with self.fails("deadlineExceeded"):
+            self.call(work, max_time=0.05)
+        self.assertEqual((self.client.count("saved"), self.latest()), (1, ("failed", 1)))
+        with self.fails("invalidArgument"):
+            self.call(max_time=0)
+        self.assertTrue(self.call(max_time=3600))
+
+    @slow
+    def test_refused_report_is_a_loss(self):
+        cluster = self.enterContext(Cluster(1, STEADY))
+        for name in "old", "new":
+            (cluster.directory / name).write_text(name)
+        old, new = str(cluster.directory / "old"), str(cluster.directory / "new")
+        login = {"COORDCTL_USER": "root", "COORDCTL_PASSWORD_FILE": old}
+        cluster.coordctl("user", "add", "root", "--role", "admin", "--new-password-file", old)
+        cluster.coordctl("auth", "enable", environment=login)
+
+        def work(_):
+            cluster.coordctl("user", "passwd", "root", "--new-password-file", new, environment=login)
+        with mock.patch.dict(os.environ, login), coord.Client(cluster.endpoints) as client:
+            self.assertRaisesRegex(coord.LockLost, "whose work has run", self.call, work, client, ttl=10)
 
     def test_work_that_would_not_run_is_refused(self):
         async def coroutine(_):
@@ -133,6 +161,19 @@ class Async(JobTest, unittest.IsolatedAsyncioTestCase):
         call.cancel()
         await asyncio.wait([call])
         self.assertEqual((self.client.count("saved"), self.latest()), (1, ("failed", 1)))
+
+    async def test_max_time_cancels_the_work_and_outlasts_its_thread(self):
+        def in_thread(run):
+            eventually("it must stop", run.stop.is_set)
+            time.sleep(0.1)  # as above
+            self.client.put("saved", "", guard=run)
+
+        async def blocks_the_loop(run):
+            eventually("it must stop", run.stop.is_set)
+        for work in lambda _: asyncio.sleep(600), blocks_the_loop, lambda run: asyncio.to_thread(in_thread, run):
+            with self.fails("deadlineExceeded"):
+                await self.call(work, self.caller, max_time=0.3)
+        self.assertEqual((self.client.count("saved"), self.latest()), (1, ("failed", 3)))
 
     async def test_loss_cancels_the_work(self):
         async def work(run):

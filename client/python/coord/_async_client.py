@@ -217,10 +217,11 @@ class AsyncClient(BaseClient):
 
     async def run_once(self, name: Data, work: Callable[[_jobs.AsyncRun], Awaitable[object]], *, id: Data | None = None,
                        window: float | None = None, expect_every: float | None = None, retry: bool = True,
-                       ttl: float = 10, wait: float | None = None, delay: float = 0) -> bool:
-        """Like Client.run_once(). The work is a task, which a loss cancels. Cancelled work is never done."""
+                       ttl: float = 10, wait: float | None = None, delay: float = 0,
+                       max_time: float | None = None) -> bool:
+        """Like Client.run_once(). The work is a task, which a loss or `max_time` cancels. It is then never done."""
         call = _jobs.JobCall(name, id=id, window=window, expect_every=expect_every, retry=retry, ttl=ttl, wait=wait,
-                             delay=delay)
+                             delay=delay, max_time=max_time)
         return await _jobs.run_once_async(self._engines, call, work)
 
     def view(self, prefix: Data, *, wait: float | None = None) -> AsyncView:

@@ -231,7 +231,7 @@ class Client(BaseClient):
 
     def run_once(self, name: Data, work: Callable[[_jobs.Run], object], *, id: Data | None = None,
                  window: float | None = None, expect_every: float | None = None, retry: bool = True, ttl: float = 10,
-                 wait: float | None = None, delay: float = 0) -> bool:
+                 wait: float | None = None, delay: float = 0, max_time: float | None = None) -> bool:
         """Calls `work` in this thread unless the job's run is done, and waits while another caller attempts it.
 
         It returns only if the run is done: True if by this call. An exception of the work fails the attempt, and
@@ -239,9 +239,12 @@ class Client(BaseClient):
 
         `id` names the run. With `window` instead, it is the latest run if that began within so many seconds. Without
         `retry` it gets no second attempt. The job is overdue if no run is done for `expect_every`.
+
+        After `max_time` seconds `stop` is set. The lock stays held until the work ends. The attempt has then failed,
+        and the call raises an Error with the code "deadlineExceeded".
         """
         call = _jobs.JobCall(name, id=id, window=window, expect_every=expect_every, retry=retry, ttl=ttl, wait=wait,
-                             delay=delay)
+                             delay=delay, max_time=max_time)
         return _jobs.run_once(self._engines, call, work)
 
     def view(self, prefix: Data, *, wait: float | None = None) -> View:

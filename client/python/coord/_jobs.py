@@ -4,8 +4,9 @@ import asyncio
 import contextlib
 import inspect
 import math
+import os
 import threading
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Literal
@@ -27,6 +28,8 @@ from ._trouble import reason_of
 from ._values import Data, Json, read_key, to_bytes, to_duration, to_json, to_text
 
 _RUNS_PER_PAGE_MAX = 256
+# After these errors, a caller would assume that its work has not run.
+_REFUSALS = frozenset({"unauthenticated", "permissionDenied", "overloaded", "quotaExceeded", "storageFull"})
 
 
 @dataclass(frozen=True)
@@ -61,14 +64,17 @@ class JobInfo:
 
 class JobCall(_holds.Hold):
     def __init__(self, name: Data, *, id: Data | None, window: float | None, expect_every: float | None, retry: bool,
-                 ttl: float, wait: float | None, delay: float) -> None:
+                 ttl: float, wait: float | None, delay: float, max_time: float | None) -> None:
         if (id is None) == (window is None) or not (id or window):
             raise invalid("a job needs either an id that is not empty or a window")
+        if max_time is not None and not max_time > 0:
+            raise invalid(f"max_time must be None or a number of seconds above 0, not {max_time}")
         durations = {"window": window, "expect_every": expect_every, "delay": delay or None}
         arguments: Json = {field: to_duration(value) for field, value in durations.items() if value is not None}
         arguments |= {"name": to_json(name), "no_retry": not retry} | ({"id": to_json(id)} if id else {})
         super().__init__(_holds.Terms("lock", [to_bytes(name)], ttl, wait, arguments))
         self.run: RunInfo | None = None  # from the latest response; its id keeps later requests with that run
+        self.max_time, self.timed_out = max_time, False
         self._began = now()
 
     def __str__(self) -> str:
@@ -133,7 +139,8 @@ def run_once(engines: Engines, call: JobCall, work: Callable[[Run], object]) -> 
         if not call.has_turn(acquired):
             return False
         (run := Run(call)).stop = stop
-        _check_complete(run, work(run))
+        with _time_limit(engines, call):
+            _check_complete(run, work(run))
     except BaseException as failure:
         stop.set()
         with contextlib.suppress(Error):
@@ -150,7 +157,7 @@ async def run_once_async(engines: Engines, call: JobCall, work: Callable[[AsyncR
         await until_set((acquired := engines.submit(_holds.acquire, call)).done)
         if not call.has_turn(acquired):
             return False
-        await _perform(call, work)
+        await _perform(engines, call, work)
     except GeneratorExit:  # the event loop was closed
         raise
     except BaseException as failure:
@@ -162,7 +169,7 @@ async def run_once_async(engines: Engines, call: JobCall, work: Callable[[AsyncR
     return True
 
 
-async def _perform(call: JobCall, work: Callable[[AsyncRun], Awaitable[object]]) -> None:
+async def _perform(engines: Engines, call: JobCall, work: Callable[[AsyncRun], Awaitable[object]]) -> None:
     """Runs the work in a task, and returns when its calls in executors have ended too."""
     async def perform() -> None:
         track_calls()
@@ -183,10 +190,11 @@ async def _perform(call: JobCall, work: Callable[[AsyncRun], Awaitable[object]])
         return caller is not None and caller.cancelling() > cancellations
     caller, run = asyncio.current_task(), AsyncRun(call)
     cancellations = caller.cancelling() if caller else 0
-    run.stop, call.on_loss = _holds.AsyncAlarm(call, is_cancelled), on_this_loop(interrupt)
+    run.stop = _holds.AsyncAlarm(call, lambda: call.timed_out or is_cancelled())
+    call.on_loss = on_this_loop(interrupt)
     task = asyncio.create_task(perform())
     try:
-        with contextlib.closing(_holds.DeadlineTimer(call)):
+        with contextlib.closing(_holds.DeadlineTimer(call)), _time_limit(engines, call):
             await task
     except asyncio.CancelledError:
         if call.loss is None:  # otherwise _finish() raises that
@@ -196,6 +204,32 @@ async def _perform(call: JobCall, work: Callable[[AsyncRun], Awaitable[object]])
             raise
     if is_cancelled():  # also if the work has caught the cancellation
         raise asyncio.CancelledError
+
+
+@contextlib.contextmanager
+def _time_limit(engines: Engines, call: JobCall) -> Iterator[None]:
+    """Stops the work after its max_time as a loss does, but keeps the lock. The timer runs on the I/O thread."""
+    async def expire(_: Core, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+        call.timed_out = True
+        call.on_loss()
+
+    def check(cause: BaseException | None) -> None:
+        if call.timed_out and call.loss is None:
+            raise Error("deadlineExceeded", f"the {call} took more than {call.max_time} s") from cause
+    timer = None
+    if call.max_time is not None:
+        with contextlib.suppress(Error):  # closing the client stops the work too
+            timer = engines.submit(expire, call.max_time)
+    try:
+        yield
+    except (Exception, asyncio.CancelledError) as failure:
+        check(failure)
+        raise
+    finally:
+        if timer and call.pid == os.getpid():
+            timer.cancel()
+    check(None)
 
 
 def _check_work(work: object) -> None:
@@ -239,10 +273,13 @@ async def _finish(core: Core, call: JobCall, reason: str | None) -> None:
             await core.cluster.call(report, core.sessions.lanes.claims)
             call.standing = False
         except Error as error:
-            if reason is not None or now() >= until or not core.cluster.may_pass(error):
+            # Without a login the session expires, unlike in an outage.
+            expired = error.code == "unauthenticated" and not call.session.alive()
+            if reason is not None or expired or now() >= until or not core.cluster.may_pass(error):
                 core.sessions.leave(call)
-                raise make_error("lockNotHeld" if error.code in VERDICTS else error.code,
-                                 f"cannot record the {call}: {error.message}", error.outcome, 0) from None
+                raise make_error("lockNotHeld" if error.code in VERDICTS | _REFUSALS else error.code,
+                                 f"cannot record the {call}, whose work has run: {error.message}",
+                                 error.outcome, 0) from None
             in_doubt = report.in_doubt
             await asyncio.sleep(pause_after(error))
     core.sessions.leave(call)

@@ -3,9 +3,11 @@
 A release's replay-log encodes and applies each command. Its answers supply valid tokens and revisions for the next.
 """
 
+import itertools
 import random
 import re
 import subprocess
+from datetime import datetime, timedelta
 
 KEYS = b"a", b"ab", b"abc", b"b", b"c", b"z"
 VALUES = b"", b"0", b"1", b"7", b"word", b"0" * 511 + b"2", b"0" * 512 + b"3"  # around the inline limit
@@ -13,6 +15,7 @@ PATHS = b"/a", b"/a", b"/b", b"/b", b"/c", b"/a/x", b"/a/y", b"/b/x", b"/c/x", b
 IDS = (b"digest", b"ann:hash"), (b"ip", b"127.0.0.1"), (b"x509", b"CN=ann")
 OPEN = dict(permissions=31, scheme=b"world", id=b"anyone")
 SECRET = b"s" * 32
+IDENTITIES = b"spiffe://example.org/app", b"https://issuer.example#app", b"issuer#two words"
 TREE_SESSIONS = 11, 12
 GROUPS = {b"a": 2, b"g": 7, b"registry": 0}  # with their usual numbers of shards
 
@@ -24,7 +27,7 @@ def text(value):
     if isinstance(value, list):
         return "[" + ",".join(map(text, value)) + "]"
     if isinstance(value, bytes):
-        return f'"{value.decode()}"'
+        return f'0x"{value.hex()}"' if b"\0" in value else f'"{value.decode()}"'
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
@@ -34,7 +37,11 @@ def record(binaries, level, log):
                           text=True, bufsize=1) as replay:
         generator = Generator(replay, seed=level)
         for generator.level in range(1, level + 1):
-            generator.fill_level(200 if generator.level < level else 2500 if level < 5 else 4000)
+            generator.fill_level(200 if generator.level < level else 2500 if level < 5 else 4000 if level < 7 else 6000)
+        if level >= 7:
+            generator.loans()
+            generator.large_jobs()
+            generator.large_expiry()
         if level >= 5:
             generator.large_groups()
         generator.large_deletes()
@@ -51,6 +58,7 @@ class Generator(random.Random):
         self.users = [None]  # the senders of the next commands
         self.holds = [(dict(name=b"l"), 1, 1)]  # lock, lease and token of each grant
         self.shard_tokens = {name: [1] for name in GROUPS}  # the revisions in which a group may have granted shards
+        self.attempts = [(b"j", 1, b"v1", 1)]  # job, lease, run and token of each
         self.sequences = {}  # the last one of each session
 
     def fill_level(self, steps):
@@ -59,12 +67,13 @@ class Generator(random.Random):
         subjects += self.since(4, [self.tree] * 3 + [self.family]) or []
         subjects += self.since(5, [self.groups] * 5) or []
         subjects += self.since(6, [self.worker_ids] * 3 + [self.tree_users]) or []
+        subjects += self.since(7, [self.jobs] * 5 + [self.expiring] * 3 + [self.failures]) or []
         for _ in range(steps * 3 // 4):
             self.choice(subjects)()
         if self.level >= 3:
             self.enable_access_control()
             for _ in range(steps // 4):
-                self.choice(subjects + [self.accounts] * 5)()
+                self.choice(subjects + [self.accounts] * 5 + (self.since(7, [self.identities] * 2) or []))()
             self.users = [b"root"]
             self.change(disable="void")
             self.users = [None]
@@ -170,6 +179,26 @@ class Generator(random.Random):
                 guard=self.maybe(dict(lock=lock, token=token), 8))
         self.send(writes=self.some(write, 1, 2))
 
+    def expiring(self):
+        """TTLs on the keys that keys() overwrites and deletes, and on a counter."""
+        def operation():
+            increment = dict(key=self.pick(b"n", self.key()), by=1, lease=self.maybe(self.lease(), 20))
+            inner = self.one_of(put=self.put(), increment=increment, get=self.maybe(self.get(), 20))
+            return dict(expiring=dict(operation=inner, ttlMs=self.maybe(2**62, 30) or self.pick(0, 1, 5, 50, 60_000),
+                                      keepLease=self.maybe(one_in=3 if "increment" in inner else 20)))
+        write = dict(txn=dict(then=[*self.some(operation, 1, 2), dict(get=self.get())]))
+        self.send(writes=[write | (self.numbered(self.lease()) if self.maybe(one_in=4) else {})], tag=self.maybe(7))
+
+    def large_expiry(self):
+        """More due keys than one entry deletes. Once they are a second late, writes with a TTL delete some too."""
+        def put(number):
+            return dict(expiring=dict(operation=dict(put=dict(key=b"due/%d" % number)), ttlMs=100))
+        self.send(writes=[dict(txn=dict(then=[put(100 * i + j) for j in range(100)])) for i in range(9)])
+        for number in range(900, 908):
+            self.clock_ms += 400
+            self.write(txn=dict(then=[put(number)]))
+            self.send(advanceLocks="void")
+
     def large_deletes(self):
         """A range and a lease with too many keys for one entry, and writes between their batches."""
         count, limit = (10_100, None) if self.level == 3 else (300, 20_000)
@@ -234,6 +263,49 @@ class Generator(random.Random):
         if self.since(4, self.maybe(one_in=3)):
             self.send(advanceLocks="void")
 
+    # Jobs
+
+    def call_job(self):
+        """The job "l" shares its lock with acquire()."""
+        name, lease, run = self.pick(b"j", b"j", b"k", b"k", b"l"), self.lease(), b"v%d" % self.randrange(8)
+        which = self.maybe(dict(id=self.pick(b"", b"x" * 257)), 30) or self.pick(
+            dict(id=run), dict(id=run), dict(id=b"v%d" % (len(self.lines) // 50)),
+            dict(windowMs=self.pick(5, 200, 60_000), elapsedMs=self.maybe(50), resume=self.maybe(run, 4)))
+        call = dict(which, expectEveryMs=self.maybe(self.pick(0, 1000), 4), noRetry=self.maybe(one_in=6),
+                    wait=self.maybe(one_in=3), delayMs=lease % 3 * 3)
+        stamp_ms = self.clock_ms + self.offset_ms
+        answer = self.send(stampMs=stamp_ms, writes=[dict(
+            job=dict(name=name, lease=lease, call=call), **(self.numbered(lease) if self.maybe(one_in=4) else {}))])
+        if found := re.search(r"token=(\d+)", answer):
+            time = datetime(1970, 1, 1) + timedelta(milliseconds=stamp_ms)
+            run = which.get("resume") or which.get("id") or f"{time.isoformat(timespec='milliseconds')}Z".encode()
+            self.attempts.append((name, lease, run, int(found[1])))
+            self.holds.append((dict(name=name), lease, int(found[1])))
+
+    def jobs(self):
+        self.call_job()
+        name, lease, run, token = self.attempts[self.pick(-1, -1, -1, -2) % len(self.attempts)]
+        finish = dict(id=run, token=token, done=self.maybe(), reason=self.pick(None, b"why", ("☃" * 90).encode()))
+        if self.maybe():
+            self.write(job=dict(name=name, lease=self.maybe(self.lease(), 10) or lease, finish=finish))
+        if self.maybe(one_in=4):
+            self.write(job=dict(name=name, **self.one_of(forgetRun=run, forgetJob=self.maybe("void"))))
+
+    def large_jobs(self):
+        """More runs than a job remembers, and more waiters of a finished run than one entry dismisses."""
+        def call(lease, run):
+            return dict(job=dict(name=b"busy", lease=lease, call=dict(id=run, wait=True)))
+        first, leases = 2000, range(2000, 2300)
+        release = dict(lockRelease=dict(lock=dict(name=b"busy"), lease=first))
+        self.send(writes=[dict(leaseGrant=dict(id=lease, ttlMs=1000)) for lease in leases])
+        self.send(writes=[write for i in range(1010) for write in (call(first, b"%d" % i), release)])
+        answer = self.send(writes=[call(lease, b"last") for lease in leases])
+        token = int(re.search(r"token=(\d+)", answer)[1])
+        self.write(job=dict(name=b"busy", lease=first, finish=dict(id=b"last", token=token, done=True)))
+        for _ in range(3):
+            self.send(writes=[call(first, b"next")])
+            self.send(advanceLocks="void")
+
     # Groups
 
     def groups(self):
@@ -270,6 +342,61 @@ class Generator(random.Random):
         else:  # one of these is likely to be the hold
             self.send(writes=[dict(group=dict(name=name, lease=owner, mark=dict(mark, token=token)))
                               for owner in range(1, 6) for token in tokens[-2:]])
+
+    def failures(self):
+        """A shard of groups() and worker_ids() fails twice, sometimes far enough apart to be lent."""
+        name = self.pick(b"a", b"g")
+        mark = dict(number=self.randrange(GROUPS[name]), trouble="failing")
+        for pause_ms in 0, self.pick(0, 0, 10_010, 20_010):
+            self.clock_ms += pause_ms
+            self.send(writes=[dict(group=dict(name=name, lease=owner, mark=dict(mark, token=token)))
+                              for owner in range(1, 6) for token in self.shard_tokens[name][-3:]])
+
+    def loans(self):
+        """Three workers, with ids and without. One shard or all of them fail, at one worker, at two or at all."""
+        cases = [*itertools.product((False, True), (1, 4), (1, 2, 3)), (False, 24, 3)]
+        for case, (with_ids, failing, sick) in enumerate(cases):
+            self.clock_ms += 3_600_000  # ends all loans and delays, so that only this group takes revisions
+            self.send(advanceLocks="void")
+            name, workers = b"loans%d" % case, range(30 + 3 * case, 33 + 3 * case)
+            join = dict(join=dict(shards=max(4, failing)))
+            self.send(writes=[dict(leaseGrant=dict(id=lease, ttlMs=1000)) for lease in workers])
+            self.send(writes=[dict(group=dict(name=name, lease=lease, **(
+                dict(joinWithId=dict(join, id=b"%d" % lease, returnWithinMs=1000)) if with_ids else join)))
+                for lease in workers])
+            tokens, owners = [self.revision] * failing, []
+            for moves in range(7):  # the time until a move doubles five times
+                self.fail(name, workers[:sick], tokens, 10_000 << min(moves, 5))
+                owners.append(self.release_all(name, workers, tokens))
+            if self.level == 7 and sick == len(workers):
+                assert all(set(each) == set(workers) for each in zip(*owners)), f"a shard has not gone round: {owners}"
+            if case % 2:  # a lender or a borrower
+                self.write(leaseRevoke=self.choice(workers))
+            for pause_ms in 599_000, 1100:  # around the end of the loans
+                self.clock_ms += pause_ms
+                self.send(advanceLocks="void")
+                self.release_all(name, workers, tokens)
+
+    def fail(self, name, workers, tokens, duration_ms):
+        """These workers mark those of the shards that they own, also just before and just after `duration_ms`."""
+        for pause_ms in 0, duration_ms // 2, duration_ms // 2 - 20, 40:
+            self.clock_ms += pause_ms
+            self.send(writes=[
+                dict(group=dict(name=name, lease=lease, mark=dict(number=number, token=token, trouble="failing")))
+                for lease in workers for number, token in enumerate(tokens)])
+
+    def release_all(self, name, workers, tokens):
+        """Updates `tokens`, and returns the former owners: only an owner's release leads to a grant."""
+        owners = []
+        for number, token in enumerate(tokens):
+            for lease in workers:
+                before = self.revision
+                self.write(group=dict(name=name, lease=lease, release=[dict(number=number, token=token)]))
+                if self.revision > before:
+                    tokens[number] = self.revision
+                    owners.append(lease)
+                    break
+        return owners
 
     def large_groups(self):
         """More moves and more ended workers than fit in one entry, and the limits on workers and shards."""
@@ -342,6 +469,9 @@ class Generator(random.Random):
         for user, kind in (second, "create"), (second, "setData"), (first, "setData"):
             self.send(user=user, writes=[dict(self.numbered(session), tree=[
                 dict(kind=kind, path=path, flags=1, acl=acl, version=-1)])])
+        if self.level >= 7:  # tree() seldom guesses this count
+            self.send(user=second, writes=[dict(sessionAttach=dict(session=session, passwordHash=SECRET,
+                                                                   attachments=self.pick(1, 2)))])
         self.send(user=self.users[0], writes=[dict(leaseRevoke=session)])
 
     def ids(self):
@@ -395,6 +525,22 @@ class Generator(random.Random):
         self.change(**change)
         if "setRules" in change and self.maybe():
             self.change(unsetRules=rules)
+
+    def identities(self):
+        """Logins by a signed token and by a certificate, which write before and after their identity may be removed."""
+        user = self.pick(b"ann", b"ann", b"bob")
+        binding = dict(user=user, identity=self.maybe(b"bad", 20) or self.choice(IDENTITIES))
+        self.change(addIdentity=binding)
+        added_at, ends_ms = len(self.lines), self.clock_ms + self.offset_ms + self.pick(-10, 5, 5000, 5000)
+        signed = dict(user=user, tokenHash=b"signed%d" % added_at)
+        certified = dict(user=user, tokenHash=b"identity " + added_at.to_bytes(8, "little"))
+        self.send(**signed, auth=dict(addToken=dict(ttlMs=500, identityAddedAt=added_at, endsMs=ends_ms, signer=9)))
+        self.send(**signed, auth=dict(renewToken=10_000))
+        for removes in False, not self.maybe(one_in=4):
+            if removes:
+                self.send(user=b"root", auth=dict(change=dict(removeIdentity=binding)))
+            for who in signed, certified:
+                self.send(**who, writes=[dict(put=self.put())])
 
     def login(self, account):
         self.change(setPassword=account)

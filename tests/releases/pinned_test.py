@@ -12,15 +12,7 @@ from harness import BIN
 from releases import ARCHIVED, HERE, LEVELS, NEWEST, PINNED, REVERSIBLE
 
 # Fields and enumerants that are newer than every release, such as "Write.put".
-UNRELEASED = {
-    "Command.tag",
-    "Write.job", *(f"JobWrite.{field}" for field in "name lease call finish forgetRun forgetJob".split()),
-    *(f"JobWrite.Call.{field}" for field in "id windowMs resume elapsedMs expectEveryMs noRetry wait delayMs".split()),
-    *(f"JobWrite.Finish.{field}" for field in "id token done reason".split()),
-    "Operation.expiring", "Expiring.operation", "Expiring.ttlMs", "Expiring.keepLease",
-    "AuthChange.addIdentity", "AuthChange.removeIdentity", "AuthChange.Binding.user", "AuthChange.Binding.identity",
-    "AuthCommand.NewToken.identityAddedAt", "AuthCommand.NewToken.endsMs", "AuthCommand.NewToken.signer",
-}
+UNRELEASED = set()
 NEVER_WRITTEN = {"ShardTrouble.waiting"}  # only responses have it
 
 

@@ -9,11 +9,11 @@ from pathlib import Path
 from string import Template
 
 from harness import ENVIRONMENT, Cluster, eventually
-from releases import AUTOMATIC_LEVEL
+from releases import AUTOMATIC_LEVEL, FOUND_AS_RELEASED
 
 # The values of these fields differ between runs, or are sentences that any version may reword.
 VARYING = set("""id lease session time since granted remaining_ms author host pid message cursor endpoint peer
-                 term match_index behind wanted_ms trouble_ms""".split())
+                 term match_index behind wanted_ms trouble_ms started ended last_done""".split())
 # What stands for such a value: the first form that its JSON has.
 FORMS = {
     "<boolean>": r"true|false",
@@ -32,6 +32,8 @@ def masked(value, varying, everything=False):
     """With forms instead of the values of the `varying` fields."""
     if isinstance(value, dict):
         optional = OPTIONAL if "rates" in value and "id" not in value else ()
+        if "attempts" in value and "started" in varying:  # the key of a job's run depends on the time
+            varying = varying | {"key"}
         return {name: "<any>" if name in optional else masked(item, varying, everything or name in varying)
                 for name, item in value.items()}
     if isinstance(value, list):
@@ -89,6 +91,7 @@ def caller(server, client, level):
     cluster = Cluster(1)
     member = cluster.members[0]
     member.binaries, cluster.binaries, cluster.health = server, client, ["health"]
+    member.environment |= FOUND_AS_RELEASED
     variables = {"DIRECTORY": cluster.directory}
 
     def call(step):

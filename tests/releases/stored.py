@@ -11,11 +11,13 @@ import shutil
 import sys
 import tarfile
 import tempfile
+import time
 from contextlib import closing
 from pathlib import Path
 
 from harness import ROOT, Cluster, eventually
 from printed import await_level, differences, masked
+from releases import FOUND_AS_RELEASED
 
 sys.path.append(str(ROOT / "tests/zookeeper"))
 
@@ -35,6 +37,7 @@ class Single(Cluster):
         self.member, self.level, self.headers = self.members[0], level, {}
         self.binaries = self.member.binaries = binaries
         self.member.flags = ["--advertise-peer", PEER]
+        self.member.environment |= FOUND_AS_RELEASED
 
     def start(self):
         self.member.start()
@@ -64,6 +67,8 @@ def make(binaries, level, target):
         member, made = single.member, single.directory / "made"
         await_level(member, level)
         fill(single, "checkpointed")
+        if level >= 7:
+            fill_loan(single.call)
         member.stop()
         single.start()
         fill(single, "logged")
@@ -147,7 +152,13 @@ def fill(single, name):
         if single.level >= 6:
             fill_worker_ids(call, f"{name}-ids")
             client.ok(zk.create(f"/{name}/users", "x", acl=[*private, zk.Acl(zk.READ, "sasl", "root")]))
-    if single.level >= 5:
+    if single.level >= 7:
+        fill_jobs(single, f"{name}-job")
+        call("PUT", f"kv/{name}/expiring?ttl=24h", numbered_text(name, 600))
+        call("POST", "txn", {"then": [{"op": "increment", "key": "expiring", "ttl": "24h"}]})
+        single.coordctl("user", "add", name, "--identity", f"spiffe://example.org/{name}",
+                        "--identity", f"https://issuer.example#{name}")
+    if single.level >= 5:  # last, because it holds the upgrade
         fill_groups(call, name, holder, waiter)
 
 
@@ -174,6 +185,32 @@ def fill_worker_ids(call, name):
     call("DELETE", f"sessions/{gone}")
 
 
+def fill_jobs(single, name):
+    """An overdue job with a run of each outcome."""
+    call, job = single.call, f"jobs/{name}"
+    runner, waiter, gone = (call("POST", "sessions?ttl=24h&name=caller&host=host&pid=7")["id"] for _ in range(3))
+    for terms, outcome in ("window=1h&expect_every=1ms", "done"), ("id=failed&no_retry", "failed&reason=why"):
+        attempt = call("POST", f"{job}?session={runner}&{terms}")
+        call("PUT", f"{job}?session={runner}&id={attempt['run']['id']}&token={attempt['token']}&outcome={outcome}")
+    call("POST", f"{job}?session={gone}&id=lost")
+    call("DELETE", f"sessions/{gone}")
+    call("POST", f"{job}?session={runner}&id=running&delay=1m")
+    single.member.request("POST", f"/v1/{job}?session={waiter}&id=waiting&wait=1s&keep_place")
+
+
+def fill_loan(call):
+    """A shard that is lent to a healthy worker. It must first fail for ten seconds."""
+    lender, borrower = (f"groups/lent?session={call('POST', 'sessions?ttl=24h&name=worker')['id']}" for _ in range(2))
+    for worker in lender, borrower:
+        call("POST", f"{worker}&shards=1")
+    token = call("GET", lender)["shards"][0]["token"]
+    for pause_seconds in 0, 10.5:
+        time.sleep(pause_seconds)
+        call("PUT", f"{lender}&mark=failing&shard=0&token={token}")
+    call("PUT", f"{lender}&release=0:{token}")
+    assert call("GET", "groups/lent")["shards"][0]["lent_by"]
+
+
 def restore(single, made):
     single.coordctl("snapshot", "restore", str(made / "backup"), "--data-dir", str(single.member.data), "--name", "n1",
                     "--initial-cluster", f"n1={PEER}")
@@ -196,6 +233,9 @@ def read(binaries, level, made, kind):
             answers.update(groups(single.call))
             status = single.call("GET", "status")
             answers["status"] = {name: status[name] for name in ("feature_level", "oldest_version", "upgrade_held")}
+        if level >= 7:
+            for target in "jobs", "jobs/checkpointed-job", "jobs/logged-job":
+                answers[target] = single.call("GET", target)
         if kind == "backup":
             for answer in answers.values():
                 answer.pop("revision", None)  # a restored cluster takes it from the clock
@@ -254,9 +294,11 @@ def written(binaries, level, made):
                              for table, key, value in lmdb_records(data / "state")}}
     with Single(binaries, level) as single:  # a first start writes the remaining files
         data = single.member.data
-        if level >= 5:  # a join raises the level, and with it the directory's format
+        if level >= 5:  # a join or a job raises the level, and with it the directory's format
             session = single.call("POST", "sessions?ttl=24h")["id"]
             single.call("POST", f"groups/g?shards=0&session={session}{'&id=host' if level >= 6 else ''}")
+            if level >= 7:
+                single.call("POST", f"jobs/j?session={session}&id=first")
             single.member.stop()
         found["log header"] = min(data.glob("log/*.log")).read_bytes()[:16].hex()
         return found | {name: without_numbers((data / name).read_text())

@@ -15,7 +15,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness import ENVIRONMENT, ROOT, Cluster, eventually
+from harness import ENVIRONMENT, ROOT, STEADY, Cluster, eventually
 from proxy import Proxy
 
 PAGE = (ROOT / "client/docs/http-locks.md").read_text()
@@ -183,6 +183,19 @@ class Holders(unittest.TestCase):
                 with self.subTest(program):
                     if failure:
                         self.fail(failure)
+
+    def test_copies_of_the_snippet_run_its_job_once(self):
+        with Cluster(1, STEADY) as cluster:
+            member, file = cluster.members[0], cluster.directory / "snippet.sh"
+            file.write_text(re.sub(r"10\.0\.0\.\d:4701", cluster.endpoints, SNIPPETS["sh"]))
+            copies = [Instance(["sh", file], cluster.directory / f"output{number}", {}) for number in range(2)]
+            for copy in copies:
+                self.addCleanup(copy.kill)
+            for copy in copies:
+                self.assertEqual(copy.process.wait(60), 0, copy.output.read_text())
+            (run,) = member.served("GET", "/v1/jobs/invoices").json()["runs"]
+            self.assertEqual((run["outcome"], run["attempts"]), ("done", 1))
+            self.assertEqual(member.served("GET", "/v1/kv/invoices/2027-01").headers["Coord-Version"], "1")
 
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
 #
 # usage: service.sh NAME PREFIX URL...     (NAME and PREFIX percent-encoded)
 #
+# It is one holder with one session. A concurrent task needs its own session, or both would get the same lock.
 # It keeps going while a member with a quorum is reachable. It kills itself and its child processes before its session
 # can expire, and as soon as it sees that its leadership or lock was broken: see client/docs/http-locks.md.
 # With access control, set COORDCTL_TOKEN.

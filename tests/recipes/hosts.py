@@ -76,10 +76,13 @@ class Host:
     def output(self) -> str:
         return self.log_file.read_text(errors="replace")
 
+    def ended(self) -> os.waitid_result | None:
+        """The command stays a zombie until close(), so that no other session can get its id."""
+        return os.waitid(os.P_PID, self.process.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+
     def exit_code(self) -> int:
-        """Waits for the command. It stays a zombie until close(), so that no other session can get its id."""
-        flags = os.WEXITED | os.WNOHANG | os.WNOWAIT
-        return eventually(f"{self.name} exits", lambda: os.waitid(os.P_PID, self.process.pid, flags), 90).si_status
+        """Waits for the command."""
+        return eventually(f"{self.name} exits", self.ended, 90).si_status
 
     def suffer(self, fault: str) -> None:
         assert fault in FAULTS

@@ -30,8 +30,8 @@ PAGE = Page(ROOT, "client/docs/recipes.md")
 FILES = {block.text.split()[1]: block.text for block in PAGE.blocks}
 # tests/clients/node_install_test.py runs the block in JavaScript.
 assert [block.text.split()[1] for block in PAGE.blocks if block.language != "js"] == [
-    "crontab", "charges.sql", "bill.sh", "start.sh", "v42.sql", "fence.sql", "billing.py", "limit.py", "background.py",
-    "gunicorn.conf.py", "asgi.py", "Billing.java"], "every block of the page needs a test"
+    "crontab", "charges.sql", "bill.sh", "repeat.sh", "timer.py", "start.sh", "v42.sql", "fence.sql", "billing.py",
+    "limit.py", "background.py", "gunicorn.conf.py", "asgi.py", "Billing.java"], "every block of the page needs a test"
 # What the page leaves to the reader. No constraint here may hide a repetition.
 TABLES = """CREATE TABLE invoices (number int, host text DEFAULT current_setting('application_name'));
             CREATE TABLE customers AS SELECT generate_series(1, 3) AS id;
@@ -208,13 +208,19 @@ class Job(Recipe):
         self.holds(self.fail_first)
 
 
+def cron_line(world):
+    """As cron reads it, to which % is special. The host has its own endpoints."""
+    line = re.fullmatch(r"#.*\nCOORDCTL_ENDPOINTS=\S+\n0 3 \* \* \* +((?:\\%|[^%\n])+)\n", world.files["crontab"])[1]
+    return line.replace(r"\%", "%")
+
+
 class CronJob(Job, unittest.TestCase):
     table = "charges"
     steps = [b"user\0", b"INSERT INTO", b"INSERT 0"]  # the login, the statement, its response
+    variables = {"TZ": f"ANY{time.gmtime().tm_hour - 3:+}"}  # it is 3 o'clock there, so the id stays the same
 
     def command(self, world):
-        """As cron reads it, to which % is special. The host has its own endpoints."""
-        return re.fullmatch(r"#.*\nCOORDCTL_ENDPOINTS=\S+\n(?:[\d*]+ +){5}([^%\n]+)\n", world.files["crontab"])[1]
+        return cron_line(world)
 
     def check(self, world):
         charged = world.column("SELECT customer FROM charges ORDER BY customer")
@@ -226,20 +232,33 @@ class CronJob(Job, unittest.TestCase):
         prevent("ran on several hosts", sum(host.to_database.dials > 0 for host in world.hosts) > 1)
         assert not any(host.output() for host in world.hosts), "cron would send mail"
 
-    def on_the_next_day(self, world):
-        """A shorter window stands in for the wait."""
-        def charges():
-            assert world.start(self.command(world).replace("--window 12h", "--window 1s")).exit_code() == 0
-            return world.column("SELECT count(*) FROM charges")
-
-        until("the next run charges again", lambda: charges() == [6])
-
     def plan(self):
         super().plan()
-        self.holds(self.on_the_next_day)
         self.control("charged twice", "charges.sql", "CREATE UNIQUE.*", self.take_over, "killed", self.steps)
-        self.control("ran on several hosts", "crontab", "job run .* -- ", self.on_three_hosts, instead="lock b -- ")
+        self.control("ran on several hosts", "crontab", "job run .* -- ", self.on_three_hosts,
+                     instead="lock b -- env COORD_JOB_ID=2027-01-14 ")
         self.control("a failure counts as done", "bill.sh", "-v ON_ERROR_STOP=1", self.fail_first)
+
+
+class Timer(Recipe, unittest.TestCase):
+    REPLICA = """exec python3 -uc 'import coord, timer
+def work(run):
+    run.stop.wait() if run.attempt == 1 else print("=", run.id)
+timer.every(4, coord.Client(), "sync", work)'"""
+
+    def every_first_attempt_hangs(self, world):
+        def ticks():
+            return [tick for host in world.hosts for tick in re.findall(r"^= (.*)\n", host.output(), re.MULTILINE)]
+
+        for zone in "WEST+8", "UTC0", "EAST-9":
+            world.start(f"export TZ={zone}; {self.REPLICA}")
+            time.sleep(1.3)  # so that the replicas start in different phases
+        until("three ticks are done", lambda: len(ticks()) >= 3)
+        done = ticks()
+        assert len(set(done)) == len(done) and all(int(tick[-3:-1]) % 4 == 0 for tick in done), done
+
+    def plan(self):
+        self.holds(self.every_first_attempt_hangs)
 
 
 class Migration(Job, unittest.TestCase):
@@ -466,10 +485,32 @@ class RateLimit(Recipe, unittest.TestCase):
         first.recover()
         until("no counter is left", lambda: world.member.served("GET", "/v1/kv/rate/ann").status == 404)
 
+    def correct_the_counter(self, world, command):
+        replica = world.start(self.REPLICA)
+        until("a request is counted", lambda: self.admitted([replica], "ann"))
+        assert world.start(command).exit_code() == 0
+        until("the user is refused", lambda: not self.admitted([replica], "ann", self.LIMIT))
+        prevent("the limit never resets", not wait_until(
+            lambda: world.member.served("GET", "/v1/kv/rate/ann").status == 404, 2 * self.WINDOW_S))
+        until("the user is admitted again", lambda: self.admitted([replica], "ann"))
+
+    def refund(self, world):
+        world.cluster.coordctl("put", "rate/ann", "20", "--ttl", "1h")
+        assert world.start("""python3 -c 'import limit; limit.refund("ann"); limit.refund("bob")'""").exit_code() == 0
+        counters = world.cluster.coordctl("-o", "json", "get", "rate/", "--prefix").stdout
+        assert '"19"' in counters and "remaining_ms" in counters and "bob" not in counters, counters
+
     def plan(self):
+        reset = "coordctl put rate/ann 0"
+        for command in reset, """python3 -c 'import coord; coord.Client().increment("rate/ann", -1)'""":
+            self.holds(self.correct_the_counter, command)
+        self.control("the limit never resets", "limit.py", r"client\.put.*", self.correct_the_counter, reset,
+                     instead="pass")
+        self.holds(self.refund)
         steps = [b"rate/ann", b'"results"']  # the request, and its response
         self.holds_at_each(steps, self.lose_the_first_replica)
-        self.control("the limit never resets", "limit.py", ", ttl=10", self.lose_the_first_replica, "killed", steps)
+        self.control("the limit never resets", "limit.py", r", ttl=10(.*\n.*\n *)client\.put.*",
+                     self.lose_the_first_replica, "killed", steps, instead=r"\1pass")
 
 
 if __name__ == "__main__":

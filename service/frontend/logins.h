@@ -124,6 +124,7 @@ class Logins {
 
   // For the logins from now on: see ClientInfo in schema/coord.capnp.
   void set_renewing(bool renewing) { renewing_ = renewing; }
+  bool is_renewing() const { return renewing_; }
 
   bool has_certificate() const { return !peer_.certificate_name.empty(); }
 

@@ -5,12 +5,15 @@ import contextlib
 import itertools
 import math
 import sys
+import time
 import unittest
 
-from harness import ROOT, STEADY, Cluster, eventually
+from harness import BIN, ENVIRONMENT, ROOT, STEADY, Cluster, eventually, skip
 from proxy import Proxy
 
-sys.path += [str(ROOT / "jepsen"), str(ROOT / "tests/zookeeper")]
+sys.path += [str(ROOT / "jepsen"), str(ROOT / "tests/zookeeper"), str(ROOT / "tests/clients")]
+from contract import clients  # noqa: E402
+from contract.holders import hold  # noqa: E402
 from load.busy import WIRES, fill  # noqa: E402
 from load.plan import draw  # noqa: E402
 from load.wire import PASSWORD, Refused, Tenant  # noqa: E402
@@ -175,6 +178,34 @@ class FullMember(Case):
 class FullMemberWithUsers(FullMember):
     def tenant(self):
         return self.add_users("quiet")[0]
+
+
+class FullCluster(unittest.TestCase):
+    TTL_S = 10
+
+    def test_RealHolders_KeepTheirLocks_ThroughAFailoverToFullMembers(self):
+        names = "coordctl", "python", "go", "node"
+        for missing in filter(None, map(clients.missing_for, names)):
+            skip(f"needs {missing}")
+        cluster = self.enterContext(Cluster(3))
+        environment = ENVIRONMENT | {"COORDCTL_ENDPOINTS": cluster.endpoints}
+        commands = {name: clients.prepare(name, ROOT, BIN, cluster.directory) for name in names}
+        stack = self.enterContext(contextlib.ExitStack())
+        claims = [hold(stack, name, commands[name], environment, self.TTL_S)[1] for name in names]
+        leader = cluster.leader()
+        for member in cluster.members:
+            filler = stack.enter_context(contextlib.closing(member.connect()))
+            filler.request("GET", "/v1/kv/k", headers={"User-Agent": "filler"})
+            filler.getresponse().read()
+        cluster.coordctl("config", "set", "max-connections", "1")
+        for each in leader.request("GET", "/v1/connections").json()["connections"]:
+            if "filler" not in str(each):
+                leader.request("DELETE", f"/v1/connections/{each['id']}")
+        time.sleep(self.TTL_S + 2)
+        leader.kill()
+        time.sleep(2 * self.TTL_S)
+        self.assertEqual([claim.describe(0) for claim in claims if "lost" in claim or "stopped" in claim], [])
+        self.assertEqual({each.request("GET", "/v1/kv/k").status for each in cluster.members if each != leader}, {429})
 
 
 class LargeWrites(Case):

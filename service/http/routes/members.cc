@@ -208,7 +208,8 @@ rpc::Task<Response> list_members(Exchange& exchange) {
   const std::uint64_t leader = leader_of(*list, *progress);
   JsonWriter json;
   json.object().id("cluster", header.getClusterId()).id("member", header.getMemberId());
-  json.boolean("draining", header.getDraining());
+  // Beyond a quota on connections too, a client should prefer any other member.
+  json.boolean("draining", header.getDraining() || exchange.logins.is_renewing());
   json.optional_id("leader", leader).number("term", header.getTerm()).array("members");
   for (const auto member : list->getMembers()) {
     write_member(json.object(), member, leader, *progress);

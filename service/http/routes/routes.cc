@@ -242,7 +242,10 @@ rpc::Task<Response> dispatch(Exchange& exchange) {
       // A connection beyond a quota must not stay open.
       const bool overloaded = !login && login.error().code == ErrorCode::kOverloaded;
       if (overloaded) exchange.close_afterwards();
-      if (overloaded && route->kind == RouteKind::kRescue) {
+      // A client that knows its cluster may hold locks, and lists the members before it renews.
+      const bool greets = route->method == Method::GET && route->path == "/v1/members" &&
+                          exchange.request.header(Header::kCoordCluster);
+      if (overloaded && (route->kind == RouteKind::kRescue || greets)) {
         exchange.logins.set_renewing(true);
         login = co_await exchange.logins.log_in(credentials, name);
       }

@@ -181,6 +181,18 @@ rpc::Task<Status> by_certificate(Context& api, const ApiConnection& connection,
       .because(ErrorCause::kCertificateOfNoUser);
 }
 
+// A new file reaches the members at different times. Clients try another after this error.
+std::optional<Error> key_is_elsewhere(const Context& api, std::uint64_t key) {
+  if (api.issuers->has_trusted(key)) return std::nullopt;  // it was removed on purpose
+  for (const auto& [member, report] : api.peer_table.members()) {
+    if (std::ranges::count(report.signing_keys, key) == 0) continue;
+    return make_error(ErrorCode::kNoQuorum,
+                      "this member's jwt-issuers lack the key of the signed token, but {} has it",
+                      api.name_of(member));
+  }
+  return std::nullopt;
+}
+
 Status find_token(const Context& api, const std::string& hash, LoginIdentity& identity) {
   const AccessControl& access = api.deps.state.access();
   const TokenRecord* token = access.token(hash);
@@ -190,6 +202,7 @@ Status find_token(const Context& api, const std::string& hash, LoginIdentity& id
         .because(ErrorCause::kInvalidToken);
   }
   if (token->ends_ms != 0) {
+    if (auto elsewhere = key_is_elsewhere(api, token->signer)) return *std::move(elsewhere);
     identity.proof = {token->password_set_at, token->signer, token->ends_ms};
     const Status proven = api.gate.check_login({.user = token->user, .proof = identity.proof});
     if (!proven.ok()) return Error(proven.error()).because(ErrorCause::kInvalidToken);
@@ -316,15 +329,8 @@ rpc::Task<Status> match_jwt(Context& api, const ApiConnection& connection,
         fmt::format("has the issuer and subject {:?}, which is no identity of this user",
                     verdict->identity.substr(0, kIdentityBytesMax));
   }
-  Error refusal = mismatch(barrier, verdict->refusal);
-  // A new file reaches the members at different times. Clients try another after this error.
-  for (const auto& [member, report] : api.peer_table.members()) {
-    if (std::ranges::count(report.signing_keys, verdict->missing_key) == 0) continue;
-    refusal =
-        make_error(ErrorCode::kNoQuorum,
-                   "this member's jwt-issuers lack the key of the signed token, but {} has it",
-                   api.name_of(member));
-  }
+  const Error refusal =
+      key_is_elsewhere(api, verdict->missing_key).value_or(mismatch(barrier, verdict->refusal));
   // Made-up tokens take the steps of a wrong password, so that they reveal no user.
   const bool is_token = is_bound || verdict->signer != 0;
   if (credentials.secret.view().size() > Passwords::kPasswordBytesMax ||

@@ -71,7 +71,7 @@ struct Issuers::Files {
       }
       for (const SigningKey& key : issuers[i].keys) {
         signers.insert(key.signer);
-        names.push_back(key_name(issuers[i].name, key.id));
+        names.insert(names.end(), {key_name(issuers[i].name, key.id), key.signer});
       }
     }
     std::ranges::sort(names);
@@ -119,6 +119,7 @@ void Issuers::combine() {
     all.push_back(stored.issuer);
     for (const SigningKey& key : stored.issuer.keys) signers_.insert(key.signer);
   }
+  ever_trusted_.insert(signers_.begin(), signers_.end());
   all_ = std::make_shared<std::vector<Issuer>>(std::move(all));
 }
 

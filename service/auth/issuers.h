@@ -50,7 +50,8 @@ class Issuers final {
   rpc::Task<Result<JwtVerdict>> verify(Secret token);
   // Whether an issuer still has the key with that SigningKey::signer.
   bool trusts(std::uint64_t signer) const;
-  // Their key_name(), in ascending order.
+  bool has_trusted(std::uint64_t signer) const { return ever_trusted_.contains(signer); }
+  // The key_name() and the signer of each, in ascending order.
   const std::vector<std::uint64_t>& names_of_file_keys() const;
   std::vector<std::string> warnings() const;
   // Why check_files() would fail now; empty if it would not.
@@ -74,6 +75,7 @@ class Issuers final {
   // Of both together. The worker shares the first.
   std::shared_ptr<const std::vector<Issuer>> all_;
   std::set<std::uint64_t> signers_;
+  std::set<std::uint64_t> ever_trusted_;                     // since the start
   std::deque<kj::Own<kj::PromiseFulfiller<void>>> waiters_;  // one for each job, in their order
   std::size_t queued_bytes_ = 0;
   std::optional<Worker> worker_;  // its callbacks use everything above

@@ -10,7 +10,7 @@
 
 namespace coord::service {
 
-inline constexpr std::size_t kStoredIssuersMax = 256;
+inline constexpr std::size_t kStoredIssuersMax = 64;
 
 inline bool names_issuer(std::string_view setting) {
   return setting.starts_with(kIssuerSettingPrefix);

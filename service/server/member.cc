@@ -294,8 +294,11 @@ void Member::follow_settings() {
   cluster_settings_ = state_->settings();
   ServerConfig config = with_cluster_settings(config_, cluster_settings_);
   StoredSettings shown;
-  for (const auto& [name, value] : cluster_settings_)
-    shown[name] = names_issuer(name) ? "(keys)" : abbreviated(value);
+  issuer_summaries_.clear();
+  for (const auto& [name, value] : cluster_settings_) {
+    shown[name] = names_issuer(name) ? summarize_issuer(name, value) : abbreviated(value);
+    if (names_issuer(name)) issuer_summaries_[name] = shown[name];
+  }
   spdlog::info("the cluster's settings override this member's: {}",
                shown.empty() ? "none" : fmt::format("{}", shown));
   setting_warnings_ = std::move(config.warnings);

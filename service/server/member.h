@@ -212,7 +212,7 @@ class Member final : private HostPeers, private HostDisk, private HostProcess {
   }
   std::vector<std::string> warnings() override;
   void list_settings(schema::Maintenance::SettingsResults::Builder out) override {
-    encode_settings(config_, cluster_settings_, out);
+    encode_settings(config_, cluster_settings_, issuer_summaries_, out);
   }
   Result<SettingChange> check_setting(const SettingChange& change) override {
     return service::check_setting(config_, state_->settings(), change);
@@ -224,6 +224,7 @@ class Member final : private HostPeers, private HostDisk, private HostProcess {
   ServerConfig config_;
   std::map<std::string, std::string> cluster_settings_;  // in force, over those of `config_`
   std::optional<Index> settings_version_;                // of those
+  StoredSettings issuer_summaries_;                      // likewise
   StoredSettings quota_lists_;                           // see follow_quota_lists()
   std::vector<std::string> setting_warnings_;
   const ConnectionLimits connection_limits_;

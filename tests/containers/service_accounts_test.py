@@ -13,7 +13,7 @@ import subprocess
 import sys
 import threading
 import time
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from pathlib import Path
 
 from chart_test import DEADLINE, render
@@ -23,7 +23,7 @@ from kubernetes_plane import ControlPlane
 sys.path += [str(ROOT / "jepsen"), str(ROOT / "tests/clients")]
 
 from contract import clients  # noqa: E402
-from contract.history import Claim  # noqa: E402
+from contract.holders import hold  # noqa: E402
 
 ISSUER = "https://kubernetes.default.svc"  # only a name: nothing connects to it
 ACCOUNTS = "/api/v1/namespaces/apps/serviceaccounts"
@@ -123,17 +123,10 @@ class Site:
 
     def hold(self, name):
         command = clients.prepare(name, ROOT, BIN, self.folder)
-        environment = ENVIRONMENT | {"COORDCTL_ENDPOINTS": self.cluster.leader().address, "COORDCTL_USER": name,
+        endpoints = self.cluster.endpoints if name == "node" else self.cluster.leader().address  # it stays at these
+        environment = ENVIRONMENT | {"COORDCTL_ENDPOINTS": endpoints, "COORDCTL_USER": name,
                                      "COORDCTL_PASSWORD_FILE": f"{self.folder}/{name}.token"}
-        if name == "coordctl":
-            client = clients.Coordctl(name, command, environment, TTL)
-            self.stack.callback(lambda: [process.kill() for process in client.processes])
-        else:
-            client = self.stack.enter_context(closing(clients.Library(name, command, environment, TTL)))
-        client.ask(claim := Claim(name, name, TTL, "lock"))
-        eventually(f"{name} has an answer", lambda: "granted" in claim or "ended" in claim)
-        assert "granted" in claim, claim.describe(0)
-        self.holders.append((client, claim))
+        self.holders.append(hold(self.stack, name, command, environment, TTL))
 
     def expect_held(self, event):
         time.sleep(TTL + 2)  # so only renewals after the event can have kept the locks

@@ -324,7 +324,7 @@ class TokenEnds(Platform):
         replace(self.folder / "keys", '{"keys": [')
         self.member.expect_log("previous keys stay in use")
         self.assertIn("previous keys stay in use", self.ctl("status"))
-        self.assertIn("jwt-issuers", self.ctl("health --strict", 6))
+        self.assertIn("jwt-issuers", self.ctl("health --strict", 7))
         self.assertEqual(put(link, other), 200)
         self.publish(self.rsa)
         await_end()

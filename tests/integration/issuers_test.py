@@ -4,7 +4,7 @@ import json
 import sys
 import time
 import unittest
-from contextlib import closing
+from contextlib import ExitStack
 
 from credentials import AUDIENCE, ISSUER, replace
 from harness import AS_UPGRADED, BIN, ROOT, eventually, skip, slow
@@ -12,7 +12,7 @@ from identities_test import TTL, Platform, put
 
 sys.path += [str(ROOT / "jepsen"), str(ROOT / "tests/clients")]
 from contract import clients  # noqa: E402
-from contract.history import Claim  # noqa: E402
+from contract.holders import hold  # noqa: E402
 
 STORED = "https://stored.example/" + "long" * 20
 
@@ -68,16 +68,7 @@ class StoredKeys(Platform):
 
 class LaggingFile(Platform):
     def hold(self, name, lock, token):
-        arguments = name, self.commands[name], self.environment(token), TTL
-        if name == "coordctl":
-            client = clients.Coordctl(*arguments)
-            self.addCleanup(lambda: [process.kill() for process in client.processes])
-        else:
-            client = self.enterContext(closing(clients.Library(*arguments)))
-        client.ask(claim := Claim(name, lock, TTL, "lock"))
-        eventually(f"{name} has an answer", lambda: "granted" in claim or "ended" in claim)
-        self.assertIn("granted", claim, claim.describe(0))
-        return claim
+        return hold(self.enterContext(ExitStack()), name, self.commands[name], self.environment(token), TTL, lock)[1]
 
     def test_Clients_UseTheOtherMembers_WhileTheLeaderLacksTheirKey(self):
         names = "coordctl", "python", "go", "node"
@@ -98,6 +89,8 @@ class LaggingFile(Platform):
         time.sleep(max(ends - time.time(), 0) + 2 * TTL)
         self.assertEqual([claim.describe(0) for claim in claims if "lost" in claim or "stopped" in claim], [])
         self.assertEqual(self.log_in(self.other.token()).status, 401)
+        login = self.cluster.members[1].served("POST", "/v1/login", {"user": "app", "password": self.rsa.token()})
+        self.assertEqual(put(self.link(), {"Authorization": "Bearer " + login.json()["token"]}), 503)
 
 
 if __name__ == "__main__":

@@ -34,8 +34,13 @@ std::vector<QuotaStatus> quotas_around(Client& client, const std::string& prefix
   Result<MemberStatus> status = client.status();
   if (!status) return {};
   std::erase_if(status->quotas, [&prefix](const QuotaStatus& quota) {
+    std::string_view names = quota.prefix;
+    for (const std::string_view kind : {"_coord/lock/", "_coord/election/", "_coord/group/"}) {
+      if (names.starts_with(kind) && !prefix.starts_with("_coord/"))
+        names.remove_prefix(kind.size());
+    }
     return !quota.name.starts_with("max-prefix-") ||
-           !(prefix.starts_with(quota.prefix) || quota.prefix.starts_with(prefix));
+           !(prefix.starts_with(names) || names.starts_with(prefix));
   });
   return std::move(status->quotas);
 }

@@ -14,6 +14,7 @@
 #include <cstring>
 #include <memory>
 #include <optional>
+#include <thread>
 #include <utility>
 
 #include "client/coordctl/process/process_tree.h"
@@ -92,7 +93,8 @@ class Deadlines {
     const bool lost = options_.lost.stop_requested();
     if (lost) start_grace();
     return {.term_at = lost ? now : std::min(time_limit_, exclusive_until_ - ns(options_.notice)),
-            .kill_at = std::min(exclusive_until_, grace_until_)};
+            .kill_at = std::min(exclusive_until_, grace_until_),
+            .awaits_all = options_.failure_ends_descendants && !lost};
   }
   void start_grace() {
     grace_until_ = std::min(grace_until_, Watchdog::now() + ns(options_.grace));
@@ -282,6 +284,13 @@ class RunningChild {
     }
     deadlines_.start_grace();
     if (is_lost()) return;  // the watchdog sends SIGTERM
+    // A pipe to a log ends by itself, and must first write the reason for the failure.
+    for (int i = 0; failed && i < 100; ++i) {
+      watchdog_.set(deadlines_.schedule());
+      std::this_thread::sleep_for(milliseconds(5));
+      reap();
+      if (watchdog_status_) return;
+    }
     // A second signal could interrupt the cleanup that the first has started.
     const ProcessTree leftovers(watchdog_.pid(), pid_);
     group_was_signalled ? leftovers.terminate_outside_group() : leftovers.terminate();

@@ -32,6 +32,7 @@ struct WatchdogMemory {
   // Written by coordctl.
   std::atomic<std::int64_t> term_at;
   std::atomic<std::int64_t> kill_at;
+  std::atomic<bool> awaits_all{false};
   // Written by the watchdog.
   std::atomic<bool> terminated{false};
   std::atomic<int> stopped_by{0};
@@ -102,7 +103,8 @@ class WatchdogProcess {
       }
       if (now < schedule_.kill_at) {
         wait_until(std::min(memory_.terminated ? INT64_MAX : schedule_.term_at, schedule_.kill_at));
-      } else if (tree_.kill() || memory_.wait_status == WatchdogMemory::kRunning) {
+      } else if (tree_.kill() || (memory_.awaits_all && channel_ >= 0) ||
+                 memory_.wait_status == WatchdogMemory::kRunning) {
         wait_until(Watchdog::now() + kKillInterval);
       } else {
         ::_exit(0);
@@ -222,6 +224,7 @@ Watchdog::~Watchdog() {
 }
 
 void Watchdog::set(Schedule schedule) {
+  memory_.awaits_all = schedule.awaits_all;
   memory_.kill_at = schedule.kill_at;
   memory_.term_at = schedule.term_at;
   announce_change(channel_);

@@ -31,6 +31,7 @@ class Watchdog final {
 
     std::int64_t term_at = INT64_MAX;
     std::int64_t kill_at = INT64_MAX;
+    bool awaits_all = false;  // also descendants that cannot be killed, as under sudo
   };
   static std::int64_t now();
 

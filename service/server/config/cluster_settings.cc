@@ -157,10 +157,11 @@ std::string abbreviated(const std::string& value) {
 }
 
 void encode_settings(const ServerConfig& own, const StoredSettings& stored,
+                     const StoredSettings& issuer_summaries,
                      schema::Maintenance::SettingsResults::Builder out) {
   auto all = out.initSettings(
       static_cast<unsigned>(std::ranges::count_if(settings(), belongs_to_cluster)) +
-      list_size(count_issuers(stored)));
+      list_size(issuer_summaries.size()));
   unsigned next = 0;
   for (const Setting& setting : settings()) {
     if (!belongs_to_cluster(setting)) continue;
@@ -182,11 +183,10 @@ void encode_settings(const ServerConfig& own, const StoredSettings& stored,
     here.setSource(to_text(in_force.source));
     here.setOwn(to_text(comparable(setting, mine.value)));
   }
-  for (const auto& [name, value] : stored) {
-    if (!names_issuer(name)) continue;
+  for (const auto& [name, summary] : issuer_summaries) {
     all[next].setName(to_text(name));
     auto here = all[next++].initMembers(1)[0];
-    here.setValue(to_text(summarize_issuer(name, value)));
+    here.setValue(to_text(summary));
     here.setSource("cluster");
   }
 }

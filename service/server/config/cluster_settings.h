@@ -40,6 +40,7 @@ std::string abbreviated(const std::string& value);
 
 // These two are for HostProcess.
 void encode_settings(const ServerConfig& own, const StoredSettings& stored,
+                     const StoredSettings& issuer_summaries,
                      schema::Maintenance::SettingsResults::Builder out);
 Result<SettingChange> check_setting(const ServerConfig& own, StoredSettings stored,
                                     const SettingChange& written);

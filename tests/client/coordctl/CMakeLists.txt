@@ -15,7 +15,7 @@ coord_test(coordctl_integration_test
            SOURCES backup_files_test.cc coordctl_test.cc degraded_test.cc locks_test.cc mistakes_test.cc
                    groups_test.cc jobs_test.cc security_test.cc transfer_test.cc
            DEPS integration_load OpenSSL::Crypto LABELS integration
-           SLOW ^DegradedCluster ^StrictHealth ^MistakesWithThreeMembers HasNoCommandLeft
+           SLOW ThatItCannotSignal ^DegradedCluster ^StrictHealth ^MistakesWithThreeMembers HasNoCommandLeft
                 TerminatedCommand_ InterruptedStandby_ ElectAgain_ AfterARotation HungCommand_
            # coordctl allows a second or less for a hint or a logout, whatever --timeout is.
            TIMING BadKeysAndValues WatchOfAPrefix GetsATokenThatEndsWithIt WhenNoMemberRuns

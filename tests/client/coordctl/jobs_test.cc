@@ -67,6 +67,14 @@ TEST_F(CoordctlJobs, DescendantsOfAFailedAttempt_EndBeforeTheNextOne) {
   EXPECT_EQ(out("cat steps"), "ready\nended\nnext\n");
 }
 
+TEST_F(CoordctlJobs, FailedAttempt_WaitsForADescendantThatItCannotSignal) {
+  if (::geteuid() != 0) GTEST_SKIP() << "needs root";
+  out("cat >work", "setsid setpriv --reuid=65534 sh -c 'sleep 7; echo ended' >>steps & exit 9");
+  out("setpriv --bounding-set=-kill coordctl job run j --id a -- sh work >/dev/null 2>&1; echo $? "
+      ">>steps");
+  EXPECT_EQ(out("cat steps"), "ended\n9\n");
+}
+
 TEST_F(CoordctlJobs, CommandPastItsMaxTime_Fails_AndHoldsTheLockUntilItEnds) {
   out("cat >work", "trap 'coordctl put k held --guard lock; exit 0' TERM; sleep 60 & wait");
   expect_error("coordctl job run j --id a --ttl 60s --max-time 1s -- sh work", 5, "--max-time");

@@ -9,7 +9,7 @@
   {{- end -}}
   {{- $files = set $files "clients.crt" . -}}
 {{- end -}}
-{{- range .Values.auth.issuers }}{{ if not .url -}}
+{{- range .Values.auth.issuers }}{{ if or .keys (not .url) -}}
   {{- if or (not .keys) (hasKey $files (include "coord.issuerFile" .)) (and (kindIs "string" .keys) (not (contains "\"kty\"" (toString .keys)))) -}}
     {{- fail (printf "auth.issuers must have %s once, with a JWKS as its keys: pass a file with --set-file" .name) -}}
   {{- end -}}

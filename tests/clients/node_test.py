@@ -68,6 +68,11 @@ class NodeClient(unittest.TestCase):
         self.node("secured.js")
 
     @slow
+    def test_keys_with_more_writers_than_sessions(self):
+        self.start(Cluster(1, STEADY))
+        self.node("keys.js", "100")
+
+    @slow
     def test_many_locks_leave_nothing_behind(self):
         self.start(Cluster(1, STEADY))
         self.node("--expose-gc", "churn.js")

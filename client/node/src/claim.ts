@@ -2,7 +2,7 @@
 
 import { asCoordError, CoordError, hasCode, ignore, SESSION_ENDED, TRANSIENT, withOutcome } from "./errors";
 import type { Grant, Session, Sessions } from "./sessions";
-import { milliseconds } from "./settings";
+import { milliseconds, TTL_MS_MIN } from "./settings";
 import { bounded, type Limit, pause, RETRY_PAUSE_MS, throwIfAborted, within } from "./timing";
 import { PATIENCE_MS, type Request } from "./transport";
 import type { WaitOptions } from "./types";
@@ -35,7 +35,7 @@ export class Claim {
     this.signal = signal;
     this.wait = milliseconds("wait", wait);
     this.delay = milliseconds("delay", delay);
-    this.#ttl = milliseconds("ttl", ttl ?? settings.ttl, 1);
+    this.#ttl = milliseconds("ttl", ttl ?? settings.ttl, TTL_MS_MIN);
     this.#terms = { ...terms, name, delay: this.delay || undefined };
     // Even the shortest wait leaves time to connect and to take a free lock.
     const ms = this.wait === 0 ? settings.timeout : Math.max(this.wait, PATIENCE_MS) + GRACE_MS;

@@ -179,7 +179,7 @@ export class Client {
   async #write<T>(request: Request, { signal, guard: holder, ...options }: WriteOptions): Promise<T> {
     const guard = typeof holder === "string" ? holder : holder?.guard;
     if (holder !== undefined && !guard) throw invalid("the guard must be the work's argument, or its field guard");
-    const query = { ...request.query, ...options, guard };
+    const query = { guard, ...request.query, ...options };
     try {
       return await this.#sessions.write<T>({ ...request, query }, this.#limit(signal));
     } catch (error) {

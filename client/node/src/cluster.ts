@@ -13,6 +13,8 @@ const TOKEN = /^[ -~]*$/;
 export class Cluster {
   readonly transport: Transport;
   readonly #slots = new Semaphore(REQUESTS_MAX);
+  /** A release or a job's report must not wait behind a backlog of reads and writes. */
+  readonly #urgentSlots = new Semaphore(REQUESTS_MAX);
   readonly #closed = new AbortController();
   /** The password, or without a user the token, as last read. */
   #secret: Buffer;
@@ -32,8 +34,9 @@ export class Cluster {
 
   async call<T>(request: Request, limit: Limit): Promise<Response<T>> {
     const send = () => this.#send<T>(request, { ...limit, signals: [...limit.signals, this.#closed.signal] });
+    const slots = request.urgent ? this.#urgentSlots : this.#slots;
     try {
-      return await (request.sustains || request.wait ? send() : this.#slots.run(limit, send));
+      return await (request.sustains || request.wait ? send() : slots.run(limit, send));
     } catch (error) {
       throw this.transport.conclude(request, error);
     }

@@ -120,7 +120,7 @@ export class Sessions {
       for (;;) {
         const session = await this.take(this.cluster.settings.ttl, limit);
         try {
-          return (await this.cluster.call<T>({ ...request, number: session.nextNumber() }, limit)).body;
+          return (await this.cluster.call<T>({ number: session.nextNumber(), ...request }, limit)).body;
         } catch (thrown) {
           const error = asCoordError(thrown);
           if (error.code !== "sessionExpired" || limit.signals.some((signal) => signal?.aborted)) throw error;

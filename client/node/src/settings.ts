@@ -9,6 +9,8 @@ export interface Address { host: string; port: number; text: string }
 export type Settings = ReturnType<typeof readSettings>;
 type Variables = NonNullable<ClientOptions["env"]>;
 
+/** Deadlines are checked every 100 ms, which must fit into the last sixth of a TTL. */
+export const TTL_MS_MIN = 1000;
 const UNIT_MS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
 export function readSettings(options: ClientOptions) {
@@ -16,7 +18,7 @@ export function readSettings(options: ClientOptions) {
   return {
     addresses: parseEndpoints(typeof endpoints === "string" ? endpoints : endpoints.join()),
     timeout: milliseconds("timeout or COORDCTL_TIMEOUT", options.timeout ?? (env.COORDCTL_TIMEOUT || 5000), 1),
-    ttl: milliseconds("ttl", options.ttl ?? 10_000, 1),
+    ttl: milliseconds("ttl", options.ttl ?? 10_000, TTL_MS_MIN),
     name: options.name ?? basename(process.argv[1] ?? "node"),
     tls: readTls(options, env),
     credentials: readCredentials(options, env),

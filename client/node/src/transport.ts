@@ -15,6 +15,8 @@ const UPLOAD_BYTES_PER_MS = 256;
 const LINGER_MS = 5000;
 /** With more overdue requests than this, all repeat more slowly. Otherwise they would add to an overload. */
 const CROWD = 16;
+/** More addresses than this are taken for members, whose connections are kept through an election. */
+const BALANCERS_MAX = 2;
 const OPEN_ATTEMPTS_MAX = 6;
 /** Below the 120 s after which a member closes an idle connection. */
 const IDLE_MS_MAX = 50_000;
@@ -32,7 +34,7 @@ export interface Request {
   /** Makes it a long poll. A retry returns at once, with any grant that a hung member has kept back. */
   wait?: number;
   stream?: boolean;
-  /** A claim depends on it, so it is repeated sooner. */
+  /** A claim depends on it, so it passes reads and writes, and is repeated sooner. */
   urgent?: boolean;
   /** It keeps sessions with this TTL alive, and so uses the connections that are reserved for renewals. */
   sustains?: number;
@@ -96,7 +98,7 @@ export class Transport {
         if (open.size === OPEN_ATTEMPTS_MAX) abandon([...open][0]!);
         const address = latest = this.#addresses[0]!, number = ++attempts;
         const wait = request.wait && (number === 1 ? request.wait : 1);
-        const attempt: http.ClientRequest = this.#attempt<T>(address, { ...request, wait }, token, {
+        const attempt: http.ClientRequest = this.#attempt<T>(address, request, wait, token, {
           progress: () => open.has(attempt) && timer?.refresh(),
           succeed: (response) => {
             if (!open.delete(attempt)) return;
@@ -187,18 +189,16 @@ export class Transport {
     for (const socket of this.#idleSockets(this.#agentFor(request), address).slice(0, -1)) socket.destroy();
   }
 
-  #attempt<T>(address: Address, request: Request, token: string, listener: Listener<T>): http.ClientRequest {
-    const { method, query, body = "", wait } = request, sent = request.urgent ? now() : 0;
+  #attempt<T>(address: Address, request: Request, wait: number | undefined, token: string, listener: Listener<T>) {
+    const { method, query, body = "" } = request, sent = request.urgent ? now() : 0;
     const fields = encodeQuery({ wait, ...(typeof query === "function" ? (query as () => object)() : query) });
-    const headers = {
-      "Accept": request.stream ? "text/event-stream" : "application/json",
-      "User-Agent": "coord-node",
-      ...(this.cluster && { "Coord-Cluster": this.cluster }),
-      ...(token && { Authorization: `Bearer ${token}` }),
-      ...(request.number && { "Idempotency-Key": request.number }),
-    };
-    const path = `/v1/${request.path}${fields && "?"}${fields}`;
-    const attempt = http.request({ ...address, method, path, headers, agent: this.#agentFor(request) });
+    const { host, port } = address, path = `/v1/${request.path}${fields && "?"}${fields}`;
+    const attempt = http.request({ host, port, method, path, agent: this.#agentFor(request) })
+      .setHeader("Accept", request.stream ? "text/event-stream" : "application/json")
+      .setHeader("User-Agent", "coord-node");
+    if (this.cluster) attempt.setHeader("Coord-Cluster", this.cluster);
+    if (token) attempt.setHeader("Authorization", `Bearer ${token}`);
+    if (request.number) attempt.setHeader("Idempotency-Key", request.number);
     const broken = (error: Error) => listener.fail(this.#networkError(address, attempt, error));
     return attempt.on("socket", (socket) => socket.unref()).on("error", broken).on("response", (response) => {
       const status = response.statusCode ?? 0, cluster = response.headers["coord-cluster"]?.toString();
@@ -214,6 +214,8 @@ export class Transport {
       }).on("end", () => {
         const json = decodeJson(text), problem = json as Problem | undefined;
         if (succeeded && json) return listener.succeed({ body: json as T, revision, address, sent });
+        // A balancer may have tied the connection to this member, so that every retry would reach it again.
+        if (status === 503 && this.#addresses.length <= BALANCERS_MAX) attempt.socket?.destroy();
         if (!problem?.code || !problem.outcome) return listener.fail(strangerError(address, status, text));
         listener.fail(new CoordError(problem.code, problem.message, problem.outcome), problem.retry_after_ms);
       });

@@ -15,7 +15,7 @@ export interface ClientOptions {
   endpoints?: string | readonly string[];
   /** The limit for one call, including its retries. `COORDCTL_TIMEOUT`, or else 5 s. */
   timeout?: Duration;
-  /** How long locks outlive a dead client. The default is 10 s. */
+  /** How long locks outlive a dead client. At least 1 s; the default is 10 s. */
   ttl?: Duration;
   /** Shown with the client's sessions and locks. The default is the script's name. */
   name?: string;

@@ -16,12 +16,14 @@ const DURATIONS = new Set(["ttl", "delay", "wait", "window", "expectEvery", "ela
 
 /** Translates options to the API's arguments. Unknown ones go along, so that the member refuses a misspelled one. */
 function translate(options: object): [string, unknown][] {
-  return Object.entries(options as Fields).flatMap(([name, value]): [string, unknown][] => {
-    if (value === undefined) return [];
-    if (name === "prefix") return [["key", value], ["prefix", true]];
-    if (DURATIONS.has(name)) value = `${milliseconds(name, value as Duration)}ms`;
-    return [[name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`), value]];
-  });
+  const fields: [string, unknown][] = [];
+  for (const [name, given] of Object.entries(options as Fields)) {
+    if (given === undefined) continue;
+    const value = DURATIONS.has(name) ? `${milliseconds(name, given as Duration)}ms` : given;
+    if (name === "prefix") fields.push(["key", value], ["prefix", true]);
+    else fields.push([name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`), value]);
+  }
+  return fields;
 }
 
 /** Keys and names go into the query, because a proxy would resolve ".." in a path. */

@@ -100,7 +100,7 @@ test("a suspend is a loss before the TTL, but the lock passes on only after the 
   await assertTaken(`${name}d`);
 });
 
-test("renewals pass requests that are stuck, and a second address is kept connected", async (name) => {
+test("renewals and releases pass requests that are stuck, and a second address is kept connected", async (name) => {
   const ways = await Promise.all([1, 2].map(() => proxy((request) => request.includes("/kv/") && "ignore")));
   const client = connect({ endpoints: ways.map((way) => way.endpoints), ttl: "10m", timeout: "10m" });
   const { finish } = await holding((work) => client.lock(name, work)), stop = new AbortController();
@@ -108,9 +108,9 @@ test("renewals pass requests that are stuck, and a second address is kept connec
   const stuck = Promise.allSettled(Array.from({ length: 70 }, () => client.get(name, { signal: stop.signal })));
   suspend(150);
   await until(() => ways.some((way) => way.sent.join().includes("/renew")));
+  await finish();
   stop.abort();
   await stuck;
-  await finish();
 });
 
 test("closing the client signals its work, and does not pass the lock on", async (name) => {

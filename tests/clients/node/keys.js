@@ -4,6 +4,8 @@ const { getEventListeners } = require("node:events");
 const http = require("node:http");
 const { api, connect, listen, member, proxy, random, some, test } = require("./support");
 
+const WRITERS = Number(process.argv[2] ?? 12);
+
 test("any bytes work as keys and values", async (name) => {
   const client = connect(), bytes = () => Buffer.from(some(20, () => random(256)));
   await Promise.all(["/../a+b &=%?#é", "\0\n", ...Array.from({ length: 20 }, bytes)].map(async (text, index) => {
@@ -49,7 +51,7 @@ test("mistakes in plain JavaScript are refused, and change nothing", async (key)
   for (const call of [() => client.put(key, {}), () => client.put(key, "", { gaurd: "x" }), () => client.delete(),
     () => client.put(key, "", { guard: 7n }), () => client.delete({ prefix: "" }), () => client.increment(key, 2 ** 60),
     () => client.txn({ when: [], then }), () => client.lock(key), () => client.runOnce(key, assert.fail),
-    () => client.put(key, "", { signal: new AbortController() }),
+    () => client.put(key, "", { signal: new AbortController() }), () => client.lock(key, assert.fail, { ttl: 10 }),
     () => client.delete({ from: key, end: null }), () => client.lock(key, assert.fail, { wait: "5" })]) {
     await assert.rejects(call, { code: "invalidArgument", outcome: "notApplied" }, String(call));
   }
@@ -60,8 +62,8 @@ test("writes whose responses are lost apply once, and leave no listener", async 
   let count = 0;
   const { endpoints } = await proxy((request) => request.includes("/txn") && count++ % 3 === 0 && "lose");
   const client = connect({ endpoints }), { signal } = new AbortController();
-  const sums = await Promise.all(Array.from({ length: 12 }, () => client.increment(key, 1, { signal })));
-  assert.deepEqual([new Set(sums).size, (await client.get(key)).value], [12, "12"]);
+  const sums = await Promise.all(Array.from({ length: WRITERS }, () => client.increment(key, 1, { signal })));
+  assert.deepEqual([new Set(sums).size, (await client.get(key)).value], [WRITERS, String(WRITERS)]);
   assert.deepEqual(getEventListeners(signal, "abort"), []);
 });
 
@@ -96,6 +98,15 @@ test("calls leave addresses that are silent, broken or no member's", async (key)
   await assert.rejects(connect({ endpoints: stranger }).get(key), { code: "unsupported" });
   await assert.rejects(connect({ endpoints: bad[1], timeout: 50 }).lock(key, assert.fail),
     { code: "deadlineExceeded" });
+});
+
+test("a call leaves a connection that a balancer has tied to a member without a quorum", async (key) => {
+  let tied;
+  const endpoints = await listen(http.createServer(({ socket }, response) => {
+    if (socket !== (tied ??= socket)) response.setHeader("Coord-Cluster", "7").end('{"mod_revision":1}');
+    else response.writeHead(503).end('{"code":"noQuorum","outcome":"notApplied","message":""}');
+  }));
+  assert.ok(await connect({ endpoints }).get(key));
 });
 
 test("one foreign address does not end a loop while the others are down", async (name) => {

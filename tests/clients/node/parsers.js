@@ -66,6 +66,7 @@ test("wrong settings are refused at once", () => {
     for (const value of values) assert.throws(() => new Client({ env: { [`COORDCTL_${name}`]: value } }), INVALID);
   }
   for (const passwordFile of ["two", "none"]) assert.throws(() => new Client({ user: "a", passwordFile }), INVALID);
+  assert.throws(() => new Client({ ttl: 999 }), INVALID);
   for (const caFile of ["two", "none"]) assert.throws(() => new Client({ caFile }), { code: "tls" });
 });
 

@@ -125,6 +125,7 @@ nav:
           - schema/README.md
           - service/README.md
           - service/auth/README.md
+          - service/admission/README.md
           - service/directory/README.md
           - service/etcd/README.md
           - service/frontend/README.md

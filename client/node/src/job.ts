@@ -1,7 +1,7 @@
 // Jobs: a claim on the lock with the job's name, which ends with a report. The rules are in client/docs/jobs.md.
 
 import { Claim } from "./claim";
-import { asCoordError, asLoss, CoordError, describe, hasCode, invalid, VERDICTS } from "./errors";
+import { asCoordError, asLoss, CoordError, describe, hasCode, invalid, LockLostError, VERDICTS } from "./errors";
 import { type Holds, type Settled, type Work } from "./hold";
 import type { Session, Sessions } from "./sessions";
 import { milliseconds } from "./settings";
@@ -11,6 +11,8 @@ import type { JobOptions, Run, RunResult } from "./types";
 import { encodeJson, textOf } from "./wire";
 
 const REASON_LENGTH_MAX = 256;
+/** These codes would suggest that the work has not run. */
+const REFUSALS = ["unauthenticated", "permissionDenied", "overloaded", "quotaExceeded", "storageFull"];
 
 export async function runOnce<T>(sessions: Sessions, holds: Holds, name: string, work: Work<Run, T>,
   { retry = true, maxTime = Infinity, ...terms }: JobOptions = {}): Promise<RunResult<T>> {
@@ -48,17 +50,20 @@ async function report(claim: Claim, session: Session, token: bigint, settled: Se
   const reason = failed ? describe(settled.error).slice(0, REASON_LENGTH_MAX) : undefined;
   const fields = { name, session: session.id, token, id: claim.run?.id, outcome: failed ? "failed" : "done", reason };
   const request: Request = { method: "PUT", path: "jobs/", body: encodeJson(fields), urgent: true };
-  for (const deadline = performance.now() + Math.max(claim.wait, session.ttl); ; await pause(within(RETRY_PAUSE_MS))) {
+  for (const began = performance.now(); ; await pause(within(RETRY_PAUSE_MS))) {
     try {
       await cluster.call(request, within(cluster.settings.timeout, sessions.closing));
       return sessions.put(session);
     } catch (thrown) {
       const error = asCoordError(thrown);
+      const deadline = began + Math.max(hasCode(error, "unauthenticated") ? 0 : claim.wait, session.ttl);
       if (!failed && cluster.mayPass(error) && !claim.signal?.aborted && performance.now() < deadline) continue;
       void sessions.withdraw(session);
       if (failed) return;  // a repeated report of a failure is refused once the next attempt has begun
       if (hasCode(error, ...VERDICTS)) throw asLoss(error);
-      throw new CoordError(error.code, `cannot record the job "${name}" as done: ${error.message}`, error.outcome);
+      const message = `cannot record the job "${name}" as done: ${error.message}`;
+      if (hasCode(error, ...REFUSALS)) throw new LockLostError("lockNotHeld", message, error.outcome);
+      throw new CoordError(error.code, message, error.outcome);
     }
   }
 }

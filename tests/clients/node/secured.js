@@ -42,6 +42,13 @@ test("a changed password is read from its file", async (key) => {
   });
 });
 
+test("a job whose report is refused counts as lost", async (name) => {
+  coordctl("user add leaver --role admin --password-stdin", "secret");
+  const client = connect({ ...anonymous, user: "leaver", password: "secret" });
+  await assert.rejects(client.runOnce(name, () => coordctl("user remove leaver"), { id: "1", ttl: "1m" }),
+    { code: "lockNotHeld", message: /cannot record/ });
+});
+
 test("a refused token is replaced from its file, or from coordctl's", async (key) => {
   fs.writeFileSync("token", "old");
   const clients = [{ tokenFile: "token" }, { env: { COORDCTL_TOKEN: "old", COORDCTL_TOKEN_UPDATES: "updates" } }]

@@ -79,6 +79,7 @@ class Side(ExitStack):
             member.start()
             member.expect_log("waits to be added")
             cluster.coordctl("member", "add", member.name, "--peer", member.peer_address, "--learner")
+            eventually("the learner serves", lambda: member.request("GET", "/v1/kv/none").status == 404)
         if security:
             security.enable_access_control(cluster)
         self.leader = cluster.leader()

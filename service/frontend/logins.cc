@@ -109,15 +109,19 @@ LoginPtr Logins::find(std::string_view credentials, std::string_view client_name
 
 kj::Promise<Result<LoginPtr>> Logins::log_in(std::string_view credentials,
                                              std::string_view client_name) {
-  auto found = attempts_.find(credentials);
+  // A renewal must not share the refusal of another call, nor that call its admission.
+  std::string key = renewing_ ? "r" : "-";
+  key.append(credentials);
+  KJ_DEFER(service::wipe(key.data(), key.size()));
+  auto found = attempts_.find(std::string_view(key));
   if (found == attempts_.end()) {
     drop_unused();
     if (logins_.size() + attempts_.size() >= kMax) {
       return Result<LoginPtr>(
           make_overload(ErrorCause::kLogins, {}, "this connection uses {} tokens at once", kMax));
     }
-    auto started = attempt(service::Secret(credentials), std::string(client_name)).promise();
-    found = attempts_.emplace(Key{service::Secret(credentials)}, started.fork()).first;
+    auto started = attempt(service::Secret(key), std::string(client_name)).promise();
+    found = attempts_.emplace(Key{service::Secret(key)}, started.fork()).first;
   }
   return found->second.addBranch();
 }
@@ -178,11 +182,12 @@ Logins::LoginRequest Logins::login_request(std::string_view client_name, bool wi
   return request;
 }
 
-// Runs to its end even if the requests that wait for it are cancelled.
+// Runs to its end even if the requests that wait for it are cancelled. `credentials` is its key in
+// `attempts_`.
 rpc::Task<Result<LoginPtr>> Logins::attempt(service::Secret credentials, std::string client_name) {
   Result<LoginPtr> login = service::shutting_down();
   try {
-    auto sending = send_login(credentials.view(), client_name).promise();
+    auto sending = send_login(credentials.view().substr(1), client_name).promise();
     login = co_await kj::mv(sending);
   } catch (const kj::Exception&) {
     // The services cancel their calls only when the member stops.

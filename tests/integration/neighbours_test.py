@@ -174,6 +174,12 @@ class FullMember(Case):
                 wire.close()
         await self.check_each(check)
 
+        wire, lease = holders["etcd"]
+        wire = await self.reconnect(wire)
+        put, renewal = await asyncio.gather(wire.call(wire.encode("put", self.PLAN, 0)), wire.renew(lease),
+                                            return_exceptions=True)
+        self.assertEqual([isinstance(each, Exception) for each in (put, renewal)], [True, False], "sent together")
+
 
 class FullMemberWithUsers(FullMember):
     def tenant(self):

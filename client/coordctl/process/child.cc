@@ -99,6 +99,8 @@ class Deadlines {
   void start_grace() {
     grace_until_ = std::min(grace_until_, Watchdog::now() + ns(options_.grace));
   }
+  bool grace_is_long_over() const { return Watchdog::now() - ns(seconds(1)) > grace_until_; }
+  void end_time_limit() { time_limit_ = INT64_MAX; }
   // Whether the time limit has passed, and the lock is not at risk.
   bool only_timed_out() const {
     return !options_.lost.stop_requested() &&
@@ -283,7 +285,8 @@ class RunningChild {
       return;
     }
     deadlines_.start_grace();
-    if (is_lost()) return;  // the watchdog sends SIGTERM
+    if (is_lost()) return;        // the watchdog sends SIGTERM
+    deadlines_.end_time_limit();  // the command keeps its own exit code
     // A pipe to a log ends by itself, and must first write the reason for the failure.
     for (int i = 0; failed && i < 100; ++i) {
       watchdog_.set(deadlines_.schedule());
@@ -362,7 +365,14 @@ class RunningChild {
   }
 
   void warn_if_unkillable() {
-    if (!options_.warn || warned_ || !report_.terminated) return;
+    if (!options_.warn || warned_) return;
+    if (options_.failure_ends_descendants && deadlines_.grace_is_long_over()) {
+      warned_ = true;
+      return options_.warn(
+          "keeping the lock until the command's processes end: some cannot be killed, as under "
+          "sudo");
+    }
+    if (!report_.terminated) return;
     // Not the whole group, which may contain the idle process of the TerminalLoan.
     if (::kill(report_.wait_status ? -pid_ : pid_, 0) != 0 && errno == EPERM) {
       warned_ = true;

@@ -19,14 +19,13 @@ add_executable(coordctl
   commands/cert.cc commands/certificate.cc
   io/folder.cc io/backup_folder.cc io/backup_io.cc io/input_file.cc io/output_file.cc
   io/partial_file.cc io/temporary_folder.cc context.cc
-  commands/cluster.cc commands/config.cc commands/issuers.cc
-  commands/kv.cc commands/lease.cc commands/listing.cc
+  commands/cluster.cc commands/config.cc commands/kv.cc commands/lease.cc commands/listing.cc
   commands/lock_hold.cc commands/group_inspect.cc commands/group_join.cc commands/job_inspect.cc
   commands/lock_inspect.cc commands/member_add.cc commands/members.cc commands/roles.cc
   commands/snapshot.cc commands/transfer.cc commands/tree.cc commands/txn.cc commands/users.cc
   commands/activity.cc commands/events.cc commands/watch.cc
   commands/archive.cc commands/follow.cc
-  commands/zookeeper_files.cc rights/auth_file.cc)
+  commands/zookeeper_files.cc rights/auth_file.cc rights/issuers.cc)
 target_link_libraries(coordctl PRIVATE coord coordctl_text coordctl_child service_archive service_etcd_snapshot
                       coordctl_rights service_zookeeper_import OpenSSL::Crypto)
 target_compile_definitions(coordctl PRIVATE COORD_VERSION="${PROJECT_VERSION}")

@@ -222,7 +222,8 @@ class Logins(Platform):
         sign, now = self.signer.token, int(time.time())
         refused = [(sign(aud="other"), "audience"), (sign(aud=None), "audience"), (sign(iss=ISSUER + "/"), "issuer"),
                    (sign(sub="App"), "no identity of this user"), (sign(sub=None), "no subject"),
-                   (self.other.token(iss=OTHER_ISSUER), "no identity of this user"), (self.other.token(), "unknown key"),
+                   (self.other.token(iss=OTHER_ISSUER), "no identity of this user"),
+                   (self.other.token(), "unknown key"),
                    (self.other.token(header={"kid": "ec", "jwk": self.other.public}), "no key of its issuer"),
                    (sign(header={"alg": "HS256"}), "algorithm"), (self.rsa.token(header={"alg": "RS512"}), "algorithm"),
                    (sign(header={"alg": "none"}).rpartition(".")[0] + ".", "no signature"),

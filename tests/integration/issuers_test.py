@@ -7,7 +7,7 @@ import unittest
 from contextlib import ExitStack
 
 from credentials import AUDIENCE, ISSUER, replace
-from harness import AS_UPGRADED, BIN, ROOT, eventually, skip, slow
+from harness import AS_UPGRADED, BIN, ROOT, eventually, skip, slow, timing
 from identities_test import TTL, Platform, put
 
 sys.path += [str(ROOT / "jepsen"), str(ROOT / "tests/clients")]
@@ -66,6 +66,7 @@ class StoredKeys(Platform):
         self.assertIn("listed twice", self.ctl("status"))
 
 
+@timing
 class LaggingFile(Platform):
     def hold(self, name, lock, token):
         return hold(self.enterContext(ExitStack()), name, self.commands[name], self.environment(token), TTL, lock)[1]

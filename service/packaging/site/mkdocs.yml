@@ -114,7 +114,9 @@ nav:
       - Go: reference/go.md
       - Node.js: reference/node.md
       - HTTP: reference/http.md
-  - service/docs/releases.md
+  - Releases:
+      - service/docs/releases.md
+      - service/docs/early-releases.md
   - Inside Coord:
       - Architecture: service/ARCHITECTURE.md
       - tests/bench/RESULTS.md

@@ -63,7 +63,8 @@ def select(words: list[str]) -> dict[str, Case]:
 
 def medians(runs: list[Run]) -> Run:
     """Noise excuses no wrong result and no failure of this build, so one of those in any run remains."""
-    return {side: {name: (max if name == "wrong" or (side, name) == ("coord", "fails") else statistics.median)(values)
+    return {side: {name: max(values) if name == "wrong" or (side, name) == ("coord", "fails")
+                   else statistics.median(values)
                    for name in figures for values in [[run[side][name] for run in runs]]}
             for side, figures in runs[0].items()}
 

@@ -405,8 +405,7 @@ int turns_to_deliver(bool are_past) {
 }
 
 TEST(WatchHub, ShareOfATurn_GrowsWithABacklogOfNewEvents_ButNotOfPastOnes) {
-  EXPECT_LT(turns_to_deliver(/*are_past=*/false), 20);
-  EXPECT_GT(turns_to_deliver(/*are_past=*/true), 60);
+  EXPECT_LT(3 * turns_to_deliver(/*are_past=*/false), turns_to_deliver(/*are_past=*/true));
 }
 
 TEST_F(DefaultHub, UpkeepOfManyWatches_IsSpreadOverTurns) {

@@ -70,9 +70,8 @@ TEST_F(CoordctlJobs, DescendantsOfAFailedAttempt_EndBeforeTheNextOne) {
 TEST_F(CoordctlJobs, FailedAttempt_WaitsForADescendantThatItCannotSignal) {
   if (::geteuid() != 0) GTEST_SKIP() << "needs root";
   out("cat >work", "setsid setpriv --reuid=65534 sh -c 'sleep 9; echo ended' >>steps & exit 9");
-  out("setpriv --bounding-set=-kill coordctl job run j --id a --max-time 3s -- sh work 2>said; "
-      "echo $? "
-      ">>steps");
+  out("setpriv --bounding-set=-kill coordctl job run j --id a --max-time 3s -- sh work 2>said || "
+      "echo $? >>steps");
   EXPECT_EQ(out("cat steps"), "ended\n9\n");
   EXPECT_THAT(out("cat said"), ::testing::HasSubstr("cannot be killed"));
 }

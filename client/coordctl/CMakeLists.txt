@@ -25,7 +25,7 @@ add_executable(coordctl
   commands/snapshot.cc commands/transfer.cc commands/tree.cc commands/txn.cc commands/users.cc
   commands/activity.cc commands/events.cc commands/watch.cc
   commands/archive.cc commands/follow.cc
-  commands/zookeeper_files.cc rights/auth_file.cc rights/issuers.cc)
+  commands/zookeeper_files.cc rights/auth_file.cc)
 target_link_libraries(coordctl PRIVATE coord coordctl_text coordctl_child service_archive service_etcd_snapshot
                       coordctl_rights service_zookeeper_import OpenSSL::Crypto)
 target_compile_definitions(coordctl PRIVATE COORD_VERSION="${PROJECT_VERSION}")

@@ -250,10 +250,10 @@ def read(binaries, level, made, kind):
                 answers["tree"] = dict(nodes(client, "/"), timeout_ms=client.timeout_ms)
 
         single.call("PUT", "kv/new", numbered_text("new", 2000))
-        before = single.call("GET", "kv/?prefix")
+        before = masked(single.call("GET", "kv/?prefix"), VARYING)
         single.member.stop()
         single.start()
-        assert single.call("GET", "kv/?prefix") == before, "a restart has changed the keys"
+        assert masked(single.call("GET", "kv/?prefix"), VARYING) == before, "a restart has changed the keys"
         return json.loads(json.dumps(answers | {"without a login": access_status}, default=bytes.decode))
 
 

@@ -1,12 +1,12 @@
 coord_library(coord SOURCES
   callbacks.cc
-  calls.cc
+  routing/calls.cc
   client.cc
-  connection.cc
-  convert.cc
+  routing/connection.cc
+  routing/convert.cc
   core.cc
-  directory.cc
-  directory_logins.cc
+  routing/directory.cc
+  routing/directory_logins.cc
   engine.cc
   handles.cc
   live_watch.cc
@@ -27,12 +27,12 @@ coord_library(coord SOURCES
   writes.cc
   COLD
   deadline_watchdog.cc
-  directory_cluster_check.cc
-  directory_discovery.cc
-  directory_redial.cc
-  directory_spares.cc
-  directory_stay.cc
-  logins.cc
+  routing/directory_cluster_check.cc
+  routing/directory_discovery.cc
+  routing/directory_redial.cc
+  routing/directory_spares.cc
+  routing/directory_stay.cc
+  routing/logins.cc
   perform/auth.cc
   perform/cluster.cc
   perform/jobs.cc
@@ -73,7 +73,7 @@ install(FILES ${PROJECT_SOURCE_DIR}/schema/records.h ${PROJECT_SOURCE_DIR}/schem
         DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/coord/base/schema COMPONENT dev)
 
 set(package_dir ${CMAKE_INSTALL_LIBDIR}/cmake/coord)
-configure_package_config_file(coord-config.cmake.in coord-config.cmake
+configure_package_config_file(install/coord-config.cmake.in coord-config.cmake
                               INSTALL_DESTINATION ${package_dir})
 write_basic_package_version_file(coord-config-version.cmake COMPATIBILITY SameMajorVersion)
 install(EXPORT coord-targets NAMESPACE coord:: DESTINATION ${package_dir} COMPONENT dev)
@@ -86,6 +86,6 @@ set(prefix_from_pc /prefix)
 cmake_path(RELATIVE_PATH prefix_from_pc BASE_DIRECTORY /prefix/${CMAKE_INSTALL_LIBDIR}/pkgconfig)
 list(TRANSFORM COORD_ASIO_DEFINITIONS PREPEND -D OUTPUT_VARIABLE definitions)
 list(JOIN definitions " " definitions)
-configure_file(coord.pc.in coord.pc @ONLY)
+configure_file(install/coord.pc.in coord.pc @ONLY)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/coord.pc
         DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig COMPONENT dev)

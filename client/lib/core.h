@@ -9,14 +9,14 @@
 #include <vector>
 
 #include "client/lib/callbacks.h"
-#include "client/lib/calls.h"
-#include "client/lib/directory.h"
-#include "client/lib/environment.h"
 #include "client/lib/job.h"
 #include "client/lib/locks.h"
-#include "client/lib/logins.h"
 #include "client/lib/pipeline.h"
 #include "client/lib/reads.h"
+#include "client/lib/routing/calls.h"
+#include "client/lib/routing/directory.h"
+#include "client/lib/routing/environment.h"
+#include "client/lib/routing/logins.h"
 #include "client/lib/sessions.h"
 #include "client/lib/watches.h"
 #include "client/lib/writes.h"

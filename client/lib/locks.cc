@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "client/lib/convert.h"
 #include "client/lib/long_poll.h"
+#include "client/lib/routing/convert.h"
 #include "client/lib/typed_request.h"
 #include "raft/base/printable.h"
 

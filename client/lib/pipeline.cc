@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "client/lib/calls.h"
+#include "client/lib/routing/calls.h"
 #include "schema/limits.h"
 
 namespace coord::internal {

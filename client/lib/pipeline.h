@@ -15,8 +15,8 @@
 #include <optional>
 #include <vector>
 
-#include "client/lib/directory.h"
 #include "client/lib/request.h"
+#include "client/lib/routing/directory.h"
 #include "raft/base/backoff.h"
 
 namespace coord::internal {

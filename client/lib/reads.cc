@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "client/lib/convert.h"
+#include "client/lib/routing/convert.h"
 
 namespace coord::internal {
 namespace {

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "client/lib/convert.h"
 #include "client/lib/locks.h"
+#include "client/lib/routing/convert.h"
 
 namespace coord::internal {
 namespace {

@@ -23,8 +23,8 @@
 #include <utility>
 #include <vector>
 
-#include "client/lib/calls.h"
-#include "client/lib/environment.h"
+#include "client/lib/routing/calls.h"
+#include "client/lib/routing/environment.h"
 #include "coord/session.h"
 #include "coord/values.h"
 #include "schema/rpc/sync.h"

@@ -3,10 +3,10 @@
 
 #include <kj/async.h>
 
-#include "client/lib/convert.h"
 #include "client/lib/core.h"
 #include "client/lib/reads.h"
 #include "client/lib/request.h"
+#include "client/lib/routing/convert.h"
 #include "client/lib/write_codec.h"
 #include "client/lib/writes.h"
 

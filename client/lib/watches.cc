@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <map>
 
-#include "client/lib/calls.h"
-#include "client/lib/convert.h"
+#include "client/lib/routing/calls.h"
+#include "client/lib/routing/convert.h"
 #include "raft/base/backoff.h"
 
 namespace coord::internal {

@@ -15,8 +15,8 @@
 #include <vector>
 
 #include "client/lib/callbacks.h"
-#include "client/lib/directory.h"
-#include "client/lib/environment.h"
+#include "client/lib/routing/directory.h"
+#include "client/lib/routing/environment.h"
 #include "coord/async.h"
 #include "coord/watch.h"
 

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <cstdint>
 
-#include "client/lib/convert.h"
+#include "client/lib/routing/convert.h"
 
 namespace coord::internal {
 namespace {

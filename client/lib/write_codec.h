@@ -13,7 +13,7 @@
 #include <variant>
 #include <vector>
 
-#include "client/lib/convert.h"
+#include "client/lib/routing/convert.h"
 #include "coord/operations.h"
 #include "schema/coord.capnp.h"
 

@@ -2,7 +2,7 @@
 
 #include <vector>
 
-#include "client/lib/convert.h"
+#include "client/lib/routing/convert.h"
 #include "schema/limits.h"
 
 namespace coord::internal {

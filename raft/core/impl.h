@@ -13,7 +13,7 @@
 #include "raft/core/configuration_history.h"
 #include "raft/core/core.h"
 #include "raft/core/durability.h"
-#include "raft/core/fingerprint.h"
+#include "raft/core/inspect/fingerprint.h"
 #include "raft/core/memory_log.h"
 #include "raft/core/quorum.h"
 #include "raft/core/roles.h"

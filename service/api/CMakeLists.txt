@@ -7,18 +7,18 @@ coord_library(
     codec.cc
     context.cc
     drain.cc
-    evict.cc
+    users/evict.cc
     forward.cc
-    group_calls.cc
-    lease_calls.cc
-    listing.cc
-    lock_calls.cc
-    login.cc
+    locks/group_calls.cc
+    locks/lease_calls.cc
+    reads/listing.cc
+    locks/lock_calls.cc
+    users/login.cc
     peer_calls.cc
-    reads.cc
+    reads/reads.cc
     relay.cc
-    renewals.cc
-    selected_read.cc
+    locks/renewals.cc
+    reads/selected_read.cc
     services.cc
     tree/held_reads.cc
     tree/hub.cc
@@ -27,7 +27,7 @@ coord_library(
     tree/watch_table.cc
     tree/writes.cc
     validate.cc
-    watch_permits.cc
+    users/watch_permits.cc
     writes/admit.cc
     writes/answer.cc
     writes/commit.cc
@@ -36,16 +36,16 @@ coord_library(
     writes/serve.cc
     writes/stored_reads.cc
   COLD
-    archive_calls.cc
-    auth_calls.cc
-    auth_commit.cc
-    first_admin.cc
-    leadership_transfer.cc
-    maintenance_calls.cc
-    membership_calls.cc
-    reconfigure.cc
-    setting_calls.cc
-    status_calls.cc
-    target_configuration.cc
-    upgrade_calls.cc
+    admin/archive_calls.cc
+    users/auth_calls.cc
+    users/auth_commit.cc
+    users/first_admin.cc
+    admin/leadership_transfer.cc
+    admin/maintenance_calls.cc
+    admin/membership_calls.cc
+    admin/reconfigure.cc
+    admin/setting_calls.cc
+    admin/status_calls.cc
+    admin/target_configuration.cc
+    admin/upgrade_calls.cc
   DEPS service_auth service_state service_watch service_upkeep raft_node schema schema_rpc)

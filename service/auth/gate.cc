@@ -6,7 +6,7 @@
 #include "raft/base/text.h"
 #include "schema/tree.h"
 #include "service/auth/issuers.h"
-#include "service/state/access_control.h"
+#include "service/state/access/access_control.h"
 
 namespace coord::service {
 

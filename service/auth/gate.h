@@ -31,7 +31,7 @@
 #include "service/auth/audit_log.h"
 #include "service/replica/clock.h"
 #include "service/replica/read_barrier.h"
-#include "service/state/accesses.h"
+#include "service/state/access/accesses.h"
 #include "service/state/state.h"
 
 namespace coord::service {

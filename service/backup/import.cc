@@ -9,7 +9,7 @@
 
 #include "raft/base/printable.h"
 #include "schema/codec.h"
-#include "service/state/access_control.h"
+#include "service/state/access/access_control.h"
 
 namespace coord::service {
 

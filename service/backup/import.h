@@ -14,8 +14,8 @@
 
 #include "raft/base/result.h"
 #include "service/backup/backup_file.h"
-#include "service/state/accounts.h"
-#include "service/state/keyspace.h"
+#include "service/state/access/accounts.h"
+#include "service/state/keys/keyspace.h"
 #include "service/state/restored.h"
 
 namespace coord::service {

@@ -14,8 +14,8 @@
 #include "service/directory/data_directory.h"
 #include "service/state/records.h"
 #include "service/state/state.h"
-#include "service/store/fault_guard.h"
-#include "service/store/lmdb_database.h"
+#include "service/store/lmdb/fault_guard.h"
+#include "service/store/lmdb/lmdb_database.h"
 #include "service/store/snapshot.h"
 
 namespace coord::service {

@@ -17,12 +17,12 @@
 #include "service/directory/anchor.h"
 #include "service/directory/data_directory.h"
 #include "service/directory/random.h"
-#include "service/state/accounts.h"
+#include "service/state/access/accounts.h"
+#include "service/state/access/tokens.h"
 #include "service/state/lease_time.h"
 #include "service/state/records.h"
 #include "service/state/restored.h"
-#include "service/state/tokens.h"
-#include "service/store/lmdb_database.h"
+#include "service/store/lmdb/lmdb_database.h"
 #include "service/store/snapshot.h"
 
 namespace coord::service {

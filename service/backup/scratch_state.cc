@@ -11,7 +11,7 @@
 #include "raft/storage/posix_file_system.h"
 #include "service/backup/built_tables.h"
 #include "service/state/state.h"
-#include "service/store/lmdb_database.h"
+#include "service/store/lmdb/lmdb_database.h"
 #include "service/store/store.h"
 
 namespace coord::service {

@@ -8,8 +8,8 @@
 #include <string>
 
 #include "service/state/records.h"
-#include "service/store/fault_guard.h"
-#include "service/store/lmdb_database.h"
+#include "service/store/lmdb/fault_guard.h"
+#include "service/store/lmdb/lmdb_database.h"
 
 namespace coord::service {
 

@@ -8,7 +8,7 @@
 
 #include "raft/base/hash.h"
 #include "service/state/encoding.h"
-#include "service/store/lmdb_free_list.h"
+#include "service/store/lmdb/lmdb_free_list.h"
 
 namespace coord::service::format1 {
 

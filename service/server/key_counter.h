@@ -17,7 +17,7 @@
 
 #include "raft/base/limits.h"
 #include "schema/rpc/task.h"
-#include "service/state/range.h"
+#include "service/state/keys/range.h"
 #include "service/state/state.h"
 
 namespace coord::service {

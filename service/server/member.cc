@@ -8,9 +8,9 @@
 
 #include "raft/base/text.h"
 #include "raft/transport/transport.h"
+#include "service/api/admin/reconfigure.h"
+#include "service/api/admin/target_configuration.h"
 #include "service/api/codec.h"
-#include "service/api/reconfigure.h"
-#include "service/api/target_configuration.h"
 #include "service/auth/issuers.h"
 #include "service/auth/stored_issuer.h"
 #include "service/directory/backup_label.h"

@@ -16,7 +16,7 @@
 #include <vector>
 
 #include "schema/identity.h"
-#include "service/api/target_configuration.h"
+#include "service/api/admin/target_configuration.h"
 #include "service/auth/issuers.h"
 #include "service/etcd/grpc/server.h"
 #include "service/metrics/exposition.h"
@@ -25,7 +25,7 @@
 #include "service/server/etcd_metrics.h"
 #include "service/server/log/logging.h"
 #include "service/server/zookeeper_monitoring.h"
-#include "service/state/access_control.h"
+#include "service/state/access/access_control.h"
 #include "service/state/groups/groups.h"
 #include "service/state/locks/jobs.h"
 

@@ -25,7 +25,7 @@
 #include "service/server/membership/rebuild.h"
 #include "service/server/membership/reserved_place.h"
 #include "service/server/resource_limits.h"
-#include "service/store/lmdb_database.h"
+#include "service/store/lmdb/lmdb_database.h"
 
 namespace coord::service {
 

@@ -7,7 +7,7 @@
 #include "schema/rpc/net/socket_address.h"
 #include "schema/tree.h"
 #include "service/api/activity/client_activity.h"
-#include "service/api/target_configuration.h"
+#include "service/api/admin/target_configuration.h"
 #include "service/api/tree/hub.h"
 #include "service/metrics/process.h"
 

@@ -8,11 +8,11 @@
 
 #include "schema/coord.capnp.h"
 #include "schema/log.capnp.h"
-#include "service/state/access_control.h"
+#include "service/state/access/access_control.h"
 #include "service/state/alarms.h"
 #include "service/state/digest.h"
 #include "service/state/groups/groups.h"
-#include "service/state/keyspace.h"
+#include "service/state/keys/keyspace.h"
 #include "service/state/lease_time.h"
 #include "service/state/leases.h"
 #include "service/state/locks/jobs.h"

@@ -4,9 +4,9 @@
 #include <utility>
 
 #include "schema/limits.h"
-#include "service/state/accounts.h"
+#include "service/state/access/accounts.h"
 #include "service/state/command_reader.h"
-#include "service/state/keyspace.h"
+#include "service/state/keys/keyspace.h"
 #include "service/state/removals.h"
 #include "service/state/sessions.h"
 

@@ -18,7 +18,7 @@
 #include "raft/base/result.h"
 #include "service/state/digest.h"
 #include "service/state/groups/groups.h"
-#include "service/state/keyspace.h"
+#include "service/state/keys/keyspace.h"
 #include "service/state/leases.h"
 #include "service/state/locks/locks.h"
 #include "service/state/results.h"

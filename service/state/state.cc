@@ -6,11 +6,11 @@
 
 #include "raft/base/date_time.h"
 #include "raft/base/printable.h"
-#include "service/state/clock_jumps.h"
 #include "service/state/command_reader.h"
-#include "service/state/history.h"
 #include "service/state/impl.h"
-#include "service/state/range.h"
+#include "service/state/keys/clock_jumps.h"
+#include "service/state/keys/history.h"
+#include "service/state/keys/range.h"
 #include "service/state/records.h"
 #include "service/state/restored.h"
 

@@ -7,8 +7,8 @@
 #include "raft/base/printable.h"
 #include "schema/selection.h"
 #include "service/state/command_reader.h"
-#include "service/state/compare.h"
-#include "service/state/range.h"
+#include "service/state/keys/compare.h"
+#include "service/state/keys/range.h"
 #include "service/state/state.h"
 #include "service/state/writes.h"
 

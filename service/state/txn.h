@@ -8,8 +8,8 @@
 
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
-#include "service/state/draft.h"
-#include "service/state/keyspace.h"
+#include "service/state/keys/draft.h"
+#include "service/state/keys/keyspace.h"
 #include "service/state/leases.h"
 #include "service/state/results.h"
 #include "service/state/writes.h"

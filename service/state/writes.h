@@ -11,7 +11,7 @@
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
 #include "schema/limits.h"
-#include "service/state/keyspace.h"
+#include "service/state/keys/keyspace.h"
 #include "service/state/leases.h"
 #include "service/state/results.h"
 

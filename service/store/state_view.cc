@@ -5,8 +5,8 @@
 
 #include "raft/storage/files.h"
 #include "raft/storage/posix_file_system.h"
-#include "service/store/fault_guard.h"
-#include "service/store/lmdb_database.h"
+#include "service/store/lmdb/fault_guard.h"
+#include "service/store/lmdb/lmdb_database.h"
 #include "service/store/scrub.h"
 
 namespace coord::service {

@@ -10,7 +10,7 @@
 #include "raft/base/check.h"
 #include "raft/storage/files.h"
 #include "service/store/checkpoint.h"
-#include "service/store/lmdb_database.h"
+#include "service/store/lmdb/lmdb_database.h"
 #include "service/store/overlay.h"
 #include "service/store/scrub.h"
 #include "service/store/stored_tables.h"

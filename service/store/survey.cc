@@ -4,7 +4,7 @@
 #include <functional>
 #include <utility>
 
-#include "service/store/fault_guard.h"
+#include "service/store/lmdb/fault_guard.h"
 #include "service/store/stored_tables.h"
 
 namespace coord::service {

@@ -11,7 +11,7 @@
 
 #include "raft/storage/file_in_use.h"
 #include "service/state/encoding.h"
-#include "service/store/lmdb_database.h"
+#include "service/store/lmdb/lmdb_database.h"
 #include "service/store/stored_tables.h"
 
 namespace coord::service {

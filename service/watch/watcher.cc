@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "raft/base/check.h"
-#include "service/state/history.h"
+#include "service/state/keys/history.h"
 
 namespace coord::service {
 

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "service/state/access_control.h"
+#include "service/state/access/access_control.h"
 #include "tests/client/simulated_client.h"
 #include "tests/temporary_directory.h"
 

@@ -44,7 +44,7 @@ const std::vector<Row>& table() {
        {"lmdb", "absl", "posix", "fmt"}},
       {"service/migration",
        {"raft/base", "raft/core", "service/state", "service/store/layers.h",
-        "service/store/lmdb_free_list.h"},
+        "service/store/lmdb/lmdb_free_list.h"},
        {"lmdb", "absl", "fmt"}},
       {"service/directory",
        {"raft/base", "schema/model.h", "schema/rpc/net/socket_address.h", "service/state/results.h",
@@ -132,7 +132,7 @@ const std::vector<Row>& table() {
       // Checks a file by the state's own rules for names and limits.
       {"client/coordctl/rights",
        {"client/coordctl", "raft/base", "coord", "schema/identity.h", "schema/limits.h",
-        "schema/model.h", "service/state/accounts.h", "service/state/limits.h"},
+        "schema/model.h", "service/state/access/accounts.h", "service/state/limits.h"},
        {"kj", "fmt", "yaml"}},
   };
   return rows;

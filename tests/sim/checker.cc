@@ -4,7 +4,7 @@
 
 #include "raft/base/hash.h"
 #include "raft/core/core.h"
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 
 namespace coord::sim {
 

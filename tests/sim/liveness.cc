@@ -5,7 +5,7 @@
 #include <numeric>
 #include <set>
 
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 #include "tests/sim/stage.h"
 #include "tests/sim/world.h"
 

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 #include "raft/core/quorum.h"
 #include "raft/node/durable_log.h"
 #include "raft/storage/format.h"

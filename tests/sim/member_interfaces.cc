@@ -1,7 +1,7 @@
 // The member's interfaces: callbacks from the driver, calls from clients, and its clocks.
 #include <algorithm>
 
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 #include "tests/sim/member.h"
 
 namespace coord::sim {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 #include "tests/sim/stage.h"
 
 namespace coord::sim {

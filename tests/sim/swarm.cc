@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "raft/base/prng.h"
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 #include "tests/sim/stage.h"
 
 namespace coord::sim {

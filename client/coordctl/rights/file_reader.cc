@@ -10,7 +10,7 @@
 #include "client/coordctl/rights/plan.h"
 #include "raft/base/ascii.h"
 #include "schema/identity.h"
-#include "service/state/accounts.h"
+#include "service/state/access/accounts.h"
 #include "service/state/limits.h"
 
 namespace coord::ctl {

@@ -6,8 +6,8 @@
 #include <utility>
 #include <vector>
 
-#include "client/lib/convert.h"
 #include "client/lib/perform/perform.h"
+#include "client/lib/routing/convert.h"
 
 namespace coord::internal {
 namespace {

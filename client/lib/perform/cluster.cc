@@ -4,9 +4,9 @@
 #include <optional>
 #include <utility>
 
-#include "client/lib/convert.h"
 #include "client/lib/handles.h"
 #include "client/lib/perform/perform.h"
+#include "client/lib/routing/convert.h"
 
 namespace coord::internal {
 namespace {

@@ -4,9 +4,9 @@
 #include <exception>
 #include <iterator>
 
-#include "client/lib/convert.h"
 #include "client/lib/handles.h"
 #include "client/lib/perform/perform.h"
+#include "client/lib/routing/convert.h"
 #include "coord/client.h"
 #include "raft/base/printable.h"
 #include "schema/limits.h"

@@ -2,8 +2,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "client/lib/convert.h"
 #include "client/lib/perform/perform.h"
+#include "client/lib/routing/convert.h"
 
 namespace coord::internal {
 

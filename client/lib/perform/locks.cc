@@ -1,9 +1,9 @@
 // Session, lock and election operations.
 #include <algorithm>
 
-#include "client/lib/convert.h"
 #include "client/lib/handles.h"
 #include "client/lib/perform/perform.h"
+#include "client/lib/routing/convert.h"
 
 namespace coord::internal {
 namespace {

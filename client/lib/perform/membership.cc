@@ -2,8 +2,8 @@
 #include <utility>
 #include <variant>
 
-#include "client/lib/convert.h"
 #include "client/lib/perform/perform.h"
+#include "client/lib/routing/convert.h"
 
 namespace coord::internal {
 namespace {

@@ -6,7 +6,7 @@
 #include "schema/tree.h"
 #include "service/api/activity/client_activity.h"
 #include "service/api/calls.h"
-#include "service/state/access_control.h"
+#include "service/state/access/access_control.h"
 #include "service/state/tree/nodes.h"
 
 namespace coord::service {

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "schema/codec.h"
-#include "service/state/access_control.h"
+#include "service/state/access/access_control.h"
 #include "service/state/command_reader.h"
 #include "service/state/limits.h"
 #include "service/state/tree/nodes.h"

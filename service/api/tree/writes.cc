@@ -4,7 +4,7 @@
 #include <vector>
 
 #include "service/api/tree/hub.h"
-#include "service/state/access_control.h"
+#include "service/state/access/access_control.h"
 #include "service/state/tree/nodes.h"
 
 namespace coord::service {

@@ -5,7 +5,7 @@
 
 #include "service/api/codec.h"
 #include "service/api/writes/steps.h"
-#include "service/state/access_control.h"
+#include "service/state/access/access_control.h"
 #include "service/state/command_reader.h"
 #include "service/state/limits.h"
 #include "service/state/sessions.h"

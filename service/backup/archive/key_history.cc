@@ -6,7 +6,7 @@
 #include <utility>
 
 #include "service/backup/import.h"
-#include "service/state/clock_jumps.h"
+#include "service/state/keys/clock_jumps.h"
 
 namespace coord::service::archive {
 

@@ -4,7 +4,7 @@
 #include <cstdint>
 
 #include "service/backup/archive/replay.h"
-#include "service/state/clock_jumps.h"
+#include "service/state/keys/clock_jumps.h"
 
 namespace coord::service::archive {
 

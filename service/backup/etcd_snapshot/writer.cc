@@ -12,11 +12,11 @@
 
 #include "raft/base/check.h"
 #include "service/backup/etcd_snapshot/format.h"
-#include "service/state/accounts.h"
+#include "service/state/access/accounts.h"
+#include "service/state/access/tokens.h"
 #include "service/state/encoding.h"
 #include "service/state/records.h"
 #include "service/state/state.h"
-#include "service/state/tokens.h"
 #include "service/store/stored_tables.h"
 
 namespace coord::service::etcd {

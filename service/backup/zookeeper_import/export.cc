@@ -10,7 +10,7 @@
 #include "service/backup/import.h"
 #include "service/backup/zookeeper_import/formats.h"
 #include "service/backup/zookeeper_import/remarks.h"
-#include "service/state/access_control.h"
+#include "service/state/access/access_control.h"
 #include "service/state/state.h"
 #include "service/state/tree/nodes.h"
 #include "service/store/database.h"

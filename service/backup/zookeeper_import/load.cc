@@ -10,7 +10,7 @@
 #include "schema/tree.h"
 #include "service/backup/zookeeper_import/formats.h"
 #include "service/backup/zookeeper_import/import.h"
-#include "service/store/fault_guard.h"
+#include "service/store/lmdb/fault_guard.h"
 
 namespace coord::service::zookeeper {
 

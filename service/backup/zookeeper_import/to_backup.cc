@@ -15,7 +15,7 @@
 #include "service/backup/zookeeper_import/import.h"
 #include "service/backup/zookeeper_import/remarks.h"
 #include "service/backup/zookeeper_import/source_tree.h"
-#include "service/state/access_control.h"
+#include "service/state/access/access_control.h"
 #include "service/state/tree/acl.h"
 #include "service/state/tree/nodes.h"
 #include "service/store/database.h"

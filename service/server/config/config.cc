@@ -21,7 +21,7 @@
 #include "service/server/config/settings.h"
 #include "service/server/config/settings_file.h"
 #include "service/server/resource_limits.h"
-#include "service/state/accounts.h"
+#include "service/state/access/accounts.h"
 
 #ifndef COORD_VERSION
 #define COORD_VERSION "development"

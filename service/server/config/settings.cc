@@ -20,7 +20,7 @@
 #include "service/server/config/addresses.h"
 #include "service/server/config/config.h"
 #include "service/server/config/settings_file.h"
-#include "service/state/accounts.h"
+#include "service/state/access/accounts.h"
 
 namespace coord::service {
 

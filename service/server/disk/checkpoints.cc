@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "service/state/access_control.h"
+#include "service/state/access/access_control.h"
 
 namespace coord::service {
 

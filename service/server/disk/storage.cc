@@ -15,7 +15,7 @@
 #include "service/server/lifecycle.h"
 #include "service/server/member.h"
 #include "service/state/records.h"
-#include "service/store/lmdb_database.h"
+#include "service/store/lmdb/lmdb_database.h"
 #include "service/store/scrub.h"
 #include "service/store/snapshot.h"
 

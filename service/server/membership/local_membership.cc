@@ -12,7 +12,7 @@
 #include "raft/storage/log.h"
 #include "raft/storage/posix_file_system.h"
 #include "schema/rpc/sync.h"
-#include "service/state/access_control.h"
+#include "service/state/access/access_control.h"
 
 namespace coord::service {
 

@@ -25,7 +25,7 @@ kj::Promise<void> answer_probes(PeerPort port, const ServerConfig& config,
                                 const Identity& identity);
 
 // Asks the peers in `config.join_peers` until their leader grants the place (claim_place() in
-// api/reconfigure.h). The place is lost unless the caller stores the result. Errors:
+// api/admin/reconfigure.h). The place is lost unless the caller stores the result. Errors:
 // kMemberNotFound, kMemberExists, kUnsupported, and kUnreachable after `patience` without a
 // decision.
 rpc::Task<Result<Identity>> take_reserved_place(PeerPort port, const ServerConfig& config,

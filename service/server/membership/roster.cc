@@ -8,7 +8,7 @@
 #include <utility>
 #include <vector>
 
-#include "service/api/reconfigure.h"
+#include "service/api/admin/reconfigure.h"
 #include "service/server/config/initial_cluster.h"
 
 namespace coord::service {

@@ -15,7 +15,7 @@
 #include <string_view>
 
 #include "schema/coord.capnp.h"
-#include "service/state/keyspace.h"
+#include "service/state/keys/keyspace.h"
 #include "service/state/locks/job_records.h"
 
 namespace coord::service {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <vector>
 
-#include "service/state/keyspace.h"
+#include "service/state/keys/keyspace.h"
 
 namespace coord::service {
 

@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "raft/base/result.h"
-#include "service/state/keyspace.h"
+#include "service/state/keys/keyspace.h"
 #include "service/state/tree/nodes.h"
 
 namespace coord::service {

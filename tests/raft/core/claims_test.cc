@@ -2,7 +2,7 @@
 #include <set>
 
 #include "raft/base/prng.h"
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 #include "tests/raft/core/cluster.h"
 #include "tests/raft/core/scenario.h"
 

@@ -1,5 +1,5 @@
 // Membership changes (Raft §4).
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 #include "tests/raft/core/cluster.h"
 
 namespace coord::raft {

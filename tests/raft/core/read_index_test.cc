@@ -1,4 +1,4 @@
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 #include "tests/raft/core/cluster.h"
 
 namespace coord::raft {

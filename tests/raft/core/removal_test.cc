@@ -1,6 +1,6 @@
 // Removal of members (Raft §4.2): leaders that remove themselves, notification of removed members,
 // and protection from disruption by them.
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 #include "tests/raft/core/cluster.h"
 
 namespace coord::raft {

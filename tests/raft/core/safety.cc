@@ -1,6 +1,6 @@
 #include "tests/raft/core/safety.h"
 
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 
 namespace coord::raft {
 

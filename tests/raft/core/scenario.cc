@@ -4,7 +4,7 @@
 #include <array>
 #include <ostream>
 
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 
 namespace coord::raft {
 

@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "raft/base/check.h"
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 #include "tests/file_text.h"
 #include "tests/raft/core/cluster.h"
 

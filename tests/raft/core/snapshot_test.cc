@@ -1,7 +1,7 @@
 // Snapshot transfer to followers that need entries which were cut from the log (Raft §5.1).
 #include <tuple>
 
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 #include "tests/raft/core/cluster.h"
 
 namespace coord::raft {

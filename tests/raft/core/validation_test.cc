@@ -1,6 +1,6 @@
 // Any field of a received message may be wrong. The core may refuse or accept such a message, but
 // must never fail a CHECK or break its own invariants.
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 #include "tests/raft/core/cluster.h"
 #include "tests/raft/core/property.h"
 

@@ -1,4 +1,4 @@
-#include "service/api/target_configuration.h"
+#include "service/api/admin/target_configuration.h"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
-// tests/integration/identities_test.py has the reasons for refusals, with tokens from another
-// signer.
+// tests/integration/security/identities_test.py has the reasons for refusals, with tokens from
+// another signer.
 #include "service/auth/jwt.h"
 
 #include <cjose/cjose.h>

@@ -11,7 +11,7 @@
 #include "service/directory/data_directory.h"
 #include "service/state/lease_time.h"
 #include "service/state/restored.h"
-#include "service/store/lmdb_database.h"
+#include "service/store/lmdb/lmdb_database.h"
 #include "service/store/snapshot.h"
 #include "tests/file_text.h"
 #include "tests/service/state/auth_commands.h"

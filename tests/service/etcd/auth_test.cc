@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "service/state/access_control.h"
+#include "service/state/access/access_control.h"
 #include "service/state/limits.h"
 #include "tests/service/etcd/auth_fixture.h"
 

@@ -1,5 +1,5 @@
 // The gRPC server on pipes that buffer nothing, in virtual time. What takes a client that breaks
-// HTTP/2, or real sockets, is in tests/integration/grpc_test.py.
+// HTTP/2, or real sockets, is in tests/integration/load/grpc_test.py.
 #include <gtest/gtest.h>
 #include <kj/async-io.h>
 #include <zlib.h>

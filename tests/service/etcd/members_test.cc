@@ -5,7 +5,7 @@
 #include <cstdint>
 #include <string>
 
-#include "service/api/reconfigure.h"
+#include "service/api/admin/reconfigure.h"
 #include "tests/service/etcd/fixture.h"
 
 namespace coord::service::etcd {

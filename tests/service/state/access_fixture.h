@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "service/state/access_control.h"
+#include "service/state/access/access_control.h"
 #include "tests/service/state/auth_commands.h"
 #include "tests/service/state/machine.h"
 

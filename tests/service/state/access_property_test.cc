@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "raft/base/prng.h"
-#include "service/state/access_control.h"
+#include "service/state/access/access_control.h"
 #include "tests/service/state/auth_commands.h"
 #include "tests/service/state/machine.h"
 

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "service/state/rules.h"
+#include "service/state/access/rules.h"
 #include "tests/service/state/commands.h"
 
 namespace coord::service::commands {

@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "raft/storage/posix_file_system.h"
-#include "service/store/lmdb_database.h"
+#include "service/store/lmdb/lmdb_database.h"
 #include "service/store/shrinking.h"
 #include "service/store/store.h"
 #include "service/store/value_files.h"

@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "client/lib/environment.h"
+#include "client/lib/routing/environment.h"
 #include "coord/client.h"
 #include "schema/rpc/connection.h"
 #include "schema/rpc/task.h"

@@ -1,7 +1,7 @@
 // The safety checks run in every state (Raft figure 3.2, and the lemmas of its proof).
 #include <algorithm>
 
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 #include "tests/raft/core/exhaustive/search.h"
 #include "tests/raft/core/safety.h"
 

@@ -3,8 +3,8 @@
 #include <utility>
 
 #include "raft/base/check.h"
-#include "raft/core/describe.h"
-#include "raft/core/fingerprint.h"
+#include "raft/core/inspect/describe.h"
+#include "raft/core/inspect/fingerprint.h"
 
 namespace coord::raft::exhaustive {
 

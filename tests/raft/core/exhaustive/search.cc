@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "raft/base/check.h"
-#include "raft/core/describe.h"
+#include "raft/core/inspect/describe.h"
 
 namespace coord::raft::exhaustive {
 

@@ -1,0 +1,183 @@
+// Checks that all configured endpoints belong to one cluster.
+//
+// Members started without --initial-cluster each form their own cluster, and each would grant the
+// same lock. So every configured endpoint is asked for its cluster id before the first request is
+// sent. "One cluster" in client/docs/library.md gives the guarantees when some do not respond.
+#include <algorithm>
+
+#include "client/lib/routing/directory.h"
+
+namespace coord::internal {
+namespace {
+
+// How long the first request waits for unknown endpoints after the first login: if a majority of
+// the endpoints agree, and otherwise.
+constexpr Duration kWaitWithMajority = milliseconds(50);
+constexpr Duration kWaitWithoutMajority = milliseconds(500);
+// A restore may omit a machine. So once only another cluster has responded for this long, the dead
+// addresses no longer count. The refusal then lasts a while, because they may still return.
+constexpr Duration kForeignTimeMax = seconds(30);
+constexpr Duration kForeignRefusalTime = seconds(5);
+
+bool has_address(const std::vector<MemberInfo>& members, const std::string& address) {
+  return std::any_of(members.begin(), members.end(),
+                     [&](const MemberInfo& member) { return member.client_address == address; });
+}
+
+}  // namespace
+
+// Fails with kWrongCluster if the connection must not be used.
+Status Directory::admit(const Endpoint& endpoint, const Connection& connection) {
+  const Connection::LoginInfo& login_info = connection.login_info();
+  if (login_info.header.cluster != cluster_ && should_switch_cluster(endpoint, login_info))
+    forget_cluster();
+  if (cluster_.is_zero()) {
+    cluster_ = login_info.header.cluster;
+    first_login_at_ = environment_.clock();
+    wake_at(first_login_at_ + kWaitWithMajority);
+    wake_at(first_login_at_ + kWaitWithoutMajority);
+    if (stay_) wake_at(first_login_at_ + kFirstPlaceWait);
+  }
+  return check_cluster(connection);
+}
+
+// True if the cluster of `login_info` should replace the one found first: no request has been sent
+// yet, and every connected server is a member of it that was restarted alone on an empty disk.
+bool Directory::should_switch_cluster(const Endpoint& endpoint,
+                                      const Connection::LoginInfo& login_info) const {
+  if (check_passed_) return false;
+  const bool mutual = has_address(members_, endpoint.address);
+  if (mutual && (knows_leader() || login_info.leader.is_zero())) return false;
+  return std::all_of(endpoints_.begin(), endpoints_.end(), [&](const auto& other) {
+    return other->connection == nullptr || has_address(login_info.members, other->address);
+  });
+}
+
+void Directory::forget_cluster() {
+  for (auto& endpoint : endpoints_) {
+    endpoint->belongs = false;
+    if (endpoint->connection != nullptr) drop(*endpoint);
+  }
+  leader_ = nullptr;
+  cluster_ = ClusterId();
+  term_ = Term();
+  elected_ = MemberId();
+  members_.clear();
+  members_version_ = Index();
+  members_version_seen_ = Index();
+}
+
+Status Directory::check_cluster(const Connection& connection) const {
+  const ClusterId theirs = connection.login_info().header.cluster;
+  if (cluster_.is_zero() || theirs == cluster_) return {};
+  for (const auto& endpoint : endpoints_) {
+    if (!endpoint->belongs || endpoint->foreign || endpoint->address == connection.address()) {
+      continue;
+    }
+    return make_error(ErrorCode::kWrongCluster,
+                      "{} belongs to another cluster than {}: was --initial-cluster forgotten?",
+                      connection.address(), endpoint->address);
+  }
+  return make_error(ErrorCode::kWrongCluster,
+                    "{} belongs to another cluster than the one this client first connected to",
+                    connection.address());
+}
+
+// Returns true once requests may be sent.
+bool Directory::cluster_check_passed() {
+  if (check_passed_) return true;
+  if (cluster_.is_zero()) return false;
+  const Duration waited = environment_.clock() - first_login_at_;
+  // A member without a leader may run on a disk of an earlier cluster with the same addresses. So
+  // its member list proves nothing, and a minority of such members must not decide.
+  const bool has_leader = knows_leader();
+  const bool disputed = std::any_of(endpoints_.begin(), endpoints_.end(), [](const auto& endpoint) {
+    return endpoint->configured && endpoint->foreign;
+  });
+  if (disputed && !has_leader && !majority_in_cluster()) return false;
+  const bool silent = std::any_of(endpoints_.begin(), endpoints_.end(), [&](const auto& endpoint) {
+    return endpoint->configured && endpoint->connection == nullptr && endpoint->failures == 0 &&
+           !(has_leader && has_address(members_, endpoint->address));
+  });
+  if (silent && waited < (majority_in_cluster() ? kWaitWithMajority : kWaitWithoutMajority))
+    return false;
+  return check_passed_ = true;
+}
+
+bool Directory::majority_in_cluster() const {
+  std::size_t given = 0;
+  std::size_t ours = 0;
+  for (const auto& endpoint : endpoints_) {
+    given += endpoint->configured;
+    ours += endpoint->configured && endpoint->belongs;
+  }
+  return 2 * ours > given;
+}
+
+// Connects to each configured endpoint not yet seen in our cluster. Returns false if there is none.
+bool Directory::connect_unchecked() {
+  bool missing = false;
+  for (auto& endpoint : endpoints_) {
+    // A client that stays may have many addresses, and must not cost every member a handshake.
+    const bool surplus = endpoint->place >= kMembersWanted;
+    if (surplus && knows_leader() && has_address(members_, endpoint->address))
+      endpoint->belongs = true;
+    if (!endpoint->configured || endpoint->belongs) continue;
+    missing = true;
+    if (rejected_until_.has_value() || (surplus && cluster_.is_zero())) continue;
+    if (endpoint->may_connect(environment_.clock())) start_connecting(*endpoint);
+  }
+  return missing;
+}
+
+// Repeats until all configured endpoints have been seen in our cluster.
+void Directory::check_endpoints() {
+  if (!connect_unchecked()) return;
+  after(environment_.jittered(check_backoff_.next()), [this] {
+    if (!closed_) check_endpoints();
+  });
+}
+
+// Recomputes refusal_.
+void Directory::update_refusal() {
+  refusal_.reset();
+  rejected_until_.reset();
+  const auto all = [this](auto holds) {
+    return std::all_of(endpoints_.begin(), endpoints_.end(),
+                       [&](const auto& endpoint) { return holds(*endpoint); });
+  };
+  const Instant now = environment_.clock();
+  const bool is_replaced = !all([](const Endpoint& endpoint) {
+    return !endpoint.foreign;
+  }) && all([](const Endpoint& endpoint) {
+    return endpoint.foreign || (endpoint.connection == nullptr && endpoint.failures > 0);
+  });
+  foreign_since_ = is_replaced ? std::min(foreign_since_, now) : Instant::max();
+  if (endpoints_.empty()) {
+    refusal_ = make_error(ErrorCode::kInvalidArgument,
+                          "no endpoint is given: ClientOptions::endpoints is empty");
+  } else if (logins_.options_error().has_value()) {
+    refusal_ = logins_.options_error();
+  } else if (cluster_.is_zero() &&
+             all([](const Endpoint& endpoint) { return endpoint.unusable; })) {
+    refusal_ = make_error(ErrorCode::kUnreachable, "{}", connect_error());
+  } else if (all([](const Endpoint& endpoint) { return endpoint.foreign; })) {
+    refusal_ = make_error(ErrorCode::kWrongCluster, "{}", connect_error());
+  } else if (foreign_since_ <= now - kForeignTimeMax) {
+    refusal_ = make_error(ErrorCode::kWrongCluster, "{}", connect_error());
+    rejected_until_ = now + kForeignRefusalTime;
+  } else {
+    check_rejection();
+  }
+  // A running client continues while a majority of the endpoints are in its cluster, because then
+  // no client with the same endpoints can be using another cluster.
+  if (check_passed_ && majority_in_cluster()) return;
+  for (const auto& endpoint : endpoints_) {
+    // A member that restarted alone on an empty disk is an isolated fault: carry on without it.
+    const bool lost_member = endpoint->belongs || has_address(members_, endpoint->address);
+    if (!endpoint->foreign || !endpoint->configured || lost_member) continue;
+    refusal_ = make_error(ErrorCode::kWrongCluster, "{}", endpoint->connect_error);
+  }
+}
+
+}  // namespace coord::internal

@@ -1,5 +1,5 @@
 // The part of the tree's API that is not Cap'n Proto: one connection's events, and what its front
-// end needs to order them against replies. See "The tree" in service/ARCHITECTURE.md.
+// end needs to order them against replies. See "The tree" in service/api/README.md.
 //
 // Loop thread.
 #pragma once

@@ -126,19 +126,25 @@ nav:
           - raft/storage/recovery.md
           - schema/README.md
           - service/README.md
+          - service/api/README.md
           - service/auth/README.md
+          - service/backup/README.md
           - service/admission/README.md
           - service/directory/README.md
           - service/etcd/README.md
           - service/frontend/README.md
+          - service/health/README.md
           - service/http/README.md
           - service/http/console/README.md
           - service/metrics/README.md
           - service/migration/README.md
           - service/packaging/monitoring/README.md
+          - service/replica/README.md
           - service/server/README.md
           - service/state/README.md
           - service/store/README.md
+          - service/upkeep/README.md
+          - service/watch/README.md
           - service/zookeeper/README.md
           - client/README.md
           - client/coordctl/README.md

@@ -56,7 +56,7 @@ endfunction()
 
 # coord_fast_malloc(TARGET): links an allocator suited to many small messages, which makes coordd 10 to
 # 20% faster. Call it before linking other libraries: the first malloc wins. Sanitizers bring their own
-# allocator. If it is linked, COORD_FAST_MALLOC is defined.
+# allocator. If it is mimalloc, COORD_FAST_MALLOC is defined.
 function(coord_fast_malloc target)
   if(COORD_SANITIZE)
     return()
@@ -66,6 +66,9 @@ function(coord_fast_malloc target)
   if(NOT mimalloc_VERSION MATCHES "^3\\.0($|\\.)")
     target_link_libraries(${target} PRIVATE mimalloc)
     target_compile_definitions(${target} PRIVATE COORD_FAST_MALLOC)
+  elseif(NOT CMAKE_CROSSCOMPILING)  # the sysroot has no jemalloc
+    find_library(JEMALLOC_LIBRARY jemalloc REQUIRED)
+    target_link_libraries(${target} PRIVATE ${JEMALLOC_LIBRARY})
   endif()
 endfunction()
 

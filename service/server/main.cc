@@ -35,6 +35,12 @@
 #include "service/server/resource_limits.h"
 #include "service/server/server.h"
 
+#ifndef COORD_FAST_MALLOC
+// jemalloc's settings, if it is linked. It returns freed memory within ten seconds, but without a
+// thread of its own only while the thread that used the memory keeps allocating.
+const char* malloc_conf = "background_thread:true,max_background_threads:1";
+#endif
+
 namespace {
 
 using namespace coord;

@@ -33,7 +33,11 @@ class TailReader {
       const auto found = content.record(position, header->seed);
       if (!found.ok()) return found.error();
       if (found->has_value()) {
-        take((*found)->record);
+        const Record& record = (*found)->record;
+        if (record.type == RecordType::kTruncate && record.second == 0) {
+          return corrupt_log(path, position, "a truncation from 0");
+        }
+        take(record);
       } else if (!in_damage) {
         const Status ended = check_tail(path, content, header->seed, position);
         if (ended.ok()) break;

@@ -65,6 +65,19 @@ TEST_F(DamagedLog, Tail_OfAnotherHistory_IsAProblem_UnlessASnapshotReplacedIt) {
   EXPECT_EQ(tail(at(2, 45), at(2, 45)), "5...");
 }
 
+TEST_F(DamagedLog, Tail_EndsAtAnImpossibleTruncation) {
+  SegmentHeader header;
+  header.cluster = kCluster;
+  header.member = kMember;
+  header.number = 99;
+  header.previous = at(2, 50);
+  std::vector<std::byte> file(kBlockBytes);
+  encode_segment_header(header, std::span(file).first<kBlockBytes>());
+  append_record(file, {.type = RecordType::kTruncate}, header.seed, kBlockBytes);
+  files_.put(options_.directory / segment_name(header.number), file);
+  EXPECT_EQ(tail({}), "50...");
+}
+
 TEST_F(DamagedLog, Scrub_FindsDamageInAClosedSegment_InALaterPass) {
   for (int step = 0; step < 30; ++step) ASSERT_TRUE(log_->scrub(4000).ok());
   ASSERT_TRUE(log_->cut(Index(12)).ok());

@@ -80,7 +80,7 @@ std::string http_request(const std::string& line, const std::string& body = "",
                      headers, body.size(), body);
 }
 
-// `expected` is part of the last response.
+// `expected` is part of a response.
 std::string checked_seed(const std::string& seed, std::string_view expected) {
   const std::string output = send_requests(seed);
   CHECK(output.find(expected) != std::string::npos, "{}", output);
@@ -90,6 +90,7 @@ std::string checked_seed(const std::string& seed, std::string_view expected) {
 std::vector<std::string> http_seeds() {
   const std::string put =
       http_request("PUT /v1/kv/a%2Fb?previous", "value", "If-None-Match: *\r\n");
+  const std::string grant = http_request("POST /v3/lease/grant", R"({"TTL":5,"ID":7})");
   const std::string chunked =
       "PUT /v1/kv/c HTTP/1.1\r\nHost: [::1]:1\r\nOrigin: http://[::1]:1\r\nExpect: 100-continue\r\n"
       "Transfer-Encoding: chunked\r\n\r\n3;x=y\r\nabc\r\n0\r\n\r\nGET /readyz?verbose "
@@ -114,16 +115,23 @@ std::vector<std::string> http_seeds() {
           "GET /v1/kv/a?prefix&list HTTP/1.1\r\nHost: coord.example\r\nUpgrade: websocket\r\n"
           "Connection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"
           "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n\x89\x81mask!\x88\x82mask!!",
-      http_request("POST /v1/sessions", R"({"ttl":"1m","name":"n"})") +
-          http_request("POST /v1/locks/l?session=7&wait=2ms&mode=shared") +
-          http_request("DELETE /v1/elections/e?token=1&break") + http_request("GET /v1/leases"),
-      http_request("POST /v1/jobs/j?session=7&id=a&expect_every=1h&no_retry") +
-          http_request("PUT /v1/jobs/j?session=7&id=a&token=3&outcome=failed&reason=r") +
-          http_request("GET /v1/jobs/j?limit=1") + http_request("DELETE /v1/jobs/j?id=a"),
-      http_request("POST /v1/groups/g?session=7&shards=4&value=v&delay=1s") +
-          http_request("GET /v1/groups/g?session=7&version=2&wait=2ms") +
-          http_request("PUT /v1/groups/g?session=7&release=0:3,1:3&guard=shard:g:0:3") +
-          http_request("DELETE /v1/groups/g?break&shard=2&token=3"),
+      checked_seed(grant + http_request("POST /v1/sessions", R"({"ttl":"1m","name":"n"})") +
+                       http_request("POST /v1/locks/l?session=7&wait=2ms&mode=shared") +
+                       http_request("DELETE /v1/elections/e?token=1&break") +
+                       http_request("GET /v1/leases") + http_request("POST /v1/renew?ids=7,8") +
+                       http_request("PUT /v1/kv/t?ttl=5ms"),
+                   R"("token":2)"),
+      checked_seed(
+          grant + http_request("POST /v1/jobs/j?session=7&id=a&expect_every=1h&no_retry") +
+              http_request("PUT /v1/jobs/j?session=7&id=a&token=2&outcome=failed&reason=r") +
+              http_request("GET /v1/jobs/j?limit=1") + http_request("DELETE /v1/jobs/j?id=a"),
+          R"("reason":"r")"),
+      checked_seed(
+          grant + http_request("POST /v1/groups/g?session=7&shards=4&value=v&delay=1s") +
+              http_request("GET /v1/groups/g?session=7&version=2&wait=2ms") +
+              http_request("PUT /v1/groups/g?session=7&release=0:4,1:4&guard=shard:g:0:4") +
+              http_request("DELETE /v1/groups/g?break&shard=2&token=4"),
+          R"("token":4)"),
       http_request("POST /v1/users", R"({"name":"u","password":"password"})") +
           http_request("POST /v1/roles?name=r") +
           http_request("POST /v1/roles/r/rules?right=read&key=a&prefix&deny") +
@@ -141,8 +149,7 @@ std::vector<std::string> http_seeds() {
               http_request("POST /v3beta/kv/range",
                            R"({"key":"AA","range_end":"AA","sort_order":2})"),
           R"("value":"+/8=")"),
-      checked_seed(http_request("POST /v3/lease/grant", R"({"TTL":5,"ID":7})") +
-                       http_request("POST /v3/lease/keepalive", R"({"ID":7} {"ID":"8"})") +
+      checked_seed(grant + http_request("POST /v3/lease/keepalive", R"({"ID":7} {"ID":"8"})") +
                        "POST /v3/watch HTTP/1.1\r\nHost: x\r\nGrpc-Metadata-Hasleader: true\r\n"
                        "Transfer-Encoding: chunked\r\n\r\n11\r\n{\"createRequest\":\r\n"
                        "10\r\n{\"filters\":[1]}}\r\n",

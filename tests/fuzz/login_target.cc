@@ -2,13 +2,12 @@
 //
 // The first byte selects the form of the rest: 't' a token, 'p' a password, otherwise a serialized
 // message with the parameters of Coord.login.
-#include <capnp/serialize.h>
 #include <kj/debug.h>
 
-#include <cstring>
 #include <string>
 #include <vector>
 
+#include "tests/fuzz/capnp_input.h"
 #include "tests/fuzz/targets.h"
 #include "tests/service/api/cluster.h"
 
@@ -79,14 +78,9 @@ void run_login(std::string_view input) {
     set_password(login.initCredentials().initPassword(), rest);
     CHECK_EQ(member.admits(kj::mv(login)), rest == kRightPassword);
   } else {
-    std::vector<capnp::word> words(rest.size() / sizeof(capnp::word) + 1);
-    std::memcpy(static_cast<void*>(words.data()), rest.data(), rest.size());
     bool admitted = false;
     // A malformed message fails its call with an exception.
-    kj::runCatchingExceptions([&] {
-      capnp::FlatArrayMessageReader reader(kj::arrayPtr(words.data(), words.size()),
-                                           {.traversalLimitInWords = 1 << 16});
-      const auto parameters = reader.getRoot<schema::Coord::LoginParams>();
+    read_root<schema::Coord::LoginParams>(rest, [&](auto parameters) {
       login.setClient(parameters.getClient());
       login.setCredentials(parameters.getCredentials());
       admitted = member.admits(kj::mv(login));
@@ -101,9 +95,8 @@ std::vector<std::string> login_seeds() {
   auto parameters = message.initRoot<schema::Coord::LoginParams>();
   parameters.initClient().setName("a client");
   set_password(parameters.initCredentials().initPassword(), kRightPassword);
-  const auto flat = capnp::messageToFlatArray(message);
   return {"t" + SecuredMember().token, "p" + std::string(kRightPassword),
-          "m" + std::string(flat.asChars().begin(), flat.asChars().size())};
+          "m" + serialized(message)};
 }
 
 }  // namespace

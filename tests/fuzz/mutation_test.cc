@@ -92,5 +92,25 @@ TEST(Fuzz, ZooKeeperFiles_AreRefusedOrUsable_WhenMutated) {
   run_mutants(import_target);
 }
 
+TEST(Fuzz, NativeCalls_LeaveAReadableState_WhenMutated) {
+  run_mutants(native_target);
+}
+
+TEST(Fuzz, OwnFormats_AreRefusedOrUsable_WhenMutated) {
+  run_mutants(formats_target);
+}
+
+TEST(Fuzz, TokensAndKeySets_AdmitNoForgery_WhenMutated) {
+  run_mutants(jwt_target);
+}
+
+TEST(Fuzz, Settings_AreRefusedOrUsable_WhenMutated) {
+  run_mutants(settings_target);
+}
+
+TEST(Fuzz, CoordctlInput_IsRefusedOrUsable_WhenMutated) {
+  run_mutants(coordctl_target);
+}
+
 }  // namespace
 }  // namespace coord::fuzz

@@ -10,6 +10,7 @@
 #include "schema/rpc/connection.h"
 #include "schema/rpc/net/network.h"
 #include "schema/rpc/server.h"
+#include "tests/fuzz/capnp_input.h"
 #include "tests/fuzz/targets.h"
 
 namespace coord::fuzz {
@@ -59,15 +60,6 @@ void run_rpc(std::string_view input) {
   exchange(loop, *pipe.ends[1], input);
 }
 
-// Cap'n Proto 1.x has a fourth parameter, with hints.
-auto make_request(auto client, Method method, kj::Maybe<capnp::MessageSize> size) {
-  if constexpr (requires { client.typelessRequest(kAnyInterface, method, size); }) {
-    return client.typelessRequest(kAnyInterface, method, size);
-  } else {
-    return client.typelessRequest(kAnyInterface, method, size, {});
-  }
-}
-
 // What a real client sends for one call, and another that is pipelined on its result.
 std::string record_calls(Method method, unsigned data_bytes) {
   rpc::Loop loop;
@@ -75,12 +67,14 @@ std::string record_calls(Method method, unsigned data_bytes) {
   auto connection = rpc::Connection::client(kj::mv(pipe.ends[0]), loop.timer());
   {
     // A small first segment, so that the larger messages have several.
-    auto request = make_request(connection->bootstrap(), method, capnp::MessageSize{8, 1});
+    auto request =
+        make_request(connection->bootstrap(), kAnyInterface, method, capnp::MessageSize{8, 1});
     auto pointers = request.initAsAnyStruct(1, 2).getPointerSection();
     pointers[0].initAs<capnp::Data>(data_bytes);
     pointers[1].setAs<capnp::Capability>(make_service());
     auto first = request.send();
-    auto second = make_request(capnp::Capability::Client(first.asCap()), kEcho, nullptr).send();
+    auto second =
+        make_request(capnp::Capability::Client(first.asCap()), kAnyInterface, kEcho).send();
     loop.wait_scope().poll();
   }
   loop.wait_scope().poll();

@@ -28,6 +28,11 @@ extern const Target grpc_target;
 extern const Target messages_target;
 extern const Target snapshot_target;
 extern const Target import_target;
+extern const Target native_target;
+extern const Target formats_target;
+extern const Target jwt_target;
+extern const Target settings_target;
+extern const Target coordctl_target;
 
 // Sends `input`, closes that direction, and returns what the other side sends until it closes too.
 // Throws if that takes ten seconds.

@@ -26,8 +26,8 @@ enum Part : char { kToPort, kToClient, kCertificate, kParts };
 
 const std::shared_ptr<rpc::TlsContext>& member_context() {
   static test::TestAuthority authority;
-  static const auto context = *rpc::TlsContext::load(
-      authority.issue({.hosts = "DNS:localhost,DNS:*.a.example,IP:127.0.0.1,IP:::1"}));
+  static const auto context = *rpc::TlsContext::load(authority.issue(
+      {.hosts = "DNS:localhost,DNS:*.a.example,IP:127.0.0.1,IP:::1,URI:spiffe://a.example/b"}));
   return context;
 }
 

@@ -80,7 +80,7 @@ const std::vector<Row>& table() {
       {"service/auth",
        {"raft/base", "raft/core", "service/state", "service/replica", "service/admission",
         "service/store/worker.h", "schema", "schema/rpc"},
-       {"capnp", "kj", "fmt", "openssl", "argon2", "xcrypt", "cjose", "posix"}},
+       {"capnp", "kj", "fmt", "openssl", "argon2", "xcrypt", "cjose", "krb5", "posix"}},
       {"service/api",
        {"raft/base", "raft/core", "raft/node", "service/state", "service/watch", "service/replica",
         "service/admission", "service/health", "service/upkeep", "service/auth", "schema",
@@ -156,6 +156,8 @@ std::optional<std::string_view> package_of(std::string_view header) {
       {"argon2.h", "argon2"},
       {"cjose/", "cjose"},
       {"jansson.h", "cjose"},
+      {"gssapi/", "krb5"},
+      {"krb5/", "krb5"},
       {"crypt.h", "xcrypt"},
       {"nlohmann/", "json"},
       {"nghttp2/", "nghttp2"},
@@ -332,14 +334,16 @@ Findings check_includes(std::string_view path, std::string_view text) {
 
 Findings check_folder_sizes(const std::vector<std::string>& paths) {
   constexpr std::size_t kFilesMax = 35;
-  constexpr std::array kGrouped = {"service/server", "service/etcd", "service/http", "schema/rpc",
-                                   "client/coordctl"};
+  constexpr std::array kGrouped = {"raft", "schema", "service", "client", "tests/integration"};
+  // Pages have an index, and a released package keeps the names of its modules.
+  constexpr std::array kFlat = {"service/docs", "client/docs", "client/go", "client/python"};
   std::map<std::string, std::size_t> counts;
   Findings findings;
   for (const std::string& path : paths) {
     const std::string folder = std::filesystem::path(path).parent_path();
     const auto has_folder = [&folder](std::string_view top) { return within(folder, top); };
-    if (std::ranges::any_of(kGrouped, has_folder) && ++counts[folder] == kFilesMax + 1) {
+    if (std::ranges::any_of(kGrouped, has_folder) && std::ranges::none_of(kFlat, has_folder) &&
+        ++counts[folder] == kFilesMax + 1) {
       findings.push_back(folder + ": has more than " + std::to_string(kFilesMax) +
                          " files; group them by subject");
     }

@@ -78,41 +78,58 @@ void PrefixQuotas::Demand::add(schema::Write::Reader write) {
     if (!exists) grow(quotas_.covering(Table::kLeases, lease), {.keys = 1});
   }
   if (!quotas_.has_prefixes()) return;
-  if (write.isPut()) {
-    add(write.getPut());
-  } else if (write.isCompareAndSwap()) {
-    const auto swap = write.getCompareAndSwap();
-    add_key(to_view(swap.getKey()), swap.getValue().size());
-  } else if (write.isTxn()) {
-    add(write.getTxn());
-  } else if (write.isTree()) {
-    for (const auto operation : write.getTree()) add(operation);
-  } else if (write.isLockAcquire() || write.isLockAcquireWith()) {
-    const auto request = to_lock_request(write);
-    if (!request) return;
-    // A try for a taken mutex fails, or replaces a holder that has just left.
-    const bool tries =
-        !request->wait && request->permits == 1 && request->terms.mode == LockMode::kExclusive;
-    for (const LockName& name : request->names) {
-      if (tries && !name.election && state_.tables().get(Table::kLocks, lock_key(name))) continue;
-      add_lock(name, request->lease, request->value.size());
+  switch (write.which()) {
+    case schema::Write::PUT:
+      return add(write.getPut());
+    case schema::Write::COMPARE_AND_SWAP:
+      return add_key(to_view(write.getCompareAndSwap().getKey()),
+                     write.getCompareAndSwap().getValue().size());
+    case schema::Write::TXN:
+      return add(write.getTxn());
+    case schema::Write::TREE:
+      for (const auto operation : write.getTree()) add(operation);
+      return;
+    case schema::Write::LOCK_ACQUIRE:
+    case schema::Write::LOCK_ACQUIRE_WITH: {
+      const auto request = to_lock_request(write);
+      if (!request) return;
+      // A try for a taken mutex fails, or replaces a holder that has just left.
+      const bool tries =
+          !request->wait && request->permits == 1 && request->terms.mode == LockMode::kExclusive;
+      for (const LockName& name : request->names) {
+        if (tries && !name.election && state_.tables().get(Table::kLocks, lock_key(name))) continue;
+        add_lock(name, request->lease, request->value.size());
+      }
+      return;
     }
-  } else if (write.isProclaim()) {
-    const auto proclaim = write.getProclaim();
-    add_lock({true, std::string(to_view(proclaim.getElection()))}, LeaseId(proclaim.getLease()),
-             proclaim.getValue().size());
-  } else if (write.isGroup() && join_of(write.getGroup())) {
-    add_claim(kGroupMirrorPrefix, to_view(write.getGroup().getName()),
-              [&] { return group_demand(state_, write.getGroup()); });
-  } else if (write.isJob() && write.getJob().isCall()) {
-    const LockName lock{false, std::string(to_view(write.getJob().getName()))};
-    const Footprint growth = job_growth(state_, lock.name);
-    grow(quotas_.covering(lock.name), growth);
-    add_claim(kLockMirrorPrefix, lock.name, [&] {
-      ClaimDemand claim = lock_demand(state_, lock, LeaseId(write.getJob().getLease()), 0);
-      if (growth.keys == 0) claim.base_now = claim.base;  // a job is in use between its runs too
-      return claim;
-    });
+    case schema::Write::PROCLAIM: {
+      const auto proclaim = write.getProclaim();
+      return add_lock({true, std::string(to_view(proclaim.getElection()))},
+                      LeaseId(proclaim.getLease()), proclaim.getValue().size());
+    }
+    case schema::Write::GROUP:
+      if (!join_of(write.getGroup())) return;
+      return add_claim(kGroupMirrorPrefix, to_view(write.getGroup().getName()),
+                       [&] { return group_demand(state_, write.getGroup()); });
+    case schema::Write::JOB: {
+      if (!write.getJob().isCall()) return;
+      const LockName lock{false, std::string(to_view(write.getJob().getName()))};
+      const Footprint growth = job_growth(state_, lock.name);
+      grow(quotas_.covering(lock.name), growth);
+      return add_claim(kLockMirrorPrefix, lock.name, [&] {
+        ClaimDemand claim = lock_demand(state_, lock, LeaseId(write.getJob().getLease()), 0);
+        if (growth.keys == 0) claim.base_now = claim.base;  // a job is in use between its runs too
+        return claim;
+      });
+    }
+    case schema::Write::DELETE:
+    case schema::Write::LEASE_GRANT:
+    case schema::Write::LEASE_REVOKE:
+    case schema::Write::LOCK_RELEASE:
+    case schema::Write::LOCK_CANCEL:
+    case schema::Write::LOCK_BREAK:
+    case schema::Write::SESSION_ATTACH:
+      return;
   }
 }
 

@@ -35,11 +35,13 @@ coord_library(
     writes/forward.cc
     writes/serve.cc
     writes/stored_reads.cc
+    writes/traits.cc
   COLD
     admin/archive_calls.cc
     users/auth_calls.cc
     users/auth_commit.cc
     users/first_admin.cc
+    tree/sasl_login.cc
     admin/leadership_transfer.cc
     admin/maintenance_calls.cc
     admin/membership_calls.cc

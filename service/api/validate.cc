@@ -32,61 +32,7 @@ Status check_password_hash(capnp::Data::Reader hash) {
                     hash.size(), kPasswordHashBytes);
 }
 
-bool keeps_value_or_lease(schema::Put::Reader put) {
-  return put.getKeepValue() || put.getKeepLease();
-}
-
-bool txn_has_expiring(schema::Txn::Reader txn) {
-  for (const auto branch : {txn.getThen(), txn.getElse()}) {
-    for (const auto operation : branch) {
-      if (operation.isTxn() ? txn_has_expiring(operation.getTxn()) : operation.isExpiring())
-        return true;
-    }
-  }
-  return false;
-}
-
-bool txn_has_etcd_fields(schema::Txn::Reader txn) {
-  if (txn.getComparesFirst()) return true;
-  for (const auto compare : txn.getCompares()) {
-    if (compare.hasEach() || compare.getValueNeedsKey()) return true;
-  }
-  for (const auto branch : {txn.getThen(), txn.getElse()}) {
-    for (const auto operation : branch) {
-      if (operation.isPut() && keeps_value_or_lease(operation.getPut())) return true;
-      if (operation.isTxn() && txn_has_etcd_fields(operation.getTxn())) return true;
-      if (!operation.isGet()) continue;
-      const auto get = operation.getGet();
-      if (get.getRevision() != 0 || get.getSkipReserved() || get.hasSelection()) return true;
-    }
-  }
-  return false;
-}
-
 }  // namespace
-
-bool is_for_tree(schema::Write::Reader write) {
-  return write.isTree() || write.isSessionAttach() ||
-         (write.isLeaseGrant() && write.getLeaseGrant().hasPasswordHash());
-}
-
-NeededLevel needed_level(schema::Write::Reader write) {
-  if (write.isJob()) return {kJobsLevel, "a job"};
-  if (write.isTxn() && txn_has_expiring(write.getTxn())) {
-    return {kKeyTtlLevel, "a key's TTL or a counter that keeps its lease"};
-  }
-  if (write.isGroup() && write.getGroup().which() > schema::GroupWrite::BREAK_SHARD) {
-    return {kWorkerIdsLevel, write.getGroup().isMark() ? "marking a shard" : "a worker's id"};
-  }
-  if (write.isGroup() || write.getGuard().hasShard()) return {kGroupsLevel, "a group"};
-  if (is_for_tree(write)) return {kTreeLevel, "ZooKeeper's protocol"};
-  if (write.isLockAcquireWith()) {
-    return {kLockTermsLevel, "a lock with permits, several names or a delay"};
-  }
-  const bool etcd = write.isPut() ? keeps_value_or_lease(write.getPut())
-                                  : write.isTxn() && txn_has_etcd_fields(write.getTxn());
-  return etcd ? NeededLevel{kEtcdLevel, "etcd's protocol"} : NeededLevel();
-}
 
 RequestValidator::RequestValidator(const RequestLimits& limits) : limits_(limits) {}
 

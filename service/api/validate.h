@@ -17,17 +17,6 @@
 
 namespace coord::service {
 
-// The feature level that a write needs. An older member would refuse it, or ignore a field and so
-// apply a different write.
-struct NeededLevel {
-  std::uint16_t level = 1;
-  std::string_view what = {};  // the feature, for messages
-};
-NeededLevel needed_level(schema::Write::Reader write);
-
-// Whether only a client of the tree may send the write: see Origin.tree.
-bool is_for_tree(schema::Write::Reader write);
-
 class RequestValidator {
  public:
   explicit RequestValidator(const RequestLimits& limits);

@@ -104,9 +104,8 @@ void ClientActivity::count_write(const CallerPtr& caller, schema::Write::Reader 
       write.isPut() ? write.getPut().getKey().size() + write.getPut().getValue().size()
                     : write.totalSize().wordCount * sizeof(capnp::word));
   const double weight = count(caller, {.requests = 1, .writes = 1, .written_bytes = bytes});
-  // Only validation bounds the lists of these.
-  const bool has_lists = write.isTxn() || write.isLockAcquireWith() || write.isTree();
-  if (weight == 0 || (has_lists && !validator.check(write).ok())) return;
+  // Only validation bounds a write's lists.
+  if (weight == 0 || (!write.isPut() && !validator.check(write).ok())) return;
   accesses_.clear();
   list_accesses(write, accesses_);
   keep_subjects(accesses_);

@@ -15,57 +15,6 @@ namespace coord::service {
 
 namespace {
 
-// Whether a write uses more space than it frees. Sessions are exempt: a client needs one even to
-// delete, and it expires by itself.
-bool adds_data(schema::Txn::Reader txn);
-bool adds_data(capnp::List<schema::Operation>::Reader operations) {
-  for (const auto operation : operations) {
-    if (operation.isGet() || operation.isDelete()) continue;
-    if (!operation.isTxn() || adds_data(operation.getTxn())) return true;
-  }
-  return false;
-}
-bool adds_data(schema::Txn::Reader txn) {
-  return adds_data(txn.getThen()) || adds_data(txn.getElse());
-}
-bool adds_data(capnp::List<schema::TreeOperation>::Reader operations) {
-  using Kind = schema::TreeOperation::Kind;
-  for (const auto operation : operations) {
-    if (operation.getKind() != Kind::DELETE && operation.getKind() != Kind::CHECK) return true;
-  }
-  return false;
-}
-bool adds_data(schema::Write::Reader write) {
-  switch (write.which()) {
-    case schema::Write::PUT:
-    case schema::Write::COMPARE_AND_SWAP:
-    case schema::Write::LOCK_ACQUIRE:
-    case schema::Write::LOCK_ACQUIRE_WITH:
-    case schema::Write::PROCLAIM:
-      return true;
-    case schema::Write::TXN:
-      return adds_data(write.getTxn());
-    case schema::Write::TREE:
-      return adds_data(write.getTree());
-    case schema::Write::JOB:
-      return write.getJob().isCall();
-    case schema::Write::GROUP:
-      return write.getGroup().isMark()
-                 ? write.getGroup().getMark().getTrouble() != schema::ShardTrouble::NONE
-                 : join_of(write.getGroup()).has_value();
-    case schema::Write::LEASE_GRANT:
-      return !write.getLeaseGrant().getSession();
-    case schema::Write::DELETE:
-    case schema::Write::LEASE_REVOKE:
-    case schema::Write::LOCK_RELEASE:
-    case schema::Write::LOCK_CANCEL:
-    case schema::Write::LOCK_BREAK:
-    case schema::Write::SESSION_ATTACH:
-      return false;
-  }
-  return true;
-}
-
 bool may_free_nodes(schema::Write::Reader write) {
   if (!write.isTree()) return false;
   for (const auto operation : write.getTree()) {
@@ -84,9 +33,9 @@ bool deletes_too_much(const State& state, const SpaceStatus& space_status,
 }
 
 // Rejects a write for which there is not enough disk space.
-Status check_space(const State& state, const SpaceStatus& space_status,
-                   schema::Write::Reader write) {
-  if (space_status.amount == SpaceStatus::Amount::kNone && adds_data(write)) {
+Status check_space(const State& state, const SpaceStatus& space_status, schema::Write::Reader write,
+                   WriteTraits::Space space) {
+  if (space_status.amount == SpaceStatus::Amount::kNone && space == WriteTraits::kAdds) {
     return make_error(ErrorCode::kStorageFull,
                       "{}; delete or compact something, or free space there", space_status.reason);
   }
@@ -112,10 +61,11 @@ bool only_asks_for_run(const Context& api, schema::Write::Reader write) {
 
 // The retry of an applied write needs no room, and a refusal would misstate its outcome.
 Status check_room(Context& api, const SpaceStatus& space_status, schema::Origin::Reader origin,
-                  schema::Write::Reader write, ValidatedWrites& validated) {
+                  schema::Write::Reader write, WriteTraits::Space space,
+                  ValidatedWrites& validated) {
   if (only_asks_for_run(api, write)) return Status::success();
-  Status status = check_space(api.deps.state, space_status, write);
-  if (!api.deps.state.alarms().empty() && adds_data(write)) {
+  Status status = check_space(api.deps.state, space_status, write, space);
+  if (!api.deps.state.alarms().empty() && space == WriteTraits::kAdds) {
     status = make_error(ErrorCode::kStorageFull, "{}", describe_alarms(api));
   }
   if (status.ok() && write.isGroup() && join_of(write.getGroup())) {
@@ -155,13 +105,14 @@ bool is_stray_mark(const State& state, schema::Write::Reader write) {
 }
 
 Status check_write_level(const Context& api, const WriteRequest& request,
-                         schema::Write::Reader write, const Status& raised,
-                         ValidatedWrites& validated) {
+                         schema::Write::Reader write, const WriteTraits& traits,
+                         const Status& raised, ValidatedWrites& validated) {
   const std::uint16_t level = api.deps.state.level();
-  NeededLevel needed = level < kFeatureLevel ? needed_level(write) : NeededLevel();
+  NeededLevel needed = traits.needed;
   // If the level cannot rise, State::apply refuses such a write in the protocol's own terms.
-  if (needed.level <= level && level < kTreeUsersLevel && is_for_tree(write) && raised.ok()) {
-    needed = level_for_users(api.deps.state, view(request.origin().getUser()), write);
+  if (needed.level <= level && level < kTreeUsersLevel &&
+      traits.senders == WriteTraits::kTreeClients && raised.ok()) {
+    needed = level_for_users(api.deps.state, request.origin(), write);
   }
   // If the level cannot rise, the mark applies, and the shard stays where it is.
   if (level == kWorkerIdsLevel && write.isGroup() && raised.ok() &&
@@ -195,8 +146,8 @@ Status check_write_level(const Context& api, const WriteRequest& request,
   return api.levels.require(needed.level, needed.what);
 }
 
-Status check_origin(schema::Origin::Reader origin, schema::Write::Reader write) {
-  if (origin.getTree() || !is_for_tree(write)) return Status::success();
+Status check_origin(schema::Origin::Reader origin, WriteTraits::Senders senders) {
+  if (origin.getTree() || senders == WriteTraits::kAnyClient) return Status::success();
   return make_error(ErrorCode::kPermissionDenied, "this write is only for ZooKeeper's protocol");
 }
 
@@ -233,13 +184,16 @@ Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request, con
     }
     validated.valid.reserve(writes.size());
     for (unsigned i = 0; i < writes.size(); ++i) {
-      Status status = check_origin(request.origin(), writes[i]);
+      const WriteTraits traits = traits_of(writes[i]);
+      Status status = check_origin(request.origin(), traits.senders);
       if (status.ok()) status = validator.check(writes[i]);
       if (status.ok()) status = check_rights(api, request, writes[i]);
       if (status.ok())
-        status = check_room(api, space_status, request.origin(), writes[i], validated);
+        status =
+            check_room(api, space_status, request.origin(), writes[i], traits.space, validated);
       // Last, so that a write that is refused anyway does not end the way back from an upgrade.
-      if (status.ok()) status = check_write_level(api, request, writes[i], raised, validated);
+      if (status.ok())
+        status = check_write_level(api, request, writes[i], traits, raised, validated);
       if (!status.ok()) {
         if (writes[i].isTree() && status.error().code == ErrorCode::kOverloaded) {
           validated.postponed = status;
@@ -257,10 +211,6 @@ Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request, con
   } catch (const kj::Exception& exception) {
     return malformed(exception);
   }
-}
-
-bool only_deletes(schema::Write::Reader write) {
-  return write.isDelete() || (write.isTree() && !adds_data(write));
 }
 
 }  // namespace coord::service

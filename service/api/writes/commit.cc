@@ -20,26 +20,8 @@ using WriteSpan = std::span<const schema::Write::Reader>;
 
 constexpr std::size_t kLockWritesMax = limits::kWriteKeysMax / limits::kLockNamesMax;
 
-bool deletes_many(schema::Txn::Reader txn) {
-  for (const auto branch : {txn.getThen(), txn.getElse()}) {
-    for (const auto operation : branch) {
-      if (operation.isDelete() && !operation.getDelete().getRange().isSingle()) return true;
-      if (operation.isTxn() && deletes_many(operation.getTxn())) return true;
-    }
-  }
-  return false;
-}
-
 bool may_delete_many(schema::Write::Reader write) {
-  if (write.isTree()) return only_deletes(write);
-  if (write.isDelete()) return !write.getDelete().getRange().isSingle();
-  return write.isLeaseRevoke() || (write.isTxn() && deletes_many(write.getTxn()));
-}
-
-// Each of these changes as many keys as its request has names, or visits a worker's shards.
-bool may_change_many_locks(schema::Write::Reader write) {
-  return write.isLockAcquireWith() || write.isLockRelease() || write.isLockCancel() ||
-         write.isLockBreak() || write.isGroup() || write.isJob();
+  return traits_of(write).reach == WriteTraits::kManyKeys;
 }
 
 // Gives each write that may read much an entry of its own, so that other requests can run in
@@ -53,9 +35,9 @@ std::vector<WriteSpan> to_entries(const WriteRequest& request, WriteSpan writes)
   for (std::size_t i = 0; i < writes.size(); ++i) {
     const ReadShape shape = read_shape(writes[i]);
     reads += shape.reads;
-    const bool is_full =
-        (may_change_many_locks(writes[i]) && ++lock_writes % kLockWritesMax == 0) ||
-        (writes[i].isJob() && writes[i].getJob().isForgetJob());
+    const WriteTraits::Reach reach = traits_of(writes[i]).reach;
+    const bool is_full = reach == WriteTraits::kOwnEntry ||
+                         (reach == WriteTraits::kManyLocks && ++lock_writes % kLockWritesMax == 0);
     if (!is_full && !shape.is_open_ended && reads <= (request.is_bulk ? 0 : kSingleReadsMax))
       continue;
     reads = 0;
@@ -170,7 +152,7 @@ bool must_queue(const Context& api, const Flow* flow, WriteSpan writes) {
   for (const auto write : writes) {
     const ReadShape shape = read_shape(write);
     reads += shape.reads;
-    if (shape.is_open_ended || write.isLeaseRevoke() || reads > kSingleReadsMax) return true;
+    if (shape.may_be_bulk() || reads > kSingleReadsMax) return true;
   }
   return api.space.status().deletes_wait || writes.size() >= kLockWritesMax;
 }

@@ -24,12 +24,31 @@ class ElementCounter {
   explicit ElementCounter(std::size_t max) : left_(max) {}
 
   bool fits(schema::Write::Reader write) {
-    if (write.isTxn()) return fits(write.getTxn());
-    if (write.isLockAcquireWith()) return take(write.getLockAcquireWith().getOthers().size());
-    if (!write.isTree()) return true;
-    if (!take(write.getTree().size())) return false;
-    for (const auto operation : write.getTree()) {
-      if (!take(operation.getAcl().size())) return false;
+    switch (write.which()) {
+      case schema::Write::TXN:
+        return fits(write.getTxn());
+      case schema::Write::LOCK_ACQUIRE_WITH:
+        return take(write.getLockAcquireWith().getOthers().size());
+      case schema::Write::TREE:
+        if (!take(write.getTree().size())) return false;
+        for (const auto operation : write.getTree()) {
+          if (!take(operation.getAcl().size())) return false;
+        }
+        return true;
+      case schema::Write::PUT:
+      case schema::Write::DELETE:
+      case schema::Write::COMPARE_AND_SWAP:
+      case schema::Write::LEASE_GRANT:
+      case schema::Write::LEASE_REVOKE:
+      case schema::Write::LOCK_ACQUIRE:
+      case schema::Write::LOCK_RELEASE:
+      case schema::Write::LOCK_CANCEL:
+      case schema::Write::LOCK_BREAK:
+      case schema::Write::PROCLAIM:
+      case schema::Write::JOB:
+      case schema::Write::GROUP:
+      case schema::Write::SESSION_ATTACH:
+        break;
     }
     return true;
   }
@@ -64,7 +83,7 @@ rpc::Task<Result<std::size_t>> estimate_results(Context& api, WriteRequest& requ
   try {
     for (const auto write : request.call().getParams().getWrites()) {
       const ReadShape shape = read_shape(write);
-      if (shape.reads == 0 && !may_be_bulk(write)) continue;
+      if (shape.reads == 0 && !shape.may_be_bulk()) continue;
       if (!api.etcd_validator.check(write).ok()) continue;  // the leader refuses it
       reads.add(write);
       if (shape.has_values) ++with_values;
@@ -102,7 +121,7 @@ Result<CallSize> measure_call(const Context& api, WriteCall& call) {
                           size.bytes);
       }
       const ReadShape shape = read_shape(write);
-      if (shape.reads > 0 || shape.is_open_ended || write.isLeaseRevoke()) size.reads = true;
+      if (shape.reads > 0 || shape.may_be_bulk()) size.reads = true;
     }
     return size;
   } catch (const kj::Exception& exception) {

@@ -107,12 +107,13 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
       may_queue = may_queue || may_be_bulk(write);
       if (!own && read_shape(write).reads > 0) own.emplace(api);
       // On a short disk, a delete waits for room.
-      if (only_deletes(write)) outgoing.may_share = false;
+      const WriteTraits traits = traits_of(write);
+      if (traits.space == WriteTraits::kDeletes) outgoing.may_share = false;
       // An older leader refuses a mark by itself, and the other writes of its call must go on.
       const bool is_mark = write.isGroup() && write.getGroup().isMark();
       may_queue = may_queue || (is_mark && level < kShardLoansLevel);
       if (level == kFeatureLevel || is_mark) continue;
-      if (const NeededLevel one = needed_level(write); one.level > needed.level) needed = one;
+      if (traits.needed.level > needed.level) needed = traits.needed;
     }
   } catch (const kj::Exception& exception) {
     co_return malformed(exception);

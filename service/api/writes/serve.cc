@@ -114,40 +114,6 @@ rpc::Task<Status> write_locally(Context& api, Flow* flow, WriteRequest& request,
   co_return Status::success();
 }
 
-std::optional<Operation> operation_of(schema::Write::Which kind) {
-  switch (kind) {
-    case schema::Write::PUT:
-      return Operation::kPut;
-    case schema::Write::DELETE:
-      return Operation::kDelete;
-    case schema::Write::COMPARE_AND_SWAP:
-      return Operation::kCompareAndSwap;
-    case schema::Write::TXN:
-      return Operation::kTxn;
-    case schema::Write::LEASE_GRANT:
-      return Operation::kLeaseGrant;
-    case schema::Write::LEASE_REVOKE:
-      return Operation::kLeaseRevoke;
-    case schema::Write::LOCK_ACQUIRE:
-    case schema::Write::LOCK_ACQUIRE_WITH:
-    case schema::Write::JOB:
-      return Operation::kLockAcquire;
-    case schema::Write::LOCK_RELEASE:
-    case schema::Write::LOCK_CANCEL:
-    case schema::Write::LOCK_BREAK:
-      return Operation::kLockRelease;
-    case schema::Write::PROCLAIM:
-      return Operation::kProclaim;
-    case schema::Write::GROUP:
-      return Operation::kGroup;
-    case schema::Write::TREE:
-      return Operation::kTxn;
-    case schema::Write::SESSION_ATTACH:
-      return Operation::kLeaseRenew;
-  }
-  return std::nullopt;
-}
-
 // Returns their number. A malformed call is left to validation.
 std::size_t add_operations(Context& api, WriteCall& call, const CallerPtr& caller,
                            RequestTimer& timer) {
@@ -155,7 +121,7 @@ std::size_t add_operations(Context& api, WriteCall& call, const CallerPtr& calle
   kj::runCatchingExceptions([&] {
     const auto writes = call.getParams().getWrites();
     for (const auto write : writes) {
-      const auto operation = operation_of(write.which());
+      const auto operation = traits_of(write).operation;
       if (operation) timer.add(*operation);
       if (caller->holder &&
           (operation == Operation::kLockAcquire || operation == Operation::kGroup))

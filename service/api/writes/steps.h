@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "service/api/calls.h"
+#include "service/api/writes/traits.h"
 
 namespace coord::service {
 
@@ -94,7 +95,6 @@ rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, 
 // is the result of the request for an earlier validation's `wanted_level`.
 Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request,
                                         const Status& raised = {});
-bool only_deletes(schema::Write::Reader write);
 
 // --- commit.cc -----------------------------------------------------------------------------------
 

@@ -20,11 +20,33 @@ struct ReadVisitor {
   ReadShape shape = {};
 
   void visit(schema::Write::Reader write) {
-    if (write.isPut()) visit(write.getPut());
-    if (write.isDelete()) visit(write.getDelete());
-    if (write.isCompareAndSwap()) add_key(write.getCompareAndSwap().getKey());
-    if (write.isTxn()) visit(write.getTxn());
-    if (write.isTree()) shape.is_open_ended = write.getTree().size() >= kBulkRecords;
+    switch (write.which()) {
+      case schema::Write::PUT:
+        return visit(write.getPut());
+      case schema::Write::DELETE:
+        return visit(write.getDelete());
+      case schema::Write::COMPARE_AND_SWAP:
+        return add_key(write.getCompareAndSwap().getKey());
+      case schema::Write::TXN:
+        return visit(write.getTxn());
+      case schema::Write::TREE:
+        shape.is_open_ended = write.getTree().size() >= kBulkRecords;
+        return;
+      case schema::Write::LEASE_REVOKE:
+        shape.ends_lease = true;
+        return;
+      case schema::Write::LEASE_GRANT:
+      case schema::Write::LOCK_ACQUIRE:
+      case schema::Write::LOCK_ACQUIRE_WITH:
+      case schema::Write::LOCK_RELEASE:
+      case schema::Write::LOCK_CANCEL:
+      case schema::Write::LOCK_BREAK:
+      case schema::Write::PROCLAIM:
+      case schema::Write::JOB:
+      case schema::Write::GROUP:
+      case schema::Write::SESSION_ATTACH:
+        return;
+    }
   }
 
   void visit(schema::Txn::Reader txn) {

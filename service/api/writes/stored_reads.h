@@ -31,13 +31,16 @@ struct ReadShape {
   bool has_values = false;
   // It has a range of keys, reads the past, keeps a value, or names kBulkRecords nodes.
   bool is_open_ended = false;
+  bool ends_lease = false;  // with all of its keys
+
+  bool may_be_bulk() const { return is_open_ended || ends_lease; }
 };
 ReadShape read_shape(schema::Write::Reader write);
 
 // Whether the leader may queue the write even in a call that is not marked as bulk. The member that
 // forwards it must agree, and may be of an older version.
 inline bool may_be_bulk(schema::Write::Reader write) {
-  return write.isLeaseRevoke() || read_shape(write).is_open_ended;
+  return read_shape(write).may_be_bulk();
 }
 
 // Runs the reads of some writes in slices, and keeps nothing. The writes must outlive it.

@@ -1,14 +1,17 @@
-// Identities: the names that a platform gives its workloads, as credentials of a user. Each is
-// matched exactly, and has one of two forms:
+// Identities: the names that a platform gives its workloads, as credentials of a user. Each has
+// one of three forms:
 //
 //   spiffe://example.org/billing   the URI name of a client certificate, without '#'
 //   ISSUER#SUBJECT                 the claims "iss" and "sub" of a signed token (JWT)
+//   sasl:NAME                      a principal or a JAAS user, for ZooKeeper's clients
 //
-// So no certificate can have the identity of a token.
+// So no certificate can have the identity of a token. Identities are matched exactly, but a
+// principal's host may be '*'.
 #pragma once
 
 #include <algorithm>
 #include <cstddef>
+#include <string>
 #include <string_view>
 
 #include "raft/base/ascii.h"
@@ -26,6 +29,28 @@ inline constexpr std::size_t kJwtBytesMax = 16 * 1024;
 // audience in its first line, and then a key set (JWKS).
 inline constexpr std::string_view kIssuerSettingPrefix = "issuer:";
 inline constexpr std::string_view kSpiffeScheme = "spiffe:";
+inline constexpr std::string_view kSaslIdentityPrefix = "sasl:";
+
+// PRIMARY[/HOST][@REALM]. The last two parts include their separators.
+struct PrincipalParts {
+  std::string_view primary;
+  std::string_view host = {};
+  std::string_view realm = {};
+};
+
+// A name with escapes or further parts stays whole, so that it cannot pass for another.
+inline PrincipalParts split_principal(std::string_view name) {
+  if (name.find('\\') != name.npos || std::ranges::count(name, '/') > 1) return {name};
+  const std::size_t at = std::min(name.find('@'), name.size());
+  const std::size_t slash = std::min(name.find('/'), at);
+  return {name.substr(0, slash), name.substr(slash, at - slash), name.substr(at)};
+}
+
+// Replaces the host by '*', if the name has one.
+inline std::string on_any_host(std::string_view name) {
+  const PrincipalParts parts = split_principal(name);
+  return std::string(parts.primary).append(parts.host.empty() ? "" : "/*").append(parts.realm);
+}
 
 inline bool is_spiffe_id(std::string_view uri) {
   return equals_ignoring_case(uri.substr(0, kSpiffeScheme.size()), kSpiffeScheme);
@@ -40,6 +65,11 @@ inline bool looks_like_jwt(std::string_view text) {
 inline Status validate_identity(std::string_view text) {
   const std::size_t hash = text.find('#');
   const std::size_t split = hash == text.npos ? text.find(':') : hash;
+  if (split == text.npos && text.find('@') != text.npos) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "{} is not a valid identity: write a Kerberos principal as sasl:PRINCIPAL",
+                      printable(text));
+  }
   if (split == text.npos && looks_like_jwt(text)) {
     return make_error(ErrorCode::kInvalidArgument,
                       "a token is not an identity: give its claims iss and sub as ISSUER#SUBJECT");

@@ -11,6 +11,7 @@
 #include "service/api/tree/hub.h"
 #include "service/api/writes/stored_reads.h"
 #include "service/auth/issuers.h"
+#include "service/auth/sasl/sasl.h"
 
 namespace coord::service {
 
@@ -120,6 +121,9 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
       gate({deps.state, deps.node, barrier, client_quotas, audit, *issuers, deps.clock}),
       throttle(deps.clock.now, deps.random),
       passwords(options.password_cost, {deps.post, deps.run, deps.random}),
+      sasl(std::make_shared<Sasl>(
+          options.sasl,
+          Sasl::Dependencies{deps.clock, warning_log(deps), deps.post, deps.run, deps.random})),
       random(options.seed),
       fitness({deps.node, succession, peer_table, leader, barrier, deps.applier, deps.clock,
                [this](auto condition) { encode_condition(*this, condition); },

@@ -30,6 +30,7 @@
 #include "service/auth/gate.h"
 #include "service/auth/login_throttle.h"
 #include "service/auth/passwords.h"
+#include "service/auth/sasl/options.h"
 #include "service/health/events/event_log.h"
 #include "service/health/events/leader_changes.h"
 #include "service/health/feature_levels.h"
@@ -50,6 +51,7 @@
 namespace coord::service {
 
 class ClientActivity;
+class Sasl;
 class TreeHub;
 
 struct ApiOptions {
@@ -76,6 +78,7 @@ struct ApiOptions {
   std::vector<std::string> jwt_issuers = {};  // these two as for Issuers
   std::string jwt_audience = {};
   std::uint16_t initial_level = kAutomaticLevel;  // as for FeatureLevels
+  SaslOptions sasl = {};
 };
 
 struct ApiDependencies {
@@ -180,6 +183,7 @@ struct Context {
   Gate gate;
   LoginThrottle throttle;
   Passwords passwords;
+  std::shared_ptr<Sasl> sasl;
   Prng random;
   Drain drain{*this};
   FitnessMonitor fitness;

@@ -16,14 +16,8 @@
 
 namespace coord::service {
 
-namespace {
-
-constexpr std::size_t kKeyFileBytesMax = limits::kMiB;
-// About 4,000 usual tokens, or under a second of work.
-constexpr std::size_t kQueuedJwtBytesMax = 8 * limits::kMiB;
-constexpr std::size_t kJwtJobBytes = limits::kKiB;
-
 Result<std::string> read_key_file(const std::string& path) {
+  constexpr std::size_t kKeyFileBytesMax = limits::kMiB;
   const kj::AutoCloseFd file(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
   if (file.get() < 0)
     return make_error(ErrorCode::kIo, "{}", std::generic_category().message(errno));
@@ -36,8 +30,6 @@ Result<std::string> read_key_file(const std::string& path) {
   }
   return make_error(ErrorCode::kInvalidArgument, "it is larger than 1 MiB");
 }
-
-}  // namespace
 
 struct Issuers::Files {
   Files(const std::vector<std::string>& sources, const std::string& audience) {
@@ -124,7 +116,7 @@ void Issuers::combine() {
 }
 
 rpc::Task<Result<JwtVerdict>> Issuers::verify(Secret token) {
-  if (queued_bytes_ >= kQueuedJwtBytesMax) {
+  if (jobs_.is_full()) {
     co_return make_overload(ErrorCause::kLogins, milliseconds(200),
                             "too many tokens are waiting to be verified");
   }
@@ -133,7 +125,7 @@ rpc::Task<Result<JwtVerdict>> Issuers::verify(Secret token) {
   auto job = [secret, verdict, issuers = all_, now_ms = deps_.clock.wall_ms()] {
     *verdict = verify_jwt(secret->view(), *issuers, now_ms);
   };
-  auto running = run(std::move(job), kJwtJobBytes + secret->view().size());
+  auto running = jobs_.run(std::move(job), secret->view().size());
   co_await kj::mv(running);
   co_return std::move(*verdict);
 }
@@ -167,7 +159,7 @@ rpc::Task<void> Issuers::follow_files() {
   for (std::vector<std::string> logged;; logged = files_->warnings) {
     co_await deps_.clock.timer.afterDelay(1 * kj::SECONDS);
     const auto next = std::make_shared<Files>(*files_);
-    auto reading = run([next] { next->read(); }, 0);
+    auto reading = jobs_.run([next] { next->read(); }, 0);
     co_await kj::mv(reading);
     if (next->signers != files_->signers) {
       deps_.inform(fmt::format("read jwt-issuers again; signing keys: {}", next->signers.size()));
@@ -177,29 +169,6 @@ rpc::Task<void> Issuers::follow_files() {
     }
     if (std::exchange(files_, next)->texts != next->texts) combine();
   }
-}
-
-// A job counts until it has run, even if its caller has left.
-kj::Promise<void> Issuers::run(std::function<void()> job, std::size_t bytes) {
-  if (!deps_.post) {
-    job();
-    return kj::READY_NOW;
-  }
-  if (!worker_) worker_.emplace(deps_.post, deps_.run);
-  auto waiter = kj::newPromiseAndFulfiller<void>();
-  waiters_.push_back(kj::mv(waiter.fulfiller));
-  queued_bytes_ += bytes;
-  worker_->run(
-      [work = std::move(job), bytes] {
-        work();
-        return bytes;
-      },
-      [this](std::size_t done) {
-        queued_bytes_ -= done;
-        waiters_.front()->fulfill();
-        waiters_.pop_front();
-      });
-  return kj::mv(waiter.promise);
 }
 
 }  // namespace coord::service

@@ -9,7 +9,6 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <deque>
 #include <functional>
 #include <map>
 #include <memory>
@@ -19,12 +18,16 @@
 #include <vector>
 
 #include "schema/rpc/task.h"
+#include "service/auth/job_queue.h"
 #include "service/auth/jwt.h"
 #include "service/auth/secrets.h"
 #include "service/replica/clock.h"
 #include "service/store/worker.h"
 
 namespace coord::service {
+
+// A text file of at most 1 MiB, with its lines as rpc::LineReader reads them, joined by LF.
+Result<std::string> read_key_file(const std::string& path);
 
 class Issuers final {
  public:
@@ -67,7 +70,6 @@ class Issuers final {
   void combine();
 
   rpc::Task<void> follow_files();
-  kj::Promise<void> run(std::function<void()> job, std::size_t bytes);
 
   const Dependencies deps_;
   std::shared_ptr<const Files> files_;
@@ -75,10 +77,8 @@ class Issuers final {
   // Of both together. The worker shares the first.
   std::shared_ptr<const std::vector<Issuer>> all_;
   std::set<std::uint64_t> signers_;
-  std::set<std::uint64_t> ever_trusted_;                     // since the start
-  std::deque<kj::Own<kj::PromiseFulfiller<void>>> waiters_;  // one for each job, in their order
-  std::size_t queued_bytes_ = 0;
-  std::optional<Worker> worker_;  // its callbacks use everything above
+  std::set<std::uint64_t> ever_trusted_;  // since the start
+  JobQueue jobs_{deps_.post, deps_.run};
   std::optional<rpc::Task<void>> following_;
 };
 

@@ -8,6 +8,7 @@
 
 #include "raft/base/text.h"
 #include "raft/transport/transport.h"
+#include "schema/rpc/sync.h"
 #include "service/api/admin/reconfigure.h"
 #include "service/api/admin/target_configuration.h"
 #include "service/api/codec.h"
@@ -507,6 +508,9 @@ ApiOptions Member::api_options() const {
   options.token_ttl = config_.token_ttl;
   options.jwt_issuers = config_.jwt_issuers;
   options.jwt_audience = config_.jwt_audience;
+  options.sasl = config_.sasl;
+  // The library's default is in /var/tmp, which systemd's PrivateTmp empties at each restart.
+  options.sasl.replay_cache = config_.data_dir / "kerberos.replays";
   options.password_cost = config_.password_cost;
   options.audit_log = membership_.directory().anchored(config_.audit_log);
   options.leader_priority = config_.leader_priority;
@@ -647,7 +651,7 @@ void Member::end_turn() {
 
 rpc::Task<void> Member::run_periodic_tasks() {
   for (;;) {
-    co_await environment_.timer.afterDelay(kPeriodicInterval.count() * kj::MILLISECONDS);
+    co_await rpc::tick(environment_.timer, kPeriodicInterval.count() * kj::MILLISECONDS);
     monitoring_->record_turn(environment_.longest_turn());
     follow_settings();  // after a snapshot, which no entry may follow
     membership_.follow_level();

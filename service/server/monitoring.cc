@@ -18,6 +18,7 @@
 #include "schema/identity.h"
 #include "service/api/admin/target_configuration.h"
 #include "service/auth/issuers.h"
+#include "service/auth/sasl/sasl.h"
 #include "service/etcd/grpc/server.h"
 #include "service/metrics/exposition.h"
 #include "service/metrics/process.h"
@@ -513,6 +514,7 @@ void Monitoring::report(schema::MemberCondition::Builder out) const {
   if (risk.empty()) risk = deps_.scrubber.warning();
   if (risk.empty()) risk = rejections.empty() ? deps_.tls_trial.failure() : rejections.front();
   if (risk.empty()) risk = deps_.api.issuers->failure();
+  if (risk.empty()) risk = deps_.api.sasl->failure();
   out.setRestartRisk(to_text(risk));
   const std::vector<std::uint64_t>& keys = deps_.api.issuers->names_of_file_keys();
   out.setSigningKeys(kj::arrayPtr(keys.data(), keys.size()));
@@ -525,6 +527,7 @@ void Monitoring::report(schema::MemberCondition::Builder out) const {
 std::vector<std::string> Monitoring::warnings() const {
   std::vector<std::string> all = deps_.tls.warnings(deps_.state.access().enabled());
   for (const std::string& warning : deps_.api.issuers->warnings()) all.push_back(warning);
+  if (!deps_.api.sasl->failure().empty()) all.push_back(deps_.api.sasl->failure());
   for (const auto& [member, report] : deps_.api.peer_table.members()) {
     if (!std::ranges::includes(deps_.api.issuers->names_of_file_keys(), report.signing_keys))
       all.push_back(deps_.api.name_of(member) + " has keys in jwt-issuers that this member lacks");

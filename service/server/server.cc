@@ -9,7 +9,9 @@
 #include <vector>
 
 #include "schema/rpc/net/network.h"
+#include "schema/rpc/sync.h"
 #include "service/auth/issuers.h"
+#include "service/auth/sasl/sasl.h"
 #include "service/directory/member_files.h"
 #include "service/directory/random.h"
 #include "service/etcd/command/command.h"
@@ -64,7 +66,7 @@ class Server::Impl {
   // acknowledging writes that its next start would not find.
   rpc::Task<void> watch_directory() {
     for (;;) {
-      co_await loop_.timer().afterDelay(100 * kj::MILLISECONDS);
+      co_await rpc::tick(loop_.timer(), 100 * kj::MILLISECONDS);
       if (const Status status = data_.check_in_place(); !status.ok()) leave(status.error());
     }
   }
@@ -406,6 +408,7 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
   auto extra_ports = listen_on_extra_ports(loop, config);
   if (!extra_ports) return extra_ports.error();
   if (Status keys = Issuers::check_files(config.jwt_issuers); !keys.ok()) return keys.error();
+  if (Status sasl = Sasl::check_files(config.sasl); !sasl.ok()) return sasl.error();
   auto loaded = MemberTls::load(
       config, loop.network(), [&loop] { return loop.now(); }, &loop.timer());
   if (!loaded) return loaded.error();

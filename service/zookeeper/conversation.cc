@@ -241,7 +241,8 @@ rpc::Task<void> Conversation::serve() {
 // Some clients send the requests that were made while they were disconnected ahead of their
 // password. So until the session has its user, passwords go first and other requests wait.
 Conversation::Served Conversation::await_password() {
-  Instant deadline = shared_.now() + std::min(kPasswordWait, session_.patience() / 2);
+  const Duration wait = std::min(kPasswordWait, session_.patience() / 2);
+  Instant deadline = shared_.now() + wait;
   for (std::size_t held = 0; !session_.is_established() && feed_->status().ok();) {
     batch_began_ = shared_.now();
     if (held == queue_.size()) {
@@ -253,6 +254,10 @@ Conversation::Served Conversation::await_password() {
       if (session_.may_use_default()) {
         deadline = std::min(deadline, shared_.now() + kPasswordWaitShort);
       }
+    } else if (queue_[held].request.op == Op::kSasl) {
+      const bool goes_on = co_await serve_sasl(held);
+      if (!goes_on) co_return false;
+      deadline = shared_.now() + wait;
     } else if (held == 0) {
       const bool goes_on = co_await serve_auth();
       if (!goes_on) co_return false;
@@ -293,7 +298,7 @@ Conversation::Served Conversation::serve_next() {
     case Kind::kSync:
       return serve_syncs();
     case Kind::kAuth:
-      return serve_auth();
+      return queue_.front().request.op == Op::kSasl ? serve_sasl(0) : serve_auth();
     case Kind::kClose:
       return serve_close();
     case Kind::kWhoAmI:
@@ -311,10 +316,8 @@ Conversation::Served Conversation::serve_next() {
   }
   const Op op = queue_.front().request.op;
   shared_.warn_of_closing(info_.address,
-                          op == Op::kSasl
-                              ? "it uses SASL, which Coord does not serve"
-                              : fmt::format("operation {} is unknown", static_cast<int>(op)));
-  return answer_first(op == Op::kSasl ? Code::kAuthFailed : Code::kUnimplemented);
+                          fmt::format("operation {} is unknown", static_cast<int>(op)));
+  return answer_first(Code::kUnimplemented);
 }
 
 // A batch has only the kinds that its first request's call can serve: a write's takes reads and
@@ -494,6 +497,25 @@ Conversation::Served Conversation::serve_auth() {
   const Status status = co_await authenticate(0);
   if (!status.ok() && status.error().code != ErrorCode::kInvalidArgument) co_return false;
   co_return co_await answer_first(status.ok() ? Code::kOk : Code::kAuthFailed);
+}
+
+// The reply overtakes the requests that wait for the login, because the client must answer it.
+Conversation::Served Conversation::serve_sasl(std::size_t index) {
+  auto answering = session_.answer_sasl(parse_sasl(queued(index)));
+  const Result<TreeFeed::SaslReply> answer = co_await std::move(answering);
+  if (!answer) {
+    shared_.warn_of_closing(info_.address, answer.error().message);
+    if (answer.error().code != ErrorCode::kUnauthenticated) co_return false;
+  }
+  const bool prepared = co_await prepare_replies({});
+  if (!prepared) co_return false;
+  const Request request = queued(index);
+  Reply reply(output_, request, info_.last_zxid);
+  answer ? reply.sasl(Code::kOk, answer->token) : reply.code(Code::kAuthFailed);
+  const auto place = queue_.begin() + static_cast<std::ptrdiff_t>(index);
+  std::rotate(queue_.begin(), place, place + 1);
+  finish(1);
+  co_return answer.ok();
 }
 
 Conversation::Served Conversation::serve_close() {

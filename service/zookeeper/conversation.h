@@ -81,6 +81,7 @@ class Conversation final {
   Served serve_reads(std::size_t batch);
   Served serve_syncs();
   Served serve_auth();
+  Served serve_sasl(std::size_t index);
   Served serve_close();
   Served refuse(std::size_t batch, Error error);
   Served answer_first(Code code);

@@ -142,8 +142,12 @@ void encode_pong(std::string& out, std::int64_t zxid) {
 void Reply::code(Code code, std::uint32_t position) {
   if (request_.op != Op::kSasl) return failed(code, position);
   // Java's client ignores the code, and gives up when it finds a null token.
+  sasl(code, std::nullopt);
+}
+
+void Reply::sasl(Code code, std::optional<std::string_view> token) {
   const std::size_t start = begin(code);
-  out_.buffer(std::nullopt);
+  out_.buffer(token);
   out_.end_buffer(start);
 }
 

@@ -61,6 +61,7 @@ class Reply final {
   void written(schema::TreeResult::Reader result);
   void read(schema::TreeReadResult::Reader result);
   void synced();
+  void sasl(Code code, std::optional<std::string_view> token);
   void identities(std::span<const Identity> identities);
 
  private:

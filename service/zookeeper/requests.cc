@@ -52,6 +52,7 @@ RequestKind kind_of(Op op) {
     case Op::kPing:
       return RequestKind::kPing;
     case Op::kAuth:
+    case Op::kSasl:
       return RequestKind::kAuth;
     case Op::kWhoAmI:
       return RequestKind::kWhoAmI;
@@ -59,7 +60,6 @@ RequestKind kind_of(Op op) {
       return RequestKind::kClose;
     case Op::kReconfig:
       return RequestKind::kReconfig;
-    case Op::kSasl:
     case Op::kError:
       break;
   }
@@ -271,6 +271,12 @@ std::optional<NodeRequest> NodeRequests::next() {
   NodeRequest node = parse_node_request(op, in_);
   if (!in_.ok()) return std::nullopt;
   return node;
+}
+
+std::optional<std::string_view> parse_sasl(const Request& request) {
+  JuteReader in(request.body);
+  const std::string_view token = in.string();
+  return in.ok() ? std::optional(token) : std::nullopt;
 }
 
 AuthRequest parse_auth(const Request& request) {

@@ -118,12 +118,15 @@ class NodeRequests final {
   bool ended_ = false;
 };
 
+// The token of Op::kSasl. Nothing if the request is malformed.
+std::optional<std::string_view> parse_sasl(const Request& request);
+
 struct AuthRequest {
   std::string_view scheme;
   std::string_view credentials;
 };
 
-// For a request of Kind::kAuth. Both are empty if it is malformed.
+// For a request of Op::kAuth. Both are empty if it is malformed.
 AuthRequest parse_auth(const Request& request);
 
 }  // namespace coord::service::zookeeper

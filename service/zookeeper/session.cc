@@ -308,6 +308,7 @@ rpc::Task<Status> Session::authenticate(std::string_view scheme, Secret credenti
   if (scheme != "digest") {
     // The ids of the other schemes follow from the connection.
     const bool has_id =
+        scheme != kUserScheme &&
         std::ranges::find(identities_, scheme, &Identity::scheme) != identities_.end();
     co_return has_id ? Status::success() : Status(unacceptable);
   }
@@ -329,8 +330,30 @@ rpc::Task<Status> Session::authenticate(std::string_view scheme, Secret credenti
         (established_ && !was_default) || login.error().code == ErrorCode::kUnauthenticated;
     co_return may_go_on ? Status::success() : Status(login.error());
   }
+  auto adopting = adopt(*login, was_default);
+  co_return co_await std::move(adopting);
+}
+
+rpc::Task<Result<TreeFeed::SaslReply>> Session::answer_sasl(std::optional<std::string_view> token) {
+  auto answering = feed_->answer_sasl(token);
+  Result<TreeFeed::SaslReply> reply = co_await kj::mv(answering);
+  if (!reply || reply->id.empty()) co_return reply;
+  identities_.push_back({kUserScheme, reply->id});
+  if (!reply->has_user) co_return reply;
+  const bool was_default = feed_->has_default_user();
+  auto logging_in = logins_.log_in({});
+  const Result<frontend::LoginPtr> login = co_await kj::mv(logging_in);
+  if (!login) co_return login.error();
+  auto adopting = adopt(*login, was_default);
+  const Status status = co_await std::move(adopting);
+  if (!status.ok()) co_return status.error();
+  co_return reply;
+}
+
+// Continues the session with a new login.
+rpc::Task<Status> Session::adopt(frontend::LoginPtr login, bool was_default) {
   keeping_token_.reset();
-  login_ = *login;
+  login_ = std::move(login);
   keeping_token_ = login_->keep_alive();
   if (login_->needs_user()) co_return Status::success();
   if (!established_) co_return co_await establish();

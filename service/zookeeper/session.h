@@ -58,6 +58,8 @@ class Session final {
   // Adds an id, and tries to log in with it. After an error the connection must close; it is
   // kInvalidArgument if the credentials themselves are unacceptable.
   rpc::Task<Status> authenticate(std::string_view scheme, Secret credentials);
+  // As TreeFeed::answer_sasl. The last step also logs in.
+  rpc::Task<Result<TreeFeed::SaslReply>> answer_sasl(std::optional<std::string_view> token);
   const std::vector<Identity>& identities() const { return identities_; }
 
   // Numbers the writes and sends them. They keep their numbers until they are acknowledged, so the
@@ -102,6 +104,7 @@ class Session final {
 
   rpc::Task<Status> check_member(std::int64_t last_zxid);
   rpc::Task<Result<TreeFeed::SessionCheck>> check_password();
+  rpc::Task<Status> adopt(frontend::LoginPtr login, bool was_default);
   rpc::Task<Status> take_over();
   rpc::Task<Status> renew();
   bool add_id(std::string_view scheme, std::string_view id, std::string_view name);

@@ -22,7 +22,7 @@ coord_fuzz_library(fuzz_targets NAMES rpc native tls login http http2 grpc messa
 # These need no server, so their programs build sooner.
 coord_fuzz_library(fuzz_file_targets NAMES snapshot import
   DEPS service_etcd_snapshot service_zookeeper_import test_state)
-coord_fuzz_library(fuzz_parser_targets NAMES formats jwt settings coordctl
+coord_fuzz_library(fuzz_parser_targets NAMES formats jwt sasl settings coordctl
   DEPS service_server service_archive service_auth coordctl_rights fault_file_system)
 coord_test(fuzz_mutation_test SOURCES mutation_test.cc
   DEPS fuzz_targets fuzz_file_targets fuzz_parser_targets LABELS property)

@@ -104,6 +104,10 @@ TEST(Fuzz, TokensAndKeySets_AdmitNoForgery_WhenMutated) {
   run_mutants(jwt_target);
 }
 
+TEST(Fuzz, SaslFilesAndResponses_AreRefusedOrUsable_WhenMutated) {
+  run_mutants(sasl_target);
+}
+
 TEST(Fuzz, Settings_AreRefusedOrUsable_WhenMutated) {
   run_mutants(settings_target);
 }

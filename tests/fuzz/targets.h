@@ -31,6 +31,7 @@ extern const Target import_target;
 extern const Target native_target;
 extern const Target formats_target;
 extern const Target jwt_target;
+extern const Target sasl_target;
 extern const Target settings_target;
 extern const Target coordctl_target;
 

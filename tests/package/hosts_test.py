@@ -111,6 +111,13 @@ class Hosts(unittest.TestCase):
             self.ok("--tls", "get", "job")
             (self.root / bundle).unlink()
 
+    def test_a_keytab_is_refused_with_what_to_install(self):
+        self.install()
+        done = subprocess.run([*self.inside, "/usr/local/bin/coordd", "--data-dir=data", "--zookeeper-keytab=keys"],
+                              capture_output=True, text=True, timeout=60)
+        self.assertEqual(done.returncode, 2)
+        self.assertIn("install the Debian package coord-server", done.stderr)
+
     def test_times_are_read_in_the_local_zone(self):
         self.install()
         shutil.copytree("/usr/share/zoneinfo/Asia", self.root / "usr/share/zoneinfo/Asia")

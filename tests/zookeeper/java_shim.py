@@ -14,6 +14,9 @@ def run_coord(config: str) -> None:
     data = Path(settings["dataDir"])
     name = "server." + (data / "myid").read_text().strip()
     peers = {key: f"127.0.0.1:{value.split(':')[1]}" for key, value in settings.items() if key.startswith("server.")}
+    jaas = Path(config).with_name("jaas.conf")
+    if jaas.exists() and jaas.read_text():
+        os.environ["COORD_ZOOKEEPER_JAAS_FILE"] = str(jaas)
     coordd = os.path.join(os.environ["COORD_BIN"], "coordd")
     os.execv(coordd, [coordd, "--name", name, "--data-dir", str(data / "coord"), "--busy-poll-us=0",
                       "--listen-client", f"127.0.0.1:{settings['clientPort']}", "--listen-peer", peers[name],

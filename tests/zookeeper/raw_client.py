@@ -149,7 +149,7 @@ DECODERS: dict[int, Callable[[Reader], Any]] = {
     6: with_stat(Reader.acl), 7: Reader.stat, 8: Reader.strings, 9: Reader.string, 12: with_stat(Reader.strings),
     13: Reader.nothing, 14: Reader.results, 15: with_stat(Reader.string), 19: with_stat(Reader.string),
     21: with_stat(Reader.string), 22: Reader.results, 103: Reader.strings, 104: Reader.int32, 106: Reader.int32,
-    107: lambda reader: [(reader.string(), reader.string()) for _ in range(reader.int32())],
+    102: Reader.buffer, 107: lambda reader: [(reader.string(), reader.string()) for _ in range(reader.int32())],
 }
 
 
@@ -336,7 +336,7 @@ class Client:
             index = next((i for i, each in enumerate(self.pending) if each[0] == xid or each[0] >= 0 <= xid), None)
             assert index is not None and self.pending[index][0] == xid, f"xid {xid}, expected {self.pending[:3]}"
             decode = DECODERS.get(self.pending.pop(index)[1], Reader.nothing)
-            packet = Reply(xid, zxid, error, None if error else decode(reader))
+            packet = Reply(xid, zxid, error, None if error and decode is not Reader.buffer else decode(reader))
             self.zxid = max(self.zxid, zxid)
         assert reader.offset == len(reader.data), f"{reader.data[reader.offset:]!r} follows {packet}"
         return packet

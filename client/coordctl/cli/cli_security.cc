@@ -134,7 +134,7 @@ void add_binding(CLI::App& command, AccountArguments& arguments) {
   command.add_option("NAME", arguments.name, "The user")->required();
   command
       .add_option("IDENTITY", arguments.identities.emplace_back(),
-                  "A certificate's URI name, or a signed token's ISSUER#SUBJECT")
+                  "A certificate's URI name, a signed token's ISSUER#SUBJECT, or sasl:PRINCIPAL")
       ->required();
 }
 
@@ -157,7 +157,7 @@ void add_user(CLI::App& app, Action& action) {
   add_repeatable(
       add, "--identity", "IDENTITY",
       [account](const std::string& identity) { account->identities.push_back(identity); },
-      "A certificate's URI name, or a token's ISSUER#SUBJECT; a password is then optional");
+      "A certificate's URI name, ISSUER#SUBJECT or sasl:PRINCIPAL; a password is then optional");
   add_password_flags(add, *account);
   add.add_flag(
       "--ensure", account->ensure,

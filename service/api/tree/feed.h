@@ -65,6 +65,11 @@ class TreeFeed {
     std::uint32_t position = 0;
     bool node_exists = false;  // it creates a node that the client may know to exist
   };
+  struct SaslReply {
+    std::optional<std::string> token = {};
+    std::string id = {};    // for ACLs; empty before the last step
+    bool has_user = false;  // after the last: a login without credentials yields that user
+  };
 
   virtual ~TreeFeed() noexcept = default;
 
@@ -98,6 +103,9 @@ class TreeFeed {
   // Adds an id for the ACLs of nodes. It counts for the calls from now on, and for all events.
   // False if the connection has too many ids, or the id is too long. A duplicate is ignored.
   virtual bool add_id(std::string_view scheme, std::string_view id) = 0;
+  // One step of a SASL login, after the connection's first Coord.login. Copies the token; nothing
+  // stands for a malformed packet. kUnauthenticated is a refusal. No step may follow an error.
+  virtual kj::Promise<Result<SaslReply>> answer_sasl(std::optional<std::string_view> token) = 0;
   // Whether the connection acts as ClientPeer::default_user.
   virtual bool has_default_user() const = 0;
   // By this member's state. The first operation if no other is the cause.

@@ -23,12 +23,14 @@
 #include "service/api/tree/feed.h"
 #include "service/api/tree/sweeper.h"
 #include "service/api/tree/watch_table.h"
+#include "service/api/writes/traits.h"
 #include "service/watch/quorum_monitor.h"
 #include "service/watch/source.h"
 
 namespace coord::service {
 
 class TreeHub;
+struct SaslExchange;
 
 // Only its destructor may run after the hub's, because calls can keep it alive.
 class TreeConnection final : public TreeFeed {
@@ -51,6 +53,8 @@ class TreeConnection final : public TreeFeed {
   std::unique_ptr<HeldReads> hold(capnp::List<schema::TreeRead>::Reader reads,
                                   std::vector<HeldReads::Place> places) override;
   bool add_id(std::string_view scheme, std::string_view id) override;
+  // In tree/sasl_login.cc.
+  kj::Promise<Result<SaslReply>> answer_sasl(std::optional<std::string_view> token) override;
   bool has_default_user() const override { return caller() != nullptr && caller()->by_default; }
   Blame blame(schema::Write::Reader write, ErrorCode refusal) const override;  // in tree/writes.cc
   kj::Promise<Status> catch_up() override;
@@ -63,6 +67,8 @@ class TreeConnection final : public TreeFeed {
   // Its login decides which events the feed gets.
   void bind(const std::shared_ptr<ApiConnection>& connection);
   void encode_ids(schema::Origin::Builder origin) const;
+  // The identity of a user that the client has proven by SASL, or empty.
+  const std::string& sasl_identity() const { return sasl_identity_; }
   // Requires that the feed has not ended.
   WatchTable::Watcher& watcher() { return *watcher_; }
   // Queues the event, or returns false if the client may not see it. `acl` is the node's.
@@ -75,6 +81,7 @@ class TreeConnection final : public TreeFeed {
   class Held;  // in tree/held_reads.cc
 
   CallerPtr caller() const;  // null unless bound
+  rpc::Task<Result<SaslReply>> step_sasl(CallerPtr who, std::optional<std::string> token);
   void check_login();
   void note_name(std::string_view user);
   Status check_names() const;
@@ -85,9 +92,11 @@ class TreeConnection final : public TreeFeed {
   std::shared_ptr<MeteredLink> link_;             // holds Watcher::shown
   std::unique_ptr<WatchTable::Watcher> watcher_;  // null once the feed has ended
   std::vector<std::pair<std::string, std::string>> ids_;
-  // The user names in the client's certificate and digests, each with credentials_version() as it
+  // The names in the client's certificate and logins, each with credentials_version() as it
   // was when the name arrived.
   std::vector<std::pair<std::string, Index>> names_;
+  std::shared_ptr<SaslExchange> sasl_;  // null until the client uses SASL
+  std::string sasl_identity_;
   std::deque<TreeEvent> events_;
   std::size_t bytes_ = 0;
   Status status_;
@@ -169,8 +178,9 @@ bool acl_admits(const Context& api, const Caller& caller, std::string_view acl,
 
 // --- tree/writes.cc ------------------------------------------------------------------------------
 
-// kTreeUsersLevel if the outcome of this user's write may depend on it.
-NeededLevel level_for_users(const State& state, std::string_view user, schema::Write::Reader write);
+// kTreeUsersLevel if the outcome of this client's write may depend on it.
+NeededLevel level_for_users(const State& state, schema::Origin::Reader origin,
+                            schema::Write::Reader write);
 
 // --- tree/reads.cc -------------------------------------------------------------------------------
 

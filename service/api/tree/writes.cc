@@ -15,12 +15,11 @@ using NodeWrite = schema::TreeOperation;
 
 // Whether the operation sets an ACL that names any user, or must pass one that names this user.
 bool depends_on_users(const State& state, std::string_view user, NodeWrite::Reader operation) {
-  if (user.empty()) return false;  // a client without a login must not end the way back
   for (const auto entry : operation.getAcl()) {
     if (view(entry.getScheme()) == kUserScheme && entry.getId().size() != 0) return true;
   }
   const std::string_view path = view(operation.getPath());
-  if (!path.starts_with('/')) return false;
+  if (user.empty() || !path.starts_with('/')) return false;
   const bool of_parent = operation.getKind() == NodeWrite::Kind::CREATE ||
                          operation.getKind() == NodeWrite::Kind::DELETE;
   const auto node = state.nodes().find(of_parent ? parent_path(path) : path);
@@ -32,8 +31,9 @@ bool depends_on_users(const State& state, std::string_view user, NodeWrite::Read
 
 }  // namespace
 
-NeededLevel level_for_users(const State& state, std::string_view user,
+NeededLevel level_for_users(const State& state, schema::Origin::Reader origin,
                             schema::Write::Reader write) {
+  const std::string_view user = view(origin.getUser());
   if (write.isSessionAttach()) {
     const auto session = state.lease_without_locks(LeaseId(write.getSessionAttach().getSession()));
     if (session && state.access().takes_over({.user = user}, *session)) {
@@ -41,6 +41,9 @@ NeededLevel level_for_users(const State& state, std::string_view user,
     }
   }
   if (!write.isTree()) return {};
+  bool has_login = !user.empty();
+  for (const auto id : origin.getIds()) has_login |= view(id.getScheme()) == kUserScheme;
+  if (!has_login) return {};  // such a client must not end the way back
   for (const auto operation : write.getTree()) {
     if (depends_on_users(state, user, operation)) return {kTreeUsersLevel, "an ACL with sasl"};
   }

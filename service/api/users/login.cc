@@ -71,10 +71,12 @@ bool has_certificate_names(const ClientPeer& peer) {
   return !peer.certificate_name.empty() || !peer.certificate_uris.empty();
 }
 
-// Several URI names are ambiguous, and one with '#' could pose as a signed token's identity.
+// Several URI names are ambiguous, and one with '#' could pose as a signed token's identity. Nor
+// may one pose as a principal.
 const UserRecord* user_of_uri(const Context& api, const ClientPeer& peer) {
   const std::vector<std::string>& uris = peer.certificate_uris;
   if (uris.size() != 1 || uris[0].find('#') != std::string::npos) return nullptr;
+  if (uris[0].starts_with(kSaslIdentityPrefix)) return nullptr;
   return api.deps.state.access().user_with(uris[0]);
 }
 
@@ -378,17 +380,30 @@ rpc::Task<Status> by_default(Context& api, const std::string& user, Status other
   co_return Status::success();
 }
 
+// Returns false unless the client has proven a user's identity by SASL.
+bool by_sasl(const ApiConnection& connection, LoginIdentity& identity) {
+  const auto* feed = TreeConnection::of(connection.peer);
+  if (feed == nullptr) return false;
+  const UserRecord* user = connection.api.deps.state.access().user_with(feed->sasl_identity());
+  if (user == nullptr) return false;
+  identity.user = user->name;
+  identity.proof.added_at = user->identities.at(feed->sasl_identity());
+  return true;
+}
+
 rpc::Task<Status> without_credentials(Status status) {
   co_return status;
 }
 
-// Sets `how` to the kind of credentials, for the audit log.
+// Sets `how` to the kind of credentials, for the audit log. SASL's exchange has its own record.
 rpc::Task<Status> identify_client(ApiConnection& connection, LoginCredentials& credentials,
                                   LoginIdentity& identity, std::string_view& how) {
   Context& api = connection.api;
   switch (credentials.kind) {
     case schema::Credentials::NONE:
-      if (!has_certificate_names(connection.peer)) return without_credentials(Status::success());
+      if (by_sasl(connection, identity) || !has_certificate_names(connection.peer)) {
+        return without_credentials(Status::success());
+      }
       how = "certificate";
       credentials.user = connection.peer.certificate_name;
       return by_certificate(api, connection, identity);
@@ -499,7 +514,7 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
   }
   // A valid token continues a login that is already recorded.
   const bool is_new = !identity.user.empty() && !identity.awaits_user && !identity.by_default &&
-                      credentials.kind != schema::Credentials::TOKEN;
+                      credentials.kind != schema::Credentials::TOKEN && !how.empty();
   if (is_new || !status.ok()) {
     std::string what(how);
     const UserRecord* user = api.deps.state.access().user(identity.user);

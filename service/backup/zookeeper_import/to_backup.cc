@@ -13,6 +13,7 @@
 #include "raft/base/printable.h"
 #include "service/backup/import.h"
 #include "service/backup/zookeeper_import/import.h"
+#include "service/backup/zookeeper_import/principals.h"
 #include "service/backup/zookeeper_import/remarks.h"
 #include "service/backup/zookeeper_import/source_tree.h"
 #include "service/state/access/access_control.h"
@@ -119,6 +120,7 @@ class TreeConverter final {
     report_.nodes = totals_.nodes + kBuiltInPaths.size();
     report_.sessions = tree_.sessions.size();
     remarks_.append_to(report_.notes);
+    principals_.append_to(report_.notes);
     if (base_.tables.get(Table::kAuth, kEnabledKey)) {
       report_.notes.emplace_back("access control is on, so ZooKeeper's clients need a user");
     }
@@ -288,7 +290,10 @@ class TreeConverter final {
     };
     const std::vector<AclEntry> acl = decode_acl(record.acl);
     if (std::ranges::count(acl, kUserScheme, &AclEntry::scheme) != 0) {
-      remark("whose ACL has sasl, which needs a user of Coord with exactly that name", path);
+      remark("whose ACL has sasl, which needs zookeeper-keytab or zookeeper-jaas-file", path);
+    }
+    for (const AclEntry& entry : acl) {
+      if (entry.scheme == kUserScheme) principals_.add(entry.id);
     }
     if (!std::ranges::all_of(acl, is_served)) {
       remark(
@@ -334,6 +339,7 @@ class TreeConverter final {
   ImportReport& report_;
   std::map<std::string, std::uint32_t> children_;  // of the nodes that have any
   Remarks remarks_;
+  Principals principals_;
   TreeRecord totals_;
 
   Meta meta_ = base_record<Meta>(kMetaKey).value_or(Meta{.applied = kEmptyPosition});

@@ -104,6 +104,7 @@ nav:
       - service/docs/etcd-flags.md
       - service/docs/etcd-differences.md
       - service/docs/zookeeper.md
+      - service/docs/zookeeper-sasl.md
       - service/docs/zookeeper-move.md
       - service/docs/zookeeper-differences.md
       - service/docs/both-move.md

@@ -17,6 +17,7 @@
 #include "schema/rpc/tls/tls.h"
 #include "service/api/validate.h"
 #include "service/auth/passwords.h"
+#include "service/auth/sasl/options.h"
 #include "service/server/config/addresses.h"
 
 namespace coord::service {
@@ -97,6 +98,7 @@ struct ServerConfig {
   milliseconds token_ttl{std::chrono::hours(1)};
   std::vector<std::string> jwt_issuers = {};  // each ISSUER=FILE
   std::string jwt_audience = {};
+  SaslOptions sasl = {};
   PasswordCost password_cost = {};  // no setting: the simulation makes it cheap
   // History retention: at least this long, and at least this many revisions. The leader's values
   // apply.

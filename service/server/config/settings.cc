@@ -490,6 +490,28 @@ std::vector<Setting> table() {
        .field = [](auto& c) -> Field { return &c.zookeeper_default_user; },
        .help = "User for the clients of --listen-zookeeper that have no login; ignored while it is "
                "an administrator"});
+  add({.name = "zookeeper-jaas-file",
+       .kind = Kind::kFile,
+       .field = [](auto& c) -> Field { return &c.sasl.jaas_file; },
+       .help = "JAAS file whose section Server lists the users for ZooKeeper's DIGEST-MD5, a weak "
+               "mechanism. It is read again when it changes"});
+  add({.name = "zookeeper-keytab",
+       .kind = Kind::kFile,
+       .field = [](auto& c) -> Field { return &c.sasl.keytab; },
+       .help = "Keytab for ZooKeeper's clients that log in by Kerberos. It is read again when it "
+               "changes"});
+  add({.name = "zookeeper-kerberos-remove-host",
+       .kind = Kind::kChoice,
+       .field = [](auto& c) -> Field { return &c.sasl.remove_host; },
+       .help = "Whether ACLs name the principals of the member's realm without their host",
+       .default_value = "false",
+       .choices = {"true", "false"}});
+  add({.name = "zookeeper-kerberos-remove-realm",
+       .kind = Kind::kChoice,
+       .field = [](auto& c) -> Field { return &c.sasl.remove_realm; },
+       .help = "Whether ACLs name the principals of the member's realm without their realm",
+       .default_value = "false",
+       .choices = {"true", "false"}});
   add({.name = "audit-log",
        .kind = Kind::kFile,
        .help = "File for logins, refusals and administration, one JSON object per line",

@@ -1,0 +1,396 @@
+#!/usr/bin/python3
+"""Logins by Kerberos and DIGEST-MD5, with Debian's KDC and ZooKeeper in a network namespace."""
+
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+import unittest
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+import raw_client as zk  # noqa: E402
+from harness import AS_UPGRADED, BIN, eventually, skip  # noqa: E402
+from import_test import imported, restore  # noqa: E402
+from reference import JARS, QUICK_JVM, require  # noqa: E402
+from secured import Secured, errors  # noqa: E402
+
+try:
+    import kerberos  # noqa: F401
+    from kazoo.client import KazooClient
+    from kazoo.exceptions import NoAuthError
+    from kazoo.security import CREATOR_ALL_ACL, make_acl
+    from mechanisms import PAGE, REALM, STRANGE, TRUSTED, Digest, Kerberos, exchange, send_token
+except ImportError as missing:
+    skip(f"needs {missing.name}: run .ci/setup --with zookeeper --packages")
+
+LIBRARIES = [str(JARS / f"{name}.jar") for name in
+             ["curator-client", "curator-framework", "curator-recipes", "guava", "slf4j-simple", "zookeeper"]]
+OWN = [zk.Acl(zk.ALL, "auth", "")]
+
+
+def logins(cluster):
+    file = cluster.members[0].data / "audit.log"
+    return [record for record in map(json.loads, file.read_text().split("\n")[:-1])
+            if record["what"].startswith(("Kerberos", "DIGEST-MD5"))]
+
+
+def add_users(cluster):
+    """Runs the manual's commands."""
+    for role in "hbase", "kafka":
+        cluster.coordctl("role", "add", role)
+        cluster.coordctl("role", "allow", role, "read,write", "_coord/zk/")
+    for command in re.findall(r"(?m)^coordctl (.*)", PAGE):
+        cluster.coordctl(*shlex.split(command, comments=True))
+
+
+class Site(unittest.TestCase):
+    def setUp(self):
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.digest, self.kerberos = Digest(self.folder), self.enterContext(Kerberos(self.folder))
+        self.both = [self.digest, self.kerberos]
+
+    def coord(self, *flags, size=1):
+        return self.enterContext(Secured(size, self.digest.flag, self.kerberos.flag, *flags))
+
+    def connect(self, cluster):
+        return self.enterContext(zk.Client(cluster.members[0].address))
+
+    def log_in(self, cluster, mechanism, name=None):
+        client = self.connect(cluster)
+        self.assertEqual(exchange(client, mechanism.client(name or mechanism.owner)), 0)
+        return client
+
+    @contextmanager
+    def java(self, mechanism):
+        """A function that sends a line to Clients.java, and returns its answer."""
+        command = ["java", *QUICK_JVM, "-Dorg.slf4j.simpleLogger.defaultLogLevel=off", *mechanism.jvm_flags,
+                   "-Dzookeeper.kerberos.minReLoginTimeMs=1000",  # for clients after 3.8.0
+                   "-cp", ":".join(LIBRARIES), Path(__file__).with_name("Clients.java")]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+            def ask(*words):
+                print(*words, file=process.stdin, flush=True)
+                self.assertTrue(line := process.stdout.readline(), "Clients.java has ended")
+                return line.strip()
+            try:
+                yield ask
+            finally:
+                process.kill()
+
+
+class Clients(Site):
+    def kazoo(self, cluster, mechanism):
+        client = KazooClient(cluster.endpoints, timeout=30, sasl_options=mechanism.options(mechanism.owner))
+        client.start(60)
+        try:
+            client.create("/kazoo", acl=CREATOR_ALL_ACL, ephemeral=True)
+            acl = client.get_acls("/kazoo")[0]
+            client.set_acls("/kazoo", [make_acl("sasl", "somebody", all=True)])
+            self.assertRaises(NoAuthError, client.get, "/kazoo")
+            return str(acl)
+        finally:
+            client.stop()
+            client.close()
+
+    def test_Answers_AreThoseOfZooKeeper_WithAccessControlOffAndOn(self):
+        for mechanism in self.both:
+            with mechanism.zookeeper() as reference, self.java(mechanism) as ask:
+                def answers(server):
+                    return [ask("plain", server.endpoints), ask("curator", server.endpoints),
+                            self.kazoo(server, mechanism)]
+
+                print(*(expected := answers(reference)), sep="\n")
+                self.assertTrue(all(mechanism.owner in answer for answer in expected))
+                self.assertEqual(answers(cluster := self.coord(*AS_UPGRADED)), expected)
+                add_users(cluster)
+                cluster.enable()
+                self.assertEqual(answers(cluster), expected)
+                cluster.coordctl("user", "remove", mechanism.owner.partition("/")[0])
+                self.assertIn("SyncConnected, AuthFailed", ask("plain", cluster.endpoints))
+
+    def test_HostAndRealm_AreRemovedAsByZooKeeper(self):
+        def ids(server):
+            names = [self.kerberos.owner, self.kerberos.stranger, f"hbase/a.example.org@{TRUSTED}"]
+            clients = [self.log_in(server, self.kerberos, name) for name in names]
+            return [each.ok(zk.get_acl(each.ok(zk.create("/n", flags=zk.SEQUENTIAL, acl=OWN))))[0] for each in clients]
+
+        for parts in ["Host"], ["Realm"], ["Host", "Realm"]:
+            with self.kerberos.zookeeper(*(f"kerberos.remove{part}FromPrincipal=true" for part in parts)) as reference:
+                print(expected := ids(reference))
+            flags = [f"--zookeeper-kerberos-remove-{part.lower()}=true" for part in parts]
+            self.assertEqual(ids(self.coord(*flags)), expected)
+
+    def test_JaasFile_IsReadAsByJava(self):
+        password = r'"gr\374ße \"a\" \\ //b /*c*/ \q\t$;"'
+        self.digest.file.write_text(f"""/* Server {{ */ QuorumServer {{ a.B required user_jürgen="no"; }};\r
+            "Server" {{ org.apache.zookeeper.server.auth.DigestLoginModule REQUIRED user_jürgen=old // old;\r
+            user_jürgen = {password};}};
+            Client {{ org.apache.zookeeper.server.auth.DigestLoginModule required
+            username="jürgen" password={password}; }};""")
+        with self.java(self.digest) as ask:
+            self.assertIn("sasl:jürgen", ask("plain", self.coord().endpoints))
+
+
+class Leader(Site):
+    def test_Curator_KeepsLeading(self):
+        ticket_seconds = 8
+        self.kerberos.administer(REALM, "modprinc", "-maxlife", f"{ticket_seconds}s", self.kerberos.owner)
+        add_users(cluster := self.coord(size=3))
+        cluster.enable()
+
+        def restart_all():
+            for member in cluster.members:
+                member.stop()
+                cluster.start()
+                self.assertEqual(ask("check"), unchanged)
+
+        with self.java(self.kerberos) as ask:
+            self.assertEqual(ask("lead", cluster.endpoints), "first leads")
+            self.assertRegex(unchanged := ask("check"), r"^\d+ \[\]$")
+            cluster.leader().kill()
+            self.assertEqual(ask("check"), unchanged)
+            cluster.start()
+            restart_all()
+            # Only a new ticket can log in after this.
+            self.kerberos.add_key(self.kerberos.service, self.folder / "new.keytab")
+            (self.folder / "new.keytab").replace(self.kerberos.file)
+            time.sleep(ticket_seconds + 1)
+            self.assertEqual(ask("check"), unchanged)
+            restart_all()
+
+
+class Move(Site):
+    def check_owner(self, server, mechanism, *paths):
+        owner, stranger = self.log_in(server, mechanism), self.log_in(server, mechanism, mechanism.stranger)
+        for path in paths:
+            self.assertEqual(owner.ok(zk.get_acl(path))[0], [zk.Acl(zk.ALL, "sasl", mechanism.owner)])
+            self.assertEqual(owner.ok(zk.get_data(path))[0], path.encode())
+            owner.ok(zk.set_data(path, path))
+            self.assertEqual(errors(stranger, zk.get_data(path), zk.set_data(path, "")), [zk.NO_AUTH] * 2)
+        stranger.ok(zk.set_data("/strangers", ""))
+
+    def test_Data_MovesInAndBack_AndStaysItsOwners(self):
+        for mechanism in self.both:
+            with mechanism.zookeeper() as reference, closing(Secured(1, mechanism.flag)) as cluster:
+                [server] = reference.members
+                (old := self.log_in(reference, mechanism)).ok(zk.create("/old", "/old", acl=OWN))
+                self.log_in(reference, mechanism, mechanism.stranger).ok(zk.create("/strangers", acl=OWN))
+                server.stop()
+                print(notes := "\n".join(imported(server.data)[0]["notes"]))
+                self.assertIn(f'"{mechanism.owner}"', notes)
+                restore(reference.directory, cluster)
+                with old.resume(cluster.endpoints) as resumed:
+                    self.assertEqual(exchange(resumed, mechanism.client(mechanism.owner)), 0)
+                    resumed.ok(zk.create("/new", "/new", acl=OWN))
+                self.check_owner(cluster, mechanism, "/old", "/new")
+                self.assertEqual(cluster.level(), 4)
+
+                cluster.coordctl("role", "add", "ROLE")
+                cluster.coordctl("role", "allow", "ROLE", "read,write", "_coord/zk/")
+                for command in re.findall("run: coordctl (.*)", notes):
+                    cluster.coordctl(*shlex.split(command))
+                cluster.enable()
+                self.check_owner(cluster, mechanism, "/old", "/new")
+                self.assertEqual(cluster.level(), 7)  # that of version 0.6
+
+                cluster.coordctl("snapshot", "save", backup := str(cluster.directory / "back.backup"))
+                cluster.members[0].stop()
+                self.assertEqual(subprocess.run(["grep", "-rl", "kafka-secret", cluster.directory]).returncode, 1)
+                shutil.rmtree(server.data / "version-2")
+                cluster.coordctl("snapshot", "export-zookeeper", backup, str(server.data))
+                reference.start()
+                self.check_owner(reference, mechanism, "/old", "/new")
+
+
+class Logins(Site):
+    def setUp(self):
+        super().setUp()
+        self.cluster = self.coord("--zookeeper-default-user=legacy")
+        [self.member] = self.cluster.members
+
+    def refused(self, reason, attempt):
+        """`attempt` is a SASL client, a token or a function of the connection."""
+        client = self.connect(self.cluster)
+        address = "%s:%d" % client.socket.getsockname()
+        code = (send_token(client, attempt).error if isinstance(attempt, bytes) else
+                attempt(client) if callable(attempt) else exchange(client, attempt))
+        self.assertEqual(code, zk.AUTH_FAILED)
+        self.assertRaises(ConnectionError, client.read_packet)
+        [record] = eventually("it is audited", lambda: [
+            each for each in logins(self.cluster)
+            if (each["address"], each["outcome"]) == (address, "unauthenticated")])
+        self.assertIn(reason, record["reason"])
+
+    def ticket(self):
+        return self.kerberos.client(self.kerberos.owner).process()
+
+    def restart(self):
+        self.member.stop()
+        self.cluster.start()
+
+    def test_WrongPassword_IsRefused_AndThrottled(self):
+        self.refused("wrong user name or password", self.digest.client("nobody", password=""))
+        began = time.monotonic()
+        for number in range(6):
+            self.refused("wrong user name or password", self.digest.client("kafka", password=f"guess{number}"))
+        self.log_in(self.cluster, self.digest)
+        self.assertGreater(time.monotonic() - began, 3.9)  # five at once, and then one in 2 s
+
+    def test_RightLogins_AreNotThrottled_ButAudited(self):
+        add_users(self.cluster)
+        for mechanism in self.both * 35:
+            self.log_in(self.cluster, mechanism)
+        eventually("all are audited", lambda: len(logins(self.cluster)) == 70)
+        self.assertEqual({(each["user"], each["what"], each["outcome"]) for each in logins(self.cluster)},
+                         {("kafka", "DIGEST-MD5 kafka", "ok"), ("hbase", f"Kerberos {self.kerberos.owner}", "ok")})
+
+    def test_AnotherRealm_IsRefused(self):
+        self.kerberos.add_key(f"zookeeper/strange@{STRANGE}", self.folder / "strange.keytab")
+        self.refused("not found in keytab", self.kerberos.client(f"hbase/a.example.org@{STRANGE}", host="strange"))
+        add_users(self.cluster)
+        self.cluster.enable()
+        self.log_in(self.cluster, self.kerberos, f"hbase/b.example.org@{REALM}").ok(zk.create("/a"))
+        for name in f"hbase/a.example.org@{TRUSTED}", f"hbase@{REALM}", f"root@{REALM}":
+            self.refused("no user has the identity", self.kerberos.client(name))
+
+    def test_AnotherService_IsRefused_UnlessTheKeytabIsOnlyForIt(self):
+        self.refused("another service", self.digest.client("kafka", service="zk"))
+        self.kerberos.add_key(f"zk/localhost@{REALM}", self.kerberos.file)
+        self.refused("not found in keytab", self.kerberos.client(self.kerberos.owner, service="zk"))
+        self.kerberos.administer(REALM, "ktremove", "-k", self.kerberos.file, self.kerberos.service, "all")
+        client = self.connect(self.cluster)
+        self.assertEqual(exchange(client, self.kerberos.client(self.kerberos.owner, service="zk")), 0)
+
+    def test_AnotherAuthorizationId_IsRefused(self):
+        sasl = self.kerberos.client(self.kerberos.stranger, authorization_id=self.kerberos.owner)
+        self.refused("authorization id", sasl)
+        self.refused("authorization id", lambda client: exchange(
+            client, self.digest.client("solr"), lambda token: token and token + b',authzid="kafka"'))
+
+    def test_ExpiredTicket_IsRefused(self):
+        strict = self.folder / "strict.conf"
+        strict.write_text("[libdefaults]\nclockskew = 5\n")
+        self.member.environment["KRB5_CONFIG"] = str(strict)
+        self.restart()
+        self.kerberos.administer(REALM, "modprinc", "-maxlife", "3s", self.kerberos.service)
+        token, client = self.ticket(), self.log_in(self.cluster, self.kerberos)
+        time.sleep(3 + 5 + 2)
+        self.refused("expired", token)
+        client.ok(zk.create("/outlasts-its-ticket", acl=OWN))
+
+    def test_Replay_IsRefused_AlsoAfterARestart(self):
+        self.assertEqual(send_token(self.connect(self.cluster), token := self.ticket()).error, 0)
+        self.refused("replay", token)
+        self.restart()
+        self.refused("replay", token)
+        sent = []
+        exchange(self.connect(self.cluster), self.digest.client("kafka"), lambda token: sent.append(token) or token)
+        self.refused("wrong user name", lambda client: [send_token(client, each) for each in sent][-1].error)
+
+    def test_UnusableReplayCache_ClosesWithoutARefusal(self):
+        (self.member.data / "kerberos.replays").mkdir()
+        self.assertRaises(ConnectionError, send_token, self.connect(self.cluster), self.ticket())
+
+    def test_TruncatedOrLargeToken_IsRefused(self):
+        self.refused("Kerberos reports", self.ticket()[:-1])
+        self.refused("Kerberos reports", self.ticket()[:1])
+        sasl = self.kerberos.client(self.kerberos.owner)
+        self.refused("Kerberos reports", lambda client: exchange(
+            client, sasl, lambda token: token[:-1] if sasl.complete else token))
+        self.refused("malformed", lambda client: exchange(
+            client, self.digest.client("kafka"), lambda token: token[:20]))
+        self.refused("truncated", lambda client: client.call(zk.Request(102, zk.buffer(self.ticket())[:-1])).error)
+        self.refused("larger than 64 KiB", self.ticket().ljust(64 * 1024 + 1))
+
+    def test_NamesOfAnyBytes_AreAuditedAsText(self):
+        self.refused("Kerberos reports", self.ticket().replace(b"localhost", b'\xff\n\0"{}\xe2\x80\xf0'))
+        self.refused("wrong user name", lambda client: exchange(
+            client, self.digest.client("kafka"), lambda token: token.replace(b"kafka", b"\xff\n\0\xf0")))
+
+    def test_UnfinishedLogin_GivesNoId_AndASecondIsRefused(self):
+        self.assertEqual(send_token(client := self.connect(self.cluster), self.ticket()).error, 0)
+        self.assertEqual(errors(client, zk.create("/a", acl=OWN)), [zk.INVALID_ACL])
+        self.refused("already", lambda client: [exchange(client, self.digest.client(name))
+                                                for name in ("kafka", "solr")][-1])
+
+    def test_NewKey_WorksAtOnce_BesideTheOld_AndWithoutTheKdc(self):
+        old = self.ticket()
+        self.kerberos.add_key(self.kerberos.service, self.kerberos.file)
+        new = self.ticket()
+        self.kerberos.kdc.kill()
+        self.assertEqual([send_token(self.connect(self.cluster), token).error for token in (new, old)], [0, 0])
+
+    def test_ChangedJaasFile_IsFollowed(self):
+        self.digest.file.write_text(self.digest.text.replace("solr", "nifi"), encoding="utf-16", newline="\r\n")
+        eventually("nifi logs in", lambda: exchange(self.connect(self.cluster), self.digest.client("nifi")) == 0)
+        self.refused("wrong user name", self.digest.client("solr"))
+
+    def test_BrokenFile_KeepsItsContents_ButPreventsAStart(self):
+        for mechanism, message in (self.digest, "zookeeper-jaas-file: line 2: "), (self.kerberos, "zookeeper-keytab"):
+            good = mechanism.file.read_bytes()
+            mechanism.file.write_text('Server { a required\nuser_kafka "kafka-secret"; };')
+            self.member.expect_log(message)
+            self.log_in(self.cluster, mechanism)
+            eventually("health --strict fails", lambda: not self.cluster.healthy())
+            done = subprocess.run([BIN / "coordd", "--data-dir", self.folder / "unused", mechanism.flag],
+                                  capture_output=True, text=True, timeout=60)
+            self.assertEqual(done.returncode, 2)
+            self.assertIn(message, done.stderr)
+            self.assertNotIn("secret", done.stderr + self.member.log())
+            mechanism.file.write_bytes(good)
+            eventually("health --strict passes", self.cluster.healthy)
+
+    def test_Administrator_PassesEveryAcl_WhileAccessControlIsOff(self):
+        self.log_in(self.cluster, self.digest).ok(zk.create("/a", acl=OWN))
+        self.assertEqual(errors(self.log_in(self.cluster, self.digest, "super"), zk.get_data("/a")), [zk.NO_AUTH])
+        add_users(self.cluster)
+        client = self.log_in(self.cluster, self.digest, "super")
+        self.assertEqual(errors(client, zk.get_data("/a"), zk.set_data("/a", "")), [0, 0])
+
+    def test_EarlyRequest_WaitsForTheLogin_WhichEndsWithItsIdentity(self):
+        add_users(self.cluster)
+        self.cluster.enable()
+
+        def create_early():
+            """A stall of a second ends the wait."""
+            client = self.connect(self.cluster)
+            client.send(zk.create("/early", acl=OWN)._replace(xid=-100))
+            return exchange(client, self.digest.client("kafka")) == 0 and client.reply().value == "/early" and client
+
+        client = eventually("an early request succeeds", create_early)
+        with client.resume() as thief:
+            self.assertRaises(ConnectionError, exchange, thief, self.kerberos.client(self.kerberos.owner))
+        client.ok(zk.get_data("/early"))
+        self.cluster.coordctl("user", "unbind", "kafka", "sasl:kafka")
+        self.assertRaises(ConnectionError, client.call, zk.set_data("/early", ""))
+
+    def test_DefaultUser_ServesUnboundNames_AndPassesTheSessionOn(self):
+        add_users(self.cluster)
+        self.cluster.coordctl("user", "add", "legacy", "--role", "kafka", "--no-password")
+        self.cluster.enable()
+        with zk.Client(self.cluster.ports[self.member]) as client:
+            self.assertEqual(exchange(client, self.digest.client("solr")), 0)
+            client.ok(zk.create("/a", flags=zk.EPHEMERAL, acl=OWN))
+            client.ok(zk.create("/b", acl=[zk.Acl(zk.ALL, "sasl", "hbase")]))
+            self.cluster.coordctl("user", "bind", "hbase", "sasl:solr")
+            self.assertRaises(ConnectionError, client.read_packet)
+        with client.resume() as client:
+            self.assertEqual(exchange(client, self.digest.client("solr")), 0)
+            self.assertEqual(errors(client, zk.set_data("/a", ""), zk.set_data("/b", "")), [0, 0])
+
+
+if __name__ == "__main__":
+    require("ip", "javac", "kinit", "/usr/sbin/krb5kdc", "/usr/sbin/kadmin.local", *LIBRARIES)
+    if "COORD_TEST_ISOLATED" not in os.environ:
+        unshare = ["unshare", "--map-root-user", "--net"]
+        if subprocess.run([*unshare, "true"]).returncode != 0:
+            skip("needs a network namespace")
+        os.execvpe("unshare", [*unshare, "sh", "-ec", 'ip link set lo up; exec "$@"', "sh", sys.executable, "-B",
+                               *sys.argv], {**os.environ, "COORD_TEST_ISOLATED": "1"})
+    unittest.main()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from harness import faketime_preload
 from nemeses.nemesis import Nemesis, World
 from world.members import Member
 
@@ -18,7 +19,8 @@ class Jump(Nemesis):
     def prepare(member: Member) -> None:
         file = member.log_file.with_suffix(".clock")
         file.write_text("+0\n")
-        member.environment = {"LD_PRELOAD": str(LIBRARY), "FAKETIME_TIMESTAMP_FILE": str(file),
+        member.environment = {"LD_PRELOAD": faketime_preload(LIBRARY, member.binaries),
+                              "FAKETIME_TIMESTAMP_FILE": str(file),
                               "FAKETIME_CACHE_DURATION": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
 
     def inject(self, world: World) -> str:
@@ -42,7 +44,7 @@ class Drift(Nemesis):
         member = world.one()
         speed = world.random.choice([2 - FASTEST, FASTEST])
         self.drifting = member, member.environment
-        self.restart(member, {"LD_PRELOAD": str(LIBRARY), "FAKETIME": f"+0 x{speed}"})
+        self.restart(member, {"LD_PRELOAD": faketime_preload(LIBRARY, member.binaries), "FAKETIME": f"+0 x{speed}"})
         return f"the clock of {member.name} runs at {speed:.2f} of its speed"
 
     def undo(self, world: World) -> None:

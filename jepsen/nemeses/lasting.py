@@ -30,7 +30,7 @@ class Patient:
         Jump.prepare(member)
         self.disk_faults = member.log_file.with_suffix(".disk")
         self.disk_faults.write_text("")
-        member.environment["LD_PRELOAD"] += f" {self.cluster.binaries / 'sick_disk.so'}"
+        member.environment["LD_PRELOAD"] = f"{self.cluster.binaries}/sick_disk.so {member.environment['LD_PRELOAD']}"
         member.environment["SICK_DISK"] = str(self.disk_faults)
         self.deaf = threading.Event()
         self.pipe = member.log_file.with_suffix(".pipe")

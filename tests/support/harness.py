@@ -28,6 +28,7 @@ BIN = Path(os.environ.get("COORD_BIN", ROOT / "build/release/bin")).resolve()
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("COORD_", "COORDCTL_"))}
 TIERS = os.environ.get("COORD_TEST_TIER", "first,slow,timing").split(",")
 SEED = int(os.environ.get("COORD_TEST_SEED", 1))
+SANITIZED = "COORD_TEST_SANITIZED" in os.environ  # by .ci/sanitized: members are several times as slow and large
 STEADY = ("--election-ms", "3000")  # flags with which a stall of 2 s deposes no leader
 AS_UPGRADED = ("--initial-feature-level", "4")  # flags with which the level rises only on request
 T = TypeVar("T")
@@ -71,6 +72,12 @@ def _cases_of_tier(case: type[unittest.TestCase]) -> list[str]:
             if getattr(getattr(case, name), "coord_tier", getattr(case, "coord_tier", "first")) in TIERS]
 
 
+def faketime_preload(library: Path | None, binaries: Path) -> str:
+    """The end of LD_PRELOAD for libfaketime. It deadlocks with jemalloc, so the system's allocator replaces that."""
+    linked = subprocess.run(["ldd", binaries / "coordd"], capture_output=True, text=True).stdout
+    return f"{library} libstdc++.so.6 libc.so.6" if "libjemalloc" in linked else str(library)
+
+
 def free_port() -> int:
     """A port that stays free while a member restarts: it is below the kernel's range for outgoing connections,
     and claimed against other tests by the name of an abstract socket, as in process.cc."""
@@ -107,7 +114,7 @@ def eventually(what: str, attempt: Callable[[], T | None], seconds: float = 30) 
         except (OSError, http.client.HTTPException) as error:
             failure = f" ({error!r})"
             return None
-    if result := wait_until(guarded, seconds):
+    if result := wait_until(guarded, seconds * (3 if SANITIZED else 1)):
         return result
     raise AssertionError(f"timed out waiting until {what}{failure}")
 
@@ -177,7 +184,9 @@ class Member:
         eventually(f"{self.name} logs '{text}'", lambda: text in self.log())
 
     def process_figure(self, name: str, file: str = "status") -> int:
-        """A number of /proc/PID/FILE. Memory is in KiB."""
+        """A number of /proc/PID/FILE. Memory is in KiB, and 0 if most of it is a sanitizer's."""
+        if SANITIZED and name.startswith(("Rss", "Vm")):
+            return 0
         assert self.process
         return int(Path(f"/proc/{self.process.pid}/{file}").read_text().split(f"\n{name}:")[1].split()[0])
 

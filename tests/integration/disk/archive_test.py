@@ -20,7 +20,7 @@ import time
 import unittest
 from pathlib import Path
 
-from harness import BIN, ENVIRONMENT, ROOT, SEED, STEADY, Cluster, eventually, skip, slow, timing
+from harness import BIN, ENVIRONMENT, ROOT, SEED, STEADY, Cluster, eventually, faketime_preload, skip, slow, timing
 
 sys.path += [str(ROOT / "tests/zookeeper"), str(ROOT / "jepsen")]
 import raw_client as zk  # noqa: E402
@@ -47,6 +47,12 @@ def records_in(file):
         records += data[at + 16:at + 16 + size]
         at += 16 + size
     return records
+
+
+def faketime():
+    if BIN.parent.name == "asan":
+        skip("libfaketime hangs a program with AddressSanitizer")
+    return next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None) or skip("needs libfaketime")
 
 
 class Archive(unittest.TestCase):
@@ -189,11 +195,11 @@ class Archive(unittest.TestCase):
 
     @slow
     def test_a_members_clock_that_is_ahead_promises_no_later_moment(self):
-        if not (library := next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)):
-            skip("needs libfaketime")
+        library = faketime()
         (member,) = self.start()
         member.stop()
-        member.environment |= {"LD_PRELOAD": str(library), "FAKETIME": "+600", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+        member.environment |= {"LD_PRELOAD": faketime_preload(library, BIN), "FAKETIME": "+600",
+                               "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
         self.cluster.start()
         self.follow()
         self.assertLessEqual(eventually("the archive is complete", lambda: reported(member, "complete")), time.time())
@@ -387,13 +393,12 @@ class Archive(unittest.TestCase):
 
     @slow
     def test_a_time_after_a_clock_jump_is_refused_also_hours_later(self):
-        if not (library := next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)):
-            skip("needs libfaketime")
+        library = faketime()
         (member,) = self.start()
         clock, times = self.cluster.directory / "clock", {}
         clock.write_text("-4h")
         self.destroy()
-        member.environment |= {"LD_PRELOAD": str(library), "FAKETIME_TIMESTAMP_FILE": str(clock),
+        member.environment |= {"LD_PRELOAD": faketime_preload(library, BIN), "FAKETIME_TIMESTAMP_FILE": str(clock),
                                "FAKETIME_NO_CACHE": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
         self.cluster.start()
         self.follow()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import ssl
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Coroutine
@@ -42,6 +43,7 @@ class Tenant:
     token: str = ""  # empty without users
     sent_bytes: int = 0
     received_bytes: int = 0
+    tls: ssl.SSLContext | None = None
 
 
 class Wire(ABC):
@@ -66,7 +68,8 @@ class Wire(ABC):
         link.setsockopt(socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1)
         link.bind((self.tenant.host, 0))
         await asyncio.get_running_loop().sock_connect(link, (host, int(port)))
-        self.reader, self.writer = await asyncio.open_connection(sock=link, limit=BUFFER_BYTES)
+        self.reader, self.writer = await asyncio.open_connection(sock=link, limit=BUFFER_BYTES, ssl=self.tenant.tls,
+                                                                 server_hostname=host if self.tenant.tls else None)
         self.closed = False
         self.receiver, self.sender = spawn(self.repeat(self.receive)), spawn(self.repeat(self.flush))
         try:

@@ -31,6 +31,14 @@ def build(*targets: str, packages: bool = False) -> None:
                        check=True)
 
 
+def programs_of(release: str) -> Path:
+    """The folder of that name, or the one in which it builds that commit."""
+    if "/" in release or Path(release).is_dir():
+        return Path(release).resolve()
+    subprocess.run([ROOT / "tests/releases/build", release, "coordd", "coordctl"], stdout=2, check=True)
+    return ROOT / "build/releases" / release / "build/release/bin"
+
+
 def as_flags(**values: object) -> list[str]:
     return [f"--{name.replace('_', '-')}={value}" for name, value in values.items() if value is not None]
 
@@ -86,8 +94,7 @@ def anonymous_mib(cluster: Cluster) -> float:
 
 def used_s(pid: int) -> float:
     """A process's processor time so far, user and system."""
-    ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
-    return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
+    return time.clock_gettime(~pid << 3 | 2)  # Linux's result of clock_getcpuclockid(), which Python lacks
 
 
 def leader_first(cluster: Cluster) -> list[Member]:

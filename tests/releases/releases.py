@@ -17,12 +17,12 @@ FOUND_AS_RELEASED = {"COORD_INITIAL_FEATURE_LEVEL": str(AUTOMATIC_LEVEL)}
 REVERSIBLE = [release for release in LEVELS if LEVELS[release] >= AUTOMATIC_LEVEL]  # an upgrade can be taken back
 
 
-def in_history(release):
+def in_history(release: str) -> bool:
     return subprocess.run(["git", "cat-file", "-e", f"{release}^{{commit}}"], cwd=HERE,
                           stderr=subprocess.DEVNULL).returncode == 0
 
 
-def build(release, *targets):
+def build(release: str, *targets: str) -> Path:
     """Returns the release's tree. The programs are in its build/release/bin."""
     if subprocess.run([HERE / "build", release, *targets]).returncode != 0:
         sys.exit(f"cannot build {release}")

@@ -17,8 +17,8 @@ from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
-from driver import build, leader_first, new_cluster, note_other_load, say, security_of, used_s
-from harness import eventually, skip, wait_until
+from driver import Measurements, alternate, build, leader_first, new_cluster, note_other_load, say, security_of, used_s
+from harness import ROOT, eventually, skip, wait_until
 from reference import Etcd
 from results import Figures
 from world import sandbox
@@ -78,6 +78,29 @@ def idle(options: Namespace) -> None:
                 missed += [f"{load}: {each}" for each in exceeded(step, figures) if system == "coord"]
     if missed:
         sys.exit("\n".join(missed))
+
+
+def rest(options: Namespace) -> None:
+    """The members' processor time in a second, alone or under idle holders with etcd's client: Coord against etcd."""
+    def measure(system: str) -> Measurements:
+        with new_cluster(options, system) as cluster, \
+                Fleet(cluster, security_of(options), "etcd", options.holders, "holders") as fleet:
+            if options.holders:
+                fleet.start(command)
+            pids = [each.process.pid for each in leader_first(cluster) if each.process]
+            time.sleep(options.warmup)
+            before = list(map(used_s, pids))
+            time.sleep(options.duration)  # the measurement
+            used_us = [(used_s(pid) - old) / options.duration * 1e6 for pid, old in zip(pids, before)]
+            assert not (options.holders and any(fleet.losses(cluster.members[0]).values())), "a lock was lost"
+        yield "rest", {"members_cpu_us": sum(used_us), "leader_cpu_us": used_us[0]}
+    build(packages=True)
+    if options.holders and (missing := missing_for("etcd")):
+        skip(f"needs {missing}")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    with tempfile.TemporaryDirectory() as folder:
+        command = prepare("etcd", ROOT, Path(folder)) if options.holders else []
+        alternate(options, ["coord", "etcd"], measure)
 
 
 def exceeded(step: str, figures: Figures) -> list[str]:

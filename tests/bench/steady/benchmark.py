@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from driver import build, note_other_load, say
+from driver import build, note_other_load, programs_of, say
 from fleet.clients import GOPATH
 from harness import BIN, ROOT
 from security import Security
@@ -59,10 +59,7 @@ def prepare(options: Namespace) -> None:
     """Finds or builds all programs, and enters the sandbox."""
     if options.coord == BIN:
         build(packages=True)
-    if "/" not in options.release and not Path(options.release).is_dir():
-        subprocess.run([ROOT / "tests/releases/build", options.release, "coordd", "coordctl"], stdout=2, check=True)
-        options.release = ROOT / "build/releases" / options.release / "build/release/bin"
-    options.release = Path(options.release).resolve()
+    options.release = programs_of(options.release)
     etcd = options.etcd or Path(subprocess.check_output(ROOT / "tests/etcd/find-etcd", text=True).strip())
     options.etcd = etcd / "etcd" if etcd.is_dir() else etcd
     for side, program in zip(SIDES, (options.coord / "coordd", options.release / "coordd", options.etcd)):

@@ -1,0 +1,123 @@
+"""A cluster in which one process runs at a time, the clocks stand still, and callgrind counts the leader's work."""
+
+import asyncio
+import mmap
+import os
+import re
+import signal
+import time
+from collections.abc import Awaitable, Iterable
+from pathlib import Path
+from typing import TypeVar
+
+from harness import Cluster, Member, eventually
+from results import Figures
+
+ELAPSED_NS, WANTS_PROFILE, HAD_EVENTS = range(3)  # the fields of Control in stopped_clock.cc
+TICK_MS = 50  # a heartbeat; a much longer step would look like a stall
+WAIT_MS_MAX = 10_000
+CLIENT_TURNS = 30  # of asyncio: several times what a client needs from a response to its next request
+ALLOCATES = re.compile(r"operator new(\[\])?\(unsigned long(?!, void\*)|mi_new|"
+                       r"(mi_|__libc_)?(malloc|calloc|realloc|aligned_alloc|(posix_)?memalign|strn?dup)\b")
+T = TypeVar("T")
+
+
+class Lockstep:
+    def __init__(self, cluster: Cluster, library: Path) -> None:
+        """Before the cluster starts."""
+        self.cluster, self.leader = cluster, cluster.members[0]
+        self.controls: list[memoryview] = []
+        self.interruptions = self.elapsed_ms = self.profiles = 0
+        for member in cluster.members:
+            with member.log_file.with_suffix(".clock").open("w+b") as file:
+                file.truncate(mmap.PAGESIZE)
+                self.controls.append(memoryview(mmap.mmap(file.fileno(), 0)).cast("q"))
+            member.environment = {"LD_PRELOAD": str(library), "STOPPED_CLOCK": file.name}
+        self.leader.wrapper = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--separate-threads=yes",
+                               "--collect-systime=yes", "--compress-strings=no", "--vgdb=no",
+                               f"--callgrind-out-file={cluster.directory}/profile"]
+
+    def begin(self) -> None:
+        def leads() -> bool:
+            self.cluster.coordctl("leader", "transfer", self.leader.name, check=False)
+            return self.cluster.leader() is self.leader
+        eventually("the member under callgrind leads", leads, 120)
+        for member in self.cluster.members:
+            suspend(member)
+        self.pass_time(3000)  # outlasts the cooldowns that the slow start has caused
+
+    def step(self) -> bool:
+        """Runs each member until it has nothing to do. Returns whether any had work."""
+        self.interruptions += 1
+        for member, control in zip(self.cluster.members, self.controls):
+            control[ELAPSED_NS], control[HAD_EVENTS] = self.elapsed_ms * 1_000_000, 0
+            member.signal(signal.SIGCONT)
+            await_sleep(member)
+            suspend(member)
+        return any(control[HAD_EVENTS] for control in self.controls)
+
+    def pass_time(self, ms: int) -> None:
+        for _ in range(0, ms, TICK_MS):
+            self.elapsed_ms += TICK_MS
+            while self.step():
+                pass
+
+    async def complete(self, calls: Iterable[Awaitable[T]]) -> list[T]:
+        """The clients take turns with the members. Time passes only while all of them wait."""
+        results, deadline_ms = asyncio.gather(*calls), self.elapsed_ms + WAIT_MS_MAX
+        while True:
+            for _ in range(CLIENT_TURNS):
+                await asyncio.sleep(0)
+            if not self.step():
+                if results.done():
+                    return list(results.result())
+                assert self.elapsed_ms < deadline_ms, "a response or an event is missing"
+                self.elapsed_ms += TICK_MS
+
+    def take_profile(self) -> tuple[Path, Figures]:
+        """The work of the leader's loop since the last call. The first call starts the counting."""
+        self.controls[0][WANTS_PROFILE] = 1
+        self.step()
+        assert not self.controls[0][WANTS_PROFILE], "the leader's loop does not wait in epoll_wait()"
+        self.profiles += 1
+        file = self.cluster.directory / f"profile.{self.profiles}-01"
+        counts = read_profile(file.read_text())
+        counts["system_calls"] -= self.interruptions  # each has repeated an epoll_wait()
+        self.interruptions = 0
+        return file, counts
+
+
+def suspend(member: Member) -> None:
+    assert member.process and member.running(), f"{member.name} has exited"
+    member.signal(signal.SIGSTOP)
+    os.waitid(os.P_PID, member.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+
+
+def await_sleep(member: Member) -> None:
+    """Needs two equal samples of the context switches, because one thread may wake another during a sample."""
+    assert member.process
+    before, began = None, time.monotonic()
+    while member.running():
+        try:
+            status = "".join(each.read_text() for each in Path(f"/proc/{member.process.pid}/task").glob("*/status"))
+        except (FileNotFoundError, ProcessLookupError):  # a thread has ended
+            continue
+        if re.search(r"State:\t[^S]", status):
+            waited_s = time.monotonic() - began
+            assert waited_s < 300, f"{member.name} never sleeps"
+            time.sleep(0.001 + waited_s / 8)  # the polling interval
+        elif before == (before := re.findall(r"switches:\t(\d+)", status)):
+            return
+
+
+def read_profile(text: str) -> Figures:
+    """An allocation counts once, even if `new` calls malloc()."""
+    last: dict[str, str] = {}
+    allocations = 0
+    for name, value in re.findall(r"^(ob|fn|cfn|calls|events|totals)[=:] ?(.*)", text, re.MULTILINE):
+        last[name] = value
+        if name == "calls" and ALLOCATES.match(last["cfn"]):
+            if not (ALLOCATES.match(last["fn"]) or "malloc.so" in last["ob"]):
+                allocations += int(value.split()[0])
+    totals = dict(zip(last["events"].split(), map(int, last["totals"].split())))  # it omits trailing zeros
+    return {"instructions": totals["Ir"], "allocations": allocations, "system_calls": totals.get("sysCount", 0)}

@@ -56,7 +56,7 @@ RunResult run(const std::vector<std::string>& arguments, const std::string& inpu
               Milliseconds timeout = Milliseconds(30000),
               const std::map<std::string, std::string>& environment = {});
 
-// The path of a program of this build.
+// The path of a program in the folder that COORD_BIN names, or else of this build.
 std::string program(const std::string& name);
 
 // An unused loopback port below the ephemeral range. Never returns the same port twice in one

@@ -9,7 +9,7 @@ import time
 import unittest
 
 import raw_client as zk
-from harness import STEADY, eventually, slow, timing
+from harness import SANITIZED, STEADY, eventually, slow, timing
 
 
 def metric(member, name):
@@ -279,7 +279,8 @@ class Sessions(unittest.TestCase):
             client = self.connect()
             client.socket.sendall(packet + packet[:1])
             client.read_packet()
-        self.assertLess(metric(self.member, "process_resident_memory_bytes"), (300 + 2 * 64) << 20)
+        if not SANITIZED:
+            self.assertLess(metric(self.member, "process_resident_memory_bytes"), (300 + 2 * 64) << 20)
 
     @slow
     def test_ClientsThatDoNotRead_AreEvicted_AndOthersAreServed(self):
@@ -291,7 +292,8 @@ class Sessions(unittest.TestCase):
 
             def some_are_evicted():
                 client.ok(zk.set_data("/", "small"))
-                self.assertLess(metric(self.member, "process_resident_memory_bytes"), (300 + 2 * 64) << 20)
+                if not SANITIZED:
+                    self.assertLess(metric(self.member, "process_resident_memory_bytes"), (300 + 2 * 64) << 20)
                 return metric(self.member, "coord_client_evictions_total") > 0
             eventually("some are evicted", some_are_evicted, 60)
         eventually("all is freed", lambda: metric(self.member, "coord_client_memory_bytes") == 0)

@@ -24,7 +24,7 @@ void take_long(const char* call) {
   if (::syscall(SYS_gettid) == ::getpid()) {
     const int file = ::open(std::getenv("COORD_TEST_LOOP_SYNCS"),
                             O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0600);
-    ::dprintf(file, "%d %s\n", ::getpid(), call);
+    if (file >= 0) ::dprintf(file, "%d %s\n", ::getpid(), call);  // it leaks if it fails
     ::close(file);
   }
   const timespec time{0, std::atol(std::getenv("COORD_TEST_SYNC_MS")) * 1'000'000};

@@ -6,7 +6,7 @@ coord_test(
           quota_lists_test.cc
           resource_limits_test.cc roster_test.cc settings_file_test.cc snapshot_test.cc
   DEPS service_server test_state
-  LABELS unit)
+  LABELS unit threads)
 
 coord_test(
   coordd_test

@@ -18,6 +18,8 @@ jobs:
       fail-fast: false
       matrix:
         version: [12, 13]
+        # Everything takes longer than one job may.
+        third: ${{ fromJSON((github.event_name == 'push' || github.event_name == 'pull_request') && '[1]' || '[1, 2, 3]') }}
     runs-on: ubuntu-latest
     container:
       image: debian:${{ matrix.version }}
@@ -50,7 +52,8 @@ jobs:
           key: ccache-${{ matrix.version }}-${{ github.sha }}
           restore-keys: ccache-${{ matrix.version }}-
       - if: github.event_name == 'push' || github.event_name == 'pull_request'
-        run: .ci/run
+        # Some parts of the rotation need Debian 12.
+        run: .ci/run ${{ matrix.version == 13 && 'seeds' || '' }}
       - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
         name: Run everything, with a fresh seed
         # A release is made on Debian 12 only, and that run also covers Debian 13 in a root directory of its own.
@@ -58,4 +61,6 @@ jobs:
           COORD_TEST_SEED=$(shuf -i 2-999999999 -n 1)
           export COORD_TEST_SEED
           echo "COORD_TEST_SEED=$COORD_TEST_SEED" | tee -a "$GITHUB_STEP_SUMMARY"
-          .ci/run ${{ matrix.version == 12 && '--all' || 'seeds contract jepsen' }}
+          parts=$(.ci/run --plan ${{ matrix.version == 13 && 'seeds contract jepsen' || '' }})
+          echo "$parts" | sed -n 's/^Part: //p' | split -n r/${{ matrix.third }}/3 | xargs .ci/run
+          ${{ matrix.version == 12 && matrix.third == 1 && '.ci/lint --all' || '' }}

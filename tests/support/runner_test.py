@@ -69,20 +69,21 @@ class Runner(unittest.TestCase):
 
 
 class Share(unittest.TestCase):
-    TESTS = [*(Test(0, f"Other{number}", ["slow"], []) for number in range(30)), Test(0, "EtcdKv", ["timing"], []),
+    TESTS = [*(Test(0, f"Http{number}", ["slow"], []) for number in range(8)), Test(0, "EtcdKv", ["timing"], []),
              Test(0, "Edited", ["slow"], [str(ROOT / "tests/a.py")]),
              Test(0, "EtcdQuick", ["unit"], []), Test(0, "EtcdPart", ["slow", "slow-seeds"], [])]
 
     def turns(self, *changed):
         script = runpy.run_path(str(ROOT / ".ci/share"))
-        return [[test.name for test in script["share"](self.TESTS, changed, turn)] for turn in range(script["TURNS"])]
-
-    def test_rotation_runs_each_test_once(self):
-        self.assertCountEqual(sum(self.turns(), []), [test.name for test in self.TESTS[:-2]])
+        return [[test.name for test in script["share"](self.TESTS, changed, turn)] for turn in range(20)]
 
     def test_every_turn_follows_the_change(self):
-        for usual, names in zip(self.turns(), self.turns("service/etcd/kv.cc", "tests/a.py")):
-            self.assertCountEqual(names, {*usual, "EtcdKv", "Edited"})
+        self.assertEqual(self.turns("service/etcd/kv.cc", "tests/a.py"), [["Edited", "EtcdKv"]] * 20)
+
+    def test_many_covering_tests_take_turns(self):
+        turns = self.turns("service/http/server.cc")
+        self.assertEqual(set(map(len, turns)), {4})
+        self.assertEqual(set(sum(turns, [])), {test.name for test in self.TESTS[:8]})
 
 
 class Jobs(unittest.TestCase):

@@ -1,6 +1,6 @@
 """The Python package installs into fresh virtual environments, and elects a leader there.
 
-It needs no network: h11, setuptools and pip are the system's.
+It needs no network: setuptools and pip are the system's.
 """
 
 import re

@@ -9,9 +9,8 @@ import asyncio
 import contextlib
 import math
 import random
-from collections.abc import AsyncIterator
 from contextvars import ContextVar
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from . import _gil
 from ._directory import Directory
@@ -21,7 +20,7 @@ from ._log import log
 from ._login import Login
 from ._pool import STALL, Endpoint, Pool, Use
 from ._settings import Settings
-from ._tasks import now, spawn
+from ._tasks import detach, now, spawn, wake, woken_within
 from ._values import to_duration
 
 _PATIENCE = 2.0  # a live member responds or refuses sooner
@@ -31,6 +30,7 @@ _LONG_WAIT = 5.0  # only the polls for locks last longer
 _HEDGES_MAX = 16  # for each Use, so that they add little to an overload
 _ABANDONED_MAX = 16  # attempts that outlive their calls; each keeps a connection outside the lanes
 _TOKEN_CHECK_INTERVAL = 10.0  # timers do not count suspend
+_NO_RESPONSE = Error("deadlineExceeded", "no member responded in time")  # shared, so only copies are raised
 
 # Set by a task without a deadline, whose calls must not time out while a large response arrives on a slow link.
 outlasts_transfers = ContextVar("coord.outlasts_transfers", default=False)
@@ -55,6 +55,7 @@ class Call:
     tries: int = 0
     logged_in_again: bool = False
     pause: float = _PAUSE_MIN
+    attempt_ended: asyncio.Future[bool] | None = None
 
 
 @dataclass
@@ -79,27 +80,24 @@ class Lane(asyncio.Semaphore):
     def __init__(self, size: int, *, patient: bool = False) -> None:
         super().__init__(size)
         self._patient = patient  # the time in the queue does not count while the calls ahead succeed
-        self._succeeded_at = 0.0
+        self.succeeded_at = 0.0  # of the latest call
 
-    @contextlib.asynccontextmanager
-    async def slot(self, deadline: float) -> AsyncIterator[float]:
-        """Gives the deadline for the call."""
+    async def enter(self, deadline: float) -> float:
+        """Returns the deadline for the call, after which release() must follow."""
         queued_at = now()
-
-        def extended() -> float:
-            return deadline + (max(0.0, self._succeeded_at - queued_at) if self._patient else 0.0)
-        while True:
+        while self.locked():
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(extended() - now() if self.locked() else None):
+                async with asyncio.timeout(deadline + self._extension(queued_at) - now()):
                     await self.acquire()
                     break
-            if now() >= extended():
+            if now() >= deadline + self._extension(queued_at):
                 raise Error("deadlineExceeded", "the operation timed out behind this client's earlier ones")
-        try:
-            yield extended()
-            self._succeeded_at = now()
-        finally:
-            self.release()
+        else:
+            await self.acquire()
+        return deadline + self._extension(queued_at)
+
+    def _extension(self, queued_at: float) -> float:
+        return max(0.0, self.succeeded_at - queued_at) if self._patient else 0.0
 
 
 class Cluster:
@@ -107,7 +105,7 @@ class Cluster:
         self.settings = settings
         self.lag = _gil.Lag()
         self.pool = Pool(settings, self.lag)
-        self.failure = _no_response()  # the latest transient one, unless a call has succeeded since
+        self.failure = _NO_RESPONSE  # the latest transient one, unless a call has succeeded since
         self.poll_refused_at = -math.inf  # for a quota, or the limit of open files
         self._directory = Directory(settings, self.pool)
         self._login = Login(settings, self._directory, self.pool)
@@ -126,14 +124,21 @@ class Cluster:
     async def call(self, call: Call, lane: Lane | None = None) -> Response:
         call.patience = min(call.patience, self.settings.timeout / 2.5)  # leaves time for another member
         attempts: dict[asyncio.Task[Response], _Attempt] = {}
+        entered = None
         try:
-            async with lane.slot(call.deadline) if lane else contextlib.nullcontext(call.deadline) as call.deadline:
-                return await self._run(call, attempts)
+            if lane:
+                call.deadline, entered = await lane.enter(call.deadline), lane
+            response = await self._run(call, attempts)
+            if lane:
+                lane.succeeded_at = now()
+            return response
         except Error as error:
             failure = error
         finally:
+            if entered:
+                entered.release()
             for task, attempt in attempts.items():
-                self._abandoned.add(task)
+                self._abandoned.add(detach(task))
                 task.add_done_callback(self._abandoned.discard)
                 if (attempt.connection is None or attempt.connection.sends_much or call.use is Use.POLL
                         or len(self._abandoned) > _ABANDONED_MAX):
@@ -150,15 +155,16 @@ class Cluster:
                 await self.call(Call(Request("POST", "logout", {}), deadline))
 
     async def _run(self, call: Call, attempts: dict[asyncio.Task[Response], _Attempt]) -> Response:
-        failure, next_at, patience = _no_response(), now(), call.patience
+        failure, next_at, patience = _NO_RESPONSE, now(), call.patience
         while now() < call.deadline and (attempts or next_at < call.deadline or not failure.retry_after):
             if now() >= next_at:
                 stagger = math.inf if call.use is Use.POLL else self.settings.timeout / 5
                 needs_dial = bool(attempts) and not self._directory.has_alternative()
                 if call.eager or call.use is Use.RENEWAL:  # an election is no reason for a handshake
                     stagger = patience * (0.75 if needs_dial else 0.25)
-                next_at = max((each.silent_since + stagger for each in attempts.values()), default=-math.inf)
-                next_at += self.lag.of_dial if needs_dial else self.lag.of_request
+                if attempts:
+                    next_at = max(each.silent_since + stagger for each in attempts.values())
+                    next_at += self.lag.of_dial if needs_dial else self.lag.of_request
                 if now() >= next_at:
                     self._start_attempt(call, attempts)
                     next_at = now() + stagger
@@ -166,7 +172,9 @@ class Cluster:
             if not attempts:
                 await asyncio.sleep(pause)
                 continue
-            for task in (await asyncio.wait(attempts, timeout=pause, return_when=asyncio.FIRST_COMPLETED))[0]:
+            call.attempt_ended = asyncio.Future()
+            await woken_within(pause, call.attempt_ended)
+            for task in [each for each in attempts if each.done()]:
                 attempt = attempts.pop(task)
                 call.sent_at = attempt.sent_at
                 try:
@@ -176,7 +184,7 @@ class Cluster:
             for each in attempts.values() if outlasts_transfers.get() else ():
                 if each.connection and each.connection.received_at > (each.sent_at or math.inf):
                     call.deadline = max(call.deadline, each.connection.received_at + self.settings.timeout)
-        raise failure
+        raise make_error(failure.code, failure.message, failure.outcome, failure.retry_after)
 
     def _start_attempt(self, call: Call, attempts: dict[asyncio.Task[Response], _Attempt]) -> None:
         hedges = self._hedges[call.use]
@@ -187,7 +195,7 @@ class Cluster:
                 self._directory.failed(silent.endpoint)
         attempt = _Attempt(call.patience + self.lag.of_request, now())
         call.tries += 1
-        task = spawn(self._attempt(call, attempt))
+        task = asyncio.create_task(self._attempt(call, attempt))
         if attempts:
             hedges.add(task)
             task.add_done_callback(hedges.discard)
@@ -195,6 +203,12 @@ class Cluster:
         attempts[task] = attempt
 
     async def _attempt(self, call: Call, attempt: _Attempt) -> Response:
+        try:
+            return await self._send(call, attempt)
+        finally:
+            wake(call.attempt_ended)  # a turn of the loop sooner than a callback of the task
+
+    async def _send(self, call: Call, attempt: _Attempt) -> Response:
         await self._login.ensure()
         attempt.logins = self._login.count
         attempt.endpoint = endpoint = await self._directory.choose()
@@ -209,12 +223,12 @@ class Cluster:
         timeout = 0.75 * max(0.0, min(attempt.patience, call.deadline - now()))
         query = {"wait": to_duration(wait) if call.use is Use.POLL else None, "timeout": to_duration(timeout),
                  "elapsed": None if call.request.began is None else to_duration(now() - call.request.began)}
-        request = replace(call.request, query={**query, **call.request.query})
+        request = Request(call.request.method, call.request.path, {**query, **call.request.query}, call.request.body)
         # Hedges take over from a silent attempt, so it can wait longer for a member that is only slow.
         silence = attempt.patience + (wait if call.use is Use.POLL else attempt.patience)
         headers = {"Idempotency-Key": call.number} if call.number else {}
         response = await endpoint.send(attempt.connection, request, headers, silence, call.use)
-        self.failure = _no_response()
+        self.failure = _NO_RESPONSE
         self._directory.served(endpoint, attempt.sent_at)
         if response.draining:  # the member still serves, so no request waits for the search
             self._directory.search.start()
@@ -263,10 +277,6 @@ class Cluster:
                         self._login.renewed(0)
             pause = max(self._login.renew_at - now(), 0.25) if self._login.token else 1
             await asyncio.sleep(min(pause, _TOKEN_CHECK_INTERVAL))
-
-
-def _no_response() -> Error:
-    return Error("deadlineExceeded", "no member responded in time")
 
 
 def _outcome(call: Call, failure: Error) -> Outcome:

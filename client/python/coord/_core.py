@@ -31,7 +31,8 @@ class Core:
 
     async def write(self, request: Request) -> Response:
         """Applies the request at most once, however often it is sent."""
-        async with self._lane.slot(self.cluster.deadline()) as deadline:
+        deadline = await self._lane.enter(self.cluster.deadline())
+        try:
             while True:
                 claim = Claim("write", [], _WRITE_SESSION_TTL)
                 try:
@@ -42,3 +43,5 @@ class Core:
                         raise
                 finally:
                     self.sessions.leave(claim)
+        finally:
+            self._lane.release()

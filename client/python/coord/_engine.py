@@ -60,6 +60,8 @@ class Engine:
         self._core = Core(settings)
         self._mutex = original("_thread", "RLock")()  # orders submissions and closing
         self._loop: asyncio.AbstractEventLoop | None = None
+        self._get_thread = original("_thread", "get_ident")
+        self._thread: int | None = None  # while the loop runs
         self._closed = False
         self._closing = asyncio.Event()
         self._operations: set[asyncio.Task[Any]] = set()
@@ -91,9 +93,8 @@ class Engine:
 
     def refuse_own_thread(self) -> None:
         """A finalizer may run on the I/O thread, where waiting would stop all renewals."""
-        with contextlib.suppress(RuntimeError):
-            if asyncio.get_running_loop() is self._loop:
-                raise Error("invalidArgument", "the client's own thread cannot wait for it", "unknown")
+        if self._thread == self._get_thread():
+            raise Error("invalidArgument", "the client's own thread cannot wait for it", "unknown")
 
     def _start(self, job: Job[T], operation: Callable[[Core], Coroutine[Any, Any, T]]) -> None:
         async def run() -> T:
@@ -109,10 +110,12 @@ class Engine:
         self._operations.add(job.task)
 
     def _serve(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._thread = self._get_thread()
         try:
             loop.run_until_complete(self._run_until_closed())
             loop.run_until_complete(loop.shutdown_asyncgens())
         finally:
+            self._thread = None  # another thread may get the same id
             loop.close()
             log.flush(_LOG_WAIT)
             self.stopped.set()

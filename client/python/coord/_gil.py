@@ -87,13 +87,14 @@ class Selector(BaseSelector):
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         self._skips = (self._skips + 1) % _SKIPS_MAX if timeout == 0 else 0
+        if self._skips:
+            return []
         until = now() + (math.inf if timeout is None else timeout)
-        while not self._skips:
+        while True:
             due = min(until, self._lag.next_tick)
             events = super().select(None if due == math.inf else due - now())
             if self._lag.note_waking(due) or events or due == until:
                 return events
-        return []
 
 
 def hurry(who: object) -> None:

@@ -1,26 +1,33 @@
 """One HTTP connection to a member. Every failure becomes an Error.
 
-h11 does the framing and no I/O, so a request takes one system call in each direction (see _gil).
+A request takes one system call in each direction (see _gil). A general HTTP parser would be the largest cost of a
+call, so this one reads only the header fields that the client uses.
 """
 
 import asyncio
 import json
+import re
 import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import cast
-from urllib.parse import quote
-
-import h11
+from urllib.parse import quote_from_bytes
 
 from ._errors import Error, Outcome, invalid, make_error
 from ._network import Network, refill_spares
-from ._tasks import now
+from ._tasks import now, wake, woken_within
 from ._values import Json, to_bytes
 
 Query = Mapping[str, str | bytes | int | None]
+_Fields = dict[bytes, bytes]  # of a response's head, in lower case
 
 _PART_BYTES = 64 * 1024  # a large body is written in parts, each of which counts as progress
+_HEAD_BYTES_MAX = 64 * 1024  # also for a line between chunks
+_HEAD_END, _LINE_END = re.compile(rb"\n\r?\n"), re.compile(rb"\n")
+_STATUS = re.compile(rb"http/1\.(\d) ([1-9]\d\d)\s")
+_FIELD = re.compile(rb"\n(content-length|transfer-encoding|connection|coord-[a-z]+):(.*)")
+_CHUNK_SIZE = re.compile(rb"([0-9a-f]{1,16})[ \t]*[;\r]")
+_NOTHING = memoryview(b"")
 
 
 @dataclass
@@ -41,24 +48,26 @@ class Response:
     checks_cluster: bool  # the member refuses requests that name another cluster; older ones do not
 
 
-class Connection(asyncio.Protocol):
+class Connection(asyncio.BufferedProtocol):
     """Carries one request at a time, and never reconnects."""
 
-    def __init__(self, address: str) -> None:
+    def __init__(self, address: str, network: Network) -> None:
         self.address = address
         self.cluster: str | None = None  # the id that the other end has shown
         self.used_at = now()  # when the latest request began, or bytes last moved
         self.received_at = 0.0
         self.sends_much = self.failed = self.timed_out = False  # of the latest request
         self._transport: asyncio.Transport | None = None
-        self._parser = h11.Connection(h11.CLIENT)
-        self._progress = asyncio.Event()
-        self._writable = True
+        self._network = network
+        self._silence: float | None = None  # the limit of the current request; None while the connection is idle
+        self._unsent, self._unread = _NOTHING, bytearray()
+        self._progress: asyncio.Future[bool] | None = None
+        self._writable, self._lost = True, False
         self._failure: Exception | None = None
 
-    async def open(self, network: Network, silence: float, *, urgent: bool) -> "Connection":
+    async def open(self, silence: float, *, urgent: bool) -> "Connection":
         try:
-            await network.connect(self, self.address, silence, urgent=urgent)
+            await self._network.connect(self, self.address, silence, urgent=urgent)
         except (OSError, ValueError) as error:
             raise self._describe(error, silence, connecting=True) from None
         return self
@@ -68,20 +77,24 @@ class Connection(asyncio.Protocol):
 
     async def send(self, request: Request, headers: Mapping[str, str], silence: float) -> Response:
         """Fails if the member is silent for `silence` seconds."""
-        self.used_at = now()
+        self.used_at, self._silence, reusable = now(), silence, False
         try:
-            head, content = await self._exchange(memoryview(self._encode(request, headers)), silence)
-        except (h11.LocalProtocolError, UnicodeError) as error:
+            self._unsent = memoryview(self._encode(request, headers))
+            self.sends_much = len(self._unsent) > _PART_BYTES
+            await self._transfer()
+            status, fields, stays_open = await self._read_head()
+            content = b"" if status in (204, 304) else await self._read_body(fields)
+            reusable = stays_open and not self._unread and not self._unsent  # a refusal may precede the request's end
+        except UnicodeError as error:
             raise invalid(f"cannot send the request to {self.address}: {error}") from None
-        except (h11.RemoteProtocolError, OSError) as error:
+        except OSError as error:
             self.timed_out = isinstance(error, TimeoutError)
             raise self._describe(self._failure or error, silence, connecting=False) from None
         finally:
-            if self._parser.our_state is self._parser.their_state is h11.DONE and not self._parser.trailing_data[0]:
-                self._parser.start_next_cycle()
-            else:
+            self._silence, self._unsent = None, _NOTHING  # even an empty slice keeps the whole request in memory
+            if not reusable:
                 self.close()
-        return self._decode(head, content)
+        return self._decode(status, fields, content)
 
     def close(self) -> None:
         if transport := self._transport:
@@ -91,20 +104,25 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
 
+    def get_buffer(self, size_hint: int) -> memoryview:
+        return self._network.read_buffer
+
+    def buffer_updated(self, count: int) -> None:
+        self.data_received(self._network.read_buffer[:count].tobytes())
+
     def data_received(self, data: bytes) -> None:
-        if self._parser.our_state is h11.IDLE:  # such as a proxy's 408 on an idle connection
+        if self._silence is None:  # such as a proxy's 408 on an idle connection
             return self.close()
         self.received_at = now()
-        self._parser.receive_data(data)
-        self._progress.set()
+        self._unread += data
+        wake(self._progress)
 
     def eof_received(self) -> None:
         self.close()
 
     def connection_lost(self, failure: Exception | None) -> None:
-        self._transport, self._failure = None, failure
-        self._parser.receive_data(b"")
-        self._progress.set()
+        self._transport, self._failure, self._lost = None, failure, True
+        wake(self._progress)
         asyncio.get_running_loop().call_soon(refill_spares)  # the socket is closed after this call
 
     def pause_writing(self) -> None:
@@ -112,41 +130,92 @@ class Connection(asyncio.Protocol):
 
     def resume_writing(self) -> None:
         self._writable = True
-        self._progress.set()
+        wake(self._progress)
 
-    async def _exchange(self, unsent: memoryview, silence: float) -> tuple[h11.Response, bytes]:
-        parts, self.sends_much = [], len(unsent) > _PART_BYTES
-        while not isinstance(event := self._parser.next_event(), h11.EndOfMessage):
-            if isinstance(event, h11.Response):
-                head = event
-            elif isinstance(event, h11.Data):
-                parts.append(event.data)
-            elif event is h11.NEED_DATA:
-                self._progress.clear()
-                if unsent and self._writable and self._transport:
-                    self._transport.write(unsent[:_PART_BYTES])
-                    if unsent := unsent[_PART_BYTES:]:
-                        asyncio.get_running_loop().call_soon(self._progress.set)
-                async with asyncio.timeout(silence):
-                    await self._progress.wait()
-                self.used_at = now()
-        if unsent:  # refused before it was read
-            self.close()
-        return head, b"".join(parts)
+    async def _transfer(self) -> None:
+        """Writes the next part of the request, if there is one, and waits for progress in either direction."""
+        assert self._silence is not None
+        if self._lost:
+            raise ConnectionError
+        self._progress = asyncio.Future()
+        if self._unsent and self._writable and self._transport:
+            self._transport.write(self._unsent[:_PART_BYTES])
+            self._unsent = self._unsent[_PART_BYTES:]
+            if self._unsent:
+                asyncio.get_running_loop().call_soon(wake, self._progress)
+        if not await woken_within(self._silence, self._progress):
+            raise TimeoutError
+        self.used_at = now()
+
+    async def _read_head(self) -> tuple[int, _Fields, bool]:
+        """Skips interim responses. Returns the status, the fields, and whether the connection stays open."""
+        status = 100
+        while status < 200:
+            # Another protocol may never send an empty line.
+            head = await self._read_through(_HEAD_END) if b"HTTP/".startswith(self._unread[:5]) else b""
+            if not (line := _STATUS.match(head)):
+                raise ConnectionError("the response is not HTTP")
+            status, persistent = int(line[2]), line[1] != b"0"
+        fields: _Fields = {}
+        for name, value in _FIELD.findall(head):
+            if fields.setdefault(name, value := value.strip()) != value:
+                fields[name] += b"," + value
+        return status, fields, persistent and b"close" not in fields.get(b"connection", b"")
+
+    async def _read_body(self, fields: _Fields) -> bytes:
+        """RFC 9112, section 6.3. A proxy may use any of the three ways to end a body."""
+        coding, length = fields.get(b"transfer-encoding"), fields.get(b"content-length")
+        if coding == b"chunked":
+            return await self._read_chunks()
+        if coding is None and length is None:
+            while not self._lost:
+                await self._transfer()
+            return await self._read(len(self._unread))
+        if coding is None and length and length.isdigit() and len(length) < 20:
+            return await self._read(int(length))
+        raise ConnectionError("the response has an invalid length or transfer coding")
+
+    async def _read_chunks(self) -> bytes:
+        chunks: list[bytes] = []
+        while line := _CHUNK_SIZE.match(await self._read_through(_LINE_END)):
+            if not (size := int(line[1], 16)):
+                while (await self._read_through(_LINE_END)).strip():  # trailers
+                    pass
+                return b"".join(chunks)
+            chunks.append(await self._read(size))
+            if await self._read(2) != b"\r\n":
+                break
+        raise ConnectionError("the response has a malformed chunk")
+
+    async def _read_through(self, end: re.Pattern[bytes]) -> bytes:
+        """In lower case."""
+        while not (found := end.search(self._unread, 0, _HEAD_BYTES_MAX)):
+            if len(self._unread) >= _HEAD_BYTES_MAX:
+                raise ConnectionError("the response has too long a head or line")
+            await self._transfer()
+        return (await self._read(found.end())).lower()
+
+    async def _read(self, count: int) -> bytes:
+        while len(self._unread) < count:
+            await self._transfer()
+        data = bytes(self._unread[:count])
+        del self._unread[:count]
+        return data
 
     def _encode(self, request: Request, headers: Mapping[str, str]) -> bytes:
-        query = "&".join(f"{name}={int(value) if isinstance(value, int) else quote(to_bytes(value), safe='')}"
-                         for name, value in request.query.items() if value is not None and value is not False)
+        query = "&".join([f"{name}={int(value) if isinstance(value, int) else quote_from_bytes(to_bytes(value), b'')}"
+                          for name, value in request.query.items() if value is not None and value is not False])
         body = json.dumps(request.body, ensure_ascii=False).encode() if isinstance(request.body, dict) else request.body
-        fields = [("Host", self.address), ("Content-Length", str(len(body or b""))), *headers.items()]
-        head = h11.Request(method=request.method, target=f"/v1/{request.path}?{query}", headers=fields)
-        return b"".join(self._parser.send(each) or b"" for each in (head, h11.Data(body or b""), h11.EndOfMessage()))
+        lines = [f"{request.method} /v1/{request.path}?{query} HTTP/1.1", f"Host: {self.address}",
+                 f"Content-Length: {len(body or b'')}", *map(": ".join, headers.items()), "", ""]
+        if not "".join(lines).isprintable():
+            raise invalid(f"cannot send the request to {self.address}: its head has a control character")
+        return "\r\n".join(lines).encode("ascii") + (body or b"")
 
-    def _decode(self, head: h11.Response, content: bytes) -> Response:
-        headers = dict(head.headers)
-        status, revision = head.status_code, headers.get(b"coord-revision")
+    def _decode(self, status: int, headers: _Fields, content: bytes) -> Response:
+        revision = headers.get(b"coord-revision")
         try:
-            body = json.loads(content)
+            body = json.loads(content.decode())
         except ValueError:
             body = None
         if status == 400 and body is None and b"TLS" in content:

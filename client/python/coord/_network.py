@@ -27,6 +27,7 @@ _NEXT_ADDRESS_AFTER = 0.25  # RFC 8305, section 5
 _CONNECT_MAX = 5.0  # the kernel's pauses between SYNs grow, and would hide the end of a partition
 _RELOAD_INTERVAL = 1.0  # for TLS files that have failed to load, and not changed since
 _SPARE_FILES = 16
+_READ_BYTES = 256 * 1024
 
 # Unconnected IPv4 sockets for urgent connections at the limit of open files. Like the limit, they are the process's.
 _spares: list[socket.socket] = []
@@ -35,13 +36,14 @@ _spare_users: set["Network"] = set()
 
 class Network:
     def __init__(self, tls: Tls | None, *, spread: bool) -> None:
+        self.read_buffer = memoryview(bytearray(_READ_BYTES))  # or asyncio allocates this much for each read
         self._tls = _TlsFiles(tls) if tls else None
         self._host = functools.cache(functools.partial(_Host, spread=spread))
 
     async def resolve(self, address: str) -> list[_Target]:
         return await self._host(address).resolve()
 
-    async def connect(self, protocol: asyncio.Protocol, address: str, silence: float, *, urgent: bool) -> None:
+    async def connect(self, protocol: asyncio.BaseProtocol, address: str, silence: float, *, urgent: bool) -> None:
         loop, opened = asyncio.get_running_loop(), []
 
         async def dial(target: _Target) -> socket.socket:

@@ -130,8 +130,7 @@ class Endpoint:
 
     async def take(self, silence: float, use: Use, *, urgent: bool = False) -> Connection:
         """A connection for one call of send()."""
-        woken, dial, started_at, earlier = asyncio.Event(), None, now(), self._failure
-        self._waiting[woken] = use
+        woken, dial, started_at, earlier = None, None, now(), self._failure
         try:
             while True:
                 scarce = now() < self._scarce_until
@@ -149,12 +148,15 @@ class Endpoint:
                     raise Error("unreachable", f"{self.address} did not accept a connection in time")
                 if use < Use.CALL or not scarce:
                     dial = self._dial(use, again=dial in self._dials) or dial
+                woken = woken or asyncio.Event()
                 woken.clear()
+                self._waiting[woken] = use
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(min(STALL, silence)):
                         await woken.wait()
         finally:
-            del self._waiting[woken]
+            if woken:
+                del self._waiting[woken]
 
     async def send(self, connection: Connection, request: Request, headers: Mapping[str, str], silence: float,
                    use: Use) -> Response:
@@ -232,7 +234,7 @@ class Endpoint:
 
     async def _add_connection(self, use: Use) -> None:
         async def connect() -> Connection:
-            return await Connection(self.address).open(self._pool.network, _DIAL_SILENCE, urgent=use < Use.CALL)
+            return await Connection(self.address, self._pool.network).open(_DIAL_SILENCE, urgent=use < Use.CALL)
         if now() < self._paused_until:
             await asyncio.sleep(self._paused_until - now())
         connection = self._take_unverified() or await connect()
@@ -297,5 +299,5 @@ class Endpoint:
         return connections[-1] if connections else None
 
     def _wake(self) -> None:
-        if waiting := [woken for woken in self._waiting if not woken.is_set()]:
+        if self._waiting and (waiting := [woken for woken in self._waiting if not woken.is_set()]):
             min(waiting, key=self._waiting.__getitem__).set()

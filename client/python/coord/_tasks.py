@@ -22,7 +22,11 @@ def now() -> float:
 
 def spawn(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
     """Starts a task that need not be awaited. It may fail with an Error; any other exception is logged."""
-    task = asyncio.create_task(work)
+    return detach(asyncio.create_task(work))
+
+
+def detach(task: asyncio.Task[T]) -> asyncio.Task[T]:
+    """Lets a task continue as if spawn() had started it."""
     _running.add(task)
     task.add_done_callback(_forget)
     return task
@@ -52,6 +56,20 @@ async def first_success(function: Callable[[A], Coroutine[Any, Any, T]], choices
         for task in running:
             task.cancel()
     raise max(errors, key=lambda error: error.code in TRANSIENT)
+
+
+async def woken_within(seconds: float, woken: asyncio.Future[bool]) -> bool:
+    """Waits for wake(). It costs less than an Event with asyncio.timeout(), and each call waits twice."""
+    timer = woken.get_loop().call_later(seconds, wake, woken, False)
+    try:
+        return await woken
+    finally:
+        timer.cancel()
+
+
+def wake(woken: asyncio.Future[bool] | None, in_time: bool = True) -> None:
+    if woken is not None and not woken.done():
+        woken.set_result(in_time)
 
 
 class SingleFlight(Generic[T]):

@@ -56,10 +56,13 @@ class Signal(threading.Event):
     def wait(self, timeout: float | None = None) -> bool:
         until = time.monotonic() + (math.inf if timeout is None else timeout)
         sleep, wake = _make_sleeper()
-        with self.calling(wake):
+        self._listeners.append(wake)
+        try:
             while not self._is_set and not sleep(max(0.0, min(until - time.monotonic(), _WAIT_MAX))):
                 if time.monotonic() >= until:
                     return self._is_set
+        finally:
+            self._listeners.remove(wake)
         return True
 
     @contextlib.contextmanager
@@ -114,6 +117,8 @@ def _make_sleeper() -> tuple[Callable[[float], bool], Callable[[], object]]:
     lock.acquire()
 
     def wake() -> None:
-        with contextlib.suppress(RuntimeError):  # woken twice
+        try:
             lock.release()
-    return lambda seconds: lock.acquire(timeout=seconds), wake
+        except RuntimeError:  # woken twice
+            pass
+    return lambda seconds: lock.acquire(True, seconds), wake

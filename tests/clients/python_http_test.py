@@ -1,0 +1,115 @@
+"""The Python package reads each form of response that a proxy may send, and never reuses a doubtful connection."""
+
+import asyncio
+import unittest
+from unittest import mock
+
+from python_connect_test import coord
+
+OK = b"HTTP/1.1 200 OK\r\n"
+BODY = b'{"A": "b"}'
+SIZED = b"Content-Length: 10\r\n\r\n" + BODY
+CHUNKED = OK + b"Transfer-Encoding: Chunked\r\n\r\n"
+COMPLETE = [
+    OK + SIZED,
+    b"HTTP/1.1 200\ncontent-LENGTH:\t10 \n\n" + BODY,
+    OK + b"X-Content-Length: 1\r\nX: Connection: close\r\nContent-Length: 10\r\n" + SIZED,
+    b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\nLink: </>\r\n\r\n" + OK + SIZED,
+    CHUNKED + b"A\r\n" + BODY + b"\r\n0\r\n\r\n",
+    CHUNKED + b'3;a=b\r\n{"A\r\n07\r\n": "b"}\r\n0\r\nTrailer: 1\r\n\r\n',
+]
+MALFORMED = [
+    b"SSH-2.0-other\r\n",
+    b"HTTP/1.1 2000 OK\r\n" + SIZED,
+    OK + b"X: " + b"x" * 70_000,
+    OK + b"Content-Length: 9\r\n" + SIZED,
+    OK + b"Transfer-Encoding: gzip\r\n" + SIZED,
+    *(OK + b"Content-Length: %s\r\n\r\n" % length + BODY for length in (b"", b"-1", b"1_0", b"9" * 5000)),
+    *(CHUNKED + size + b"\r\n" + BODY + b"\r\n0\r\n\r\n" for size in (b"", b"-a", b"0xa", b"8")),
+]
+
+
+class Responses(unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self):
+        asyncio.get_running_loop().set_debug(False)
+        self.network, self.transport = coord._network.Network(None, spread=False), mock.Mock()
+
+    def connect(self):
+        self.connection = coord._http.Connection("member:1", self.network)
+        self.connection.connection_made(self.transport)
+
+    async def exchange(self, *parts, body=None, headers={}, silence=5):
+        """Each part arrives by itself. None ends the connection."""
+        task = asyncio.create_task(self.connection.send(coord._http.Request("PUT", "kv", {}, body), headers, silence))
+        for part in parts:
+            await asyncio.sleep(0)
+            if part is None:
+                self.connection.connection_lost(None)
+            else:
+                self.connection.get_buffer(-1)[:len(part)] = part
+                self.connection.buffer_updated(len(part))
+        return (await task).json
+
+    async def failure(self, *parts, **options):
+        self.connect()
+        with self.assertRaises(coord.Error, msg=parts) as raised:
+            await self.exchange(*parts, **options)
+        return raised.exception.code, raised.exception.outcome, self.connection.is_open()
+
+    async def test_responses_that_are_split_anywhere_share_a_connection(self):
+        self.connect()
+        for response in COMPLETE:
+            for at in range(len(response)):
+                self.assertEqual(await self.exchange(response[:at], response[at:]), {"A": "b"})
+                self.assertTrue(self.connection.is_open(), response)
+
+    async def test_response_that_is_cut_anywhere_leaves_the_outcome_unknown(self):
+        for response in COMPLETE:
+            for at in range(len(response)):
+                self.assertEqual(await self.failure(response[:at], None), ("connectionLost", "unknown", False))
+
+    async def test_malformed_response_fails_without_a_wait(self):
+        for response in MALFORMED:
+            self.assertEqual(await self.failure(response), ("connectionLost", "unknown", False), response[:80])
+
+    async def test_last_response_counts_and_ends_the_connection(self):
+        for parts in ([OK + b"Connection: te\r\nConnection: Close\r\n" + SIZED], [b"HTTP/1.0 200 OK\r\n" + SIZED],
+                      [OK + b"\r\n" + BODY[:4], BODY[4:], None], [OK + SIZED + OK], [OK + SIZED, OK]):
+            self.connect()
+            self.assertEqual(await self.exchange(*parts), {"A": "b"})
+            self.assertFalse(self.connection.is_open(), parts)
+
+    async def test_response_before_the_end_of_the_request_ends_the_connection(self):
+        self.connect()
+        self.assertEqual(await self.exchange(OK + SIZED, body=bytes(1_000_000)), {"A": "b"})
+        self.assertFalse(self.connection.is_open())
+
+    async def test_status_without_a_body_fails_without_a_wait(self):
+        self.assertEqual(await self.failure(b"HTTP/1.1 204 No Content\r\n\r\n"), ("unsupported", "unknown", True))
+
+    async def test_silence_within_a_body_times_out(self):
+        self.assertEqual(await self.failure(OK + SIZED[:-1], silence=0.01), ("deadlineExceeded", "unknown", False))
+
+    async def test_header_that_would_break_the_request_is_not_sent(self):
+        for token in "a\r\nOther: b", "a\0", "é":
+            self.assertEqual(await self.failure(headers={"Authorization": token}),
+                             ("invalidArgument", "notApplied", False))
+        self.transport.write.assert_not_called()
+
+
+class Lanes(unittest.IsolatedAsyncioTestCase):
+    async def test_call_that_fails_in_the_queue_frees_no_place(self):
+        cluster = coord._cluster.Cluster(mock.Mock(endpoints=[], tls=None, stay=False, timeout=5))
+        lane = coord._cluster.Lane(1)
+        await lane.enter(cluster.deadline())
+        with self.assertRaisesRegex(coord.Error, "behind this client's earlier ones"):
+            await cluster.call(coord._cluster.Call(mock.Mock(), deadline=0), lane)
+        self.assertTrue(lane.locked())
+        lane.release()
+        with self.assertRaisesRegex(coord.Error, "no member responded"):
+            await cluster.call(coord._cluster.Call(mock.Mock(), deadline=0), lane)
+        self.assertFalse(lane.locked())
+
+
+if __name__ == "__main__":
+    unittest.main()

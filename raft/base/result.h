@@ -3,6 +3,7 @@
 
 #include <fmt/format.h>
 
+#include <memory>
 #include <optional>
 #include <string>
 #include <utility>
@@ -66,18 +67,22 @@ class [[nodiscard]] Result {
 class [[nodiscard]] Status {
  public:
   Status() = default;
-  Status(Error error) : error_(std::move(error)) {}
+  Status(Error error) : error_(std::make_shared<const Error>(std::move(error))) {}
+  // A move copies too, or it would turn its source into a success.
+  Status(const Status&) = default;
+  Status& operator=(const Status&) = default;
 
   static Status success() { return {}; }
-  bool ok() const { return !error_.has_value(); }
+  bool ok() const { return error_ == nullptr; }
   explicit operator bool() const { return ok(); }
   const Error& error() const {
-    CHECK(error_.has_value(), "error() of a Status that is ok");
+    CHECK(!ok(), "error() of a Status that is ok");
     return *error_;
   }
 
  private:
-  std::optional<Error> error_;
+  // Not inline: a request makes dozens of these, most of them in the frames of coroutines.
+  std::shared_ptr<const Error> error_;
 };
 
 // make_error(ErrorCode::kKeyTooLarge, "the key has {} bytes, {} are allowed", n, limit)

@@ -1,9 +1,9 @@
 // Everything that uses KJ's private classes, or that differs between Cap'n Proto 0.9 and 1.x. No
 // other file may do either. Loop thread only.
 //
-// KJ has no public way to define a kind of promise. Coroutines (task.h) and stream reads
-// (net/read_node.h) are such kinds: built from public parts, each wait would cost more allocations
-// and events.
+// KJ has no public way to define a kind of promise. Coroutines (task.h), signals (sync.h) and
+// stream reads (net/read_node.h) are such kinds: built from public parts, each wait would cost more
+// allocations and events.
 #pragma once
 
 #include <capnp/capability.h>
@@ -105,6 +105,14 @@ class Outcome {
   }
   void fail(kj::Exception&& exception) {
     exception_ = std::make_unique<kj::Exception>(kj::mv(exception));
+  }
+  // Returns the value, or throws the exception.
+  T take() {
+    if (exception_ != nullptr) kj::throwFatalException(kj::mv(*exception_));
+    if constexpr (!std::is_void_v<T>) {
+      KJ_IF_MAYBE (value, value_) return kj::mv(*value);
+      KJ_UNREACHABLE;
+    }
   }
   void move_to(Node::Output& output) {
     if (exception_ != nullptr) output.exception = kj::mv(*exception_);

@@ -1,21 +1,52 @@
 #include "schema/rpc/sync.h"
 
+#include <kj/debug.h>
+
 #include <utility>
 
 #include "raft/base/fair_queue.h"
+#include "schema/rpc/kj_compat.h"
 
 namespace coord::rpc {
 
+class Signal::Waiter final : public internal::Node {
+ public:
+  explicit Waiter(Signal& signal) : signal_(&signal) {}
+
+  void wake() {
+    std::exchange(signal_, nullptr)->waiter_ = nullptr;
+    set_ready();
+  }
+  void abandon() {
+    outcome_.fail(KJ_EXCEPTION(FAILED, "the signal no longer wakes this waiter"));
+    wake();
+  }
+  void get(Output& output) noexcept override {
+    outcome_.succeed();
+    outcome_.move_to(output);
+  }
+  void destroy() override {
+    if (signal_ != nullptr) signal_->waiter_ = nullptr;
+    delete this;
+  }
+
+ private:
+  Signal* signal_;  // until it wakes
+  internal::Outcome<void> outcome_;
+};
+
+Signal::~Signal() noexcept {
+  if (waiter_ != nullptr) waiter_->abandon();
+}
+
 kj::Promise<void> Signal::wait() {
-  auto pair = kj::newPromiseAndFulfiller<void>();
-  waiter_ = kj::mv(pair.fulfiller);
-  return kj::mv(pair.promise);
+  if (waiter_ != nullptr) waiter_->abandon();
+  waiter_ = new Waiter(*this);
+  return internal::to_promise<void>(internal::own(waiter_));
 }
 
 void Signal::notify() {
-  if (waiter_.get() == nullptr) return;
-  waiter_->fulfill();
-  waiter_ = nullptr;
+  if (waiter_ != nullptr) waiter_->wake();
 }
 
 kj::Promise<void> Broadcast::wait() {
@@ -78,21 +109,20 @@ struct FifoMutex::Queue {
   FairQueue<Waiter*> waiters;  // empty unless locked
 };
 
-FifoMutex::FifoMutex() : queue_(std::make_shared<Queue>()) {}
-
 bool FifoMutex::locked() const {
-  return queue_->locked;
+  return queue_ != nullptr && queue_->locked;
 }
 
 std::size_t FifoMutex::waiters() const {
-  return queue_->waiters.size();
+  return locked() ? queue_->waiters.size() : 0;
 }
 
 std::size_t FifoMutex::waiters_of(std::string_view sender) const {
-  return queue_->waiters.size_of(sender);
+  return locked() ? queue_->waiters.size_of(sender) : 0;
 }
 
 FifoMutex::Guard FifoMutex::try_lock() {
+  if (queue_ == nullptr) queue_ = std::make_shared<Queue>();
   return queue_->locked ? nullptr : make_guard(queue_);
 }
 

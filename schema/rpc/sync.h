@@ -4,6 +4,7 @@
 
 #include <kj/async.h>
 #include <kj/time.h>
+#include <kj/timer.h>
 
 #include <cstddef>
 #include <list>
@@ -30,17 +31,30 @@ inline Instant from_kj(kj::TimePoint time) {
 
 namespace coord::rpc {
 
-// Wakes the one coroutine that waits for it, if any.
+// The next multiple of `interval`. Periodic tasks that wait for it share their wake-ups, which are
+// most of what an idle member costs.
+inline kj::TimePoint next_tick(kj::TimePoint now, kj::Duration interval) {
+  return now + interval - (now - kj::origin<kj::TimePoint>()) % interval;
+}
+inline kj::Promise<void> tick(kj::Timer& timer, kj::Duration interval) {
+  return timer.atTime(next_tick(timer.now(), interval));
+}
+
+// Wakes the one coroutine that waits for it, if any. A wait fails if the signal is destroyed, or if
+// another wait begins.
 class Signal final {
  public:
   Signal() = default;
-  ~Signal() noexcept {}
+  ~Signal() noexcept;
+  Signal(const Signal&) = delete;
+  Signal& operator=(const Signal&) = delete;
 
   kj::Promise<void> wait();
   void notify();
 
  private:
-  kj::Own<kj::PromiseFulfiller<void>> waiter_;
+  class Waiter;
+  Waiter* waiter_ = nullptr;
 };
 
 // Wakes every coroutine that waits for it.
@@ -94,8 +108,6 @@ class FifoMutex final {
   // Unlocks when it is destroyed or reset. May outlive the mutex.
   using Guard = std::shared_ptr<void>;
 
-  FifoMutex();
-
   bool locked() const;
   std::size_t waiters() const;
   std::size_t waiters_of(std::string_view sender) const;
@@ -108,7 +120,7 @@ class FifoMutex final {
   struct Queue;
   static Guard make_guard(const std::shared_ptr<Queue>& queue);
 
-  std::shared_ptr<Queue> queue_;
+  std::shared_ptr<Queue> queue_;  // null until the first lock, which most never see
 };
 
 }  // namespace coord::rpc

@@ -39,20 +39,38 @@ class [[nodiscard]] Awaiter {
  public:
   Awaiter(CoroutineNode& waiter, kj::Promise<T>&& promise)
       : waiter_(waiter), node_(to_node(kj::mv(promise))) {}
-  // Awaiting a finished task does not go through the event queue.
-  Awaiter(CoroutineNode& waiter, Task<T>&& task)
-      : waiter_(waiter), ready_(task.done()), node_(kj::mv(task.node_)) {}
   Awaiter(Awaiter&&) = delete;
   ~Awaiter() noexcept {}
 
-  bool await_ready() noexcept { return ready_; }
+  bool await_ready() noexcept { return false; }
   void await_suspend(std::coroutine_handle<>) noexcept { waiter_.resume_after(node_); }
   T await_resume() { return take_result<T>(node_); }
 
  private:
   CoroutineNode& waiter_;
-  bool ready_ = false;
   OwnNode node_;
+};
+
+template <class T>
+class TaskPromise;
+
+// Takes the result from the task's frame. A finished task does not go through the event queue.
+template <class T>
+class [[nodiscard]] TaskAwaiter {
+ public:
+  TaskAwaiter(CoroutineNode& waiter, Task<T>&& task) : waiter_(waiter), task_(std::move(task)) {}
+  TaskAwaiter(TaskAwaiter&&) = delete;
+
+  bool await_ready() noexcept { return task_.done(); }
+  void await_suspend(std::coroutine_handle<>) noexcept { waiter_.resume_after(task_.node_); }
+  T await_resume() {
+    Task<T> finished = std::move(task_);
+    return static_cast<TaskPromise<T>&>(*finished.node_).take();
+  }
+
+ private:
+  CoroutineNode& waiter_;
+  Task<T> task_;
 };
 
 // The part of a coroutine's promise that does not depend on its result.
@@ -80,8 +98,8 @@ class TaskNode : public CoroutineNode {
     return Awaiter<U>(*this, kj::mv(promise));
   }
   template <class U>
-  Awaiter<U> await_transform(Task<U>&& task) {
-    return Awaiter<U>(*this, std::move(task));
+  TaskAwaiter<U> await_transform(Task<U>&& task) {
+    return TaskAwaiter<U>(*this, std::move(task));
   }
 
  private:
@@ -123,6 +141,7 @@ class TaskPromise final : public TaskNode, public TaskResult<T> {
   }
 
   void get(Output& output) noexcept override { this->outcome_.move_to(output); }
+  T take() { return this->outcome_.take(); }
 };
 
 }  // namespace internal
@@ -150,7 +169,7 @@ class [[nodiscard]] Task {
 
  private:
   friend promise_type;
-  friend class internal::Awaiter<T>;
+  friend class internal::TaskAwaiter<T>;
 
   explicit Task(internal::OwnNode&& node) noexcept : node_(kj::mv(node)) {}
 

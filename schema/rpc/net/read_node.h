@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstddef>
+#include <memory>
 #include <type_traits>
 
 #include "schema/rpc/kj_compat.h"
@@ -37,7 +38,7 @@ class ReadNode : public internal::Node {
     arm();
   }
   void fail(kj::Exception&& exception) {
-    exception_ = kj::mv(exception);
+    exception_ = std::make_unique<kj::Exception>(kj::mv(exception));
     arm();
   }
   // The stream was destroyed, or another read has started.
@@ -50,7 +51,7 @@ class ReadNode : public internal::Node {
 
   std::size_t got_ = 0;
   bool end_of_file_ = false;
-  kj::Maybe<kj::Exception> exception_;
+  std::unique_ptr<kj::Exception> exception_;
 
  private:
   void arm() {
@@ -71,8 +72,8 @@ class ReadNodeOf final : public ReadNode {
 
   void get(Output& output) noexcept override {
     internal::Outcome<T> outcome;
-    KJ_IF_MAYBE (exception, exception_) {
-      outcome.fail(kj::mv(*exception));
+    if (exception_ != nullptr) {
+      outcome.fail(kj::mv(*exception_));
     } else if constexpr (std::is_same_v<T, bool>) {
       outcome.succeed(!end_of_file_);
     } else {

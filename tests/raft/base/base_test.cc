@@ -107,6 +107,14 @@ TEST(Status, IsSuccessUnlessItHoldsAnError) {
   EXPECT_FALSE(Status(make_error(ErrorCode::kIo, "gone")).ok());
 }
 
+TEST(Status, StaysAFailure_AfterAMove) {
+  Status failed = make_error(ErrorCode::kIo, "gone");
+  const Status& source = failed;
+  const Status moved = static_cast<Status&&>(failed);
+  EXPECT_EQ(moved.error().message, "gone");
+  EXPECT_FALSE(source.ok());
+}
+
 TEST(CheckDeathTest, ShowsItsOperands) {
   EXPECT_DEATH(CHECK_EQ(Index(3), Index(4)), "3 vs 4");
   EXPECT_DEATH(CHECK(false, "the {} of things", "order"), "the order of things");

@@ -1,5 +1,5 @@
 coord_test(schema_rpc_test
-           SOURCES crowd_test.cc happy_eyeballs_test.cc rpc_test.cc stream_test.cc task_test.cc
+           SOURCES crowd_test.cc happy_eyeballs_test.cc rpc_test.cc stream_test.cc sync_test.cc task_test.cc
                    tls_context_test.cc
            DEPS schema schema_rpc LABELS unit TIMING NameWhoseFirstAddressIsSilent)
 coord_test(schema_rpc_threads_test

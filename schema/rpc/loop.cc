@@ -33,7 +33,8 @@ constexpr std::uint64_t kClientBytesPerTurnMax = 512 * limits::kKiB;
 constexpr Duration kTurnTime = milliseconds(20);  // a commit takes a few turns
 constexpr std::uint64_t kLightBytes = 512;        // a renewal, or a request for a lock
 constexpr std::uint64_t kMediumBytes = 4096;      // the same with long names or headers
-constexpr Duration kLinger = milliseconds(20);
+// Above the default heartbeat interval, so that a heartbeat's Finish shares the next one's write.
+constexpr Duration kLinger = milliseconds(60);
 // The kernel timer is moved to a later time only when it is this close to firing.
 constexpr Duration kAboutToFire = microseconds(500);
 }  // namespace
@@ -44,6 +45,10 @@ void ClientQueue::push(Stream& stream) {
 }
 
 void ClientQueue::serve(std::uint64_t bytes_max) {
+  // Weighing takes a system call. While no busy client waits, it begins only once the clients of
+  // this turn have taken that much more than light ones would.
+  const std::uint64_t excess_max = lanes_in_use() == 1 ? bytes_max / 2 : 0;
+  std::uint64_t excess = 0;
   for (std::deque<Stream*>& lane : lanes_) {
     if (lane.empty()) continue;
     const std::uint64_t share = bytes_max / lanes_in_use();
@@ -52,13 +57,17 @@ void ClientQueue::serve(std::uint64_t bytes_max) {
       Stream* const stream = lane.front();
       lane.pop_front();
       if (stream == nullptr) continue;
-      const bool weighs = &lane == &lanes_.front() && !empty();  // that takes a system call
-      const std::uint64_t pending = weighs ? stream->pending_bytes() : 0;
+      const bool is_first = &lane == &lanes_.front();
+      const bool is_presumed_light = is_first && excess < excess_max;
+      const std::uint64_t pending = is_first && !is_presumed_light ? stream->pending_bytes() : 0;
       if (pending > kLightBytes) {
         lanes_[pending > kMediumBytes ? 2 : 1].push_back(stream);
-      } else {
-        bytes += stream->transfer();
+        continue;
       }
+      const std::uint64_t cost = stream->transfer();
+      const std::uint64_t charged = is_presumed_light ? std::min(cost, kLightBytes) : cost;
+      bytes += charged;
+      excess += cost - charged;
     }
   }
 }
@@ -192,6 +201,11 @@ bool Loop::Impl::end_turn() {
     if (dirty_[i] != nullptr) dirty_[i]->flush_turn();
   }
   dirty_.clear();
+  // Output that has left with other output needs no timer.
+  while (!lingering_.empty() && lingering_.back()->unsent_bytes() == 0) {
+    lingering_.back()->flush_overdue();
+    lingering_.pop_back();
+  }
   return kj_loop_->isRunnable();
 }
 

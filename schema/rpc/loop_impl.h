@@ -74,7 +74,7 @@ class Loop::Impl final : public kj::EventPort {
   void continue_client(Stream& stream) { begun_clients_.push(stream); }
   // `stream` has something to send at the end of this turn.
   void mark_dirty(Stream& stream) { dirty_.push_back(&stream); }
-  // `stream` has non-urgent output, which may be delayed by a few milliseconds.
+  // `stream` has non-urgent output, which may be delayed by some tens of ms.
   void mark_lingering(Stream& stream);
   void forget(Stream& stream);
 

@@ -66,7 +66,7 @@ MessageStream::Received MessageStream::take_buffered(const capnp::ReaderOptions&
 }
 
 Task<MessageStream::Received> MessageStream::receive_from_ours(capnp::ReaderOptions options) {
-  if (options_.hold_reads) co_await until_written();
+  if (options_.hold_reads && blocked()) co_await until_written();
   MessageAssembler assembler(options_.message_bytes_max);
   while (true) {
     throw_if_broken();

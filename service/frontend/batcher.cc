@@ -11,6 +11,7 @@
 #include "schema/codec.h"
 #include "schema/limits.h"
 #include "schema/rpc/net/socket_address.h"
+#include "schema/rpc/task.h"
 
 namespace coord::frontend {
 
@@ -24,8 +25,8 @@ constexpr std::size_t kBatchBytesMax = limits::kConfigurableRequestBytesMin / 4;
 constexpr std::size_t kBatchResultBytesMax =
     2 * limits::kConfigurableRequestBytesMax - limits::kMiB;
 
-Error call_broken(const kj::Exception& exception) {
-  Error error = make_error(ErrorCode::kConnectionLost, "{}", exception.getDescription().cStr());
+Error call_broken(const char* why) {
+  Error error = make_error(ErrorCode::kConnectionLost, "{}", why);
   error.outcome = Outcome::kUnknown;
   return error;
 }
@@ -82,16 +83,23 @@ class Batcher::Batch final {
   void send() {
     if (call_) return;
     call_.emplace(weight_.request_bytes);
-    sending_ =
-        kj::evalNow([this] {
-          return begin_call();
-        }).then([this] {
-            answer();
-          }).eagerlyEvaluate([this](kj::Exception&& exception) { fail(call_broken(exception)); });
+    sending_.emplace(run());
   }
 
  private:
   static constexpr bool kWrites = std::is_same_v<Operation, schema::Write>;
+
+  rpc::Task<void> run() {
+    try {
+      auto calling = begin_call();
+      co_await kj::mv(calling);
+      answer();
+    } catch (const kj::Exception& exception) {
+      fail(call_broken(exception.getDescription().cStr()));
+    } catch (const std::exception& exception) {
+      fail(call_broken(exception.what()));
+    }
+  }
 
   kj::Promise<void> begin_call() {
     auto params = call_->params();
@@ -148,7 +156,7 @@ class Batcher::Batch final {
   // Set when the batch is sent.
   std::optional<std::conditional_t<kWrites, service::DirectWrite, service::DirectRead>> call_;
   kj::Promise<void> end_of_turn_ = nullptr;
-  kj::Promise<void> sending_ = nullptr;
+  std::optional<rpc::Task<void>> sending_;
 };
 
 Batcher::Batcher(Context& context, service::DirectCalls* calls,

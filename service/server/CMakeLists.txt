@@ -25,7 +25,7 @@ coord_optimize_little(coordd)
 # The linker keeps the first copy of an inline function, so the optimized code comes first.
 foreach(library raft_core raft_node raft_storage raft_transport schema_rpc service_api service_auth service_etcd
                 service_frontend service_http service_upkeep service_state service_store service_watch
-                service_zookeeper)
+                service_zookeeper service_admission service_replica)
   target_sources(coordd PRIVATE $<TARGET_OBJECTS:${library}>)
 endforeach()
 coord_fast_malloc(coordd)

@@ -52,7 +52,7 @@ class Stream final : public kj::AsyncIoStream {
   bool has_peer_closed() const;
 
   // Sends or queues the pieces regardless of the backlog, or returns why the stream is not
-  // writable. Non-urgent data is sent with the next urgent data, or after a few milliseconds.
+  // writable. Non-urgent data is sent with the next urgent data, or after some tens of ms.
   kj::Maybe<kj::Exception> post(kj::ArrayPtr<const kj::ArrayPtr<const kj::byte>> pieces,
                                 bool urgent);
   // Sends queued output now instead of at the end of the turn.

@@ -362,7 +362,7 @@ std::size_t TlsSession::decrypt(std::span<const std::byte> input, std::span<std:
   if (failure_ != nullptr) return 0;
   SSL* ssl = impl_->ssl.get();
   impl_->input = input;
-  ERR_clear_error();
+  if (ERR_peek_error() != 0) ERR_clear_error();  // which visits every slot of the queue
   std::size_t total = 0;
   // Each call returns one whole record, and takes no input beyond it.
   while (!impl_->input.empty()) {

@@ -146,15 +146,18 @@ rpc::Task<Status> propose(Context& api, Flow& flow, const WriteRequest& request,
 }
 
 // Whether propose() may make the writes wait, or split them into several entries.
-bool must_queue(const Context& api, const Flow* flow, WriteSpan writes) {
+bool must_queue(const Context& api, const Flow* flow, const WriteRequest& request,
+                WriteSpan writes) {
+  if (request.is_bulk || api.space.status().deletes_wait) return true;
   if (flow != nullptr && flow->writes.locked()) return true;
+  if (request.reads_little && writes.size() == 1) return false;
   std::size_t reads = 0;
   for (const auto write : writes) {
     const ReadShape shape = read_shape(write);
     reads += shape.reads;
     if (shape.may_be_bulk() || reads > kSingleReadsMax) return true;
   }
-  return api.space.status().deletes_wait || writes.size() >= kLockWritesMax;
+  return writes.size() >= kLockWritesMax;
 }
 
 rpc::Task<Result<CommandResults>> commit_queued(Context& api, Flow* flow, WriteRequest& request,
@@ -190,7 +193,7 @@ rpc::Task<Result<CommandResults>> commit_queued(Context& api, Flow* flow, WriteR
 kj::Promise<Result<CommandResults>> commit_writes(Context& api, Flow* flow, WriteRequest& request,
                                                   const ValidatedWrites& validated,
                                                   Instant deadline) {
-  if (request.is_bulk || must_queue(api, flow, validated.valid))
+  if (must_queue(api, flow, request, validated.valid))
     return commit_queued(api, flow, request, validated, deadline);
   request.timer().enter(Stage::kCommitting);
   Result<Bytes> command = to_command(api, request, validated.valid, validated.bytes);

@@ -99,6 +99,7 @@ rpc::Task<Result<std::size_t>> estimate_results(Context& api, WriteRequest& requ
   const Status estimated = co_await std::move(estimating);
   if (!estimated.ok()) co_return estimated.error();
   request.is_bulk = reads.cost() >= cost_max;
+  request.reads_little = reads.cost() <= kSingleReadsMax;
   if (!request.is_bulk) co_return std::max(reads.bytes(), with_values * kResultBytesMin);
   co_return std::min(with_values * limits::kResponseBytesMax, kAnswerBytesMax);
 }
@@ -144,6 +145,7 @@ rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, 
     result_bytes = *estimated;
   }
   if (result_bytes > Scheduler::kSmallBytes) {
+    request.reads_little = false;
     auto waiting = api.scheduler.await_room(flow, deadline);
     const Status room = co_await std::move(waiting);
     if (!room.ok()) co_return room;
@@ -157,6 +159,8 @@ rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, 
                          WriteWindow::Call{.bytes = std::max(size.bytes, result_bytes),
                                            .is_bulk = request.is_bulk,
                                            .sender = request.sender()});
+  if (entered.permit->granted()) co_return Status::success();
+  request.reads_little = false;
   auto waiting = api.scheduler.await_grant(*entered.permit, deadline);
   co_return co_await std::move(waiting);
 }

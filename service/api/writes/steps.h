@@ -32,6 +32,7 @@ class WriteRequest {
   // Call once per attempt. Throws on malformed pointers, like any read of the message.
   schema::Kv::WriteParams::Reader params() {
     if (!std::exchange(tried_, true)) return call_.getParams();
+    reads_little = false;
     if (!copy_) {
       copy_ = std::make_unique<capnp::MallocMessageBuilder>();
       copy_->setRoot(call_.getParams());
@@ -42,6 +43,8 @@ class WriteRequest {
   // As in Kv.write. The tag is set only on the leader, for a forwarded call.
   bool is_bulk = false;
   std::uint64_t tag = 0;
+  // This member has just found that it reads few records, so it need not estimate them again.
+  bool reads_little = false;
 
  private:
   WriteCall call_;

@@ -45,7 +45,8 @@ bool ConnectionLoad::make_room_for_call(const Method& method) const {
   constexpr std::size_t kLongLivedCallsMax = 30'000;
   static_assert(kLongLivedCallsMax < Http2Session::kStreamsMax);
   if (calls > kLongLivedCallsMax && method.is_long_lived()) return false;
-  return holder->total(Pool::kCalls) < server.calls_max || holder->make_room(Pool::kCalls);
+  return server.calls < server.calls_max || holder->total(Pool::kCalls) < server.calls_max ||
+         holder->make_room(Pool::kCalls);
 }
 
 bool ConnectionLoad::has_room_for_request() const {

@@ -101,6 +101,18 @@ TEST_F(CrowdTest, LightClient_OvertakesBusyOnes_AlsoInTheMiddleOfTheirFirstBurst
   EXPECT_LT(read_.size(), kLight / 2);
 }
 
+TEST(LingeringOutput, ThatLeftWithOtherOutput_DoesNotWakeTheLoop) {
+  Loop loop;
+  kj::TwoWayPipe pipe = make_pipe(loop);
+  auto& stream = dynamic_cast<Stream&>(*pipe.ends[0]);
+  const kj::ArrayPtr<const kj::byte> pieces[] = {kj::StringPtr("x").asBytes()};
+  for (const bool urgent : {false, true}) ASSERT_TRUE(stream.post(pieces, urgent) == nullptr);
+  loop.wait_scope().poll();
+  const auto turns_before = loop.take_stats().turns;
+  loop.timer().afterDelay(200 * kj::MILLISECONDS).wait(loop.wait_scope());
+  EXPECT_EQ(loop.take_stats().turns - turns_before, 1u);
+}
+
 TEST_F(CrowdTest, QueuedClient_IsSkipped_OnceItIsClosed) {
   constexpr std::size_t kClosed = kClients - 2;
   await(kMember);

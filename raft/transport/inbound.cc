@@ -236,6 +236,10 @@ bool InboundConnection::reply(std::span<const Message> replies) {
     encode(replies, results.initReplies(static_cast<unsigned>(replies.size())));
   }
   call.done->fulfill();
+  if (calls_.empty()) {  // or each heartbeat would wake this member twice
+    closer_ = nullptr;
+    closing_overdue_ = false;
+  }
   return true;
 }
 
@@ -263,7 +267,7 @@ rpc::Task<void> InboundConnection::ping_during_slow_calls() {
   const kj::Duration timeout = to_kj(state_->options.silence_timeout);
   std::optional<kj::TimePoint> last_burst;
   while (true) {
-    co_await state_->timer.afterDelay(timeout / 4);
+    co_await rpc::tick(state_->timer, timeout / 4);
     const kj::TimePoint now = state_->timer.now();
     if (const auto arrived = connection_.slow_message(now, timeout / 8)) last_burst = arrived;
     if (last_burst && now - *last_burst < kSlowLinkTimeouts * timeout) connection_.ping();

@@ -8,6 +8,7 @@
 #include "raft/transport/codec.h"
 #include "raft/transport/protocol.h"
 #include "raft/transport/transport.h"
+#include "schema/rpc/sync.h"
 
 namespace coord::raft {
 
@@ -252,7 +253,7 @@ rpc::Task<std::optional<Identification>> Link::identify_responder(rpc::Connectio
 rpc::Task<void> Link::until_silent(Session& session) {
   const auto timeout = to_kj(options_.silence_timeout);
   while (true) {
-    co_await timer_.afterDelay(timeout / 4);
+    co_await rpc::tick(timer_, timeout / 4);
     // If this process was itself stalled, responses may be waiting: process them first.
     co_await kj::evalLast([] {});
     const kj::Duration silence = timer_.now() - session.last_response;
@@ -266,7 +267,7 @@ rpc::Task<void> Link::until_silent(Session& session) {
 
 rpc::Task<void> Link::until_moved(std::string dialled) {
   while (true) {
-    co_await timer_.afterDelay(to_kj(options_.redial_max));
+    co_await rpc::tick(timer_, to_kj(options_.redial_max));
     if (dialled == address_) continue;
     auto asking = identify(network_, timer_, address_, options_.silence_timeout);
     const Result<Identification> found = co_await std::move(asking);

@@ -212,7 +212,7 @@ class Transport::Impl final : public Admission {
 
   rpc::Task<void> sweep_periodically() {
     while (true) {
-      co_await timer_.afterDelay(to_kj(options_.linger / 4));
+      co_await rpc::tick(timer_, to_kj(options_.linger / 4));
       sweep();
     }
   }

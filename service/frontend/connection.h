@@ -52,7 +52,7 @@ class ConnectionSet final {
  private:
   rpc::Task<void> check(kj::Timer& timer) {
     while (true) {
-      co_await timer.afterDelay(1 * kj::SECONDS);
+      co_await rpc::tick(timer, 1 * kj::SECONDS);
       for (Open* connection : all_) connection->check_deadlines();
     }
   }

@@ -53,7 +53,7 @@ FitnessMonitor::FitnessMonitor(Dependencies dependencies)
 
 rpc::Task<void> FitnessMonitor::run() {
   for (;;) {
-    const Instant due = deps_.clock.now() + round_;
+    const Instant due = from_kj(rpc::next_tick(to_kj(deps_.clock.now()), to_kj(round_)));
     co_await deps_.clock.timer.afterDelay(to_kj(due - deps_.clock.now()));
     // A leader that is late by more than this misses a heartbeat.
     remember(were_late_, deps_.clock.now() - due >= unit_ / 4, kRoundsOfLateness);

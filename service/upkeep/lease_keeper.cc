@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "raft/base/check.h"
+#include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
 #include "service/replica/cluster_clock.h"
@@ -187,14 +188,14 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   // Reads the clock even while expire() awaits a commit, so that the wait is not seen as a stall.
   rpc::Task<void> tick() {
     while (true) {
-      co_await timer_.afterDelay(to_kj(kTick));
+      co_await rpc::tick(timer_, to_kj(kTick));
       observe();
     }
   }
 
   rpc::Task<void> expire() {
     while (true) {
-      co_await timer_.afterDelay(to_kj(time_to_next_check()));
+      co_await sleep_at_most(time_to_next_check());
       const Instant now = observe();
       LeaseDeadlines::Search search{.now = now, .later = now + kTick};
       if (!deadlines_.any_due(search) && !needs_clock_recorded(now)) continue;
@@ -254,9 +255,16 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
         // Expired keys add to the history before compaction frees anything.
         const bool has_room = committer_.stamp().delete_bytes_max == 0 || options_.has_room();
         pause = result.ok() && has_room ? options_.expire_pause : kTick;
+        co_await timer_.afterDelay(to_kj(pause));
+      } else {
+        co_await sleep_at_most(pause);
       }
-      co_await timer_.afterDelay(to_kj(pause));
     }
+  }
+
+  kj::Promise<void> sleep_at_most(Duration pause) {
+    const kj::TimePoint now = timer_.now();
+    return timer_.atTime(std::min(now + to_kj(pause), rpc::next_tick(now, to_kj(kTick))));
   }
 
   Duration time_to_next_check() {

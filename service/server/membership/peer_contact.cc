@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "schema/rpc/net/socket_address.h"
+#include "schema/rpc/sync.h"
 
 namespace coord::service {
 
@@ -69,7 +70,7 @@ ClaimedMember PeerContact::claimed_member(const raft::PeerClaim& claim) const {
 // is missing. Poll the voters, so that this member can also explain why there is no leader.
 rpc::Task<void> PeerContact::poll_waiting_peers() {
   for (;;) {
-    co_await deps_.clock.timer.afterDelay(to_kj(kPeerPollInterval));
+    co_await rpc::tick(deps_.clock.timer, to_kj(kPeerPollInterval));
     if (!deps_.node.leader().is_zero() || !deps_.membership.participates()) continue;
     const std::vector<MemberId> voters = deps_.node.status().configuration.voters;
     for (const MemberId voter : voters) {

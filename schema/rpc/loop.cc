@@ -34,6 +34,7 @@ constexpr Duration kTurnTime = milliseconds(20);  // a commit takes a few turns
 constexpr std::uint64_t kLightBytes = 512;        // a renewal, or a request for a lock
 constexpr std::uint64_t kMediumBytes = 4096;      // the same with long names or headers
 // Above the default heartbeat interval, so that a heartbeat's Finish shares the next one's write.
+// A cancellation is a Finish too, so it may take this long on a quiet connection.
 constexpr Duration kLinger = milliseconds(60);
 // The kernel timer is moved to a later time only when it is this close to firing.
 constexpr Duration kAboutToFire = microseconds(500);

@@ -215,7 +215,7 @@ class Connection(asyncio.BufferedProtocol):
     def _decode(self, status: int, headers: _Fields, content: bytes) -> Response:
         revision = headers.get(b"coord-revision")
         try:
-            body = json.loads(content.decode())
+            body = json.loads(content)
         except ValueError:
             body = None
         if status == 400 and body is None and b"TLS" in content:

@@ -99,7 +99,7 @@ rpc::Task<Result<std::size_t>> estimate_results(Context& api, WriteRequest& requ
   const Status estimated = co_await std::move(estimating);
   if (!estimated.ok()) co_return estimated.error();
   request.is_bulk = reads.cost() >= cost_max;
-  request.reads_little = reads.cost() <= kSingleReadsMax;
+  request.reads_little = reads.cost() < DeleteFinisher::kManyKeys && api.leader.is_local();
   if (!request.is_bulk) co_return std::max(reads.bytes(), with_values * kResultBytesMin);
   co_return std::min(with_values * limits::kResponseBytesMax, kAnswerBytesMax);
 }

@@ -70,8 +70,7 @@ void GrpcCall::start(const CallStatus& refusal) {
       !load_.make_room_for_call(*head_.method)) {
     return end(kTooManyRequests);
   }
-  // One short call is part of a connection's fixed cost.
-  if (load_.calls > 1 || head_.method->is_long_lived()) claim_.set(1);
+  claim_.set(1);
   if (head_.timeout) {
     if (*head_.timeout == Duration::zero()) return end(kDeadlinePassed);
     deadline = shared.endpoint.clock.now() + *head_.timeout;

@@ -27,6 +27,8 @@ jobs:
       options: --privileged --init
     env:
       CCACHE_DIR: /var/cache/ccache
+      # The number of commits would skip parts, because a push may have many.
+      COORD_CI_TURN: ${{ github.run_number }}
       # For .ci/changed. A first or forced push has no usable base.
       COORD_CI_BASE: >-
         ${{ github.event.pull_request.base.sha

@@ -501,12 +501,13 @@ Conversation::Served Conversation::serve_auth() {
 
 // The reply overtakes the requests that wait for the login, because the client must answer it.
 Conversation::Served Conversation::serve_sasl(std::size_t index) {
-  auto answering = session_.answer_sasl(parse_sasl(queued(index)));
-  const Result<TreeFeed::SaslReply> answer = co_await std::move(answering);
-  if (!answer) {
-    shared_.warn_of_closing(info_.address, answer.error().message);
-    if (answer.error().code != ErrorCode::kUnauthenticated) co_return false;
-  }
+  auto answering = feed_->answer_sasl(parse_sasl(queued(index)));
+  const Result<TreeFeed::SaslReply> answer = co_await kj::mv(answering);
+  Status status = answer ? Status::success() : Status(answer.error());
+  // The exchange completes even if this fails, because only then does kazoo reconnect.
+  if (answer && !answer->id.empty()) status = co_await session_.finish_sasl(*answer);
+  if (!status.ok()) shared_.warn_of_closing(info_.address, status.error().message);
+  if (!answer && answer.error().code != ErrorCode::kUnauthenticated) co_return false;
   const bool prepared = co_await prepare_replies({});
   if (!prepared) co_return false;
   const Request request = queued(index);
@@ -515,7 +516,7 @@ Conversation::Served Conversation::serve_sasl(std::size_t index) {
   const auto place = queue_.begin() + static_cast<std::ptrdiff_t>(index);
   std::rotate(queue_.begin(), place, place + 1);
   finish(1);
-  co_return answer.ok();
+  co_return status.ok();
 }
 
 Conversation::Served Conversation::serve_close() {

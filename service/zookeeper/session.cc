@@ -334,20 +334,15 @@ rpc::Task<Status> Session::authenticate(std::string_view scheme, Secret credenti
   co_return co_await std::move(adopting);
 }
 
-rpc::Task<Result<TreeFeed::SaslReply>> Session::answer_sasl(std::optional<std::string_view> token) {
-  auto answering = feed_->answer_sasl(token);
-  Result<TreeFeed::SaslReply> reply = co_await kj::mv(answering);
-  if (!reply || reply->id.empty()) co_return reply;
-  identities_.push_back({kUserScheme, reply->id});
-  if (!reply->has_user) co_return reply;
+rpc::Task<Status> Session::finish_sasl(const TreeFeed::SaslReply& last) {
+  identities_.push_back({kUserScheme, last.id});
+  if (!last.has_user) co_return Status::success();
   const bool was_default = feed_->has_default_user();
   auto logging_in = logins_.log_in({});
   const Result<frontend::LoginPtr> login = co_await kj::mv(logging_in);
   if (!login) co_return login.error();
   auto adopting = adopt(*login, was_default);
-  const Status status = co_await std::move(adopting);
-  if (!status.ok()) co_return status.error();
-  co_return reply;
+  co_return co_await std::move(adopting);
 }
 
 // Continues the session with a new login.

@@ -58,8 +58,8 @@ class Session final {
   // Adds an id, and tries to log in with it. After an error the connection must close; it is
   // kInvalidArgument if the credentials themselves are unacceptable.
   rpc::Task<Status> authenticate(std::string_view scheme, Secret credentials);
-  // As TreeFeed::answer_sasl. The last step also logs in.
-  rpc::Task<Result<TreeFeed::SaslReply>> answer_sasl(std::optional<std::string_view> token);
+  // Logs in after the last step of TreeFeed::answer_sasl. After an error the connection must close.
+  rpc::Task<Status> finish_sasl(const TreeFeed::SaslReply& last);
   const std::vector<Identity>& identities() const { return identities_; }
 
   // Numbers the writes and sends them. They keep their numbers until they are acknowledged, so the

@@ -158,6 +158,7 @@ std::optional<std::string_view> package_of(std::string_view header) {
       {"jansson.h", "cjose"},
       {"gssapi/", "krb5"},
       {"krb5/", "krb5"},
+      {"profile.h", "krb5"},
       {"crypt.h", "xcrypt"},
       {"nlohmann/", "json"},
       {"nghttp2/", "nghttp2"},

@@ -115,7 +115,7 @@ class Hosts(unittest.TestCase):
         self.install()
         done = subprocess.run([*self.inside, "/usr/local/bin/coordd", "--data-dir=data", "--zookeeper-keytab=keys"],
                               capture_output=True, text=True, timeout=60)
-        self.assertEqual(done.returncode, 2)
+        self.assertEqual(done.returncode, 1)
         self.assertIn("install the Debian package coord-server", done.stderr)
 
     def test_times_are_read_in_the_local_zone(self):

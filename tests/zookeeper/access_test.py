@@ -93,7 +93,7 @@ class Access(unittest.TestCase):
     def test_EveryOperation_HasARow(self):
         source = (ROOT / "service/zookeeper/requests.h").read_text().split("enum class Op")[1].split("};")[0]
         tried = {request.opcode for request in [*reads("/"), *writes("/"), *silent("/"), zk.CLOSE_SESSION]}
-        self.assertEqual(tried, set(map(int, re.findall(r"= (-?\d+),", source))) - {-1, 102})  # SASL is refused
+        self.assertEqual(tried, set(map(int, re.findall(r"= (-?\d+),", source))) - {-1, 102})  # sasl/ tests 102
 
     def test_ReadsAndWrites_NeedTheRightsOnTheKey(self):
         root = self.connect("root")

@@ -4,6 +4,7 @@
 #include <gssapi/gssapi_ext.h>
 #include <gssapi/gssapi_krb5.h>
 #include <krb5/krb5.h>
+#include <profile.h>
 
 #include <algorithm>
 #include <array>
@@ -18,8 +19,8 @@ namespace {
 
 // The bit for "no security layer", and a buffer size of zero. RFC 4752 §3.3.
 constexpr std::string_view kNoLayer("\1\0\0\0", 4);
-constexpr std::array<OM_uint32, 7> kFileErrors = {EACCES, EDQUOT, EIO,  EISDIR,
-                                                  EMFILE, ENOSPC, EROFS};
+constexpr std::array<OM_uint32, 11> kFileErrors = {ENFILE, ENOENT, ENOMEM, EPERM,  EACCES, EDQUOT,
+                                                   EIO,    EISDIR, EMFILE, ENOSPC, EROFS};
 
 gss_buffer_desc borrow(std::string_view bytes) {
   return {bytes.size(), const_cast<char*>(bytes.data())};
@@ -47,8 +48,10 @@ std::string_view realm_of(std::string_view principal) {
 
 class Gssapi final : public SaslMechanism {
  public:
-  Gssapi(std::string keytab, const std::string& replay_cache)
-      : keytab_(std::move(keytab)), replay_cache_("file2:" + replay_cache) {}
+  Gssapi(std::string keytab, const std::string& replay_cache, std::string local_realm)
+      : keytab_(std::move(keytab)),
+        replay_cache_("file2:" + replay_cache),
+        local_realm_(std::move(local_realm)) {}
   ~Gssapi() override { gss_delete_sec_context(&minor_, &context_, GSS_C_NO_BUFFER); }
   Gssapi(const Gssapi&) = delete;
   Gssapi& operator=(const Gssapi&) = delete;
@@ -56,7 +59,7 @@ class Gssapi final : public SaslMechanism {
   SaslStep step(std::string_view token) override {
     SaslStep next = client_.empty() ? accept(token) : has_offered_ ? finish(token) : offer();
     next.name = client_;
-    next.is_local_principal = is_local_;
+    next.is_local_principal = realm_of(client_) == local_realm_;
     return next;
   }
 
@@ -70,7 +73,7 @@ class Gssapi final : public SaslMechanism {
     gss_cred_id_t keys = GSS_C_NO_CREDENTIAL;
     OM_uint32 major = gss_acquire_cred_from(&minor_, GSS_C_NO_NAME, GSS_C_INDEFINITE, &mechanisms,
                                             GSS_C_ACCEPT, &store, &keys, nullptr, nullptr);
-    if (major != GSS_S_COMPLETE) return failure(major);
+    if (major != GSS_S_COMPLETE) return failure(major, ErrorCode::kIo);
     gss_buffer_desc in = borrow(token);
     gss_buffer_desc out{};
     major = gss_accept_sec_context(&minor_, &context_, keys, &in, GSS_C_NO_CHANNEL_BINDINGS,
@@ -81,11 +84,9 @@ class Gssapi final : public SaslMechanism {
     if (major != GSS_S_COMPLETE) return failure(major);
 
     gss_name_t client = GSS_C_NO_NAME;
-    gss_name_t service = GSS_C_NO_NAME;
-    gss_inquire_context(&minor_, context_, &client, &service, nullptr, nullptr, nullptr, nullptr,
+    gss_inquire_context(&minor_, context_, &client, nullptr, nullptr, nullptr, nullptr, nullptr,
                         nullptr);
     client_ = take(client);
-    is_local_ = realm_of(client_) == realm_of(take(service));
     if (client_.empty() || client_.starts_with("WELLKNOWN/ANONYMOUS@")) {
       return refuse_sasl("the ticket is anonymous");
     }
@@ -119,7 +120,7 @@ class Gssapi final : public SaslMechanism {
     return {.is_last = true};
   }
 
-  SaslStep failure(OM_uint32 major) const {
+  SaslStep failure(OM_uint32 major, ErrorCode code = ErrorCode::kUnauthenticated) const {
     constexpr std::size_t kShownBytesMax = 300;  // the text may have names from the token
     const bool has_detail = major == GSS_S_FAILURE && minor_ != 0;
     OM_uint32 ignored = 0;
@@ -129,16 +130,16 @@ class Gssapi final : public SaslMechanism {
                        has_detail ? GSS_C_MECH_CODE : GSS_C_GSS_CODE, GSS_C_NO_OID, &position,
                        &text);
     const bool is_own = std::ranges::count(kFileErrors, minor_) != 0;
-    return {.status = make_error(is_own ? ErrorCode::kIo : ErrorCode::kUnauthenticated,
-                                 "Kerberos reports {:?}", take(text).substr(0, kShownBytesMax))};
+    return {.status = make_error(is_own ? ErrorCode::kIo : code, "Kerberos reports {:?}",
+                                 take(text).substr(0, kShownBytesMax))};
   }
 
   const std::string keytab_;
   const std::string replay_cache_;
+  const std::string local_realm_;
   gss_ctx_id_t context_ = GSS_C_NO_CONTEXT;
   OM_uint32 minor_ = 0;  // of the last call
   std::string client_;   // empty until the ticket is accepted
-  bool is_local_ = false;
   bool has_offered_ = false;
 };
 
@@ -153,18 +154,21 @@ class MemoryKeytab final : public Keytab {
   MemoryKeytab& operator=(const MemoryKeytab&) = delete;
 
   std::unique_ptr<SaslMechanism> start(const std::string& replay_cache) const override {
-    return std::make_unique<Gssapi>(name_, replay_cache);
+    return std::make_unique<Gssapi>(name_, replay_cache, local_realm_);
   }
 
   Status read(const std::string& path) {
     std::vector<krb5_keytab_entry> keys;
     krb5_error_code code = krb5_init_context(&library_);
     if (code == 0) code = krb5_kt_resolve(library_, name_.c_str(), &copy_);
+    if (code == 0) code = read_default_realm();
     if (code == 0) code = list("FILE:" + path, keys);
     const bool takes_all = std::ranges::none_of(keys, is_for_zookeeper);
     for (krb5_keytab_entry& key : keys) {
       if (code == 0 && (takes_all || is_for_zookeeper(key))) {
         code = krb5_kt_add_entry(library_, copy_, &key);
+        const krb5_data& realm = key.principal->realm;
+        if (local_realm_.empty()) local_realm_.assign(realm.data, realm.length);
       }
       krb5_free_keytab_entry_contents(library_, &key);
     }
@@ -181,6 +185,19 @@ class MemoryKeytab final : public Keytab {
     const krb5_data* const service = key.principal->data;
     return key.principal->length > 0 &&
            std::string_view(service->data, service->length) == "zookeeper";
+  }
+
+  // krb5_get_default_realm() may use DNS.
+  krb5_error_code read_default_realm() {
+    profile_t profile = nullptr;
+    if (const krb5_error_code code = krb5_get_profile(library_, &profile)) return code;
+    char* realm = nullptr;
+    const auto code =
+        profile_get_string(profile, "libdefaults", "default_realm", nullptr, "", &realm);
+    if (code == 0) local_realm_ = realm;
+    profile_release_string(realm);
+    profile_release(profile);
+    return static_cast<krb5_error_code>(code);
   }
 
   krb5_error_code list(const std::string& name, std::vector<krb5_keytab_entry>& keys) {
@@ -202,6 +219,7 @@ class MemoryKeytab final : public Keytab {
   const std::string name_ = fmt::format("MEMORY:{}", static_cast<const void*>(this));
   krb5_context library_ = nullptr;
   krb5_keytab copy_ = nullptr;
+  std::string local_realm_;  // the default realm, as in ZooKeeper; without one, the first key's
 };
 
 }  // namespace

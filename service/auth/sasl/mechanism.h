@@ -18,7 +18,7 @@ struct SaslStep {
   bool is_last = false;                   // the client has logged in
   // The user or principal, once it is known. After a failure, it is only the client's claim.
   std::string name = {};
-  bool is_local_principal = false;  // its realm is that of the member's key
+  bool is_local_principal = false;  // its realm is the member's default realm
 };
 
 inline SaslStep refuse_sasl(std::string_view why, std::string_view name = {}) {

@@ -1,6 +1,8 @@
 #include "service/auth/sasl/sasl.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
+#include <kj/io.h>
 
 #include <utility>
 
@@ -14,7 +16,14 @@ namespace coord::service {
 
 class Sasl::Files final {
  public:
-  explicit Files(SaslOptions options) : options_(std::move(options)) {}
+  explicit Files(SaslOptions options) : options_(std::move(options)) {
+    if (options_.keytab.empty() || options_.replay_cache.empty()) return;
+    // Clients must still log in when the disk is full. Not every file system can reserve blocks.
+    constexpr off_t kReservedBytes = 4 << 20;
+    const kj::AutoCloseFd file(
+        ::open(options_.replay_cache.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0600));
+    if (file.get() >= 0) (void)::fallocate(file.get(), FALLOC_FL_KEEP_SIZE, 0, kReservedBytes);
+  }
 
   // Returns why a file cannot be used, or an empty string.
   std::string read() {

@@ -4,7 +4,6 @@
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 
-#include <algorithm>
 #include <map>
 #include <set>
 #include <string>
@@ -20,6 +19,7 @@ class Principals final {
   void add(std::string_view id) { by_service_[on_any_host(id)].emplace(id); }
 
   void append_to(std::vector<std::string>& notes) const {
+    std::set<std::string> made_up;
     for (const auto& [service, ids] : by_service_) {
       std::string note = fmt::format("ACLs name {:?}", fmt::join(ids, ", "));
       const std::string identity = std::string(kSaslIdentityPrefix) + service;
@@ -27,22 +27,28 @@ class Principals final {
       if (validate_identity(identity).ok() && identity.find_first_of("'\\") == std::string::npos) {
         note += fmt::format(
             "; with access control, run: coordctl user add {} --role ROLE --identity '{}'",
-            user_for(service), identity);
+            user_for(service, made_up), identity);
+      } else {
+        note += "; there is no command for it, because of its length or its characters";
       }
       notes.push_back(note);
     }
   }
 
  private:
-  // Keeps the realm, because a user passes the ACLs that have its name.
-  static std::string user_for(std::string_view service) {
+  // A user passes the ACLs that have its name, so it must not get the name of another id.
+  std::string user_for(const std::string& service, std::set<std::string>& made_up) const {
+    constexpr std::string_view kSigns = "-.@+";  // a user's name cannot start with one
     const PrincipalParts parts = split_principal(service);
     std::string name =
         fmt::format("{}{}{}", parts.primary, parts.host.empty() ? "" : "_hosts", parts.realm);
-    const auto is_special = [](char c) {
-      return (lower_letter(c) < 'a' || lower_letter(c) > 'z') && (c < '0' || c > '9') && c != '.';
-    };
-    std::ranges::replace_if(name, is_special, '_');
+    for (char& c : name) {
+      const bool is_word =
+          (lower_letter(c) >= 'a' && lower_letter(c) <= 'z') || (c >= '0' && c <= '9');
+      if (!is_word && (&c == name.data() || kSigns.find(c) == std::string_view::npos)) c = '_';
+    }
+    if (name == service) return name;
+    while (by_service_.contains(name) || !made_up.insert(name).second) name += '_';
     return name;
   }
 

@@ -47,7 +47,8 @@ public class Clients {
       return outcomes(
           () -> client.create("/plain", null, OWN, CreateMode.EPHEMERAL), states::take, states::take,
           () -> client.getACL("/plain", null),
-          () -> client.whoAmI().stream().map(id -> id.getAuthScheme() + ":" + id.getUser()).sorted().toList(),
+          () -> Optional.ofNullable(client.whoAmI()).stream().flatMap(List::stream)
+              .map(id -> id.getAuthScheme() + ":" + id.getUser()).sorted().toList(),
           () -> client.setACL("/plain", FOREIGN, -1).getAversion(), () -> client.getData("/plain", false, null));
     }
   }

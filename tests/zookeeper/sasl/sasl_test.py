@@ -6,6 +6,7 @@ import os
 import re
 import shlex
 import shutil
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -175,6 +176,16 @@ class Move(Site):
             self.assertEqual(errors(stranger, zk.get_data(path), zk.set_data(path, "")), [zk.NO_AUTH] * 2)
         stranger.ok(zk.set_data("/strangers", ""))
 
+    def test_ProposedUsers_TakeNoOtherIdsName(self):
+        ids = ["a-1", "a_1", "a=1", "b/h@R", "b/i@R", "b_hosts@R", "-c", "d';e", "jürgen"]
+        with self.digest.zookeeper() as reference:
+            self.connect(reference).ok(zk.create("/a", acl=[zk.Acl(zk.ALL, "sasl", each) for each in ids]))
+            reference.members[0].stop()
+            notes = "\n".join(imported(reference.members[0].data)[0]["notes"])
+        self.assertEqual(dict(re.findall(r"user add (\S+) .* 'sasl:(.*)'", notes)), {
+            "a-1": "a-1", "a_1": "a_1", "a_1_": "a=1", "b_hosts@R_": "b/*@R", "b_hosts@R": "b_hosts@R", "_c": "-c"})
+        self.assertEqual(notes.count("there is no command"), 2)
+
     def test_Data_MovesInAndBack_AndStaysItsOwners(self):
         for mechanism in self.both:
             with mechanism.zookeeper() as reference, closing(Secured(1, mechanism.flag)) as cluster:
@@ -274,10 +285,7 @@ class Logins(Site):
             client, self.digest.client("solr"), lambda token: token and token + b',authzid="kafka"'))
 
     def test_ExpiredTicket_IsRefused(self):
-        strict = self.folder / "strict.conf"
-        strict.write_text("[libdefaults]\nclockskew = 5\n")
-        self.member.environment["KRB5_CONFIG"] = str(strict)
-        self.restart()
+        self.configure("clockskew = 5")
         self.kerberos.administer(REALM, "modprinc", "-maxlife", "3s", self.kerberos.service)
         token, client = self.ticket(), self.log_in(self.cluster, self.kerberos)
         time.sleep(3 + 5 + 2)
@@ -294,8 +302,73 @@ class Logins(Site):
         self.refused("wrong user name", lambda client: [send_token(client, each) for each in sent][-1].error)
 
     def test_UnusableReplayCache_ClosesWithoutARefusal(self):
-        (self.member.data / "kerberos.replays").mkdir()
+        cache = self.member.data / "kerberos.replays"
+        self.assertGreaterEqual(cache.stat().st_blocks * 512, 4 << 20)  # for a full disk
+        cache.unlink()
+        cache.mkdir()
         self.assertRaises(ConnectionError, send_token, self.connect(self.cluster), self.ticket())
+
+    def configure(self, text, *flags):
+        """Restarts the member with a krb5.conf of its own."""
+        (file := self.folder / "member.conf").write_text(f"[libdefaults]\n{text}\n")
+        self.member.environment["KRB5_CONFIG"] = str(file)
+        self.member.flags += flags
+        self.restart()
+        return file
+
+    def test_UnusableKrb5Conf_ClosesWithoutARefusal(self):
+        self.configure("").write_text(f"includedir {self.folder}/missing\n")
+
+        def closes():
+            try:
+                self.assertEqual(send_token(self.connect(self.cluster), self.ticket()).error, 0)
+            except ConnectionError:
+                return True
+        eventually("the library reads the file again", closes)
+
+    def test_OnlyOneRealm_IsRemoved(self):
+        def ids():
+            for realm, host in (REALM, "localhost"), (TRUSTED, "localhost"), (STRANGE, "strange"):
+                exchange(client := self.connect(self.cluster), self.kerberos.client(f"a@{realm}", host=host))
+                yield dict(client.ok(zk.WHO_AM_I))["sasl"]
+
+        self.kerberos.add_key(f"zookeeper/strange@{STRANGE}", self.kerberos.file)
+        self.configure("", "--zookeeper-kerberos-remove-realm=true")
+        self.assertEqual(list(ids()), ["a", f"a@{TRUSTED}", f"a@{STRANGE}"])
+        self.configure(f"default_realm = {TRUSTED}")
+        self.assertEqual(list(ids()), [f"a@{REALM}", "a", f"a@{STRANGE}"])
+
+    def test_FullQuota_LetsKazooTryAgain(self):
+        add_users(self.cluster)
+        self.cluster.enable()
+        self.configure("", "--max-client-connections=1")
+        first = eventually("a client has the place", lambda: (
+            client := self.log_in(self.cluster, self.digest)).ok(zk.exists("/")) and client)
+        second = KazooClient(self.cluster.endpoints, timeout=30, sasl_options=self.digest.options("kafka"))
+        states = []
+        second.add_listener(states.append)
+        second.start_async()
+        self.addCleanup(second.close)
+        self.addCleanup(second.stop)
+        eventually("the second is sent away", lambda: len(states) > 1)
+        first.disconnect()
+        eventually("it is served", lambda: (call := second.exists_async("/")).wait(1) and call.successful())
+
+    def test_Tls_CarriesLogins_ButNoCertificatePosesAsOne(self):
+        server, own = self.folder / "server.pem", self.folder / "client.pem"
+        for file, name in (server, "IP:127.0.0.1"), (own, "URI:sasl:super"):
+            self.kerberos.run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-noenc", "-subj", f"/O={file.stem}",
+                              "-addext", f"subjectAltName={name}", "-keyout", file, "-out", file)
+        add_users(self.cluster)
+        self.configure("", f"--tls-cert={server}", f"--tls-key={server}", f"--tls-ca={own}", "--tls-mode=optional",
+                       "--peer-tls-mode=off")
+        (tls := ssl.create_default_context(cafile=server)).load_cert_chain(own)
+        for mechanism in self.both:
+            path = self.log_in(self.cluster, mechanism).ok(zk.create("/n", flags=zk.SEQUENTIAL, acl=OWN))
+            with zk.Client(self.member.address, tls=tls) as client:
+                self.assertEqual(errors(client, zk.get_data(path)), [zk.NO_AUTH])
+                self.assertEqual(exchange(client, mechanism.client(mechanism.owner)), 0)
+                client.ok(zk.get_data(path))
 
     def test_TruncatedOrLargeToken_IsRefused(self):
         self.refused("Kerberos reports", self.ticket()[:-1])
@@ -309,6 +382,7 @@ class Logins(Site):
         self.refused("larger than 64 KiB", self.ticket().ljust(64 * 1024 + 1))
 
     def test_NamesOfAnyBytes_AreAuditedAsText(self):
+        self.kerberos.add_key(self.kerberos.service, self.folder / "elsewhere.keytab")
         self.refused("Kerberos reports", self.ticket().replace(b"localhost", b'\xff\n\0"{}\xe2\x80\xf0'))
         self.refused("wrong user name", lambda client: exchange(
             client, self.digest.client("kafka"), lambda token: token.replace(b"kafka", b"\xff\n\0\xf0")))
@@ -340,7 +414,7 @@ class Logins(Site):
             eventually("health --strict fails", lambda: not self.cluster.healthy())
             done = subprocess.run([BIN / "coordd", "--data-dir", self.folder / "unused", mechanism.flag],
                                   capture_output=True, text=True, timeout=60)
-            self.assertEqual(done.returncode, 2)
+            self.assertEqual(done.returncode, 1)
             self.assertIn(message, done.stderr)
             self.assertNotIn("secret", done.stderr + self.member.log())
             mechanism.file.write_bytes(good)
@@ -365,7 +439,8 @@ class Logins(Site):
 
         client = eventually("an early request succeeds", create_early)
         with client.resume() as thief:
-            self.assertRaises(ConnectionError, exchange, thief, self.kerberos.client(self.kerberos.owner))
+            exchange(thief, self.kerberos.client(self.kerberos.owner))
+            self.assertRaises(ConnectionError, thief.call, zk.get_data("/"))
         client.ok(zk.get_data("/early"))
         self.cluster.coordctl("user", "unbind", "kafka", "sasl:kafka")
         self.assertRaises(ConnectionError, client.call, zk.set_data("/early", ""))

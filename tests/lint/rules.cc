@@ -140,7 +140,7 @@ const std::vector<Row>& table() {
 
 // The external package that a header belongs to; nullopt for the standard library.
 std::optional<std::string_view> package_of(std::string_view header) {
-  static constexpr std::array<std::pair<std::string_view, std::string_view>, 26> kPrefixes = {{
+  static constexpr std::array<std::pair<std::string_view, std::string_view>, 29> kPrefixes = {{
       {"capnp/", "capnp"},
       {"kj/", "kj"},
       {"asio", "asio"},

@@ -20,8 +20,9 @@ class Tiers(unittest.TestCase):
     def test_no_case_is_left_out(self):
         for script in ROOT.glob("tests/**/*_test.py"):
             if re.search(r"(?m)^ *@(slow|timing)\b", source := script.read_text()):
-                calls = re.findall(rf"coord_python_test\(\S+\s+{script.name}([^)]*)",
-                                   script.with_name("CMakeLists.txt").read_text())
+                folder = next(each for each in script.parents if (each / "CMakeLists.txt").exists())
+                calls = re.findall(rf"coord_python_test\(\S+\s+{script.relative_to(folder)}([^)]*)",
+                                   (folder / "CMakeLists.txt").read_text())
                 with self.subTest(str(script)):
                     self.assertEqual({"first" if "FIRST_TIER" in call else "timing" if "TIMING" in call else "slow"
                                       for call in calls}, tiers_of(source))

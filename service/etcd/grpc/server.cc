@@ -8,7 +8,6 @@
 #include <optional>
 #include <utility>
 
-#include "schema/rpc/sync.h"
 #include "service/etcd/grpc/grpc_call.h"
 #include "service/etcd/grpc/grpc_load.h"
 #include "service/etcd/grpc/http2_session.h"
@@ -176,7 +175,7 @@ class Server::Impl {
     kj::TimePoint leader_seen = shared_.timer().now();
     while (true) {
       if (shared_.endpoint.has_leader()) load_.is_starting = false;
-      co_await rpc::tick(shared_.timer(), kLeaderCheckInterval);
+      co_await shared_.timer().afterDelay(kLeaderCheckInterval);
       if (shared_.endpoint.has_leader()) leader_seen = shared_.timer().now();
       if (shared_.timer().now() - leader_seen < kNoLeaderTime) continue;
       // Calls are destroyed only from inside their sessions, so this loop may end them.

@@ -29,4 +29,5 @@ foreach(library raft_core raft_node raft_storage raft_transport schema_rpc servi
   target_sources(coordd PRIVATE $<TARGET_OBJECTS:${library}>)
 endforeach()
 coord_fast_malloc(coordd)
+target_link_options(coordd PRIVATE LINKER:--gc-sections)
 target_link_libraries(coordd PRIVATE service_server)

@@ -166,6 +166,8 @@ class FullMember(Case):
                 async with asyncio.timeout(PROMPT_S):
                     wire = await self.reconnect(wire)
                     await wire.renew(lease)
+                if protocol == "zookeeper":  # a ping overtakes the login, which would then displace the next connection
+                    await wire.call(wire.encode(operation, self.PLAN, 0))
                 with self.assertRaises(OSError, msg=operation):  # a refusal, a disconnection or a timeout
                     async with asyncio.timeout(PROMPT_S):
                         serves_holder = protocol in ("native", "zookeeper")

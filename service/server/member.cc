@@ -510,7 +510,8 @@ ApiOptions Member::api_options() const {
   options.jwt_audience = config_.jwt_audience;
   options.sasl = config_.sasl;
   // The library's default is in /var/tmp, which systemd's PrivateTmp empties at each restart.
-  options.sasl.replay_cache = config_.data_dir / "kerberos.replays";
+  options.sasl.replay_cache =
+      membership_.directory().anchored(config_.data_dir / "kerberos.replays");
   options.password_cost = config_.password_cost;
   options.audit_log = membership_.directory().anchored(config_.audit_log);
   options.leader_priority = config_.leader_priority;

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "schema/rpc/sync.h"
+
 namespace coord::service {
 
 namespace {
@@ -32,7 +34,7 @@ void DigestChecker::set_others(const std::vector<MemberId>& others) {
 
 rpc::Task<void> DigestChecker::poll(MemberId other) {
   while (true) {
-    co_await timer_.afterDelay(interval());
+    co_await rpc::tick(timer_, interval());
     auto service = service_(other);
     KJ_IF_MAYBE (capability, service) {
       // A peer that is down, or too old to have digests, is ignored.

@@ -5,6 +5,7 @@
 #include <utility>
 #include <variant>
 
+#include "schema/rpc/sync.h"
 #include "service/replica/commands.h"
 
 namespace coord::service {
@@ -81,7 +82,7 @@ rpc::Task<Result<CommandResults>> DeleteFinisher::commit_batch(Unfinished remova
 rpc::Task<void> DeleteFinisher::run() {
   std::map<std::uint64_t, Index> seen;
   while (true) {
-    co_await clock_.timer.afterDelay(kInterval.count() * kj::MILLISECONDS);
+    co_await rpc::tick(clock_.timer, to_kj(kInterval));
     std::map<std::uint64_t, Index> now;
     for (const State::Removing& removing : state_.removals()) {
       const std::uint64_t number = removing.removal.number;

@@ -261,8 +261,9 @@ class Group:
     def coordctl(self, *arguments: str, stdin: str = "", check: bool = True,
                  environment: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[str]:
         command = [str(self.binaries / "coordctl"), "--endpoints", self.endpoints, *self.ctl_flags, *arguments]
+        patience = {"COORDCTL_TIMEOUT": "25s"} if SANITIZED and check else {}
         done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=120,
-                              env={**ENVIRONMENT, **(environment or {})})
+                              env={**ENVIRONMENT, **patience, **(environment or {})})
         if check and done.returncode != 0:
             raise AssertionError(f"coordctl {' '.join(arguments)}: exit code {done.returncode}: {done.stderr}")
         return done

@@ -1,6 +1,7 @@
 // Malformed input on both ports: members must keep serving, with bounded memory.
 #include <gtest/gtest.h>
 
+#include <cstdlib>
 #include <memory>
 #include <random>
 
@@ -14,11 +15,13 @@ namespace {
 class Hostile : public testing::Test {
  protected:
   void expect_serving() {
+    // Thousands of connections may still be ahead in the listen queue.
+    const std::string timeout = std::getenv("COORD_TEST_SANITIZED") != nullptr ? "25s" : "5s";
     for (int member = 0; member < cluster_.size(); ++member) {
       EXPECT_TRUE(cluster_.process(member).running()) << cluster_.log(member);
       EXPECT_EQ(cluster_
-                    .ctl({"--endpoints", cluster_.endpoint(member), "put", "after",
-                          cluster_.name(member)})
+                    .ctl({"--endpoints", cluster_.endpoint(member), "--timeout", timeout, "put",
+                          "after", cluster_.name(member)})
                     .exit_code,
                 0)
           << cluster_.log(member);

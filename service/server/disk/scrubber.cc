@@ -15,7 +15,8 @@ void Scrubber::poll(Instant now) {
   // Appends wait for the log's step, so it is small.
   constexpr std::size_t kLogStepBytes = 64 * limits::kKiB;
   if (stepping_ || now < next_step_at_) return;
-  next_step_at_ = now + seconds(1);
+  // Polls come on a tick, so the one that is a second after this may be slightly less late.
+  next_step_at_ = std::chrono::floor<seconds>(now) + seconds(1);
   stepping_ = true;
   // A failed read of the log always stops the member.
   deps_.log.scrub(interval_ > milliseconds(0) && others_have_quorum() ? kLogStepBytes : 0);

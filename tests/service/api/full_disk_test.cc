@@ -107,6 +107,20 @@ TEST_F(FullDisk, LargeDelete_IsAccepted) {
   EXPECT_EQ(del("k"), kDone);
 }
 
+TEST_F(FullDisk, DeleteOfManyKeys_WaitsForRoom_ButOneOfFewDoesNot) {
+  TestMember& leader = cluster_.leader();
+  for (int i = 0; i < 8; ++i) ASSERT_EQ(put("history", std::string(1'000'000, 'v')), kDone);
+  for (std::size_t i = 0; i < DeleteFinisher::kManyKeys; ++i)
+    ASSERT_EQ(put("k/" + std::to_string(i)), kDone);
+  leader.space_status = full();
+  leader.applier().limit_deletes(full().delete_bytes_max);
+  ASSERT_FALSE(leader.api().finisher.has_room());
+  const auto response =
+      cluster_.wait(send_writes(leader.kv(), {commands::erase(commands::prefix("k/"))}, 200));
+  EXPECT_EQ(static_cast<ErrorCode>(response.getFailure().getCode()), ErrorCode::kOverloaded);
+  EXPECT_EQ(del("k/0"), kDone);
+}
+
 TEST_F(FullDisk, Deletes_Wait_WhileHistoryIsCompacted) {
   SpaceStatus& space_status = cluster_.leader().space_status;
   space_status = full();

@@ -30,8 +30,9 @@ struct Renewals {
 
 // Decides by this member's rules, and renews the allowed leases by `renew`, which answers the call.
 // A denied renewal keeps its place with id 0, which no lease has.
-template <class Renew>
-rpc::Task<Status> renew_allowed(Context& api, RenewCall call, Renewals renewals, Renew renew) {
+// g++ 14 crashes if the frame holds a pointer to `renew`, whose type has internal linkage.
+template <auto renew>
+rpc::Task<Status> renew_allowed(Context& api, RenewCall call, Renewals renewals) {
   const Caller& caller = *renewals.caller;
   // P9: a leader has applied every acknowledged revocation, and the commit proves that it led.
   if (caller.kind == Caller::Kind::kClient && !api.gate.is_certainly_off() &&
@@ -110,13 +111,13 @@ rpc::Task<Status> forward_renewals(Context& api, RenewCall call, const Renewals&
   const Status status = co_await relay_renewals<Rights::kUndecided>(api, call, renewals);
   if (!status.ok() || call.getResults().getResults().size() > 0) co_return status;
   // The leader is too old to decide.
-  auto deciding = renew_allowed(api, call, renewals, relay_renewals<Rights::kDecided>);
+  auto deciding = renew_allowed<relay_renewals<Rights::kDecided>>(api, call, renewals);
   co_return co_await std::move(deciding);
 }
 
 rpc::Task<Status> renew_on_leader(Context& api, RenewCall call, const Renewals& renewals,
                                   Forwarding forwarding) {
-  auto local = [&] { return renew_allowed(api, call, renewals, commit_renewals); };
+  auto local = [&] { return renew_allowed<commit_renewals>(api, call, renewals); };
   auto remote = [&](const schema::Forward::Client&) {
     return forward_renewals(api, call, renewals);
   };

@@ -227,8 +227,8 @@ void note_after_deletion(Context& context, const DeleteArguments& arguments,
     const auto left = count_keys(context.client(), range_of(arguments), {.revision = before});
     context.out().note(fmt::format(
         "to read the deleted keys: coordctl get {} --prefix {}", shell_word(arguments.key),
-        left && *left < result.deleted ? "--at TIME, with a time before this command"
-                                       : fmt::format("--rev {}", before)));
+        !left || *left < result.deleted ? "--at TIME, with a time before this command"
+                                        : fmt::format("--rev {}", before)));
   } else if (!arguments.prefix && result.deleted == 0) {
     const std::string hint = prefix_hint(context.client(), "del", arguments.key);
     if (!hint.empty()) {

@@ -71,8 +71,7 @@ class Site(unittest.TestCase):
     @contextmanager
     def java(self, mechanism):
         """A function that sends a line to Clients.java, and returns its answer."""
-        command = ["java", *QUICK_JVM, "-Dorg.slf4j.simpleLogger.defaultLogLevel=off", *mechanism.jvm_flags,
-                   "-Dzookeeper.kerberos.minReLoginTimeMs=1000",  # for clients after 3.8.0
+        command = ["java", *QUICK_JVM, "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", *mechanism.jvm_flags,
                    "-cp", ":".join(LIBRARIES), Path(__file__).with_name("Clients.java")]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
             def ask(*words):
@@ -140,7 +139,8 @@ class Clients(Site):
 
 class Leader(Site):
     def test_Curator_KeepsLeading(self):
-        ticket_seconds = 8
+        # Java's client replaces a ticket of under a minute at once, in a race with its own login.
+        ticket_seconds = 70
         self.kerberos.administer(REALM, "modprinc", "-maxlife", f"{ticket_seconds}s", self.kerberos.owner)
         add_users(cluster := self.coord(size=3))
         cluster.enable()

@@ -87,6 +87,18 @@ TEST_F(FleetTest, StickyBalancer_IsDialledEverMoreRarely) {
   EXPECT_LE(accepted(), 10u);
 }
 
+TEST_F(FleetTest, HolderWithoutASpare_RedialsQuickly_WhenItsMemberHangs) {
+  use_balancer();
+  sticky = true;
+  const Lock held = hold();
+  member(0).stopped = true;
+  cluster.elect(1);
+  const std::size_t before = accepted();
+  ASSERT_TRUE(pass_until([&] { return accepted() >= before + 5; }));
+  sticky = false;
+  EXPECT_FALSE(pass_until([&] { return held.session().remaining() < seconds(2); }, seconds(15)));
+}
+
 TEST_F(FleetTest, Balancer_IsNotDialledThroughoutAnElection) {
   use_balancer();
   ASSERT_TRUE(put("a", "1").ok());

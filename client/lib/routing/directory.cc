@@ -324,6 +324,11 @@ void Directory::set_aside(const std::shared_ptr<Connection>& connection) {
 
 void Directory::connect_if_alone() {
   if (reached() == 0) {
+    // Redials that found no spare connection must not slow down those that a session depends on.
+    for (const auto& each : endpoints_) {
+      each->redial_backoff.reset();
+      each->next_redial = {};
+    }
     urgent_ = wanted_ = true;
     connect_next();
   }

@@ -99,6 +99,24 @@ TEST_F(FleetTest, HolderWithoutASpare_RedialsQuickly_WhenItsMemberHangs) {
   EXPECT_FALSE(pass_until([&] { return held.session().remaining() < seconds(2); }, seconds(15)));
 }
 
+TEST_F(FleetTest, DistantHolderWithoutASpare_FinishesItsLogin_WhenItsMemberHangs) {
+  use_balancer();
+  sticky = true;
+  options.session_ttl = seconds(20);
+  cluster.on(kLogin).always = Fault{.response_delay = milliseconds(600)};
+  const Lock held = hold();
+  pass(seconds(20));
+  member(0).stopped = true;
+  cluster.elect(1);
+  const std::size_t before = accepted();
+  ASSERT_TRUE(pass_until([&] { return accepted() > before; }));
+  sticky = false;
+  ASSERT_TRUE(pass_until([&] { return member(1).connections > 0; }));
+  const std::size_t reached = accepted();
+  pass(milliseconds(700));
+  EXPECT_EQ(accepted(), reached);
+}
+
 TEST_F(FleetTest, Balancer_IsNotDialledThroughoutAnElection) {
   use_balancer();
   ASSERT_TRUE(put("a", "1").ok());

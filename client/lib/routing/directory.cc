@@ -11,6 +11,8 @@ constexpr Duration kStagger = milliseconds(30);
 // The same for a client with a session, for each pending attempt. Its whole fleet may be dialling,
 // and one connection is enough to renew. A tenth of the TTL, if that is less.
 constexpr Duration kSessionStaggerMax = seconds(1);
+// Quick redials replace each other before a slower handshake and login can finish.
+constexpr Duration kNearConnectMax = milliseconds(250);
 // How long a connection that has failed to log in again stays open for the calls in flight.
 constexpr Duration kDrainTime = seconds(1);
 constexpr Duration kReconnectDelay = milliseconds(20);
@@ -228,6 +230,8 @@ rpc::Task<void> Directory::connect_to(Endpoint& endpoint) {
 
 void Directory::connected(Endpoint& endpoint, std::shared_ptr<Connection> connection) {
   const bool is_first_attempt = endpoint.successes + endpoint.failures == 0;
+  if (endpoint.connecting && endpoint.withdrawn == nullptr)
+    endpoint.is_near = environment_.clock() < endpoint.connecting_since + kNearConnectMax;
   endpoint.connecting = false;
   ++endpoint.successes;
   for (kj::Canceler& attempt : endpoint.attempts) attempt.cancel("another attempt has succeeded");
@@ -326,6 +330,7 @@ void Directory::connect_if_alone() {
   if (reached() == 0) {
     // Redials that found no spare connection must not slow down those that a session depends on.
     for (const auto& each : endpoints_) {
+      if (!each->is_near) continue;
       each->redial_backoff.reset();
       each->next_redial = {};
     }

@@ -150,6 +150,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
     bool unusable = false;
     // Counts the successful attempts, so that one that a redial has overtaken can be ignored.
     unsigned successes = 0;
+    bool is_near = false;  // the last new connection was made quickly
     Instant next_redial{};
     Backoff redial_backoff{milliseconds(100), seconds(2)};
     // Between attempts in the background that cost a handshake and gave no spare connection.

@@ -99,6 +99,19 @@ TEST_F(FleetTest, HolderWithoutASpare_RedialsQuickly_WhenItsMemberHangs) {
   EXPECT_FALSE(pass_until([&] { return held.session().remaining() < seconds(2); }, seconds(15)));
 }
 
+TEST_F(FleetTest, HolderWithoutASpare_RedialsQuickly_ThoughItsFirstLoginStalled) {
+  use_balancer();
+  sticky = true;
+  cluster.on(kLogin).next = {Fault{.response_delay = seconds(3)}};
+  const Lock held = hold();
+  member(0).stopped = true;
+  cluster.elect(1);
+  const std::size_t before = accepted();
+  ASSERT_TRUE(pass_until([&] { return accepted() > before; }));
+  pass(seconds(1));
+  EXPECT_GE(accepted(), before + 3);
+}
+
 TEST_F(FleetTest, DistantHolderWithoutASpare_FinishesItsLogin_WhenItsMemberHangs) {
   use_balancer();
   sticky = true;

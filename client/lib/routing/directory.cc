@@ -11,8 +11,6 @@ constexpr Duration kStagger = milliseconds(30);
 // The same for a client with a session, for each pending attempt. Its whole fleet may be dialling,
 // and one connection is enough to renew. A tenth of the TTL, if that is less.
 constexpr Duration kSessionStaggerMax = seconds(1);
-// Quick redials replace each other before a slower handshake and login can finish.
-constexpr Duration kNearConnectMax = milliseconds(250);
 // How long a connection that has failed to log in again stays open for the calls in flight.
 constexpr Duration kDrainTime = seconds(1);
 constexpr Duration kReconnectDelay = milliseconds(20);
@@ -230,8 +228,6 @@ rpc::Task<void> Directory::connect_to(Endpoint& endpoint) {
 
 void Directory::connected(Endpoint& endpoint, std::shared_ptr<Connection> connection) {
   const bool is_first_attempt = endpoint.successes + endpoint.failures == 0;
-  if (endpoint.connecting && endpoint.withdrawn == nullptr)
-    endpoint.is_near = environment_.clock() < endpoint.connecting_since + kNearConnectMax;
   endpoint.connecting = false;
   ++endpoint.successes;
   for (kj::Canceler& attempt : endpoint.attempts) attempt.cancel("another attempt has succeeded");

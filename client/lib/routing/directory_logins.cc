@@ -11,13 +11,17 @@ namespace {
 constexpr Duration kTlsRetryDelay = seconds(1);
 // Bounds a delay that a member asks for.
 constexpr Duration kLoginRetryDelayMax = seconds(60);
+// Quick redials replace each other before a slower handshake and login can finish.
+constexpr Duration kNearConnectMax = milliseconds(250);
 
 }  // namespace
 
 rpc::Task<Result<std::shared_ptr<Connection>>> Directory::open(
     std::string address, std::string& pending_step, std::shared_ptr<Connection> connection) {
+  const Instant began = environment_.clock();
+  const bool is_new = connection == nullptr;
   try {
-    if (connection == nullptr) {
+    if (is_new) {
       auto dialled = co_await dialer_.dial(address, pending_step);
       if (!dialled.ok()) co_return dialled;
       connection = std::move(dialled).value();
@@ -31,7 +35,11 @@ rpc::Task<Result<std::shared_ptr<Connection>>> Directory::open(
         (shortest_ttl_ > Duration(0) || renewals_.use_count() > 1) && !any_names_leader(address);
     const Status status = co_await logins_.log_in(*connection);
     connection->require_open();
-    if (status.ok()) co_return connection;
+    if (status.ok()) {
+      if (Endpoint* endpoint = find(address); endpoint != nullptr && is_new)
+        endpoint->is_near = environment_.clock() < began + kNearConnectMax;
+      co_return connection;
+    }
     Error error = status.error();
     // These concern one member, and its message does not say which.
     if (error.code == ErrorCode::kOverloaded || error.code == ErrorCode::kTls) {

@@ -176,7 +176,7 @@ class Expiry(unittest.TestCase):
             return result["ops_s"]
 
         for keys in 1000, 10**12:  # the counters exist, or each increment creates one
-            ratio = statistics.median(rate("increment-ttl", keys) / rate("increment", keys) for _ in range(3))
+            ratio = statistics.median(rate("increment-ttl", keys) / rate("increment", keys) for _ in range(7))
             print(f"{keys} keys: {ratio:.2f} of the plain rate")
             self.assertGreaterEqual(ratio, 0.7)
 

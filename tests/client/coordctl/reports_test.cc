@@ -53,6 +53,16 @@ TEST_F(CoordctlReports, Outcome_IsNotApplied_WhenEveryAttemptIsRefused) {
   }
 }
 
+TEST_F(CoordctlReports, DelOfAPrefix_SuggestsNoRevision_WhenItCannotCountTheKeysThere) {
+  ASSERT_EQ(ctl("put d/1 one").exit_code, 0);
+  cluster_.with([](Cluster& cluster) {
+    cluster.on(capnp::typeId<schema::Kv::ReadParams>()).always = refuse(ErrorCode::kCompacted);
+  });
+  const RunResult deleted = ctl("del d/ --prefix");
+  EXPECT_EQ(deleted.exit_code, 0) << deleted.err;
+  EXPECT_THAT(deleted.err, HasSubstr("coordctl get d/ --prefix --at TIME"));
+}
+
 TEST_F(CoordctlReports, TransferToAnEmptyName_IsAUsageError) {
   EXPECT_EQ(ctl("leader transfer \"\"").exit_code, 2);
   cluster_.with([](Cluster& cluster) { EXPECT_TRUE(cluster.server(0).node().confirmed_leader()); });

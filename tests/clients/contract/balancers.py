@@ -3,6 +3,7 @@
 Each client has an address and a rotation of its own. With TLS, the balancer terminates it.
 """
 
+import contextlib
 import os
 import shutil
 import socket
@@ -34,6 +35,9 @@ class Balancer:
             self.process.wait()
         (self.directory / "balancer.conf").write_text("\n".join(self.configuration(failing)) + "\n")
         self.process = subprocess.Popen(self.command(), cwd=self.directory, start_new_session=True)
+        # A handshake for each request can need half a processor. With less, the retries keep the balancer overloaded.
+        with contextlib.suppress(OSError):  # it needs root, and a kernel that divides the processors by session
+            Path(f"/proc/{self.process.pid}/autogroup").write_text("-10")
         for host in FRONTS.values():
             eventually("the balancer listens", lambda: socket.create_connection((host, PORT))).close()
 

@@ -36,7 +36,8 @@ class Balancer:
         (self.directory / "balancer.conf").write_text("\n".join(self.configuration(failing)) + "\n")
         self.process = subprocess.Popen(self.command(), cwd=self.directory, start_new_session=True)
         # A handshake for each request can need half a processor. With less, the retries keep the balancer overloaded.
-        with contextlib.suppress(OSError):  # it needs root, and a kernel that divides the processors by session
+        with contextlib.suppress(OSError):  # it needs root; Linux may divide the processors by session first
+            os.setpriority(os.PRIO_PROCESS, self.process.pid, -20)
             Path(f"/proc/{self.process.pid}/autogroup").write_text("-10")
         for host in FRONTS.values():
             eventually("the balancer listens", lambda: socket.create_connection((host, PORT))).close()

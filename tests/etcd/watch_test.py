@@ -48,9 +48,12 @@ class Stream:
     def cancel(self, watch_id: int) -> None:
         self.requests.put(etcdrpc.WatchRequest(cancel_request={"watch_id": watch_id}).SerializeToString())
 
-    def read(self, count: int = 1) -> None:
+    def read(self, count: int = 1, *, events: int = 0) -> None:
+        """Joins responses until they have so many `events`, because a slow member sends a history in pieces."""
         for _ in range(count):
             response = next(self.responses)
+            while len(response.events) < events:
+                response.MergeFrom(next(self.responses))
             for field in ("cluster_id", "member_id", "raft_term"):
                 response.header.ClearField(field)
             self.transcript.append(str(response))
@@ -79,11 +82,13 @@ def history_and_filters(s: Stream) -> None:
     s.delete(b"old")
     s.put(b"old")
     s.put(b"other")
-    for filters in ([], ["NOPUT"], ["NODELETE"]):
+    for filters, events in ([], 3), (["NOPUT"], 1), (["NODELETE"], 2):
         s.create(b"old", start_revision=first, filters=filters)
-        s.read(2)
+        s.read()
+        s.read(events=events)
     s.create(b"", range_end=b"\0", start_revision=first, prev_kv=True)
-    s.read(2)
+    s.read()
+    s.read(events=4)
 
 
 def ids_and_refusals(s: Stream) -> None:

@@ -7,7 +7,9 @@ import tempfile
 import unittest
 from pathlib import Path
 
+import raw_client as zk
 from harness import ENVIRONMENT, Member, eventually
+from sasl.mechanisms import Digest, exchange
 
 USER = 12345  # in no passwd file
 NAMES = {f"n{number}": f"n{number}.coord.test" for number in (1, 2, 3)}
@@ -55,15 +57,19 @@ class Hosts(unittest.TestCase):
         self.assertEqual(done.returncode, 0, done.stderr)
         return done.stdout
 
+    def start(self, member, *flags):
+        member.wrapper, member.binaries, member.data = self.inside, Path("/usr/local/bin"), Path(member.name)
+        member.start(*flags)
+        self.addCleanup(member.kill)
+
     def elect_and_lock(self):
         self.ok("cert", "init", "pki")
         self.ok("cert", "issue", "pki", "--member", ",".join(map("=".join, NAMES.items())))
         members = [Member(name, self.root / "home", host) for name, host in NAMES.items()]
+        peers = ",".join(f"{each.name}={each.peer_address}" for each in members)
         for member in members:
-            member.wrapper, member.binaries, member.data = self.inside, Path("/usr/local/bin"), Path(member.name)
-            member.start("--initial-cluster", ",".join(f"{each.name}={each.peer_address}" for each in members), OWN_CA,
-                         f"--tls-cert=pki/{member.name}.crt", f"--tls-key=pki/{member.name}.key")
-            self.addCleanup(member.kill)
+            self.start(member, "--initial-cluster", peers, OWN_CA, f"--tls-cert=pki/{member.name}.crt",
+                       f"--tls-key=pki/{member.name}.key")
 
         def healthy():
             for member in members:
@@ -117,6 +123,16 @@ class Hosts(unittest.TestCase):
                               capture_output=True, text=True, timeout=60)
         self.assertEqual(done.returncode, 1)
         self.assertIn("install the Debian package coord-server", done.stderr)
+
+    def test_digest_md5_needs_no_library_of_the_host(self):
+        self.install()
+        digest, member = Digest(self.root / "home"), Member("n1", self.root / "home")
+        self.start(member, f"--zookeeper-jaas-file={digest.file.name}")
+        with eventually("a session begins", lambda: zk.Client(member.address)) as client:
+            self.assertEqual(exchange(client, digest.client("kafka")), 0)
+            self.assertEqual(dict(client.ok(zk.WHO_AM_I))["sasl"], "kafka")
+        with zk.Client(member.address) as client:
+            self.assertEqual(exchange(client, digest.client("kafka", password="guess")), zk.AUTH_FAILED)
 
     def test_times_are_read_in_the_local_zone(self):
         self.install()

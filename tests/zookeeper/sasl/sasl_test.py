@@ -249,9 +249,15 @@ class Logins(Site):
         self.refused("wrong user name or password", self.digest.client("nobody", password=""))
         began = time.monotonic()
         for number in range(6):
-            self.refused("wrong user name or password", self.digest.client("kafka", password=f"guess{number}"))
+            self.refused("wrong user name or password", self.digest.client("kafka", password=f"guess{number % 2}"))
         self.log_in(self.cluster, self.digest)
         self.assertGreater(time.monotonic() - began, 3.9)  # five at once, and then one in 2 s
+
+    def test_BadTickets_AreThrottled(self):
+        truncated, began = self.ticket()[:-1], time.monotonic()
+        for _ in range(7):
+            self.refused("Kerberos reports", truncated)
+        self.assertGreater(time.monotonic() - began, 3.9)
 
     def test_RightLogins_AreNotThrottled_ButAudited(self):
         add_users(self.cluster)

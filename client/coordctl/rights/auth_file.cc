@@ -127,18 +127,16 @@ class ClusterRights final {
     constexpr std::size_t kCallsMax = 128;
     std::mutex mutex;
     std::vector<PlanStep> left(steps.rbegin(), steps.rend());
-    std::size_t calls = 0;
-    const auto work = [&] {
+    const auto work = [&](bool is_alone) {
       std::unique_lock lock(mutex);
       while (status_ && !left.empty()) {
         PlanStep step = std::move(left.back());
         left.pop_back();
-        ++calls;
         lock.unlock();
         const Result<AuthChanged> changed = call(stage, step);
         lock.lock();
         // Under a quota on the rate, this thread leaves its step to the others.
-        if (--calls > 0 && !changed && changed.error().code == ErrorCode::kOverloaded &&
+        if (!is_alone && !changed && changed.error().code == ErrorCode::kOverloaded &&
             changed.error().outcome == Outcome::kNotApplied) {
           return left.push_back(std::move(step));
         }
@@ -147,11 +145,16 @@ class ClusterRights final {
     };
     std::vector<std::jthread> threads;
     try {
-      while (threads.size() + 1 < std::min(steps.size(), kCallsMax)) threads.emplace_back(work);
+      while (threads.size() + 1 < std::min(steps.size(), kCallsMax)) {
+        threads.emplace_back(work, /*is_alone=*/false);
+      }
     } catch (const std::system_error&) {
       // Under a limit on threads, the stage only takes longer.
     }
-    work();
+    work(/*is_alone=*/threads.empty());
+    // All threads may have given up at once, so join them and finish without competition.
+    threads.clear();
+    work(/*is_alone=*/true);
   }
 
   Result<AuthChanged> call(Stage stage, const PlanStep& step) {

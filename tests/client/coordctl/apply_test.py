@@ -121,6 +121,15 @@ class Apply(unittest.TestCase):
         self.apply(json.dumps({"users": {f"u{n}": {} for n in range(150)}}))
 
     @slow
+    def test_calls_that_all_time_out_under_a_rate_quota_are_repeated(self):
+        self.serve()
+        self.ctl("config", "set", "max-client-rate", "1")
+        self.cluster.ctl_flags = ["--timeout=4700ms"]  # ends between two admissions, so no thread begins another call
+        users = {f"u{n}": {} for n in range(8)}
+        self.apply(text := json.dumps({"users": users | {"root": {"roles": "admin"}}}))
+        self.expect_match(text)
+
+    @slow
     def test_killed_run_is_finished_by_the_next(self):
         self.serve()
         self.apply(teams(100))

@@ -205,7 +205,9 @@ class ClusterRights final {
 void note_likely_mistakes(const Printer& out, const Rights& rights) {
   for (const auto& [name, user] : rights.users) {
     for (const std::string& identity : user.identities) {
-      if (identity.find('*') != std::string::npos)
+      const bool covers_hosts =
+          identity.starts_with(kSaslIdentityPrefix) && split_principal(identity).host == "/*";
+      if (std::ranges::count(identity, '*') > (covers_hosts ? 1 : 0))
         out.note(
             fmt::format("the identity {} is matched exactly: * is no pattern", brief(identity)));
     }

@@ -76,6 +76,14 @@ class Apply(unittest.TestCase):
         self.apply(successor, "--prune", user="ann")
         self.assertEqual(self.ctl("auth", "export", user="ann"), successor)
 
+    def test_star_is_noted_unless_it_is_a_principals_host(self):
+        self.serve()
+        exact = ["spiffe://example.org/*", "urn:a/*", "sasl:*", "sasl:a/*.org@R", "sasl:*/*@R", "sasl:a/*@*"]
+        for identity in *exact, "sasl:a/*@R", "sasl:a/*", "sasl:a/host@R":
+            done = self.cluster.coordctl("auth", "apply", "-", "--dry-run", environment=self.login,
+                                         stdin=json.dumps({"users": {"a": {"identities": identity}}}))
+            self.assertEqual("* is no pattern" in done.stderr, identity in exact, identity)
+
     def test_refused_file_changes_nothing(self):
         self.serve(1, *AS_UPGRADED)
         before = self.ctl("auth", "export")

@@ -96,6 +96,16 @@ class Deadlines {
             .kill_at = std::min(exclusive_until_, grace_until_),
             .awaits_all = options_.failure_ends_descendants && !lost};
   }
+  // How long to wait before the watchdog gets the next schedule(). A renewal wakes no thread here,
+  // so the interval shrinks towards a deadline. The watchdog can miss one only in the last 20 ms.
+  milliseconds poll_timeout() const {
+    nanoseconds timeout = options_.notice;
+    for (const std::int64_t deadline : {exclusive_until_ - ns(options_.notice), exclusive_until_}) {
+      const nanoseconds left(deadline - Watchdog::now());
+      if (left.count() > 0) timeout = std::min(timeout, left);
+    }
+    return std::max(std::chrono::floor<milliseconds>(timeout / 2), milliseconds(20));
+  }
   void start_grace() {
     grace_until_ = std::min(grace_until_, Watchdog::now() + ns(options_.grace));
   }
@@ -312,10 +322,9 @@ class RunningChild {
     }
   }
 
-  // How long to wait for a signal before passing new deadlines to the watchdog.
   std::optional<milliseconds> poll_timeout() const {
     if (!options_.remaining) return std::nullopt;
-    return std::max(options_.notice / 2, milliseconds(20));
+    return deadlines_.poll_timeout();
   }
 
   // Handles a job-control stop of the command.
@@ -498,7 +507,9 @@ void Children::kill_all() {
 
 std::optional<milliseconds> Children::poll_timeout() const {
   if (children_.empty()) return std::nullopt;
-  return std::max(children_.front().options.notice / 2, milliseconds(20));
+  milliseconds timeout = milliseconds::max();
+  for (const Child& child : children_) timeout = std::min(timeout, child.deadlines.poll_timeout());
+  return timeout;
 }
 
 void Children::signal_commands(int signal) const {

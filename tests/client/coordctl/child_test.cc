@@ -293,6 +293,45 @@ TEST_F(Child, Command_KeepsRunning_WhenTheDeadlineIsExtended) {
   EXPECT_EQ(result->exit_code, 7);
 }
 
+// A ChildOptions::remaining that runs out after `end`, but for a renewal after `renewal`.
+std::function<milliseconds()> renewed_after(milliseconds renewal, milliseconds end) {
+  return [=, start = std::chrono::steady_clock::now()] {
+    const auto age = std::chrono::ceil<milliseconds>(std::chrono::steady_clock::now() - start);
+    return age < renewal ? end - age : end;
+  };
+}
+
+TEST_F(Child, Command_GetsNoSigterm_WhenTheDeadlineIsExtendedLate) {
+  const Result<ChildResult> result =
+      run_child(signals_, {.command = {"/bin/sh", "-c", "sleep 2.2; exit 7"},
+                           .remaining = renewed_after(milliseconds(500), milliseconds(5'900)),
+                           .notice = seconds(4)});
+  ASSERT_TRUE(result.ok());
+  EXPECT_FALSE(result->lost);
+  EXPECT_EQ(result->exit_code, 7);
+}
+
+TEST_F(Child, HandOver_GetsNoSigkill_WhenTheDeadlineIsExtendedLate) {
+  std::vector<int> codes;
+  const auto done = [&](const Result<ChildResult>& child) { codes.push_back(child->exit_code); };
+  Children children(signals_);
+  // The first command's deadline is far away.
+  children.start(
+      {.command = {"sleep", "6.2"}, .remaining = [] { return seconds(60); }, .notice = seconds(4)},
+      done);
+  children.start(
+      {.command = {"/bin/sh", "-c", "trap '' TERM; echo 1 end > " + path("ready") + "; sleep 6.2"},
+       .lost = lost_.get_token(),
+       .grace = seconds(60),
+       .remaining = renewed_after(milliseconds(4'600), milliseconds(5'900)),
+       .notice = seconds(4)},
+      done);
+  ASSERT_TRUE(test::eventually([&] { return number_in("ready") != 0; }));
+  lost_.request_stop();
+  for (; codes.size() < 2; children.supervise()) signals_.wait(children.poll_timeout());
+  EXPECT_EQ(codes, std::vector({0, 0}));
+}
+
 // A command that ignores SIGTERM and its parent's death, and has a child of its own.
 std::string stubborn(const std::string& file) {
   return "trap '' TERM; sleep 1000 & echo $$ end > " + file + "; while :; do sleep 1; done";

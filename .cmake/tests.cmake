@@ -6,12 +6,13 @@ add_custom_target(first_tier)
 add_dependencies(first_tier coordd coordctl)
 
 # coord_test(NAME SOURCES a.cc ... DEPS lib ... LABELS unit|property|sim|integration|threads|slow ...
-#            [TIMEOUT seconds] [SLOW regex ...] [TIMING regex ...] [OPTIMIZED])
+#            [TIMEOUT seconds] [SLOW regex ...] [ALONE regex ...] [TIMING regex ...] [OPTIMIZED])
 # One GoogleTest program, usually for a whole folder. Each of its tests is registered with ctest by name.
 # SLOW: the tests whose names match get the label `slow`.
+# ALONE: the same, and they run alone, because they need the processors. Unlike TIMING, sanitized runs have them.
 # TIMING: the tests whose names match measure time, so they get the label `timing` and run alone.
 function(coord_test name)
-  cmake_parse_arguments(arg "OPTIMIZED" "TIMEOUT" "SOURCES;DEPS;LABELS;SLOW;TIMING" ${ARGN})
+  cmake_parse_arguments(arg "OPTIMIZED" "TIMEOUT" "SOURCES;DEPS;LABELS;SLOW;ALONE;TIMING" ${ARGN})
   add_executable(${name} ${arg_SOURCES})
   target_link_libraries(${name} PRIVATE ${arg_DEPS} GTest::gtest_main GTest::gmock rapidcheck
                                         rapidcheck_gtest)

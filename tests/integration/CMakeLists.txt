@@ -17,6 +17,7 @@ coord_test(integration_test
                    membership/membership_test.cc membership/partition_test.cc disk/slow_disk_test.cc
                    services_test.cc membership/start_test.cc disk/upgrade_test.cc
            DEPS integration_load LABELS integration slow
+           ALONE ^Hostile.TwentyThousand ^Hostile.AValidExchange
            TIMING ^BusyPoll ^LargeRequests ^SlowDisk Partition Membership.*Writes WithinASecond
                   HolderKeepsItsLock)
 add_dependencies(integration_test coordd coordctl coord-bench cas_counter slow_disk)

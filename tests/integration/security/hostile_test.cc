@@ -15,7 +15,8 @@ namespace {
 class Hostile : public testing::Test {
  protected:
   void expect_serving() {
-    // Thousands of connections may still be ahead in the listen queue.
+    // A member starts one host's connections in order, so a flood's may still be ahead. The tests
+    // that flood therefore run alone.
     const std::string timeout = std::getenv("COORD_TEST_SANITIZED") != nullptr ? "25s" : "5s";
     for (int member = 0; member < cluster_.size(); ++member) {
       EXPECT_TRUE(cluster_.process(member).running()) << cluster_.log(member);

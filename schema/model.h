@@ -29,7 +29,8 @@ namespace coord::service {
 //   6  workers have ids, and mark their shards
 //   7  jobs; a shard that keeps failing is lent to another worker
 //   8  the keys of issuers; a failure that workers share moves only a few shards
-inline constexpr std::uint16_t kFeatureLevel = 8;
+//   9  each leader restarts the TTLs, and so may answer a renewal before it commits
+inline constexpr std::uint16_t kFeatureLevel = 9;
 // An upgraded cluster rises to this level by itself, and further only on request, so that the
 // upgrade can be taken back.
 inline constexpr std::uint16_t kAutomaticLevel = 4;
@@ -50,11 +51,12 @@ inline constexpr std::uint16_t kIdentitiesLevel = 7;
 inline constexpr std::uint16_t kJobsLevel = 7;
 inline constexpr std::uint16_t kIssuersLevel = 8;
 inline constexpr std::uint16_t kShardTrialsLevel = 8;
+inline constexpr std::uint16_t kEarlyRenewalsLevel = 9;
 
 // The first release that supports a level.
 constexpr const char* oldest_version(std::uint16_t level) {
   constexpr const char* kVersions[] = {"0.1", "0.1", "0.2", "0.2", "0.3",
-                                       "0.4", "0.5", "0.6", "0.7"};
+                                       "0.4", "0.5", "0.6", "0.7", "0.8"};
   static_assert(std::size(kVersions) == kFeatureLevel + 1, "add the new level's release");
   return kVersions[level < kFeatureLevel ? level : kFeatureLevel];
 }

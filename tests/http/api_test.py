@@ -642,7 +642,7 @@ class Operations(Case):
     def test_upgrade(self):
         self.assertTrue(call("POST", "/v1/upgrade/hold")["upgrade_held"])
         self.assertFalse(call("DELETE", "/v1/upgrade/hold")["upgrade_held"])
-        self.assertEqual(call("POST", "/v1/upgrade/finish")["oldest_version"], "0.7")
+        self.assertEqual(call("POST", "/v1/upgrade/finish")["oldest_version"], "0.8")
 
     def test_events(self):
         self.assertIn("leader", [event["kind"] for event in call("GET", "/v1/events?since=1h")["events"]])

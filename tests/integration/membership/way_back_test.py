@@ -68,10 +68,10 @@ class WayBack(unittest.TestCase):
     def test_finish_ends_a_hold_and_marks_a_restored_directory_too(self):
         self.ctl("upgrade", "hold")
         for _ in range(2):
-            self.assertIn("can run this cluster is 0.7", self.ctl("upgrade", "finish").stdout)
+            self.assertIn("can run this cluster is 0.8", self.ctl("upgrade", "finish").stdout)
         eventually("it is audited", lambda: "step = finish" in (self.member.data / "audit.log").read_text())
         self.restart()
-        self.assertEqual(self.status(), (8, "0.7", False, 10))
+        self.assertEqual(self.status(), (9, "0.8", False, 11))
         backup = str(self.cluster.directory / "backup")
         self.ctl("snapshot", "save", backup)
         self.member.kill()

@@ -186,8 +186,12 @@ void Core::Impl::on(const Message& message, const HeartbeatReply& reply) {
 }
 
 void Core::Impl::count_replicas(Leader& leader) {
-  const Index stored = reached_by_quorum(configuration(), Index{},
-                                         [&](MemberId id) { return match_of(leader, id); });
+  // Deviation: Raft §10.2.1 lets the followers commit an entry that is not yet on the leader's
+  // disk. But a member applies only what is durable, so a stall of that disk would hold up every
+  // barrier.
+  const Index stored = std::min(
+      durability_.durable(), reached_by_quorum(configuration(), Index{},
+                                               [&](MemberId id) { return match_of(leader, id); }));
   // Entries of earlier terms are never committed by counting, only by an entry of this term after
   // them (Raft §3.6.2, figure 3.7).
   if (stored <= commit_ || log_.term_at(stored) != term()) return;

@@ -314,19 +314,18 @@ TEST(Claim, CatchingUpCostsNoAvailability) {
   EXPECT_EQ(cluster.commands(2).size(), 20u) << "though the new one has nothing";
 }
 
-// The leader's disk may be written in parallel: an entry may be committed before it is there
-// (§10.2.1).
-TEST(Claim, AnEntryMayBeCommittedBeforeItIsOnTheLeadersDisk) {
+// The leader's disk may be written in parallel with the followers' (§10.2.1). Deviation: the commit
+// waits for it, so that the leader can apply all that it commits.
+TEST(Claim, TheLeadersDiskIsWrittenInParallel_AndTheCommitWaitsForIt) {
   Cluster cluster = with_new_leader({.members = 3, .core = {}, .fast_disk = false});
   const Index place = cluster.propose(1, "a").value().index;
   cluster.deliver();
   cluster.persist(2), cluster.persist(3);
   cluster.deliver();
-  EXPECT_GE(cluster.core(1).commit(), place);
-  EXPECT_LT(cluster.core(1).status().durable, place);
-  cluster.crash(1);
-  cluster.elect(2);
-  EXPECT_GE(cluster.core(2).commit(), place) << "and it survives the leader";
+  EXPECT_GE(cluster.core(2).status().durable, place);
+  EXPECT_LT(cluster.core(1).commit(), place);
+  cluster.persist(1);
+  EXPECT_GE(cluster.core(1).commit(), place) << "without another message";
 }
 
 // A leadership transfer needs no election timeout and loses no entry (§3.10).

@@ -143,7 +143,9 @@ void Core::Impl::on(Propose event) {
   }
   // One entry always fits, however large, or it could never be written.
   const std::size_t unapplied = log_.bytes(applied_, log_.last_index());
-  if (unapplied > 0 && unapplied + cost_of(event.command) > options_.uncommitted_bytes_max) {
+  std::size_t bytes_max = options_.uncommitted_bytes_max;
+  if (event.urgency == Urgency::kUsesReserve) bytes_max += bytes_max / 8;
+  if (unapplied > 0 && unapplied + cost_of(event.command) > bytes_max) {
     out_.proposals.push_back({event.id, Refusal::kOverloaded});
     return;
   }
@@ -298,8 +300,8 @@ Core& Core::operator=(Core&&) noexcept = default;
 void Core::step(Instant now, Event event) {
   impl_->step(now, std::move(event));
 }
-std::variant<LogId, Refusal> Core::propose(Instant now, Bytes command) {
-  return impl_->ask(now, Propose{ProposalId{}, std::move(command)});
+std::variant<LogId, Refusal> Core::propose(Instant now, Bytes command, Urgency urgency) {
+  return impl_->ask(now, Propose{ProposalId{}, std::move(command), urgency});
 }
 std::variant<LogId, Refusal> Core::change_configuration(Instant now, Configuration target) {
   return impl_->ask(now, ChangeConfiguration{ProposalId{}, std::move(target)});

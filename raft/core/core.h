@@ -37,7 +37,8 @@ struct CoreOptions {
   std::size_t append_bytes_max = limits::kAppendBytesMax;
   std::size_t inflight_appends_max = limits::kInflightAppendsMax;
   std::size_t inflight_bytes_max = limits::kInflightBytesMax;
-  // A leader refuses commands once its uncommitted and unapplied entries exceed this.
+  // A leader refuses commands once its uncommitted and unapplied entries exceed this. An eighth
+  // more is the reserve (Urgency).
   std::size_t uncommitted_bytes_max = limits::kUncommittedBytesMax;
   // The leader pauses replication to a follower with this much committed but unapplied, because
   // entries stay in memory until they are applied. What the follower has stored still counts.
@@ -117,7 +118,8 @@ class Core {
   void step(Instant now, Event event);
   // Like stepping a Propose, but returns the answer directly and leaves the output pending, so that
   // many proposals share one output.
-  std::variant<LogId, Refusal> propose(Instant now, Bytes command);
+  std::variant<LogId, Refusal> propose(Instant now, Bytes command,
+                                       Urgency urgency = Urgency::kOrdinary);
   // Likewise for ChangeConfiguration and TransferLeadership.
   std::variant<LogId, Refusal> change_configuration(Instant now, Configuration target);
   std::variant<LogId, Refusal> transfer_leadership(Instant now, MemberId target);

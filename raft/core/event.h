@@ -27,10 +27,15 @@ struct Receive {
   Message message;
 };
 
+// Whether a command may use the reserve beyond the limit on uncommitted entries. The reserve is for
+// small commands that a backlog must not shut out.
+enum class Urgency : std::uint8_t { kOrdinary, kUsesReserve };
+
 // Appends a command. Answered in the same step, in Output::proposals.
 struct Propose {
   ProposalId id;
   Bytes command;
+  Urgency urgency = Urgency::kOrdinary;
 };
 
 // Changes the membership (Raft §4). `target` must not be joint: the leader inserts a joint

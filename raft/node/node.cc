@@ -56,9 +56,9 @@ class Node::Impl {
     for (ReadBarriers::Done& done : barriers_.take_all()) done(cancelled());
   }
 
-  Result<LogId> propose(Bytes command) {
+  Result<LogId> propose(Bytes command, Urgency urgency) {
     wants_output_ = true;  // even a refused proposal may have run the core's timers
-    return result_of(core_.propose(time(), std::move(command)));
+    return result_of(core_.propose(time(), std::move(command), urgency));
   }
 
   void read_barrier(ReadBarriers::Done done) {
@@ -424,8 +424,8 @@ Node::~Node() {
   impl_->close();
 }
 
-Result<LogId> Node::propose(Bytes command) {
-  return impl_->propose(std::move(command));
+Result<LogId> Node::propose(Bytes command, Urgency urgency) {
+  return impl_->propose(std::move(command), urgency);
 }
 Result<LogId> Node::change_configuration(Configuration target) {
   return impl_->change_configuration(std::move(target));

@@ -119,7 +119,7 @@ class Node {
   // Appends a command if this member is the leader, and returns the entry's LogId. If the entry
   // applied at that index has this term, the command was applied; otherwise it never will be.
   // Errors: kNotLeader, kOverloaded. In both cases nothing was appended.
-  Result<LogId> propose(Bytes command);
+  Result<LogId> propose(Bytes command, Urgency urgency = Urgency::kOrdinary);
 
   // Starts a membership change (Raft §4) if this member is the leader. Returns the LogId of the
   // configuration entry, which takes effect at once. The change is complete when that entry is

@@ -462,6 +462,21 @@ TEST(Replication, TooManyUncommittedBytes_AreRefused_ButTheNoOpNever) {
   EXPECT_TRUE(cluster.leader());
 }
 
+TEST(Replication, FullLog_HasAReserveOfAnEighth) {
+  Cluster::Options options;
+  options.core.uncommitted_bytes_max = 8000;
+  Cluster cluster = with_new_leader(options);
+  cluster.isolate(1);
+  ASSERT_TRUE(cluster.propose(1, std::string(7800, 'x')));
+  const auto fits = [&](Urgency urgency) {
+    const Bytes command = Bytes::copy_of(std::string(700, 'x'));
+    return std::holds_alternative<LogId>(cluster.core(1).propose(cluster.now(), command, urgency));
+  };
+  EXPECT_FALSE(fits(Urgency::kOrdinary));
+  EXPECT_TRUE(fits(Urgency::kUsesReserve));
+  EXPECT_FALSE(fits(Urgency::kUsesReserve));
+}
+
 TEST(Replication, Proposal_IsRefusedByNonLeaders) {
   Cluster cluster({});
   EXPECT_FALSE(cluster.propose(2, "a"));

@@ -1,5 +1,6 @@
-// Admission control for the writes of one member's clients. A renewal waits for all entries before
-// it, so the window admits only as many bytes as commit well within a TTL.
+// Admission control for the writes of one member's clients. Each entry waits for all before it,
+// so the window admits only as many bytes as commit well within a lease's grace period. That serves
+// the other clients' writes, a new leader's first commit, and the renewals that need a commit.
 //
 // The size follows from the times of whole calls. So it covers whatever is slowest, be that a link,
 // a disk or a loop, and it shrinks under the load that other members admit.
@@ -32,8 +33,9 @@ class WriteWindow final {
   static constexpr std::size_t kBytesMin = 128 * limits::kKiB;
   // The windows of seven members fit into the leader's log, so a burst waits instead of failing.
   static constexpr std::size_t kBytesMax = limits::kUncommittedBytesMax / 8;
-  // Enough for an ordinary burst. On a slow link it delays renewals once, by a few seconds.
-  static constexpr std::size_t kBytesAtStart = kBytesMax / 2;
+  // Before any measurement, the windows of all members add up, and the leader sends their sum to
+  // each follower. With three members on links of 20 Mbit/s, that takes about a second.
+  static constexpr std::size_t kBytesAtStart = 4 * kBytesMin;
 
   struct Call {
     std::size_t bytes = 0;  // of its request or its result

@@ -6,6 +6,7 @@
 #include "raft/base/text.h"
 #include "schema/tree.h"
 #include "service/auth/issuers.h"
+#include "service/replica/applier.h"
 #include "service/state/access/access_control.h"
 
 namespace coord::service {
@@ -255,8 +256,7 @@ std::uint64_t Gate::rules_version() const {
 // --- The age of this member's rules --------------------------------------------------------------
 
 bool Gate::leads_and_is_current() const {
-  return deps_.node.role() == raft::RoleName::kLeader &&
-         deps_.state.position().applied.term == deps_.node.term();
+  return service::leads_and_is_current(deps_.node, deps_.state);
 }
 
 Status Gate::check_rules_age() const {

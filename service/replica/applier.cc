@@ -1,6 +1,7 @@
 #include "service/replica/applier.h"
 
 #include <iterator>
+#include <memory>
 #include <utility>
 
 #include "service/state/command_reader.h"
@@ -123,22 +124,43 @@ std::uint64_t Applier::read_cluster_clock() {
 }
 
 kj::Promise<Result<CommandResults>> Applier::commit(Bytes command, Instant deadline) {
-  CHECK(node_ != nullptr, "commit() before attach()");
-  if (shut_down_) return Answer(shutting_down(Outcome::kNotApplied));
+  Result<Appended> appended = append(std::move(command), deadline);
+  if (!appended) return Answer(std::move(appended).error());
+  return kj::mv(appended->outcome);
+}
+
+Result<LeaderLog::Appended> Applier::append(Bytes command, Instant deadline) {
+  CHECK(node_ != nullptr, "a proposal before attach()");
+  if (shut_down_) return shutting_down(Outcome::kNotApplied);
   CommandReader reader(command);
-  if (pending_.size() >= kPendingMax && !reader.get().isRenew()) {
-    return Answer(make_overload(ErrorCause::kProposals, milliseconds(20),
-                                "{} proposals are waiting to be committed", pending_.size()));
+  const bool renews = reader.get().isRenew();
+  if (pending_.size() >= kPendingMax && !renews) {
+    return make_overload(ErrorCause::kProposals, milliseconds(20),
+                         "{} proposals are waiting to be committed", pending_.size());
   }
   // It was queued during a change of leader, and would make the clock jump ahead.
-  if (reader.get().getClockMs() > read_cluster_clock()) {
-    return Answer(
-        make_error(ErrorCode::kNotLeader, "the leader changed while the write was queued"));
-  }
+  if (reader.get().getClockMs() > read_cluster_clock())
+    return make_error(ErrorCode::kNotLeader, "the leader changed while the write was queued");
   if (observer_) observer_(command);
-  Result<raft::LogId> id = node_->propose(std::move(command));
-  if (!id) return Answer(std::move(id).error());
-  return settled(*id, deadline);
+  Result<raft::LogId> id = node_->propose(
+      std::move(command), renews ? raft::Urgency::kUsesReserve : raft::Urgency::kOrdinary);
+  if (!id) return std::move(id).error();
+  return Appended{id->term, settled(*id, deadline)};
+}
+
+bool Applier::is_current() const {
+  return leads_and_is_current(*node_, state_);
+}
+
+// Not by ReadBarrier, which continues at the next leader, and which a flood of reads can fill.
+kj::Promise<bool> Applier::confirm_leadership(Term term) {
+  if (node_->role() != raft::RoleName::kLeader || node_->term() != term) return false;
+  auto waiter = kj::newPromiseAndFulfiller<bool>();
+  const auto answer = std::make_shared<decltype(waiter.fulfiller)>(kj::mv(waiter.fulfiller));
+  node_->read_barrier([node = node_, term, answer](const Status& status) {
+    (*answer)->fulfill(status.ok() && node->term() == term);
+  });
+  return kj::mv(waiter.promise);
 }
 
 kj::Promise<Result<CommandResults>> Applier::settled(raft::LogId id, Instant deadline) {

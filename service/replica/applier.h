@@ -29,10 +29,16 @@
 
 namespace coord::service {
 
-class Applier final : public raft::StateMachine, public Committer {
+// Whether this member leads, and has applied an entry of its term, and so all of earlier terms.
+inline bool leads_and_is_current(const raft::Node& node, const State& state) {
+  return node.role() == raft::RoleName::kLeader && state.position().applied.term == node.term();
+}
+
+class Applier final : public raft::StateMachine, public LeaderLog {
  public:
   // Limit on entries proposed here and not yet applied. The core limits their bytes. Renewals are
-  // exempt, so that a flood of writes ends no lease; the lease keeper proposes few entries.
+  // exempt from the first limit and have a reserve beyond the second, so that a flood of writes
+  // ends no lease; the lease keeper proposes few entries.
   static constexpr std::size_t kPendingMax = 16 * 1024;
 
   Applier(State& state, Clock clock);
@@ -68,6 +74,9 @@ class Applier final : public raft::StateMachine, public Committer {
   bool busy() const override { return busy_ && busy_(); }
   Stamp stamp() override;
   kj::Promise<Result<CommandResults>> commit(Bytes command, Instant deadline) override;
+  Result<Appended> append(Bytes command, Instant deadline) override;
+  bool is_current() const override;
+  kj::Promise<bool> confirm_leadership(Term term) override;
   // Like commit(), for an entry that this leader has already appended. Must be called in the loop
   // turn that appended it.
   kj::Promise<Result<CommandResults>> settled(raft::LogId id, Instant deadline);

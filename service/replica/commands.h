@@ -39,6 +39,21 @@ class Committer {
   virtual kj::Promise<Result<CommandResults>> commit(Bytes command, Instant deadline) = 0;
 };
 
+// What a leader needs to answer a command before it commits.
+class LeaderLog : public Committer {
+ public:
+  struct Appended {
+    Term term;
+    kj::Promise<Result<CommandResults>> outcome;
+  };
+  // As commit(), but fails at once if the command was not appended.
+  virtual Result<Appended> append(Bytes command, Instant deadline) = 0;
+  // Whether this member leads, and has applied an entry of its term.
+  virtual bool is_current() const = 0;
+  // Runs a read barrier. Resolves with whether it succeeded while this member led in that term.
+  virtual kj::Promise<bool> confirm_leadership(Term term) = 0;
+};
+
 struct LeaseExpiry {
   LeaseId lease;
   Index renewed_at;  // its value when the leader decided to expire the lease

@@ -22,6 +22,11 @@ void LeaseDeadlines::renew(LeaseId lease, Instant now) {
   found->second.renewed = now;
 }
 
+void LeaseDeadlines::extend(LeaseId lease, Instant renewed) {
+  Record& record = records_.at(lease);
+  record.renewed = std::max(record.renewed, renewed);
+}
+
 void LeaseDeadlines::remove(LeaseId lease) {
   records_.erase(lease);
 }
@@ -41,6 +46,7 @@ void LeaseDeadlines::begin(Instant now) {
 
 void LeaseDeadlines::end() {
   leading_ = false;
+  restarted_ = {};
   heap_ = {};
 }
 
@@ -60,6 +66,10 @@ bool LeaseDeadlines::ends_before(LeaseId lease, Instant time) const {
   const auto found = records_.find(lease);
   return found != records_.end() &&
          found->second.ttl < std::chrono::ceil<milliseconds>(time - found->second.renewed);
+}
+
+Duration LeaseDeadlines::extra_wait(LeaseId lease) const {
+  return std::max(ttl(lease).value_or(milliseconds(0)) / 2 - LeaseTime::kGraceMax, milliseconds(0));
 }
 
 void LeaseDeadlines::hold(LeaseId lease) {
@@ -112,8 +122,12 @@ void LeaseDeadlines::put_back(LeaseId lease, Instant earliest) {
 
 Instant LeaseDeadlines::deadline_of(const Record& record) const {
   const auto renewed = std::chrono::ceil<milliseconds>(record.renewed.time_since_epoch());
-  // One more, because the clock of the renewal was rounded down.
-  return Instant(time_.deadline(renewed, record.ttl) + milliseconds(1));
+  const milliseconds restarted =
+      std::min(std::chrono::ceil<milliseconds>(restarted_.time_since_epoch()),
+               LeaseTime::restart_limit(renewed, record.ttl));
+  // One more, because both clocks were rounded down.
+  return Instant(std::max(time_.deadline(renewed, record.ttl), restarted + record.ttl) +
+                 milliseconds(1));
 }
 
 void LeaseDeadlines::queue(LeaseId lease, Record& record, Instant at) {

@@ -20,6 +20,8 @@ class LeaseDeadlines {
   // `renewed`: no earlier than the clock of the entry that granted or last renewed the lease.
   void add(LeaseId lease, milliseconds ttl, Instant renewed);
   void renew(LeaseId lease, Instant now);
+  // For a renewal that is answered before it is applied. Never moves the deadline back.
+  void extend(LeaseId lease, Instant renewed);
   void remove(LeaseId lease);
 
   // Starts tracking deadlines, as leader. Renewal times after `now` become `now`: they were read
@@ -28,6 +30,8 @@ class LeaseDeadlines {
   void end();
   // Sets the last outage, from which deadlines follow.
   void set_lease_time(const LeaseTime& time) { time_ = time; }
+  // Restarts each TTL at `time`, within LeaseTime::restart_limit(). Holds until end().
+  void restart_at(Instant time) { restarted_ = time; }
 
   std::size_t size() const { return records_.size(); }
   // The heap's size, which stays within a small multiple of the number of leases.
@@ -37,6 +41,8 @@ class LeaseDeadlines {
   std::optional<Instant> deadline(LeaseId lease) const;
   // By its TTL alone, without a grace period, and so on any member. False for an unknown lease.
   bool ends_before(LeaseId lease, Instant time) const;
+  // As LeaseKeeper::extra_wait().
+  Duration extra_wait(LeaseId lease) const;
 
   // Keeps the lease from becoming due while a renewal is in flight. Calls nest.
   void hold(LeaseId lease);
@@ -85,6 +91,7 @@ class LeaseDeadlines {
   absl::flat_hash_map<LeaseId, Record> records_;
   std::vector<Due> heap_;
   LeaseTime time_;
+  Instant restarted_{};
   bool leading_ = false;  // between begin() and end()
 };
 

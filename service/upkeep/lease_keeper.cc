@@ -2,11 +2,10 @@
 
 #include <algorithm>
 #include <deque>
-#include <map>
-#include <set>
 #include <utility>
 
 #include "raft/base/check.h"
+#include "schema/model.h"
 #include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
@@ -14,6 +13,7 @@
 #include "service/replica/commands.h"
 #include "service/upkeep/delete_finisher.h"
 #include "service/upkeep/lease_deadlines.h"
+#include "service/upkeep/lease_renewals.h"
 
 namespace coord::service {
 
@@ -24,35 +24,34 @@ Instant on_cluster_clock(std::uint64_t ms) {
 }
 
 constexpr Duration kTick = ClusterClock::kReadInterval;
-// An urgent renewal may have waited at the gate already, so it must not wait out a slow commit too.
-constexpr Duration kUrgentDelayMax = milliseconds(10);
-
-Error not_found(LeaseId lease) {
-  return make_error(ErrorCode::kLeaseNotFound, "there is no lease {}", lease);
-}
 
 }  // namespace
 
-class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
+class LeaseKeeper::Impl final {
  public:
-  Impl(const LeaseSource& source, Committer& committer, kj::Timer& timer,
-       LeaseKeeperOptions options)
-      : source_(source), committer_(committer), timer_(timer), options_(options), tasks_(*this) {
+  Impl(const LeaseSource& source, LeaderLog& log, kj::Timer& timer, LeaseKeeperOptions options)
+      : source_(source), log_(log), timer_(timer), options_(std::move(options)) {
     load_leases();
   }
 
   // --- Applied entries ---------------------------------------------------------------------------
 
   void on_lease_granted(LeaseId lease, milliseconds ttl) { deadlines_.add(lease, ttl, observe()); }
-  void on_lease_renewed(LeaseId lease) { deadlines_.renew(lease, observe()); }
-  void on_lease_ended(LeaseId lease) { deadlines_.remove(lease); }
+  void on_lease_renewed(LeaseId lease) {
+    renewals_.unmark(lease);
+    deadlines_.renew(lease, observe());
+  }
+  void on_lease_ended(LeaseId lease) {
+    renewals_.unmark(lease);
+    deadlines_.remove(lease);
+  }
 
   void on_reloaded() {
     const bool leads = leadership_.has_value();
     stop_leading();
     deadlines_ = LeaseDeadlines();
     load_leases();
-    for (const LeaseId lease : batch_.leases) deadlines_.hold(lease);
+    renewals_.hold_again();
     if (leads) lead();
   }
 
@@ -60,6 +59,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
 
   void on_fact(const raft::Fact& fact) {
     if (std::holds_alternative<raft::LeadershipConfirmed>(fact)) {
+      renewals_.unmark_all();
       lead();
     } else if (std::holds_alternative<raft::SteppedDown>(fact) ||
                std::holds_alternative<raft::BecameFollower>(fact)) {
@@ -87,60 +87,16 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     return deadlines_.ends_before(lease, on_cluster_clock(source_.clock_ms()) + seconds(1));
   }
 
-  // --- Renewals ----------------------------------------------------------------------------------
-
-  kj::Promise<Result<std::vector<Renewal>>> renew(std::vector<LeaseId> leases, Pace pace) {
-    if (shut_down_) return Result<std::vector<Renewal>>(shutting_down());
-    if (leases.empty()) return Result<std::vector<Renewal>>(std::vector<Renewal>());
-    if (leases.size() > kRenewalsMax) {
-      return Result<std::vector<Renewal>>(make_error(ErrorCode::kTooManyOperations,
-                                                     "{} renewals in one call, {} are allowed",
-                                                     leases.size(), kRenewalsMax));
-    }
-    if (batch_.leases.size() + leases.size() > kRenewalsMax) send_renewals();
-    const Instant now = from_kj(timer_.now());
-    Instant due = now + (pace == Pace::kUrgent ? kUrgentDelayMax : options_.batch_delay_max);
-    for (const LeaseId lease : leases) {
-      if (batch_.leases.insert(lease).second) deadlines_.hold(lease);
-      if (const auto ttl = deadlines_.ttl(lease)) due = std::min(due, now + Duration(*ttl) / 10);
-    }
-    auto paf = kj::newPromiseAndFulfiller<Result<std::vector<Renewal>>>();
-    batch_.waiting.push_back({std::move(leases), kj::mv(paf.fulfiller)});
-    auto send = [this, number = batch_.number] {
-      if (batch_.number == number) send_renewals();
-    };
-    const bool becomes_urgent = pace == Pace::kUrgent && !batch_.urgent;
-    if (becomes_urgent) batch_.urgent = true;
-    if (becomes_urgent && renewals_in_flight_ == 0) {
-      batch_.due = now;
-      tasks_.add(kj::evalLast(std::move(send)));
-    } else if (!batch_.due || due < *batch_.due) {
-      batch_.due = due;
-      tasks_.add(timer_.atTime(to_kj(due)).then(std::move(send)));
-    }
-    return kj::mv(paf.promise);
-  }
+  Duration extra_wait(LeaseId lease) const { return deadlines_.extra_wait(lease); }
+  LeaseRenewals& renewals() { return renewals_; }
 
   void shut_down() {
     shut_down_ = true;
     stop_leading();
-    RenewalBatch batch = take_renewals();
-    answer(batch, shutting_down());
+    renewals_.shut_down();
   }
 
  private:
-  struct Waiting {
-    std::vector<LeaseId> leases;
-    kj::Own<kj::PromiseFulfiller<Result<std::vector<Renewal>>>> answer;
-  };
-  // A batch of renewals that is being collected.
-  struct RenewalBatch {
-    std::uint64_t number = 0;
-    std::set<LeaseId> leases = {};
-    std::vector<Waiting> waiting = {};
-    std::optional<Instant> due = {};
-    bool urgent = false;
-  };
   struct ExpiryBatch {
     std::vector<LeaseExpiry> leases = {};
     std::uint64_t cost = 0;  // leases plus attached keys
@@ -149,6 +105,8 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     Instant since;           // on the timer
     Instant last_read;       // on the cluster clock
     bool has_clock = false;  // the state has: false at feature level 1
+    Instant began = {};      // on the cluster clock; final once `is_current`
+    bool is_current = false;
   };
 
   void load_leases() {
@@ -162,7 +120,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   // Reads the cluster clock. On the leader, also updates the deadlines to it.
   Instant observe() {
     if (!leadership_) return on_cluster_clock(source_.clock_ms());
-    const Stamp stamp = committer_.stamp();
+    const Stamp stamp = log_.stamp();
     const Instant now = on_cluster_clock(stamp.clock_ms);
     leadership_->has_clock = stamp.level >= 2;
     // An outage counts from its end, not only from the first command after it.
@@ -170,6 +128,12 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     if (leadership_->has_clock)
       time.advance({.wall_ms = stamp.wall_ms, .clock_ms = stamp.clock_ms});
     deadlines_.set_lease_time(time);
+    // Until the entries of earlier terms are applied, the clock can still jump ahead.
+    if (!leadership_->is_current) {
+      leadership_->began = now;
+      leadership_->is_current = log_.is_current();
+    }
+    if (stamp.level >= kEarlyRenewalsLevel) deadlines_.restart_at(leadership_->began);
     // The clock goes back when a leadership begins, and when the cluster leaves level 1.
     if (now < std::exchange(leadership_->last_read, now)) deadlines_.begin(now);
     return now;
@@ -199,8 +163,8 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
       const Instant now = observe();
       LeaseDeadlines::Search search{.now = now, .later = now + kTick};
       if (!deadlines_.any_due(search) && !needs_clock_recorded(now)) continue;
-      const auto recorded = co_await committer_.commit(
-          encode_compact(Revision(), committer_.stamp()), commit_deadline());
+      const auto recorded =
+          co_await log_.commit(encode_compact(Revision(), log_.stamp()), commit_deadline());
       if (recorded.ok()) {
         co_await expire_due_by(now);
       } else {
@@ -214,7 +178,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     std::uint64_t cost = 0;
     while (true) {
       ExpiryBatch batch;
-      const bool nearly_full = committer_.stamp().delete_bytes_max != 0;
+      const bool nearly_full = log_.stamp().delete_bytes_max != 0;
       if (cost < (nearly_full ? 1 : kExpiringMax))
         batch = take_expired(std::min(recorded, observe()));
       const Instant latest = commit_deadline();
@@ -238,8 +202,8 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
 
   // Returns the batch's cost.
   rpc::Task<std::uint64_t> commit_expiry(ExpiryBatch batch) {
-    const auto result = co_await committer_.commit(encode_expire(batch.leases, committer_.stamp()),
-                                                   commit_deadline());
+    const auto result =
+        co_await log_.commit(encode_expire(batch.leases, log_.stamp()), commit_deadline());
     settle(batch.leases, result);
     co_return batch.cost;
   }
@@ -251,9 +215,9 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
       Duration pause = due_ms ? std::min(on_cluster_clock(*due_ms) - observe(), kTick) : kTick;
       if (pause <= Duration(0)) {
         const auto result =
-            co_await committer_.commit(encode_advance_locks(committer_.stamp()), commit_deadline());
+            co_await log_.commit(encode_advance_locks(log_.stamp()), commit_deadline());
         // Expired keys add to the history before compaction frees anything.
-        const bool has_room = committer_.stamp().delete_bytes_max == 0 || options_.has_room();
+        const bool has_room = log_.stamp().delete_bytes_max == 0 || options_.has_room();
         pause = result.ok() && has_room ? options_.expire_pause : kTick;
         co_await timer_.afterDelay(to_kj(pause));
       } else {
@@ -294,6 +258,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
       const auto terms = source_.terms(*lease);
       CHECK(terms, "lease {} has a deadline but is not in the state", *lease);
       batch.leases.push_back({*lease, terms->renewed_at});
+      renewals_.mark(*lease);
       batch.cost += 1 + terms->attached_keys;
     }
     return batch;
@@ -306,58 +271,13 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     for (const LeaseExpiry& expiry : batch) deadlines_.put_back(expiry.lease, again);
   }
 
-  RenewalBatch take_renewals() {
-    RenewalBatch next{.number = batch_.number + 1};
-    return std::exchange(batch_, std::move(next));
-  }
-
-  void send_renewals() { tasks_.add(commit(take_renewals())); }
-
-  rpc::Task<void> commit(RenewalBatch batch) {
-    const std::vector<LeaseId> leases(batch.leases.begin(), batch.leases.end());
-    ++renewals_in_flight_;
-    auto result =
-        co_await committer_.commit(encode_renew(leases, committer_.stamp()), commit_deadline());
-    --renewals_in_flight_;
-    if (result.ok() && result->failure) result = *std::move(result->failure);
-    answer(batch, result);
-    if (batch_.urgent && renewals_in_flight_ == 0) send_renewals();
-  }
-
-  void answer(RenewalBatch& batch, const Result<CommandResults>& result) {
-    std::map<LeaseId, Renewal> renewals;
-    std::size_t i = 0;
-    for (const LeaseId lease : batch.leases) {
-      deadlines_.release(lease);
-      if (!result.ok()) continue;
-      const std::optional<milliseconds>& ttl = result->renewed.at(i++);
-      renewals.emplace(lease, ttl ? Renewal(*ttl) : Renewal(not_found(lease)));
-    }
-    for (Waiting& waiting : batch.waiting) {
-      if (!result.ok()) {
-        waiting.answer->fulfill(result.error());
-        continue;
-      }
-      std::vector<Renewal> own;
-      own.reserve(waiting.leases.size());
-      for (const LeaseId lease : waiting.leases) own.push_back(renewals.at(lease));
-      waiting.answer->fulfill(std::move(own));
-    }
-  }
-
-  void taskFailed(kj::Exception&& exception) override {
-    // Committer::commit() never rejects, and timers do not fail.
-    check_failed(__FILE__, __LINE__, "no task fails", exception.getDescription().cStr());
-  }
-
   const LeaseSource& source_;
-  Committer& committer_;
+  LeaderLog& log_;
   kj::Timer& timer_;
   const LeaseKeeperOptions options_;
 
   LeaseDeadlines deadlines_;
-  RenewalBatch batch_;
-  std::size_t renewals_in_flight_ = 0;  // commands
+  LeaseRenewals renewals_{source_, log_, timer_, options_, deadlines_};
   bool shut_down_ = false;
 
   // While this member leads.
@@ -365,12 +285,11 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   std::optional<rpc::Task<void>> ticking_;
   std::optional<rpc::Task<void>> expiring_;
   std::optional<rpc::Task<void>> advancing_locks_;
-  kj::TaskSet tasks_;
 };
 
-LeaseKeeper::LeaseKeeper(const LeaseSource& source, Committer& committer, kj::Timer& timer,
+LeaseKeeper::LeaseKeeper(const LeaseSource& source, LeaderLog& log, kj::Timer& timer,
                          LeaseKeeperOptions options)
-    : impl_(std::make_unique<Impl>(source, committer, timer, options)) {}
+    : impl_(std::make_unique<Impl>(source, log, timer, std::move(options))) {}
 LeaseKeeper::~LeaseKeeper() = default;
 
 void LeaseKeeper::on_lease_granted(LeaseId lease, milliseconds ttl) {
@@ -390,13 +309,16 @@ void LeaseKeeper::on_fact(const raft::Fact& fact) {
 }
 kj::Promise<Result<std::vector<LeaseKeeper::Renewal>>> LeaseKeeper::renew(
     std::vector<LeaseId> leases, Pace pace) {
-  return impl_->renew(std::move(leases), pace);
+  return impl_->renewals().renew(std::move(leases), pace);
 }
 std::optional<milliseconds> LeaseKeeper::remaining(LeaseId lease) {
   return impl_->remaining(lease);
 }
 bool LeaseKeeper::ends_soon(LeaseId lease) const {
   return impl_->ends_soon(lease);
+}
+Duration LeaseKeeper::extra_wait(LeaseId lease) const {
+  return impl_->extra_wait(lease);
 }
 void LeaseKeeper::shut_down() {
   impl_->shut_down();
@@ -405,8 +327,10 @@ void LeaseKeeper::shut_down() {
 std::optional<LeaseSource::Terms> StateLeaseSource::terms(LeaseId lease) const {
   const auto record = state_.lease_without_locks(lease);
   if (!record) return std::nullopt;
-  return Terms{
-      .ttl = record->ttl, .renewed_at = record->renewed_at, .attached_keys = record->attached_keys};
+  return Terms{.ttl = record->ttl,
+               .renewed_at = record->renewed_at,
+               .attached_keys = record->attached_keys,
+               .renewed_clock_ms = record->renewed_clock_ms};
 }
 
 void StateLeaseSource::each(const Visit& visit) const {

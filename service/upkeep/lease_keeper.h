@@ -1,8 +1,10 @@
-// Lease timing: batches renewals into the log, and proposes expiry on the leader. The leader also
-// proposes the end of the delays that expired holders leave on their locks, and of keys with a TTL.
+// Lease timing: renews leases (lease_renewals.h), and proposes expiry on the leader. The leader
+// also proposes the end of the delays that expired holders leave on their locks, and of keys with a
+// TTL.
 //
 // Promise P6: a lease never expires earlier than its TTL after the last acknowledged renewal.
-//   - A renewal is acknowledged only after it commits, so every later leader has it.
+//   - A renewal is acknowledged after it commits, so that every later leader has it, or else if
+//     every later leader's restart of the TTLs covers it (README.md).
 //   - The TTL is counted on the cluster clock, from no earlier than the renewal's entry. That clock
 //     never runs ahead of the members' own (cluster_clock.h).
 //   - An expire command names the lease's last renewal and applies only if there has been none
@@ -13,8 +15,8 @@
 // and the renewals that arrived during a stall are read first.
 //
 // A lease outlives its TTL by the batching delay (min(TTL/10, 100 ms)), three commits, the time for
-// which the clock stands still, the grace period after an outage (state/lease_time.h), and the time
-// that a leader had not recorded when it was replaced.
+// which the clock stands still, the grace period after an outage or a change of leader
+// (state/lease_time.h), and the time that a leader had not recorded when it was replaced.
 //
 // Loop thread.
 #pragma once
@@ -68,6 +70,7 @@ class LeaseSource {
     milliseconds ttl{0};
     Index renewed_at;  // the entry that granted it, or renewed it last
     std::uint64_t attached_keys = 0;
+    std::uint64_t renewed_clock_ms = 0;  // of that entry
   };
   virtual ~LeaseSource() = default;
   virtual std::optional<Terms> terms(LeaseId lease) const = 0;
@@ -95,11 +98,11 @@ class StateLeaseSource final : public LeaseSource {
 
 class LeaseKeeper {
  public:
-  // A TTL, or kLeaseNotFound.
+  // A TTL, or kLeaseNotFound; or kDeadlineExceeded, if the call's other renewals could not wait.
   using Renewal = Result<milliseconds>;
 
   // References must outlive the keeper.
-  LeaseKeeper(const LeaseSource& source, Committer& committer, kj::Timer& timer,
+  LeaseKeeper(const LeaseSource& source, LeaderLog& log, kj::Timer& timer,
               LeaseKeeperOptions options = {});
   ~LeaseKeeper();
   LeaseKeeper(const LeaseKeeper&) = delete;
@@ -121,8 +124,8 @@ class LeaseKeeper {
     // turn, and while earlier renewals are in flight.
     kUrgent,
   };
-  // Resolves once the renewals are applied here, with one result per id, in order; or fails as a
-  // whole, like Committer::commit. Leader only.
+  // Resolves with one result per id, in order, once the renewals are applied here or can be
+  // answered early; or fails as a whole, like Committer::commit. Leader only.
   kj::Promise<Result<std::vector<Renewal>>> renew(std::vector<LeaseId> leases,
                                                   Pace pace = Pace::kBatched);
 
@@ -131,6 +134,9 @@ class LeaseKeeper {
   // Whether the lease has under a second left, by the last command that this member has applied.
   // That covers the clock's unrecorded time and a batching delay. False for an unknown lease.
   bool ends_soon(LeaseId lease) const;
+  // What a renewal's timeout must add for an early answer, if the holder renews twice in a TTL or
+  // more often. Zero up to a TTL of two grace periods, and for an unknown lease. On any member.
+  Duration extra_wait(LeaseId lease) const;
 
   // Stops proposing. Renewals that are not yet proposed fail with kShuttingDown.
   void shut_down();

@@ -34,7 +34,7 @@ struct Renewals {
 template <auto renew>
 rpc::Task<Status> renew_allowed(Context& api, RenewCall call, Renewals renewals) {
   const Caller& caller = *renewals.caller;
-  // P9: a leader has applied every acknowledged revocation, and the commit proves that it led.
+  // P9: a leader has applied every acknowledged revocation, and the renewal proves that it led.
   if (caller.kind == Caller::Kind::kClient && !api.gate.is_certainly_off() &&
       !(api.gate.leads_and_is_current() && api.gate.authenticate(caller).ok())) {
     Status status = co_await api.barrier.wait(renewals.deadline);
@@ -150,11 +150,13 @@ rpc::Task<void> serve_renew(Context& api, RenewCall call, CallerPtr caller, Pace
   if (!status.ok()) co_return refuse(api, call, status.error());
   Renewals renewals{
       undecided ? caller_of(params.getUndecided()) : caller, {}, pace, api.deadline(0)};
+  Duration longer(0);
   for (const std::uint64_t id : ids) {
-    renewals.leases.emplace_back(id);
+    longer = std::max(longer, api.leases.extra_wait(renewals.leases.emplace_back(id)));
     if (caller->holder && may_hold_lock(api, *caller, LeaseId(id)))
       caller->holder->spare_connection();
   }
+  renewals.deadline += longer;
   status = co_await renew_on_leader(api, call, renewals, forwarding_for(*caller));
   if (is_client) status = api.gate.record(*caller, kRenewRule.method, status);
   if (!status.ok()) co_return refuse(api, call, status.error());

@@ -10,6 +10,7 @@
 #include <memory>
 #include <vector>
 
+#include "schema/rpc/sync.h"
 #include "service/replica/cluster_clock.h"
 #include "service/state/command_reader.h"
 #include "service/state/lease_time.h"
@@ -31,7 +32,9 @@ class LeaseTwin final : public LeaseSource {
   std::optional<Terms> terms(LeaseId lease) const override {
     const auto found = leases_.find(lease);
     if (found == leases_.end()) return std::nullopt;
-    return found->second;
+    Terms terms = found->second;
+    terms.renewed_clock_ms = renewed_clock_ms_.at(lease);
+    return terms;
   }
   void each(const Visit& visit) const override {
     for (const auto& [lease, terms] : leases_) visit(lease, terms.ttl, renewed_clock_ms_.at(lease));
@@ -102,7 +105,7 @@ class LeaseTwin final : public LeaseSource {
 };
 
 // One member: its state, its keeper, and what it has proposed.
-class LeaseMember final : private Committer {
+class LeaseMember final : private LeaderLog {
  public:
   struct Proposal {
     Bytes command;
@@ -119,8 +122,9 @@ class LeaseMember final : private Committer {
   void restart() {
     proposals.clear();
     keeper = nullptr;
-    Committer& committer = *this;
-    keeper = std::make_unique<LeaseKeeper>(leases, committer, timer_, options_);
+    barriers.clear();
+    LeaderLog& log = *this;
+    keeper = std::make_unique<LeaseKeeper>(leases, log, timer_, options_);
   }
   CommandResults apply(const LogEntry& entry) { return leases.apply(entry, keeper.get()); }
   void confirm() {
@@ -131,8 +135,10 @@ class LeaseMember final : private Committer {
     const Instant now(nanoseconds((timer_.now() - kj::origin<kj::TimePoint>()) / kj::NANOSECONDS));
     return {.wall_ms = static_cast<std::uint64_t>(now.time_since_epoch() / milliseconds(1)),
             .clock_ms = clock_.read(now, leases.clock_ms()),
-            .level = kFeatureLevel};
+            .level = level};
   }
+  // As a proposal does that waits while nothing commits. Lasts until confirm().
+  void stall_clock() { clock_.on_proposed(from_kj(timer_.now()), Index(1)); }
   void step_down() { keeper->on_fact(raft::SteppedDown{Term(1), true}); }
 
   // The oldest proposal becomes an entry, and is applied here.
@@ -157,8 +163,22 @@ class LeaseMember final : private Committer {
   // Commands that only record the clock bypass `proposals` and `committed`, unless this is false.
   bool record_clock_at_once = true;
   std::size_t clock_commands = 0;
+  std::uint16_t level = kEarlyRenewalsLevel - 1;
+  bool current = true;
+  bool refuses = false;
+  std::vector<kj::Own<kj::PromiseFulfiller<bool>>> barriers;
 
  private:
+  Result<Appended> append(Bytes command, Instant deadline) override {
+    if (refuses) return make_error(ErrorCode::kOverloaded, "refused");
+    return Appended{Term(1), commit(std::move(command), deadline)};
+  }
+  bool is_current() const override { return current; }
+  kj::Promise<bool> confirm_leadership(Term) override {
+    auto paf = kj::newPromiseAndFulfiller<bool>();
+    barriers.push_back(kj::mv(paf.fulfiller));
+    return kj::mv(paf.promise);
+  }
   kj::Promise<Result<CommandResults>> commit(Bytes command, Instant deadline) override {
     if (record_clock_at_once && CommandReader(command).get().isCompact()) {
       ++clock_commands;

@@ -122,7 +122,7 @@ struct SharedAnswers {
   struct Answer {
     union {
       results @0 :AnyPointer;
-      large @1 :LargeAnswer;  # the results would make this message too large
+      large @1 :LargeAnswer;  # the results would make this message too large, or are not ready
     }
   }
   interface LargeAnswer {

@@ -119,10 +119,10 @@ class ForwardService final : public Service<schema::Forward> {
     return Service::dispatchCall(interface, method, call);
   }
   kj::Promise<void> writeEach(WriteEachContext call) override {
-    return api().calls.wrap(WriteRelay::serve(api(), *connection_, call).promise());
+    return api().calls.wrap(WriteRelay::serve(api(), connection_, call).promise());
   }
   kj::Promise<void> renewEach(RenewEachContext call) override {
-    return api().calls.wrap(RenewalRelay::serve(api(), *connection_, call).promise());
+    return api().calls.wrap(RenewalRelay::serve(api(), connection_, call).promise());
   }
   kj::Promise<void> publishMember(PublishMemberContext call) override {
     return serve_publish(api(), call);

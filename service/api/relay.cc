@@ -8,6 +8,7 @@
 #include <utility>
 #include <vector>
 
+#include "schema/rpc/sync.h"
 #include "service/api/forward.h"
 #include "service/replica/commands.h"
 
@@ -20,6 +21,8 @@ constexpr std::size_t kSharedCallsMax = 128;
 constexpr std::size_t kSharedBytesMax = 256 * limits::kKiB;
 // Sharing saves a larger call too little.
 constexpr std::size_t kSharingCallBytesMax = kSharedBytesMax / 4;
+// How long a renewal that has ended waits, at most, for the others in its request.
+constexpr Duration kRenewalWaitMax = milliseconds(100);
 
 using SharedRequest = capnp::Request<schema::SharedCalls, schema::SharedAnswers>;
 using SharedResponse = capnp::Response<schema::SharedAnswers>;
@@ -64,23 +67,44 @@ Status deliver(typename Results::Reader results, auto& call) {
   return Status::success();
 }
 
-// Keeps the results of a call until the follower drops the capability.
+// Keeps a call until the follower drops the capability. The call may still be running.
 template <class Call>
 class KeptAnswer final : public LargeAnswer::Server {
  public:
-  explicit KeptAnswer(std::unique_ptr<Call> call) : call_(std::move(call)) {}
+  KeptAnswer(std::unique_ptr<Call> call, kj::Promise<void> serving)
+      : call_(std::move(call)), serving_(serving.fork()) {}
 
   kj::Promise<void> fetch(FetchContext context) override {
-    const auto results = call_->results();
-    context.getResults(results.totalSize() + capnp::MessageSize{8, 0})
-        .getResults()
-        .template setAs<capnp::FromReader<decltype(results)>>(results);
-    return kj::READY_NOW;
+    return serving_.addBranch().then([this, context]() mutable {
+      const auto results = call_->results();
+      context.getResults(results.totalSize() + capnp::MessageSize{8, 0})
+          .getResults()
+          .template setAs<capnp::FromReader<decltype(results)>>(results);
+    });
   }
 
  private:
   const std::unique_ptr<Call> call_;
+  kj::ForkedPromise<void> serving_;
 };
+
+// The calls of one shared request, at the leader. They can outlast the request.
+struct Serving {
+  std::shared_ptr<DirectCalls> connection;
+  std::size_t running = 0;
+  rpc::Signal all_ended;
+};
+
+template <class Call>
+rpc::Task<void> serve_one(std::shared_ptr<Serving> serving, Call& call) {
+  ++serving->running;
+  KJ_DEFER(if (--serving->running == 0) serving->all_ended.notify());
+  co_await serving->connection->send(call);
+}
+
+rpc::Task<void> already_answered() {
+  co_return;
+}
 
 }  // namespace
 
@@ -205,34 +229,49 @@ rpc::Task<Status> Relay<Params, Results>::await_answer(
 // --- The leader ----------------------------------------------------------------------------------
 
 template <class Params, class Results>
-rpc::Task<void> Relay<Params, Results>::serve(Context& api, DirectCalls& connection,
+rpc::Task<void> Relay<Params, Results>::serve(Context& api, std::shared_ptr<DirectCalls> connection,
                                               SharedCall shared) {
   using Call = DirectCall<Params, Results>;
   const auto received = shared.getParams().getCalls();
   KJ_REQUIRE(received.size() <= kSharedCallsMax, "too many calls share a request");
   std::vector<std::unique_ptr<Call>> calls;
-  std::vector<kj::Promise<void>> serving;  // after the calls, which must outlive these
+  const auto serving = std::make_shared<Serving>();
+  serving->connection = std::move(connection);
+  std::vector<rpc::Task<void>> tasks;  // after the calls, which must outlive these
   calls.reserve(received.size());
-  serving.reserve(received.size());
+  tasks.reserve(received.size());
   for (const auto each : received) {
     try {
       calls.push_back(read_call<Params, Results>(each));
     } catch (const kj::Exception& exception) {
       CallRef<Params, Results> refused(*calls.emplace_back(std::make_unique<Call>(0)));
       refuse(api, refused, malformed(exception));
+      tasks.push_back(already_answered());
       continue;
     }
-    serving.push_back(connection.send(*calls.back()));
+    tasks.push_back(serve_one(serving, *calls.back()));
   }
   shared.releaseParams();
-  for (auto& promise : serving) co_await kj::mv(promise);
+  while (serving->running > 0) {
+    kj::Promise<void> waiting = serving->all_ended.wait();
+    if (!kIsWrite<Params>)
+      waiting = waiting.exclusiveJoin(api.deps.clock.timer.afterDelay(to_kj(kRenewalWaitMax)));
+    co_await kj::mv(waiting);
+    if (serving->running < calls.size()) break;
+  }
 
   auto answers = shared.getResults().initAnswers(list_size(calls.size()));
   std::size_t bytes = 0;
   for (unsigned i = 0; i < answers.size(); ++i) {
+    if (!tasks[i].done()) {
+      auto ending = api.calls.wrap(std::move(tasks[i]).promise());
+      answers[i].setLarge(kj::heap<KeptAnswer<Call>>(std::move(calls[i]), kj::mv(ending)));
+      continue;
+    }
+    co_await std::move(tasks[i]);
     const std::size_t size = calls[i]->results().totalSize().wordCount * sizeof(capnp::word);
     if (bytes + size > kSharedBytesMax) {
-      answers[i].setLarge(kj::heap<KeptAnswer<Call>>(std::move(calls[i])));
+      answers[i].setLarge(kj::heap<KeptAnswer<Call>>(std::move(calls[i]), kj::READY_NOW));
       continue;
     }
     bytes += size;

@@ -1,7 +1,8 @@
 // Carries the writes or the renewals of a follower's clients to the leader. The small calls of one
 // turn share a request, across connections and users. That request is only an envelope: the leader
-// serves each call by itself, with its own origin, deadline, limits and outcome. But it answers
-// only when all have ended, so a call that it may queue must go alone.
+// serves each call by itself, with its own origin, deadline, limits and outcome. It answers writes
+// only when all have ended, so one that it may queue must go alone. Renewals that need a slow
+// commit are left behind instead, and the follower fetches their answers.
 //
 // The calls of a connection leave in the order of forward(). Loop thread.
 #pragma once
@@ -48,8 +49,9 @@ class Relay final {
   void flush();
   bool needs_flush() const { return !unsent_.expired(); }
 
-  // The leader's side. `connection` is that of the peer, and must outlive the task.
-  static rpc::Task<void> serve(Context& api, DirectCalls& connection, SharedCall shared);
+  // The leader's side. `connection` is that of the peer.
+  static rpc::Task<void> serve(Context& api, std::shared_ptr<DirectCalls> connection,
+                               SharedCall shared);
 
  private:
   class Batch;

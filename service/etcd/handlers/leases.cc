@@ -3,6 +3,7 @@
 #include <array>
 #include <chrono>
 #include <cstdint>
+#include <list>
 #include <memory>
 #include <set>
 #include <span>
@@ -78,6 +79,10 @@ constexpr seconds kRenewalTimeout{5};
 // A stream that continues after such a pause follows a timer, so its renewals can wait for a shared
 // log entry. Any other client may be blocked until the answer.
 constexpr milliseconds kTimerPauseMin{250};
+// A stream's next renewals wait this long for the previous ones, which may need a slow commit.
+constexpr milliseconds kOvertakingDelay{250};
+// Of one stream. etcd's Go client repeats an unanswered renewal twice a second.
+constexpr std::size_t kRenewalCallsMax = 128;
 
 struct Renewals {
   std::span<const std::uint64_t> ids;
@@ -113,33 +118,40 @@ bool is_failover(const Error& error) {
 }
 
 // Only a lease that is known to have ended gets TTL 0. Any other refusal ends the stream, after the
-// stream's other leases have their answers.
-CallStatus answer_renewals(Call& call, std::span<const std::uint64_t> ids,
+// stream's other leases have their answers. Leaves those in `ids` that the others did not wait for.
+CallStatus answer_renewals(Call& call, std::vector<std::uint64_t>& ids,
                            capnp::List<schema::RenewResult>::Reader results,
                            pb::LeaseResponse& response) {
   if (results.size() != ids.size()) return {Code::kInternal, "renewals are missing in the reply"};
   CallStatus status;
+  const std::vector<std::uint64_t> sent = std::exchange(ids, {});
   for (unsigned i = 0; i < results.size(); ++i) {
-    if (results[i].isFailure() && !is_unknown_lease(results[i].getFailure())) {
+    if (!results[i].isFailure() || is_unknown_lease(results[i].getFailure())) {
+      response.set_id(static_cast<std::int64_t>(sent[i]));
+      response.set_ttl(results[i].isFailure() ? 0 : ttl_seconds(results[i].getTtlMs()));
+      call.send(response);
+    } else if (decode(results[i].getFailure()).code == ErrorCode::kDeadlineExceeded) {
+      ids.push_back(sent[i]);
+    } else {
       status = to_status(results[i].getFailure());
-      continue;
     }
-    response.set_id(static_cast<std::int64_t>(ids[i]));
-    response.set_ttl(results[i].isFailure() ? 0 : ttl_seconds(results[i].getTtlMs()));
-    call.send(response);
   }
   return status;
 }
 
-rpc::Task<CallStatus> renew_leases(Call& call, Renewals renewals) {
+rpc::Task<CallStatus> renew_leases(Call& call, std::vector<std::uint64_t> ids, bool urgent) {
   // From before the renewal, so that no lease is reported alive at the revision that ended it.
   pb::LeaseResponse response;
   local_header(call, *response.mutable_header());
   for (Retry retry(call.shared, kRenewalRetryPause, call.shared.now() + kRenewalTimeout);;) {
+    const Renewals renewals{.ids = ids, .urgent = urgent};
     const RenewReply renewed = co_await send_renewals(call, renewals);
     const auto reply = renewed->results();
-    if (!reply.hasFailure())
-      co_return answer_renewals(call, renewals.ids, reply.getResults(), response);
+    if (!reply.hasFailure()) {
+      CallStatus status = answer_renewals(call, ids, reply.getResults(), response);
+      if (!status.ok() || ids.empty()) co_return status;
+      continue;
+    }
     const Error error = decode(reply.getFailure());
     if (!is_failover(error) || retry.expired()) co_return to_status(error);
     co_await retry.pause();
@@ -150,7 +162,8 @@ rpc::Task<CallStatus> renew_leases(Call& call, Renewals renewals) {
 struct RenewalQueue {
   std::vector<std::uint64_t> ids;
   bool ended = false;  // the client has sent its last request
-  rpc::Signal filled;
+  Instant answered = Instant::max();
+  rpc::Signal changed;  // a request has arrived, or a call has ended
   rpc::Signal emptied;
 };
 
@@ -160,31 +173,49 @@ rpc::Task<void> gather_renewals(Call& call, RenewalQueue& queue) {
     const bool received = co_await call.receive(request);
     if (received) queue.ids.push_back(static_cast<std::uint64_t>(request.id()));
     queue.ended = !received;
-    queue.filled.notify();
+    queue.changed.notify();
     while (queue.ids.size() >= call.shared.options.limits.call_operations_max) {
       co_await queue.emptied.wait();
     }
   }
 }
 
+rpc::Task<CallStatus> renew_queued(Call& call, RenewalQueue& queue) {
+  KJ_DEFER(queue.changed.notify());
+  queue.emptied.notify();
+  const bool urgent = call.shared.now() - kTimerPauseMin < queue.answered;
+  auto renewing = renew_leases(call, std::exchange(queue.ids, {}), urgent);
+  CallStatus status = co_await std::move(renewing);
+  if (status.ok()) co_await call.drained();
+  queue.answered = call.shared.now();
+  co_return status;
+}
+
 rpc::Task<CallStatus> keep_alive(Call& call) {
   RenewalQueue queue;
   const rpc::Task<void> gathering = gather_renewals(call, queue);
-  for (Instant answered = Instant::max();;) {
-    while (queue.ids.empty() && !queue.ended) co_await queue.filled.wait();
-    if (queue.ids.empty()) co_return CallStatus();
-    const std::vector<std::uint64_t> ids = std::exchange(queue.ids, {});
-    queue.emptied.notify();
-    const Renewals renewals{.ids = ids, .urgent = call.shared.now() - kTimerPauseMin < answered};
-    CallStatus status = co_await renew_leases(call, renewals);
-    if (!status.ok()) co_return status;
-    co_await call.drained();
-    answered = call.shared.now();
-    // etcd's Go client never leaves a member that hangs, so only its streams at the followers
-    // outlast a leader that does. They also cost the leader less there.
-    if (!queue.ids.empty()) continue;
-    const std::optional<Term> term = call.shared.endpoint.term_with_fit_followers();
-    if (term && call.try_to_move(term->value())) co_return CallStatus();
+  std::list<rpc::Task<CallStatus>> calls;
+  for (Instant overtake_at;;) {
+    const auto ended = std::ranges::find_if(calls, [](auto& task) { return task.done(); });
+    if (ended != calls.end()) {
+      CallStatus status = co_await std::move(*ended);
+      calls.erase(ended);
+      if (!status.ok()) co_return status;
+      if (!calls.empty() || !queue.ids.empty()) continue;
+      // etcd's Go client never leaves a member that hangs, so only its streams at the followers
+      // outlast a leader that does. They also cost the leader less there.
+      const std::optional<Term> term = call.shared.endpoint.term_with_fit_followers();
+      if (term && call.try_to_move(term->value())) co_return CallStatus();
+    } else if (queue.ids.empty() || calls.size() == kRenewalCallsMax) {
+      if (queue.ended && calls.empty()) co_return CallStatus();
+      co_await queue.changed.wait();
+    } else if (!calls.empty() && call.shared.now() < overtake_at) {
+      auto waiting = call.shared.timer().atTime(to_kj(overtake_at));
+      co_await waiting.exclusiveJoin(queue.changed.wait());
+    } else {
+      overtake_at = call.shared.now() + kOvertakingDelay;
+      calls.push_back(renew_queued(call, queue));
+    }
   }
 }
 

@@ -715,8 +715,10 @@ struct LeaseInfo {
 interface Lease {
   renew @0 (ids :List(UInt64), urgent :Bool, undecided :UndecidedRenewals)
         -> (header :Header, results :List(RenewResult), failure :Failure);
-  # Answered when the renewals have been committed. They wait up to 110 ms to share a log entry with
-  # others; with `urgent`, only while an earlier entry is in flight. A member may ignore `urgent`.
+  # Answered when no leader can end the leases within their TTLs. The renewals wait up to 110 ms to
+  # share a log entry with others; with `urgent`, only while an earlier entry is in flight. A member
+  # may ignore `urgent`. If some must wait for a slow commit and others cannot, the results of the
+  # former are `deadlineExceeded`: repeat them in a call of their own.
   get @1 (id :UInt64, withoutKeys :Bool, limit :UInt32, after :Data)
       -> (header :Header, info :LeaseInfo, keys :List(Data), failure :Failure, more :Bool);
   # Lists the attached keys greater than `after`, in order: 10,000 at most, or a page of up to

@@ -3,7 +3,7 @@
 //
 // Promise P9: nothing succeeds that began after a revocation was acknowledged.
 //   - Writes carry their user and token, and State::apply decides on them in log order.
-//   - The leader decides renewals, and then commits them in the same term.
+//   - The leader decides renewals, and then confirms its leadership in the same term.
 //   - Linearizable reads, lock waits and administration are decided after a read barrier.
 //   - Stale reads and watches use the local rules. A change is acknowledged only after the members
 //     that respond have applied it. The others serve these for kRulesAgeMax after their last

@@ -135,7 +135,7 @@ class Session final {
   std::uint64_t sequence_end_ = 0;  // the next connection's numbers start here
   std::uint64_t doubted_end_ = 0;   // the writes below this had an attempt of unknown outcome
 
-  Instant renewed_at_{};  // by boot_time(): when the last committed renewal began
+  Instant renewed_at_{};  // by boot_time(): when the last successful renewal began
   bool touched_ = false;  // these two: since the last renewal began
   bool urgent_ = false;
   Instant silent_since_ = Instant::max();

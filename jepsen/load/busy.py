@@ -7,8 +7,10 @@ import contextlib
 import gc
 import itertools
 import os
+import random
 import signal
 from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from multiprocessing.connection import Connection
 from typing import Any
@@ -26,17 +28,37 @@ NAME_BYTES_MAX = 1024
 RETRY_S = 0.05  # keeps refusals from taking all of the neighbour's processor
 PATIENCE_S = 0.5  # of a connection that ignores or abandons its answers, before it sends more
 IMPORT_VALUES, IMPORT_VALUE_BYTES = 40, 1_000_000  # 16 s on a link of 20 Mbit/s
+BURST_VALUE_BYTES = 100_000
+COLD_KEYS, COLD_VALUE = 20_000, b"c" * 400  # in some thousands of the store's pages
+SCATTERED = 1024  # of those keys are overwritten, and as many belong to one lease
+TXN_KEYS_MAX = 128
 
 
 async def fill(wire: Wire, plan: Plan) -> None:
     """Stores the keys that the neighbour reads."""
-    value, step = plan.value(plan.stored_bytes), plan.fitting(plan.stored_bytes, 128)
+    value, step = plan.value(plan.stored_bytes), plan.fitting(plan.stored_bytes, TXN_KEYS_MAX)
     starts = iter(range(0, plan.keys, step))
 
     async def work() -> None:
         for start in starts:
             await wire.store([plan.key("stored", each) for each in range(start, min(start + step, plan.keys))], value)
     await asyncio.gather(*(work() for _ in range(4)))
+
+
+def cold_keys(numbers: Sequence[int]) -> list[list[bytes]]:
+    """By transaction."""
+    keys = [b"busy/cold/%07d" % number for number in numbers]
+    return [keys[start:start + TXN_KEYS_MAX] for start in range(0, len(keys), TXN_KEYS_MAX)]
+
+
+async def fill_cold(address: str, tenant: Tenant) -> int:
+    """Stores the keys that the neighbour changes on a cold disk. Returns the lease to which some belong."""
+    with contextlib.closing(await Etcd(address, tenant).open()) as wire:
+        await asyncio.gather(*(wire.store(keys, COLD_VALUE) for keys in cold_keys(range(COLD_KEYS))))
+        lease = await wire.grant(3600)
+        for keys in cold_keys(random.Random(0).sample(range(COLD_KEYS), SCATTERED)):
+            await wire.attach(keys, COLD_VALUE, lease)
+        return lease
 
 
 @dataclass
@@ -48,8 +70,9 @@ class Work:
 
 
 class Neighbour:
-    def __init__(self, plan: Plan, tenant: Tenant, addresses: list[str]) -> None:
-        self.plan, self.addresses = plan, addresses
+    def __init__(self, plan: Plan, tenant: Tenant, addresses: list[str], *, everywhere: list[str],
+                 cold_lease: int) -> None:
+        self.plan, self.addresses, self.everywhere, self.cold_lease = plan, addresses, everywhere, cold_lease
         self.work = Work(tenant)
         self.numbers = itertools.count()
         self.encoded: dict[tuple[str, int], Any] = {}
@@ -69,8 +92,13 @@ class Neighbour:
         plan = self.plan
         asyncio.get_running_loop().set_exception_handler(
             lambda _, context: setattr(self.work, "bug", repr(context.get("exception", context["message"]))))
-        if plan.learner_mbit:
-            spawn(self.import_values())
+        if plan.learner_mbit or plan.far_mbit:  # makes them lag, even if the plan's operations write nothing
+            spawn(self.import_values(self.addresses[0], IMPORT_VALUES, IMPORT_VALUE_BYTES))
+        for address in self.everywhere if plan.burst_mb else []:
+            count = plan.burst_mb * 1_000_000 // BURST_VALUE_BYTES // len(self.everywhere)
+            spawn(self.import_values(address, count, BURST_VALUE_BYTES))
+        if self.cold_lease:
+            spawn(self.change_cold_keys())
         if "watch" in plan.operations:
             spawn(self.keep_connection(self.addresses[0], ["touch"], "read"))
         # With their head start, these show that the operations work, even if the others never get an answer.
@@ -86,12 +114,20 @@ class Neighbour:
                                        list(itertools.islice(operations, plan.in_flight)), plan.answers))
         await asyncio.Event().wait()
 
-    async def import_values(self) -> None:
-        """Makes the learner lag, even if the plan's operations write nothing."""
-        value = self.plan.value(IMPORT_VALUE_BYTES)
+    async def import_values(self, address: str, count: int, value_bytes: int) -> None:
+        value = self.plan.value(value_bytes)
         with contextlib.suppress(OSError):
-            wire = await Native(self.addresses[0], self.work.tenant).open()
-            await asyncio.gather(*(wire.store([b"busy/imported"], value) for _ in range(IMPORT_VALUES)))
+            wire = await Native(address, self.work.tenant).open()
+            await asyncio.gather(*(wire.store([b"busy/imported"], value) for _ in range(count)))
+
+    async def change_cold_keys(self) -> None:
+        """Neither request returns or compares a stored value, but applying each needs a page for every key."""
+        overwritten = cold_keys(random.Random(1).sample(range(COLD_KEYS), SCATTERED))
+        try:
+            wire = await Etcd(self.addresses[0], self.work.tenant).open()
+            await asyncio.gather(wire.revoke(self.cold_lease), *(wire.store(keys, b"new") for keys in overwritten))
+        except OSError as error:
+            await self.note(error)
 
     async def keep_connection(self, address: str, slots: list[str], answers: str) -> None:
         while True:

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import hpack
 
 from load.plan import Plan
-from load.wire import HOT, STORED, Close, Refused, Wire
+from load.wire import HOT, STORED, Close, Ended, Refused, Wire
 
 DATA, HEADERS, RST_STREAM, SETTINGS, PING, GOAWAY, WINDOW_UPDATE = 0, 1, 3, 4, 6, 7, 8
 END_STREAM = ACK = 1
@@ -199,6 +199,12 @@ class Etcd(Wire):
     async def store(self, keys: list[bytes], value: bytes) -> None:
         await self.call(txn(puts(keys, value)))
 
+    async def attach(self, keys: list[bytes], value: bytes, lease: int) -> None:
+        await self.call(txn([proto(None, proto(key, value, lease)) for key in keys]))
+
+    async def fetch(self, key: bytes) -> None:
+        await self.call(rpc("KV/Range", proto(key)))
+
     async def watch(self, key: bytes) -> Close:
         wanted = proto(*ALL_STORED, 1) if key == STORED else proto(key)
         return (await self.start(rpc("Watch/Watch", proto(wanted)), stays_open=True))[1]
@@ -214,7 +220,7 @@ class Etcd(Wire):
 
     async def renew(self, lease: int) -> None:
         if (await self.call(rpc("Lease/LeaseKeepAlive", proto(lease)))).endswith(varint(lease)):  # no TTL follows
-            raise Refused("the lease has ended")
+            raise Ended("the lease has ended")
 
     async def revoke(self, lease: int) -> None:
         await self.call(rpc("Lease/LeaseRevoke", proto(lease)))

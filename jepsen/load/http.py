@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 from load.plan import MIB, Plan
-from load.wire import HOT, STORED, Close, Refused, Wire
+from load.wire import HOT, STORED, Close, Ended, Refused, Wire
 
 LENGTH = re.compile(rb"content-length: (\d+)", re.IGNORECASE)
 ALL_STORED = f"/v1/kv/{STORED.decode()}?prefix"
@@ -76,6 +76,9 @@ class Http(Wire):
     async def store(self, keys: list[bytes], value: bytes) -> None:
         await self.call(self.txn(puts(keys, value)))
 
+    async def fetch(self, key: bytes) -> None:
+        await self.call(self.request(f"GET /v1/kv/{key.decode()}"))
+
     async def watch(self, key: bytes) -> Close:
         """An event stream needs a connection of its own."""
         stream = await self.another()
@@ -90,7 +93,10 @@ class Http(Wire):
         return int(json.loads(await self.call(self.request(f"POST /v1/sessions?ttl={ttl_s}s")))["id"])
 
     async def renew(self, lease: int) -> None:
-        await self.call(self.request(f"POST /v1/sessions/{lease}/renew"))
+        try:
+            await self.call(self.request(f"POST /v1/sessions/{lease}/renew"))
+        except Refused as error:
+            raise Ended(*error.args) if error.errno in (404, 410) else error
 
     async def revoke(self, lease: int) -> None:
         await self.call(self.request(f"DELETE /v1/sessions/{lease}"))

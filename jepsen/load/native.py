@@ -9,10 +9,11 @@ from typing import Any, NamedTuple
 
 from capnp_wire import COORD, KV, LEASE, LOCK, WATCH, Struct, capnp, words
 from load.plan import Plan
-from load.wire import HOT, STORED, Close, Refused, Wire
+from load.wire import HOT, STORED, Close, Ended, Refused, Wire
 
 CALL, RETURN, FINISH, BOOTSTRAP = 2, 3, 4, 8
 PUT, DELETE, COMPARE_AND_SWAP, TXN, GRANT, REVOKE, ACQUIRE, RELEASE, GROUP = *range(8), 14
+LEASE_NOT_FOUND = 20
 ALL_STORED = (words(1), STORED)
 FINISH_START = capnp((words(FINISH), (words(0),)))[:-8]
 
@@ -119,6 +120,9 @@ class Native(Wire):
     async def store(self, keys: list[bytes], value: bytes) -> None:
         await self.call(txn(puts(keys, value)))
 
+    async def fetch(self, key: bytes) -> None:
+        await self.call(read((b"", (b"", key))))
+
     async def watch(self, key: bytes) -> Close:
         question = next(self.questions)
         wanted = (words(1), [ALL_STORED]) if key == STORED else (b"", [(b"", key)])
@@ -131,7 +135,7 @@ class Native(Wire):
     async def renew(self, lease: int) -> None:
         result = next((await self.call(method(LEASE, 0, (b"", [(words(lease),)])))).items(1))
         if result.pointer(0):
-            raise Refused(result[0].text(0))
+            raise (Ended if result[0].number(0, 2) == LEASE_NOT_FOUND else Refused)(result[0].text(0))
 
     async def revoke(self, lease: int) -> None:
         await self.call(write(REVOKE, None, lease=lease))

@@ -32,12 +32,18 @@ CHOICES: dict[str, list[Any]] = {
     "content": ["text", "zeros", "random"],
     "answers": ["read", "read", "read", "read", "ignored", "abandoned"],
     "leaks": [0, 1],
-    "mbit": [0, 0, 1000, 100, 30],
+    "mbit": [0, 0, 1000, 100, 30, 20],
     "rtt_ms": [0, 0, 10, 60, 150],
     "disk": ["warm", "warm", "cold"],
     "users": [0, 1],
     "quiet_bytes": [10, 4000, 60_000, 70_000, 200_000, 2 * MIB],  # above 64 KiB, a request has another queue
     "learner_mbit": [0, 0, 0, 0, 20, 10],
+    "voters": [3, 3, 5],
+    "far_mbit": [0, 0, 0, 0, 50, 20],
+    "ttl_s": [5, 5, 5, 10, 10, 15, 30, 60],
+    "burst_mb": [0, 0, 15, 25],
+    "fault": ["none", "none", "none", "stall", "stall", "kill-follower", "kill-follower", "kill-learner"],
+    "stall_s": [4, 8, 8, 12, 22],
 }
 
 
@@ -62,6 +68,12 @@ class Plan:
     users: int
     quiet_bytes: int  # of a value that a quiet user writes, as far as its protocol allows
     learner_mbit: int  # between a distant learner and each voter; with 0 there is no learner
+    voters: int
+    far_mbit: int  # of the links to the largest minority of the voters, which is then distant; 0 if none is
+    ttl_s: int  # the shortest among the holders
+    burst_mb: int  # written at once, in equal shares at all members
+    fault: str
+    stall_s: int  # if that is the fault
 
     def __str__(self) -> str:
         return " ".join(f"{name}={value}" for name, value in asdict(self).items())
@@ -101,6 +113,11 @@ def draw(seed: int, overrides: dict[str, Any]) -> Plan:
         drawn[size] = min(drawn[size], VALUE_BYTES_MAX[drawn["protocol"]])
     drawn["keys"] = min(drawn["keys"], STORED_BYTES_MAX // (drawn["key_bytes"] + drawn["stored_bytes"] + 100))
     drawn["in_flight"] = min(drawn["in_flight"], REQUESTS_MAX // max(drawn["connections"], 1))
+    if drawn["fault"] == "kill-learner" and not drawn["learner_mbit"]:
+        if "learner_mbit" in overrides:
+            drawn["fault"] = "kill-follower"
+        else:
+            drawn["learner_mbit"] = 20
     if drawn["learner_mbit"]:
         drawn["users"] = 1  # so that a renewal needs a right, which the lagging learner cannot check
     return Plan(**drawn | overrides)

@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import math
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
+from dataclasses import dataclass
 from typing import TypeVar
 
 from load.wire import Wire, spawn
@@ -19,11 +21,22 @@ STEPS = "renewal", "lock", "write"  # a lock includes its release
 T = TypeVar("T")
 
 
-class QuietUser:
-    """The `writers` take turns, because a dozen large writes at once would be a second neighbour."""
+@dataclass
+class Outage:
+    """The time in which the fault may keep everything from committing."""
+    start: float = math.inf
+    end: float = math.inf
 
-    def __init__(self, name: str, wire: Wire, value: bytes, writers: deque[QuietUser]) -> None:
-        self.name, self.wire, self.value, self.writers = name, wire, value, writers
+    def overlaps(self, since: float) -> bool:
+        return self.start <= time.monotonic() and since < self.end
+
+
+class QuietUser:
+    """The `writers` take turns, because a dozen large writes at once would be a second neighbour.
+    During an outage a user only renews. One whose lock or write is caught by the outage may drop out."""
+
+    def __init__(self, name: str, wire: Wire, value: bytes, writers: deque[QuietUser], outage: Outage) -> None:
+        self.name, self.wire, self.value, self.writers, self.outage = name, wire, value, writers, outage
         self.lock_name = f"quiet/{name}".encode()
         self.keys = (f"quiet/{name}-{number}".encode() for number in itertools.count())  # ZooKeeper creates each once
         self.durations: dict[str, list[float]] = {step: [] for step in STEPS}
@@ -40,8 +53,10 @@ class QuietUser:
             for number in itertools.takewhile(lambda _: not stop.is_set(), itertools.count(1)):
                 with self.step("renewal"):
                     await self.insist(lambda: self.wire.renew(self.lease), reconnect=number % 3 == 0)
-                await self.work()
+                if not self.outage.overlaps(time.monotonic()):
+                    await self.work()
                 await asyncio.sleep(PAUSE_S)
+        self.writers.remove(self)
 
     async def work(self) -> None:
         if self.writers[0] is self:
@@ -59,7 +74,8 @@ class QuietUser:
         try:
             yield
         except TimeoutError:
-            self.unserved = name
+            if name == "renewal" or not self.outage.overlaps(began):
+                self.unserved = name
             raise
         finally:
             self.durations[name].append(time.monotonic() - began)

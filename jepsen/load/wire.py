@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
+import time
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Coroutine
@@ -15,6 +16,7 @@ from load.plan import Plan
 
 PASSWORD = "only-for-this-test"
 STORED, HOT = b"busy/stored/", b"busy/hot"  # the prefix of the stored keys; the key that changes for watchers
+SETTING = b"quiet/setting"  # the key that holders read
 # All namespaces share the kernel's memory for TCP. Larger buffers would use it up, and stall the members' links.
 BUFFER_BYTES = 128 << 10
 IP_BIND_ADDRESS_NO_PORT = 24
@@ -35,6 +37,10 @@ class Refused(OSError):
     """The member answered with an error."""
 
 
+class Ended(Refused):
+    """The member answered that the lease or session has ended."""
+
+
 @dataclass
 class Tenant:
     """An application, with its traffic so far."""
@@ -44,6 +50,7 @@ class Tenant:
     sent_bytes: int = 0
     received_bytes: int = 0
     tls: ssl.SSLContext | None = None
+    session_timeout_s: int = 10  # of ZooKeeper's connections
 
 
 class Wire(ABC):
@@ -53,6 +60,7 @@ class Wire(ABC):
         self.address, self.tenant = address, tenant
         self.closed = True
         self.reads = True
+        self.received_at = time.monotonic()
         self.changed = asyncio.Event()  # set by the event of any watch
         self.pending: dict[int, asyncio.Future[Any]] = {}
         self.outbox: deque[bytes | memoryview] = deque()  # holds references, so that a large request exists once
@@ -134,6 +142,7 @@ class Wire(ABC):
     async def read(self, size: int) -> bytes:
         data = await self.reader.readexactly(size)
         self.tenant.received_bytes += size
+        self.received_at = time.monotonic()
         return data
 
     def expect(self, number: int) -> asyncio.Future[Any]:
@@ -164,6 +173,10 @@ class Wire(ABC):
         """Creates the keys in one request."""
 
     @abstractmethod
+    async def fetch(self, key: bytes) -> None:
+        """Reads a key that exists."""
+
+    @abstractmethod
     async def watch(self, key: bytes) -> Close:
         """A watch of STORED covers that prefix, and starts at the first revision."""
 
@@ -177,7 +190,7 @@ class Wire(ABC):
 
     @abstractmethod
     async def renew(self, lease: int) -> None:
-        """Fails if the lease has ended."""
+        """Raises Ended if the lease has."""
 
     @abstractmethod
     async def revoke(self, lease: int) -> None:

@@ -9,7 +9,7 @@ from typing import Any, Self
 
 import raw_client as zk
 from load.plan import Plan
-from load.wire import HOT, PASSWORD, STORED, Close, Refused, Wire
+from load.wire import HOT, PASSWORD, STORED, Close, Ended, Refused, Wire
 
 PARENT = b"/" + STORED[:-1]
 MULTI = zk.multi().opcode
@@ -20,13 +20,13 @@ class ZooKeeper(Wire):
 
     async def greet(self) -> None:
         self.xids = itertools.count(1)
-        self.send(zk.handshake(10_000, self.session, self.password))
+        self.send(zk.handshake(1000 * self.tenant.session_timeout_s, self.session, self.password))
         if self.tenant.token:
             self.post(zk.auth(f"{self.tenant.name}:{PASSWORD}"))
         # The reply starts with the protocol's version, 0, where the others have their xid.
-        timeout_ms, self.session, self.password = struct.unpack_from(">4xiq4x16s", await self.expect(0))
-        if timeout_ms == 0:
-            raise Refused("the session has expired")
+        self.timeout_ms, self.session, self.password = struct.unpack_from(">4xiq4x16s", await self.expect(0))
+        if self.timeout_ms == 0:
+            raise Ended("the session has expired")
 
     async def reconnect(self) -> Self:
         """Keeps a working connection, because a login takes no token and so costs a password hash."""
@@ -74,6 +74,9 @@ class ZooKeeper(Wire):
 
     async def store(self, keys: list[bytes], value: bytes) -> None:
         await self.call(zk.multi(*(zk.create(b"/" + key, value) for key in keys)))
+
+    async def fetch(self, key: bytes) -> None:
+        await self.call(zk.get_data(b"/" + key))
 
     async def watch(self, key: bytes) -> Close:
         await self.call(zk.get_data(b"/" + key, watch=True))

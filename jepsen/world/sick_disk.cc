@@ -1,6 +1,6 @@
 // An LD_PRELOAD library for coordd. The file named by SICK_DISK may have lines "FOLDER MS [N]":
 // every Nth durable write in that folder of the data directory takes so much longer, or fails if MS
-// is -1.
+// is -1. While a file of that name plus ".stall" exists, no durable write completes.
 #include <fcntl.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -15,6 +15,8 @@
 #include <thread>
 
 namespace {
+
+constexpr std::chrono::milliseconds kStallPoll{10};
 
 bool succeeds(int file) {
   const int error_number = errno;
@@ -31,6 +33,8 @@ bool succeeds(int file) {
     fails = fails || delay_ms < 0;
     std::this_thread::sleep_for(std::chrono::milliseconds(delay_ms));
   }
+  const std::string stall = std::string(std::getenv("SICK_DISK")) + ".stall";
+  while (::access(stall.c_str(), F_OK) == 0) std::this_thread::sleep_for(kStallPoll);
   errno = fails ? EIO : error_number;
   return !fails;
 }

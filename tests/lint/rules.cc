@@ -119,7 +119,7 @@ const std::vector<Row>& table() {
        {"client", "schema", "schema/rpc", "raft/base", "coord"},
        {"capnp", "kj", "asio", "cli11", "fmt", "posix"}},
       // A black-box test: it uses the public library only.
-      {"jepsen", {"coord"}, {"cli11", "fmt", "posix"}},
+      {"jepsen", {"coord"}, {"cli11", "fmt", "fuse", "posix"}},
       // The one part of the client that also works on files of the server.
       {"client/coordctl",
        {"client", "raft/base", "coord", "schema/identity.h", "schema/limits.h",
@@ -140,7 +140,7 @@ const std::vector<Row>& table() {
 
 // The external package that a header belongs to; nullopt for the standard library.
 std::optional<std::string_view> package_of(std::string_view header) {
-  static constexpr std::array<std::pair<std::string_view, std::string_view>, 29> kPrefixes = {{
+  static constexpr std::array<std::pair<std::string_view, std::string_view>, 30> kPrefixes = {{
       {"capnp/", "capnp"},
       {"kj/", "kj"},
       {"asio", "asio"},
@@ -149,6 +149,7 @@ std::optional<std::string_view> package_of(std::string_view header) {
       {"CLI/", "cli11"},
       {"absl/", "absl"},
       {"lmdb.h", "lmdb"},
+      {"fuse3/", "fuse"},
       {"libaio.h", "aio"},
       {"xxhash.h", "xxhash"},
       {"mimalloc", "mimalloc"},

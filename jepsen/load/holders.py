@@ -1,0 +1,141 @@
+"""Holders of locks. Each loses its lock by the rule of its own protocol or client."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import random
+import subprocess
+import time
+from dataclasses import replace
+from pathlib import Path
+
+import coord
+from harness import ENVIRONMENT, Group, Member
+from load.busy import WIRES
+from load.http import Http
+from load.wire import SETTING, Ended, Tenant, spawn
+from load.zookeeper import ZooKeeper
+
+RETRY_S = 0.1
+READ_PAUSE_S = 0.5
+
+
+class RealClients:
+    """One holder on libcoord, and one in Python. They report their losses themselves."""
+
+    def __init__(self, site: str, members: list[Member], *, stay: bool, binaries: Path, token: str, ttl_s: int) -> None:
+        self.site, endpoints = site, Group(members).endpoints
+        self.coordctl = subprocess.Popen(
+            [binaries / "coordctl", "--endpoints", endpoints, *["--stay"] * stay, "lock", f"quiet/libcoord-{site}",
+             "--ttl", f"{ttl_s}s", "--", "sh", "-c", "echo held; exec sleep infinity"],
+            stdout=subprocess.PIPE, env=ENVIRONMENT | {"COORDCTL_TOKEN": token})
+        self.client = coord.Client(endpoints, token=token or None, stay=stay)
+        self.lock = self.client.lock(f"quiet/python-{site}", ttl=ttl_s, wait=30).__enter__()
+        assert self.coordctl.stdout and self.coordctl.stdout.readline(), "coordctl did not get its lock"
+
+    def losers(self) -> list[str]:
+        lost = {"libcoord": self.coordctl.poll() is not None, "python": self.lock.lost.is_set()}
+        return [f"{client}-{self.site}" for client in lost if lost[client]]
+
+
+class Holder:
+    """Renews three times in a TTL, and has the lock for a TTL from the sending of its last acknowledged renewal.
+    It stays at the first of its `members`, and moves on only if that one is dead."""
+
+    def __init__(self, protocol: str, members: list[Member], tenant: Tenant, *, ttl_s: int, reads: bool) -> None:
+        self.name = f"{protocol}-{'reader' if reads else 'idler'}-{members[0].name}"
+        self.lock_name = f"quiet/{self.name}".encode()
+        self.members, self.ttl_s, self.reads = members, ttl_s, reads
+        self.wire = WIRES[protocol](members[0].address, replace(tenant, session_timeout_s=ttl_s))
+        self.lost = False
+        self.error = ""  # of the last attempt to renew
+        self.slowest_s = 0.0  # of its renewals, with their retries
+
+    async def acquire(self) -> None:
+        await self.wire.open()
+        self.renewed = time.monotonic()
+        self.lease = await self.wire.grant(self.ttl_s)
+        await self.renew()  # the lock may take as long as the grant again
+        await self.wire.lock(self.lock_name, self.lease)
+        if self.reads:
+            await self.wire.fetch(SETTING)
+
+    async def hold(self, finish: asyncio.Event, chance: random.Random) -> None:
+        """Ends at the loss, or after a renewal that began after `finish`."""
+        if self.reads:
+            spawn(self.keep_reading(finish))
+        for share in itertools.chain([chance.random()], itertools.repeat(1.0)):
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(finish.wait(), self.renewed + share * self.ttl_s / 3 - time.monotonic())
+            last = finish.is_set()
+            await self.renew()
+            if last or self.lost:
+                return
+
+    async def renew(self) -> None:
+        began = time.monotonic()
+        try:
+            async with asyncio.timeout_at(self.deadline()):
+                while not await self.attempt():
+                    await asyncio.sleep(RETRY_S)
+        except (TimeoutError, Ended):
+            self.lost = True
+        finally:
+            self.slowest_s = max(self.slowest_s, time.monotonic() - began)
+
+    def deadline(self) -> float | None:
+        return self.renewed + self.ttl_s
+
+    async def attempt(self) -> bool:
+        self.error = self.error or "no answer"
+        try:
+            if self.wire.closed:
+                self.wire.address = next(member for member in self.members if member.running()).address
+                self.wire = await self.wire.reconnect()
+            sent = time.monotonic()
+            await self.send_renewal()
+        except OSError as error:
+            self.error = str(error)[:80] or "no answer"
+            if isinstance(error, Ended):
+                raise
+            return False
+        self.renewed, self.error = sent, ""
+        return True
+
+    async def send_renewal(self) -> None:
+        await self.wire.renew(self.lease)
+
+    async def keep_reading(self, finish: asyncio.Event) -> None:
+        """A read may wait or fail. It shares the renewals' connection, unless the protocol answers strictly in turn."""
+        while not finish.is_set():
+            with contextlib.suppress(OSError):
+                if isinstance(self.wire, Http):
+                    with contextlib.closing(await self.wire.another()) as wire:
+                        await wire.fetch(SETTING)
+                else:
+                    await self.wire.fetch(SETTING)
+            await asyncio.sleep(READ_PAUSE_S)
+
+
+class SessionHolder(Holder):
+    """ZooKeeper's holder has its lock until the cluster ends its session. A member that cannot resume the session
+    cannot report that end either, so the judge also asks the leader."""
+
+    async def acquire(self) -> None:
+        await super().acquire()
+        assert isinstance(self.wire, ZooKeeper)
+        self.ttl_s = self.wire.timeout_ms // 1000  # the member may have shortened it
+
+    def deadline(self) -> None:
+        return None
+
+    async def send_renewal(self) -> None:
+        """Like ZooKeeper's clients, it closes a connection that is silent for two thirds of the timeout."""
+        ping = spawn(super().send_renewal())
+        while not ping.done():
+            if (left_s := self.wire.received_at + self.ttl_s * 2 / 3 - time.monotonic()) <= 0:
+                self.wire.close()
+            await asyncio.wait([ping], timeout=max(left_s, RETRY_S))
+        await ping

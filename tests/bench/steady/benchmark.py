@@ -120,5 +120,7 @@ def row(name: str, case: Case, runs: list[Run]) -> str:
         fails, requests, changes = (sum(run[side][count] for run in runs)
                                     for count in ("fails", "requests", "leader_changed"))
         cells[side] = (f"{figures['p50_ms']:.0f}; {figures['p99_ms']:.0f}"
+                       + (f", alone {figures['alone_p50_ms']:.0f}, {figures['watched_mb']:.0f} MB watched"
+                          if case.load == "watchers" else "")
                        + f", {fails} of {requests} fail" * bool(fails) + ", new leader" * bool(changes))
     return f"| {name} | {case} | {' | '.join(cells.values())} | {len(runs)} | {judge(medians(runs))} |"

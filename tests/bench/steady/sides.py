@@ -1,4 +1,4 @@
-"""One system in a case of `steady`: its members on slow disks, and its generator."""
+"""One system in a case of `steady`: its members on slow disks, and its generators."""
 
 import json
 import math
@@ -15,7 +15,7 @@ from driver import as_flags, configure
 from harness import ENVIRONMENT, Member, eventually
 from results import Figures
 from security import Security
-from steady.cases import Case
+from steady.cases import QUIET_BYTES, QUIET_RATE, Case
 from world.network import Network
 
 SCRATCH = Path("/run")  # the sandbox's own tmpfs, so that a sync takes only its delay
@@ -38,6 +38,29 @@ class Disk:
         """As measured since begin(). 0 if there was no sync."""
         syncs, delayed_s = array("d", self.shared[48:])
         return 1000 * delayed_s / max(syncs, 1)
+
+
+class Generator:
+    """A process of generator/main.go."""
+
+    def __init__(self, side: "Side", load: str, flags: list[str]) -> None:
+        self.side = side.name
+        self.process = side.enter_context(subprocess.Popen(
+            [str(SCRATCH / "generator"), *flags, load], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0,
+            env=ENVIRONMENT | {"GOGC": "400", "SIDE": side.name}))
+        side.callback(self.process.kill)
+        self.figures(0)
+
+    def start(self, *, rate: int, warmup_s: float, seconds: float) -> None:
+        assert self.process.stdin
+        self.process.stdin.write(f"{rate} {warmup_s} {seconds}\n".encode())
+
+    def figures(self, seconds: float) -> Figures:
+        """Waits for those of a run that takes so long."""
+        assert (output := self.process.stdout)
+        answer = select.select([output], [], [], seconds + 30)[0] and output.readline()
+        assert isinstance(answer, bytes) and answer, f"the generator of {self.side} has failed"
+        return dict(json.loads(answer))
 
 
 class Side(ExitStack):
@@ -86,33 +109,36 @@ class Side(ExitStack):
         self.connect(next(each for each in learners + voters if each is not self.leader), security)
 
     def connect(self, member: Member, security: Security | None) -> None:
-        flags = as_flags(endpoint=member.address, value_bytes=self.case.value_bytes, clients=self.case.clients)
+        case, flags = self.case, as_flags(endpoint=member.address)
         if security:
             flags += as_flags(tls_ca=security.ca, tls_cert=security.certificate("user1"), tls_key=security.key("user1"))
-        load = {"locks": "etcd-locks" if self.name == "etcd" else "locks", "zookeeper": "zookeeper"}
-        self.generator = self.enter_context(subprocess.Popen(
-            [str(SCRATCH / "generator"), *flags, load.get(self.case.load, "updates")], stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE, bufsize=0, env=ENVIRONMENT | {"GOGC": "400", "SIDE": self.name}))
-        self.callback(self.generator.kill)
-        self.ask("", 0)
-        # A burst finds objects that exist, and connections that have been used.
-        self.earlier = self.ask("20 0 1\n", 1) if self.case.load == "burst" else {}
-
-    def ask(self, line: str, seconds: float) -> Figures:
-        assert self.generator.stdin and (output := self.generator.stdout)
-        self.generator.stdin.write(line.encode())
-        answer = select.select([output], [], [], seconds + 30)[0] and output.readline()
-        assert isinstance(answer, bytes) and answer, f"the generator of {self.name} has failed"
-        return dict(json.loads(answer))
+        load = {"locks": "etcd-locks" if self.name == "etcd" else "locks", "zookeeper": "zookeeper",
+                "watchers": "watched-puts"}.get(case.load, "updates")
+        self.generator = Generator(self, load, flags + as_flags(value_bytes=case.value_bytes, clients=case.clients))
+        self.quiet_writer = None
+        if case.load == "watchers":  # in a process of its own, so that it does not wait behind the watchers there
+            self.quiet_writer = Generator(self, "puts", flags + as_flags(value_bytes=QUIET_BYTES))
+        self.unmeasured: Figures = {}
+        if case.load == "burst":  # it finds objects that exist, and connections that have been used
+            self.generator.start(rate=20, warmup_s=0, seconds=1)
+            self.unmeasured = self.generator.figures(1)
 
     def measure(self, *, warmup_s: float, seconds: float) -> Figures:
         for disk in self.disks:
             disk.begin(ramp_start=time.monotonic() + warmup_s, ramp_s=seconds / 2)
-        figures = self.ask(f"{self.case.rate} {warmup_s} {seconds}\n", warmup_s + seconds)
-        for count in "requests", "fails", "wrong":
-            figures[count] += self.earlier.get(count, 0)
+        alone = {}
+        if self.quiet_writer:
+            self.quiet_writer.start(rate=QUIET_RATE, warmup_s=0, seconds=1)
+            alone["alone_p50_ms"] = self.quiet_writer.figures(1)["p50_ms"]
+        self.generator.start(rate=self.case.rate, warmup_s=warmup_s, seconds=seconds)
+        if self.quiet_writer:
+            self.quiet_writer.start(rate=QUIET_RATE, warmup_s=warmup_s, seconds=seconds)
+            self.unmeasured = self.generator.figures(warmup_s + seconds)
+        figures = (self.quiet_writer or self.generator).figures(warmup_s + seconds)
+        for count in "requests", "fails", "wrong", "watched_mb":
+            figures[count] += self.unmeasured.get(count, 0)
         sync_ms = [disk.mean_sync_ms() for disk in self.disks]
         least_ms = self.case.sync_ms[0] * self.case.first_share + self.case.rtt_ms
         assert figures["fails"] or all(sync_ms) and figures["min_ms"] >= least_ms, f"{self.name} was not delayed"
-        return figures | {"sync_ms": sum(sync_ms) / len(sync_ms),
-                          "leader_changed": int(self.cluster.leader() is not self.leader)}
+        return figures | alone | {"sync_ms": sum(sync_ms) / len(sync_ms),
+                                  "leader_changed": int(self.cluster.leader() is not self.leader)}

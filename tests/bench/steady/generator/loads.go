@@ -30,7 +30,8 @@ var (
 
 // A load connects its clients, and returns the constructor of its objects.
 var loads = map[string]func() func(int) object{
-	"updates": updates, "locks": locks, "etcd-locks": etcdLocks, "zookeeper": znodes}
+	"updates": updates, "locks": locks, "etcd-locks": etcdLocks, "zookeeper": znodes,
+	"puts": puts, "watched-puts": watchedPuts}
 
 func updates() func(int) object {
 	var inboxes sync.Map // for each key, a channel with the events of all watchers

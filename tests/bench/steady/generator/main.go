@@ -78,7 +78,8 @@ func (p *pool) run(rate float64, unmeasured, measured int) map[string]float64 {
 	latencies = latencies[unmeasured:]
 	sort.Float64s(latencies)
 	return map[string]float64{"requests": float64(unmeasured + measured), "fails": fails + wrong, "wrong": wrong,
-		"min_ms": latencies[0], "p50_ms": latencies[measured/2], "p99_ms": latencies[measured*99/100]}
+		"watched_mb": float64(watchedBytes.Swap(0)) / 1e6,
+		"min_ms":     latencies[0], "p50_ms": latencies[measured/2], "p99_ms": latencies[measured*99/100]}
 }
 
 // attempt enforces the timeout itself, because not every client's calls take a context.

@@ -42,6 +42,8 @@ def record(binaries, level, log):
             generator.loans()
             generator.large_jobs()
             generator.large_expiry()
+        if level >= 8:
+            generator.trials()
         if level >= 5:
             generator.large_groups()
         generator.large_deletes()
@@ -356,14 +358,8 @@ class Generator(random.Random):
         """Three workers, with ids and without. One shard or all of them fail, at one worker, at two or at all."""
         cases = [*itertools.product((False, True), (1, 4), (1, 2, 3)), (False, 24, 3)]
         for case, (with_ids, failing, sick) in enumerate(cases):
-            self.clock_ms += 3_600_000  # ends all loans and delays, so that only this group takes revisions
-            self.send(advanceLocks="void")
             name, workers = b"loans%d" % case, range(30 + 3 * case, 33 + 3 * case)
-            join = dict(join=dict(shards=max(4, failing)))
-            self.send(writes=[dict(leaseGrant=dict(id=lease, ttlMs=1000)) for lease in workers])
-            self.send(writes=[dict(group=dict(name=name, lease=lease, **(
-                dict(joinWithId=dict(join, id=b"%d" % lease, returnWithinMs=1000)) if with_ids else join)))
-                for lease in workers])
+            self.start_group(name, workers, max(4, failing), with_ids)
             tokens, owners = [self.revision] * failing, []
             for moves in range(7):  # the time until a move doubles five times
                 self.fail(name, workers[:sick], tokens, 10_000 << min(moves, 5))
@@ -376,6 +372,29 @@ class Generator(random.Random):
                 self.clock_ms += pause_ms
                 self.send(advanceLocks="void")
                 self.release_all(name, workers, tokens)
+
+    def trials(self):
+        """While all workers fail, two shards move. Two more follow once those have run for a minute."""
+        for case, (with_ids, pause_ms) in enumerate(itertools.product((False, True), (49_000, 51_000))):
+            name, workers = b"trials%d" % case, range(70 + 3 * case, 73 + 3 * case)
+            self.start_group(name, workers, 24, with_ids)
+            tokens, moved = [self.revision] * 24, []
+            for _ in range(2):
+                self.fail(name, workers, [0 if number in moved else token for number, token in enumerate(tokens)],
+                          10_000)
+                before, after = (self.release_all(name, workers, tokens) for _ in range(2))
+                moved += [number for number in range(24) if before[number] != after[number]]
+                self.clock_ms += pause_ms
+            assert len(moved) == (4 if pause_ms > 50_000 else 2), moved
+
+    def start_group(self, name, workers, shards, with_ids):
+        self.clock_ms += 3_600_000  # ends all loans and delays, so that only this group takes revisions
+        self.send(advanceLocks="void")
+        join = dict(join=dict(shards=shards))
+        self.send(writes=[dict(leaseGrant=dict(id=lease, ttlMs=1000)) for lease in workers])
+        self.send(writes=[dict(group=dict(name=name, lease=lease, **(
+            dict(joinWithId=dict(join, id=b"%d" % lease, returnWithinMs=1000)) if with_ids else join)))
+            for lease in workers])
 
     def fail(self, name, workers, tokens, duration_ms):
         """These workers mark those of the shards that they own, also just before and just after `duration_ms`."""
@@ -488,7 +507,8 @@ class Generator(random.Random):
         self.send(**self.one_of(
             compact=self.pick(0, self.recent()), publishMember=member, recordBackup=self.since(4, "void"),
             alarms=self.since(3, {"raise": self.some(alarm, 0, 2), "clear": self.some(alarm, 0, 2)}),
-            setting=self.since(4, dict(name=self.pick(b"x", b"y"), value=self.choice(KEYS), unset=self.maybe()))))
+            setting=self.since(4, dict(name=self.pick(b"x", self.since(8, b"issuer:x") or b"y"),
+                                       value=self.choice(KEYS), unset=self.maybe()))))
 
     def change(self, **change):
         self.send(auth=dict(change=change))

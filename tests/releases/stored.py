@@ -26,6 +26,9 @@ import raw_client as zk  # noqa: E402
 PEER = "127.0.0.1:4702"  # only recorded: a cluster of one dials no peer
 PASSWORD = "root password"
 KINDS = "stopped", "killed", "backup"
+KEY_SET = json.dumps({"keys": [{"kty": "EC", "crv": "P-256", "kid": "first",
+                                "x": "Iu7k4rlJW3af0ifwNtgOdPkqG9iNZJ_ttIklN5tvOW8",
+                                "y": "uXdwZJC268pFjMf_qDct6njvZYyQV7COBDmj2dPhi10"}]})
 VARYING = {"remaining_ms", "wanted_ms", "trouble_ms"}
 
 
@@ -54,6 +57,9 @@ class Single(Cluster):
     def log_in(self):
         token = self.call("POST", "login", {"user": "root", "password": PASSWORD})["token"]
         self.headers = {"Authorization": f"Bearer {token}"}
+
+    def trust(self, issuer):
+        self.coordctl("auth", "trust", issuer, "-", "--audience", "coord", stdin=KEY_SET)
 
     def increment_once(self, session):
         """A repetition is answered from the session's stored replies."""
@@ -158,6 +164,8 @@ def fill(single, name):
         call("POST", "txn", {"then": [{"op": "increment", "key": "expiring", "ttl": "24h"}]})
         single.coordctl("user", "add", name, "--identity", f"spiffe://example.org/{name}",
                         "--identity", f"https://issuer.example#{name}")
+    if single.level >= 8:
+        single.trust(f"https://{name}.example")
     if single.level >= 5:  # last, because it holds the upgrade
         fill_groups(call, name, holder, waiter)
 
@@ -236,6 +244,9 @@ def read(binaries, level, made, kind):
         if level >= 7:
             for target in "jobs", "jobs/checkpointed-job", "jobs/logged-job":
                 answers[target] = single.call("GET", target)
+        if level >= 8:
+            answers["issuers"] = {each["name"]: each for each in single.call("GET", "config")["settings"]
+                                  if each["name"].startswith("issuer:")}
         if kind == "backup":
             for answer in answers.values():
                 answer.pop("revision", None)  # a restored cluster takes it from the clock
@@ -294,11 +305,13 @@ def written(binaries, level, made):
                              for table, key, value in lmdb_records(data / "state")}}
     with Single(binaries, level) as single:  # a first start writes the remaining files
         data = single.member.data
-        if level >= 5:  # a join or a job raises the level, and with it the directory's format
+        if level >= 5:  # a join, a job or an issuer raises the level, and with it the directory's format
             session = single.call("POST", "sessions?ttl=24h")["id"]
             single.call("POST", f"groups/g?shards=0&session={session}{'&id=host' if level >= 6 else ''}")
             if level >= 7:
                 single.call("POST", f"jobs/j?session={session}&id=first")
+            if level >= 8:
+                single.trust("https://issuer.example")
             single.member.stop()
         found["log header"] = min(data.glob("log/*.log")).read_bytes()[:16].hex()
         return found | {name: without_numbers((data / name).read_text())

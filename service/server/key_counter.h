@@ -14,6 +14,7 @@
 #include <optional>
 #include <span>
 #include <string>
+#include <utility>
 
 #include "raft/base/limits.h"
 #include "schema/rpc/task.h"
@@ -24,7 +25,8 @@ namespace coord::service {
 
 class KeyCounter final {
  public:
-  KeyCounter(const State& state, kj::Timer& timer) : state_(state), timer_(timer) {}
+  KeyCounter(const State& state, kj::Timer& timer, SliceTimer slice = SliceTimer())
+      : state_(state), timer_(timer), slice_(std::move(slice)) {}
   KeyCounter(const KeyCounter&) = delete;
   KeyCounter& operator=(const KeyCounter&) = delete;
 
@@ -57,11 +59,13 @@ class KeyCounter final {
 
   // Returns true after the last slice.
   bool count_slice() {
+    slice_.start();
     const RangeResult slice = state_
                                   .range({.range = {.kind = KeyRange::Kind::kToEnd, .begin = next_},
                                           .keys_only = true,
                                           .bytes_max = 64 * limits::kKiB,
-                                          .scan_max = 512})
+                                          .scan_max = 512,
+                                          .timer = &slice_})
                                   .value();
     for (const KeyValue& item : slice.items) count_ += is_reserved(item.key) ? 0 : 1;
     if (slice.more) next_ = decode_cursor(slice.cursor).value().key;
@@ -70,6 +74,7 @@ class KeyCounter final {
 
   const State& state_;
   kj::Timer& timer_;
+  SliceTimer slice_;
   std::string next_;  // the scan's position
   bool complete_ = false;
   std::uint64_t count_ = 0;  // of the keys before `next_`, or of all once complete

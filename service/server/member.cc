@@ -181,7 +181,8 @@ void Member::build_service() {
                                                                   .run = environment_.run,
                                                                   .random = environment_.random,
                                                                   .peer_clocks = &peer_clocks_});
-  keys_ = std::make_unique<KeyCounter>(*state_, environment_.timer);
+  keys_ = std::make_unique<KeyCounter>(*state_, environment_.timer,
+                                       SliceTimer(environment_.boot_clock));
   observers_->attach(*api_, membership_, *keys_);
   disk_policy_ = std::make_unique<DiskPolicy>(DiskPolicy::Dependencies{
       space_, *state_, *store_, *log_, *node_, *applier_, *checkpoints_, api_->compactor, *api_,

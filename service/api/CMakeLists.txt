@@ -30,6 +30,7 @@ coord_library(
     users/watch_permits.cc
     writes/admit.cc
     writes/answer.cc
+    writes/changed_keys.cc
     writes/commit.cc
     writes/enter.cc
     writes/forward.cc

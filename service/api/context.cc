@@ -132,9 +132,11 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
                [this](const Status& status) { report_commits(*this, status); },
                options.election_timeout}),
       tree(std::make_shared<TreeHub>(*this)) {
-  deps.applier.prepare_by(
-      std::bind_front(&Prefetcher::prepare,
-                      std::make_shared<Prefetcher>(deps.state, SliceTimer(deps.clock.boot_clock))));
+  const auto prefetcher = [this] {
+    return std::make_shared<Prefetcher>(deps.state, deps.node, deps.clock);
+  };
+  deps.applier.prepare_by(std::bind_front(&Prefetcher::prepare, prefetcher()));
+  deps.applier.fetch_by(std::bind_front(&Prefetcher::fetch, prefetcher()));
   scheduler.window().fix_size(options.limits.write_window_bytes);
   deps.applier.after_apply([this] {
     locks.after_apply();

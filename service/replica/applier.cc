@@ -1,5 +1,6 @@
 #include "service/replica/applier.h"
 
+#include <algorithm>
 #include <iterator>
 #include <memory>
 #include <utility>
@@ -34,6 +35,15 @@ Error deadline_passed() {
   return error;
 }
 
+Error leader_changed() {
+  return make_error(ErrorCode::kNotLeader, "the leader changed while the write was queued");
+}
+
+Error waited_for_keys() {
+  return make_overload(ErrorCause::kDisk, milliseconds(50),
+                       "the leader is reading the keys of this or earlier writes from its disk");
+}
+
 Error not_reached(Revision wanted, Revision newest) {
   Error error =
       make_error(ErrorCode::kDeadlineExceeded,
@@ -53,9 +63,24 @@ Applier::Applier(State& state, Clock clock)
     : state_(state), clock_(std::move(clock)), sweeper_(clock_.timer, [this] { return sweep(); }) {}
 
 std::size_t Applier::prepare(std::span<const raft::Entry> entries) {
+  if (may_raise_ && state_.level() < kFeatureLevel) {
+    const auto end = std::ranges::find_if_not(entries, std::bind_front(&Applier::may_apply, this));
+    entries = {entries.begin(), end};
+  }
   const std::size_t ready = prepare_ ? prepare_(entries) : entries.size();
   is_preparing_ = ready == 0;
   return ready;
+}
+
+// A malformed entry and an unknown level are left to the state.
+bool Applier::may_apply(const raft::Entry& entry) {
+  if (entry.type != raft::EntryType::kCommand) return true;
+  std::uint16_t level = 0;
+  kj::runCatchingExceptions([&] {
+    CommandReader reader(entry.payload);
+    if (reader.get().isRaiseLevel()) level = reader.get().getRaiseLevel();
+  });
+  return level <= state_.level() || level > kFeatureLevel || may_raise_(level);
 }
 
 void Applier::apply(std::span<const raft::Entry> entries) {
@@ -124,6 +149,40 @@ std::uint64_t Applier::read_cluster_clock() {
 }
 
 kj::Promise<Result<CommandResults>> Applier::commit(Bytes command, Instant deadline) {
+  const bool is_refused = shut_down_ || pending_.size() + queued_.size() >= kPendingMax;
+  if (is_refused || (queued_.empty() && (!fetch_ || fetch_(command))))
+    return commit_now(std::move(command), deadline);
+  if (observer_) observer_(command);
+  auto waiter = kj::newPromiseAndFulfiller<kj::Promise<Answer>>();
+  queued_.push_back({std::move(command), node_->term(), deadline, kj::mv(waiter.fulfiller)});
+  if (queued_.size() == 1) committing_queued_.emplace(commit_queued());
+  return kj::mv(waiter.promise);
+}
+
+rpc::Task<void> Applier::commit_queued() {
+  while (!queued_.empty()) {
+    co_await clock_.timer.afterDelay(0 * kj::NANOSECONDS);
+    refuse_queued();
+    while (!queued_.empty() && fetch_(queued_.front().command)) {
+      Queued next = std::move(queued_.front());
+      queued_.pop_front();
+      next.answer->fulfill(commit_now(std::move(next.command), next.deadline));
+    }
+  }
+}
+
+// No command may wait for a later term: an expiry would ignore the renewals of the leaders between.
+void Applier::refuse_queued() {
+  std::erase_if(queued_, [this, now = clock_.now(), term = node_->term()](Queued& queued) {
+    if (!shut_down_ && queued.term == term && now < queued.deadline) return false;
+    queued.answer->fulfill(Answer(shut_down_            ? shutting_down(Outcome::kNotApplied)
+                                  : queued.term != term ? leader_changed()
+                                                        : waited_for_keys()));
+    return true;
+  });
+}
+
+kj::Promise<Result<CommandResults>> Applier::commit_now(Bytes command, Instant deadline) {
   Result<Appended> appended = append(std::move(command), deadline);
   if (!appended) return Answer(std::move(appended).error());
   return kj::mv(appended->outcome);
@@ -134,13 +193,13 @@ Result<LeaderLog::Appended> Applier::append(Bytes command, Instant deadline) {
   if (shut_down_) return shutting_down(Outcome::kNotApplied);
   CommandReader reader(command);
   const bool renews = reader.get().isRenew();
-  if (pending_.size() >= kPendingMax && !renews) {
+  const std::size_t waiting = pending_.size() + queued_.size();
+  if (waiting >= kPendingMax && !renews) {
     return make_overload(ErrorCause::kProposals, milliseconds(20),
-                         "{} proposals are waiting to be committed", pending_.size());
+                         "{} proposals are waiting to be committed", waiting);
   }
   // It was queued during a change of leader, and would make the clock jump ahead.
-  if (reader.get().getClockMs() > read_cluster_clock())
-    return make_error(ErrorCode::kNotLeader, "the leader changed while the write was queued");
+  if (reader.get().getClockMs() > read_cluster_clock()) return leader_changed();
   if (observer_) observer_(command);
   Result<raft::LogId> id = node_->propose(
       std::move(command), renews ? raft::Urgency::kUsesReserve : raft::Urgency::kOrdinary);
@@ -257,6 +316,7 @@ void Applier::give_up(const std::string& reason) {
 
 void Applier::shut_down() {
   shut_down_ = true;
+  refuse_queued();
   for (Pending& pending : pending_) {
     pending.answer->fulfill(Answer(shutting_down(Outcome::kUnknown)));
   }

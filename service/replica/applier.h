@@ -15,6 +15,7 @@
 #include <deque>
 #include <functional>
 #include <map>
+#include <optional>
 #include <span>
 #include <string>
 #include <utility>
@@ -49,7 +50,7 @@ class Applier final : public raft::StateMachine, public LeaderLog {
   void attach(raft::Node& node) { node_ = &node; }
   // Called after every batch of entries, when the state may be read again.
   void after_apply(std::function<void()> hook) { hooks_.push_back(std::move(hook)); }
-  // Called with each command before it is proposed. Null ends that.
+  // Called with each command before it is proposed, and also when it is queued. Null ends that.
   void observe_proposals(std::function<void(const Bytes&)> hook) { observer_ = std::move(hook); }
 
   // Pauses applying while `busy` returns true.
@@ -58,6 +59,13 @@ class Applier final : public raft::StateMachine, public LeaderLog {
   // Implements prepare().
   using Prepare = std::function<std::size_t(std::span<const raft::Entry>)>;
   void prepare_by(Prepare prepare) { prepare_ = std::move(prepare); }
+  // commit() queues a command, and all later ones, while `fetch` returns false for it. That is
+  // asked once in each turn. append() overtakes the queue.
+  void fetch_by(std::function<bool(const Bytes&)> fetch) { fetch_ = std::move(fetch); }
+  // A raise of the feature level is not applied while `is_ready` returns false for that level.
+  void before_raise(std::function<bool(std::uint16_t)> is_ready) {
+    may_raise_ = std::move(is_ready);
+  }
 
   // Passes on the results of each command with that tag, until forget().
   using Collect = std::function<void(CommandResults&&)>;
@@ -104,12 +112,22 @@ class Applier final : public raft::StateMachine, public LeaderLog {
     kj::Own<kj::PromiseFulfiller<Result<CommandResults>>> answer;
     Instant deadline;
   };
+  struct Queued {
+    Bytes command;
+    Term term;
+    Instant deadline;
+    kj::Own<kj::PromiseFulfiller<kj::Promise<Result<CommandResults>>>> answer;
+  };
   struct Waiting {
     kj::Own<kj::PromiseFulfiller<Status>> answer;
     Instant deadline;
   };
 
   std::uint64_t read_cluster_clock();
+  kj::Promise<Result<CommandResults>> commit_now(Bytes command, Instant deadline);
+  rpc::Task<void> commit_queued();
+  void refuse_queued();
+  bool may_apply(const raft::Entry& entry);
   void apply_one(const raft::Entry& entry);
   void apply_foreign(const raft::Entry& entry);
   void apply_to_state(const raft::Entry& entry, CommandResults* results);
@@ -127,16 +145,20 @@ class Applier final : public raft::StateMachine, public LeaderLog {
   std::function<void(const Bytes&)> observer_;
   std::function<bool()> busy_;
   Prepare prepare_;
+  std::function<bool(const Bytes&)> fetch_;
+  std::function<bool(std::uint16_t)> may_raise_;
   bool is_preparing_ = false;
   std::map<std::uint64_t, Collect> collectors_;
   std::uint32_t delete_bytes_max_ = 0;
   // Ordered by index, and then by term. One index can have proposals from several terms, if this
   // member lost leadership, regained it, and proposed at that index again.
   std::deque<Pending> pending_;
+  std::deque<Queued> queued_;  // not yet proposed
   std::multimap<Revision, Waiting> readers_;
   std::multimap<Index, Waiting> index_readers_;
   bool shut_down_ = false;
   DeadlineSweeper sweeper_;
+  std::optional<rpc::Task<void>> committing_queued_;
 };
 
 }  // namespace coord::service

@@ -89,6 +89,12 @@ Error stopped(Error error, std::uint64_t deleted) {
 
 }  // namespace
 
+std::optional<Removal> stored_removal(const Tables& tables, std::uint64_t number) {
+  const auto bytes = tables.get(Table::kMeta, removal_key(number));
+  Removal removal;
+  return bytes && decode(*bytes, removal) ? std::optional(std::move(removal)) : std::nullopt;
+}
+
 Removals::Removals(const TreeWriter::Parts& tree, LeaseTable& leases, Locks& locks, Groups& groups,
                    Sessions& sessions)
     : tree_(tree),

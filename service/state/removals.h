@@ -50,6 +50,12 @@ struct Removal {
   KeyRange range() const { return {.kind = kind, .begin = begin, .end = end}; }
 };
 
+// No later batch of a removal has more keys: see kRemovalBatchBytes.
+inline constexpr std::size_t kRemovalKeysMax = 4096;
+
+// The removal with that Unfinished::number, if it is in progress.
+std::optional<Removal> stored_removal(const Tables& tables, std::uint64_t number);
+
 class Removals {
  public:
   Removals(const TreeWriter::Parts& tree, LeaseTable& leases, Locks& locks, Groups& groups,

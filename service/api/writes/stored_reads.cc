@@ -1,17 +1,16 @@
 #include "service/api/writes/stored_reads.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "service/api/codec.h"
 #include "service/state/command_reader.h"
 #include "service/state/limits.h"
+#include "service/state/removals.h"
 
 namespace coord::service {
 
 namespace {
-
-// No later batch of a large delete has more keys: see kRemovalBatchBytes.
-constexpr std::size_t kRemovalKeys = 4096;
 
 // Passes each read of a write to `take`, and finds their shape.
 template <class Take>
@@ -124,24 +123,20 @@ ReadShape visit_reads(schema::Write::Reader write, Take take) {
   return visitor.shape;
 }
 
-// A malformed entry is left to the state.
-ReadShape entry_shape(const raft::Entry& entry) {
-  if (entry.type != raft::EntryType::kCommand) return {};
-  try {
-    CommandReader reader(entry.payload);
-    const auto command = reader.get();
-    if (command.isGoOn()) return {.reads = 1, .is_open_ended = true};
-    if (!command.isWrites()) return {};
-    ReadShape all;
-    for (const auto write : command.getWrites()) {
-      const ReadShape one = read_shape(write);
-      all.reads += one.reads;
-      all.is_open_ended = all.is_open_ended || one.is_open_ended;
-    }
-    return all;
-  } catch (const kj::Exception&) {
-    return {};
+ReadShape command_shape(schema::Command::Reader command) {
+  if (command.isGoOn()) return {.reads = 1, .is_open_ended = true};
+  if (!command.isWrites()) return {};
+  ReadShape all;
+  for (const auto write : command.getWrites()) {
+    const ReadShape one = read_shape(write);
+    all.reads += one.reads;
+    all.is_open_ended = all.is_open_ended || one.is_open_ended;
   }
+  return all;
+}
+
+bool reads_much(const ReadShape& shape) {
+  return shape.reads > (shape.is_open_ended ? 0 : kSingleReadsMax);
 }
 
 }  // namespace
@@ -195,36 +190,59 @@ std::size_t StoredReads::read_next(const SliceTimer& timer) {
 }
 
 std::size_t Prefetcher::prepare(std::span<const raft::Entry> entries) {
+  spent_ = {};
   for (std::size_t i = 0; i < entries.size(); ++i) {
-    const ReadShape shape = entry_shape(entries[i]);
-    if (shape.reads == 0) continue;
-    if (!shape.is_open_ended && shape.reads <= kSingleReadsMax) return i + 1;
-    return i == 0 && fetch(entries[0]) ? 1 : i;
+    const raft::Entry& entry = entries[i];
+    if (entry.type != raft::EntryType::kCommand) continue;
+    ReadShape shape;
+    // A malformed entry is left to the state.
+    kj::runCatchingExceptions([&] { shape = command_shape(CommandReader(entry.payload).get()); });
+    if (i > 0 && reads_much(shape)) return i;
+    const bool was_fetched =
+        entry.id.term == node_.term() && node_.role() == raft::RoleName::kLeader;
+    if (!was_fetched && !fetch(entry.payload)) return i;
+    if (shape.reads > 0) return i + 1;
   }
   return entries.size();
 }
 
-// Runs one slice. Returns whether it was the last.
-bool Prefetcher::fetch(const raft::Entry& entry) {
-  if (entry_.id != entry.id) {
-    entry_ = entry;
-    const auto command = command_.emplace(entry_.payload).get();
-    reads_.emplace(state_, StoredReads::Options{.cost_max = limits::kWriteKeysScannedMax,
-                                                .reads_values = true});
-    if (command.isWrites()) {
-      for (const auto write : command.getWrites()) reads_->add(write);
-    }
-    for (const State::Removing& removing : state_.removals()) {
-      if (!command.isGoOn() || command.getGoOn() != removing.removal.number) continue;
-      removal_next_ = removing.next;
-      reads_->add({.range = {.kind = KeyRange::Kind::kToEnd, .begin = removal_next_},
-                   .limit = kRemovalKeys,
-                   .keys_only = true});
-    }
+bool Prefetcher::fetch(const Bytes& command) {
+  const Instant now = clock_.now();
+  if (std::exchange(turn_, now) != now) spent_ = {};
+  if (spent_ >= SliceTimer::kSliceTime) {
+    spent_ = {};
+    return false;
   }
+  if (payload_.data() != command.data() && !begin(command)) return true;
   timer_.start();
+  KJ_DEFER(spent_ += timer_.stop());
+  if (!changed_.fetch()) return false;
   // No result is larger.
-  return reads_->advance(timer_).done || reads_->bytes() >= limits::kEtcdReplyBytesMax;
+  return !reads_ || reads_->advance(timer_).done || reads_->bytes() >= limits::kEtcdReplyBytesMax;
+}
+
+// Returns false if the command is malformed.
+bool Prefetcher::begin(const Bytes& payload) try {
+  reads_.reset();
+  payload_ = payload;
+  const auto command = command_.emplace(payload_).get();
+  changed_.begin(command);
+  if (!reads_much(command_shape(command))) return true;
+  reads_.emplace(
+      state_, StoredReads::Options{.cost_max = limits::kWriteKeysScannedMax, .reads_values = true});
+  if (command.isWrites()) {
+    for (const auto write : command.getWrites()) reads_->add(write);
+  } else if (auto removal = stored_removal(state_.tables(), command.getGoOn());
+             removal && removal->lease.is_zero()) {
+    removal_next_ = std::move(removal->next);
+    reads_->add({.range = {.kind = KeyRange::Kind::kToEnd, .begin = removal_next_},
+                 .limit = kRemovalKeysMax,
+                 .keys_only = true});
+  }
+  return true;
+} catch (const kj::Exception&) {
+  payload_ = {};
+  return false;
 }
 
 }  // namespace coord::service

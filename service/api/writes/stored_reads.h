@@ -10,8 +10,10 @@
 #include <string>
 #include <vector>
 
+#include "raft/node/node.h"
 #include "schema/coord.capnp.h"
 #include "service/admission/scheduler.h"
+#include "service/api/writes/changed_keys.h"
 #include "service/state/command_reader.h"
 #include "service/state/state.h"
 
@@ -74,22 +76,34 @@ class StoredReads final {
   std::size_t bytes_ = 0;
 };
 
-// Implements raft::StateMachine::prepare(). An entry that reads stored data is applied by itself.
-// If it may read much, that data is first brought into the page cache, in slices.
+// Brings what a command reads and changes into the page cache, in slices, because an entry is
+// applied in one piece. A leader does so before it proposes the command: a committed entry that
+// waited for the disk would hold up the read barriers, and so the renewals. Other members do so
+// before they apply the entry.
 class Prefetcher final {
  public:
-  Prefetcher(const State& state, SliceTimer timer) : state_(state), timer_(std::move(timer)) {}
+  Prefetcher(const State& state, const raft::Node& node, Clock clock)
+      : state_(state), node_(node), clock_(std::move(clock)) {}
 
+  // Implements raft::StateMachine::prepare(). An entry that reads stored data ends its batch.
   std::size_t prepare(std::span<const raft::Entry> entries);
+  // Returns whether the command is ready. If not, call again in the next turn. The commands of one
+  // turn share a slice.
+  bool fetch(const Bytes& command);
 
  private:
-  bool fetch(const raft::Entry& entry);
+  bool begin(const Bytes& payload);
 
   const State& state_;
-  SliceTimer timer_;
-  // While an entry is being prepared, each of these points into those before it.
-  raft::Entry entry_;
+  const raft::Node& node_;
+  const Clock clock_;
+  SliceTimer timer_{clock_.boot_clock};
+  Instant turn_{};
+  Duration spent_{0};  // in that turn
+  // While a command is being fetched, each of these points into those before it.
+  Bytes payload_;
   std::optional<CommandReader> command_;
+  ChangedKeys changed_{state_, timer_};
   std::string removal_next_;
   std::optional<StoredReads> reads_;
 };

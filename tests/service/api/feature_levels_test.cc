@@ -205,6 +205,19 @@ TEST_F(LevelOnRequest, Rises_AtTheFirstValidJoin) {
   expect_raised_in_order(cluster_.leader());
 }
 
+TEST_F(LevelOnRequest, Raise_IsNotApplied_BeforeTheDirectoryIsMarked) {
+  TestMember& follower = cluster_.follower();
+  std::uint16_t marked = 0;
+  follower.applier().before_raise([&](std::uint16_t wanted) { return wanted <= marked; });
+  auto finishing = send_step(cluster_.leader(), schema::UpgradeStep::FINISH);
+  cluster_.run(milliseconds(200));
+  EXPECT_EQ(cluster_.leader().state().level(), kFeatureLevel);
+  EXPECT_EQ(follower.state().level(), kAutomaticLevel);
+  marked = kFeatureLevel;
+  cluster_.run(milliseconds(10));
+  EXPECT_EQ(follower.state().level(), kFeatureLevel);
+}
+
 TEST_F(LevelOnRequest, MemberThatHasJustGoneBack_BlocksIt) {
   cluster_.make_old(cluster_.follower().id());
   expect_refused(send_join(cluster_.leader()), ErrorCode::kUnsupported, "supports only level");

@@ -39,7 +39,7 @@ class HeavyRequests : public testing::Test {
       puts.push_back(commands::put(key(i), std::string(600, 'c')));
     write(leader_, puts);
     cluster_.run(milliseconds(10));
-    follower_.tables().on_get = [this, count](Table table) mutable {
+    follower_.tables().on_get = [this, count](Table table, std::string_view) mutable {
       if (table != Table::kValues || count == 0) return;
       --count;
       cluster_.suspended += milliseconds(2);

@@ -62,7 +62,7 @@ class MapTables::MapCursor final : public Cursor {
 
 std::optional<std::string_view> MapTables::get(Table table, std::string_view key) const {
   ++steps_.reads;
-  on_get(table);
+  on_get(table, key);
   const auto found = at(table).find(std::string(key));
   if (found == at(table).end()) return std::nullopt;
   if (table == Table::kValues) {

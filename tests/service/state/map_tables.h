@@ -47,7 +47,7 @@ class MapTables final : public Tables {
     std::size_t value_bytes_read = 0;  // from kValues
   };
   // Called with each get(), as for a disk's delay.
-  std::function<void(Table)> on_get = [](Table) {};
+  std::function<void(Table, std::string_view key)> on_get = [](Table, std::string_view) {};
   Steps take_steps() { return std::exchange(steps_, {}); }
 
  private:

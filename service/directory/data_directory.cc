@@ -297,8 +297,11 @@ Status DataDirectory::mark_level(std::uint16_t level) const {
   if (!text) return text.error();
   const auto identity = parse_identity(text->value_or(""));
   if (!identity) return identity.error();
-  const std::string marked = to_text(*identity, level);
-  return marked == *text ? Status::success() : replace_file(file, marked);
+  // After a restart, the state has the level of its checkpoint, and the log may have a higher one.
+  for (std::uint16_t marked = level; marked <= kFeatureLevel; ++marked) {
+    if (to_text(*identity, marked) == *text) return Status::success();
+  }
+  return replace_file(file, to_text(*identity, level));
 }
 
 // A crash at any point leaves either the old identity, with no vote and no entries, or the new one.

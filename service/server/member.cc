@@ -164,9 +164,10 @@ void Member::build_consensus(MemberParts& parts) {
   applier_->attach(*node_);
   checkpoints_ = std::make_unique<CheckpointScheduler>(
       *state_, *store_, *node_, CheckpointOptions{.bytes = budget_.checkpoint_bytes});
+  applier_->before_raise([this](std::uint16_t level) { return membership_.mark_level(level); });
   applier_->after_apply([this] { membership_.follow_level(); });
   applier_->after_apply([this] { checkpoints_->poll(environment_.now()); });
-  applier_->wait_while([this] { return !store_->has_room(); });
+  applier_->wait_while([this] { return !store_->has_room() || membership_.is_marking_raise(); });
 }
 
 void Member::build_service() {

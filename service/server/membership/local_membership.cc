@@ -156,13 +156,20 @@ void LocalMembership::on_fact(const raft::Fact& fact) {
   }
 }
 
-// Blocks the loop once for each level, so that the mark precedes this member's confirmation of it.
 // A failure is not fatal: the disk may be full, and the old version stops at the level too.
-void LocalMembership::follow_level() {
-  const std::uint16_t level = state_.level();
-  if (level <= marked_level_) return;
-  if (mark_failed_at_ && timer_.now() - *mark_failed_at_ < kMarkRetryInterval) return;
-  if (const Status marked = data_.mark_level(level); marked.ok()) {
+bool LocalMembership::mark_level(std::uint16_t level) {
+  if (level <= marked_level_) return true;
+  if (mark_failed_at_ && timer_.now() - *mark_failed_at_ < kMarkRetryInterval) return true;
+  if (level <= marking_level_) return false;
+  marking_level_ = level;
+  disk_.run([&data = data_, level] { return data.mark_level(level); },
+            [this, level](const Status& marked) { on_marked(level, marked); });
+  return false;
+}
+
+void LocalMembership::on_marked(std::uint16_t level, const Status& marked) {
+  if (marking_level_ == level) marking_level_ = 0;
+  if (marked.ok()) {
     marked_level_ = level;
     spdlog::info("feature level {}: the data needs version {} or later", level,
                  oldest_version(level));

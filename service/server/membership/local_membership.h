@@ -75,8 +75,13 @@ class LocalMembership {
   // Sets the configuration at startup. Later changes arrive through on_fact().
   void begin(const raft::Configuration& configuration);
   void on_fact(const raft::Fact& fact);
-  // Closes the data directory to the versions that lack the state's feature level.
-  void follow_level();
+  // Closes the data directory to the versions that lack that feature level, on the worker. Returns
+  // false until that has ended. A raise is applied only then, so that the mark precedes every
+  // checkpoint and confirmation of its level.
+  bool mark_level(std::uint16_t level);
+  bool is_marking_raise() const { return marking_level_ > state_.level(); }
+  // For a level that came with a restore or a snapshot, or whose mark has failed.
+  void follow_level() { mark_level(state_.level()); }
   // The state differs from that of a majority. Marks the directory, and calls `failed`.
   void outvoted(const Error& error);
   // Ends the surveys. Must be called before the transport is destroyed.
@@ -106,6 +111,7 @@ class LocalMembership {
   rpc::Task<void> survey_repeatedly(MemberId peer, std::string address);
   void advance_first_start();
   void start_participating();
+  void on_marked(std::uint16_t level, const Status& marked);
   void apply_configuration(const raft::Configuration& configuration);
   bool is_a_new_cluster_of_one() const;
   void stop_as_claimed(Error error);
@@ -138,6 +144,7 @@ class LocalMembership {
   kj::TimePoint progress_at_;
   std::optional<kj::TimePoint> claim_logged_at_;
   std::uint16_t marked_level_ = kAutomaticLevel;  // see DataDirectory::mark_level()
+  std::uint16_t marking_level_ = 0;               // the highest that the worker has yet to write
   std::optional<kj::TimePoint> mark_failed_at_;
   bool stopping_ = false;
   kj::Own<kj::PromiseFulfiller<Status>> marked_;  // fulfilled once the marker file is written

@@ -26,8 +26,6 @@ class SlowDisk : public testing::Test {
   ClusterOptions options() const {
     ClusterOptions options;
     options.environment = {{"LD_PRELOAD", program("slow_disk.so")},
-                           // Marking a higher level blocks the loop once: see follow_level().
-                           {"COORD_INITIAL_FEATURE_LEVEL", "4"},
                            {"COORD_TEST_SYNC_MS", "20"},
                            {"COORD_TEST_LOOP_SYNCS", list_},
                            {"COORD_TEST_DISK_HANGS", hangs_}};

@@ -37,6 +37,14 @@ class WayBack(unittest.TestCase):
         self.restart()
         self.assertEqual(self.status(), (4, "0.3", False, 6))
 
+    def test_a_restart_does_not_lower_the_mark_to_the_level_of_its_checkpoint(self):
+        self.assertLess(self.join().status, 300)
+        self.ctl("snapshot", "save", str(self.cluster.directory / "backup"))  # writes a checkpoint
+        self.ctl("upgrade", "finish")
+        written = (self.member.data / "identity").stat().st_mtime_ns
+        self.restart()
+        self.assertEqual((self.member.data / "identity").stat().st_mtime_ns, written)
+
     def test_a_hold_lasts_until_it_is_undone(self):
         self.assertIn("held at feature level 4", self.ctl("upgrade", "hold").stdout)
         self.restart()
@@ -78,7 +86,7 @@ class WayBack(unittest.TestCase):
         shutil.rmtree(self.member.data)
         self.ctl("snapshot", "restore", backup, "--data-dir", str(self.member.data), "--name", "n1",
                  "--initial-cluster", self.cluster.member_list)
-        self.assertEqual(data_format(self.member), 10)
+        self.assertEqual(data_format(self.member), 11)
         self.restart()
 
 
@@ -86,7 +94,7 @@ class WayBack(unittest.TestCase):
 class MemberDown(unittest.TestCase):
     def test_a_new_cluster_needs_no_member_for_its_first_job(self):
         cluster = self.enterContext(Cluster(3))
-        eventually("it has the highest level", lambda: data_format(cluster.members[0]) == 10)
+        eventually("it has the highest level", lambda: data_format(cluster.members[0]) == 11)
         cluster.members[2].kill()
         cluster.coordctl("--timeout", "30s", "job", "run", "j", "--id", "1", "--", "true")
 

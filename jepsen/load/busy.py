@@ -30,7 +30,6 @@ PATIENCE_S = 0.5  # of a connection that ignores or abandons its answers, before
 IMPORT_VALUES, IMPORT_VALUE_BYTES = 40, 1_000_000  # 16 s on a link of 20 Mbit/s
 BURST_VALUE_BYTES = 100_000
 COLD_KEYS, COLD_VALUE = 20_000, b"c" * 400  # in some thousands of the store's pages
-SCATTERED = 1024  # of those keys are overwritten, and as many belong to one lease
 TXN_KEYS_MAX = 128
 
 
@@ -51,12 +50,12 @@ def cold_keys(numbers: Sequence[int]) -> list[list[bytes]]:
     return [keys[start:start + TXN_KEYS_MAX] for start in range(0, len(keys), TXN_KEYS_MAX)]
 
 
-async def fill_cold(address: str, tenant: Tenant) -> int:
-    """Stores the keys that the neighbour changes on a cold disk. Returns the lease to which some belong."""
+async def fill_cold(address: str, tenant: Tenant, plan: Plan) -> int:
+    """Stores the keys among which the scattered ones lie. Returns the lease to which some belong."""
     with contextlib.closing(await Etcd(address, tenant).open()) as wire:
         await asyncio.gather(*(wire.store(keys, COLD_VALUE) for keys in cold_keys(range(COLD_KEYS))))
         lease = await wire.grant(3600)
-        for keys in cold_keys(random.Random(0).sample(range(COLD_KEYS), SCATTERED)):
+        for keys in cold_keys(random.Random(0).sample(range(COLD_KEYS), plan.scattered)):
             await wire.attach(keys, COLD_VALUE, lease)
         return lease
 
@@ -122,7 +121,7 @@ class Neighbour:
 
     async def change_cold_keys(self) -> None:
         """Neither request returns or compares a stored value, but applying each needs a page for every key."""
-        overwritten = cold_keys(random.Random(1).sample(range(COLD_KEYS), SCATTERED))
+        overwritten = cold_keys(random.Random(1).sample(range(COLD_KEYS), self.plan.scattered))
         try:
             wire = await Etcd(self.addresses[0], self.work.tenant).open()
             await asyncio.gather(wire.revoke(self.cold_lease), *(wire.store(keys, b"new") for keys in overwritten))

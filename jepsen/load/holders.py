@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
 import random
 import subprocess
 import time
@@ -12,6 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import coord
+import raw_client as zk
 from harness import ENVIRONMENT, Group, Member
 from load.busy import WIRES
 from load.http import Http
@@ -20,6 +20,7 @@ from load.zookeeper import ZooKeeper
 
 RETRY_S = 0.1
 READ_PAUSE_S = 0.5
+POLL_S = 0.05
 
 
 class RealClients:
@@ -49,7 +50,9 @@ class Holder:
         self.lock_name = f"quiet/{self.name}".encode()
         self.members, self.ttl_s, self.reads = members, ttl_s, reads
         self.wire = WIRES[protocol](members[0].address, replace(tenant, session_timeout_s=ttl_s))
+        self.reading: asyncio.Task[None] | None = None
         self.lost = False
+        self.checked = asyncio.Event()  # it has renewed after the load, or lost its lock
         self.error = ""  # of the last attempt to renew
         self.slowest_s = 0.0  # of its renewals, with their retries
 
@@ -62,17 +65,19 @@ class Holder:
         if self.reads:
             await self.wire.fetch(SETTING)
 
-    async def hold(self, finish: asyncio.Event, chance: random.Random) -> None:
-        """Ends at the loss, or after a renewal that began after `finish`."""
+    async def hold(self, check: asyncio.Event, chance: random.Random) -> None:
+        """Ends only at the loss. Renews at once when `check` is set."""
         if self.reads:
-            spawn(self.keep_reading(finish))
-        for share in itertools.chain([chance.random()], itertools.repeat(1.0)):
+            self.reading = spawn(self.keep_reading())
+        share = chance.random()  # of the first interval
+        while not self.lost:
+            pause_s = self.renewed + share * self.ttl_s / 3 - time.monotonic()
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(finish.wait(), self.renewed + share * self.ttl_s / 3 - time.monotonic())
-            last = finish.is_set()
+                await asyncio.wait_for(asyncio.Future() if self.checked.is_set() else check.wait(), pause_s)
+            is_check, share = check.is_set(), 1
             await self.renew()
-            if last or self.lost:
-                return
+            if is_check or self.lost:
+                self.checked.set()
 
     async def renew(self) -> None:
         began = time.monotonic()
@@ -107,9 +112,9 @@ class Holder:
     async def send_renewal(self) -> None:
         await self.wire.renew(self.lease)
 
-    async def keep_reading(self, finish: asyncio.Event) -> None:
+    async def keep_reading(self) -> None:
         """A read may wait or fail. It shares the renewals' connection, unless the protocol answers strictly in turn."""
-        while not finish.is_set():
+        while not self.lost:
             with contextlib.suppress(OSError):
                 if isinstance(self.wire, Http):
                     with contextlib.closing(await self.wire.another()) as wire:
@@ -123,19 +128,30 @@ class SessionHolder(Holder):
     """ZooKeeper's holder has its lock until the cluster ends its session. A member that cannot resume the session
     cannot report that end either, so the judge also asks the leader."""
 
+    wire: ZooKeeper
+
     async def acquire(self) -> None:
         await super().acquire()
-        assert isinstance(self.wire, ZooKeeper)
         self.ttl_s = self.wire.timeout_ms // 1000  # the member may have shortened it
 
     def deadline(self) -> None:
         return None
 
     async def send_renewal(self) -> None:
-        """Like ZooKeeper's clients, it closes a connection that is silent for two thirds of the timeout."""
-        ping = spawn(super().send_renewal())
-        while not ping.done():
-            if (left_s := self.wire.received_at + self.ttl_s * 2 / 3 - time.monotonic()) <= 0:
+        """Like ZooKeeper's clients, it pings only if it sends nothing else, takes any packet as an acknowledgement,
+        and closes a connection that is silent for two thirds of the timeout."""
+        sent = time.monotonic()
+        if not self.reading:
+            self.wire.post(zk.PING)
+        while self.wire.received_at < sent:
+            if time.monotonic() > self.wire.received_at + self.ttl_s * 2 / 3:
                 self.wire.close()
-            await asyncio.wait([ping], timeout=max(left_s, RETRY_S))
-        await ping
+            self.wire.check_open()
+            await asyncio.sleep(POLL_S)
+
+    async def keep_reading(self) -> None:
+        """Does not wait for the answers, so it never pings."""
+        while not self.lost:
+            with contextlib.suppress(OSError):
+                self.wire.post(zk.get_data(b"/" + SETTING))
+            await asyncio.sleep(READ_PAUSE_S)

@@ -44,6 +44,7 @@ CHOICES: dict[str, list[Any]] = {
     "burst_mb": [0, 0, 15, 25],
     "fault": ["none", "none", "none", "stall", "stall", "kill-follower", "kill-follower", "kill-learner"],
     "stall_s": [4, 8, 8, 12, 22],
+    "scattered": [0, 300, 1000],
 }
 
 
@@ -74,6 +75,7 @@ class Plan:
     burst_mb: int  # written at once, in equal shares at all members
     fault: str
     stall_s: int  # if that is the fault
+    scattered: int  # keys on a cold disk that the neighbour overwrites; as many end with one lease
 
     def __str__(self) -> str:
         return " ".join(f"{name}={value}" for name, value in asdict(self).items())
@@ -113,6 +115,8 @@ def draw(seed: int, overrides: dict[str, Any]) -> Plan:
         drawn[size] = min(drawn[size], VALUE_BYTES_MAX[drawn["protocol"]])
     drawn["keys"] = min(drawn["keys"], STORED_BYTES_MAX // (drawn["key_bytes"] + drawn["stored_bytes"] + 100))
     drawn["in_flight"] = min(drawn["in_flight"], REQUESTS_MAX // max(drawn["connections"], 1))
+    if drawn["disk"] != "cold":
+        drawn["scattered"] = 0
     if drawn["fault"] == "kill-learner" and not drawn["learner_mbit"]:
         if "learner_mbit" in overrides:
             drawn["fault"] = "kill-follower"

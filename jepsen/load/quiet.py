@@ -23,12 +23,11 @@ T = TypeVar("T")
 
 @dataclass
 class Outage:
-    """The time in which the fault may keep everything from committing."""
-    start: float = math.inf
-    end: float = math.inf
+    """A time in which the drawn fault or disk may keep every write from being applied."""
+    end: float = -math.inf  # of the last one that has begun
 
-    def overlaps(self, since: float) -> bool:
-        return self.start <= time.monotonic() and since < self.end
+    def begin(self, seconds: float) -> None:
+        self.end = max(self.end, time.monotonic() + seconds)
 
 
 class QuietUser:
@@ -53,7 +52,7 @@ class QuietUser:
             for number in itertools.takewhile(lambda _: not stop.is_set(), itertools.count(1)):
                 with self.step("renewal"):
                     await self.insist(lambda: self.wire.renew(self.lease), reconnect=number % 3 == 0)
-                if not self.outage.overlaps(time.monotonic()):
+                if time.monotonic() > self.outage.end:
                     await self.work()
                 await asyncio.sleep(PAUSE_S)
         self.writers.remove(self)
@@ -74,7 +73,7 @@ class QuietUser:
         try:
             yield
         except TimeoutError:
-            if name == "renewal" or not self.outage.overlaps(began):
+            if name == "renewal" or began > self.outage.end:
                 self.unserved = name
             raise
         finally:

@@ -10,7 +10,6 @@ import math
 import os
 import signal
 import subprocess
-import time
 from dataclasses import replace
 from pathlib import Path
 
@@ -25,6 +24,7 @@ from world.sandbox import CannotTest, sh
 
 FAR_RTT_MS_MIN = 40
 SLOW_SYNCS = "log 10\nstate 10\n"  # milliseconds: a slow disk, but no reason for a leader to give way
+COLD_READ_S = 0.005  # as in cold_disk.cc
 DISK_PROGRAMS = {"sick_disk": ["-shared", "-fPIC"], "cold_disk": ["-D_FILE_OFFSET_BITS=64", "-lfuse3"]}
 
 
@@ -79,8 +79,8 @@ class Stage:
         asyncio.run(self.store_keys(address))
         if plan.users:
             self.add_users()
-        if plan.disk == "cold":
-            self.cold_lease = asyncio.run(fill_cold(address, replace(self.busy)))
+        if plan.scattered:
+            self.cold_lease = asyncio.run(fill_cold(address, replace(self.busy), plan))
         if plan.mbit or plan.rtt_ms or self.far or plan.burst_mb or plan.disk == "cold" or plan.fault == "stall":
             self.restart_in_surroundings()
         self.settle()
@@ -163,20 +163,20 @@ class Stage:
         for file in filter(Path.is_file, self.data.rglob("*")) if self.plan.disk == "cold" else []:
             with contextlib.suppress(FileNotFoundError):
                 os.close(os.open(file, os.O_RDONLY | os.O_NOATIME))
+        self.outage.begin(2 * self.plan.scattered * COLD_READ_S)  # later entries are applied after those two changes
 
     async def inject_fault(self) -> None:
         if self.plan.fault == "stall":
-            self.outage.start = time.monotonic()
+            self.outage.begin(self.plan.stall_s)
             (marker := self.syncs.with_suffix(".stall")).touch()
             await asyncio.sleep(self.plan.stall_s)
             marker.unlink()
-            self.outage.end = time.monotonic()
         elif self.plan.fault == "kill-learner":
             self.kill(self.learners[0])
         elif self.plan.fault == "kill-follower":
             self.kill(next(member for member in reversed(self.near) if member is not self.leader))
             if self.plan.far_mbit:  # the majority now needs a far voter, whose backlog may outlast the run
-                self.outage.start, self.outage.end = time.monotonic(), math.inf
+                self.outage.begin(math.inf)
 
     def kill(self, member: Member) -> None:
         self.killed = member

@@ -91,6 +91,27 @@ class Neighbour:
         plan = self.plan
         asyncio.get_running_loop().set_exception_handler(
             lambda _, context: setattr(self.work, "bug", repr(context.get("exception", context["message"]))))
+        if "watch" in plan.operations:
+            spawn(self.keep_connection(self.addresses[0], ["touch"], "read"))
+        # With their head start, these show that the operations work, even if the others never get an answer.
+        for operation in plan.operations:
+            spawn(self.keep_connection(self.addresses[0], [operation], "read"))
+        await self.await_success(1)
+        self.start_bulk_writes()
+        await self.await_success(3)  # a login with a password, or a large write on a long link, takes seconds
+        operations = itertools.cycle(plan.operations)
+        for number in range(plan.connections):
+            spawn(self.keep_connection(self.addresses[number % len(self.addresses)],
+                                       list(itertools.islice(operations, plan.in_flight)), plan.answers))
+        await asyncio.Event().wait()
+
+    async def await_success(self, seconds: int) -> None:
+        for _ in range(10 * seconds):
+            if not self.work.done:
+                await asyncio.sleep(0.1)
+
+    def start_bulk_writes(self) -> None:
+        plan = self.plan
         if plan.learner_mbit or plan.far_mbit:  # makes them lag, even if the plan's operations write nothing
             spawn(self.import_values(self.addresses[0], IMPORT_VALUES, IMPORT_VALUE_BYTES))
         for address in self.everywhere if plan.burst_mb else []:
@@ -98,20 +119,6 @@ class Neighbour:
             spawn(self.import_values(address, count, BURST_VALUE_BYTES))
         if self.cold_lease:
             spawn(self.change_cold_keys())
-        if "watch" in plan.operations:
-            spawn(self.keep_connection(self.addresses[0], ["touch"], "read"))
-        # With their head start, these show that the operations work, even if the others never get an answer.
-        for operation in plan.operations:
-            spawn(self.keep_connection(self.addresses[0], [operation], "read"))
-        for _ in range(40):  # a login with a password, or a large write on a long link, takes seconds
-            await asyncio.sleep(0.1)
-            if self.work.done:
-                break
-        operations = itertools.cycle(plan.operations)
-        for number in range(plan.connections):
-            spawn(self.keep_connection(self.addresses[number % len(self.addresses)],
-                                       list(itertools.islice(operations, plan.in_flight)), plan.answers))
-        await asyncio.Event().wait()
 
     async def import_values(self, address: str, count: int, value_bytes: int) -> None:
         value = self.plan.value(value_bytes)

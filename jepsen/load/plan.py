@@ -44,7 +44,7 @@ CHOICES: dict[str, list[Any]] = {
     "burst_mb": [0, 0, 15, 25],
     "fault": ["none", "none", "none", "stall", "stall", "kill-follower", "kill-follower", "kill-learner"],
     "stall_s": [4, 8, 8, 12, 22],
-    "scattered": [0, 300, 1000],
+    "scattered": [0, 1000],
 }
 
 

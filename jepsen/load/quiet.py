@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-import math
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
@@ -24,7 +23,7 @@ T = TypeVar("T")
 @dataclass
 class Outage:
     """A time in which the drawn fault or disk may keep every write from being applied."""
-    end: float = -math.inf  # of the last one that has begun
+    end: float = 0  # of the last one that has begun, if any has
 
     def begin(self, seconds: float) -> None:
         self.end = max(self.end, time.monotonic() + seconds)

@@ -24,7 +24,6 @@ from world.sandbox import CannotTest, sh
 
 FAR_RTT_MS_MIN = 40
 SLOW_SYNCS = "log 10\nstate 10\n"  # milliseconds: a slow disk, but no reason for a leader to give way
-COLD_READ_S = 0.005  # as in cold_disk.cc
 DISK_PROGRAMS = {"sick_disk": ["-shared", "-fPIC"], "cold_disk": ["-D_FILE_OFFSET_BITS=64", "-lfuse3"]}
 
 
@@ -163,7 +162,8 @@ class Stage:
         for file in filter(Path.is_file, self.data.rglob("*")) if self.plan.disk == "cold" else []:
             with contextlib.suppress(FileNotFoundError):
                 os.close(os.open(file, os.O_RDONLY | os.O_NOATIME))
-        self.outage.begin(2 * self.plan.scattered * COLD_READ_S)  # later entries are applied after those two changes
+        if self.plan.scattered:  # their pages take longer than the run, and later entries are applied after them
+            self.outage.begin(math.inf)
 
     async def inject_fault(self) -> None:
         if self.plan.fault == "stall":

@@ -175,6 +175,11 @@ void Core::Impl::on(const Applied& event) {
   configurations_.forget_before(applied_);
 }
 
+void Core::Impl::on(const Throttled& event) {
+  throttled_ = event.is;
+  if (Leader* leader = std::get_if<Leader>(&role_)) count_replicas(*leader);
+}
+
 void Core::Impl::on(const PeerClosed& event) {
   if (Progress* peer = peer_of_leader(event.peer)) peer->pause();
   if (Leader* leader = std::get_if<Leader>(&role_)) {

@@ -73,6 +73,12 @@ struct Applied {
   Index through;
 };
 
+// Whether the state machine asks for fewer entries. If so, a leader commits no further entry,
+// because each read barrier would wait until that entry is applied.
+struct Throttled {
+  bool is = false;
+};
+
 // The peer closed its connection, as when its process exits. Only a hint: if the peer is the
 // leader, a follower drops leader stickiness and starts a PreVote after a short random delay.
 // Followers still in contact with the leader refuse, so one broken connection deposes nobody.
@@ -131,7 +137,7 @@ struct SnapshotInstalled {
 
 using Event =
     std::variant<Tick, Receive, Propose, ChangeConfiguration, TransferLeadership, Read, Persisted,
-                 Applied, PeerClosed, PeerUnreachable, Loaded, LogCut, SnapshotRead, SnapshotFailed,
-                 SnapshotStored, SnapshotReceived, SnapshotInstalled>;
+                 Applied, Throttled, PeerClosed, PeerUnreachable, Loaded, LogCut, SnapshotRead,
+                 SnapshotFailed, SnapshotStored, SnapshotReceived, SnapshotInstalled>;
 
 }  // namespace coord::raft

@@ -62,6 +62,7 @@ class Core::Impl {
   void on(const Read& event);
   void on(const Persisted& event);
   void on(const Applied& event);
+  void on(const Throttled& event);
   void on(const PeerClosed& event);
   void on(const PeerUnreachable& event);
   void on(Loaded event);
@@ -230,6 +231,7 @@ class Core::Impl {
   Index applied_;     // entries up to here are applied
   Index log_first_;   // the oldest entry that the durable log still holds
   Index held_by_all_{};
+  bool throttled_ = false;  // as of the last Throttled
   // The snapshot being installed. No committed entries are output until that is done.
   std::optional<SnapshotReceived> installing_;
 

@@ -195,6 +195,7 @@ void Core::Impl::count_replicas(Leader& leader) {
   // Entries of earlier terms are never committed by counting, only by an entry of this term after
   // them (Raft §3.6.2, figure 3.7).
   if (stored <= commit_ || log_.term_at(stored) != term()) return;
+  if (throttled_) return;
   if (!std::exchange(leader.confirmed, true)) report(LeadershipConfirmed{term()});
   advance_commit(stored);
 }

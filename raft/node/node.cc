@@ -130,12 +130,14 @@ class Node::Impl {
     core_.step(now_, Tick{.received_until = now});
     if (core_.role() != role) wants_output_ = true;  // a repeated CheckQuorum has no deadline
     run_senders();
+    report_throttling();
     for (int i = 0; i < kOutputsPerPumpMax && (i == 0 || wants_output_); ++i) {
       if (std::exchange(wants_output_, false)) {
         if (const auto id = barriers_.close_batch()) core_.step(time(), Read{*id});
         execute(core_.take_output());
       }
       if (i == 0) apply_slice(now);
+      report_throttling();
       complete_reads();
     }
   }
@@ -283,7 +285,14 @@ class Node::Impl {
   }
 
   bool may_apply() const {
-    return !to_apply_.empty() && !installing_ && !dependencies_.state_machine.busy();
+    const StateMachine& state = dependencies_.state_machine;
+    return !to_apply_.empty() && !installing_ && !state.busy() &&
+           (core_.role() == RoleName::kLeader || !state.throttled());
+  }
+
+  void report_throttling() {
+    const bool is = dependencies_.state_machine.throttled();
+    if (std::exchange(throttled_, is) != is) step(Throttled{is});
   }
 
   void apply_slice(Instant turn_began) {
@@ -395,6 +404,7 @@ class Node::Impl {
   std::vector<Message> outbox_;   // sent with the next output's messages
 
   Index applied_;
+  bool throttled_ = false;  // as the core knows it
   ApplyQueue to_apply_;
   LogBudget budget_;
   std::map<MemberId, std::unique_ptr<SnapshotSender>> senders_;

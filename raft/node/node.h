@@ -59,6 +59,9 @@ class StateMachine {
   virtual std::size_t prepare(std::span<const Entry> entries) { return entries.size(); }
   // While true, nothing is applied. The owner must call pump() when it becomes false again.
   virtual bool busy() const { return false; }
+  // The same on a follower. A leader stops committing instead, and still applies what it has
+  // committed, so that its read barriers do not wait.
+  virtual bool throttled() const { return false; }
 };
 
 // Observes facts such as leadership changes (for lease expiry and pending API requests). Called

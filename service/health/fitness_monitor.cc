@@ -106,8 +106,10 @@ void FitnessMonitor::measure(const raft::CoreStatus& core) {
   durable_ = core.durable;
 
   const bool has_applied = std::exchange(applied_, core.applied) != core.applied;
-  if (has_applied || deps_.applier.is_preparing() ||
-      core.applied >= std::min(core.commit, core.durable)) {
+  // A throttled leader keeps its entries waiting before their commit.
+  const bool holds_back = core.role == raft::RoleName::kLeader && deps_.applier.throttled();
+  const Index due = holds_back ? core.durable : std::min(core.commit, core.durable);
+  if (has_applied || deps_.applier.is_preparing() || core.applied >= due) {
     applying_stopped_at_.reset();
   } else if (!applying_stopped_at_) {
     applying_stopped_at_ = now;

@@ -55,6 +55,8 @@ class Applier final : public raft::StateMachine, public LeaderLog {
 
   // Pauses applying while `busy` returns true.
   void wait_while(std::function<bool()> busy) { busy_ = std::move(busy); }
+  // Implements throttled().
+  void throttle_while(std::function<bool()> throttled) { throttled_ = std::move(throttled); }
 
   // Implements prepare().
   using Prepare = std::function<std::size_t(std::span<const raft::Entry>)>;
@@ -78,8 +80,9 @@ class Applier final : public raft::StateMachine, public LeaderLog {
   void apply(std::span<const raft::Entry> entries) override;
   std::size_t prepare(std::span<const raft::Entry> entries) override;
   // Whether the state makes progress, although it applies nothing.
-  bool is_preparing() const { return is_preparing_ && !busy(); }
+  bool is_preparing() const { return is_preparing_ && !busy() && !throttled(); }
   bool busy() const override { return busy_ && busy_(); }
+  bool throttled() const override { return throttled_ && throttled_(); }
   Stamp stamp() override;
   kj::Promise<Result<CommandResults>> commit(Bytes command, Instant deadline) override;
   Result<Appended> append(Bytes command, Instant deadline) override;
@@ -144,6 +147,7 @@ class Applier final : public raft::StateMachine, public LeaderLog {
   std::vector<std::function<void()>> hooks_;
   std::function<void(const Bytes&)> observer_;
   std::function<bool()> busy_;
+  std::function<bool()> throttled_;
   Prepare prepare_;
   std::function<bool(const Bytes&)> fetch_;
   std::function<bool(std::uint16_t)> may_raise_;

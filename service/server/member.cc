@@ -167,7 +167,8 @@ void Member::build_consensus(MemberParts& parts) {
   applier_->before_raise([this](std::uint16_t level) { return membership_.mark_level(level); });
   applier_->after_apply([this] { membership_.follow_level(); });
   applier_->after_apply([this] { checkpoints_->poll(environment_.now()); });
-  applier_->wait_while([this] { return !store_->has_room() || membership_.is_marking_raise(); });
+  applier_->throttle_while([this] { return !store_->has_room(); });
+  applier_->wait_while([this] { return !store_->has_reserve() || membership_.is_marking_raise(); });
 }
 
 void Member::build_service() {

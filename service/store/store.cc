@@ -542,6 +542,9 @@ void Store::set_checkpoint_bytes(std::size_t bytes) {
 bool Store::has_room() const {
   return impl_->has_room();
 }
+bool Store::has_reserve() const {
+  return impl_->has_room(/*reserved=*/-1);
+}
 bool Store::is_nearly_full() const {
   return impl_->has_room() && !impl_->has_room(kReservedRoom);
 }

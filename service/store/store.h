@@ -72,6 +72,8 @@ class Store final : public Tables {
   // False if applying must wait for the running checkpoint. On a full disk there is extra room for
   // the writes that were in flight when new ones began to be rejected, so reads need not wait.
   bool has_room() const;
+  // Beyond that room, a leader may apply about one more overlay of what it has already committed.
+  bool has_reserve() const;
   // True if there is room, but so little that large work should wait, or it stops all applying.
   // False without room: waiting then spares nobody, and other writes would starve that work.
   bool is_nearly_full() const;

@@ -105,7 +105,8 @@ class Member final : private raft::PeerLinks,
   // --- what the driver calls ---
   void send(std::vector<raft::Message> messages) override;
   void apply(std::span<const raft::Entry> entries) override;
-  bool busy() const override { return stage_.swarm.flush_holds_up && flushing_.has_value(); }
+  bool throttled() const override { return stage_.swarm.flush_holds_up && flushing_.has_value(); }
+  bool busy() const override { return id_.value() % 2 == 0 && throttled(); }
   void on_fact(const raft::Fact& fact) override;
   void open();
   void later(Duration delay, std::function<void()> work);

@@ -84,6 +84,9 @@ struct EventDescriber {
   std::string operator()(const Applied& event) const {
     return fmt::format("applied {}", event.through);
   }
+  std::string operator()(const Throttled& event) const {
+    return event.is ? "throttled" : "no longer throttled";
+  }
   std::string operator()(const PeerClosed& event) const {
     return fmt::format("connection closed by {}", event.peer);
   }

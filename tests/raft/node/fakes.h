@@ -98,10 +98,12 @@ class FakeStateMachine final : public StateMachine {
     if (hook) hook();
   }
   bool busy() const override { return is_busy; }
+  bool throttled() const override { return is_throttled; }
 
   std::vector<Entry> applied;
   std::function<void()> hook;
   bool is_busy = false;
+  bool is_throttled = false;
 
  private:
   Journal& journal_;

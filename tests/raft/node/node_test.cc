@@ -271,15 +271,64 @@ TEST_F(NodeTest, Read_WaitsUntilTheCommitIndexIsApplied) {
   lead_three();
   ASSERT_TRUE(node_->propose(command(1)).ok());
   pump();
+  state_machine_.is_busy = true;
+  persist();
   acknowledge(2);
-  acknowledge(3);  // committed, but not durable here and so not applied
   bool open = false;
   node_->read_barrier([&](Status status) { open = status.ok(); });
   pump();
   acknowledge(2);
   EXPECT_FALSE(open);
-  persist();
+  state_machine_.is_busy = false;
+  pump();
   EXPECT_TRUE(open);
+}
+
+TEST_F(NodeTest, Read_DoesNotWaitForTheLeadersLog) {
+  lead_three();
+  ASSERT_TRUE(node_->propose(command(1)).ok());
+  pump();
+  acknowledge(2);
+  acknowledge(3);
+  bool open = false;
+  node_->read_barrier([&](Status status) { open = status.ok(); });
+  pump();
+  acknowledge(2);
+  EXPECT_TRUE(open);
+}
+
+TEST_F(NodeTest, ThrottledLeader_AppliesWhatItHasCommitted_AndCommitsNoMore) {
+  lead_three();
+  state_machine_.hook = [this] { state_machine_.is_throttled = true; };
+  const auto replicate = [this] {
+    LogId last;
+    for (int i = 0; i < 200; ++i) last = *node_->propose(command(1));
+    pump();
+    persist();
+    acknowledge(2);
+    return last.index;
+  };
+  const Index committed = replicate();
+  const Index held_back = replicate();
+  bool open = false;
+  node_->read_barrier([&](Status status) { open = status.ok(); });
+  pump();
+  acknowledge(2);
+  EXPECT_TRUE(open);
+  EXPECT_EQ(node_->applied(), committed);
+  EXPECT_EQ(node_->status().commit, committed);
+  state_machine_.is_throttled = false;
+  pump();
+  EXPECT_EQ(node_->applied(), held_back);
+}
+
+TEST_F(NodeTest, ThrottledFollower_AppliesNothing) {
+  start(voters({1, 2, 3}), many(1));
+  state_machine_.is_throttled = true;
+  receive(2, 2,
+          AppendRequest{.previous = at(1, 1), .commit = Index(1), .round = {}, .entries = {}});
+  pump();
+  EXPECT_TRUE(state_machine_.applied.empty());
 }
 
 TEST_F(NodeTest, ReadsOfOneTurn_ShareOneRound) {

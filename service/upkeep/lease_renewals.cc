@@ -16,6 +16,7 @@ namespace {
 constexpr Duration kUrgentDelayMax = milliseconds(10);
 // Between the barriers for one batch, which only a slow commit leaves time for.
 constexpr Duration kBarrierPauseMin = milliseconds(100);
+constexpr Duration kNow(0);
 constexpr Duration kNever = Duration::max();
 
 // How long a renewal may be kept waiting for the sake of others.
@@ -166,23 +167,27 @@ rpc::Task<void> LeaseRenewals::answer_early(Batch& batch, Term term) {
 Duration LeaseRenewals::try_to_answer(Call& call, const Confirmation& confirmed) {
   std::vector<Renewal> renewals;
   renewals.reserve(call.leases.size());
-  Duration needed(0);          // by the leases that are not yet safe
-  Duration patience = kNever;  // of the others
+  Duration first = kNever;     // until one lease is safe
+  Duration last = kNow;        // until all are
+  Duration patience = kNever;  // until one lease can wait no longer for the others
   for (const LeaseId lease : call.leases) {
     const auto terms = source_.terms(lease);
     if (!terms) {
       renewals.emplace_back(not_found(lease));
-    } else if (const Duration left = time_until_safe(lease, *terms, confirmed); left.count() > 0) {
-      renewals.emplace_back(left_behind(lease));
-      needed = std::max(needed, left);
-    } else {
-      renewals.emplace_back(terms->ttl);
-      patience = std::min(patience, patience_of(terms->ttl));
-      deadlines_.extend(lease, confirmed.clock);
+      continue;
     }
+    const Duration left = time_until_safe(lease, *terms, confirmed);
+    renewals.push_back(left == kNow ? Renewal(terms->ttl) : Renewal(left_behind(lease)));
+    if (left == kNow) deadlines_.extend(lease, confirmed.clock);
+    first = std::min(first, left);
+    last = std::max(last, left);
+    if (left != kNever) patience = std::min(patience, left + patience_of(terms->ttl));
   }
-  if (needed.count() > 0 && needed <= patience) return needed;
-  if (needed.count() > 0 && confirmed.waited < patience) return patience - confirmed.waited;
+  if (last != kNow) {
+    if (last <= patience) return last;
+    if (first != kNow) return first;
+    if (confirmed.waited < patience) return patience - confirmed.waited;
+  }
   call.answer->fulfill(std::move(renewals));
   return kNever;
 }
@@ -194,7 +199,7 @@ Duration LeaseRenewals::time_until_safe(LeaseId lease, const LeaseSource::Terms&
   if (marked_.contains(lease)) return kNever;
   const Instant covered(LeaseTime::restart_limit(milliseconds(terms.renewed_clock_ms), terms.ttl));
   // One more, because the clock was rounded down.
-  return confirmed.clock + milliseconds(1) - confirmed.waited - covered;
+  return std::max(kNow, confirmed.clock + milliseconds(1) - confirmed.waited - covered);
 }
 
 void LeaseRenewals::taskFailed(kj::Exception&& exception) {

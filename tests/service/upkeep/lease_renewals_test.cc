@@ -177,6 +177,17 @@ TEST_F(EarlyRenewal, ShortLease_LeavesALongOneInItsCallBehind_AfterATenthOfItsTt
   EXPECT_EQ(both->answer->value()[0].error().code, ErrorCode::kDeadlineExceeded);
 }
 
+TEST_F(EarlyRenewal, OldLease_DoesNotWaitForAMuchOlderOneInItsCall) {
+  grant(1, seconds(600));
+  time.advance(seconds(188));
+  grant(2, seconds(35));
+  time.advance(seconds(12));
+  member.stall_clock();
+  const auto both = renew({1, 2});
+  run(seconds(4));
+  EXPECT_TRUE(renewed(*both, 1));
+}
+
 // --- The next leader -----------------------------------------------------------------------------
 
 TEST_F(EarlyRenewal, NewLeader_RestartsTheTtl) {

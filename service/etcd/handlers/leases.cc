@@ -161,8 +161,7 @@ rpc::Task<CallStatus> renew_leases(Call& call, std::vector<std::uint64_t> ids, b
 // The requests that arrive during one renewal form the next.
 struct RenewalQueue {
   std::vector<std::uint64_t> ids;
-  bool ended = false;  // the client has sent its last request
-  Instant answered = Instant::max();
+  bool ended = false;   // the client has sent its last request
   rpc::Signal changed;  // a request has arrived, or a call has ended
   rpc::Signal emptied;
 };
@@ -180,27 +179,26 @@ rpc::Task<void> gather_renewals(Call& call, RenewalQueue& queue) {
   }
 }
 
-rpc::Task<CallStatus> renew_queued(Call& call, RenewalQueue& queue) {
+rpc::Task<CallStatus> renew_queued(Call& call, RenewalQueue& queue, bool urgent) {
   KJ_DEFER(queue.changed.notify());
   queue.emptied.notify();
-  const bool urgent = call.shared.now() - kTimerPauseMin < queue.answered;
   auto renewing = renew_leases(call, std::exchange(queue.ids, {}), urgent);
-  CallStatus status = co_await std::move(renewing);
-  if (status.ok()) co_await call.drained();
-  queue.answered = call.shared.now();
-  co_return status;
+  co_return co_await std::move(renewing);
 }
 
 rpc::Task<CallStatus> keep_alive(Call& call) {
   RenewalQueue queue;
   const rpc::Task<void> gathering = gather_renewals(call, queue);
   std::list<rpc::Task<CallStatus>> calls;
+  Instant answered = Instant::max();
   for (Instant overtake_at;;) {
     const auto ended = std::ranges::find_if(calls, [](auto& task) { return task.done(); });
     if (ended != calls.end()) {
       CallStatus status = co_await std::move(*ended);
       calls.erase(ended);
       if (!status.ok()) co_return status;
+      co_await call.drained();
+      answered = call.shared.now();
       if (!calls.empty() || !queue.ids.empty()) continue;
       // etcd's Go client never leaves a member that hangs, so only its streams at the followers
       // outlast a leader that does. They also cost the leader less there.
@@ -214,7 +212,7 @@ rpc::Task<CallStatus> keep_alive(Call& call) {
       co_await waiting.exclusiveJoin(queue.changed.wait());
     } else {
       overtake_at = call.shared.now() + kOvertakingDelay;
-      calls.push_back(renew_queued(call, queue));
+      calls.push_back(renew_queued(call, queue, call.shared.now() - kTimerPauseMin < answered));
     }
   }
 }

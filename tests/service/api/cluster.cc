@@ -181,6 +181,13 @@ TestMember& TestCluster::leader() {
   throw std::runtime_error("nobody leads");
 }
 
+void TestCluster::finish_upgrade() {
+  Applier& applier = leader().applier();
+  const Bytes command = encode_raise_level(kFeatureLevel, applier.stamp());
+  CHECK(wait(applier.commit(command, now() + seconds(5))).ok(), "the level has not risen");
+  run(milliseconds(200));
+}
+
 TestMember& TestCluster::follower() {
   const TestMember& leads = leader();
   for (const auto& member : members_) {

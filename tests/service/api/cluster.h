@@ -169,6 +169,13 @@ class TestCluster {
     return promise.wait(scope_);
   }
 
+  // Raises the feature level to the highest.
+  void finish_upgrade();
+  // While they are stalled, no member's log completes a write.
+  void stall_disks(bool stalled = true) {
+    for (const auto& each : members_) each->log().held = stalled;
+  }
+
   // Starts a server that waits to be added. Its peer address is address_of() its id.
   TestMember& add_waiting();
   static std::string address_of(MemberId member);

@@ -266,6 +266,32 @@ TEST_F(Relayed, UrgentRenewals_ShareNoRequest) {
   EXPECT_EQ(requests_, 2u);
 }
 
+TEST_F(Relayed, RenewalThatMustWait_HoldsUpNoOtherInItsRequest) {
+  cluster_.finish_upgrade();
+  cluster_.run(seconds(20));
+  ASSERT_EQ(clients_[1].write(commands::grant(3, {.ttl_ms = 5000})), "ok");
+  cluster_.stall_disks();
+  requests_ = 0;
+  const Instant sent = cluster_.now();
+  auto old = send_renewal(clients_[1], 1);
+  auto recent = send_renewal(clients_[1], 3);
+  EXPECT_EQ(last_verdict(cluster_.wait(kj::mv(recent))), "ok");
+  EXPECT_LT(cluster_.now() - sent, milliseconds(250));
+  EXPECT_EQ(requests_, 1u);
+  EXPECT_EQ(last_verdict(cluster_.wait(kj::mv(old))), "ok");
+  EXPECT_GT(cluster_.now() - sent, seconds(10));
+}
+
+TEST_F(Relayed, Renewal_IsAnswered_WhileAStallHasFilledTheLog) {
+  cluster_.finish_upgrade();
+  cluster_.stall_disks();
+  for (std::size_t bytes = limits::kMiB; bytes > 0; bytes /= 2) {
+    const Bytes filler = Bytes::copy_of(std::string(bytes, 'x'));
+    while (secured_.leader.node().propose(filler).ok()) continue;
+  }
+  EXPECT_EQ(last_verdict(cluster_.wait(send_renewal(clients_[1], 1))), "ok");
+}
+
 TEST_F(Relayed, Renewal_PassesAFloodOfWritesThatTheLeaderRefuses) {
   secured_.leader.log().held = follower_.log().held = true;
   Applier& applier = secured_.leader.applier();

@@ -265,6 +265,23 @@ TEST_F(EtcdLeases, KeepAlive_IsNotRepeated_ToASlowLeader) {
   EXPECT_LE(leader.node().applied().value() - before.value(), 3u) << "one renewal, and the clock";
 }
 
+TEST_F(EtcdLeases, KeepAlive_InAStall_AnswersAShortLeaseBeforeALongOne) {
+  cluster.finish_upgrade();
+  grant(1, 60);
+  cluster.run(seconds(20));
+  grant(2, 5);
+  cluster.stall_disks();
+  const auto stream = client.open(kKeepAlive);
+  for (const std::int64_t id : {1, 2}) stream->write(lease(id));
+  EXPECT_EQ(next(*stream, seconds(1)), "2:5") << "in the same call";
+  stream->write(lease(2));
+  stream->half_close();
+  EXPECT_EQ(next(*stream, seconds(1)), "2:5") << "in a later call";
+  EXPECT_EQ(next(*stream, seconds(9)), "none");
+  EXPECT_EQ(next(*stream, seconds(3)), "1:60");
+  EXPECT_TRUE(stream->finish().ok());
+}
+
 TEST_F(EtcdLeases, KeepAlive_ReachesTheNewLeader_WhenTheOldOneIsSilent) {
   grant(1, 5);
   leader.lags = true;

@@ -16,6 +16,7 @@ namespace {
 constexpr Duration kUrgentDelayMax = milliseconds(10);
 // Between the barriers for one batch, which only a slow commit leaves time for.
 constexpr Duration kBarrierPauseMin = milliseconds(100);
+constexpr Duration kBarrierPauseMax = seconds(1);
 constexpr Duration kNow(0);
 constexpr Duration kNever = Duration::max();
 
@@ -101,19 +102,20 @@ LeaseRenewals::Batch LeaseRenewals::take_batch() {
 
 rpc::Task<void> LeaseRenewals::commit(Batch batch) {
   const std::vector<LeaseId> leases(batch.leases.begin(), batch.leases.end());
-  Duration longer(0);
-  for (const LeaseId lease : leases) longer = std::max(longer, deadlines_.extra_wait(lease));
-  const Instant deadline = from_kj(timer_.now()) + options_.commit_timeout + longer;
+  const Instant deadline = from_kj(timer_.now()) + options_.commit_timeout;
   auto appended = log_.append(encode_renew(leases, log_.stamp()), deadline);
   if (!appended.ok()) co_return answer(batch, appended.error());
 
   ++in_flight_;
-  const rpc::Task<void> answering = answer_early(batch, appended->term);
+  rpc::Task<void> answering = answer_early(batch, appended->term);
   auto result = co_await kj::mv(appended->outcome);
   --in_flight_;
+  if (batch_.urgent && in_flight_ == 0) send_batch();
+  // A long TTL's early answer can take longer than the commit's timeout.
+  if (!result.ok() && result.error().code == ErrorCode::kDeadlineExceeded && log_.is_current())
+    co_await std::move(answering);
   if (result.ok() && result->failure) result = *std::move(result->failure);
   answer(batch, result);
-  if (batch_.urgent && in_flight_ == 0) send_batch();
 }
 
 void LeaseRenewals::answer(Batch& batch, const Result<CommandResults>& result) {
@@ -146,19 +148,20 @@ rpc::Task<void> LeaseRenewals::answer_early(Batch& batch, Term term) {
   std::optional<Instant> waiting_since;
   Duration pause = kBarrierPauseMin;
   while (true) {
-    if (log_.is_current()) {
-      const Instant now = from_kj(timer_.now());
-      const Confirmation confirmed{.clock = Instant(milliseconds(log_.stamp().clock_ms)),
-                                   .waited = now - waiting_since.value_or(now)};
-      const bool leads = co_await log_.confirm_leadership(term);
-      if (!leads) co_return;
+    const bool is_current = log_.is_current();
+    const Instant now = from_kj(timer_.now());
+    const Confirmation confirmed{.clock = Instant(milliseconds(log_.stamp().clock_ms)),
+                                 .waited = now - waiting_since.value_or(now)};
+    const bool leads = co_await log_.confirm_leadership(term);
+    if (!leads) co_return;
+    if (is_current) {
       pause = kNever;
       for (Call& call : batch.calls) pause = std::min(pause, try_to_answer(call, confirmed));
       std::erase_if(batch.calls, [](Call& call) { return !call.answer->isWaiting(); });
       if (pause == kNever) co_return;
     }
-    co_await timer_.afterDelay(
-        to_kj(waiting_since ? std::max(pause, kBarrierPauseMin) : kBarrierPauseMin));
+    const Duration longest = waiting_since ? kBarrierPauseMax : kBarrierPauseMin;
+    co_await timer_.afterDelay(to_kj(std::clamp(pause, kBarrierPauseMin, longest)));
     if (!waiting_since) waiting_since = from_kj(timer_.now());
   }
 }

@@ -146,11 +146,25 @@ TEST_F(EarlyRenewal, OldLease_IsAnsweredOnceTheClockHasStoodStillForTheExcess) {
   time.advance(seconds(20));
   member.stall_clock();
   const auto call = renew({1});
-  run(seconds(10));
+  run(seconds(5));
+  member.refuse_one(ErrorCode::kDeadlineExceeded);
+  run(seconds(5));
   EXPECT_FALSE(call->answered());
   run(milliseconds(600));
   EXPECT_TRUE(renewed(*call));
-  EXPECT_GT(member.proposals.front().deadline, time.now());
+}
+
+TEST_F(EarlyRenewal, OldLease_OutwaitsItsCommitsTimeout_OnlyWhileBarriersSucceed) {
+  grant(1, seconds(600));
+  time.advance(seconds(200));
+  member.stall_clock();
+  const auto call = renew({1});
+  run(seconds(5));
+  member.refuse_one(ErrorCode::kDeadlineExceeded);
+  time.advance(seconds(1));
+  pass_barriers(false);
+  ASSERT_TRUE(call->answered());
+  EXPECT_FALSE(call->answer->ok());
 }
 
 TEST_F(EarlyRenewal, LeasesOfOneTtl_ShareTheirAnswer) {

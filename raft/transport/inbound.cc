@@ -260,17 +260,26 @@ kj::Duration InboundConnection::call_open_max() const {
   return to_kj(state_->options.silence_timeout / 4);
 }
 
-// On a slow link, one call can take longer to arrive than the caller's silence timeout. The caller
-// would redial and send it again, forever. Such a link may also deliver in bursts, so the pings
-// go on for a while. If it is dead in both directions, they do not arrive.
+// On a slow link, a call can take longer to arrive than the caller's silence timeout: it is large,
+// or it is behind forwarded writes, which are answered only when they commit. The caller would
+// redial and lose them all. So input that gets no other response is acknowledged by a ping.
+//
+// Such a link may also deliver in bursts, so after a slow message the pings go on for a while. If
+// the link is dead in both directions, they do not arrive.
 rpc::Task<void> InboundConnection::ping_during_slow_calls() {
   const kj::Duration timeout = to_kj(state_->options.silence_timeout);
   std::optional<kj::TimePoint> last_burst;
   while (true) {
+    const std::uint64_t sent_before = connection_.traffic().sent_bytes;
     co_await rpc::tick(state_->timer, timeout / 4);
     const kj::TimePoint now = state_->timer.now();
-    if (const auto arrived = connection_.slow_message(now, timeout / 8)) last_burst = arrived;
-    if (last_burst && now - *last_burst < kSlowLinkTimeouts * timeout) connection_.ping();
+    const auto traffic = connection_.traffic();
+    if (traffic.incomplete_since && now - *traffic.incomplete_since >= timeout / 8)
+      last_burst = traffic.last_received;
+    const bool only_receives =
+        now - traffic.last_received < timeout / 8 && traffic.sent_bytes == sent_before;
+    if (only_receives || (last_burst && now - *last_burst < kSlowLinkTimeouts * timeout))
+      connection_.ping();
   }
 }
 

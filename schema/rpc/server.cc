@@ -32,12 +32,13 @@ kj::Maybe<kj::Promise<void>> Server::Peer::backlog() const {
   return state_->connection->backlog();
 }
 
-std::optional<kj::TimePoint> Server::Peer::slow_message(kj::TimePoint now,
-                                                        kj::Duration time) const {
-  if (state_->connection == nullptr) return std::nullopt;
-  const std::optional<kj::TimePoint> since = state_->connection->incomplete_since();
-  if (!since || now - *since < time) return std::nullopt;
-  return state_->connection->last_received();
+Server::Peer::Traffic Server::Peer::traffic() const {
+  if (state_->connection == nullptr) return {};
+  const auto* ours = dynamic_cast<Stream*>(&state_->connection->stream());
+  if (ours == nullptr) return {};
+  return {.last_received = state_->connection->last_received(),
+          .incomplete_since = state_->connection->incomplete_since(),
+          .sent_bytes = ours->sent_bytes()};
 }
 
 // Either side of a Cap'n Proto connection may ask for the other's bootstrap capability.

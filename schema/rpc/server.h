@@ -41,14 +41,21 @@ class Server final {
   // nothing once the connection is closed.
   class Peer {
    public:
+    // See MessageStream for the times.
+    struct Traffic {
+      kj::TimePoint last_received = kj::origin<kj::TimePoint>();
+      std::optional<kj::TimePoint> incomplete_since;
+      std::uint64_t sent_bytes = 0;
+    };
+
     // The handshake (or login) succeeded: cancels the handshake timeout.
     void handshake_done() const;
     // Closes the connection in a later turn.
     void drop() const;
     // See MessageStream::backlog().
     kj::Maybe<kj::Promise<void>> backlog() const;
-    // If a message has been incomplete for at least `time`: when bytes of it last arrived.
-    std::optional<kj::TimePoint> slow_message(kj::TimePoint now, kj::Duration time) const;
+    // Empty unless the connection runs over an rpc::Stream.
+    Traffic traffic() const;
     // Sends a message without effect, which shows the other side that the connection works.
     void ping() const;
     const Remote& remote() const;

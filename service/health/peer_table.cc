@@ -50,7 +50,8 @@ void PeerTable::try_link(MemberId voter) {
     request.initPadding(kTrialBytes);
     auto failed = [this, voter](kj::Exception&& broken) {
       Trial& trial = trials_[voter];
-      trial.failed = broken.getType() == kj::Exception::Type::DISCONNECTED;
+      trial.failures =
+          broken.getType() == kj::Exception::Type::DISCONNECTED ? trial.failures + 1 : 0;
       trial.due = deps_.clock.now() + trial.pause.next();
     };
     polls_.add(
@@ -59,7 +60,7 @@ void PeerTable::try_link(MemberId voter) {
 }
 
 bool PeerTable::reaches(MemberId voter) const {
-  return is_connected(voter) && !(trials_.contains(voter) && trials_.at(voter).failed);
+  return is_connected(voter) && (!trials_.contains(voter) || trials_.at(voter).failures < 2);
 }
 
 kj::Promise<void> PeerTable::refresh(Scope scope, Duration timeout) {

@@ -3,7 +3,7 @@
 //
 // A link may connect and carry polls, but lose every full packet. So each poll of a voter comes
 // with a trial, which is a padded call. Only a broken connection fails it: load may delay it at
-// will.
+// will. So one failure proves nothing, because load may delay the trial that would clear it.
 //
 // Loop thread.
 #pragma once
@@ -74,12 +74,12 @@ class PeerTable final : private kj::TaskSet::ErrorHandler {
   const std::map<MemberId, PeerReport>& members() const { return reports_; }
   std::map<MemberId, PeerReport> voters() const;
   bool is_connected(MemberId member) const { return deps_.peer_service(member) != nullptr; }
-  // Whether the voter is connected, and has not failed its last trial.
+  // Whether the voter is connected, and has not failed its last two trials.
   bool reaches(MemberId voter) const;
 
  private:
   struct Trial {
-    bool failed = false;
+    int failures = 0;  // in a row
     Instant due = {};  // never, while one is in flight
     // A failing trial blocks its connection for about a second, so it must become rare.
     Backoff pause{milliseconds(250), seconds(10)};

@@ -823,6 +823,40 @@ class Ping final : public schema::Peer::Server {
   }
 };
 
+// Like a leader whose commits are slow.
+class Unanswering final : public schema::Forward::Server {
+ public:
+  int calls = 0;
+
+ protected:
+  kj::Promise<void> condition(ConditionContext) override {
+    ++calls;
+    return kj::NEVER_DONE;
+  }
+};
+
+TEST_F(TransportTest, SlowLink_StaysUp_ThoughSmallForwardedCallsOutlastTheSilenceTimeout) {
+  constexpr int kCalls = 1000;
+  auto server = kj::heap<Unanswering>();
+  const int& arrived = server->calls;
+  capnp::Capability::Client unanswering = schema::Forward::Client(kj::mv(server));
+  b_.service = &unanswering;
+  Relay slow(loop_, b_.port, limits::kKiB);
+  a_.start({{kB, slow.port}});
+  b_.start({{kA, a_.port}});
+  ASSERT_TRUE(eventually([&] { return connected(); }));
+  auto service = KJ_ASSERT_NONNULL(a_.transport->service_of(kB, Channel::kBulk));
+  kj::Vector<kj::Promise<void>> calls;
+  for (int i = 0; i < kCalls; ++i) {
+    auto request = service.castAs<schema::Forward>().conditionRequest();
+    request.initPadding(limits::kKiB);
+    calls.add(request.send().ignoreResult());
+  }
+  EXPECT_TRUE(eventually([&] { return arrived == kCalls; }));
+  EXPECT_EQ(a_.handshake_done.size(), 1u);
+  EXPECT_TRUE(a_.unreachable.empty());
+}
+
 TEST_F(TransportTest, Service_IsReachedThroughTheConnection_AndBreaksWithIt) {
   capnp::Capability::Client ping = schema::Peer::Client(kj::heap<Ping>());
   b_.service = &ping;

@@ -18,6 +18,8 @@ constexpr Duration kProgressIntervalMax = seconds(60);
 constexpr std::size_t kPermitsPerCheck = 1024;
 // Ending a watch, or checking its progress, costs about as much as examining this many changes.
 constexpr std::size_t kUpkeepCost = 8;
+// Delivery keeps pace with a flood of writes for up to this many watches of each change.
+constexpr std::size_t kFanOut = 64;
 // A commit takes a few turns, and a heartbeat waits for one.
 constexpr Duration kShareOfTurnMax = milliseconds(25);
 }  // namespace
@@ -62,7 +64,9 @@ void WatchHub::Impl::on_changes(Revision revision, std::span<const Change> chang
     if (all_offered) shared_.offered = revision;
     return;
   }
+  const std::size_t bytes_before = shared_.ring.bytes();
   shared_.ring.push(revision, changes);
+  new_bytes_ += shared_.ring.bytes() - bytes_before;
   evict_oldest();
   schedule();
 }
@@ -161,17 +165,18 @@ void WatchHub::Impl::schedule() {
   }
 }
 
-// One write can have events for thousands of watches, so a fixed share would fall ever further
-// behind. A watch that waits for its client, or reads the past, does not raise the share.
+// With one slice a turn, delivery would fall ever further behind a flood of writes, so a turn's new
+// changes earn it further slices. A backlog alone earns none: while the turns have little else to
+// do, delivery has most of the loop anyway, and longer turns would only delay every request.
 void WatchHub::Impl::continue_after_slice() {
   auto next_slice = [this] {
     budget_ = WatchBudget();
     run();
   };
-  if (std::exchange(sent_new_events_, false)) {
-    const Duration spent = shared_.timer.now() - began_;
-    if (spent < share_) return next_slice();
-    share_ = std::min(spent + spent / 2, kShareOfTurnMax);
+  if (std::exchange(had_new_events_, false) && earned_slices_ > 0 &&
+      shared_.timer.now() - began_ < kShareOfTurnMax) {
+    --earned_slices_;
+    return next_slice();
   }
   tasks_.add(timer_.afterDelay(0 * kj::SECONDS).then(std::move(next_slice)));
 }
@@ -182,8 +187,8 @@ void WatchHub::Impl::run() {
   if (timer_.now() != budget_turn_) {
     budget_turn_ = timer_.now();
     began_ = shared_.timer.now();
-    share_ -= share_ / 16;
-    sent_new_events_ = false;
+    earned_slices_ = kFanOut * std::exchange(new_bytes_, 0) / WatchBudget::kBytes;
+    had_new_events_ = false;
     budget_ = WatchBudget();
   }
   wake_waiting();
@@ -194,6 +199,7 @@ void WatchHub::Impl::run() {
     send_all();
     return schedule();
   }
+  had_new_events_ |= shared_.offered < revision_;
   offer_all(budget_);
   shared_.timer.start();
   while (!ready_.empty() && budget_.left()) {
@@ -219,7 +225,7 @@ void WatchHub::Impl::step(WatchId id, WatchBudget& budget) {
     if (const auto* events = std::get_if<WatchEvents>(&*batch); events && entry.outlet->serial) {
       entry.outlet->splitting = events->partial ? std::optional(id) : std::nullopt;
     }
-    sent_new_events_ |= entry.watcher.is_past_start();
+    had_new_events_ |= entry.watcher.is_past_start();
     const std::size_t bytes = words_of(*batch) * sizeof(capnp::word);
     if (WatchPermit* permit = entry.watcher.spec().permit.get()) {
       const auto* events = std::get_if<WatchEvents>(&*batch);

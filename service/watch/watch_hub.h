@@ -14,7 +14,7 @@
 // allows it.
 //
 // Loop thread. During apply(), on_changes() only copies changes into the ring. Delivery runs in KJ
-// tasks, in slices of about a millisecond. A turn has one, or more while new events pile up.
+// tasks, in slices of about a millisecond. A turn has one, or more if it has many changes.
 // Dropping the handle or losing the connection cancels a watch. Whatever concerns all watches, or
 // all of a client's, is spread over turns too.
 #pragma once

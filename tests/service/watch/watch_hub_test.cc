@@ -386,26 +386,47 @@ TEST(WatchHub, WorkOfATurn_IsBounded) {
   EXPECT_EQ(h.hub->stats().behind, 0u);
 }
 
-// The turns in which 50 watches deliver 1,000 events each. Every reading of the clock takes 10 us.
-int turns_to_deliver(bool are_past) {
+// The events that 20 watches deliver in five turns, each of which has 200 writes. Every reading of
+// the clock takes 1 us.
+std::size_t delivered_in_a_flood(bool begin_in_the_past) {
   Instant now;
-  Harness h({.timer = SliceTimer([&now] { return now += microseconds(10); })});
-  const auto write = [&h] {
-    for (int i = 0; i < 1000; ++i) h.put("a", std::string(1000, 'x'));
+  Harness h({.timer = SliceTimer([&now] { return now += microseconds(1); })});
+  const auto write = [&h](int count) {
+    for (int i = 0; i < count; ++i) h.put("a", std::string(1000, 'x'));
   };
-  if (are_past) write();
-  for (int i = 0; i < 50; ++i) h.watch({.intervals = {single("a")}, .from = 1});
+  if (begin_in_the_past) write(2000);
+  for (int i = 0; i < 20; ++i) h.watch({.intervals = {single("a")}, .from = 1});
   h.scope.poll();
-  if (!are_past) write();
-  int turns = 0;
-  for (h.scope.poll(); h.hub->stats().lag_max > 0; h.scope.poll(), ++turns) {
+  for (int turn = 0; turn < 5; ++turn) {
     h.timer.advanceTo(h.timer.now() + 1 * kj::MILLISECONDS);
+    write(200);
+    h.scope.poll();
   }
-  return turns;
+  std::size_t events = 0;
+  for (const auto& client : h.clients) events += client->received.events.size();
+  return events;
 }
 
-TEST(WatchHub, ShareOfATurn_GrowsWithABacklogOfNewEvents_ButNotOfPastOnes) {
-  EXPECT_LT(3 * turns_to_deliver(/*are_past=*/false), turns_to_deliver(/*are_past=*/true));
+TEST(WatchHub, ShareOfATurn_KeepsPaceWithAFloodOfWrites_ButDoesNotGrowForPastEvents) {
+  constexpr std::size_t kNewEvents = 20 * 5 * 200;
+  EXPECT_EQ(delivered_in_a_flood(/*begin_in_the_past=*/false), kNewEvents);
+  EXPECT_LT(3 * delivered_in_a_flood(/*begin_in_the_past=*/true), kNewEvents);
+}
+
+// Every other request of the member takes a few turns.
+TEST(WatchHub, ShareOfATurn_StaysSmall_WhenFewWritesHaveManyWatches) {
+  Instant now;
+  Harness h({.timer = SliceTimer([&now] { return now += microseconds(10); })});
+  for (int i = 0; i < 1000; ++i) h.watch({.intervals = {single("a")}});
+  h.run();
+  for (int turn = 0; turn < 40; ++turn) {
+    const Instant began = now;
+    h.timer.advanceTo(h.timer.now() + 1 * kj::MILLISECONDS);
+    h.put("a", std::string(1000, 'x'));
+    h.scope.poll();
+    ASSERT_LT(now - began, 3 * SliceTimer::kSliceTime) << "turn " << turn;
+    ASSERT_GT(h.hub->stats().lag_max, 0u);
+  }
 }
 
 TEST_F(DefaultHub, UpkeepOfManyWatches_IsSpreadOverTurns) {

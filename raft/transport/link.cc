@@ -14,8 +14,8 @@ namespace coord::raft {
 
 namespace {
 
-// A commit index update waits this long to piggyback on another message. In a stream of writes, the
-// next append carries the commit index too.
+// While later entries are in flight, a commit index update waits this long to piggyback on another
+// message. In such a stream of writes, the next append carries the commit index too.
 constexpr kj::Duration kCommitUpdateDelay = 1 * kj::MILLISECONDS;
 
 // Connecting to a name whose first addresses do not respond can take longer than the silence
@@ -301,9 +301,18 @@ void Link::probe() {
 // ---------------------------------------------------------------------------------------------
 // Sending
 
+void Link::gather(Message message) {
+  if (const auto* append = std::get_if<AppendRequest>(&message.body))
+    last_appended_ = append->previous.index + append->entries.size();
+  gathered_.push_back(std::move(message));
+}
+
 void Link::send_gathered() {
   if (gathered_.empty()) return;
-  if (!std::all_of(gathered_.begin(), gathered_.end(), is_commit_update)) {
+  const auto may_wait = [this](const Message& message) {
+    return is_commit_update(message) && std::get<Heartbeat>(message.body).commit < last_appended_;
+  };
+  if (!std::ranges::all_of(gathered_, may_wait)) {
     commit_update_timer_ = nullptr;
     commit_update_pending_ = false;
     return send_now();

@@ -33,7 +33,7 @@ class Link final : private kj::TaskSet::ErrorHandler {
   Link(const Link&) = delete;
 
   // Queues a message for send_gathered().
-  void gather(Message message) { gathered_.push_back(std::move(message)); }
+  void gather(Message message);
   void send_gathered();
   // Replies to this peer. The transport sends them as the result of an inbound call, or else here.
   std::vector<Message>& replies(Channel channel) {
@@ -118,6 +118,7 @@ class Link final : private kj::TaskSet::ErrorHandler {
 
   std::vector<Message> gathered_;
   std::array<std::vector<Message>, 2> replies_;  // by channel
+  Index last_appended_;                          // where the latest append to this peer ends
   kj::Promise<void> commit_update_timer_ = nullptr;
   bool commit_update_pending_ =
       false;  // for commit_update_timer_; then gathered_ holds nothing else

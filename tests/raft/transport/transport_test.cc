@@ -244,6 +244,11 @@ class TransportTest : public testing::Test {
             .term = Term(1),
             .body = Heartbeat{.commit = {}, .round = Round(round), .held_by_all = {}}};
   }
+  static Message commit_update(std::uint64_t index) {
+    Message message = beat(0);
+    std::get<Heartbeat>(message.body).commit = Index(index);
+    return message;
+  }
   static Message append(std::uint64_t index, std::size_t bytes) {
     Bytes payload =
         Bytes::make(bytes, [](auto target) { memset(target.data(), 'p', target.size()); });
@@ -289,14 +294,32 @@ TEST_F(TransportTest, CommitIndexUpdate_IsDelayedToPiggyback_WithItsOwnTimer) {
     run_for(milliseconds(20));
     return b_.received.size();
   };
-  a_.transport->send({beat(0)});
-  EXPECT_EQ(at(900 * kj::MICROSECONDS), 0u);
   a_.transport->send({append(2, 10)});
-  EXPECT_TRUE(eventually([&] { return b_.received.size() == 2; }));
-  a_.transport->send({beat(0)});
-  EXPECT_EQ(at(1800 * kj::MICROSECONDS), 2u) << "the previous update's timer must not apply";
-  EXPECT_EQ(at(1900 * kj::MICROSECONDS), 2u) << "this turn may bring an append";
-  EXPECT_EQ(at(1900 * kj::MICROSECONDS), 3u);
+  EXPECT_TRUE(eventually([&] { return b_.received.size() == 1; }));
+  a_.transport->send({commit_update(1)});
+  EXPECT_EQ(at(900 * kj::MICROSECONDS), 1u);
+  a_.transport->send({append(3, 10)});
+  EXPECT_TRUE(eventually([&] { return b_.received.size() == 3; }));
+  a_.transport->send({commit_update(2)});
+  EXPECT_EQ(at(1800 * kj::MICROSECONDS), 3u) << "the previous update's timer must not apply";
+  EXPECT_EQ(at(1900 * kj::MICROSECONDS), 3u) << "this turn may bring an append";
+  EXPECT_EQ(at(1900 * kj::MICROSECONDS), 4u);
+  a_.stop();
+}
+
+TEST_F(TransportTest, CommitIndexUpdate_IsSentAtOnce_WhenNoLaterEntryIsInFlight) {
+  kj::TimerImpl stopped(kj::origin<kj::TimePoint>());
+  a_.timer = &stopped;
+  start();
+  a_.transport->send({append(2, 10), append(3, 10)});
+  a_.transport->send({commit_update(2)});
+  a_.transport->send({commit_update(3)});
+  EXPECT_TRUE(eventually([&] {
+    return std::ranges::any_of(b_.received, [](const Message& message) {
+      const auto* update = std::get_if<Heartbeat>(&message.body);
+      return update != nullptr && update->commit == Index(3);
+    });
+  }));
   a_.stop();
 }
 

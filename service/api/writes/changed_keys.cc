@@ -8,7 +8,7 @@
 #include "service/state/limits.h"
 #include "service/state/records.h"
 #include "service/state/removals.h"
-#include "service/state/tree/nodes.h"
+#include "service/state/tree/node_records.h"
 
 namespace coord::service {
 
@@ -112,11 +112,11 @@ bool ChangedKeys::fetch(Listing& listing) {
 // Makes the lookups of Keyspace::put() and erase(), and for a node those of TreeWriter.
 void ChangedKeys::fetch_key(std::string_view key) const {
   if (key.empty()) return;
-  if (is_node_key(key)) {
-    state_.nodes().find(node_path(key));
-    state_.nodes().find(parent_path(node_path(key)));
-  }
   const Tables& tables = state_.tables();
+  if (is_node_key(key)) {
+    tables.get(Table::kNodes, node_record_key(node_path(key)));
+    tables.get(Table::kNodes, node_record_key(parent_path(node_path(key))));
+  }
   if (const auto bytes = tables.get(Table::kKeys, key)) {
     const LeaseId lease = read_record<KeyRecord>(Table::kKeys, key, *bytes).lease;
     if (!lease.is_zero()) tables.get(Table::kLeaseKeys, holding_key(lease, HoldingKind::kKey, key));

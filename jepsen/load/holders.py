@@ -52,7 +52,8 @@ class Holder:
         self.wire = WIRES[protocol](members[0].address, replace(tenant, session_timeout_s=ttl_s))
         self.reading: asyncio.Task[None] | None = None
         self.lost = False
-        self.checked = asyncio.Event()  # it has renewed after the load, or lost its lock
+        self.check = asyncio.Event()  # the load is over
+        self.checked = asyncio.Event()  # it has renewed since, or lost its lock
         self.error = ""  # of the last attempt to renew
         self.slowest_s = 0.0  # of its renewals, with their retries
 
@@ -65,16 +66,16 @@ class Holder:
         if self.reads:
             await self.wire.fetch(SETTING)
 
-    async def hold(self, check: asyncio.Event, chance: random.Random) -> None:
-        """Ends only at the loss. Renews at once when `check` is set."""
+    async def hold(self, chance: random.Random) -> None:
+        """Ends only at the loss. Renews at once when `self.check` is set."""
         if self.reads:
             self.reading = spawn(self.keep_reading())
         share = chance.random()  # of the first interval
         while not self.lost:
             pause_s = self.renewed + share * self.ttl_s / 3 - time.monotonic()
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(asyncio.Future() if self.checked.is_set() else check.wait(), pause_s)
-            is_check, share = check.is_set(), 1
+                await asyncio.wait_for(asyncio.Future() if self.checked.is_set() else self.check.wait(), pause_s)
+            is_check, share = self.check.is_set(), 1
             await self.renew()
             if is_check or self.lost:
                 self.checked.set()
@@ -140,10 +141,12 @@ class SessionHolder(Holder):
     async def send_renewal(self) -> None:
         """Like ZooKeeper's clients, it pings only if it sends nothing else, takes any packet as an acknowledgement,
         and closes a connection that is silent for two thirds of the timeout."""
-        sent = time.monotonic()
-        if not self.reading:
-            self.wire.post(zk.PING)
+        sent, has_pinged = time.monotonic(), False
         while self.wire.received_at < sent:
+            # The judge's last check cannot wait for a pong that comes unasked.
+            if not has_pinged and (not self.reading or self.check.is_set()):
+                self.wire.post(zk.PING)
+                has_pinged = True
             if time.monotonic() > self.wire.received_at + self.ttl_s * 2 / 3:
                 self.wire.close()
             self.wire.check_open()

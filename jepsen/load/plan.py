@@ -115,6 +115,8 @@ def draw(seed: int, overrides: dict[str, Any]) -> Plan:
         drawn[size] = min(drawn[size], VALUE_BYTES_MAX[drawn["protocol"]])
     drawn["keys"] = min(drawn["keys"], STORED_BYTES_MAX // (drawn["key_bytes"] + drawn["stored_bytes"] + 100))
     drawn["in_flight"] = min(drawn["in_flight"], REQUESTS_MAX // max(drawn["connections"], 1))
+    if drawn["mbit"] == 20:  # a write of 1 MB that takes turns with a flood needs about all the time that it may take
+        drawn["quiet_bytes"] = min(drawn["quiet_bytes"], 200_000)
     if drawn["disk"] != "cold":
         drawn["scattered"] = 0
     if drawn["fault"] == "kill-learner" and not drawn["learner_mbit"]:

@@ -262,11 +262,11 @@ bool Gate::leads_and_is_current() const {
 Status Gate::check_rules_age() const {
   const auto age = deps_.barrier.staleness();
   if (age && *age < kRulesAgeMax) return Status::success();
-  return with_retry_delay(
-      make_error(ErrorCode::kNoQuorum,
-                 "this member has not reached a majority within {}, so its access rules may be "
-                 "outdated",
-                 format_duration(kRulesAgeMax)));
+  return with_retry_delay(make_error(
+      ErrorCode::kNoQuorum,
+      "this member has not caught up with a leader within {}, so its access rules may be "
+      "outdated",
+      format_duration(kRulesAgeMax)));
 }
 
 // Access control is enabled only after every member has applied its first user. That excludes a

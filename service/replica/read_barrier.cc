@@ -9,9 +9,13 @@ namespace coord::service {
 
 namespace {
 
-Error not_confirmed() {
-  Error error = make_error(ErrorCode::kNoQuorum,
-                           "no majority of the members confirmed the read before its deadline");
+// A leader without a majority soon steps down, so a member that still follows one probably lags.
+Error timed_out(const raft::Node& node) {
+  const bool follows = !node.leader().is_zero() && node.role() != raft::RoleName::kLeader;
+  Error error =
+      make_error(ErrorCode::kNoQuorum, "{}",
+                 follows ? "this member did not catch up with the leader before the read's deadline"
+                         : "no majority of the members confirmed the read before its deadline");
   error.retry_after = milliseconds(100);
   return error;
 }
@@ -97,7 +101,7 @@ rpc::Task<Status> ReadBarrier::wait(Instant deadline, Index* index) {
     auto confirming = kj::newAdaptedPromise<Result<Index>, Waiter>(*this, deadline);
     Result<Index> answer = co_await kj::mv(confirming);
     const bool is_too_early = answer.ok() && !fresh_as_of_ && !is_readable_();
-    if (is_too_early) answer = not_confirmed();
+    if (is_too_early) answer = timed_out(node_);
     if (answer.ok()) {
       fresh_as_of_ = std::max(fresh_as_of_.value_or(started), started);
       if (index != nullptr) *index = *answer;
@@ -117,7 +121,7 @@ std::optional<milliseconds> ReadBarrier::staleness() const {
 bool ReadBarrier::sweep() {
   const Instant now = clock_.now();
   for (Waiter& waiter : waiters_) {
-    if (waiter.deadline <= now) waiter.settle(not_confirmed());
+    if (waiter.deadline <= now) waiter.settle(timed_out(node_));
   }
   return !waiters_.empty();
 }

@@ -32,6 +32,13 @@ constexpr std::size_t kSmallOutputBytes = 512;
 constexpr Duration kPasswordWait = seconds(1);
 constexpr Duration kPasswordWaitShort = milliseconds(100);
 
+template <class Results>
+Revision newest_revision(Results results) {
+  Revision newest;
+  for (const auto result : results) newest = std::max(newest, Revision(result.getRevision()));
+  return newest;
+}
+
 }  // namespace
 
 Conversation::Conversation(Shared& shared, frontend::Connection& connection, const ClientPeer& peer)
@@ -83,8 +90,13 @@ rpc::Task<void> Conversation::run(Handshake asked) {
     changed_.notify();
   });
   auto ending = send().promise().exclusiveJoin(std::move(renewing));
-  ending = ending.exclusiveJoin(serve());
+  ending = ending.exclusiveJoin(serve()).exclusiveJoin(monitor_waits());
   co_await kj::mv(ending);
+  // A session that moves is routine.
+  if (const Status& fed = feed_->status();
+      !fed.ok() && fed.error().code != ErrorCode::kReplyDiscarded) {
+    shared_.warn_of_closing(info_.address, fed.error().message);
+  }
 }
 
 void Conversation::stop_receiving() {
@@ -106,6 +118,7 @@ rpc::Task<void> Conversation::receive() {
     queue_requests();
     if (receiving_ && wants_input()) request_turn();
     release_input();
+    if (has_waiting_request()) wait_began_.notify();
     if (!receiving_ || (connection_.input_ended() && wants_input())) break;
     if (sender_.is_waiting()) {
       co_await await_turn();
@@ -174,8 +187,7 @@ void Conversation::request_turn() {
   sender_.admit({.bytes = kLengthBytes + length, .received = start.size()});
 }
 
-// The client's pings lie behind its packet, so receive() must run now and then to stand in for
-// them.
+// The client's pings lie behind its packet, so receive() must run now and then to request renewals.
 rpc::Task<void> Conversation::await_turn() {
   // In a lane of stalled senders, this one has probably stalled too, and must not keep its session.
   if (sender_.blocked_for() > to_kj(info_.timeout) + frontend::MemoryBudget::kStallTime) {
@@ -185,10 +197,6 @@ rpc::Task<void> Conversation::await_turn() {
   auto pause = shared_.timer().afterDelay(to_kj(session_.patience() / 4));
   pause = pause.exclusiveJoin(input_room_.wait());
   co_await kj::mv(pause);
-  // Early enough that the client still has time to send the packet.
-  if (shared_.now() - last_sent_ < session_.patience() / 2) co_return;
-  pings_ = std::max<std::size_t>(pings_, 1);
-  answer_pings();
 }
 
 void Conversation::release_input() {
@@ -230,11 +238,6 @@ rpc::Task<void> Conversation::serve() {
     goes_on = co_await serve_next();
   }
   receiving_ = false;
-  // A session that moves is routine.
-  if (const Status& fed = feed_->status();
-      !fed.ok() && fed.error().code != ErrorCode::kReplyDiscarded) {
-    shared_.warn_of_closing(info_.address, fed.error().message);
-  }
   while (unsent_bytes() > 0) co_await changed_.wait();
 }
 
@@ -405,10 +408,7 @@ Conversation::Served Conversation::serve_writes(std::size_t batch) {
       if (session_.is_in_doubt(0)) co_return false;
       co_return co_await refuse(batch, called.status.error());
     }
-    const auto results = called.results().getResults();
-    Revision newest;
-    for (const auto result : results) newest = std::max(newest, Revision(result.getRevision()));
-    const bool prepared = co_await prepare_replies(newest);
+    const bool prepared = co_await prepare_replies(newest_revision(called.results().getResults()));
     if (!prepared) co_return false;
     const Status answered = answer_writes(called, holding.get(), batch);
     if (answered.ok()) co_return true;
@@ -467,10 +467,11 @@ Conversation::Served Conversation::serve_reads(std::size_t batch) {
   translate_reads(reads.count, called);
   co_await session_.read(called);
   if (!called.status.ok()) co_return co_await refuse(batch, called.status.error());
-  const bool prepared = co_await prepare_replies({});
+  const auto results = called.results().getResults();
+  const bool prepared = co_await prepare_replies(newest_revision(results));
   if (!prepared) co_return false;
   std::size_t next = 0;
-  for (const auto result : called.results().getResults()) {
+  for (const auto result : results) {
     answer_read(next, result);
     next = answer_syncs(next + 1, batch);
   }
@@ -554,12 +555,12 @@ Conversation::Served Conversation::answer_first(Code code) {
 // Waits until replies of revisions up to `newest` may be encoded, which must follow at once.
 Conversation::Served Conversation::prepare_replies(Revision newest) {
   if (feed_->revision() < newest) {
-    auto reaching = feed_->reached(newest, shared_.now() + session_.patience());
+    auto reaching = feed_->reached(newest, Instant::max());
     const Status reached = co_await kj::mv(reaching);
     if (!reached.ok()) co_return false;
   }
-  while (feed_->status().ok() && !session_.may_send()) {
-    session_.touch(/*urgent=*/true);
+  while (feed_->status().ok() && (feed_->revision() < newest || !session_.may_send())) {
+    if (feed_->revision() >= newest) session_.touch(/*urgent=*/true);
     co_await changed_.wait();
   }
   output_.reserve(kSmallOutputBytes);
@@ -620,6 +621,27 @@ void Conversation::finish(std::size_t count) {
   if (queue_.empty() && queue_.capacity() > kQueueKept) queue_.shrink_to_fit();
   release_input();
   input_room_.notify();
+}
+
+// A client gives up a connection that stays silent. But it sends no pings while it sends requests,
+// and its pings may lie unread behind those. So while a request waits, such a client gets pongs
+// unasked. Returns if the wait has become pointless.
+rpc::Task<void> Conversation::monitor_waits() {
+  while (true) {
+    while (!has_waiting_request()) co_await wait_began_.wait();
+    co_await shared_.timer().afterDelay(to_kj(session_.patience() / 4));
+    if (!has_waiting_request() || unsent_bytes() > 0) continue;
+    const Instant now = shared_.now();
+    if (!feed_->status().ok()) co_return;
+    if (!receiving_ && now - batch_began_ >= session_.patience()) co_return;
+    if (!receiving_ || now - last_sent_ < session_.patience() / 2) continue;
+    const bool hides_pings = sender_.is_waiting() || !wants_input();
+    if (hides_pings) session_.touch();
+    // Any packet postpones kazoo's next ping, and a client that stays silent loses its session.
+    if (!hides_pings && last_received_ < last_sent_) continue;
+    pings_ = std::max<std::size_t>(pings_, 1);
+    answer_pings();
+  }
 }
 
 // Pings overtake the other requests, so that a slow one does not end the connection.

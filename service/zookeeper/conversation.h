@@ -1,9 +1,9 @@
 // One client's connection, from its handshake on: batches its requests, and orders the replies and
 // events. Loop thread.
 //
-// Four coroutines share it: receive() queues the requests, serve() answers them with one call in
-// flight, send() writes, and Session::keep_alive renews. A request stays in the input buffer until
-// it is answered.
+// Five coroutines share it: receive() queues the requests, serve() answers them with one call in
+// flight, monitor_waits() keeps the client connected meanwhile, send() writes, and
+// Session::keep_alive renews. A request stays in the input buffer until it is answered.
 #pragma once
 
 #include <cstddef>
@@ -92,6 +92,8 @@ class Conversation final {
   void answer_read(std::size_t index, schema::TreeReadResult::Reader result);
   std::size_t answer_syncs(std::size_t index, std::size_t batch);
   void finish(std::size_t count);
+  rpc::Task<void> monitor_waits();
+  bool has_waiting_request() const { return !queue_.empty() || sender_.is_waiting(); }
   void answer_pings();
   void queue_pongs();
   bool follows_ping(const Queued& request) const {
@@ -130,6 +132,7 @@ class Conversation final {
   rpc::Signal input_room_;  // wakes receive()
   rpc::Signal changed_;     // wakes serve()
   rpc::Signal has_output_;  // wakes send()
+  rpc::Signal wait_began_;  // wakes monitor_waits()
 
   frontend::RequestQueue::Sender sender_ = connection_.make_sender("zookeeper", input_room_);
 };

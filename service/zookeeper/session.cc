@@ -97,9 +97,12 @@ kj::Promise<void> Session::send(Called<Call>& called, std::uint32_t deadline_ms)
 
 template <class Call, class Attempt>
 rpc::Task<void> Session::call(Needs needs, Attempt attempt, Called<Call>& out) {
-  // A long listing may take its time: pings are answered meanwhile.
-  const Duration time_max = needs == Needs::kLeader ? patience() : timeout();
-  Instant deadline = shared_.now() + time_max;
+  // Only closing the connection could report a timeout. That would end the renewals, and resuming
+  // the session needs a commit too. So a request waits for as long as its connection lasts.
+  const auto next_deadline = [this] {
+    return established_ && !closing_ ? Instant::max() : shared_.now() + patience();
+  };
+  Instant deadline = next_deadline();
   bool doubted = false;
   for (Backoff backoff = kResendBackoff;;) {
     bool abandoned = false;
@@ -123,7 +126,7 @@ rpc::Task<void> Session::call(Needs needs, Attempt attempt, Called<Call>& out) {
     // These clients have no code for "retry", so they wait for their rate without a limit.
     const bool waited = co_await frontend::await_quota(shared_, error, Instant::max());
     if (waited) {
-      deadline = shared_.now() + time_max;
+      deadline = next_deadline();
       touch();  // a client that awaits a reply may send no pings, or they lie behind its requests
       continue;
     }

@@ -76,7 +76,7 @@ class Session final {
   rpc::Task<Result<Revision>> close();
   // The most operations that one call may have, by the limits and the client's rate.
   std::size_t operations_max() const;
-  // How long a client may be kept waiting for the cluster.
+  // How long a handshake or a renewal may wait for the cluster.
   Duration patience() const { return timeout() / 3; }
 
   // Renews the lease while the client is active. Returns when the connection must close. `renewed`

@@ -73,9 +73,9 @@ class TreeFeed {
 
   virtual ~TreeFeed() noexcept = default;
 
-  // `changed` is called when an event was queued or the feed has ended, possibly from within
-  // State::apply. It must only record bytes() and wake a coroutine. Set it to null before what it
-  // uses is destroyed.
+  // `changed` is called when events were queued or are no longer withheld, or the feed has ended,
+  // possibly from within State::apply. It must only record bytes() and wake a coroutine. Set it to
+  // null before what it uses is destroyed.
   virtual void on_change(std::function<void()> changed) = 0;
   // Removes the oldest event, unless its revision is above `up_to`.
   virtual std::optional<TreeEvent> take(Revision up_to) = 0;
@@ -87,9 +87,9 @@ class TreeFeed {
   //   cannot be restored), and those of follow_session().
   virtual const Status& status() const = 0;
 
-  // The newest revision that this member has applied. Its events are queued.
+  // The newest that this member has applied, with its events queued. Zero while they are withheld.
   virtual Revision revision() const = 0;
-  // Resolves once revision() is at least that, or with kDeadlineExceeded.
+  // Resolves once this member has applied that revision, or with kDeadlineExceeded.
   virtual kj::Promise<Status> reached(Revision revision, Instant deadline) = 0;
   // zxid = revision + base. Changes only if the feed ends.
   virtual std::uint64_t zxid_base() const = 0;

@@ -91,7 +91,7 @@ CallerPtr TreeConnection::caller() const {
 }
 
 Revision TreeConnection::revision() const {
-  return api_.deps.state.revision();
+  return withholds_ ? Revision() : api_.deps.state.revision();
 }
 
 kj::Promise<Status> TreeConnection::reached(Revision revision, Instant deadline) {
@@ -183,21 +183,18 @@ bool TreeConnection::offer(const TreeEvent& event, std::string_view acl) {
   const CallerPtr who = caller();
   if (who == nullptr || !status_.ok()) return false;
   if (const Gate& gate = api_.gate; gate.enabled()) {
-    Status current = gate.check_rules_age();
-    if (current.ok()) current = gate.authenticate(*who);
-    if (!current.ok()) {
-      end(current.error());
+    if (const Status login = gate.authenticate(*who); !login.ok()) {
+      end(login.error());
       return false;
     }
-    const bool of_children = event.type == TreeEvent::Type::kChildrenChanged;
-    const NodeScope scope{.descendants = of_children, .only_stat = !of_children};
-    if (!gate.may_read_node(*who, *event.path, scope).ok()) return false;
   }
-  if (!acl_admits(api_, *who, acl, NodePermission::kRead)) return false;
+  if (!may_see(*who, event) || !acl_admits(api_, *who, acl, NodePermission::kRead)) return false;
   if (hub_.queued_events_ >= kQueuedEventsMax && events_.size() >= kFewEvents) {
     end(make_overload(ErrorCause::kWatches, {}, "too many events are waiting for their clients"));
     return false;
   }
+  if (api_.gate.enabled() && !api_.gate.check_rules_age().ok() && !std::exchange(withholds_, true))
+    hub_.withholding_.push_back(watcher_->number);
   events_.push_back(event);
   ++hub_.queued_events_;
   bytes_ += bytes_of(event);
@@ -206,13 +203,30 @@ bool TreeConnection::offer(const TreeEvent& event, std::string_view acl) {
   return true;
 }
 
+bool TreeConnection::may_see(const Caller& who, const TreeEvent& event) const {
+  const bool of_children = event.type == TreeEvent::Type::kChildrenChanged;
+  const NodeScope scope{.descendants = of_children, .only_stat = !of_children};
+  return !api_.gate.enabled() || api_.gate.may_read_node(who, *event.path, scope).ok();
+}
+
+void TreeConnection::stop_withholding() {
+  withholds_ = false;
+  const CallerPtr who = caller();
+  if (who == nullptr) return;
+  if (const Status login = api_.gate.authenticate(*who); !login.ok()) return end(login.error());
+  if (changed_) changed_();
+}
+
 std::optional<TreeEvent> TreeConnection::take(Revision up_to) {
-  if (events_.empty() || events_.front().revision > up_to) return std::nullopt;
-  TreeEvent event = std::move(events_.front());
-  events_.pop_front();
-  --hub_.queued_events_;
-  bytes_ -= bytes_of(event);
-  return event;
+  while (!withholds_ && !events_.empty() && events_.front().revision <= up_to) {
+    TreeEvent event = std::move(events_.front());
+    events_.pop_front();
+    --hub_.queued_events_;
+    bytes_ -= bytes_of(event);
+    // The right may have been revoked while the event waited.
+    if (const CallerPtr who = caller(); who != nullptr && may_see(*who, event)) return event;
+  }
+  return std::nullopt;
 }
 
 // A token can be newer than the barrier before one check, but not than that before the next.
@@ -266,18 +280,26 @@ TreeHub::TreeHub(Context& api)
               [&api](Duration timeout) { return api.read_index(timeout).promise(); },
               api.options.leader_timeout,
               {.needed = [this] { return !open_.empty(); },
-               .confirmed =
-                   [this] {
-                     applied_at_check_ = api_.deps.node.applied();
-                     check_logins();
-                   },
+               .confirmed = [this] { on_barrier_passed(); },
                .lost = [this](const Error& error) { on_barrier_failed(error); }}) {}
 
-// A member that only lags keeps its connections, because their sessions' renewals still pass.
+void TreeHub::on_barrier_passed() {
+  applied_at_check_ = api_.deps.node.applied();
+  check_logins();
+  if (!api_.gate.check_rules_age().ok()) return;  // the barrier itself took too long
+  for (const std::uint64_t number : std::exchange(withholding_, {})) {
+    if (const auto feed = open_.find(number); feed != open_.end()) feed->second->stop_withholding();
+  }
+}
+
+// A member that lags keeps its connections, because their sessions' renewals still pass. So does
+// one that waits for its disk, unless most voters have better disks.
 void TreeHub::on_barrier_failed(const Error& error) {
-  const Index applied = api_.deps.node.applied();
-  if (std::exchange(applied_at_check_, applied) == applied || !api_.leader.service())
-    end_all(error);
+  const raft::CoreStatus core = api_.deps.node.status();
+  const bool advances = std::exchange(applied_at_check_, core.applied) != core.applied;
+  const bool shares_stall = core.writing_since && api_.fitness.ailment() < Ailment::kFullDisk;
+  const bool reaches_leader = api_.leader.is_local() || api_.leader.service();
+  if (!reaches_leader || !(advances || shares_stall)) end_all(error);
 }
 
 std::shared_ptr<TreeFeed> TreeHub::open() {

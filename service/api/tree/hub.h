@@ -82,6 +82,8 @@ class TreeConnection final : public TreeFeed {
 
   CallerPtr caller() const;  // null unless bound
   rpc::Task<Result<SaslReply>> step_sasl(CallerPtr who, std::optional<std::string> token);
+  bool may_see(const Caller& who, const TreeEvent& event) const;
+  void stop_withholding();
   void check_login();
   void note_name(std::string_view user);
   Status check_names() const;
@@ -105,6 +107,7 @@ class TreeConnection final : public TreeFeed {
   Sequence first_;
   Held* held_ = nullptr;       // the result of hold(), while it exists
   bool login_failed_ = false;  // at the last check
+  bool withholds_ = false;     // its events, until this member's access rules are current (P9)
 };
 
 class TreeHub final {
@@ -143,6 +146,7 @@ class TreeHub final {
  private:
   friend class TreeConnection;
 
+  void on_barrier_passed();
   void on_barrier_failed(const Error& error);
   void check_logins();
   bool may_renew_without_login(LeaseId session, Duration ttl);
@@ -168,6 +172,8 @@ class TreeHub final {
   std::size_t held_records_ = 0;     // the estimates of all HeldReads
   std::size_t held_bytes_ = 0;       // their results
   Index applied_at_check_;           // when the last barrier of quorum_ ended
+  // The numbers of the feeds that withhold their events.
+  std::vector<std::uint64_t> withholding_;
   const StateWatchSource source_;
   QuorumMonitor quorum_;  // last, because it calls the others
 };

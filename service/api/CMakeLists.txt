@@ -34,6 +34,7 @@ coord_library(
     writes/commit.cc
     writes/enter.cc
     writes/forward.cc
+    writes/releases.cc
     writes/serve.cc
     writes/stored_reads.cc
     writes/traits.cc

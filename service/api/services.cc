@@ -9,6 +9,7 @@
 #include "service/api/activity/client_activity.h"
 #include "service/api/service.h"
 #include "service/api/tree/hub.h"
+#include "service/api/writes/releases.h"
 
 namespace coord::service {
 
@@ -86,6 +87,16 @@ rpc::Task<void> write_in_order(ApiConnection& connection, WriteCall call, Caller
   co_await std::move(writing);
 }
 
+rpc::Task<void> refuse_write(ApiConnection& connection, WriteCall call, CallerPtr caller,
+                             CallRule rule, Error refusal) {
+  if (refusal.cause == ErrorCause::kRate) {
+    const bool releases = co_await is_release(connection.api, call, caller);
+    if (releases) co_return co_await write_in_order(connection, call, caller, rule);
+  }
+  connection.api.activity->count_refused(caller, rule.operations);
+  refuse(connection.api, call, refusal);
+}
+
 kj::Promise<void> admit_write(ApiConnection& connection, WriteCall call) {
   Context& api = connection.api;
   const CallerPtr& caller = connection.caller;
@@ -95,8 +106,8 @@ kj::Promise<void> admit_write(ApiConnection& connection, WriteCall call) {
                 caller->password_hash.empty() ? RuleBarrier::kNone : RuleBarrier::kAlways);
   const std::optional<Status> admitted = api.gate.admit(*caller, rule);
   if (admitted && !admitted->ok()) {
-    TypedCall refused(call, &serve_write);
-    return turn_away(api, refused, caller, rule, admitted->error());
+    auto refusing = refuse_write(connection, call, caller, rule, admitted->error());
+    return track_call(api, rule, std::move(refusing).promise());
   }
   auto writing = admitted && !connection.admission.locked()
                      ? serve_write(api, connection.flow, call, caller)

@@ -1,6 +1,7 @@
 #include "service/etcd/call.h"
 
 #include <algorithm>
+#include <array>
 #include <cstddef>
 #include <memory>
 #include <utility>
@@ -60,6 +61,12 @@ bool lacks_level(const Method& method, const Call& call) {
   return method.kind <= Method::Kind::kWatch && !call.shared.endpoint.check_level(kProfile).ok();
 }
 
+// Whether a holder may need the method to release. serve_txn() checks the transaction itself.
+bool may_release(const Method& method) {
+  constexpr std::array kReleases = {"/DeleteRange", "/Txn", "/LeaseRevoke", "/Unlock", "/Resign"};
+  return std::ranges::any_of(kReleases, [&](auto name) { return method.path.ends_with(name); });
+}
+
 // Waits for the leader, the login and the feature level that the handler needs.
 rpc::Task<CallStatus> prepare_call(const Method& method, Call& call) {
   if (lacks_leader(call)) {
@@ -69,9 +76,9 @@ rpc::Task<CallStatus> prepare_call(const Method& method, Call& call) {
     const bool elected = co_await frontend::await_leader(call.shared, until);
     if (!elected) co_return kNoLeader;
   }
-  // A client with a password authenticates before each stream of renewals.
+  // A holder must be able to renew and to release. With a password, it authenticates first.
   call.logins.set_renewing(method.kind == Method::Kind::kRenewal ||
-                           method.kind == Method::Kind::kOpen);
+                           method.kind == Method::Kind::kOpen || may_release(method));
   Status status = co_await log_in(call, call.token);
   if (!status.ok() && continues_anonymously(method, call, status.error())) {
     auto logging_in = log_in(call, std::string(Logins::kNoCredentials));

@@ -1,5 +1,6 @@
 #include "service/etcd/handlers/txn.h"
 
+#include <algorithm>
 #include <compare>
 #include <cstdint>
 #include <optional>
@@ -191,10 +192,28 @@ rpc::Task<CallStatus> answer_txn(Call& call, const pb::TxnRequest& request,
   co_return CallStatus();
 }
 
+// A conditional delete, as clients send to release a lock or to resign.
+bool is_release(const pb::TxnRequest& txn) {
+  return txn.success_size() == 1 && txn.success(0).has_request_delete_range() &&
+         std::ranges::all_of(txn.failure(), [](auto& other) { return other.has_request_range(); });
+}
+
+// Beyond a quota on connections, a login is not kept, and it serves only releases.
+rpc::Task<CallStatus> admit_txn(Call& call, const pb::TxnRequest& request,
+                                pb::TxnResponse& response, Delivery delivery) {
+  if (!is_release(request) && !call.logins.find(call.token)) {
+    call.logins.set_renewing(false);
+    auto logging_in = call.logins.log_in(call.token);
+    const auto login = co_await kj::mv(logging_in);
+    if (!login) co_return to_status(login.error());
+  }
+  co_return co_await answer_txn(call, request, response, delivery);
+}
+
 }  // namespace
 
 rpc::Task<CallStatus> serve_txn(Call& call) {
-  return serve_request(call, answer_txn, kLeaderTimeout, Delivery::kSend);
+  return serve_request(call, admit_txn, kLeaderTimeout, Delivery::kSend);
 }
 
 rpc::Task<CallStatus> run_txn(Call& call, const pb::TxnRequest& request,

@@ -208,8 +208,8 @@ const RouteTable kGroupRoutes = {
     {Method::GET, "/v1/groups", with_timeout<list_groups>},
     {Method::GET, "/v1/groups/{name}", with_timeout<get_group>},
     {Method::POST, "/v1/groups/{name}", change_group<read_join>},
-    {Method::PUT, "/v1/groups/{name}", change_group<read_release_or_mark>},
-    {Method::DELETE, "/v1/groups/{name}", change_group<read_leave_or_break>},
+    {Method::PUT, "/v1/groups/{name}", change_group<read_release_or_mark>, Route::Kind::kRescue},
+    {Method::DELETE, "/v1/groups/{name}", change_group<read_leave_or_break>, Route::Kind::kRescue},
 };
 
 }  // namespace coord::service::http

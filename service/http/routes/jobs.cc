@@ -84,7 +84,7 @@ void read_job_call(Arguments& arguments, schema::JobWrite::Call::Builder call) {
 const RouteTable kJobRoutes = {
     {Method::GET, "/v1/jobs", with_timeout<list_jobs>},
     {Method::GET, "/v1/jobs/{name}", with_timeout<get_job>},
-    {Method::PUT, "/v1/jobs/{name}", finish_attempt},
+    {Method::PUT, "/v1/jobs/{name}", finish_attempt, Route::Kind::kRescue},
     {Method::DELETE, "/v1/jobs/{name}", forget_runs},
 };
 

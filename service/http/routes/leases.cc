@@ -220,14 +220,14 @@ const RouteTable kLeaseRoutes = {
     {Method::GET, "/v1/leases", with_timeout<list_leases>},
     {Method::POST, "/v1/leases", grant_lease},
     {Method::GET, "/v1/leases/{id}", with_timeout<get_lease>},
-    {Method::DELETE, "/v1/leases/{id}", revoke_lease},
+    {Method::DELETE, "/v1/leases/{id}", revoke_lease, Route::Kind::kRescue},
     {Method::POST, "/v1/leases/{id}/renew", with_timeout<renew_lease>, Route::Kind::kRescue},
     {Method::POST, "/v1/users/{user}/evict", evict_user},
     {Method::GET, "/v1/sessions", with_timeout<list_leases>},
     {Method::POST, "/v1/sessions", grant_lease},
     {Method::POST, "/v1/renew", with_timeout<renew_sessions>, Route::Kind::kRescue},
     {Method::GET, "/v1/sessions/{id}", with_timeout<get_lease>},
-    {Method::DELETE, "/v1/sessions/{id}", revoke_lease},
+    {Method::DELETE, "/v1/sessions/{id}", revoke_lease, Route::Kind::kRescue},
     {Method::POST, "/v1/sessions/{id}/renew", with_timeout<renew_lease>, Route::Kind::kRescue},
 };
 

@@ -447,13 +447,13 @@ const RouteTable kLockRoutes = {
     {Method::GET, "/v1/locks/{name}", with_timeout<get_lock>},
     {Method::POST, "/v1/locks", acquire_lock},
     {Method::POST, "/v1/locks/{name}", acquire_lock},
-    {Method::DELETE, "/v1/locks/{name}", release_lock},
+    {Method::DELETE, "/v1/locks/{name}", release_lock, Route::Kind::kRescue},
     {Method::POST, "/v1/jobs/{name}", acquire_lock},
     {Method::GET, "/v1/elections", with_timeout<list_locks>},
     {Method::GET, "/v1/elections/{name}", with_timeout<get_lock>},
     {Method::POST, "/v1/elections/{name}", acquire_lock},
     {Method::PUT, "/v1/elections/{name}", proclaim},
-    {Method::DELETE, "/v1/elections/{name}", release_lock},
+    {Method::DELETE, "/v1/elections/{name}", release_lock, Route::Kind::kRescue},
 };
 
 }  // namespace coord::service::http

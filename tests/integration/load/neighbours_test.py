@@ -1,20 +1,25 @@
 """In every protocol, a quiet user is served despite another user's backlog, connections or large writes."""
 
 import asyncio
+import base64
 import contextlib
 import itertools
+import json
 import math
 import sys
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 from harness import BIN, ENVIRONMENT, ROOT, STEADY, Cluster, eventually, skip
 from proxy import Proxy
 
 sys.path += [str(ROOT / "jepsen"), str(ROOT / "tests/zookeeper"), str(ROOT / "tests/clients")]
+import raw_client as zk  # noqa: E402
 from contract import clients  # noqa: E402
 from contract.holders import hold  # noqa: E402
 from load.busy import WIRES, fill  # noqa: E402
+from load.etcd import proto, rpc  # noqa: E402
 from load.plan import draw  # noqa: E402
 from load.wire import PASSWORD, Refused, Tenant  # noqa: E402
 
@@ -24,7 +29,7 @@ TTL_S = 60  # a ZooKeeper session has 10 s
 
 
 class Case(unittest.IsolatedAsyncioTestCase):
-    def start(self, size, *flags):
+    def start(self, size, *flags, environment=lambda member: {}):
         """n1 leads, and each other member has a proxy in `links` for its incoming traffic."""
         asyncio.get_running_loop().slow_callback_duration = math.inf  # the harness blocks
         asyncio.get_running_loop().set_debug(False)  # which would slow the load down
@@ -33,6 +38,8 @@ class Case(unittest.IsolatedAsyncioTestCase):
         self.links = [self.enterContext(contextlib.closing(Proxy(each, peers=True))) for each in followers]
         for member, (follower, link) in itertools.product(self.cluster.members, zip(followers, self.links)):
             member.flags = [flag.replace(follower.peer_address, link.address) for flag in member.flags]
+        for member in self.cluster.members:
+            member.environment |= environment(member)
         self.enterContext(self.cluster)
         for command in ("upgrade", "finish"), ("leader", "transfer", "n1"):
             eventually(f"{command} succeeds", lambda: self.cluster.coordctl(*command, check=False).returncode == 0)
@@ -67,6 +74,37 @@ class Case(unittest.IsolatedAsyncioTestCase):
         await wire.lock(f"lock-{protocol}".encode(), lease)
         return wire, lease
 
+    async def prepare_releases(self, member, tenant):
+        """Returns, by protocol, a connection and each of the requests by which a holder releases."""
+        releases = {}
+        for protocol in "native", "http", "etcd":
+            wire = await self.connect(protocol, member, tenant)
+            lease = await wire.grant(TTL_S)
+            requests = [await wire.lock(f"{protocol}-{number}".encode(), lease) for number in range(5)]
+            releases[protocol] = wire, lease, requests
+        keys = [b"etcd-%d/%x" % (number, lease) for number in range(3)]
+        exists = proto(1, 0, keys[1], 0)  # its version is greater than 0
+        created = int((await self.ask_gateway(tenant, "kv/range", keys[2]))["kvs"][0]["create_revision"])
+        requests[:3] = [rpc("KV/DeleteRange", proto(keys[0])),
+                        rpc("KV/Txn", proto(exists, proto(None, None, proto(keys[1])))),
+                        rpc("Election/Resign", proto(proto(b"etcd-2", keys[2], created)), "v3electionpb")]
+        return releases
+
+    async def ask_gateway(self, tenant, method, key):
+        with contextlib.closing(await self.connect("http", self.leader, tenant)) as wire:
+            body = json.dumps({"key": base64.b64encode(key).decode()}).encode()
+            return json.loads(await wire.call(wire.request(f"POST /v3/{method}", body)))
+
+    async def fall_behind(self, seconds):
+        """The last member does. The rate applies to each connection, so heartbeats still pass."""
+        self.links[-1].rate = 200_000
+        importer = await self.connect("native", self.leader, self.root)
+        for _ in range(seconds * 2 // 5):
+            await asyncio.gather(*(importer.store([b"imported"], bytes(50_000)) for _ in range(10)))
+
+    def administer(self, *command):
+        self.cluster.coordctl(*command, environment={"COORDCTL_TOKEN": self.root.token})
+
     async def check_each(self, check, protocols=WIRES):
         """At the same time, so that no session expires while another protocol fails."""
         for protocol, result in zip(protocols, await asyncio.gather(*map(check, protocols), return_exceptions=True)):
@@ -80,17 +118,7 @@ class LaggingMember(Case):
         self.start(3)
         self.quiet, = self.add_users("quiet")
         self.holders = {each: await self.hold(each, self.cluster.members[-1], self.quiet) for each in WIRES}
-        await self.fall_behind()
-
-    async def fall_behind(self):
-        """By 30 s. The rate applies to each connection, so heartbeats still pass."""
-        self.links[-1].rate = 200_000
-        importer = await self.connect("native", self.leader, self.root)
-        for _ in range(12):
-            await asyncio.gather(*(importer.store([b"imported"], bytes(50_000)) for _ in range(10)))
-
-    def administer(self, *command):
-        self.cluster.coordctl(*command, environment={"COORDCTL_TOKEN": self.root.token})
+        await self.fall_behind(30)
 
     async def expect_refusal(self, protocol):
         wire, lease = self.holders[protocol]
@@ -127,6 +155,115 @@ class LaggingMember(Case):
         """The locks of etcd and ZooKeeper are keys, which a renewal does not check."""
         self.administer("user", "revoke", "quiet", "app")
         await self.check_each(self.expect_refusal, ["native", "http"])
+
+
+class WaitingRequests(Case):
+    """ZooKeeper's clients stay connected while their requests wait for longer than the session's timeout."""
+
+    TIMEOUT_S = 10
+
+    def open_sessions(self, *places):
+        """One for each member and user. Like a real client, each fails after 2/3 of its timeout in silence."""
+        self.clients = []
+        for member, user in places:
+            client = self.enterContext(zk.Client(member.address, 1000 * self.TIMEOUT_S))
+            if user:
+                client.ok(zk.auth(f"{user}:{PASSWORD}"))
+            client.ok(zk.create(f"/{client.session}", flags=zk.EPHEMERAL))
+            client.socket.settimeout(self.TIMEOUT_S * 2 / 3)
+            self.clients.append(client)
+            self.ping(self.clients, 0)
+        return self.clients
+
+    def ping(self, clients, seconds, meanwhile=lambda: None):
+        """Returns the other replies that have arrived."""
+        replies, end = [], time.monotonic() + seconds
+        while True:
+            meanwhile()
+            for client in clients:
+                client.send(zk.PING)
+                while (reply := client.reply()).xid != zk.PING.xid:
+                    replies.append(reply)
+            if time.monotonic() >= end:
+                return replies
+            time.sleep(1)
+
+    async def test_ReadsWritesAndEvents_WaitForAMemberThatLags(self):
+        self.start(3)
+        self.add_users("quiet", "revoked")
+        lagging = self.cluster.members[-1]
+        self.open_sessions(*[(lagging, "quiet")] * 6, (lagging, "revoked"), (self.leader, "quiet"))
+        busy, flooding, reader, writer, mixer, watcher, revoked, changer = self.clients
+        for client in watcher, revoked:
+            client.call(zk.exists("/changed", watch=True))
+        await self.fall_behind(10)
+        changer.ok(zk.create("/changed"))
+        mixer.send(zk.create("/mixed"), zk.exists("/mixed"), zk.delete("/mixed"))
+        await self.fall_behind(40)
+        self.administer("user", "revoke", "revoked", "app")
+        writer.send(zk.create("/written"), zk.sync())
+        early = self.ping(self.clients, 6)  # the member trusts its rules for 5 s
+
+        reader.send(zk.exists("/written"))
+        busy.send(zk.exists("/"))
+        flooding.send(*[zk.exists("/")] * 21_000)  # more than the member reads ahead
+        with ThreadPoolExecutor() as pool:
+            unpinged = [pool.submit(each.reply) for each in (busy, flooding)]
+            early += self.ping(self.clients[2:], self.TIMEOUT_S + 4, lambda: busy.send(zk.exists("/")))
+            self.assertEqual([reply.error for reply in early], [0] * 3, "only the pipeline that began in time")
+            self.assertEqual((watcher.events, revoked.events), ([], []))
+            self.assertEqual([each.done() for each in unpinged], [False] * 2)
+            self.links[-1].rate = None
+            self.assertEqual([each.result().error for each in unpinged], [0] * 2)
+        self.assertEqual([client.reply().error for client in (reader, writer, writer)], [0] * 3)
+        self.assertEqual((watcher.take_events(), revoked.take_events()), ([zk.Event(zk.CREATED, "/changed")], []))
+        self.assertLessEqual({str(each.session) for each in self.clients}, set(changer.ok(zk.get_children("/"))))
+
+    async def test_WritesAndSyncs_WaitWhileAllDisksStall(self):
+        self.start(3, environment=lambda member: {
+            "LD_PRELOAD": str(BIN / "slow_disk.so"), "COORD_TEST_SYNC_MS": "0", "COORD_TEST_LOOP_SYNCS": "/dev/null",
+            "COORD_TEST_DISK_HANGS": str(self.cluster.directory / f"{member.name}.hangs")})
+        stall = self.enterContext(contextlib.ExitStack())
+
+        def hang(member):
+            file = self.cluster.directory / f"{member.name}.hangs"
+            file.write_text(str(member.process.pid))
+            stall.callback(file.unlink)
+        members = self.cluster.members
+        clients = self.open_sessions(*[(member, None) for member in members * 2])
+        hang(members[2])
+        clients[0].ok(zk.create("/unapplied"))  # so no read barrier passes at that member
+        hang(members[0])
+        hang(members[1])
+        for client in clients[:3]:
+            client.send(zk.create("/written", flags=zk.SEQUENTIAL))
+        clients[-1].send(zk.sync())
+        self.assertEqual(self.ping(clients, 30), [])  # two of the member's own barriers time out
+        stall.close()
+        self.assertEqual([client.reply().error for client in (*clients[:3], clients[-1])], [0] * 4)
+        clients[0].ok(zk.sync())
+        self.assertEqual(sum(name.startswith("written") for name in clients[0].ok(zk.get_children("/"))), 3)
+
+
+class LimitedRate(Case):
+    async def test_Holder_Releases_ButDeletesNoOtherKeys(self):
+        self.start(3)
+        tenant, follower = Tenant("", HOST), self.cluster.members[-1]
+        releases = await self.prepare_releases(follower, tenant)
+        etcd = releases["etcd"][0]
+        await etcd.store([b"plain"], b"")
+        self.cluster.coordctl("config", "set", "max-client-rate", "1")
+        eventually("the limit applies", lambda: follower.request("GET", "/v1/kv/plain").status == 429)
+
+        async def check(protocol):
+            wire, lease, requests = releases[protocol]
+            for request in requests:
+                await wire.call(request)
+            await wire.revoke(lease)
+        await self.check_each(check, list(releases))
+        with self.assertRaisesRegex(Refused, "too many requests"):
+            for _ in range(20):
+                await etcd.call(rpc("KV/DeleteRange", proto(b"plain")))
 
 
 class FullMember(Case):
@@ -181,6 +318,28 @@ class FullMember(Case):
         put, renewal = await asyncio.gather(wire.call(wire.encode("put", self.PLAN, 0)), wire.renew(lease),
                                             return_exceptions=True)
         self.assertEqual([isinstance(each, Exception) for each in (put, renewal)], [True, False], "sent together")
+
+    async def test_Holder_ThatConnectsAgain_Releases(self):
+        self.start(1, f"--max-connections={self.LIMIT}")
+        tenant = self.tenant()
+        releases = await self.prepare_releases(self.leader, tenant)
+        await fill(releases["http"][0], self.PLAN)
+        for wire, _, _ in releases.values():
+            wire.close()
+        await self.use_up_connections(tenant)
+
+        async def check(protocol):
+            wire, lease, requests = releases[protocol]
+            for request in requests:
+                wire = await self.reconnect(wire)
+                await wire.call(request)
+            await (await self.reconnect(wire)).revoke(lease)
+        await self.check_each(check, list(releases))
+        await self.ask_gateway(tenant, "kv/deleterange", b"k")
+        with self.assertRaisesRegex(Refused, "too many requests"):
+            await self.ask_gateway(tenant, "kv/put", b"k")
+        with self.assertRaisesRegex(Refused, "too many requests"):
+            await (await self.reconnect(releases["etcd"][0])).store([b"k"], b"")
 
 
 class FullMemberWithUsers(FullMember):

@@ -213,8 +213,6 @@ rpc::Task<Locks::Acquired> Locks::acquire_in_one_session(Claim& claim) {
   Error error = status.ok() ? expired(*session) : status.error();
   if (error.code == ErrorCode::kUnsupported && wanted.job != nullptr) {
     error.message += "; jobs need version 0.6 on all members";
-  } else if (error.code == ErrorCode::kUnsupported && wanted.terms != LockTerms()) {
-    error.message += "; upgrade all members to use permits, several names or a delay";
   }
   if (is_definitive(error.code) || !claim.placed) {
     session->unreserve(names);

@@ -327,7 +327,7 @@ class Client:
         reader = Reader(self.read_packet())
         xid, zxid, error = reader.unpack("iqi")
         if xid == PING.xid and (xid, PING.opcode) not in self.pending:
-            return self.receive()  # sent while a large request waits for its turn
+            return self.receive()  # sent while a request waits
         packet: Reply | Event
         if xid == EVENT_XID:
             kind, state = reader.unpack("ii")

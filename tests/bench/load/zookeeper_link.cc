@@ -64,7 +64,8 @@ class ZooKeeperLink final : public Link, private Socket {
   static constexpr int kCloseSession = -11, kAuth = 100;
   static constexpr int kNoNode = -101, kNodeExists = -110;
   static constexpr int kPersistent = 0, kEphemeralSequential = 3;
-  static constexpr int kEventXid = -1, kAuthXid = -4, kAnyVersion = -1, kAllRights = 31;
+  static constexpr int kEventXid = -1, kPingXid = -2, kAuthXid = -4, kAnyVersion = -1,
+                       kAllRights = 31;
   // The servers' default maximum. A busy client sends no pings.
   static constexpr int kTimeoutMs = 40'000;
 
@@ -156,6 +157,7 @@ class ZooKeeperLink final : public Link, private Socket {
       if (code != 0) fail(fmt::format("the login failed: ZooKeeper error {}", code));
       return set_ready();
     }
+    if (xid == kPingXid) return;  // sent unasked while a request waits
     if (xid == kEventXid) {
       in.take(8);  // type and state
       const auto waiter = waiters_.extract(std::string(in.path()));

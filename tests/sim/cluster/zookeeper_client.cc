@@ -243,6 +243,7 @@ class ZooKeeperSession {
     const Revision zxid = read_zxid(in);
     const auto code = static_cast<zk::Code>(in.int32());
     if (xid == -1) return on_event(in);
+    if (xid == -2 && calls_.front().op != zk::Op::kPing) return;  // sent while a request waits
     NodeCall call = std::move(calls_.front());
     calls_.pop_front();
     simulation_.log_event("session {}: operation {} '{}' {} gives {} at revision {}", id_,

@@ -59,6 +59,9 @@ class PrefixQuotas final {
   // The position of the first operation that exceeds a quota together with those before it, or 0.
   std::uint32_t first_beyond(capnp::List<schema::TreeOperation>::Reader operations) const;
 
+  // If so, reserve() reads the keys of a write.
+  bool has_prefixes() const { return !quotas_[kKeys].empty() || !quotas_[kBytes].empty(); }
+
   // Null: of all users and prefixes.
   std::vector<QuotaUsage> usage(const QuotaScope* scope = nullptr) const;
 
@@ -90,7 +93,6 @@ class PrefixQuotas final {
   static Footprint key_size(std::string_view key, std::size_t value_bytes) {
     return {1, static_cast<std::int64_t>(key.size() + value_bytes)};
   }
-  bool has_prefixes() const { return !quotas_[kKeys].empty() || !quotas_[kBytes].empty(); }
   bool charges(Table table) const;
   // The quotas on the prefixes of a name, and on those of its mirror keys in `space`.
   std::vector<QuotaPtr> covering(std::string_view name, std::string_view space = {}) const;

@@ -193,6 +193,8 @@ struct Context {
   std::size_t probes = 0;     // in flight
   std::size_t snapshots = 0;  // open for reading by clients
   Instant renewal_tick;       // when the gathered renewals pass the gate; past if there are none
+  // Held while the leader fetches the keys that it needs to validate a call.
+  rpc::FifoMutex validating;
   // Held while an archive's entries are read from the disk, which delays the log's writes.
   rpc::FifoMutex reading_log;
   std::uint64_t archived_ms = 0;     // the newest `storedMs` of Maintenance.readLog

@@ -514,7 +514,7 @@ const Nodes& State::nodes() const {
 std::vector<State::Removing> State::removals() const {
   std::vector<Removing> list;
   for (const auto& [number, removal] : impl_->removals().all()) {
-    list.push_back({{number}, removal.last_batch, removal.as_of, removal.next});
+    list.push_back({{number}, removal.last_batch, removal.as_of});
   }
   return list;
 }

@@ -287,7 +287,6 @@ class State {
     Unfinished removal;
     Index last_batch;
     Revision began_after = {};
-    std::string_view next = {};  // where its next batch begins; valid until the next entry
   };
   std::vector<Removing> removals() const;
   // The bytes that a write to the key adds to the history because one of them deletes it first.

@@ -3,6 +3,7 @@
 
 #include "service/api/codec.h"
 #include "service/api/tree/hub.h"
+#include "service/api/writes/changed_keys.h"
 #include "service/api/writes/steps.h"
 #include "service/state/access/access_control.h"
 #include "service/state/access/accesses.h"
@@ -167,13 +168,39 @@ Status check_deletes_ahead(const State& state, std::span<const schema::Write::Re
   return Status::success();
 }
 
+const RequestValidator& validator_of(const Context& api, const WriteRequest& request) {
+  return request.origin().getTree()   ? api.tree_validator
+         : request.origin().getEtcd() ? api.etcd_validator
+                                      : api.validator;
+}
+
 }  // namespace
+
+bool validation_reads_keys(const Context& api) {
+  return api.prefix_quotas.has_prefixes() || !api.deps.state.removals().empty();
+}
+
+rpc::Task<void> fetch_for_validation(Context& api, WriteRequest& request) {
+  std::vector<Access> accesses;
+  // A malformed call is left to validation.
+  kj::runCatchingExceptions([&] {
+    for (const auto write : request.params().getWrites()) {
+      if (validator_of(api, request).check(write).ok()) list_accesses(write, accesses);
+    }
+  });
+  SliceTimer timer(api.deps.clock.boot_clock);
+  ChangedKeys keys(api.deps.state, timer);
+  keys.begin(std::move(accesses));
+  // Also yields after a slow last key, or the turn could add up those of many small calls.
+  for (timer.start(); !keys.fetch() || timer.is_over(); timer.start()) {
+    request.reads_little = false;
+    co_await api.deps.clock.timer.afterDelay(0 * kj::NANOSECONDS);
+  }
+}
 
 Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request, const Status& raised) {
   const SpaceStatus& space_status = api.space.status();
-  const RequestValidator& validator = request.origin().getTree()   ? api.tree_validator
-                                      : request.origin().getEtcd() ? api.etcd_validator
-                                                                   : api.validator;
+  const RequestValidator& validator = validator_of(api, request);
   try {
     const auto params = request.params();
     const auto writes = params.getWrites();

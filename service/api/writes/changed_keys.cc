@@ -1,6 +1,7 @@
 #include "service/api/writes/changed_keys.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "schema/tree.h"
 #include "service/api/writes/traits.h"
@@ -46,6 +47,11 @@ void ChangedKeys::begin(schema::Command::Reader command) {
   }
 }
 
+void ChangedKeys::begin(std::vector<Access> accesses) {
+  named_ = std::move(accesses);
+  keep_single_keys();
+}
+
 void ChangedKeys::add_writes(schema::Command::Reader command) {
   bool sets_ttl = false;
   for (const auto write : command.getWrites()) {
@@ -53,7 +59,13 @@ void ChangedKeys::add_writes(schema::Command::Reader command) {
     if (write.isLeaseRevoke()) ending_.emplace_back(write.getLeaseRevoke());
     sets_ttl = sets_ttl || (write.isTxn() && traits_of(write).needed.level == kKeyTtlLevel);
   }
-  // StoredReads covers ranges.
+  keep_single_keys();
+  if (sets_ttl && state_.locks_due_ms().value_or(clock_ms_) < clock_ms_)
+    expired_.left = kExpiredPerKey * named_.size();
+}
+
+// StoredReads covers ranges.
+void ChangedKeys::keep_single_keys() {
   std::erase_if(named_, [](const Access& access) {
     const bool has_keys =
         access.action == Access::Action::kReadKeys || access.action == Access::Action::kWriteKeys;
@@ -61,8 +73,6 @@ void ChangedKeys::add_writes(schema::Command::Reader command) {
   });
   const auto key = [](const Access& access) { return access.range.begin; };
   named_.erase(std::ranges::unique(named_, {}, key).begin(), named_.end());
-  if (sets_ttl && state_.locks_due_ms().value_or(clock_ms_) < clock_ms_)
-    expired_.left = kExpiredPerKey * named_.size();
 }
 
 ChangedKeys::Listing ChangedKeys::keys_of(LeaseId lease, std::string_view from, std::size_t count) {

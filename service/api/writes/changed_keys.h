@@ -25,6 +25,8 @@ class ChangedKeys final {
   // Goes on to the next command, which must outlive the calls of fetch(). Throws kj::Exception if
   // the command is malformed.
   void begin(schema::Command::Reader command);
+  // Instead of a command: only the keys that these name. The writes must outlive fetch().
+  void begin(std::vector<Access> accesses);
   // Reads keys until the timer's slice is over. Returns whether none remain.
   bool fetch();
 
@@ -38,6 +40,7 @@ class ChangedKeys final {
   };
 
   void add_writes(schema::Command::Reader command);
+  void keep_single_keys();
   static Listing keys_of(LeaseId lease, std::string_view from, std::size_t count);
   bool fetch(Listing& listing);
   void fetch_key(std::string_view key) const;

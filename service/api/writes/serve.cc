@@ -71,6 +71,13 @@ rpc::Task<Status> write_locally(Context& api, Flow* flow, WriteRequest& request,
     if (!current.ok()) co_return current;
     if (!api.leader.is_local()) co_return api.not_leader();
   }
+  if (validation_reads_keys(api) || api.validating.locked()) {
+    auto ordering = api.scheduler.lock(api.validating, ErrorCause::kDisk, deadline);
+    if (!ordering.done()) request.reads_little = false;
+    const auto guard = co_await std::move(ordering);
+    if (!guard) co_return guard.error();
+    co_await fetch_for_validation(api, request);
+  }
   Result<ValidatedWrites> validated = validate_writes(api, request);
   std::optional<rpc::FifoMutex::Guard> in_order;
   if (validated && validated->wanted_level) {

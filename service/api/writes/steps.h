@@ -94,6 +94,11 @@ rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, 
 
 // --- admit.cc ------------------------------------------------------------------------------------
 
+// Whether validate_writes() reads the keys of the writes. If so, fetch them first, in slices, and
+// hold Context::validating meanwhile: later calls must not overtake.
+bool validation_reads_keys(const Context& api);
+rpc::Task<void> fetch_for_validation(Context& api, WriteRequest& request);
+
 // Checks each write's form, feature level, rights, quotas and disk space. On the leader. `raised`
 // is the result of the request for an earlier validation's `wanted_level`.
 Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request,

@@ -138,6 +138,19 @@ TEST_F(ColdKeys, SmallWrites_KeepTheirOrder) {
     EXPECT_EQ(cluster_.wait(kj::mv(one)).getResults()[0].getRevision(), ++revision);
 }
 
+TEST_F(ColdKeys, PutsUnderAQuota_KeepTheirOrder) {
+  write(puts());
+  RequestLimits limits;
+  limits.prefixes.keys["cold"] = 1000;
+  leader_.api().set_limits(limits);
+  evict();
+  auto cold = send_writes(cluster_.follower().kv(), puts());
+  auto warm = send_writes(cluster_.follower().kv(), {commands::put("warm", "v")});
+  expect_no_long_wait();
+  EXPECT_LT(cluster_.wait(kj::mv(cold)).getResults()[kKeys - 1].getRevision(),
+            cluster_.wait(kj::mv(warm)).getResults()[0].getRevision());
+}
+
 TEST_F(ColdKeys, DeletesOfAttachedKeys) {
   write({commands::grant(kLease, {.ttl_ms = 60'000})});
   write(puts(kLease));

@@ -15,12 +15,14 @@ import raw_client as zk
 from harness import ENVIRONMENT, Group, Member
 from load.busy import WIRES
 from load.http import Http
-from load.wire import SETTING, Ended, Tenant, spawn
+from load.quiet import CALL_S_MAX
+from load.wire import SETTING, Ended, Refused, Tenant, spawn
 from load.zookeeper import ZooKeeper
 
 RETRY_S = 0.1
 READ_PAUSE_S = 0.5
 POLL_S = 0.05
+GRACE_S = 10  # of a lease
 
 
 class RealClients:
@@ -62,7 +64,7 @@ class Holder:
         self.renewed = time.monotonic()
         self.lease = await self.wire.grant(self.ttl_s)
         await self.renew()  # the lock may take as long as the grant again
-        await self.wire.lock(self.lock_name, self.lease)
+        self.unlock = await self.wire.lock(self.lock_name, self.lease)
         if self.reads:
             await self.wire.fetch(SETTING)
 
@@ -79,6 +81,22 @@ class Holder:
             await self.renew()
             if is_check or self.lost:
                 self.checked.set()
+
+    async def renews_in_time(self) -> bool:
+        """Asks for one more renewal. A loss is an answer too."""
+        self.check.set()
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self.checked.wait(), self.patience_s())
+        return self.checked.is_set()
+
+    def patience_s(self) -> float:
+        """While nothing commits, a renewal waits for the excess of its lease's age over the grace period."""
+        return CALL_S_MAX + max(0, self.ttl_s / 3 - GRACE_S)
+
+    async def release(self) -> None:
+        """On another connection, because the request may delay the renewals behind it."""
+        with contextlib.closing(await self.wire.another()) as wire:
+            await wire.call(self.unlock)
 
     async def renew(self) -> None:
         began = time.monotonic()
@@ -137,6 +155,16 @@ class SessionHolder(Holder):
 
     def deadline(self) -> None:
         return None
+
+    def patience_s(self) -> float:
+        return CALL_S_MAX
+
+    async def release(self) -> None:
+        try:
+            await self.wire.call(self.unlock)
+        except Refused as error:
+            if error.errno != zk.NO_NODE:  # after an attempt whose answer was lost
+                raise
 
     async def send_renewal(self) -> None:
         """Like ZooKeeper's clients, it pings only if it sends nothing else, takes any packet as an acknowledgement,

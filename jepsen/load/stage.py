@@ -182,6 +182,10 @@ class Stage:
         self.killed = member
         member.signal(signal.SIGKILL)
 
+    async def write(self) -> None:
+        with contextlib.closing(await WIRES["native"](self.leader.address, self.quiet).open()) as wire:
+            await wire.store([b"quiet/afterwards"], b"")
+
     def lacks_node(self, path: bytes) -> bool:
         """Whether the leader has deleted that node of ZooKeeper's."""
         target = f"/v1/kv/_coord/zk/{path.decode()}?consistency=local"

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import json
 import multiprocessing
 import os
 import select
 import socket
+import subprocess
 import time
 from collections import deque
 from collections.abc import Iterable
@@ -36,10 +38,22 @@ def separate(network: Network, *, mbit: int, rtt_ms: int, pairs: Iterable[tuple[
         sh(*network.on(node), "ip", "-batch", "-", stdin=f"link set dev {peer} up\n"
            f"route add {network.address[peer]} dev {peer} src {network.address[node]}\n")
         if mbit:
-            sh(*network.on(node), "tc", "qdisc", "add", "dev", peer, "root", "tbf", "rate", f"{mbit}mbit",
-               "burst", "128k", "latency", "50ms")
+            limit(network, node, peer, mbit)
     if rtt_ms:
         multiprocessing.get_context("fork").Process(target=carry, args=(other_end, rtt_ms / 2000), daemon=True).start()
+
+
+def speed_up(network: Network) -> None:
+    """Raises every limited rate to 1 Gbit/s, and keeps the queued frames."""
+    for node in network.address:
+        for queue in json.loads(subprocess.check_output([*network.on(node), "tc", "-json", "qdisc", "show"])):
+            if queue["kind"] == "tbf":
+                limit(network, node, queue["dev"], 1000)
+
+
+def limit(network: Network, node: str, peer: str, mbit: int) -> None:
+    sh(*network.on(node), "tc", "qdisc", "replace", "dev", peer, "root", "handle", "1:", "tbf", "rate", f"{mbit}mbit",
+       "burst", "128k", "latency", "50ms")
 
 
 def carry(other_end: dict[socket.socket, socket.socket], delay_s: float) -> None:

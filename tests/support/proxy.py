@@ -21,6 +21,7 @@ class Proxy:
         self.dials = 0  # connections that clients have opened, also those that it closed at once
         self.carried = 0  # bytes of requests
         self.rate: float | None = None  # the most of them in a second
+        self.packet_bytes_max: int | None = None  # a connection loses a larger request, and all that follow it
         self.delay = 0.0  # of the responses, in seconds; resetting it could reorder them
         self.last_renewal = 0.0
         # The next request that contains these bytes reaches the member, but its response is lost with the connection.
@@ -55,6 +56,7 @@ class Proxy:
             time.sleep(max(0, due - time.monotonic()))
             target.sendall(data)
 
+        stuck = False
         with contextlib.suppress(OSError), ThreadPoolExecutor(1) as later:
             while (data := source.recv(16384 if self.rate else 65536)) and (requests or not doomed.is_set()):
                 if re.match(rb"POST /v1/sessions/\d+/renew", data):
@@ -66,7 +68,8 @@ class Proxy:
                     target.sendall(data[:data.index(mark)])
                     self.cuts += 1
                     break
-                if self.silent:
+                stuck |= requests and len(data) > (self.packet_bytes_max or len(data))
+                if self.silent or stuck:
                     continue
                 if self.delay and not requests:
                     later.submit(send_at, time.monotonic() + self.delay, data)

@@ -244,6 +244,19 @@ class WaitingRequests(Case):
         clients[0].ok(zk.sync())
         self.assertEqual(sum(name.startswith("written") for name in clients[0].ok(zk.get_children("/"))), 3)
 
+    async def test_Write_ThatKeepsBreakingTheLinkToTheLeader_ClosesItsConnection(self):
+        """Renewals are small and still pass, so nothing else tells the client to move."""
+        self.start(3)
+        _, leader, follower = self.cluster.members
+        eventually("n2 leads", lambda: self.cluster.coordctl("leader", "transfer", "n2", check=False).returncode == 0)
+        client, = self.open_sessions((follower, None))
+        self.links[0].packet_bytes_max = 1400
+        client.send(zk.set_data(f"/{client.session}", bytes(5000)))
+        with self.assertRaises(ConnectionError):
+            self.ping([client], 2 * self.TIMEOUT_S)
+        with client.resume(leader.address) as moved:
+            moved.ok(zk.delete(f"/{client.session}"))
+
 
 class LimitedRate(Case):
     async def test_Holder_Releases_ButDeletesNoOtherKeys(self):

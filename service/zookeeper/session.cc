@@ -103,6 +103,7 @@ rpc::Task<void> Session::call(Needs needs, Attempt attempt, Called<Call>& out) {
     return established_ && !closing_ ? Instant::max() : shared_.now() + patience();
   };
   Instant deadline = next_deadline();
+  Instant broken_since = Instant::max();
   bool doubted = false;
   for (Backoff backoff = kResendBackoff;;) {
     bool abandoned = false;
@@ -131,6 +132,11 @@ rpc::Task<void> Session::call(Needs needs, Attempt attempt, Called<Call>& out) {
       continue;
     }
     if (!is_transient(error.code) || shared_.now() >= deadline) co_return;
+    // Small renewals can pass a link that breaks at each attempt. Another member can serve it then.
+    const bool broke =
+        error.code == ErrorCode::kConnectionLost || error.code == ErrorCode::kUnreachable;
+    broken_since = broke ? std::min(broken_since, shared_.now()) : Instant::max();
+    if (broken_since <= shared_.now() - patience()) co_return;
     if (abandoned) continue;
     frontend::Retry retry(shared_, backoff.next(), deadline);
     co_await retry.pause();

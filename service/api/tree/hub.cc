@@ -195,6 +195,8 @@ bool TreeConnection::offer(const TreeEvent& event, std::string_view acl) {
   }
   if (api_.gate.enabled() && !api_.gate.check_rules_age().ok() && !std::exchange(withholds_, true))
     hub_.withholding_.push_back(watcher_->number);
+  if (withholds_ && !acl.empty() && api_.deps.state.access().is_admin(who->user))
+    bypassed_acl_ = true;
   events_.push_back(event);
   ++hub_.queued_events_;
   bytes_ += bytes_of(event);
@@ -214,6 +216,8 @@ void TreeConnection::stop_withholding() {
   const CallerPtr who = caller();
   if (who == nullptr) return;
   if (const Status login = api_.gate.authenticate(*who); !login.ok()) return end(login.error());
+  if (std::exchange(bypassed_acl_, false) && !api_.deps.state.access().is_admin(who->user))
+    return end(make_error(ErrorCode::kUnauthenticated, "its user is no longer an administrator"));
   if (changed_) changed_();
 }
 

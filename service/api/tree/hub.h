@@ -108,6 +108,7 @@ class TreeConnection final : public TreeFeed {
   Held* held_ = nullptr;       // the result of hold(), while it exists
   bool login_failed_ = false;  // at the last check
   bool withholds_ = false;     // its events, until this member's access rules are current (P9)
+  bool bypassed_acl_ = false;  // only the right `admin` may have admitted one of those
 };
 
 class TreeHub final {

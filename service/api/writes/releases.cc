@@ -1,60 +1,89 @@
 #include "service/api/writes/releases.h"
 
 #include <optional>
+#include <string>
+#include <variant>
 #include <vector>
 
 #include "schema/model.h"
-#include "service/api/writes/traits.h"
+#include "service/api/codec.h"
 
 namespace coord::service {
 
 namespace {
 
-bool ends_hold(schema::Write::Reader write) {
-  if (write.isGroup()) return write.getGroup().isRelease() || write.getGroup().isLeave();
-  if (write.isJob()) return write.getJob().isFinish();
-  return write.isLockRelease() || write.isLockCancel() || write.isLeaseRevoke();
-}
-
-// Of a delete of one key, which may have conditions.
+// Of a delete of one key. It may have conditions, and get one key if they fail.
 std::optional<KeyRange> deleted_key(schema::Write::Reader write) {
-  const bool is_conditional = write.isTxn() && traits_of(write).space != WriteTraits::kAdds &&
-                              write.getTxn().getThen().size() == 1 &&
-                              write.getTxn().getThen()[0].isDelete();
-  if (!is_conditional && !write.isDelete()) return std::nullopt;
-  const auto removal = is_conditional ? write.getTxn().getThen()[0].getDelete() : write.getDelete();
+  if (!write.isDelete() && !write.isTxn()) return std::nullopt;
+  if (write.isTxn()) {
+    const auto then = write.getTxn().getThen();
+    const auto otherwise = write.getTxn().getElse();
+    if (then.size() != 1 || !then[0].isDelete() || otherwise.size() > 1) return std::nullopt;
+    for (const auto other : otherwise) {
+      if (!other.isGet() || !other.getGet().getRange().isSingle()) return std::nullopt;
+    }
+  }
+  const auto removal = write.isTxn() ? write.getTxn().getThen()[0].getDelete() : write.getDelete();
   if (!removal.getRange().isSingle()) return std::nullopt;
   return decode(removal.getRange());
+}
+
+bool may_release(schema::Write::Reader write, const Caller& caller) {
+  if (write.isGroup()) return write.getGroup().isRelease() || write.getGroup().isLeave();
+  if (write.isJob()) return write.getJob().isFinish();
+  return write.isLockRelease() || write.isLockCancel() || write.isLeaseRevoke() ||
+         (caller.origin->getEtcd() && deleted_key(write));
+}
+
+// Whether there is something to release. Getting it was subject to the rate, so a loop of releases
+// cannot escape that.
+bool finds_hold(const State& state, schema::Write::Reader write) {
+  const auto stands = [&](const LockName& name, std::uint64_t lease) {
+    return !std::holds_alternative<NotQueued>(state.lock_standing(name, LeaseId(lease)));
+  };
+  if (write.isLockRelease())
+    return stands(decode(write.getLockRelease().getLock()), write.getLockRelease().getLease());
+  if (write.isLockCancel())
+    return stands(decode(write.getLockCancel().getLock()), write.getLockCancel().getLease());
+  if (write.isJob()) {
+    return stands({.election = false, .name = std::string(view(write.getJob().getName()))},
+                  write.getJob().getLease());
+  }
+  if (write.isGroup() || write.isLeaseRevoke()) {
+    const LeaseId lease(write.isGroup() ? write.getGroup().getLease() : write.getLeaseRevoke());
+    return state.lease_without_locks(lease).has_value();
+  }
+  // etcd's locks are keys with a lease.
+  const auto found = state.range({.range = deleted_key(write).value(), .keys_only = true});
+  return found.ok() && !found->items.empty() && !found->items[0].lease.is_zero();
 }
 
 }  // namespace
 
 rpc::Task<bool> is_release(Context& api, WriteCall call, CallerPtr caller) {
-  bool releases = false;
-  std::vector<KeyRange> keys;
+  std::vector<schema::Write::Reader> candidates;
   kj::runCatchingExceptions([&] {
     const auto writes = call.getParams().getWrites();
-    if (writes.size() == 0 || writes.size() > limits::kCallOperationsMax) return;
-    bool all = true;
+    if (writes.size() > limits::kCallOperationsMax) return;
+    std::vector<schema::Write::Reader> found;
     for (const auto write : writes) {
-      all = all && ends_hold(write);
-      if (!caller->origin->getEtcd()) continue;
-      if (const auto key = deleted_key(write)) keys.push_back(*key);
+      if (may_release(write, *caller) && api.etcd_validator.check(write).ok())
+        found.push_back(write);
     }
-    releases = all;
+    // One release admits a batch of etcd's calls, which is at most what the rate allows in 10 ms.
+    if (caller->origin->getEtcd() || found.size() == writes.size()) candidates = std::move(found);
   });
-  if (keys.empty()) co_return releases;
+  if (candidates.empty()) co_return false;
 
-  // etcd's locks are keys with a lease, and this member may not have applied the key yet. One such
-  // key admits its whole batch, which is at most what the rate allows in 10 ms.
+  // This member may not have applied the grant yet.
   auto barrier = api.barrier.wait(api.deps.clock.now() + seconds(1));
   static_cast<void>(co_await std::move(barrier));
+  bool releases = false;
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto searching = api.scheduler.estimate(caller->author, deadline, [&] {
-    const auto found = api.deps.state.range({.range = keys.back(), .keys_only = true});
-    keys.pop_back();
-    releases = found.ok() && !found->items.empty() && !found->items[0].lease.is_zero();
-    return Scheduler::Slice{.done = releases || keys.empty(), .records = 1};
+    kj::runCatchingExceptions([&] { releases = finds_hold(api.deps.state, candidates.back()); });
+    candidates.pop_back();
+    return Scheduler::Slice{.done = releases || candidates.empty(), .records = 1};
   });
   static_cast<void>(co_await std::move(searching));
   co_return releases;

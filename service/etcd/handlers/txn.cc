@@ -192,10 +192,14 @@ rpc::Task<CallStatus> answer_txn(Call& call, const pb::TxnRequest& request,
   co_return CallStatus();
 }
 
-// A conditional delete, as clients send to release a lock or to resign.
+// A conditional delete of one key, as clients send to release a lock or to resign.
 bool is_release(const pb::TxnRequest& txn) {
+  const auto gets_one = [](auto& other) {
+    return other.has_request_range() && other.request_range().range_end().empty();
+  };
   return txn.success_size() == 1 && txn.success(0).has_request_delete_range() &&
-         std::ranges::all_of(txn.failure(), [](auto& other) { return other.has_request_range(); });
+         txn.success(0).request_delete_range().range_end().empty() && txn.failure_size() <= 1 &&
+         std::ranges::all_of(txn.failure(), gets_one);
 }
 
 // Beyond a quota on connections, a login is not kept, and it serves only releases.

@@ -277,6 +277,8 @@ class LimitedRate(Case):
         with self.assertRaisesRegex(Refused, "too many requests"):
             for _ in range(20):
                 await etcd.call(rpc("KV/DeleteRange", proto(b"plain")))
+        for target in "/v1/leases/12345", "/v1/locks/free?session=12345":
+            self.assertIn(429, [follower.request("DELETE", target).status for _ in range(20)], "nothing to release")
 
 
 class FullMember(Case):

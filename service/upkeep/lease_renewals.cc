@@ -112,8 +112,12 @@ rpc::Task<void> LeaseRenewals::commit(Batch batch) {
   --in_flight_;
   if (batch_.urgent && in_flight_ == 0) send_batch();
   // A long TTL's early answer can take longer than the commit's timeout.
-  if (!result.ok() && result.error().code == ErrorCode::kDeadlineExceeded && log_.is_current())
-    co_await std::move(answering);
+  if (!result.ok() && result.error().code == ErrorCode::kDeadlineExceeded && log_.is_current()) {
+    Duration longer(0);
+    for (const LeaseId lease : leases) longer = std::max(longer, deadlines_.extra_wait(lease));
+    auto waiting = std::move(answering).promise().exclusiveJoin(timer_.afterDelay(to_kj(longer)));
+    co_await kj::mv(waiting);
+  }
   if (result.ok() && result->failure) result = *std::move(result->failure);
   answer(batch, result);
 }

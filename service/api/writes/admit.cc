@@ -184,7 +184,7 @@ rpc::Task<void> fetch_for_validation(Context& api, WriteRequest& request) {
   std::vector<Access> accesses;
   // A malformed call is left to validation.
   kj::runCatchingExceptions([&] {
-    for (const auto write : request.params().getWrites()) {
+    for (const auto write : request.call().getParams().getWrites()) {
       if (validator_of(api, request).check(write).ok()) list_accesses(write, accesses);
     }
   });

@@ -167,6 +167,14 @@ TEST_F(EarlyRenewal, OldLease_OutwaitsItsCommitsTimeout_OnlyWhileBarriersSucceed
   EXPECT_FALSE(call->answer->ok());
 }
 
+TEST_F(EarlyRenewal, BarrierThatHangs_DoesNotProlongTheCommitsTimeout) {
+  grant(1, seconds(10));
+  const auto call = renew({1});
+  member.refuse_one(ErrorCode::kDeadlineExceeded);
+  time.advance(milliseconds(10));
+  EXPECT_TRUE(call->answered());
+}
+
 TEST_F(EarlyRenewal, LeasesOfOneTtl_ShareTheirAnswer) {
   grant(1, seconds(60));
   time.advance(seconds(1));

@@ -322,15 +322,6 @@ TEST_F(NodeTest, ThrottledLeader_AppliesWhatItHasCommitted_AndCommitsNoMore) {
   EXPECT_EQ(node_->applied(), held_back);
 }
 
-TEST_F(NodeTest, ThrottledFollower_AppliesNothing) {
-  start(voters({1, 2, 3}), many(1));
-  state_machine_.is_throttled = true;
-  receive(2, 2,
-          AppendRequest{.previous = at(1, 1), .commit = Index(1), .round = {}, .entries = {}});
-  pump();
-  EXPECT_TRUE(state_machine_.applied.empty());
-}
-
 TEST_F(NodeTest, ReadsOfOneTurn_ShareOneRound) {
   lead_three();
   int open = 0;
@@ -440,6 +431,15 @@ TEST_F(NodeTest, Applying_Pauses_WhileTheStateMachineIsBusy) {
   for (std::uint64_t i = 0; i < kCount; ++i) {
     ASSERT_EQ(state_machine_.applied[i].id.index, Index(i + 1));
   }
+}
+
+TEST_F(NodeTest, ThrottledFollower_AppliesNothing) {
+  start(voters({1, 2, 3}), many(1));
+  state_machine_.is_throttled = true;
+  receive(2, 2,
+          AppendRequest{.previous = at(1, 1), .commit = Index(1), .round = {}, .entries = {}});
+  pump();
+  EXPECT_TRUE(state_machine_.applied.empty());
 }
 
 // The leader sends no entries until it gets this report, and may need this member for a majority.

@@ -40,10 +40,11 @@ struct Arguments {
   bool hashes = false;
   Level level = Level::kCores;
 
-  Runner runner() const { return level == Level::kMembers ? cluster::run : run; }
+  Runner runner() const { return level != Level::kCores ? cluster::run : run; }
+  bool counts_situations() const { return plan.scenario.empty() || level == Level::kRenewals; }
   std::string swarm() const {
-    return level == Level::kMembers ? cluster::describe(cluster::draw_cluster_swarm(plan))
-                                    : describe(draw_swarm(plan));
+    return level != Level::kCores ? cluster::describe(cluster::draw_cluster_swarm(plan))
+                                  : describe(draw_swarm(plan));
   }
 };
 
@@ -79,6 +80,7 @@ bool parse(int argc, char** argv, Arguments& arguments) {
       }
     }
   }
+  if (arguments.plan.scenario == "renewals") arguments.level = Level::kRenewals;
   return !(arguments.shrink || arguments.trace) || arguments.single;
 }
 
@@ -94,7 +96,7 @@ void print_failure(const Plan& plan, const RunResult& result) {
 
 void print_replay_command(const Plan& plan, Level level) {
   print_line(fmt::format("replay: coord-sim {}{} --trace",
-                         level == Level::kMembers ? "--cluster " : "", to_arguments(plan)));
+                         level != Level::kCores ? "--cluster " : "", to_arguments(plan)));
 }
 
 // Reruns the plan to get the text of its trace.
@@ -170,14 +172,14 @@ int run_seeds(const Arguments& arguments) {
            arguments.runner());
   const double took =
       std::chrono::duration<double>(std::chrono::steady_clock::now() - begin).count();
-  if (arguments.plan.scenario.empty()) print_line(coverage.report(arguments.level));
+  if (arguments.counts_situations()) print_line(coverage.report(arguments.level));
   print_line(
       fmt::format("{} seeds from {}, {} failed; {} events, {:.0f} per CPU second; {:.1f} s "
                   "with {} jobs",
                   seeds, arguments.plan.seed, failures, events,
                   static_cast<double>(events) / processor_seconds(), took, arguments.jobs));
   if (failures > 0) return 1;
-  if (seeds < seeds_that_reach_all(arguments.level) || !arguments.plan.scenario.empty()) return 0;
+  if (seeds < seeds_that_reach_all(arguments.level) || !arguments.counts_situations()) return 0;
   const auto missing = coverage.never_reached(arguments.level);
   for (const Situation situation : missing) {
     print_line(fmt::format("never reached: {}", to_string(situation)));

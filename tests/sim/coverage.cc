@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <utility>
+
 namespace coord::sim {
 
 namespace {
@@ -9,12 +11,13 @@ constexpr std::size_t kSituations = static_cast<std::size_t>(Situation::kCount);
 
 template <class Visit>
 void for_each(Level level, Visit visit) {
-  constexpr auto kFirstOfMembers = static_cast<std::size_t>(Situation::kClusterWrite);
-  const bool cores = level == Level::kCores;
-  for (std::size_t i = cores ? 0 : kFirstOfMembers; i < (cores ? kFirstOfMembers : kSituations);
-       ++i) {
-    visit(i);
-  }
+  // For each level, its first situation and the one after its last.
+  constexpr std::pair<Situation, Situation> kRanges[] = {
+      {Situation(), Situation::kClusterWrite},
+      {Situation::kClusterWrite, Situation::kRenewalAtDeposedLeader},
+      {Situation::kRenewedEarly, Situation::kCount}};
+  const auto [first, end] = kRanges[static_cast<std::size_t>(level)];
+  for (auto i = static_cast<std::size_t>(first); i < static_cast<std::size_t>(end); ++i) visit(i);
 }
 }  // namespace
 
@@ -282,6 +285,40 @@ std::string_view to_string(Situation situation) {
       return "an etcd client's write was fenced by a create revision";
     case Situation::kEtcdLeaseLost:
       return "a keep-alive found an etcd client's lease expired";
+    case Situation::kClusterFollowerStalled:
+      return "the disks of a follower stalled";
+    case Situation::kClusterLeaderStalled:
+      return "the disks of the leader stalled";
+    case Situation::kClusterAllStalled:
+      return "the disks of all members stalled";
+    case Situation::kClusterRepeatedElections:
+      return "several leaders were restarted in a row";
+    case Situation::kRenewedEarly:
+      return "a renewal was acknowledged before any member had applied it";
+    case Situation::kEarlyRenewalLost:
+      return "a lease expired although no member had applied its acknowledged renewal";
+    case Situation::kRenewedLate:
+      return "a renewal succeeded in the last tenth of the TTL, or later";
+    case Situation::kRenewalFoundEnd:
+      return "a renewal reported the end of its lease";
+    case Situation::kRenewalReportedBreak:
+      return "a renewal reported an earlier break";
+    case Situation::kRenewalDenied:
+      return "a renewal was denied after its right was revoked";
+    case Situation::kUpgradeFinished:
+      return "the feature level rose to the newest during the faults";
+    case Situation::kRenewalAtDeposedLeader:
+      return "a renewal was sent to a leader that had a successor";
+    case Situation::kRenewalAtLaggingLeader:
+      return "a renewal was sent while a stalled leader had over ten entries to apply";
+    case Situation::kRenewedInStall:
+      return "a renewal succeeded in time while all disks stalled";
+    case Situation::kRenewedAfterExcess:
+      return "so did one whose last committed renewal was over a grace period old";
+    case Situation::kRenewalLeftBehind:
+      return "a call was answered without a renewal that had to wait";
+    case Situation::kLeaseEndedUnderElections:
+      return "an abandoned lease ended during repeated elections";
     case Situation::kCount:
       break;
   }

@@ -142,11 +142,31 @@ enum class Situation : std::uint8_t {
   kEtcdLockServed,
   kEtcdFenced,
   kEtcdLeaseLost,
+  kClusterFollowerStalled,
+  kClusterLeaderStalled,
+  kClusterAllStalled,
+  kClusterRepeatedElections,
+  // From here on: also the trials of renewals.
+  kRenewedEarly,
+  kEarlyRenewalLost,
+  kRenewedLate,
+  kRenewalFoundEnd,
+  kRenewalReportedBreak,
+  kRenewalDenied,
+  kUpgradeFinished,
+  // From here on: only those trials.
+  kRenewalAtDeposedLeader,
+  kRenewalAtLaggingLeader,
+  kRenewedInStall,
+  kRenewedAfterExcess,
+  kRenewalLeftBehind,
+  kLeaseEndedUnderElections,
   kCount,
 };
 
-// What is simulated: cores with their logs, or whole members with clients.
-enum class Level : std::uint8_t { kCores, kMembers };
+// What is simulated: cores with their logs, whole members with clients, or those in trials of
+// renewals.
+enum class Level : std::uint8_t { kCores, kMembers, kRenewals };
 
 // This many seeds, from the first, must reach every situation.
 constexpr std::uint64_t seeds_that_reach_all(Level level) {

@@ -85,7 +85,7 @@ class TenantSink final : public schema::WatchSink::Server {
   const std::shared_ptr<const Tenant> tenant_;
 };
 
-enum class Probe : std::uint8_t { kPut, kGet, kLocalGet, kHistory };
+enum class Probe : std::uint8_t { kPut, kGet, kLocalGet, kHistory, kRenew };
 
 template <class Response>
 Result<Revision> revision_served(const Response& response) {
@@ -97,8 +97,29 @@ Result<Revision> revision_served(const Response& response) {
   return Revision(response.getHeader().getRevision());
 }
 
+// Sets `lease` once that holds a lock, so that each kind of revocation denies its renewals.
+kj::Promise<void> take_tenant_lock(schema::Kv::Client kv, std::uint64_t id,
+                                   std::shared_ptr<std::uint64_t> lease) {
+  auto request = kv.writeRequest();
+  auto writes = request.initWrites(2);
+  writes[0].initLeaseGrant().setId(id);
+  writes[0].getLeaseGrant().setTtlMs(5000);
+  writes[1].initLockAcquire().setLease(id);
+  writes[1].getLockAcquire().initLock().setName(to_data(fmt::format("tenant/{}", id)));
+  return request.send().then([id, lease](auto&& response) {
+    if (!response.hasFailure() && !response.getResults()[1].isFailure()) *lease = id;
+  });
+}
+
 // Resolves with the revision of the member that has served the probe.
-kj::Promise<Result<Revision>> send_probe(schema::Kv::Client kv, Probe probe) {
+kj::Promise<Result<Revision>> send_probe(schema::Services::Reader services, Probe probe,
+                                         std::uint64_t lease) {
+  if (probe == Probe::kRenew) {
+    auto request = services.getLease().renewRequest();
+    request.initIds(1).set(0, lease);
+    return request.send().then([](auto&& response) { return revision_served(response); });
+  }
+  auto kv = services.getKv();
   const auto key = to_data(kTenantKey);
   if (probe == Probe::kPut) {
     auto request = kv.writeRequest();
@@ -140,7 +161,10 @@ void check_probe(Simulation& simulation, const Tenant& tenant, const SentProbe& 
         served.error().code != ErrorCode::kUnauthenticated) {
       return;
     }
-    if (too_late) simulation.reached(Situation::kClusterRevoked);
+    if (too_late) {
+      simulation.reached(probe == Probe::kRenew ? Situation::kRenewalDenied
+                                                : Situation::kClusterRevoked);
+    }
     if (!tenant.revoking && served.error().code == ErrorCode::kPermissionDenied) {
       simulation.fail("{} refuses {}, who has the right: {}", Member::name(member), tenant.name,
                       served.error().message);
@@ -184,13 +208,19 @@ rpc::Task<void> probe_connection(ClientHost& host, std::shared_ptr<const Tenant>
   watch.initRequest().initRanges(1)[0].setBegin(to_data(kTenantKey));
   watch.setSink(kj::heap<TenantSink>(host.simulation(), tenant));
   const auto watching = watch.send();
+  const auto lease = std::make_shared<std::uint64_t>(0);
+  if (login.getLogin().getEnabled()) {
+    host.begin(
+        take_tenant_lock(login.getServices().getKv(), host.rng().between(1, INT64_MAX), lease)
+            .catch_([](kj::Exception&&) {}));
+  }
   while (keeps_probing(host, *tenant)) {
     const SentProbe sent{.member = member,
-                         .probe = static_cast<Probe>(host.rng().below(4)),
+                         .probe = static_cast<Probe>(host.rng().below(*lease != 0 ? 5 : 4)),
                          .began = host.simulation().now(),
                          .was_open = !login.getLogin().getEnabled()};
     // Each in a task of its own, so that local reads go on while the others wait for a quorum.
-    auto checked = send_probe(login.getServices().getKv(), sent.probe)
+    auto checked = send_probe(login.getServices(), sent.probe, *lease)
                        .then([&host, tenant, sent](const Result<Revision>& served) {
                          check_probe(host.simulation(), *tenant, sent, served);
                        });
@@ -222,7 +252,8 @@ rpc::Task<void> make_changes(ClientHost& host, std::vector<op::ChangeAuth> chang
 
 std::vector<AccessRule> tenant_rules(bool deny) {
   return {{AccessRight::kRead, KeyRange::prefix("tenant/"), deny},
-          {AccessRight::kWrite, KeyRange::prefix("tenant/"), deny}};
+          {AccessRight::kWrite, KeyRange::prefix("tenant/"), deny},
+          {AccessRight::kLock, KeyRange::prefix("tenant/"), deny}};
 }
 
 op::ChangeAuth draw_revocation(Prng& rng, const std::string& name) {

@@ -28,9 +28,19 @@ void Disk::work() {
   const bool idle = files.operations() == before;
   const Duration added = !idle && ++jobs_done_ % 4 == 0 ? extra + stutter : extra;
   simulation_.after(idle ? Duration(0) : added + exponential(simulation_.disk_rng, mean),
-                    [this, generation = generation_] {
-                      if (generation == generation_) done();
+                    [this, idle, generation = generation_] {
+                      if (generation != generation_) return;
+                      overdue_ = stalled_ && !idle;
+                      if (!overdue_) done();
                     });
+}
+
+void Disk::set_stalled(bool stalled) {
+  stalled_ = stalled;
+  if (stalled || !std::exchange(overdue_, false)) return;
+  simulation_.after(Duration(0), [this, generation = generation_] {
+    if (generation == generation_) done();
+  });
 }
 
 void Disk::done() {
@@ -51,7 +61,7 @@ bool Disk::post(Work& work) {
 
 void Disk::end(End end) {
   ++generation_;
-  busy_ = false;
+  busy_ = overdue_ = false;
   jobs_.clear();
   posted_.clear();
   const std::uint64_t seed = simulation_.disk_rng.next();

@@ -29,6 +29,9 @@ class Disk {
   enum class End { kKilled, kPowerCut };
   void end(End end);
 
+  // While it is stalled, no job that uses the files completes.
+  void set_stalled(bool stalled);
+
   raft::testing::FaultFileSystem files;
   // Mean duration of a job.
   Duration mean = milliseconds(1);
@@ -44,6 +47,8 @@ class Disk {
   std::vector<Work> posted_;
   bool busy_ = false;
   bool in_job_ = false;
+  bool stalled_ = false;
+  bool overdue_ = false;  // only the stall keeps the running job from completing
   std::uint64_t jobs_done_ = 0;
   std::uint64_t generation_ = 0;
 };

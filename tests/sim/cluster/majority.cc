@@ -29,6 +29,7 @@ class MajorityWorld final {
       options.initial_members = size;
       options.directory = directory;
       options.config.leader_priority = host == favourite ? 1 : 0;
+      if (simulation.plan.seed / 10 % 2 == 0) options.config.initial_level = service::kFeatureLevel;
       options.shares.checkpoint_bytes = 32 * limits::kKiB;
       options.shares.segment_bytes = 64 * limits::kKiB;
       options.shares.log_bytes_kept = options.shares.log_tail_bytes = 64 * limits::kKiB;

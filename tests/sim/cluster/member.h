@@ -85,6 +85,11 @@ class Member {
   MemberId id() const { return id_; }
   Host host() const { return options_.host; }
   void set_disk_mean(Duration mean) { log_disk_.mean = state_disk_.mean = mean; }
+  enum class Stall : std::uint8_t { kNone, kLog, kBoth };
+  void set_stall(Stall stall) {
+    log_disk_.set_stalled(stall != Stall::kNone);
+    state_disk_.set_stalled(stall == Stall::kBoth);
+  }
   Disk& log_disk() { return log_disk_; }
   Disk& state_disk() { return state_disk_; }
   // It may then exit or fail to start, and a supervisor restarts it.

@@ -17,6 +17,8 @@ void Nemesis::start() {
   repeat(swarm_.suspend_every, &Nemesis::suspend);
   repeat(swarm_.client_cut_every, &Nemesis::cut_client);
   repeat(swarm_.clock_jump_every, &Nemesis::jump_clock);
+  repeat(swarm_.stall_every, &Nemesis::stall);
+  repeat(swarm_.elections_every, &Nemesis::elections);
 }
 
 void Nemesis::repeat(Duration mean, Injector inject) {
@@ -37,6 +39,7 @@ void Nemesis::heal() {
   network_.heal();
   for (const auto& member : members_) {
     member->set_disk_mean(swarm_.disk_mean);
+    member->set_stall(Member::Stall::kNone);
     member->set_suspended(false);
     member->start();
   }
@@ -169,6 +172,42 @@ void Nemesis::slow_disk(Prng rng) {
   simulation_.reached(Situation::kClusterSlowDisk);
   simulation_.after(up_to(rng, seconds(4)),
                     [this, &member] { member.set_disk_mean(swarm_.disk_mean); });
+}
+
+// Stalls the disks of one member or of all. A crash may end the stall, and lose what it held up.
+void Nemesis::stall(Prng rng) {
+  const Member& target = pick_target(rng);
+  const bool all = rng.chance(1, 2);
+  const auto stall = rng.chance(1, 2) ? Member::Stall::kLog : Member::Stall::kBoth;
+  const bool crashes = rng.chance(1, 3);
+  const Duration time = up_to(rng, seconds(4));
+  simulation_.log_event("the disks of {} stall", all ? "all members" : Member::name(target.host()));
+  simulation_.reached(all                   ? Situation::kClusterAllStalled
+                      : &target == leader() ? Situation::kClusterLeaderStalled
+                                            : Situation::kClusterFollowerStalled);
+  for (const auto& member : members_) {
+    if (!all && member.get() != &target) continue;
+    member->set_stall(stall);
+    simulation_.after(time, [this, crashes, &stalled = *member, own = rng.split()]() mutable {
+      if (crashes && !simulation_.healed) end(stalled, own);
+      stalled.set_stall(Member::Stall::kNone);
+    });
+  }
+}
+
+// Restarts several leaders in a row, each before a TTL has passed.
+void Nemesis::elections(Prng rng) {
+  Duration delay(0);
+  for (std::uint64_t left = rng.between(3, 6); left > 0; --left) {
+    simulation_.after(delay, [this, is_last = left == 1] {
+      Member* const deposed = leader();
+      if (simulation_.healed || deposed == nullptr) return;
+      if (is_last) simulation_.reached(Situation::kClusterRepeatedElections);
+      deposed->end(Disk::End::kKilled);
+      simulation_.after(milliseconds(20), [deposed] { deposed->start(); });
+    });
+    delay += between(rng, seconds(1), seconds(2));
+  }
 }
 
 void Nemesis::suspend(Prng rng) {

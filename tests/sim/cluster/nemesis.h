@@ -33,6 +33,8 @@ class Nemesis {
   void crash(Prng rng);
   void outage(Prng rng);
   void slow_disk(Prng rng);
+  void stall(Prng rng);
+  void elections(Prng rng);
   void suspend(Prng rng);
   void cut_client(Prng rng);
   void jump_clock(Prng rng);

@@ -1,4 +1,5 @@
 #include "client/lib/handles.h"
+#include "schema/rpc/sync.h"
 #include "tests/sim/cluster/client.h"
 
 namespace coord::sim::cluster {
@@ -68,6 +69,25 @@ rpc::Task<void> operate(ClientHost& host, ClusterOperator cluster) {
                  : what == 1 ? add_member(host, cluster)
                              : remove_member(host, cluster);
     co_await std::move(doing);
+  }
+}
+
+rpc::Task<void> finish_upgrade(ClientHost& host, Duration delay) {
+  Simulation& simulation = host.simulation();
+  co_await host.timer().afterDelay(to_kj(delay));
+  while (!host.stopped()) {
+    auto finishing = answer<Result<UpgradeResult>>([&](auto handler) {
+      internal::async(host.engine(), op::Upgrade{UpgradeStep::kFinish, kOperatorTimeout},
+                      std::move(handler));
+    });
+    const auto finished = co_await kj::mv(finishing);
+    if (finished.ok()) {
+      simulation.log_event("the upgrade is finished");
+      if (!simulation.healed) simulation.reached(Situation::kUpgradeFinished);
+      break;
+    }
+    auto thinking = host.think(milliseconds(500));
+    (void)co_await std::move(thinking);
   }
 }
 

@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <list>
 #include <span>
 
 #include "tests/sim/cluster/client.h"
@@ -17,6 +18,7 @@
 #include "tests/sim/cluster/lost_disks.h"
 #include "tests/sim/cluster/majority.h"
 #include "tests/sim/cluster/nemesis.h"
+#include "tests/sim/cluster/renewal_trials.h"
 #include "tests/sim/cluster/zookeeper_client.h"
 
 namespace coord::sim::cluster {
@@ -93,18 +95,13 @@ class World {
     add_lease_holder();
     crash_clients();
     check_watches();
-    if (swarm_.calm) {
-      simulation_.after(milliseconds(10'100),
-                        [this] { nemesis_.leader()->set_wall_offset(std::chrono::hours(10)); });
+    if (swarm_.renewals) {
+      // Its own connections, which no write that times out closes: a new login needs a commit.
+      Renewer& renewer = renewers_.emplace_back(*clients_.back(), renewal_checker_);
+      run_renewal_trial({simulation_, network_, nemesis_, swarm_, members_, renewer});
     } else {
-      nemesis_.start();
+      run_with_faults();
     }
-    truth_.changed = [this](const Truth::Change& change) {
-      if (swarm_.crash_before_answer && change.value.size() > kLargeValueBytes) {
-        nemesis_.crash_leader_now();
-      }
-    };
-    run_for(simulation_.plan.with_faults);
     simulation_.log_event("everything is healed");
     nemesis_.heal();
     const Revision when_healed = truth_.newest();
@@ -122,19 +119,36 @@ class World {
     expect_delays_to_end();
     if (swarm_.zookeeper) expect_ephemerals_to_end();
     if (has_group()) group_.finish();
+    renewers_.clear();
     clients_.clear();
     crashed_.clear();
     if (swarm_.lost_disks) lost_disks_.run();
   }
 
  private:
+  void run_with_faults() {
+    if (swarm_.calm) {
+      simulation_.after(milliseconds(10'100),
+                        [this] { nemesis_.leader()->set_wall_offset(std::chrono::hours(10)); });
+    } else {
+      nemesis_.start();
+    }
+    truth_.changed = [this](const Truth::Change& change) {
+      if (swarm_.crash_before_answer && change.value.size() > kLargeValueBytes) {
+        nemesis_.crash_leader_now();
+      }
+    };
+    run_for(simulation_.plan.with_faults);
+  }
+
   void add_member(Host host) {
     Member::Options options;
     options.host = host;
     options.initial_members = swarm_.members;
     options.directory = directory_.path();
     options.config.election = swarm_.election;
-    options.config.token_ttl = seconds(15);
+    options.config.initial_level = swarm_.initial_level;
+    if (!swarm_.renewals) options.config.token_ttl = seconds(15);
     options.config.password_cost = service::kCheapPasswordCost;
     options.config.history_keep = swarm_.history_keep;
     options.config.history_revisions = kRevisionsKept;
@@ -183,6 +197,7 @@ class World {
     if (swarm_.zookeeper && host % 2 == 0) return begin_zookeeper_workloads(client);
     // Every client reads and writes registers; its other workloads depend on its number.
     client.begin(use_registers(client, register_uses_));
+    if (swarm_.renewals) return;
     if (swarm_.jobs) return jobs_.add_host(client);
     const std::uint64_t kind = (host + simulation_.plan.seed) % 4;
     if (kind < 2 && swarm_.suspend_every > Duration(0)) client.begin(use_relaxed_reads(client));
@@ -220,6 +235,11 @@ class World {
     ClientHost& client = make_client(next_client_++, /*mostly_idle=*/true);
     client.begin(use_leases(client, lease_checker_));
     lease_checker_.start();
+    if (swarm_.upgrade_after > Duration(0))
+      client.begin(finish_upgrade(client, swarm_.upgrade_after));
+    Renewer& renewer = renewers_.emplace_back(client, renewal_checker_);
+    client.begin(use_renewals(renewer, [this] { return static_cast<Host>(members_.size()); }));
+    renewal_checker_.start();
   }
 
   void check_watches() {
@@ -377,6 +397,10 @@ class World {
                                [&] { return lease_checker_.all_ended(); })) {
       violated("an abandoned lease does not end in the healed cluster");
     }
+    if (!simulation_.run_until(simulation_.now() + 2 * RenewalChecker::kAwaitedTtlMax,
+                               [&] { return renewal_checker_.all_ended(); })) {
+      violated("a lease that holds a lock does not end in the healed cluster");
+    }
   }
 
   void expect_delays_to_end() {
@@ -425,11 +449,13 @@ class World {
   std::vector<std::unique_ptr<Member>> members_;
   LostDisks lost_disks_{simulation_, network_};
   LeaseChecker lease_checker_{simulation_, truth_, members_};
+  RenewalChecker renewal_checker_{simulation_, truth_, members_, swarm_.drift_max};
   GroupWorkload group_{simulation_, truth_, swarm_};
   JobWorkload jobs_{simulation_, swarm_};
   std::vector<std::unique_ptr<ClientHost>> clients_;
   // Powered off, so without a network. Kept because their coroutines still use their clocks.
   std::vector<std::unique_ptr<ClientHost>> crashed_;
+  std::list<Renewer> renewers_;
   Host next_client_ = kFirstClient;
   Instant has_leader_since_{};
   Nemesis nemesis_{simulation_, network_, swarm_, members_};
@@ -466,7 +492,8 @@ RunResult run(const Plan& plan, std::size_t trace_lines) {
     Simulation simulation(plan, trace_lines);
     return result_of(simulation, [&] { judge_majority(simulation, directory.path()); });
   }
-  if (!plan.scenario.empty() && !swarm.zookeeper && swarm.shards == 0 && !swarm.jobs) {
+  if (!plan.scenario.empty() && !swarm.zookeeper && swarm.shards == 0 && !swarm.jobs &&
+      !swarm.renewals) {
     const Directory directory;
     Simulation simulation(plan, trace_lines);
     Deployment deployment(simulation, directory.path());

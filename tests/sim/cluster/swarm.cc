@@ -5,6 +5,7 @@
 
 #include "raft/base/limits.h"
 #include "raft/base/prng.h"
+#include "schema/model.h"
 #include "tests/sim/stage.h"
 
 namespace coord::sim::cluster {
@@ -63,6 +64,25 @@ Swarm draw_cluster_swarm(const Plan& plan) {
     swarm.large = swarm.etcd = swarm.lock_terms = false;
     swarm.calm = plan.seed % 4 == 0;
   }
+  swarm.stall_every = sometimes(35, seconds(4), seconds(12));
+  swarm.elections_every = sometimes(15, seconds(10), seconds(20));
+  constexpr std::array<std::uint16_t, 4> kLevels = {service::kAutomaticLevel,
+                                                    service::kEarlyRenewalsLevel - 1,
+                                                    service::kFeatureLevel, service::kFeatureLevel};
+  swarm.initial_level = kLevels[rng.below(kLevels.size())];
+  if (swarm.initial_level < service::kFeatureLevel)
+    swarm.upgrade_after = sometimes(50, seconds(1), seconds(20));
+  if (plan.scenario == "renewals") {
+    swarm.renewals = true;
+    swarm.members = rng.chance(1, 4) ? 5 : 3;
+    swarm.clients = 1;
+    swarm.upgrade_after /= 4;
+    // A state that is soon full, or one that a restart finds far behind.
+    swarm.checkpoint_bytes = rng.chance(1, 2) ? 16 * limits::kKiB : limits::kMiB;
+    swarm.client_crash_every = swarm.transfer_every = Duration(0);
+    swarm.large = swarm.etcd = swarm.lock_terms = swarm.lost_disks = false;
+    swarm.crash_before_answer = swarm.long_isolation = false;
+  }
   if (swarm.calm) {
     swarm.members = 3;
     swarm.drift_max = 100;
@@ -83,15 +103,16 @@ std::string describe(const Swarm& swarm) {
   return fmt::format(
       "{} members, {} clients; network {} ms, disk {} ms, clock drift {} ppm; every s: partition "
       "{}, reset {}, crash {}, slow disk {}, transfer {}, membership change {}, suspend {}, client "
-      "cut {}, outage {}{}{}{}{}{}{}",
+      "cut {}, outage {}, stall {}, elections {}; level {}{}{}{}{}{}{}{}",
       swarm.members, swarm.clients, ms(swarm.delay_mean), ms(swarm.disk_mean), swarm.drift_max,
       ms(swarm.partition_every) / 1000, ms(swarm.reset_every) / 1000, ms(swarm.crash_every) / 1000,
       ms(swarm.slow_disk_every) / 1000, ms(swarm.transfer_every) / 1000,
       ms(swarm.change_every) / 1000, ms(swarm.suspend_every) / 1000,
       ms(swarm.client_cut_every) / 1000, ms(swarm.outage_every) / 1000,
-      swarm.large ? "; large requests" : "", swarm.access ? "; access control" : "",
-      swarm.lock_terms ? "; locks with terms" : "", swarm.etcd ? "; etcd clients" : "",
-      swarm.zookeeper ? "; ZooKeeper clients" : "",
+      ms(swarm.stall_every) / 1000, ms(swarm.elections_every) / 1000, swarm.initial_level,
+      swarm.upgrade_after > Duration(0) ? ", rising" : "", swarm.large ? "; large requests" : "",
+      swarm.access ? "; access control" : "", swarm.lock_terms ? "; locks with terms" : "",
+      swarm.etcd ? "; etcd clients" : "", swarm.zookeeper ? "; ZooKeeper clients" : "",
       swarm.shards > 0 ? fmt::format("; {} shards, {} ids", swarm.shards, swarm.worker_ids) : "");
 }
 

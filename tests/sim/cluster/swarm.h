@@ -33,7 +33,15 @@ struct Swarm {
   Duration suspend_every{0};
   Duration client_cut_every{0};
   Duration clock_jump_every{0};
-  Duration outage_every{0};  // of the quorum, for longer than a TTL
+  Duration outage_every{0};     // of the quorum, for longer than a TTL
+  Duration stall_every{0};      // of disks
+  Duration elections_every{0};  // several in a row
+
+  // The highest feature level of the founders. Below the newest, the members time leases as the
+  // older versions do.
+  std::uint16_t initial_level = 0;
+  // An operator finishes the upgrade after this time; zero: never.
+  Duration upgrade_after{0};
 
   // Partitions isolate one member, for partition_max.
   bool long_isolation = false;
@@ -57,6 +65,8 @@ struct Swarm {
   // Clients call jobs, and use registers.
   bool jobs = false;
   bool calm = false;  // the only fault is one leader's wall clock
+  // One client uses registers, and a trial of renewals replaces the random faults.
+  bool renewals = false;
   // At the end, disks are emptied.
   bool lost_disks = false;
 };

@@ -6,7 +6,6 @@
 #include <functional>
 #include <map>
 #include <optional>
-#include <set>
 #include <span>
 #include <string>
 #include <vector>
@@ -37,9 +36,10 @@ class Truth {
   std::function<void(const Change&)> changed = [](const Change&) {};
   std::function<void(LeaseId)> lease_over = [](LeaseId) {};
   void lease_ended(LeaseId lease) {
-    if (ended_.insert(lease).second) lease_over(lease);
+    if (ended_.emplace(lease, simulation_.now()).second) lease_over(lease);
   }
   bool has_ended(LeaseId lease) const { return ended_.contains(lease); }
+  Instant end_of(LeaseId lease) const { return ended_.at(lease); }
 
   // Zero until the first start has settled it.
   ClusterId cluster;
@@ -66,7 +66,7 @@ class Truth {
   std::map<Revision, std::vector<Change>> changes_;
   std::map<std::string, std::map<Revision, Change>> keys_;
   std::multimap<std::string, Revision> values_;
-  std::set<LeaseId> ended_;
+  std::map<LeaseId, Instant> ended_;
   std::map<Revision, Instant> applied_at_;
 };
 

@@ -1,2 +1,2 @@
-coord_test(replica_test SOURCES commands_test.cc
+coord_test(replica_test SOURCES applier_test.cc commands_test.cc
            DEPS service_replica test_state LABELS unit property)

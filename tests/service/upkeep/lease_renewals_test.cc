@@ -175,6 +175,20 @@ TEST_F(EarlyRenewal, BarrierThatHangs_DoesNotProlongTheCommitsTimeout) {
   EXPECT_TRUE(call->answered());
 }
 
+// A renewal may have been sent just before the end of a long turn.
+TEST_F(EarlyRenewal, OldLease_GetsNoCreditForTheTurnOfItsProposal) {
+  grant(1, seconds(60));
+  time.advance(seconds(13));
+  member.stall_clock();
+  const RenewCall call(member, {1}, LeaseKeeper::Pace::kUrgent);
+  pass_barriers();
+  time.stall(seconds(2));
+  run(seconds(2));
+  EXPECT_FALSE(call.answered());
+  run(seconds(4));
+  EXPECT_TRUE(renewed(call));
+}
+
 TEST_F(EarlyRenewal, LeasesOfOneTtl_ShareTheirAnswer) {
   grant(1, seconds(60));
   time.advance(seconds(1));

@@ -183,30 +183,29 @@ Duration LeaseRenewals::try_to_answer(Call& call, const Confirmation& confirmed)
       renewals.emplace_back(not_found(lease));
       continue;
     }
-    const Duration left = time_until_safe(lease, *terms, confirmed);
-    renewals.push_back(left == kNow ? Renewal(terms->ttl) : Renewal(left_behind(lease)));
-    if (left == kNow) deadlines_.extend(lease, confirmed.clock);
+    const Duration left = std::max(time_until_safe(lease, *terms, confirmed), -confirmed.waited);
+    renewals.push_back(left <= kNow ? Renewal(terms->ttl) : Renewal(left_behind(lease)));
+    if (left <= kNow) deadlines_.extend(lease, confirmed.clock);
     first = std::min(first, left);
     last = std::max(last, left);
     if (left != kNever) patience = std::min(patience, left + patience_of(terms->ttl));
   }
-  if (last != kNow) {
+  if (last > kNow) {
     if (last <= patience) return last;
-    if (first != kNow) return first;
-    if (confirmed.waited < patience) return patience - confirmed.waited;
+    if (patience > kNow) return first > kNow ? first : patience;
   }
   call.answer->fulfill(std::move(renewals));
   return kNever;
 }
 
 // A later leader that lacks the renewal keeps the lease for a TTL from `covered`. So the renewal is
-// safe if it was sent before the clock can have reached that.
+// safe if it was sent before the clock can have reached that. Negative if it has been safe.
 Duration LeaseRenewals::time_until_safe(LeaseId lease, const LeaseSource::Terms& terms,
                                         const Confirmation& confirmed) const {
   if (marked_.contains(lease)) return kNever;
   const Instant covered(LeaseTime::restart_limit(milliseconds(terms.renewed_clock_ms), terms.ttl));
   // One more, because the clock was rounded down.
-  return std::max(kNow, confirmed.clock + milliseconds(1) - confirmed.waited - covered);
+  return confirmed.clock + milliseconds(1) - confirmed.waited - covered;
 }
 
 void LeaseRenewals::taskFailed(kj::Exception&& exception) {

@@ -53,7 +53,7 @@ TEST(Replication, ManyProposalsInOneTurn_BecomeOneAppendForEachPeer_AndOneWrite)
   EXPECT_EQ(output.durable->append.size(), 100u);
 }
 
-TEST(Replication, Leader_SendsBeforeItsOwnDiskHasIt_AndMayCommitWithoutItself) {
+TEST(Replication, Leader_SendsBeforeItsOwnDiskHasIt_ButDoesNotCommitWithoutItself) {
   Cluster cluster = with_new_leader({.members = 3, .core = {}, .fast_disk = false});
   cluster.run(milliseconds(1));
   for (int member : {1, 2, 3}) cluster.persist(member);
@@ -62,8 +62,8 @@ TEST(Replication, Leader_SendsBeforeItsOwnDiskHasIt_AndMayCommitWithoutItself) {
   cluster.deliver();
   for (int member : {2, 3}) cluster.persist(member);
   cluster.deliver();
-  EXPECT_EQ(cluster.core(1).commit(), place) << "the two others are a majority";
-  EXPECT_TRUE(cluster.commands(1).empty()) << "but it is not durable here";
+  EXPECT_EQ(cluster.core(1).status().peers.at(MemberId(2)).match, place);
+  EXPECT_LT(cluster.core(1).commit(), place) << "it could not apply that entry";
   cluster.persist(1);
   EXPECT_EQ(cluster.commands(1), Strings{"a"});
 }
@@ -258,6 +258,7 @@ TEST(Replication, Figure37_EntryOfAnEarlierTermIsNotCommittedByCounting) {
   }
   ASSERT_EQ(cluster.core(1).role(), RoleName::kLeader);
   const Term term = cluster.core(1).term();
+  cluster.persist(1);
   // Three of five acknowledge entry 2, which is of term 2.
   for (int member : {2, 3, 4}) {
     cluster.receive(

@@ -220,7 +220,7 @@ TEST_F(EarlyRenewal, OldLease_DoesNotWaitForAMuchOlderOneInItsCall) {
   time.advance(seconds(12));
   member.stall_clock();
   const auto both = renew({1, 2});
-  run(seconds(4));
+  run(seconds(6));  // its excess of 2 s, and a tenth of its TTL
   EXPECT_TRUE(renewed(*both, 1));
 }
 

@@ -71,8 +71,8 @@ void ChangedKeys::keep_single_keys() {
         access.action == Access::Action::kReadKeys || access.action == Access::Action::kWriteKeys;
     return !has_keys || !(access.nodes || access.range.kind == KeyRange::Kind::kSingle);
   });
-  const auto key = [](const Access& access) { return access.range.begin; };
-  named_.erase(std::ranges::unique(named_, {}, key).begin(), named_.end());
+  const auto same = [](const Access& a, const Access& b) { return a.range.begin == b.range.begin; };
+  named_.erase(std::unique(named_.begin(), named_.end(), same), named_.end());
 }
 
 ChangedKeys::Listing ChangedKeys::keys_of(LeaseId lease, std::string_view from, std::size_t count) {

@@ -300,8 +300,11 @@ void TreeHub::on_barrier_passed() {
 // one that waits for its disk, unless most voters have better disks.
 void TreeHub::on_barrier_failed(const Error& error) {
   const raft::CoreStatus core = api_.deps.node.status();
-  const bool advances = std::exchange(applied_at_check_, core.applied) != core.applied;
-  const bool shares_stall = core.writing_since && api_.fitness.ailment() < Ailment::kFullDisk;
+  const Applier& applier = api_.deps.applier;
+  const bool advances =
+      std::exchange(applied_at_check_, core.applied) != core.applied || applier.is_preparing();
+  const bool shares_stall =
+      (core.writing_since || applier.throttled()) && api_.fitness.ailment() < Ailment::kFullDisk;
   const bool reaches_leader = api_.leader.is_local() || api_.leader.service();
   if (!reaches_leader || !(advances || shares_stall)) end_all(error);
 }

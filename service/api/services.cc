@@ -70,14 +70,20 @@ kj::Promise<void> serve_admitted(ApiConnection& connection, AnyCall& call, const
 }
 
 // The barriers of several writes overlap, but the writes continue in the order of their arrival.
+// `status` is a success, or the refusal by a rate, which a release overrules.
 rpc::Task<void> write_in_order(ApiConnection& connection, WriteCall call, CallerPtr caller,
-                               CallRule rule) {
+                               CallRule rule, Status status) {
   Context& api = connection.api;
   auto turn = connection.admission.lock();
-  auto admitting =
-      api.gate.admit_after_barrier(caller, rule, api.deadline(call.getParams().getDeadlineMs()));
-  const Status status = co_await std::move(admitting);
-  rpc::FifoMutex::Guard guard = co_await kj::mv(turn);
+  bool passes = status.ok();
+  if (!passes) passes = co_await is_release(api, call, caller);
+  rpc::FifoMutex::Guard guard;
+  if (passes) {
+    auto admitting =
+        api.gate.admit_after_barrier(caller, rule, api.deadline(call.getParams().getDeadlineMs()));
+    status = co_await std::move(admitting);
+    guard = co_await kj::mv(turn);
+  }
   if (!status.ok()) {
     api.activity->count_refused(caller, rule.operations);
     co_return refuse(api, call, status.error());
@@ -85,16 +91,6 @@ rpc::Task<void> write_in_order(ApiConnection& connection, WriteCall call, Caller
   auto writing = serve_write(api, connection.flow, call, caller);
   guard.reset();
   co_await std::move(writing);
-}
-
-rpc::Task<void> refuse_write(ApiConnection& connection, WriteCall call, CallerPtr caller,
-                             CallRule rule, Error refusal) {
-  if (refusal.cause == ErrorCause::kRate) {
-    const bool releases = co_await is_release(connection.api, call, caller);
-    if (releases) co_return co_await write_in_order(connection, call, caller, rule);
-  }
-  connection.api.activity->count_refused(caller, rule.operations);
-  refuse(connection.api, call, refusal);
 }
 
 kj::Promise<void> admit_write(ApiConnection& connection, WriteCall call) {
@@ -105,13 +101,14 @@ kj::Promise<void> admit_write(ApiConnection& connection, WriteCall call) {
       user_rule("Kv.write", counted_writes(connection, call),
                 caller->password_hash.empty() ? RuleBarrier::kNone : RuleBarrier::kAlways);
   const std::optional<Status> admitted = api.gate.admit(*caller, rule);
-  if (admitted && !admitted->ok()) {
-    auto refusing = refuse_write(connection, call, caller, rule, admitted->error());
-    return track_call(api, rule, std::move(refusing).promise());
+  const Status status = admitted.value_or(Status::success());
+  if (!status.ok() && status.error().cause != ErrorCause::kRate) {
+    TypedCall refused(call, &serve_write);
+    return turn_away(api, refused, caller, rule, status.error());
   }
-  auto writing = admitted && !connection.admission.locked()
+  auto writing = admitted && status.ok() && !connection.admission.locked()
                      ? serve_write(api, connection.flow, call, caller)
-                     : write_in_order(connection, call, caller, rule);
+                     : write_in_order(connection, call, caller, rule, status);
   return track_call(api, rule, std::move(writing).promise());
 }
 

@@ -7,6 +7,7 @@
 
 #include "schema/model.h"
 #include "service/api/codec.h"
+#include "service/state/groups/groups.h"
 
 namespace coord::service {
 
@@ -38,24 +39,45 @@ bool may_release(schema::Write::Reader write, const Caller& caller) {
 // Whether there is something to release. Getting it was subject to the rate, so a loop of releases
 // cannot escape that.
 bool finds_hold(const State& state, schema::Write::Reader write) {
-  const auto stands = [&](const LockName& name, std::uint64_t lease) {
-    return !std::holds_alternative<NotQueued>(state.lock_standing(name, LeaseId(lease)));
+  const auto holds = [&](const LockName& name, std::uint64_t lease, std::uint64_t token) {
+    const LockStanding standing = state.lock_standing(name, LeaseId(lease));
+    const auto* granted = std::get_if<Granted>(&standing);
+    return granted != nullptr && (token == 0 || granted->token == LockToken(token));
   };
-  if (write.isLockRelease())
-    return stands(decode(write.getLockRelease().getLock()), write.getLockRelease().getLease());
-  if (write.isLockCancel())
-    return stands(decode(write.getLockCancel().getLock()), write.getLockCancel().getLease());
+  if (write.isLockRelease()) {
+    const auto release = write.getLockRelease();
+    return holds(decode(release.getLock()), release.getLease(), release.getToken());
+  }
+  if (write.isLockCancel()) {
+    const auto cancel = write.getLockCancel();
+    return std::holds_alternative<Queued>(
+        state.lock_standing(decode(cancel.getLock()), LeaseId(cancel.getLease())));
+  }
   if (write.isJob()) {
-    return stands({.election = false, .name = std::string(view(write.getJob().getName()))},
-                  write.getJob().getLease());
+    const LockName name{.election = false, .name = std::string(view(write.getJob().getName()))};
+    return holds(name, write.getJob().getLease(), 0);
   }
-  if (write.isGroup() || write.isLeaseRevoke()) {
-    const LeaseId lease(write.isGroup() ? write.getGroup().getLease() : write.getLeaseRevoke());
-    return state.lease_without_locks(lease).has_value();
+  if (write.isGroup()) {
+    const GroupRecord* group = state.groups().find(view(write.getGroup().getName()));
+    return group != nullptr && group->workers.contains(LeaseId(write.getGroup().getLease()));
   }
+  if (write.isLeaseRevoke())
+    return state.lease_without_locks(LeaseId(write.getLeaseRevoke())).has_value();
   // etcd's locks are keys with a lease.
   const auto found = state.range({.range = deleted_key(write).value(), .keys_only = true});
   return found.ok() && !found->items.empty() && !found->items[0].lease.is_zero();
+}
+
+rpc::Task<bool> any_finds_hold(Context& api, std::vector<schema::Write::Reader> writes,
+                               CallerPtr caller) {
+  bool found = false;
+  auto searching = api.scheduler.estimate(caller->author, api.deadline(0), [&] {
+    kj::runCatchingExceptions([&] { found = finds_hold(api.deps.state, writes.back()); });
+    writes.pop_back();
+    return Scheduler::Slice{.done = found || writes.empty(), .records = 1};
+  });
+  static_cast<void>(co_await std::move(searching));
+  co_return found;
 }
 
 }  // namespace
@@ -74,19 +96,14 @@ rpc::Task<bool> is_release(Context& api, WriteCall call, CallerPtr caller) {
     if (caller->origin->getEtcd() || found.size() == writes.size()) candidates = std::move(found);
   });
   if (candidates.empty()) co_return false;
+  const bool found = co_await any_finds_hold(api, candidates, caller);
+  if (found) co_return true;
 
-  // This member may not have applied the grant yet.
+  // This member may not have applied the grant yet. If it lags, only etcd's deletes are in doubt.
   auto barrier = api.barrier.wait(api.deps.clock.now() + seconds(1));
-  static_cast<void>(co_await std::move(barrier));
-  bool releases = false;
-  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto searching = api.scheduler.estimate(caller->author, deadline, [&] {
-    kj::runCatchingExceptions([&] { releases = finds_hold(api.deps.state, candidates.back()); });
-    candidates.pop_back();
-    return Scheduler::Slice{.done = releases || candidates.empty(), .records = 1};
-  });
-  static_cast<void>(co_await std::move(searching));
-  co_return releases;
+  const Status current = co_await std::move(barrier);
+  if (!current.ok()) co_return !caller->origin->getEtcd();
+  co_return co_await any_finds_hold(api, candidates, caller);
 }
 
 }  // namespace coord::service

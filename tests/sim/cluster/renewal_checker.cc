@@ -13,6 +13,8 @@ namespace {
 constexpr Duration kRenewalSample = milliseconds(100);
 // On the cluster clock: for the commits of the renewal and of the expiry, also on slow disks.
 constexpr milliseconds kExpirySlack{2000};
+// The product's, less the interval of the samples.
+constexpr milliseconds kOutageMin{1400};
 
 }  // namespace
 
@@ -99,7 +101,12 @@ void RenewalChecker::sample(LeaseId id, Lease& lease) {
   const service::State* const state = newest_state();
   const auto record = state != nullptr ? state->lease_without_locks(id) : std::nullopt;
   if (!record) return;
-  clock_ms_ = std::max(clock_ms_, state->clock_ms());
+  if (state->clock_ms() > clock_ms_) {
+    // The state misses an outage if entries were appended during it. A leader need not.
+    const Duration passed = simulation_.now() - std::exchange(clock_moved_, simulation_.now());
+    const milliseconds counted(state->clock_ms() - std::exchange(clock_ms_, state->clock_ms()));
+    if (passed > kOutageMin && counted < passed / 2) resumed_ms_ = clock_ms_;
+  }
   if (record->renewed_at > lease.renewed_at) {
     lease.renewed_at = record->renewed_at;
     lease.touched_ms = clock_ms_;
@@ -112,7 +119,8 @@ void RenewalChecker::sample(LeaseId id, Lease& lease) {
 void RenewalChecker::check_overdue(LeaseId id, const Lease& lease, const service::State& state) {
   const milliseconds grace = std::min<milliseconds>(lease.ttl, seconds(10));
   const milliseconds touched(std::max(lease.touched_ms, state.lease_time().started_ms));
-  const milliseconds after_outage = milliseconds(state.lease_time().resumed_ms) + grace;
+  const milliseconds after_outage =
+      milliseconds(std::max(resumed_ms_, state.lease_time().resumed_ms)) + grace;
   const milliseconds due =
       std::clamp(after_outage, touched + lease.ttl + grace, touched + lease.ttl + 2 * grace);
   const milliseconds now(state.clock_ms());

@@ -79,7 +79,9 @@ class RenewalChecker {
   const std::vector<std::unique_ptr<Member>>& members_;
   const std::int64_t drift_max_;
   std::map<LeaseId, Lease> leases_;
-  std::uint64_t clock_ms_ = 0;  // the highest applied cluster clock that was sampled
+  std::uint64_t clock_ms_ = 0;    // the highest applied cluster clock that was sampled
+  Instant clock_moved_;           // when it was first sampled
+  std::uint64_t resumed_ms_ = 0;  // its value after the last outage
 };
 
 }  // namespace coord::sim::cluster

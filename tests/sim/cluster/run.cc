@@ -287,6 +287,9 @@ class World {
     cluster.every = cluster.changes ? swarm_.change_every : swarm_.transfer_every;
     cluster.add = [this]() -> std::optional<ClusterOperator::Added> {
       if (members_.size() == kMembersMax || truth_.cluster.is_zero()) return std::nullopt;
+      // A founder that was cut off during the founding stops, by design, if a stranger dials it.
+      if (std::ranges::any_of(members_, [](auto& each) { return each->awaits_first_start(); }))
+        return std::nullopt;
       const auto host = static_cast<Host>(members_.size() + 1);
       add_member(host);
       members_.back()->start();

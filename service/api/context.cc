@@ -284,7 +284,7 @@ void Context::on_fact(const raft::Fact& fact) {
 }
 
 void Context::on_reloaded() {
-  tree->end_all(make_error(ErrorCode::kCompacted, "a snapshot has replaced this member's state"));
+  tree->on_reloaded();
   deps.applier.on_reloaded();
   locks.on_reloaded();
   prefix_quotas.on_reloaded();

@@ -262,6 +262,18 @@ Status TreeConnection::check_names() const {
   return Status::success();
 }
 
+// Resuming a session needs this member to catch up, which can take longer than the session has. So
+// a connection stays if it has missed nothing: it has no watch, and no read in progress.
+void TreeConnection::on_reloaded() {
+  const auto connection = connection_.lock();
+  if (connection == nullptr || !api_.deps.state.lease_without_locks(session_) || held_ != nullptr ||
+      !watcher_->watches.empty() ||
+      std::ranges::any_of(connection->flow.reads, &rpc::FifoMutex::locked)) {
+    return end(make_error(ErrorCode::kCompacted, "a snapshot has replaced this member's state"));
+  }
+  follow_session(session_, first_);
+}
+
 void TreeConnection::end(Error reason) {
   if (!status_.ok()) return;
   status_ = std::move(reason);
@@ -296,17 +308,18 @@ void TreeHub::on_barrier_passed() {
   }
 }
 
-// A member that lags keeps its connections, because their sessions' renewals still pass. So does
-// one that waits for its disk, unless most voters have better disks.
+// A member that reaches the leader keeps its connections, because their sessions' renewals still
+// pass. It may lag, or wait for a snapshot or a disk. Only one that is both stuck and worse than
+// most voters sends its clients on.
 void TreeHub::on_barrier_failed(const Error& error) {
-  const raft::CoreStatus core = api_.deps.node.status();
-  const Applier& applier = api_.deps.applier;
-  const bool advances =
-      std::exchange(applied_at_check_, core.applied) != core.applied || applier.is_preparing();
-  const bool shares_stall =
-      (core.writing_since || applier.throttled()) && api_.fitness.ailment() < Ailment::kFullDisk;
-  const bool reaches_leader = api_.leader.is_local() || api_.leader.service();
-  if (!reaches_leader || !(advances || shares_stall)) end_all(error);
+  const Index applied = api_.deps.node.applied();
+  const bool is_stuck = std::exchange(applied_at_check_, applied) == applied &&
+                        api_.fitness.ailment() >= Ailment::kFullDisk;
+  if (is_stuck || !(api_.leader.is_local() || api_.leader.service())) end_all(error);
+}
+
+void TreeHub::on_reloaded() {
+  for (auto next = open_.begin(); next != open_.end();) (next++)->second->on_reloaded();
 }
 
 std::shared_ptr<TreeFeed> TreeHub::open() {

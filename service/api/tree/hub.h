@@ -84,6 +84,7 @@ class TreeConnection final : public TreeFeed {
   rpc::Task<Result<SaslReply>> step_sasl(CallerPtr who, std::optional<std::string> token);
   bool may_see(const Caller& who, const TreeEvent& event) const;
   void stop_withholding();
+  void on_reloaded();
   void check_login();
   void note_name(std::string_view user);
   Status check_names() const;
@@ -127,6 +128,7 @@ class TreeHub final {
   void before_tree_write(LeaseId session, Sequence sequence);
   void on_session_attached(LeaseId session, Sequence first);
   void on_lease_ended(LeaseId session);
+  void on_reloaded();
   void end_all(const Error& reason);
 
   WatchTable& watches() { return watches_; }

@@ -403,11 +403,28 @@ TEST_F(TreeApi, Feed_Ends_WithoutAQuorum) {
   EXPECT_EQ(writer_.feed_verdict(), "ok");
 }
 
-TEST_F(TreeApi, Feed_Ends_WhenASnapshotReplacesTheState) {
+TEST_F(TreeApi, Feed_Ends_WhenASnapshotReplacesTheState_IfItMayHaveMissedSomething) {
+  NodeClient idler(cluster_, follower_, 3);
+  NodeClient ended(cluster_, follower_, 4);
+  cluster_.run(milliseconds(100));
+  reader_.read({restoring(0, {}, {"/a"}, {})});
   cluster_.isolate(follower_.id());
   ASSERT_EQ(writer_.write({make_node("/a")}), "ok");
+  cluster_.wait(send_writes(leader_.kv(), {commands::revoke(4)}));
   follower_.install_snapshot_of(leader_);
   EXPECT_EQ(reader_.feed_verdict(), "compacted");
+  EXPECT_EQ(ended.feed_verdict(), "compacted");
+  EXPECT_EQ(idler.feed_verdict(), "ok");
+}
+
+TEST_F(TreeApi, Feed_Stays_WhileItsMemberReceivesOnlyHeartbeats) {
+  cluster_.drops = [this](const raft::Message& message) {
+    return message.to == follower_.id() &&
+           std::holds_alternative<raft::AppendRequest>(message.body);
+  };
+  ASSERT_EQ(writer_.write({make_node("/a")}), "ok");
+  cluster_.run(seconds(10));
+  EXPECT_EQ(reader_.feed_verdict(), "ok");
 }
 
 TEST_F(TreeApi, Feed_Ends_WhenItsSessionMovesOrEnds) {

@@ -145,8 +145,12 @@ struct SentProbe {
   bool was_open;  // the member had access control off at the login
 };
 
-bool may_lag(const Tenant& tenant, const SentProbe& sent, Revision revision) {
-  if (sent.probe != Probe::kLocalGet || !may_have_missed(sent.member, tenant.reply)) return false;
+bool may_lag(const Simulation& simulation, const Tenant& tenant, const SentProbe& sent,
+             Revision revision) {
+  if (sent.probe != Probe::kLocalGet) return false;
+  // A reply does not name a member that has been removed.
+  const bool has_left = simulation.leaving.contains(MemberId(sent.member));
+  if (!has_left && !may_have_missed(sent.member, tenant.reply)) return false;
   if (sent.began <= *tenant.revoked + kRevocationLag) return true;
   return sent.was_open && may_have_missed(sent.member, tenant.enabling.reply) &&
          revision <= tenant.enabling.revision;
@@ -171,7 +175,7 @@ void check_probe(Simulation& simulation, const Tenant& tenant, const SentProbe& 
     }
   } else if (!too_late) {
     simulation.reached(Situation::kClusterAuthorized);
-  } else if (may_lag(tenant, sent, *served)) {
+  } else if (may_lag(simulation, tenant, sent, *served)) {
     simulation.reached(Situation::kClusterRevocationLagged);
   } else {
     simulation.fail("{} serves request {} of {}, sent {} ms after the revocation was acknowledged",

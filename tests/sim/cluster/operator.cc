@@ -39,7 +39,9 @@ rpc::Task<void> add_member(ClientHost& host, const ClusterOperator& cluster) {
 }
 
 rpc::Task<void> remove_member(ClientHost& host, const ClusterOperator& cluster) {
-  op::ChangeMembers removing{op::RemoveMember{cluster.random_member(host.rng())}, {}};
+  const MemberId member = cluster.random_member(host.rng());
+  host.simulation().leaving.insert(member);
+  op::ChangeMembers removing{op::RemoveMember{member}, {}};
   auto doing = change(host, std::move(removing));
   if (co_await std::move(doing)) host.simulation().reached(Situation::kClusterMemberRemoved);
 }

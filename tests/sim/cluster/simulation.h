@@ -11,6 +11,7 @@
 
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -93,6 +94,7 @@ class Simulation {
   Coverage coverage;
   // No more faults are injected once this is set.
   bool healed = false;
+  std::set<MemberId> leaving;  // the operator has asked for their removal
   // Decisions that came up so far; the plan may leave some out.
   std::uint32_t troubles = 0;
   std::uint32_t operations = 0;

@@ -296,7 +296,12 @@ class World {
       return ClusterOperator::Added{MemberId(host), Member::name(host), Member::peer_address(host)};
     };
     cluster.random_member = [this](Prng& rng) {
-      return members_[rng.below(members_.size())]->id();
+      const MemberId drawn = members_[rng.below(members_.size())]->id();
+      // A founder needs a quorum of the others for its first start, so none goes before it.
+      for (const auto& member : members_) {
+        if (member->awaits_first_start()) return member->id();
+      }
+      return drawn;
     };
     ClientHost& client = make_client(next_client_++);
     client.begin(operate(client, std::move(cluster)));
@@ -360,7 +365,15 @@ class World {
     };
     run_for(seconds(6));
     if (!simulation_.run_until(simulation_.now() + seconds(10), agree)) {
-      violated("the members do not converge on one applied index");
+      std::string states;
+      for (const auto& member : members_) {
+        if (!member->runs()) continue;
+        const raft::CoreStatus core = member->server().node().status();
+        states += fmt::format("; {} follows {}, last {}, commit {}, applied {}",
+                              Member::name(member->host()), core.leader, core.last, core.commit,
+                              core.applied);
+      }
+      violated("the members do not converge on one applied index{}", states);
     }
     const auto all_delivered = [&] {
       return std::none_of(clients_.begin(), clients_.end(),

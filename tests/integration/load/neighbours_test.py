@@ -253,7 +253,7 @@ class WaitingRequests(Case):
         self.links[0].packet_bytes_max = 1400
         client.send(zk.set_data(f"/{client.session}", bytes(5000)))
         with self.assertRaises(ConnectionError):
-            self.ping([client], 2 * self.TIMEOUT_S)
+            self.ping([client], 30)  # at the second break; with STEADY, the two take 6 and 12 s to notice
         with client.resume(leader.address) as moved:
             moved.ok(zk.delete(f"/{client.session}"))
 

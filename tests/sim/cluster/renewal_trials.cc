@@ -28,7 +28,7 @@ rpc::Task<void> grant_later(Renewer& renewer, Host member, Duration delay,
   lease->id = id.value_or(LeaseId());
 }
 
-// How long a renewal may wait for the cluster clock to have stood still. The clock runs a little
+// How long a renewal may wait while the cluster clock does not advance. The clock runs a little
 // into the stall, and the members' own may be 8 % off.
 Duration excess_of(const TrialLease& lease) {
   return std::max<Duration>(lease.age * 12 / 10 + milliseconds(500) - kEarlyAgeMax, {});

@@ -48,6 +48,7 @@ nav:
       - Node.js: client/node/README.md
       - HTTP:
           - client/docs/http.md
+          - client/docs/holders.md
           - client/docs/http-locks.md
       - client/docs/jobs.md
       - client/docs/groups.md

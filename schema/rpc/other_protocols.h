@@ -21,11 +21,12 @@ inline constexpr std::string_view kProtocolsAccepted =
 inline constexpr char kNoProtocolAccepted[] =
     "the client offers none of http/1.1, h2 and coord-rpc in ALPN";
 
-// A refusal that browsers and curl display.
+// The refusal of a connection on which only one side uses TLS. Browsers and curl display the
+// sentence, and clients go by the header.
 inline std::string text_refusal(std::string_view sentence) {
   return fmt::format(
       "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: {}\r\n"
-      "Connection: close\r\n\r\n{}\n",
+      "Coord-Refusal: tls\r\nConnection: close\r\n\r\n{}\n",
       sentence.size() + 1, sentence);
 }
 

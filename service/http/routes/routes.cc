@@ -109,7 +109,7 @@ Hosts hosts_of(const Route* route, const Exchange& exchange) {
                                                                             : Hosts::kKnown;
 }
 
-Status check_sender(const Exchange& exchange, Hosts hosts) {
+Status check_name(const Exchange& exchange, Hosts hosts) {
   const std::vector<std::string>& only = exchange.shared.options.plain_hosts;
   if (!only.empty() && !exchange.peer.encrypted && exchange.routes != Routes::kMonitoring) {
     if (Status status = check_listed_host(exchange.request.host(), only); !status.ok())
@@ -122,7 +122,19 @@ Status check_sender(const Exchange& exchange, Hosts hosts) {
     }
     if (!status.ok()) return status;
   }
-  return check_origin(exchange.request, exchange.peer.encrypted, exchange.shared.options.hosts);
+  return Status::success();
+}
+
+std::optional<Response> refuse_sender(const Exchange& exchange, Hosts hosts) {
+  if (Status status = check_name(exchange, hosts); !status.ok()) {
+    Response response = status.error();
+    // The code alone would make a holder believe that it has lost the right to its session.
+    response.add_header("Coord-Refusal", "host");
+    return response;
+  }
+  const Status status =
+      check_origin(exchange.request, exchange.peer.encrypted, exchange.shared.options.hosts);
+  return status.ok() ? std::nullopt : std::optional<Response>(status.error());
 }
 
 // Behind a balancer, no earlier response shows the client which cluster a request will reach.
@@ -204,7 +216,7 @@ rpc::Task<Response> dispatch(Exchange& exchange) {
   std::vector<std::string_view> captures;
   const Route* route = find_route(exchange, captures);
   const Hosts hosts = hosts_of(route, exchange);
-  if (Status status = check_sender(exchange, hosts); !status.ok()) co_return status.error();
+  if (auto refusal = refuse_sender(exchange, hosts)) co_return *std::move(refusal);
   if (!exchange.shared.options.serves_api &&
       (route == nullptr || !is_served(*route, Routes::kMonitoring))) {
     co_return problem(404, "unknownRoute",
@@ -271,7 +283,7 @@ rpc::Task<Response> dispatch(Exchange& exchange, Extension& extension) {
   // Its clients may use any name, such as a load balancer's. A browser sends an Origin with every
   // request but a GET or HEAD, so an extension must not answer those with anything private.
   const Hosts hosts = exchange.request.header(Header::kOrigin) ? Hosts::kKnown : Hosts::kAny;
-  if (Status status = check_sender(exchange, hosts); !status.ok()) co_return status.error();
+  if (auto refusal = refuse_sender(exchange, hosts)) co_return *std::move(refusal);
   Response response = co_await extension.serve(exchange);
   co_return response;
 }

@@ -70,6 +70,7 @@ class TlsTest(unittest.TestCase):
         self.assertIn("accepts only TLS", self.refusal())
         answer = member.request("GET", "/livez")
         self.assertEqual((answer.status, answer.body), (400, b"This port accepts only TLS: use https://.\n"))
+        self.assertEqual(answer.headers["Coord-Refusal"], "tls")
         self.assertIn("requires a client certificate", self.refusal("--tls-ca", self.ca))
 
         other = self.cluster.directory / "other"

@@ -146,6 +146,14 @@ TEST_F(HttpConnection, Host_MustBeAnAddressOrAKnownName) {
   EXPECT_EQ(status("other.example", "/readyz"), 200u);
 }
 
+TEST_F(HttpConnection, RefusalOfAHost_DiffersFromOtherDenialsByAHeader) {
+  client_->send("GET /v1/status HTTP/1.1\r\nHost: other.example\r\n\r\n");
+  EXPECT_EQ(client_->reply().header("Coord-Refusal"), "host");
+  const Reply denial = ask("GET /v1/status", "Origin: null\r\n");
+  EXPECT_EQ(denial.status, 403u);
+  EXPECT_EQ(denial.header("Coord-Refusal"), "");
+}
+
 TEST_F(HttpConnection, PagesOfOtherOrigins_AreRefused) {
   EXPECT_EQ(ask("PUT /v1/kv/k", "Origin: http://localhost:4701\r\n").status, 200u);
   for (const char* header : {"Origin: http://localhost:4702", "Origin: null", "Origin:",

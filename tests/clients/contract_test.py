@@ -46,6 +46,9 @@ class Table(unittest.TestCase):
         self.assertNotEqual(rows, table.sample(table.ROWS, 5, 2))
         self.assertEqual(len({part for row in rows for part in row.split("/")}), 10)
 
+    def test_the_sample_beside_other_tests_has_no_row_that_must_run_alone(self):
+        self.assertFalse(any(map(table.runs_alone, table.sample(table.ROWS, 3, table.SEED))))
+
     def test_successive_turns_cover_every_row(self):
         rows = [row for turn in range(50, 58) for row in table.sample(table.ROWS, 20, 1, turn)]
         self.assertCountEqual(rows[:len(table.ROWS)], table.ROWS)
@@ -96,6 +99,12 @@ class Judge(Judged):
         self.check("at once", lambda at: [holder(at), waiter(106)], 105, None)
         self.check("at once", lambda at: [loser(115, stopped=at), waiter(110)], 100, 115, **PAUSE)
         self.check("at once", lambda at: [loser(at, breaking=100, broken=100), waiter(100)], 102, 103)
+
+    def test_a_break_at_a_member_that_lags(self):
+        def broken(at):
+            return [loser(at, breaking=100, broken=100), waiter(100)]
+        self.check("at once", broken, 103.5, 104, lagging_until=115)
+        self.check("at once", broken, 108.5, 109, lagging_until=115, unreachable_until=115)
 
     def test_a_late_or_missing_signal(self):
         self.check("signalled too late", lambda at: [loser(108, lost=at), waiter(110)], 109, 111, **SILENCE)

@@ -79,12 +79,12 @@ def ms(seconds):
 class Library:
     """One process and one client object for all claims."""
 
-    def __init__(self, name, command, environment, ttl, log=None):
+    def __init__(self, name, command, environment, ttl, log=None, timeout=TIMEOUT):
         self.name, self.claims, self.closing = name, {}, False
         # With a session, and so a share of the processors, of its own: all drivers are busy at the same moments.
         self.processes = [subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                            stderr=log, text=True, start_new_session=True)]
-        self.send(f"{ms(ttl)} {ms(TIMEOUT * ttl)}")
+        self.send(f"{ms(ttl)} {ms(timeout * ttl)}")
         self.reader = background(self.read)
 
     def send(self, line):
@@ -152,9 +152,9 @@ class Coordctl:
                    }
                    if [[ $0 == threads ]]; then work $1 & wait; else work $1; fi"""
 
-    def __init__(self, name, command, environment, ttl, log=None):
+    def __init__(self, name, command, environment, ttl, log=None, timeout=TIMEOUT):
         self.name, self.by_name, self.log = name, {}, log
-        self.command = [*command, "-o", "json", "--timeout", f"{ms(TIMEOUT * ttl)}ms"]
+        self.command = [*command, "-o", "json", "--timeout", f"{ms(timeout * ttl)}ms"]
         self.environment = environment | {"LC_ALL": "C"}
 
     @property

@@ -3,14 +3,19 @@
 It notes in the history how long it kept the clients from a quorum. That is all that the judge excuses.
 """
 
+import contextlib
+import os
 import signal
 import time
 
 from .clients import path_of
 from .history import RIVAL
-from .network import dropping
+from .network import background, dropping
 
 LEADERS_LINKS = ["127.1.1.2", "127.1.1.3", "127.1.2.1", "127.1.3.1"]
+# In TTLs. coordctl signals its command 0.63 after it sent the last renewal that has succeeded, or the grant.
+SLOW_RENEWAL = 0.25  # two in a row are in time, so a rival may need a handshake first
+SLOW_GRANT = 0.425  # in time only if the first renewal follows at once
 
 
 def leader_killed(stage):
@@ -154,3 +159,47 @@ def broken(stage):
         if "error" not in stage.site.call("DELETE", f"{path_of(loop)}?break&token={run.token}{shard}"):
             loop.record("broken")
     yield
+
+
+def slow_renewals(stage):
+    for link in stage.site.client_links.values():
+        link.response_delay = SLOW_RENEWAL * stage.history.ttl
+    yield
+    stage.sleep_until(2)
+    for link in stage.site.client_links.values():
+        link.response_delay = 0
+
+
+def slow_grant(stage):
+    """Nothing commits, but connections and reads are quick. So the delay falls on the request for the session."""
+    stage.sleep_until(0.5)  # the drivers start
+    with lagging(stage.site, 2, 3):
+        yield
+        time.sleep(SLOW_GRANT * stage.history.ttl)
+
+
+def broken_in_lag(stage):
+    """All clients have started at n2, which serves their renewals, but does not learn of the breaks."""
+    site = stage.site
+    site.client_links[3].refuses = False
+    stage.sleep_until(0.3)
+    with lagging(site, 2):
+        yield from broken(stage)
+        stage.sleep_until(1.5)
+        response = site.plain[1].request("GET", "/v1/kv/import?consistency=local", None, site.headers)
+        assert response.status != 200, "n2 has caught up"
+    stage.history.lagging_until = time.monotonic()
+    if site.surroundings.stay_at == (2,):
+        stage.history.unreachable_until = stage.history.lagging_until
+
+
+@contextlib.contextmanager
+def lagging(site, *numbers):
+    """The entries for these members wait behind a large value. Heartbeats and renewals have other connections."""
+    for number in numbers:
+        site.leaders_links[number].bytes_per_second = 20_000
+    background(site.plain[0].request, "PUT", "/v1/kv/import", os.urandom(1_000_000), site.headers)
+    time.sleep(0.3)  # the leader appends it; no response shows that before the commit
+    yield
+    for number in numbers:
+        site.leaders_links[number].bytes_per_second = 0

@@ -176,6 +176,7 @@ class History:
     unstartable_until: float = 0  # a new process could not: it has no last good addresses and files
     paused_until: float = 0  # the clients were stopped
     misbehaved_until: float = 0  # the user's code did
+    lagging_until: float = 0  # the clients' member lagged; if they had no other, they could not use the cluster
     claims: list = field(default_factory=list)  # in the order in which they were asked
     loops: list = field(default_factory=list)  # the same
     calls: list = field(default_factory=list)  # the same; each job has one run

@@ -8,6 +8,8 @@ GRACE_SECONDS_MAX = 10
 # Limits, in TTLs.
 HARMLESS = 0.25  # an interruption that costs no lock
 NOTICE = 0.25  # for the signal after a break or a pause
+RIVAL_AFTER = 0.125  # for a client to try another member
+VALID_FOR = 5 / 6  # from a renewal to the deadline
 HANDOVER = 0.6  # for a free lock to reach its waiter; includes a failover
 FIRST_GRANT = 0.8  # for a new claim, which may need a connection, a login and a session first
 OVERRUN = 0.2  # of a wait's limit, or of a cancellation
@@ -23,12 +25,19 @@ def judge(history):
     return findings
 
 
+def break_notice(history):
+    """The seconds in which a holder must learn of a break."""
+    if not history.lagging_until:
+        return NOTICE * history.ttl
+    return (VALID_FOR + 0.05 if history.unreachable_until else NOTICE + RIVAL_AFTER) * history.ttl
+
+
 def one_holder(history, claims):
     holders = sorted((claim for claim in claims if "granted" in claim), key=lambda claim: claim["granted"])
     for first, second in itertools.pairwise(holders):
         if int(first.details["granted"]) >= int(second.details["granted"]):
             yield "the token did not grow"
-        limit = first["broken"] + NOTICE * history.ttl if "broken" in first else second["granted"]
+        limit = first["broken"] + break_notice(history) if "broken" in first else second["granted"]
         if first["stopped"] > limit:
             yield "two holders worked at once"
         if history.paused_until:  # a stopped process gets no signal, but must not count as holding when it continues

@@ -3,7 +3,7 @@
 import itertools
 
 from .history import MOVE_SECONDS_MAX, MOVE_SECONDS_MIN, NEVER, RIVAL, TIMEOUT, whole_copy
-from .judge import FIRST_GRANT, GRACE_SECONDS_MAX, HANDOVER, HARMLESS, NOTICE
+from .judge import FIRST_GRANT, GRACE_SECONDS_MAX, HANDOVER, HARMLESS, NOTICE, break_notice
 
 # libcoord runs these on its I/O thread. It promises only that the work is signalled before the session expires.
 STALLING = "blocks-watch", "blocks-stop"
@@ -30,7 +30,7 @@ def is_broken(run):
 
 
 def notice_due(history, run):
-    return run.loop["broken"] + (1 if run.loop.code in STALLING else NOTICE) * history.ttl
+    return run.loop["broken"] + (history.ttl if run.loop.code in STALLING else break_notice(history))
 
 
 def is_cut_off(history):
@@ -103,7 +103,7 @@ def run_again(history, loops):
 
 
 def successor_due(history, loops, run):
-    ready = max(run.until, history.unreachable_until)
+    ready = max(run.until, history.unreachable_until, history.lagging_until)
     if "failed" in run and run.loop.kind == "join":  # its handler may block, and its pauses have doubled meanwhile
         ready = max(ready, 2 * history.misbehaved_until - history.began)
     if (run.client, run.loop.code) == ("libcoord", "blocks-log"):  # the thread that logs also starts the work

@@ -1,10 +1,11 @@
-"""A row's private loopback network: its name server, dropped packets, and distance. Use it only inside the sandbox."""
+"""A row's private loopback network: its name server, dropped packets, and slow links. Use it only in the sandbox."""
 
 import asyncio
 import contextlib
 import socket
 import struct
 import threading
+from dataclasses import dataclass
 from pathlib import Path
 
 from world.sandbox import sh
@@ -66,22 +67,40 @@ class NameServer:
         return query[:2] + struct.pack("!5H", 0x8580 | code, 1, bool(answer), 0, 0) + question + answer
 
 
-def relay(address, target, round_trip):
-    """Forwards connections with that latency. Many kernels lack netem."""
-    async def copy(source, sink):
-        loop = asyncio.get_running_loop()
+@dataclass
+class Link:
+    """The faults of a relay. They may change while it has connections."""
+
+    refuses: bool = False  # new connections
+    response_delay: float = 0
+    bytes_per_second: float = 0  # of each connection and direction; 0: no limit
+
+
+def relay(address, target, round_trip=0):
+    """Forwards connections with that latency, and returns their Link. Many kernels lack netem."""
+    async def copy(source, sink, delay):
+        loop, due = asyncio.get_running_loop(), 0
+
+        def in_order(action):
+            nonlocal due
+            due = max(due + 1e-6, loop.time() + round_trip / 2 + delay())
+            loop.call_at(due, action)
         with contextlib.suppress(OSError):
-            while data := await source.read(65536):
-                loop.call_later(round_trip / 2, lambda data=data: sink.is_closing() or sink.write(data))
-        loop.call_later(round_trip / 2, sink.close)
+            while data := await source.read(4096):
+                in_order(lambda data=data: sink.is_closing() or sink.write(data))
+                if rate := link.bytes_per_second:
+                    await asyncio.sleep(len(data) / rate)
+        in_order(sink.close)
 
     async def connect(reader, writer):
+        if link.refuses:
+            return writer.close()
         await asyncio.sleep(round_trip)  # TCP's handshake
         try:
             far_reader, far_writer = await asyncio.open_connection(*target)
         except OSError:
             return writer.close()
-        await asyncio.gather(copy(reader, far_writer), copy(far_reader, writer))
+        await asyncio.gather(copy(reader, far_writer, lambda: 0), copy(far_reader, writer, lambda: link.response_delay))
 
     async def serve(listener):
         tasks = []  # the event loop holds only weak references
@@ -89,6 +108,7 @@ def relay(address, target, round_trip):
                                             sock=listener)
         await server.serve_forever()
 
-    listener = socket.create_server(address)
+    link, listener = Link(), socket.create_server(address)
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     background(asyncio.run, serve(listener))
+    return link

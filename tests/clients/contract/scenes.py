@@ -71,6 +71,16 @@ def holding(scene):
     releasing(scene, after_the_fault=True)
 
 
+def starting(scene):
+    """The client opens its first session during the fault, and then works for longer than the TTL."""
+    scene.await_holders()
+    scene.await_fault()
+    holder = scene.acquire()
+    scene.stage.healed.wait()
+    scene.stage.sleep_until(2.5)
+    scene.end(holder)
+
+
 class Scene:
     def __init__(self, stage, client, name, kind, delayed):
         self.stage, self.client, self.name, self.kind = stage, client, name, kind

@@ -2,7 +2,7 @@
 
     127.0.1.N   member N               127.0.4.N   the balancer, for client N
     127.0.2.N   the same without TLS   127.0.5.N   advertised behind a balancer, and out of reach
-    127.0.3.N   the same, far away     127.1.M.N   peer N as member M dials it, so that each link can be cut
+    127.0.3.N   the same, by a relay   127.1.M.N   peer N as member M dials it, so that each link can be cut
 """
 
 import contextlib
@@ -15,6 +15,7 @@ from harness import ENVIRONMENT, Group, Member, eventually
 from world.sandbox import sh
 
 from .balancers import FRONTS, PORT
+from .history import TIMEOUT
 from .network import NameServer, dropping, name_of, relay
 
 NUMBERS = 1, 2, 3
@@ -30,6 +31,10 @@ class Surroundings:
     keep_alive: bool = True
     client_certificate: bool = False
     password: bool = False
+    relayed: bool = False  # the links of the clients and of n1, so that a fault can slow them down
+    stay_at: tuple = ()  # the only members that the clients use; all but the first refuse them until the fault
+    ttl: float = 0  # in place of --ttl
+    timeout: float = TIMEOUT
 
 
 class Site(Group):
@@ -48,6 +53,7 @@ class Site(Group):
             for number, round_trip in ROUND_TRIPS.items():
                 self.advertised[number - 1] = f"127.0.3.{number}"
                 relay((f"127.0.3.{number}", PORT), (f"127.0.1.{number}", PORT), round_trip)
+        backends = self.set_up_relays() if surroundings.relayed else self.endpoints.split(",")
         self.entrances = list(FRONTS.values()) if surroundings.balancer else self.advertised
         for number, member in enumerate(self.members, 1):
             self.configure(number, member)
@@ -61,7 +67,7 @@ class Site(Group):
             self.set_up_users()
         if surroundings.balancer:
             self.lasting.enter_context(dropping(self.advertised[:2]))  # the third refuses connections
-            self.balancer = surroundings.balancer(self.directory, self.endpoints.split(","), surroundings)
+            self.balancer = surroundings.balancer(self.directory, backends, surroundings)
             self.balancer.restart()
         self.lead(self.members[0])
 
@@ -75,11 +81,23 @@ class Site(Group):
     def host(self, address):
         return name_of(address) if self.surroundings.names else address
 
+    def set_up_relays(self):
+        """Returns the addresses that lead to the members."""
+        self.client_links = {to: relay((f"127.0.3.{to}", PORT), (f"127.0.1.{to}", PORT)) for to in NUMBERS}
+        self.leaders_links = {to: relay((f"127.1.1.{to}", 4710 + to), (f"127.0.1.{to}", 4710 + to)) for to in (2, 3)}
+        for number in self.surroundings.stay_at[1:]:
+            self.client_links[number].refuses = True
+        if not self.surroundings.balancer:
+            self.advertised = [f"127.0.3.{number}" for number in NUMBERS]
+        return [f"127.0.3.{number}:{PORT}" for number in NUMBERS]
+
     def configure(self, number, member):
-        hosts = self.replace(f"{member.name}.hosts", "".join(f"127.1.{number}.{to} peer{to}\n" for to in NUMBERS))
+        relayed = self.surroundings.relayed
+        way = "127.0.1" if relayed and number != 1 else f"127.1.{number}"
+        hosts = self.replace(f"{member.name}.hosts", "".join(f"{way}.{to} peer{to}\n" for to in NUMBERS))
         # With a session, and so a share of the processors, that busy clients cannot take.
         member.wrapper = ["setsid", "unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', hosts]
-        member.peer_address = f"0.0.0.0:{4710 + number}"
+        member.peer_address = f"127.0.1.{number}:{4710 + number}" if relayed else f"0.0.0.0:{4710 + number}"
         member.flags = ["--initial-cluster", ",".join(f"n{each}=peer{each}:{4710 + each}" for each in NUMBERS),
                         "--listen-plain", self.plain[number - 1].address,
                         "--heartbeat-ms", "100", "--election-ms", str(max(500, round(self.ttl * 50))),
@@ -117,7 +135,8 @@ class Site(Group):
             *command, stdin=password, check=False, environment={"COORDCTL_TOKEN": self.token}).returncode == 0)
 
     def environment(self, client):
-        addresses = [FRONTS[client]] if self.surroundings.balancer else self.advertised
+        known = [self.advertised[number - 1] for number in self.surroundings.stay_at or NUMBERS]
+        addresses = [FRONTS[client]] if self.surroundings.balancer else known
         endpoints = ",".join(f"{self.host(address)}:{PORT}" for address in addresses)
         return ENVIRONMENT | self.variables | {"COORDCTL_ENDPOINTS": endpoints}
 

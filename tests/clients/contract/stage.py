@@ -31,8 +31,10 @@ PATIENCE = 3  # in TTLs, before the fault and after it; longer than any limit of
 
 class Stage:
     def __init__(self, row, commands, ttl, stay):
-        self.row, self.history, self.site = row, History(ttl), Site(table.surroundings_of(row), ttl)
-        self.site.variables["COORDCTL_STAY"] = str(stay)
+        surroundings = table.surroundings_of(row)
+        ttl = surroundings.ttl or ttl
+        self.row, self.history, self.site = row, History(ttl), Site(surroundings, ttl)
+        self.site.variables["COORDCTL_STAY"] = str(stay or bool(surroundings.stay_at))
         self.rival = Rival(self.site)
         self.commands, self.code, self.clients = commands, table.code_of(row), []
         self.victims = []  # loops, each with the run that misbehaves or is broken
@@ -51,7 +53,8 @@ class Stage:
 
     def start_client(self, name):
         self.clients.append(client := (Coordctl if name == "coordctl" else Library)(
-            name, self.commands[name], self.site.environment(name), self.history.ttl, self.log[1]))
+            name, self.commands[name], self.site.environment(name), self.history.ttl, self.log[1],
+            self.site.surroundings.timeout))
         return client
 
     def extend(self):

@@ -1,7 +1,7 @@
 """The situations. A row is one fault in one surroundings; in it, every client plays every moment.
 
-In the further rows the surroundings are `direct`, and the first word is the user's code, what happens to a fleet,
-or `jobs`.
+Only holders meet the faults of SLOWNESS. In the further rows the surroundings are `direct`, and the first word is
+the user's code, what happens to a fleet, or `jobs`.
 """
 
 import dataclasses
@@ -39,6 +39,14 @@ FAULTS = {
     "pause": (faults.pause, {}),
     "break": (faults.broken, {}),
 }
+# The cluster is slow, but works. Each also has the surroundings in which it occurs.
+SLOWNESS = {
+    "slow-renewals": (faults.slow_renewals, {"relayed": True}, ["direct", "nginx", "haproxy"]),
+    # With a longer TTL, the clients would repeat the request before the grant is late enough.
+    "slow-grant": (faults.slow_grant, {"relayed": True, "ttl": 4, "timeout": 1.25}, ["direct"]),
+    "lag-break": (faults.broken_in_lag, {"relayed": True, "password": True, "stay_at": (2, 3)}, ["direct"]),
+    "lag-break-alone": (faults.broken_in_lag, {"relayed": True, "password": True, "stay_at": (2,)}, ["direct"]),
+}
 MOMENTS = {
     "acquiring": [scenes.acquiring],
     "waiting": [scenes.waiting, scenes.succeeding, scenes.cancelling, scenes.timing_out],
@@ -74,8 +82,10 @@ FLEETS = {
     "no-return": loop_scenes.not_returning,
 }
 JOB_FAULTS = ["leader-killed", "leader-hung", "leader-cut-off", "long-outage", "silence", "pause"]
+SEED = 350  # of a sample, by default
 ROWS = [*(f"{place}/{fault}" for fault in FAULTS for place, surroundings in SURROUNDINGS.items()
           if fault != "proxy-errors" or surroundings.balancer),
+        *(f"{place}/{fault}" for fault, (_, _, places) in SLOWNESS.items() for place in places),
         *(f"{code}/{fault}" for fault in ("leader-killed", "silence", "break") for code in CODES
           if fault != "break" or code not in loop_scenes.EXITS),
         *(f"{fleet}/leader-killed" for fleet in FLEETS),
@@ -84,15 +94,20 @@ ROWS = [*(f"{place}/{fault}" for fault in FAULTS for place, surroundings in SURR
 
 def surroundings_of(row):
     place, fault = row.split("/")
-    return dataclasses.replace(SURROUNDINGS.get(place, Surroundings()), **FAULTS[fault][1])
+    return dataclasses.replace(SURROUNDINGS.get(place, Surroundings()), **(FAULTS | SLOWNESS)[fault][1])
 
 
 def fault_of(row):
-    return FAULTS[row.split("/")[1]][0]
+    return (FAULTS | SLOWNESS)[row.split("/")[1]][0]
 
 
 def code_of(row):
     return "plain" if (first := row.split("/")[0]) in SURROUNDINGS else first
+
+
+def runs_alone(row):
+    """Whether its limits do not grow with --ttl, so that it cannot bear other rows beside it."""
+    return bool(surroundings_of(row).ttl)
 
 
 def parts_of(row, client):
@@ -101,6 +116,10 @@ def parts_of(row, client):
     if place not in SURROUNDINGS:
         if place == "blocks-log":
             yield "holding", scenes.holding, TERMS[0]
+        return
+    if fault in SLOWNESS:
+        for terms in TERMS:
+            yield "holding", scenes.starting if fault == "slow-grant" else scenes.holding, terms
         return
     turn = list(SURROUNDINGS).index(place) + list(FAULTS).index(fault)
     for moment, plays in MOMENTS.items():
@@ -119,7 +138,11 @@ def loops_of(row, client):
 
 def all_loops_of(row, client):
     place, fault = row.split("/")
-    if place in SURROUNDINGS:
+    if fault in SLOWNESS:
+        if fault != "slow-grant":  # a loop would open the session before the fault
+            for kind in "lead", "join":
+                yield loop_scenes.staying, (kind, True)
+    elif place in SURROUNDINGS:
         turn = list(SURROUNDINGS).index(place) + list(FAULTS).index(fault)
         yield loop_scenes.staying, LOOP_TERMS[turn % 4]
         yield loop_scenes.leaving, LOOP_TERMS[(turn + 1) % 4]

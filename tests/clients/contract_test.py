@@ -10,9 +10,10 @@ sys.path.append(str(ROOT / "jepsen"))
 
 from contract import table  # noqa: E402
 from contract.clients import CLIENTS  # noqa: E402
-from contract.history import RIVAL, Call, Claim, History, Loop  # noqa: E402
+from contract.history import RIVAL, Call, Claim, History, Load, Loop  # noqa: E402
 from contract.jobs import judge_run  # noqa: E402
 from contract.judge import judge  # noqa: E402
+from contract.loads import BURST_LOCKS, judge_backlog, judge_burst  # noqa: E402
 from contract.loop_judge import judge_loops  # noqa: E402
 
 FAULT_ROWS = [row for row in table.ROWS if table.code_of(row) == "plain"]
@@ -242,6 +243,32 @@ class LoopJudge(Judged):
         self.check("went back", lambda text: view((102, text)), right, "4 1 odd=1 value=1")
         self.check("catch up", lambda at: view((at, right)), 111, 113)
         self.check("as current", lambda at: view((at, "5 0 even=0 value=0"), (116, right)), 108, 114, **SILENCE)
+
+
+def load(served, failed=()):
+    made = Load("go", "go", 10)
+    for event, times in ("asked", [90]), ("served", served), ("failed", failed):
+        for at in times:
+            made.record(event, at=at)
+    return made
+
+
+class BacklogJudge(Judged):
+    def verdict(self, reads):
+        return list(judge_backlog(reads, rate=100, returned=100))
+
+    def test_a_client_that_does_not_recover(self):
+        self.check("failed", lambda at: load(range(100, 116), [at]), 109, 111)
+        self.check("served only", lambda until: load(range(100, until)), 116, 112)
+
+
+class BurstJudge(Judged):
+    def verdict(self, locks):
+        return list(judge_burst(locks))
+
+    def test_a_lock_that_is_missing(self):
+        self.check("1 locks", lambda last: load([91] * (BURST_LOCKS - 1) + [last]), 149, 151)
+        self.check("lost", lambda failed: load([91] * BURST_LOCKS, failed), [], [92])
 
 
 class JobJudge(unittest.TestCase):

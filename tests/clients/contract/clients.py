@@ -10,9 +10,13 @@ variables. The first line of its input is `TTL_MS TIMEOUT_MS`, and the others ar
     end NAME                            release, cancel the wait, or leave
     write NAME                          put the key NAME with the guard of the ended claim
     read NAME                           get the key NAME with the consistency `local`, between `asked` and `ended`
+    reads NAME RATE                     get the key NAME so many times a second, or 64 at a time if the rate is 0;
+                                        each 100th success is `served`
+    locks NAME COUNT                    ask for the locks NAME/0, NAME/1 and so on at once, and keep them;
+                                        each grant is `served`
 
-It prints `NAME EVENT MONOTONIC_NS [DETAIL]` for the events of history.Claim and history.Call. An error is
-`CODE OUTCOME MESSAGE`.
+It prints `NAME EVENT MONOTONIC_NS [DETAIL]` for the events of history.Claim, history.Call and history.Load.
+An error is `CODE OUTCOME MESSAGE`.
 The detail of an event of history.Run is `SHARD TOKEN`, where the token 0 means the latest. A view prints the event
 `saw`, with `REVISION CURRENT KEY=VALUE...`.
 
@@ -117,6 +121,10 @@ class Library:
     def start_loop(self, loop):
         self.claims[loop.name] = loop
         self.send(f"{loop.kind} {loop.name} {loop.code} {loop.shards} {loop.worker_id or '-'} {ms(loop.return_within)}")
+
+    def start_load(self, load, number):
+        self.claims[load.name] = load
+        self.send(f"{load.kind} {load.name} {number}")
 
     def end(self, claim):
         self.send(f"end {claim.name}")

@@ -100,6 +100,19 @@ class Call(Claim):
         super().record(event, detail, at)
 
 
+@dataclass
+class Load(Claim):
+    """Many reads, or requests for locks. Besides `asked`, its events are `served` and `failed`, which repeat."""
+
+    served: list = field(default_factory=list)  # the times
+    failed: list = field(default_factory=list)
+
+    def record(self, event, detail="", at=None):
+        super().record(event, detail, at)
+        if event != "asked":
+            getattr(self, event).append(self[event])
+
+
 Copy = collections.namedtuple("Copy", "at revision current number items")
 
 

@@ -83,6 +83,14 @@ class Stage:
         for thread in threads:
             thread.join()
 
+    def take_turns(self):
+        """Plays and reports a row of loads."""
+        verdicts = {name: load(self, name) for name in self.commands if (load := table.load_of(self.row, name))}
+        print(f"load average {os.getloadavg()[0]:.0f}")
+        for name, (summary, findings) in verdicts.items():
+            print(f"  {name}: {summary}", *(f"not live: {text}" for text in findings), sep="; ")
+        return FAILED if any(findings for _, findings in verdicts.values()) else PASSED
+
     def report(self, verbose):
         history, findings = self.history, judge(self.history) + judge_loops(self.history)
         findings += judge_jobs(history, self.site)
@@ -136,6 +144,8 @@ def enter_sandbox():
 def main(row, commands, ttl, stay, verbose):
     enter_sandbox()
     stage = Stage(row, commands, ttl, stay)
+    if stage.code == "loads":
+        finish(stage.take_turns())
     stage.play()
     finish(stage.report(verbose))
 

@@ -1,13 +1,13 @@
 """The situations. A row is one fault in one surroundings; in it, every client plays every moment.
 
 Only holders meet the faults of SLOWNESS. In the further rows the surroundings are `direct`, and the first word is
-the user's code, what happens to a fleet, or `jobs`.
+the user's code, what happens to a fleet, `jobs` or `loads`.
 """
 
 import dataclasses
 import random
 
-from . import faults, jobs, loop_scenes, scenes
+from . import faults, jobs, loads, loop_scenes, scenes
 from .balancers import Haproxy, Nginx
 from .clients import CLIENTS, PYTHON
 from .site import Surroundings
@@ -83,17 +83,22 @@ FLEETS = {
 }
 JOB_FAULTS = ["leader-killed", "leader-hung", "leader-cut-off", "long-outage", "silence", "pause"]
 SEED = 350  # of a sample, by default
+# Each with the clients' timeout, in TTLs of 10 s.
+LOADS = {"backlog": (loads.backlog, 0.5), "burst": (loads.burst, loads.BURST_SECONDS / 10)}
 ROWS = [*(f"{place}/{fault}" for fault in FAULTS for place, surroundings in SURROUNDINGS.items()
           if fault != "proxy-errors" or surroundings.balancer),
         *(f"{place}/{fault}" for fault, (_, _, places) in SLOWNESS.items() for place in places),
         *(f"{code}/{fault}" for fault in ("leader-killed", "silence", "break") for code in CODES
           if fault != "break" or code not in loop_scenes.EXITS),
         *(f"{fleet}/leader-killed" for fleet in FLEETS),
-        *(f"jobs/{fault}" for fault in JOB_FAULTS)]
+        *(f"jobs/{fault}" for fault in JOB_FAULTS),
+        *(f"loads/{load}" for load in LOADS)]
 
 
 def surroundings_of(row):
     place, fault = row.split("/")
+    if place == "loads":
+        return Surroundings(tls=True, ttl=10, timeout=LOADS[fault][1])
     return dataclasses.replace(SURROUNDINGS.get(place, Surroundings()), **(FAULTS | SLOWNESS)[fault][1])
 
 
@@ -166,8 +171,14 @@ def jobs_of(row):
             yield play, ["id", "window"][turn % 2]
 
 
+def load_of(row, client):
+    """coordctl has none, because it makes one call in each process."""
+    place, load = row.split("/")
+    return LOADS[load][0] if place == "loads" and client != "coordctl" else None
+
+
 def concerns(row, client):
-    return any([*parts_of(row, client), *loops_of(row, client), *jobs_of(row)])
+    return any([load_of(row, client), *parts_of(row, client), *loops_of(row, client), *jobs_of(row)])
 
 
 def sample(rows, count, seed, turn=0):

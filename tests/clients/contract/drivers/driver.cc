@@ -10,9 +10,11 @@
 #include <cstdio>
 #include <cstdlib>
 #include <filesystem>
+#include <functional>
 #include <future>
 #include <iostream>
 #include <latch>
+#include <list>
 #include <map>
 #include <mutex>
 #include <optional>
@@ -212,6 +214,48 @@ struct Loop {
   }
 };
 
+// Many reads, or requests for locks. Its handlers run on the I/O thread, until the process is
+// killed.
+struct Load {
+  coord::Client& client;
+  const Claim& claim;
+  int number = 0;
+  int served = 0;
+  std::list<coord::Lock> locks = {};
+  std::list<std::stop_callback<std::function<void()>>> on_losses = {};
+
+  void reads() {
+    if (number == 0) {
+      for (int caller = 0; caller < 64; ++caller) read();
+      return;
+    }
+    const Clock::time_point began = Clock::now();
+    // The pause sets the pace of the arrivals.
+    for (std::int64_t started = 0;; std::this_thread::sleep_for(milliseconds(5))) {
+      const std::int64_t due = (Clock::now() - began) * number / std::chrono::seconds(1);
+      for (; started < due; ++started) read();
+    }
+  }
+
+  void read() {
+    client.async_get(claim.name, [this](const coord::Result<coord::GetResult>& result) {
+      if (!result) claim.report("failed", error_of(result));
+      if (result && ++served % 100 == 0) claim.report("served", "");
+      if (number == 0) read();
+    });
+  }
+
+  void keep_locks() {
+    const auto keep = [this](coord::Result<coord::Lock> lock) {
+      claim.report(lock ? "served" : "failed", error_of(lock));
+      if (!lock) return;
+      on_losses.emplace_back(lock->stop_token(), [this] { claim.report("failed", "lost"); });
+      locks.push_back(std::move(*lock));
+    };
+    for (int i = 0; i < number; ++i) client.async_lock(fmt::format("{}/{}", claim.name, i), keep);
+  }
+};
+
 milliseconds read_duration() {
   milliseconds::rep count = 0;
   std::cin >> count;
@@ -232,6 +276,7 @@ int main() {
   options->timeout = read_duration();
   coord::Client client(std::move(*options));
   std::map<std::string, Claim> claims;
+  std::optional<Load> load;
   for (std::string command, name; std::cin >> command >> name;) {
     Claim& claim = claims[name];
     if (command == "end") {
@@ -250,6 +295,11 @@ int main() {
       claim.report("asked", "");
       const auto read = client.get(name, {.consistency = coord::Consistency::local()});
       claim.report("ended", error_of(read));
+      continue;
+    }
+    if (command == "reads" || command == "locks") {
+      std::cin >> load.emplace(Load{client, claim}).number;
+      command == "reads" ? load->reads() : load->keep_locks();
       continue;
     }
     if (command == "job") {

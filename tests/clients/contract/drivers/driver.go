@@ -152,6 +152,16 @@ func main() {
 			}
 			claims[name] = claim{name: name, end: make(chan struct{})}
 			go claims[name].callJob(client, run, fails == 1)
+		case "reads", "locks":
+			var number int
+			if _, err := fmt.Fscan(input, &number); err != nil {
+				log.Fatal(err)
+			}
+			if c.name = name; command == "reads" {
+				go c.reads(client, number)
+			} else {
+				go c.keepLocks(client, number)
+			}
 		case "read":
 			c.name = name
 			c.report("asked", nil)

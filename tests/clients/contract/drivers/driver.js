@@ -70,8 +70,32 @@ async function lead(name, code, _, id) {
   if (code === "sigterm") process.stdin.destroy();  // nothing of the client may keep the process alive now
 }
 
+const failure = (name) => (error) => say(name, "failed", now(), error.code, error.outcome, error.message);
+
+function reads(name, rate) {
+  const began = performance.now();
+  let started = 0, served = 0;
+  const read = () => client.get(name).then(() => ++served % 100 || say(name, "served", now()), failure(name));
+  const repeat = () => void read().then(repeat);
+  if (rate === "0") return Array.from({ length: 64 }, repeat);
+  setInterval(() => {
+    for (const due = (performance.now() - began) * rate / 1000; started < due; started++) read();
+  }, 5);
+}
+
+function keepLocks(name, count) {
+  for (let number = 0; number < count; number++) {
+    client.lock(`${name}/${number}`, ({ signal }) => {
+      say(name, "served", now());
+      return aborted(signal);
+    }).catch(failure(name));
+  }
+}
+
 const commands = {
   lead,
+  reads,
+  locks: keepLocks,
   lock: (name, ...terms) => hold(name, (...rest) => client.lock(name, ...rest), ...terms),
   elect: (name, ...terms) => hold(name, (...rest) => client.campaign(name, "value", ...rest), ...terms),
   end: (name) => ends.get(name).abort(),

@@ -9,11 +9,13 @@ if sys.argv[1] == "gevent":
 
 import asyncio
 import contextlib
+import itertools
 import logging
 import os
 import signal
 import threading
 import time
+from _thread import start_new_thread
 from concurrent.futures import ThreadPoolExecutor
 
 import coord
@@ -278,6 +280,86 @@ class LocalRead(Call):
             await self.client.get(self.name, consistency="local")
 
 
+class Load(Reporter):
+    """Each call has a thread, greenlet or task of its own. Thread.start() would wait for each thread."""
+
+    def __init__(self, client, kind, name, number):
+        self.client, self.kind, self.name, self.number = client, kind, name, int(number)
+        self.served, self.tasks = itertools.count(1), set()
+
+    def start(self):
+        if self.kind == "locks":
+            for number in range(self.number):
+                self.spawn(self.keep, f"{self.name}/{number}")
+        elif self.number:
+            self.spawn(self.offer)
+        else:
+            for _ in range(64):
+                self.spawn(self.read)
+
+    def pauses(self):
+        began, started = time.monotonic(), 0
+        while True:
+            due = int((time.monotonic() - began) * self.number)
+            for _ in range(started, due):
+                self.spawn(self.read)
+            started = due
+            yield 0.005
+
+    def count_read(self):
+        if next(self.served) % 100 == 0:
+            self.report("served")
+
+    @contextlib.contextmanager
+    def calling(self):
+        try:
+            yield
+        except coord.Error as error:
+            self.report("failed", f"{error.code} {error.outcome} {error.message}")
+        if not self.number:
+            self.spawn(self.read)
+
+
+class BlockingLoad(Load):
+    def spawn(self, function, *arguments):
+        start_new_thread(function, arguments)
+
+    def offer(self):
+        for pause in self.pauses():
+            time.sleep(pause)
+
+    def read(self):
+        with self.calling():
+            self.client.get(self.name)
+            self.count_read()
+
+    def keep(self, name):
+        with self.calling(), self.client.lock(name) as lock:
+            self.report("served")
+            lock.lost.wait()
+
+
+class AsyncLoad(Load):
+    def spawn(self, function, *arguments):
+        self.tasks.add(task := asyncio.create_task(function(*arguments)))
+        task.add_done_callback(self.tasks.remove)
+
+    async def offer(self):
+        for pause in self.pauses():
+            await asyncio.sleep(pause)
+
+    async def read(self):
+        with self.calling():
+            await self.client.get(self.name)
+            self.count_read()
+
+    async def keep(self, name):
+        with self.calling():
+            async with self.client.lock(name):
+                self.report("served")
+                await asyncio.Event().wait()
+
+
 class Driver:
     def __init__(self, client_type, claim_type, loop_type, first_line):
         self.ttl, timeout = (int(word) / 1000 for word in first_line.split())
@@ -294,6 +376,9 @@ class Driver:
         elif command == "read":
             self.claims[name] = LocalRead(self.client, name)
             self.claims[name].start()
+        elif command in ("reads", "locks"):
+            load_type = AsyncLoad if isinstance(self.client, coord.AsyncClient) else BlockingLoad
+            load_type(self.client, command, name, *arguments).start()
         elif command == "write":
             self.claims[name].start(self.claims[name].write)
         elif command in ("lead", "join", "view"):

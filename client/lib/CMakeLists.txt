@@ -33,10 +33,12 @@ coord_library(coord SOURCES
   routing/directory_spares.cc
   routing/directory_stay.cc
   routing/logins.cc
+  routing/rivals.cc
   perform/auth.cc
   perform/cluster.cc
   perform/jobs.cc
   perform/membership.cc
+  renewals.cc
   DEPS schema schema_rpc raft_base Threads::Threads)
 add_library(coord::coord ALIAS coord)
 target_include_directories(coord PUBLIC $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/client/include>)

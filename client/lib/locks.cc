@@ -65,7 +65,56 @@ LockNames names_of(const LockName& lock, const LockTerms& terms) {
   return names;
 }
 
+// Removes the lock from its session, which can then acquire it again.
+void forget(const LiveLock& hold) {
+  hold.session->unreserve(hold.names);
+  hold.session->locks.erase(hold.token);
+}
+
+// Reports that the lock was broken, unless it has been released or lost meanwhile.
+void lose_broken(LiveLock& hold) {
+  // The name may already be reserved for the session's next request.
+  if (hold.gone.load()) return;
+  hold.lose();
+  forget(hold);
+}
+
+// Lock.await returns at once for a holder. Unlike other reads it is exempt from the rate limit.
+rpc::Task<Status> read_lock(Attempt attempt, std::shared_ptr<LiveLock> hold) {
+  const Renewed before = hold->session->renewed;
+  PollResult answer;
+  auto reading = poll_lock(attempt.connection, answer, hold->lock, hold->session->id,
+                           milliseconds(attempt.deadline_ms));
+  const Status status = co_await kj::mv(reading);
+  if (!status.ok()) co_return status;
+  if (proves_lost(answer, hold->token)) {
+    lose_broken(*hold);
+  } else if (before.lost_at > hold->confirmed.lost_at) {
+    hold->confirmed = before;
+  }
+  co_return status;
+}
+
+rpc::Task<Status> all_succeed(std::vector<rpc::Task<Status>> tasks) {
+  Status all;
+  for (rpc::Task<Status>& task : tasks) {
+    const Status status = co_await std::move(task);
+    if (!status.ok()) all = status;
+  }
+  co_return all;
+}
+
 }  // namespace
+
+kj::Promise<Status> read_doubted_locks(Attempt attempt, const LiveSession& session) {
+  std::vector<rpc::Task<Status>> reads;
+  for (const auto& [token, weak] : session.locks) {
+    const auto hold = weak.lock();
+    if (hold != nullptr && hold->is_doubted() && !hold->is_worker())
+      reads.push_back(read_lock(attempt, hold));
+  }
+  return all_succeed(std::move(reads));
+}
 
 LiveLock::LiveLock(std::shared_ptr<LiveSession> in_session, LockName first, const LockTerms& terms,
                    LockToken granted)
@@ -73,7 +122,8 @@ LiveLock::LiveLock(std::shared_ptr<LiveSession> in_session, LockName first, cons
       lock(std::move(first)),
       names(names_of(lock, terms)),
       has_delay(terms.delay.count() > 0),
-      token(granted) {}
+      token(granted),
+      confirmed{.lost_at = Revision(granted.value())} {}
 
 void Locks::Claim::update(const Queued& place) noexcept {
   if (!place.blockers.empty()) blockers = place.blockers;
@@ -402,18 +452,6 @@ rpc::Task<void> Locks::monitor(std::shared_ptr<LiveLock> hold) {
     const Duration rest = sent + poll - environment_.clock();
     if (rest > Duration(0)) co_await environment_.timer.afterDelay(to_kj(rest));
   }
-}
-
-void Locks::lose_broken(LiveLock& hold) {
-  // The name may already be reserved for the session's next request.
-  if (hold.gone.load()) return;
-  hold.lose();
-  forget(hold);
-}
-
-void Locks::forget(const LiveLock& hold) {
-  hold.session->unreserve(hold.names);
-  hold.session->locks.erase(hold.token);
 }
 
 void Locks::taskFailed(kj::Exception&& exception) {

@@ -44,10 +44,20 @@ class LiveLock final {
   std::atomic<bool> is_watched{false};  // by the DeadlineWatchdog
   std::atomic<bool> timed_out{false};   // JobOptions::max_time has passed; set before `stop`
 
+  // The session's renewals before the last read that found it held. At first only its token counts.
+  Renewed confirmed;
+  // A renewal has reported a break since then, of this hold or another.
+  bool is_doubted() const { return !gone.load() && confirmed.lost_at < session->renewed.lost_at; }
+  // It stands for a worker and all its shards.
+  bool is_worker() const { return token.is_zero(); }
+
   void lose() {
     if (!gone.exchange(true)) stop.request_stop();
   }
 };
+
+// Reads each doubted lock of the session, and confirms it or reports that it was broken.
+kj::Promise<Status> read_doubted_locks(Attempt attempt, const LiveSession& session);
 
 // Cancels the wait for a lock.
 class StopSignal final {
@@ -127,10 +137,6 @@ class Locks final : private kj::TaskSet::ErrorHandler {
   rpc::Task<void> monitor_new_locks();
   // Long-polls while the lock is held, because an operator can break it or revoke its session.
   rpc::Task<void> monitor(std::shared_ptr<LiveLock> hold);
-  // Reports that the lock was broken, unless it has been released or lost meanwhile.
-  static void lose_broken(LiveLock& hold);
-  // Removes the lock from its session, which can then acquire it again.
-  static void forget(const LiveLock& hold);
   void taskFailed(kj::Exception&& exception) override;
 
   Environment& environment_;

@@ -234,11 +234,8 @@ void Pipeline::attempt_failed(std::unique_ptr<Request> request, Batch& batch, Er
     return finish(std::move(request), std::move(error));
   }
 
-  const bool not_leading = error.code == ErrorCode::kNotLeader ||
-                           error.code == ErrorCode::kNoQuorum ||
-                           error.code == ErrorCode::kShuttingDown;
   const bool elsewhere =
-      not_leading && parts_.directory.not_leader(batch.connection, error.leader_hint);
+      is_leaderless(error.code) && parts_.directory.not_leader(batch.connection, error.leader_hint);
   if (!elsewhere) pause(rest);
   request->last_error = std::move(error);
   requeue(std::move(request));

@@ -5,19 +5,17 @@
 
 #include "client/lib/locks.h"
 #include "client/lib/routing/convert.h"
+#include "client/lib/routing/rivals.h"
 
 namespace coord::internal {
 namespace {
 
 // Timeout of one attempt. A live leader responds or rejects sooner.
 constexpr Duration kSessionAttemptTimeout = seconds(2);
-constexpr Duration kRenewTimeoutMin = milliseconds(250);
-// Polls rely on renewals to notice a hung leader, so one that is this late starts the search.
-constexpr Duration kRenewLate = milliseconds(500);
 constexpr Duration kRevokeTimeout = seconds(1);
 // Length of one round of attempts to revoke a session in the background.
 constexpr Duration kRevokeRound = seconds(5);
-// Delay after a renewal or revocation that failed, which it may do immediately.
+// Delay after a revocation that failed, which it may do immediately.
 constexpr Duration kSessionRetryDelay = milliseconds(100);
 // Length of one round of attempts to open the default session. Waiters have their own deadlines.
 constexpr Duration kOpenDefaultTimeout = seconds(10);
@@ -30,21 +28,6 @@ constexpr Duration kExpireInterval = milliseconds(100);
 
 // Above this size of stored responses, even an idle client acknowledges them, with a no-op write.
 constexpr std::size_t kUnacknowledgedBytesMax = 64 * 1024;
-
-// How long the client treats a session as valid. chrony slews a clock by up to 1/12. If the
-// server's runs that fast and ours that slow, the lease expires after (11/12) / (13/12) = 0.846 of
-// its TTL.
-Duration valid_for(milliseconds ttl) {
-  return Duration(ttl) * 5 / 6;
-}
-// Renewals start early enough to allow for two failures, even with a short TTL.
-Duration renew_interval(milliseconds ttl) {
-  return Duration(ttl) / 4;
-}
-Duration renew_timeout(milliseconds ttl) {
-  const Duration room = valid_for(ttl) - renew_interval(ttl);
-  return std::max(Duration(ttl) / 6, std::min(kRenewTimeoutMin, room / 2));
-}
 
 Duration shortest_ttl(const std::vector<std::shared_ptr<LiveSession>>& sessions) {
   return sessions.empty() ? Duration(0) : std::ranges::min(sessions, {}, &LiveSession::ttl)->ttl;
@@ -102,9 +85,10 @@ void LiveSession::answered(Sequence sequence) {
   }
 }
 
-Sessions::Sessions(Environment& environment, Calls& calls, Options options,
+Sessions::Sessions(Environment& environment, Directory& directory, Calls& calls, Options options,
                    std::function<void()> changed)
     : environment_(environment),
+      directory_(directory),
       calls_(calls),
       options_(std::move(options)),
       changed_(std::move(changed)),
@@ -225,7 +209,7 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::open(SessionOptions op
     const Instant sent = environment_.clock();
     return attempt.send_raw(kj::mv(request), [this, sent, &granted](auto answer) -> Status {
       auto result = opened(answer, sent);
-      if (result.ok() && sent + valid_for(result->ttl) <= environment_.clock()) {
+      if (result.ok() && sent + HolderTimers(result->ttl).valid_for <= environment_.clock()) {
         tasks_.add(revoke_until_answered(result->id));
         result = make_error(ErrorCode::kDeadlineExceeded,
                             "the session was granted too late to be used: its TTL of {} ms counts "
@@ -247,11 +231,12 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::open(SessionOptions op
 }
 
 void Sessions::begin(std::shared_ptr<LiveSession> session, Instant sent) {
-  session->valid_until_ns.store((sent + valid_for(session->ttl)).time_since_epoch().count(),
-                                std::memory_order_release);
+  const Instant until = sent + HolderTimers(session->ttl).valid_for;
+  session->valid_until_ns.store(until.time_since_epoch().count(), std::memory_order_release);
+  session->renewed.sent = sent;
   session->last_used = sent;
   open_.push_back(session);
-  calls_.set_shortest_ttl(shortest_ttl(open_));
+  directory_.set_shortest_ttl(shortest_ttl(open_));
   tasks_.add(renew(session));
   if (!std::exchange(expiring_, true)) tasks_.add(expire());
 }
@@ -327,101 +312,19 @@ rpc::Task<Status> Sessions::revoke(std::vector<LeaseId> leases, Instant deadline
 }
 
 // ------------------------------------------------------------------------------------------------
-// Renewal and loss
+// Upkeep and loss
 
-kj::Promise<Status> send_renewal(Attempt attempt, LeaseId id, milliseconds& ttl, MemberId* leader) {
-  auto request = attempt.connection.lease().renewRequest();
-  request.initIds(1).set(0, id.value());
-  attempt.connection.last_renewal = nullptr;
-  using Response = capnp::Response<schema::Lease::RenewResults>;
-  return request.send().then([attempt, &ttl, leader](Response&& answer) -> Status {
-    attempt.directory.answered(attempt.connection, answer.getHeader());
-    if (answer.hasFailure()) return to_error(answer.getFailure());
-    const auto results = answer.getResults();
-    if (results.size() != 1)
-      return make_error(ErrorCode::kInternal, "one renewal, {} results", results.size());
-    if (results[0].isFailure()) return to_error(results[0].getFailure());
-    ttl = milliseconds(results[0].getTtlMs());
-    if (leader != nullptr) *leader = MemberId(answer.getHeader().getMemberId());
-    if (!attempt.connection.closed()) attempt.connection.last_renewal = kj::mv(answer);
-    return {};
-  });
-}
-
-rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
-  const Duration interval = renew_interval(session->ttl);
-  // The server batches renewals for up to a tenth of the TTL.
-  const Duration attempt_timeout = renew_timeout(session->ttl);
-  Duration pause = interval;
-  while (true) {
-    co_await environment_.timer.afterDelay(to_kj(std::exchange(pause, interval)));
-    if (session->ended.load()) co_return;
-    const bool idle = std::find(extra_.begin(), extra_.end(), session) != extra_.end() &&
-                      session->names.empty() &&
-                      environment_.clock() - session->last_used > Duration(session->ttl);
-    if (idle) {
-      (void)co_await close(session, environment_.clock() + kRevokeTimeout);
-      co_return;
-    }
-    Instant sent;
-    milliseconds ttl{0};
-    MemberId leader;
-    std::shared_ptr<Connection> used;
-    const Send send = [&](Attempt attempt) {
-      if (used != nullptr) set_proven(nullptr);
-      used = attempt.connection.shared_from_this();
-      sent = environment_.clock();
-      auto suspect = [this, &directory = attempt.directory, &used, &session] {
-        if (used == proven() && !session->names.empty()) directory.suspect(used, Route::kLeader);
-      };
-      auto late = environment_.timer.afterDelay(to_kj(kRenewLate)).then(kj::mv(suspect));
-      return send_renewal(attempt, session->id, ttl, &leader).attach(late.eagerlyEvaluate(nullptr));
-    };
-    const Status renewed = co_await calls_.retry(
-        {.deadline = session->valid_until(), .attempt_timeout = attempt_timeout, .urgent = true},
-        send);
-    if (session->ended.load()) co_return;
-    set_proven(renewed.ok() && (leader == used->member() || calls_.stays()) ? used : nullptr);
-    if (renewed.ok()) {
-      session->refusal.reset();
-      extend(*session, sent);
-      // Validity counts from the send, so a slow response must not delay the next renewal.
-      pause = std::max(Duration(0), sent + interval - environment_.clock());
-      if (session->unacknowledged_bytes > kUnacknowledgedBytesMax && !session->has_outstanding()) {
-        tasks_.add(acknowledge(session));
-      }
-      std::erase_if(session->locks, [](const auto& each) { return each.second.expired(); });
-    } else if (renewed.error().code == ErrorCode::kLeaseNotFound ||
-               renewed.error().code == ErrorCode::kSessionExpired) {
-      lose(*session, Loss::kByServer);
-    } else {
-      const ErrorCode code = renewed.error().code;
-      if (code == ErrorCode::kPermissionDenied || code == ErrorCode::kUnauthenticated) {
-        session->refusal =
-            make_error(code, "the session could not be renewed: {}", renewed.error().message)
-                .because(renewed.error().cause);
-      }
-      // A refused login says nothing about the session: the password may be in mid-rotation.
-      if (code == ErrorCode::kPermissionDenied) lose(*session, Loss::kByRefusal);
-      pause = std::min(interval, kSessionRetryDelay);
-    }
-  }
-}
-
-void Sessions::set_proven(const std::shared_ptr<Connection>& connection) {
-  if (std::exchange(proven_, connection).lock() != connection) proof_changed_.notify();
-}
-
-rpc::Task<void> Sessions::while_proven(const Connection& connection, const LiveSession& session) {
-  while (proven().get() == &connection && !session.ended.load()) co_await proof_changed_.wait();
-}
-
-void Sessions::extend(LiveSession& session, Instant sent) {
-  // An expired session stays expired, even if the expiry has not been noticed yet.
-  if (!session.alive(environment_.clock())) return lose(session, Loss::kByClock);
-  const auto until = (sent + valid_for(session.ttl)).time_since_epoch().count();
-  if (until > session.valid_until_ns.load()) {
-    session.valid_until_ns.store(until, std::memory_order_release);
+// Runs after each renewal that has succeeded.
+void Sessions::tidy(const std::shared_ptr<LiveSession>& session) {
+  if (session->ended.load()) return;
+  std::erase_if(session->locks, [](const auto& each) { return each.second.expired(); });
+  const Instant now = environment_.clock();
+  if (session->names.empty() && now - session->last_used > Duration(session->ttl) &&
+      std::ranges::count(extra_, session) > 0) {
+    tasks_.add(close(session, now + kRevokeTimeout).promise().ignoreResult());
+  } else if (session->unacknowledged_bytes > kUnacknowledgedBytesMax &&
+             !session->has_outstanding()) {
+    tasks_.add(acknowledge(session));
   }
 }
 
@@ -527,12 +430,12 @@ void Sessions::end(LiveSession& session) {
     if (is_it(other)) keep = other;
   }
   std::erase_if(open_, is_it);
-  calls_.set_shortest_ttl(shortest_ttl(open_));
+  directory_.set_shortest_ttl(shortest_ttl(open_));
   for (auto& [token, weak] : std::exchange(session.locks, {})) {
     if (auto hold = weak.lock()) hold->lose();
   }
   session.stop.request_stop();
-  proof_changed_.notify();
+  changes_.notify();
 }
 
 void Sessions::taskFailed(kj::Exception&& exception) {

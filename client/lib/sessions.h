@@ -1,13 +1,12 @@
-// The client's sessions: opening, renewal and expiry. I/O thread, unless noted.
+// The client's sessions: opening, expiry, and renewal (renewals.cc). I/O thread, unless noted.
 //
 // A session is opened by granting a lease with a random id, and each id is sent only once. If the
 // response is lost, the retry uses a new id and the first lease expires unused. A retry with the
 // same id could arrive after that session had expired and recreate it without its deduplication
 // state, so that a delayed write would apply twice.
 //
-// A session is valid for five sixths of its TTL after the last acknowledged renewal was *sent*,
+// A session is valid for five sixths of its TTL after the last renewal that counts was *sent*,
 // which allows for different clock rates. After that it is lost, whatever a server responds later.
-// Renewals are sent every quarter of the TTL.
 #pragma once
 
 #include <kj/async.h>
@@ -35,6 +34,12 @@ class LiveLock;
 
 // The names of one request, which is not empty. The flag is set for an election.
 using LockNames = std::set<std::pair<bool, std::string>>;
+
+// What a session's successful renewals have shown.
+struct Renewed {
+  Instant sent{};    // the newest of them, or else the grant
+  Revision lost_at;  // as in schema::RenewResult; zero if no break is known
+};
 
 // A session's I/O-thread state.
 class LiveSession final {
@@ -82,6 +87,8 @@ class LiveSession final {
   // Unreleased locks, to notify when the session is lost or closed.
   std::map<LockToken, std::weak_ptr<LiveLock>> locks;
   Instant last_used{};
+  Renewed renewed;
+  bool confirms_locks = false;  // Sessions::confirm_locks() is running
 
  private:
   Sequence first_outstanding_{1};
@@ -95,7 +102,8 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
     std::string name;
   };
   // `changed` is called when writes that wait for the default session can proceed or fail.
-  Sessions(Environment& environment, Calls& calls, Options options, std::function<void()> changed);
+  Sessions(Environment& environment, Directory& directory, Calls& calls, Options options,
+           std::function<void()> changed);
   ~Sessions();
 
   // The default session. Null while it is being opened; `changed` is then called later.
@@ -124,9 +132,14 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   // While that hold is in use, close_all() leaves its session to expire: its work may still run.
   void protect_work(const std::shared_ptr<LiveLock>& hold);
 
+  // Returns when a renewal has reported a break that the worker must confirm().
+  rpc::Task<void> until_doubted(const LiveLock& worker);
+  // Sends `read` until it succeeds or the session ends. It must set LiveLock::confirmed.
+  rpc::Task<void> confirm(std::shared_ptr<LiveSession> session, Send read);
+
   // The connection on which the leader itself acknowledged the last renewal. Null if that was
-  // forwarded, unless the client stays, or if an attempt has failed since. A call that waits there
-  // needs no short timeout.
+  // forwarded, unless the client stays, or if a renewal has failed there since. A call that waits
+  // there needs no short timeout.
   std::shared_ptr<Connection> proven() const { return proven_.lock(); }
   // Returns when `connection` is no longer the proven one, or the session has ended.
   rpc::Task<void> while_proven(const Connection& connection, const LiveSession& session);
@@ -135,6 +148,10 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   SessionOptions default_options() const { return {.ttl = options_.ttl, .name = options_.name}; }
   rpc::Task<void> open_default();
   rpc::Task<void> renew(std::shared_ptr<LiveSession> session);
+  void on_refused(LiveSession& session, const Error& error);
+  void count_renewals(const std::shared_ptr<LiveSession>& session);
+  rpc::Task<void> confirm_locks(std::shared_ptr<LiveSession> session);
+  void tidy(const std::shared_ptr<LiveSession>& session);
   rpc::Task<void> expire();
   rpc::Task<Status> revoke(std::vector<LeaseId> leases, Instant deadline);
   void begin(std::shared_ptr<LiveSession> session, Instant sent);
@@ -143,12 +160,12 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
                                      std::vector<std::shared_ptr<LiveLock>> locks);
   rpc::Task<void> acknowledge(std::shared_ptr<LiveSession> session);
   void set_proven(const std::shared_ptr<Connection>& connection);
-  void extend(LiveSession& session, Instant sent);
   void lose_if_expired(LiveSession& session);
   void end(LiveSession& session);
   void taskFailed(kj::Exception&& exception) override;
 
   Environment& environment_;
+  Directory& directory_;
   Calls& calls_;
   Options options_;
   std::function<void()> changed_;
@@ -166,12 +183,17 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   std::set<LeaseId> lost_;  // sessions whose revocation is delayed or unconfirmed
   std::vector<std::weak_ptr<LiveLock>> working_;
   std::weak_ptr<Connection> proven_;
-  rpc::Broadcast proof_changed_;  // also when a session ends
+  rpc::Broadcast changes_;  // of proven_, a worker is doubted, or a session ends
   kj::TaskSet tasks_;
 };
 
-// One attempt to renew a lease, which stores its TTL and the leader that renewed it.
-kj::Promise<Status> send_renewal(Attempt attempt, LeaseId id, milliseconds& ttl,
-                                 MemberId* leader = nullptr);
+struct RenewalResult {
+  milliseconds ttl;
+  MemberId leader;
+  Revision lost_at;  // as in Renewed
+};
+// One attempt to renew a lease.
+kj::Promise<Status> send_renewal(Attempt attempt, LeaseId id,
+                                 std::function<void(const RenewalResult&)> take);
 
 }  // namespace coord::internal

@@ -4,7 +4,7 @@ coord_test_library(client_test_support SOURCES cluster.cc faults.cc simulated_cl
 
 coord_test(client_test SOURCES calls_test.cc discovery_test.cc fleet_test.cc membership_test.cc
                               one_cluster_test.cc write_test.cc lock_test.cc login_test.cc services_test.cc
-                              job_test.cc stay_test.cc watch_test.cc
+                              job_test.cc renewal_test.cc stay_test.cc watch_test.cc
            DEPS client_test_support coord LABELS unit)
 
 coord_test(client_threads_test SOURCES released_test.cc threads_test.cc

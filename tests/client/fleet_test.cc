@@ -107,9 +107,10 @@ TEST_F(FleetTest, HolderWithoutASpare_RedialsQuickly_ThoughItsFirstLoginStalled)
   member(0).stopped = true;
   cluster.elect(1);
   const std::size_t before = accepted();
-  ASSERT_TRUE(pass_until([&] { return accepted() > before; }));
+  // The first is for a rival, while the hung connection is still in use.
+  ASSERT_TRUE(pass_until([&] { return accepted() > before + 1; }));
   pass(seconds(1));
-  EXPECT_GE(accepted(), before + 3);
+  EXPECT_GE(accepted(), before + 4);
 }
 
 TEST_F(FleetTest, DistantHolderWithoutASpare_FinishesItsLogin_WhenItsMemberHangs) {
@@ -190,7 +191,7 @@ TEST_F(FleetTest, SlowLeader_KeepsItsConnection_AndIsUsedAgain) {
   EXPECT_GT(cluster.on(kRenew).calls - member(0).on(kRenew).calls, forwarded);
   pass(seconds(4));
   const std::size_t direct = member(0).on(kRenew).calls;
-  pass(seconds(10));
+  pass(4 * milliseconds(1750));
   EXPECT_EQ(member(0).on(kRenew).calls, direct + 4);
   EXPECT_EQ(dials, 0u);
   EXPECT_TRUE(held.held());

@@ -157,10 +157,10 @@ TEST_F(HeldLockTest, SessionRemaining_CountsDown_WithoutRenewals) {
 }
 
 TEST_F(HeldLockTest, Loss_IsReported_BeforeTheLeaseCanExpire) {
-  pass(milliseconds(2500));  // three renewals; the last was sent 250 ms ago
+  ASSERT_TRUE(pass_until([&] { return renewals.calls == 3; }));
+  // On the server the lease lasts at least one TTL from now.
+  const Instant last_sent = now();
   renewals.always = kStall;
-  // On the server the lease lasts at least one TTL from then.
-  const Instant last_sent = now() - milliseconds(250);
   pass_until([&] { return held->stop_token().stop_requested(); });
   EXPECT_EQ(now(), last_sent + milliseconds(2500));
   EXPECT_FALSE(held->held());
@@ -655,13 +655,6 @@ TEST_F(OutageTest, Close_Arrives_WhenTheClientIsDestroyedBeforeItsRetry) {
   destroy_client();
   EXPECT_TRUE(pass_until([&] { return !cluster.state().lease(session->id()); }, seconds(2)));
   EXPECT_TRUE(pass_until([&] { return completed; }));  // until then it keeps the engine alive
-}
-
-TEST_F(OutageTest, Lock_Survives_WhenEveryRenewalIsSlow) {
-  const auto held = lock("l");
-  renewals.always = Fault{.response_delay = seconds(2)};
-  pass(seconds(12));
-  EXPECT_TRUE(held->held());
 }
 
 TEST_F(OutageTest, Renewals_UseASecondConnection_WhileALargeWriteIsInFlight) {

@@ -34,11 +34,9 @@ class SessionWorker final {
 
   // Returns when the worker has left, failed or lost its session, and all its work has ended.
   rpc::Task<Status> run() {
-    // To its session the worker is one lock, so a lost session is not revoked under running work.
-    const std::shared_ptr<LiveLock> whole = make_hold(LockToken());
-    session_->locks.emplace(whole->token, whole);
-    session_->names = whole->names;
-    core_.sessions().protect_work(whole);
+    session_->locks.emplace(whole_->token, whole_);
+    session_->names = whole_->names;
+    core_.sessions().protect_work(whole_);
     const std::function<void()> lose_all = [this] {
       for (auto& [number, grant] : holds_) grant.hold->lose();
       wakeup_.notify();
@@ -51,7 +49,7 @@ class SessionWorker final {
       co_await wakeup_.wait(session_->is_fresh(now()) ? next_check_ : now() + kWorkerRetryDelay);
     }
     if (core_.sessions().closed()) co_return client_closed();
-    whole->in_use.store(false);
+    whole_->in_use.store(false);
     if (failure_.ok() && session_->ended.load() && session_->refusal) co_return *session_->refusal;
     co_return failure_;
   }
@@ -178,8 +176,14 @@ class SessionWorker final {
     while (!session_->ended.load()) {
       const std::uint64_t version = assignment_.version;
       const Instant sent = now();
-      const Status polled =
-          co_await polls.next(wait, wait + kAttemptTimeout, 2 * (wait + kAttemptTimeout));
+      auto doubted =
+          core_.sessions().until_doubted(*whole_).promise().then([] { return Status(); });
+      auto polling = polls.next(wait, wait + kAttemptTimeout, 2 * (wait + kAttemptTimeout));
+      const Status polled = co_await std::move(polling).promise().exclusiveJoin(kj::mv(doubted));
+      if (whole_->is_doubted()) {
+        co_await confirm();
+        continue;
+      }
       if (!polled.ok() && !is_retried(polled.error())) co_return fail(polled);
       if (!polled.ok()) report_retry(op_.options.on_retry, polled.error());
       if (polled.ok() && !assignment_.joined) {
@@ -196,21 +200,44 @@ class SessionWorker final {
     if (op_.options.on_joined.get()) op_.options.on_joined.get()(session_->id);
   }
 
+  // Reads the assignment anew, because a poll at a member that lags shows no break.
+  rpc::Task<void> confirm() {
+    std::optional<Assignment> found;
+    const Send send = [&](Attempt attempt) {
+      return read(attempt, 0, [&, before = session_->renewed](Assignment given) {
+        found = std::move(given);
+        whole_->confirmed = before;
+      });
+    };
+    co_await core_.sessions().confirm(session_, send);
+    if (found.has_value()) adopt(std::move(*found));
+  }
+
   kj::Promise<Status> poll(Attempt attempt, milliseconds wait) {
+    attempt.deadline_ms = static_cast<std::uint32_t>(wait.count());
+    return read(attempt, assignment_.version, std::bind_front(&SessionWorker::adopt, this));
+  }
+
+  // Waits while the assignment has the version `known`. With 0, it returns at once.
+  kj::Promise<Status> read(Attempt attempt, std::uint64_t known,
+                           std::function<void(Assignment)> take) {
     auto request = attempt.connection.group().awaitRequest();
     request.setName(to_data(op_.group));
     request.setLease(session_->id.value());
-    request.setVersion(assignment_.version);
-    attempt.deadline_ms = static_cast<std::uint32_t>(wait.count());
-    return attempt.send(kj::mv(request), [this](auto answer) {
+    request.setVersion(known);
+    return attempt.send(kj::mv(request), [take](auto answer) {
       const schema::Assignment::Reader given = answer.getAssignment();
       Assignment next{.joined = given.getJoined(), .version = given.getVersion()};
       for (const auto shard : given.getShards()) {
         next.shards[shard.getNumber()] = {LockToken(shard.getToken()), shard.getWanted()};
       }
-      assignment_ = std::move(next);
-      wakeup_.notify();
+      take(std::move(next));
     });
+  }
+
+  void adopt(Assignment assignment) {
+    assignment_ = std::move(assignment);
+    wakeup_.notify();
   }
 
   // Leaves first, if it should: otherwise a released shard could come back.
@@ -289,6 +316,8 @@ class SessionWorker final {
   const std::shared_ptr<LiveSession> session_;
   Wakeup& wakeup_;
   bool& accepted_;
+  // To its session the worker is one lock, so a lost session is not revoked under running work.
+  const std::shared_ptr<LiveLock> whole_ = make_hold(LockToken());
   Assignment assignment_;  // the latest
   // By number. A hold stays until its work has ended and the assignment no longer has its token,
   // so no grant starts twice, and none beside the work of an earlier one.

@@ -38,7 +38,8 @@ rpc::Task<Status> perform(Core& core, op::RevisionAt& op, Revision& result) {
 rpc::Task<Status> perform(Core& core, op::LeaseRenew& op, milliseconds& result) {
   const Call call{.deadline = core.deadline(op.timeout), .changes = true};
   return core.calls().retry(call, [&, tracked = core.calls().track_renewal()](Attempt attempt) {
-    return send_renewal(attempt, op.id, result);
+    return send_renewal(attempt, op.id,
+                        [&](const RenewalResult& renewal) { result = renewal.ttl; });
   });
 }
 

@@ -148,7 +148,7 @@ rpc::Task<Status> Calls::retry(Call call, Send send) {
   InDoubtAttempts in_doubt;
   const Duration whole = call.deadline - environment_.clock();
   Error last = make_error(ErrorCode::kUnreachable, "no member was reached");
-  // A long pause would waste the time of a short call, such as the renewal of a short TTL.
+  // A long pause would waste the time of a short call.
   Backoff backoff(milliseconds(5),
                   std::clamp<Duration>(whole / 16, milliseconds(40), milliseconds(320)));
   std::shared_ptr<Connection> suspected;  // where an attempt last timed out
@@ -189,10 +189,7 @@ rpc::Task<Status> Calls::retry(Call call, Send send) {
         co_return with_outcome(in_doubt, result.error());
       last = result.error();
       if (call.route == Route::kAny) directory_.pass_over(*connection);
-      if (last.code == ErrorCode::kNotLeader || last.code == ErrorCode::kNoQuorum ||
-          last.code == ErrorCode::kShuttingDown) {
-        directory_.not_leader(connection, last.leader_hint);
-      }
+      if (is_leaderless(last.code)) directory_.not_leader(connection, last.leader_hint);
     } catch (const kj::Exception& exception) {
       if (exception.getType() == kj::Exception::Type::UNIMPLEMENTED) {
         if (call.changes) in_doubt.end();

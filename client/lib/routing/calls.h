@@ -42,6 +42,12 @@ inline bool is_undecided(ErrorCode code) {
   return is_outage(code) || code == ErrorCode::kUnauthenticated || code == ErrorCode::kWrongCluster;
 }
 
+// The member does not lead, and cannot pass the request on.
+inline bool is_leaderless(ErrorCode code) {
+  return code == ErrorCode::kNotLeader || code == ErrorCode::kNoQuorum ||
+         code == ErrorCode::kShuttingDown;
+}
+
 // The delay before a loop (lead, join, view) tries again. It need not grow: each call backs off.
 inline Duration pause_after(const Error& error) {
   return milliseconds(250) + std::min<Duration>(error.retry_after, seconds(10));
@@ -72,7 +78,8 @@ struct Call {
   // retried. If set, they are final: the leader itself waits for other members or for the
   // operation.
   bool leader_waits = false;
-  // The call keeps a session or a login alive, so it must not wait behind large batches.
+  // The call opens a session, keeps a login alive or ends a hold, so it must not wait behind large
+  // batches.
   bool urgent = false;
 };
 
@@ -140,9 +147,7 @@ class Calls final {
   std::string connect_error() const { return directory_.connect_error(); }
   ErrorCode connect_error_code() const { return directory_.connect_error_code(); }
   bool connected() const { return directory_.has_connection(); }
-  bool stays() const { return directory_.stays(); }
   bool ever_connected() const { return directory_.ever_connected(); }
-  void set_shortest_ttl(Duration ttl) { directory_.set_shortest_ttl(ttl); }
   std::shared_ptr<char> track_renewal() const { return directory_.track_renewal(); }
 
  private:

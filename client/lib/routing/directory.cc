@@ -96,10 +96,31 @@ rpc::Task<Result<std::shared_ptr<Connection>>> Directory::wait_for(Route route) 
     auto connection = pick(route);
     if (connection != nullptr) co_return connection;
     if (refusal_.has_value()) co_return *refusal_;
-    auto paf = kj::newPromiseAndFulfiller<void>();
-    waiters_.push_back(kj::mv(paf.fulfiller));
-    co_await kj::mv(paf.promise);
+    co_await when_changed();
   }
+}
+
+kj::Promise<void> Directory::when_changed() {
+  auto paf = kj::newPromiseAndFulfiller<void>();
+  waiters_.push_back(kj::mv(paf.fulfiller));
+  return kj::mv(paf.promise);
+}
+
+std::shared_ptr<Connection> Directory::pick_after(const Connection& previous,
+                                                  const std::vector<const Connection*>& busy) {
+  if (refusal().has_value()) return nullptr;
+  const auto is_previous = [&](const auto& each) { return each->connection.get() == &previous; };
+  const auto place =
+      static_cast<std::size_t>(std::ranges::find_if(endpoints_, is_previous) - endpoints_.begin());
+  const auto load = [&](const Endpoint& each) {
+    return std::ranges::count(busy, each.connection.get());
+  };
+  const Endpoint* best = nullptr;
+  for (std::size_t i = 1; i <= endpoints_.size(); ++i) {
+    const Endpoint& each = *endpoints_[(place + i) % endpoints_.size()];
+    if (each.connection != nullptr && (best == nullptr || load(each) < load(*best))) best = &each;
+  }
+  return best == nullptr ? nullptr : best->connection;
 }
 
 std::shared_ptr<Connection> Directory::pick_leader() {

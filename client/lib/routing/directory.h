@@ -52,6 +52,12 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   std::shared_ptr<Connection> pick(Route route);
   // Like pick(), but waits. Fails only with refusal().
   rpc::Task<Result<std::shared_ptr<Connection>>> wait_for(Route route);
+  // Resolves when pick() is worth another call.
+  kj::Promise<void> when_changed();
+  // The connection that follows `previous` in the list, and is not `busy` if there is such a one.
+  // Null if nothing is connected. It opens none, so a fleet's rivals cost no handshakes.
+  std::shared_ptr<Connection> pick_after(const Connection& previous,
+                                         const std::vector<const Connection*>& busy);
   // Set while every request must fail immediately: the endpoints belong to different clusters
   // (kWrongCluster), none is usable, or none accepts the client (kUnauthenticated, kTls). The last
   // kind ends after a while, so that the caller's request makes another attempt.

@@ -430,10 +430,11 @@ ExitCode upgrade(Context& context, UpgradeStep step) {
   const Result<UpgradeResult> done = context.client().upgrade(step);
   if (!done) {
     Error error = done.error();
-    if (error.code == ErrorCode::kUnsupported) {
-      error.message += step == UpgradeStep::kFinish
-                           ? "; upgrade all members first"
-                           : "; an upgraded member must lead: coordctl leader transfer NAME";
+    // A member that knows the call names those that block the finish, which may only be down.
+    if (step == UpgradeStep::kFinish && error.cause == ErrorCause::kUnknownCall) {
+      error.message += "; upgrade all members first";
+    } else if (step != UpgradeStep::kFinish && error.code == ErrorCode::kUnsupported) {
+      error.message += "; an upgraded member must lead: coordctl leader transfer NAME";
     }
     return out.fail(error);
   }

@@ -18,6 +18,7 @@ sys.path += [str(ROOT / "jepsen"), str(ROOT / "tests/zookeeper"), str(ROOT / "te
 import raw_client as zk  # noqa: E402
 from contract import clients  # noqa: E402
 from contract.holders import hold  # noqa: E402
+from load import native  # noqa: E402
 from load.busy import WIRES, fill  # noqa: E402
 from load.etcd import proto, rpc  # noqa: E402
 from load.plan import draw  # noqa: E402
@@ -219,6 +220,28 @@ class WaitingRequests(Case):
         self.assertEqual((watcher.take_events(), revoked.take_events()), ([zk.Event(zk.CREATED, "/changed")], []))
         self.assertLessEqual({str(each.session) for each in self.clients}, set(changer.ok(zk.get_children("/"))))
 
+    async def test_WithheldEvent_DoesNotReachADemotedAdministrator(self):
+        """The role `app` still lets the user read, so only the node's ACL forbids the event."""
+        self.start(3)
+        self.add_users("demoted")
+        self.administer("user", "grant", "demoted", "admin")
+        lagging = self.cluster.members[-1]
+        demoted, admin, changer = self.open_sessions((lagging, "demoted"), (lagging, "root"), (self.leader, "root"))
+        for client in demoted, admin:
+            client.call(zk.exists("/secret", watch=True))
+        await self.fall_behind(10)
+        changer.ok(zk.create("/secret", acl=[zk.Acl(zk.ALL, "digest", zk.digest_id("other:password"))]))
+        await self.fall_behind(20)
+        self.administer("user", "revoke", "demoted", "admin")
+        self.ping(self.clients, 7)  # the member trusts its rules for 5 s
+        self.assertEqual((demoted.events, admin.events), ([], []))
+
+        self.links[-1].rate = None
+        self.assertEqual(admin.take_events(), [zk.Event(zk.CREATED, "/secret")])
+        with contextlib.suppress(ConnectionError):
+            demoted.call(zk.sync())
+        self.assertEqual(demoted.events, [])
+
     async def test_WritesAndSyncs_WaitWhileAllDisksStall(self):
         self.start(3, environment=lambda member: {
             "LD_PRELOAD": str(BIN / "slow_disk.so"), "COORD_TEST_SYNC_MS": "0", "COORD_TEST_LOOP_SYNCS": "/dev/null",
@@ -279,6 +302,23 @@ class LimitedRate(Case):
                 await etcd.call(rpc("KV/DeleteRange", proto(b"plain")))
         for target in "/v1/leases/12345", "/v1/locks/free?session=12345":
             self.assertIn(429, [follower.request("DELETE", target).status for _ in range(20)], "nothing to release")
+
+    async def test_Release_AtAMemberThatLags_IsNotOvertakenByALaterWrite(self):
+        """The member has not applied the grant, so the release waits 1 s for a barrier. The rate refills sooner."""
+        self.start(3, "--max-host-rate=127.0.0.2=4")
+        self.root = Tenant("", HOST)
+        wire = await self.connect("native", self.cluster.members[-1], Tenant("", "127.0.0.2"))
+        unlimited = await self.connect("native", self.leader, self.root)
+        holder, successor = await unlimited.grant(TTL_S), await unlimited.grant(TTL_S)
+        await self.fall_behind(10)
+        release = await unlimited.lock(b"lock", holder)
+        try_lock = native.write(native.ACQUIRE, (native.words(successor, 0), (b"", b"lock")))
+
+        *puts, released = map(asyncio.create_task, [*(wire.store([b"k"], b"") for _ in range(8)), wire.call(release)])
+        self.assertIsInstance((await asyncio.gather(*puts, return_exceptions=True))[-1], Refused)
+        await asyncio.sleep(0.5)
+        await wire.call(try_lock)  # refused if the lock is still taken
+        await released
 
 
 class FullMember(Case):

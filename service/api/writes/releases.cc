@@ -49,8 +49,9 @@ bool finds_hold(const State& state, schema::Write::Reader write) {
     return holds(decode(release.getLock()), release.getLease(), release.getToken());
   }
   if (write.isLockCancel()) {
+    // A waiter that gives up learns only from its cancel that it must release a grant.
     const auto cancel = write.getLockCancel();
-    return std::holds_alternative<Queued>(
+    return !std::holds_alternative<NotQueued>(
         state.lock_standing(decode(cancel.getLock()), LeaseId(cancel.getLease())));
   }
   if (write.isJob()) {

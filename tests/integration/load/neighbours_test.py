@@ -296,6 +296,8 @@ class LimitedRate(Case):
             for request in requests:
                 await wire.call(request)
             await wire.revoke(lease)
+        cancel = f"/v1/locks/http-0?session={releases['http'][1]}&cancel"  # by a waiter that has missed its grant
+        self.assertEqual([follower.request("DELETE", cancel).status for _ in range(3)], [200] * 3)
         await self.check_each(check, list(releases))
         with self.assertRaisesRegex(Refused, "too many requests"):
             for _ in range(20):

@@ -12,16 +12,12 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
-const (
-	// Further calls wait, because each needs a connection, and a write also a session.
-	// Renewals, watches and lock waits are not counted.
-	concurrentCallsMax = 64
-	// How long Close tries to close the sessions and to log out.
-	closeTimeout = 2 * time.Second
-)
+// How long Close tries to close the sessions and to log out.
+const closeTimeout = 2 * time.Second
 
 // A Client is safe for concurrent use. Share one in a process.
 type Client struct {
@@ -31,6 +27,7 @@ type Client struct {
 	login     *login
 	pool      sessionPool
 	slots     chan struct{} // one element for each read or write in progress
+	callTime  atomic.Int64  // the nanoseconds that the faster of the recent calls took
 
 	// The context of the client's own goroutines. It outlasts the callers' contexts in Close.
 	background     context.Context
@@ -68,7 +65,7 @@ func New(config Config) (*Client, error) {
 	}
 	c.login = newLogin(c, passwordFile)
 	c.pool = sessionPool{client: c, open: map[*session]struct{}{}, withdrawn: map[*session]claim{},
-		gathering: map[time.Duration]*renewalBatch{}}
+		gathering: map[batchKey]*renewalBatch{}}
 	c.spawn(c.login.keepAlive)
 	return c, nil
 }
@@ -128,20 +125,6 @@ func (c *Client) spawn(task func()) {
 		defer c.goroutines.Done()
 		task()
 	}()
-}
-
-// admit waits for a slot, and returns the context for one call and the function that ends the call.
-func (c *Client) admit(ctx context.Context) (context.Context, func(), *Error) {
-	ctx, unbind := c.bind(ctx)
-	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
-	select {
-	case c.slots <- struct{}{}:
-		return ctx, func() { <-c.slots; cancel(); unbind() }, nil
-	case <-ctx.Done():
-		cancel()
-		unbind()
-		return nil, nil, contextError(ctx, nil)
-	}
 }
 
 // call runs a read or, if the request is not a GET, a numbered write.

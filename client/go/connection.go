@@ -79,39 +79,32 @@ func (link *connection) close() {
 	}
 }
 
-// roundTrip returns a response whose body fails after the given silence. If none has begun within
-// the patience, it calls overdue, which returns whether to wait on.
-func (link *connection) roundTrip(ctx context.Context, encoded *http.Request, patience, silence time.Duration,
-	overdue func() bool) (*http.Response, *Error) {
-	timer := time.NewTimer(patience)
+// roundTrip has the patience for sending the request, and the lingering on top of that for the start
+// of the response. The response's body fails after the given silence.
+func (link *connection) roundTrip(ctx context.Context, encoded *http.Request, patience, lingering, silence time.Duration) (*http.Response, *Error) {
+	timer := time.NewTimer(patience + lingering)
 	defer timer.Stop()
 	link.socket.SetWriteDeadline(time.Now().Add(patience))
 	unsent := encoded.Write(link.socket)
-	for extended := false; ; extended = true {
-		select {
-		case err := <-link.readable:
-			link.socket.SetReadDeadline(time.Now().Add(silence))
-			var response *http.Response
-			if err == nil {
-				response, err = http.ReadResponse(link.reader, encoded)
-			}
-			if err != nil {
-				link.close()
-				return nil, socketError(ErrConnectionLost, link.target.address, err).inDoubt()
-			}
-			response.Close = response.Close || unsent != nil
-			response.Body = io.NopCloser(&watchedBody{response.Body, link.socket, silence})
-			return response, nil
-		case <-timer.C:
-			if !extended && overdue() && unsent == nil {
-				timer.Reset(link.client.lingering())
-				continue
-			}
-		case <-ctx.Done():
+	select {
+	case err := <-link.readable:
+		link.socket.SetReadDeadline(time.Now().Add(silence))
+		var response *http.Response
+		if err == nil {
+			response, err = http.ReadResponse(link.reader, encoded)
 		}
-		link.close()
-		return nil, timeoutError(link.target.address)
+		if err != nil {
+			link.close()
+			return nil, socketError(ErrConnectionLost, link.target.address, err).inDoubt()
+		}
+		response.Close = response.Close || unsent != nil
+		response.Body = io.NopCloser(&watchedBody{response.Body, link.socket, silence})
+		return response, nil
+	case <-timer.C:
+	case <-ctx.Done():
 	}
+	link.close()
+	return nil, timeoutError(link.target.address)
 }
 
 // finish reads the body, and leaves the connection ready for another request, or closed.
@@ -166,7 +159,7 @@ func (link *connection) exchange(ctx context.Context, r *request, token string, 
 	}
 	c, address := link.client, link.target.address
 	encoded := r.encode(address, token, c.directory.known())
-	response, err := link.roundTrip(ctx, encoded, c.lingering(), silenceMax, func() bool { return false })
+	response, err := link.roundTrip(ctx, encoded, c.lingering(), 0, silenceMax)
 	if err != nil {
 		if err.transient {
 			err.Code = ErrUnreachable

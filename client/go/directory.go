@@ -64,7 +64,6 @@ type target struct {
 	failedAt     time.Duration // the last failure; it outlasts successes, until a probe clears it
 	doubtedAt    time.Duration // the last failure that other connections may share
 	servedAt     time.Duration // the last success
-	wroteAt      time.Duration // the last success that took a quorum
 	askedAt      time.Duration // since when it owes a response
 
 	open      int           // connections, idle or in use
@@ -84,14 +83,14 @@ func newDirectory(c *Client, configured []string) *directory {
 	return d
 }
 
-// take returns the connection and the token for an attempt, or nothing once an earlier attempt has a
-// late answer. The connection must be given to release.
-func (d *directory) take(ctx context.Context, r *request, late chan answer) (*connection, string, *Error) {
+// take returns the connection and the token for an attempt, or nothing once an earlier attempt of
+// the contest may have ended. The connection must be given to release.
+func (d *directory) take(ctx context.Context, r *request, v *contest) (*connection, string, *Error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.waiting++
 	defer func() { d.waiting-- }()
-	for began := uptime(); len(late) == 0; {
+	for began := uptime(); len(v.wake) == 0; {
 		if err := d.client.login.refused(); err != nil {
 			return nil, "", err
 		}
@@ -108,7 +107,7 @@ func (d *directory) take(ctx context.Context, r *request, late chan answer) (*co
 		case d.origin == nil || !ready:
 			d.survey(func(t *target) bool { return d.origin != nil || t.seen == nil })
 		default:
-			if link := d.find(r, waited); link != nil {
+			if link := d.find(r, v, waited); link != nil {
 				if link.renews = r.renews; link.renews {
 					link.target.renewing++
 				}
@@ -129,10 +128,12 @@ func (d *directory) take(ctx context.Context, r *request, late chan answer) (*co
 	return nil, "", nil
 }
 
-// release takes a connection back, with the failure of its member, if any.
-func (d *directory) release(link *connection, failure *Error) {
+// release takes a connection back, with the failure of its member, if any. It announces the end of the
+// attempt in the same step, so that the next call finds the connection, and no needless rival does.
+func (d *directory) release(link *connection, failure *Error, announce func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	announce()
 	if link.renews {
 		link.target.renewing--
 	}
@@ -172,12 +173,10 @@ func (d *directory) noteResponse(link *connection, response *http.Response) {
 }
 
 // succeed records that a member has served a request.
-func (d *directory) succeed(t *target, wrote bool) {
+func (d *directory) succeed(t *target) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if t.note(nil); wrote {
-		t.wroteAt = uptime()
-	}
+	t.note(nil)
 }
 
 // fail records the failure of an attempt, and reports whether another can succeed.
@@ -185,10 +184,8 @@ func (d *directory) fail(t *target, sent time.Duration, err *Error) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t.draining = t.draining || err.Code == errShuttingDown // the head of a stream is older than the drain
-	// A member that still commits is only slow. Moving all connections would add to the load.
 	now, timedOut := uptime(), err.Code == ErrDeadlineExceeded
-	isSlow := timedOut && t.wroteAt > (sent+now)/2
-	if !isSlow && sent >= t.failedAt { // one fault fails all attempts in progress
+	if sent >= t.failedAt { // one fault fails all attempts in progress
 		t.note(err)
 		t.failedAt, d.roams = now, true
 		if timedOut && t.askedAt == 0 {
@@ -233,20 +230,33 @@ func (d *directory) greets() bool {
 // The rest of this file needs the mutex.
 
 // find returns an idle connection for the request. If it returns none, one is being opened.
-func (d *directory) find(r *request, waited time.Duration) *connection {
+func (d *directory) find(r *request, v *contest, waited time.Duration) *connection {
 	d.choose()
-	chosen, from := d.chosen, d.chosen
-	if chosen.err != nil { // so all have failed that can be chosen
+	chosen, isRival := d.chosen, len(v.flights) > 0
+	isUntried := func(t *target) bool {
+		return t.seen != nil && !v.isAt(t) && !t.isDown() && (t.isReady() || !t.isSilent())
+	}
+	if v.isAt(chosen) && d.count(isUntried) > 0 {
+		chosen = d.best(isUntried)
+	}
+	if chosen.err != nil || v.isAt(chosen) { // so all have failed that can be chosen
 		d.survey(func(t *target) bool {
 			return t != chosen && (t.seen == nil || t.isSilent()) && (t.open == 0 || len(t.idle) > 0)
 		})
 	}
 	d.busy = d.busy || (!r.renews && !r.lasts())
-	if r.renews && len(chosen.idle) == 0 {
-		from = d.best(func(t *target) bool { return t.isReady() && !t.isSilent() })
+	from := chosen
+	if len(chosen.idle) == 0 && (r.renews || (isRival && !r.lasts())) {
+		from = d.best(func(t *target) bool { return t.isReady() && !t.isSilent() && !v.isAt(t) })
 	}
+	// During an election a whole fleet's renewals are silent, and handshakes would only delay them. So a
+	// claim's rival waits longer for a standing connection. Behind a balancer, it may need many tries.
+	mayDial := !isRival || r.timers == nil || d.isBalanced(chosen) ||
+		uptime() >= v.silentSince()+time.Duration(clamp(len(v.flights)+1, 2, 3))*r.timers.rivalAfter
 	if from == nil || len(from.idle) == 0 {
-		d.connect(chosen)
+		if mayDial {
+			d.connect(chosen)
+		}
 		return nil
 	}
 	isSpare := func(t *target) bool { return t != from && t.isReady() && !t.draining }
@@ -263,7 +273,8 @@ func (d *directory) find(r *request, waited time.Duration) *connection {
 	link := from.idle[len(from.idle)-1]
 	// A balancer may have tied the connection to the member that has failed, or the path may be dead.
 	doubted := link.servedAt < from.doubtedAt && (d.isBalanced(from) || from.isSilent())
-	if doubted || (from != chosen && from.err != nil) {
+	doubted = doubted || (v.isAt(from) && link.servedAt < v.silentSince() && (r.timers == nil || len(v.flights) > 1))
+	if mayDial && (doubted || (from != chosen && from.err != nil)) {
 		if d.connect(chosen); waited < replacementGrace {
 			return nil
 		}

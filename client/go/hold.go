@@ -5,7 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"sync"
-	"time"
+	"sync/atomic"
 )
 
 // A hold is what a Lock, a Leadership, a Lease and a worker share: a session, and a context that
@@ -14,8 +14,8 @@ type hold struct {
 	session *session
 	claim   claim  // empty for a Lease
 	token   uint64 // 0 for a Lease or a worker
-	// The revision at which the lock was last seen held; only for the session's goroutine.
-	confirmed uint64
+	// The revision at which the lock was last seen held.
+	confirmed atomic.Uint64
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -29,7 +29,8 @@ type hold struct {
 
 // newHold fails if the session has ended.
 func newHold(parent context.Context, s *session, wanted claim, token uint64) (*hold, *Error) {
-	h := &hold{session: s, claim: wanted, token: token, confirmed: token}
+	h := &hold{session: s, claim: wanted, token: token}
+	h.confirmed.Store(token)
 	// Leaving the parent calls its methods, which are the user's code. No deadline may wait for that.
 	attached, detach := context.WithCancel(parent)
 	ctx, cancel := context.WithCancel(attached)
@@ -139,9 +140,9 @@ func (h *hold) broken() {
 }
 
 // verify asks whether the lock or each shard is still held. Until that is known, a renewal must not count.
-func (h *hold) verify(ctx context.Context, limit time.Duration) *Error {
+func (h *hold) verify(ctx context.Context) *Error {
 	r := h.claim.request(http.MethodGet, arguments{})
-	r.limit, r.urgent, r.renews = limit, true, true
+	r.timers, r.renews = holdingTimers(h.session.ttl), true
 	if h.claim.worker != nil {
 		return h.claim.worker.verify(ctx, h, r)
 	}
@@ -152,7 +153,7 @@ func (h *hold) verify(ctx context.Context, limit time.Duration) *Error {
 	}
 	for _, holder := range shown.Holders {
 		if holder.Token == h.token {
-			h.confirmed = r.revision
+			h.confirmed.Store(r.revision)
 			return nil
 		}
 	}

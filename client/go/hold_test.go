@@ -86,7 +86,7 @@ func TestCancelledCall_RunsNoCodeOfItsContextInTheDirectory(t *testing.T) {
 	stalled := &stalledContext{Context: cancelled}
 	stalled.Lock()
 	defer time.AfterFunc(10*time.Second, stalled.Unlock).Stop()
-	if _, _, err := client.directory.take(stalled, &request{}, nil); err == nil || stalled.TryLock() {
+	if _, _, err := client.directory.take(stalled, &request{}, client.newContest()); err == nil || stalled.TryLock() {
 		t.Error("it has waited for the context, or has not failed:", err)
 	}
 }
@@ -138,7 +138,7 @@ func TestSocket_WhoseCloseBlocks_DoesNotBlockTheDirectory(t *testing.T) {
 	defer client.Close()
 	socket := stalledSocket{drained: make(chan struct{})}
 	defer close(socket.drained)
-	finishes(t, func() { client.directory.release(&connection{target: &target{}, socket: socket}, nil) })
+	finishes(t, func() { client.directory.release(&connection{target: &target{}, socket: socket}, nil, func() {}) })
 }
 
 func finishes(t *testing.T, task func()) {

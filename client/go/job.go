@@ -124,7 +124,7 @@ func (r *Run) report(caller context.Context, failure error) *Error {
 	}
 	for began, outcome := time.Now(), NotApplied; ; {
 		ctx, cancel := context.WithTimeout(c.background, c.config.Timeout)
-		put := &request{method: http.MethodPut, path: "jobs/", query: query, urgent: true}
+		put := &request{method: http.MethodPut, path: "jobs/", query: query, timers: claimTimers}
 		err := c.send(ctx, put, nil)
 		if cancel(); err == nil {
 			c.pool.put(s)
@@ -138,7 +138,7 @@ func (r *Run) report(caller context.Context, failure error) *Error {
 		}
 		// Without a login the session expires, unlike in an outage.
 		overdue := time.Since(began) > s.ttl && (err.Code == ErrUnauthenticated || (wanted.wait != nil && time.Since(began) > *wanted.wait))
-		if failure != nil || overdue || !c.mayPass(err) || !sleep(caller, retryPause) {
+		if failure != nil || overdue || !c.mayPass(err) || !sleep(caller, repeatPause) {
 			c.pool.withdraw(s, wanted)
 			if failure == nil && impliesNoWork(err.Code) {
 				err.Code, err.cause = ErrLockNotHeld, ErrLockLost

@@ -161,7 +161,7 @@ func (w *worker) verify(ctx context.Context, h *hold, r *request) *Error {
 	err := w.loop.client.send(ctx, r, &now)
 	if err == nil {
 		w.loseUnlisted(now)
-		h.confirmed = now.Revision
+		h.confirmed.Store(now.Revision)
 	}
 	return err
 }
@@ -323,7 +323,7 @@ func (w *worker) gather(shard *Shard) (grants []string) {
 func writeClaim(ctx context.Context, s *session, r *request, body arguments) *Error {
 	ctx, cancel := context.WithTimeout(ctx, s.client.config.Timeout)
 	defer cancel()
-	if r.urgent = true; body != nil {
+	if r.timers = claimTimers; body != nil {
 		r.body = jsonBody(body)
 	}
 	return s.write(ctx, r, nil)

@@ -92,7 +92,7 @@ func (l *Lock) Release() error {
 		ctx, cancel := context.WithTimeout(s.client.background, s.client.config.Timeout)
 		defer cancel()
 		r := l.claim.request(http.MethodDelete, arguments{"session": s.id, "token": l.token})
-		r.urgent = true
+		r.timers = claimTimers
 		err := s.write(ctx, r, nil)
 		if err == nil {
 			s.client.pool.put(s)

@@ -76,7 +76,7 @@ func (l *loop) retry(ctx context.Context, ofWork *relapses, attempt func() error
 				return false, err
 			}
 			l.note(passing)
-			sleep(ctx, passing.retryAfter+retryPause+random(retryPause/4))
+			sleep(ctx, passing.retryAfter+repeatPause+random(repeatPause/4))
 		default:
 			return false, err
 		}

@@ -18,10 +18,10 @@ type sessionPool struct {
 	client *Client
 
 	mu        sync.Mutex
-	open      map[*session]struct{}           // those whose goroutine runs
-	idle      []*session                      // the most recently used last
-	withdrawn map[*session]claim              // open sessions that are discarded, with the claim that each may have
-	gathering map[time.Duration]*renewalBatch // by TTL
+	open      map[*session]struct{} // those whose goroutine runs
+	idle      []*session            // the most recently used last
+	withdrawn map[*session]claim    // open sessions that are discarded, with the claim that each may have
+	gathering map[batchKey]*renewalBatch
 	closed    bool
 }
 
@@ -56,7 +56,7 @@ func (p *sessionPool) create(ctx context.Context, ttl time.Duration) (*session, 
 		query["host"] = host
 	}
 	// If a response is lost, its session expires unused.
-	r := &request{method: http.MethodPost, path: "sessions", query: query, urgent: true}
+	r := &request{method: http.MethodPost, path: "sessions", query: query, timers: claimTimers}
 	var granted leaseResponse
 	if err := c.send(ctx, r, &granted); err != nil {
 		err.Outcome = NotApplied
@@ -64,7 +64,7 @@ func (p *sessionPool) create(ctx context.Context, ttl time.Duration) (*session, 
 	}
 	s := &session{client: c, id: granted.ID, requested: ttl, ttl: granted.ttl(), unconfirmed: make(chan struct{}, 1),
 		discarded: make(chan struct{}), finished: make(chan struct{}), tried: make(chan struct{})}
-	s.validUntil = r.sent + s.validFor()
+	s.validUntil = r.sent + validFor(s.ttl)
 	s.renewing, s.stop = context.WithCancel(c.background)
 
 	p.mu.Lock()

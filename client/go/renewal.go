@@ -1,160 +1,177 @@
 package coord
 
-// The renewal of sessions. In a client with many, those that are due together share a request, and
-// so are due together again.
+// The renewals of one session, by the rules of client/docs/holders.md.
 
 import (
-	"context"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
-)
-
-const (
-	// For a renewal and a look at the lock, and for the delays that let renewals share a request
-	// and a log entry.
-	noticeTime = 750 * time.Millisecond
-
-	unsharedSessionsMax = 16
-	batchSessionsMax    = 32 // under 1 KiB: a member that is short of memory queues larger bodies
-	batchDelayMax       = 100 * time.Millisecond
 )
 
 type renewal struct {
 	ID           LeaseID
 	Lost, Queued bool
 	LostAt       uint64 `json:"lost_at"`
-
-	sent time.Duration
 }
 
-type renewalBatch struct {
-	ids     []string // under the pool's mutex, while it gathers
-	renewed map[LeaseID]renewal
-	done    chan struct{} // closed when renewed is complete
+// The forms of a renewal. After a refusal the next one follows at once, and a success restores the first.
+type form int
+
+const (
+	shared form = iota // if the client has many sessions
+	alone
+	withoutSince // for a member of version 0.2
+)
+
+// A renewer belongs to its session's goroutine. Its times are by uptime.
+type renewer struct {
+	*contest
+	session  *session
+	form     form
+	lastSent time.Duration // of the newest renewal
+	due      time.Duration // of a rival or a retry; 0 while the next renewal is a regular one
 }
 
-// awaitDue waits until a quarter of the TTL after the last renewal was sent. A broken lock must be
-// reported within that time, so a holder renews earlier. It returns false if the session ends.
-func (s *session) awaitDue(sent time.Duration) bool {
-	due := sent + s.ttl/4
-	return sleep(s.renewing, due-clamp(noticeTime, s.ttl/14, s.ttl/8)-uptime()) &&
-		(s.holder() != nil || sleep(s.renewing, due-uptime()))
+// renew returns when the session has ended. Only the cluster's verdict does that before the deadline.
+func (s *session) renew(opened time.Duration) {
+	k := &renewer{contest: s.client.newContest(), session: s, lastSent: opened}
+	defer k.abandonBefore(forever)
+	for s.renewing.Err() == nil {
+		if a := k.await(s.renewing, k.next()); a != nil {
+			k.count(a)
+		} else if uptime() >= k.next() {
+			k.send()
+		}
+	}
 }
 
-func (s *session) holder() *hold {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.hold
+// next returns the time of the next renewal. Until a holder's is due, the session may still get a hold.
+func (k *renewer) next() time.Duration {
+	if k.due != 0 {
+		return k.due
+	} else if early := k.lastSent + holdingTimers(k.session.ttl).renewAfter; uptime() < early {
+		return early
+	}
+	return k.lastSent + k.session.timers().renewAfter
 }
 
-// renew returns when the last acknowledged renewal was sent. Only the cluster's verdict on the
-// session ends it before its deadline.
-func (s *session) renew(last time.Duration) time.Duration {
-	left, _ := s.remaining()
-	ctx, cancel := context.WithTimeout(s.renewing, left)
-	defer cancel()
-	renewed, err := s.sendRenewal(ctx)
+func (k *renewer) send() {
+	s := k.session
+	if s.client.pool.retire(s, s.ttl); s.check() != nil {
+		return
+	}
+	if k.due != 0 && k.awaitsNewest() {
+		s.noteFailure(timeoutError(k.newest.target.address))
+	}
+	var a *attempt
+	if k.form == shared && s.client.pool.sharesRenewals() {
+		a = k.startShared()
+	} else {
+		r := &request{method: http.MethodPost, path: fmt.Sprintf("sessions/%d/renew", s.id), timers: s.timers(), renews: true}
+		if held := s.breakable(); held != nil && k.form != withoutSince {
+			r.query = arguments{"since": held.confirmed.Load()}
+		}
+		a = k.start(s.renewing, s.client.background, r)
+	}
+	if a != nil {
+		k.add(a)
+		if k.due = a.overdueAt; a.target != nil {
+			k.lastSent = a.sent
+		}
+	}
+}
+
+// count acts on the end of a renewal.
+func (k *renewer) count(a *attempt) {
+	s, r := k.session, a.request
+	var renewed renewal
+	var err *Error
+	if r.batch == nil {
+		err = s.client.accept(&r, a, &renewed)
+	} else if renewed, err = r.batch.result(s, a); renewed.ID == 0 && (err == nil || err.stranger || !err.transient) {
+		// It must wait for a commit, or the cause of a refusal is needed, or a proxy refuses the route.
+		k.fallBack(alone)
+		return
+	}
 	switch {
-	case s.check() != nil: // a late response must not revive the session
 	case err == nil:
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.validUntil, s.renewErr = renewed.sent+s.validFor(), nil
+		k.abandonBefore(a.sent) // they can no longer move the deadline on
+		k.form, k.due = shared, 0
+		held := s.breakable()
+		if held != nil && (renewed.Lost || renewed.LostAt > held.confirmed.Load() || (r.batch == nil && r.query == nil)) {
+			s.client.spawn(func() { s.verify(held, a.sent) })
+		} else {
+			s.extend(a.sent)
+		}
 		if !renewed.Queued && len(s.unconfirmed) == 0 {
 			s.unconfirmed <- struct{}{}
 		}
-		return renewed.sent
-	case hasEnded(err):
-		s.end(newError(ErrSessionExpired, "session %d has expired or was closed", s.id))
-	case err.isDenial():
-		s.end(newError(err.Code, "session %d could not be renewed: %s", s.id, err.Message))
+	case err.Code == ErrInvalidArgument && r.query != nil:
+		k.fallBack(withoutSince)
 	default:
-		s.mu.Lock()
-		s.renewErr = err
-		s.mu.Unlock()
-		sleep(s.renewing, clamp(s.ttl/8, 0, retryPause))
-	}
-	return last
-}
-
-func (s *session) sendRenewal(ctx context.Context) (renewed renewal, err *Error) {
-	renewed, shared := s.client.pool.renewWithOthers(ctx, s)
-	held := s.holder()
-	breakable := held != nil && held.claim.kind != ""
-	r := renewalRequest(fmt.Sprintf("sessions/%d/renew", s.id), s.ttl)
-	if !shared {
-		if breakable {
-			r.query = arguments{"since": held.confirmed}
-		}
-		err = s.client.send(ctx, r, &renewed)
-		if breakable && err != nil && err.Code == ErrInvalidArgument { // a member of version 0.2
-			r.query, renewed.Lost = nil, true
-			err = s.client.send(ctx, r, nil)
-		}
-		renewed.sent = r.sent
-	}
-	if breakable && err == nil && (renewed.Lost || renewed.LostAt > held.confirmed) {
-		err = held.verify(ctx, r.limit)
-	}
-	return renewed, err
-}
-
-func renewalRequest(path string, ttl time.Duration) *request {
-	return &request{method: http.MethodPost, path: path, sent: uptime(),
-		limit: clamp(ttl/6, 250*time.Millisecond, 5*time.Second), urgent: true, renews: true}
-}
-
-// renewWithOthers returns false if the session needs a request of its own: there are few sessions,
-// the member is an older one, a proxy refuses the route, or the cause of a refusal is needed.
-func (p *sessionPool) renewWithOthers(ctx context.Context, s *session) (renewed renewal, ok bool) {
-	if batch := p.joinBatch(s); batch != nil {
-		select {
-		case <-batch.done:
-			renewed, ok = batch.renewed[s.id]
-		case <-ctx.Done():
+		if s.noteFailure(err); a == k.newest {
+			k.due = uptime() + err.retryAfter + retryPause()
 		}
 	}
-	return renewed, ok
 }
 
-func (p *sessionPool) joinBatch(s *session) *renewalBatch {
-	if p.client.directory.greets() { // an older member would refuse it, and close the connection
+func (k *renewer) fallBack(next form) {
+	if k.form < next {
+		k.form, k.due = next, uptime()
+	}
+}
+
+// verify lets the renewal that was sent at that time count, once the cluster has shown what is
+// still held. The renewals go on meanwhile.
+func (s *session) verify(held *hold, sent time.Duration) {
+	s.verifying.Lock()
+	defer s.verifying.Unlock()
+	for {
+		if left, err := s.remaining(); err != nil || uptime()+left >= sent+validFor(s.ttl) {
+			return
+		} else if err = held.verify(s.renewing); err == nil {
+			s.extend(sent)
+			return
+		} else if s.noteFailure(err); !sleep(s.renewing, retryPause()) {
+			return
+		}
+	}
+}
+
+// extend counts a renewal that was sent at that time.
+func (s *session) extend(sent time.Duration) {
+	s.check() // a late response must not revive the session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.validUntil, s.renewErr = clamp(sent+validFor(s.ttl), s.validUntil, forever), nil
+}
+
+func (s *session) noteFailure(err *Error) {
+	if hasEnded(err) {
+		s.end(newError(ErrSessionExpired, "session %d has expired or was closed", s.id))
+	} else if err.isDenial() {
+		s.end(newError(err.Code, "session %d could not be renewed: %s", s.id, err.Message))
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.renewErr = err
+}
+
+func (s *session) timers() *timers {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.hold == nil {
+		return idleTimers(s.ttl)
+	}
+	return holdingTimers(s.ttl)
+}
+
+// breakable returns the session's hold, unless that is a Lease.
+func (s *session) breakable() *hold {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.hold == nil || s.hold.claim.kind == "" {
 		return nil
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.open) <= unsharedSessionsMax {
-		return nil
-	}
-	batch := p.gathering[s.ttl]
-	if batch == nil || len(batch.ids) == batchSessionsMax {
-		batch = &renewalBatch{renewed: map[LeaseID]renewal{}, done: make(chan struct{})}
-		p.gathering[s.ttl] = batch
-		p.client.spawn(func() { p.sendBatch(batch, s.ttl) })
-	}
-	batch.ids = append(batch.ids, fmt.Sprint(s.id))
-	return batch
-}
-
-func (p *sessionPool) sendBatch(batch *renewalBatch, ttl time.Duration) {
-	defer close(batch.done)
-	ctx, cancel := context.WithTimeout(p.client.background, ttl)
-	defer cancel()
-	sleep(ctx, clamp(ttl/100, 0, batchDelayMax))
-	p.mu.Lock()
-	if p.gathering[ttl] == batch {
-		delete(p.gathering, ttl)
-	}
-	p.mu.Unlock()
-	r := renewalRequest("renew", ttl)
-	r.body, r.optional = jsonBody(arguments{"ids": strings.Join(batch.ids, ",")}), true
-	var response struct{ Renewed []renewal }
-	if p.client.send(ctx, r, &response) == nil {
-		for _, each := range response.Renewed {
-			each.sent = r.sent
-			batch.renewed[each.ID] = each
-		}
-	}
+	return s.hold
 }

@@ -1,10 +1,9 @@
 package coord
 
-// Attempts and retries of one request.
+// The retries of one request.
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net/http"
 	"strconv"
@@ -12,11 +11,8 @@ import (
 )
 
 const (
-	// How long a member may be silent before the next attempt begins. It doubles with each one.
+	// How long an ordinary attempt may be silent before it gets a rival. It doubles with each one.
 	attemptTimeout = time.Second
-	// A member that has not responded in this time when the caller's deadline passes counts as
-	// failed. Otherwise callers with short deadlines would never fail over.
-	suspectAfter = 100 * time.Millisecond
 	// An attempt gets another second for each of these in its body.
 	uploadBytesPerSecond = 256 << 10
 
@@ -24,8 +20,8 @@ const (
 	backoffMin   = 5 * time.Millisecond
 	backoffShort = 200 * time.Millisecond
 	backoffMax   = time.Second
-	// Before a holder or a waiter repeats a call that has failed.
-	retryPause = 250 * time.Millisecond
+	// Before a waiter or a loop repeats a call that has failed after all its retries.
+	repeatPause = 250 * time.Millisecond
 )
 
 type request struct {
@@ -36,86 +32,95 @@ type request struct {
 	number string        // "SESSION/NUMBER" of a numbered write
 	stream bool          // a watch, whose result is an *io.ReadCloser
 	wait   time.Duration // how long the member may delay the response on purpose
-	limit  time.Duration // instead of attemptTimeout
-	urgent bool          // a claim depends on it: see limitAfter
+	timers *timers       // if a claim depends on it, its rivals keep this pace
 	renews bool          // a renewal or a check after it, which takes a connection to any member
-	// The caller has another route, so a proxy's error page is final.
-	optional bool
+	batch  *renewalBatch // of a shared renewal
 
 	// Of the last attempt.
 	target   *target
 	sent     time.Duration // by uptime
 	revision uint64        // the header Coord-Revision
-	repeated bool          // an earlier one may have been applied
-}
-
-// An answer is the end of an attempt, or its timeout.
-type answer struct {
-	target   *target // nil if nothing was sent
-	sent     time.Duration
-	response *http.Response
-	body     []byte
-	err      *Error
+	repeated bool          // another one may have been applied
 }
 
 // lasts reports whether the request occupies its connection for long.
 func (r *request) lasts() bool { return r.stream || r.wait > 0 }
 
-// limitAfter returns the limit of an attempt after that many timeouts. Few doublings fit into a TTL,
-// and a balancer may give them all to a hung member, so urgent attempts keep their pace at first.
-func (c *Client) limitAfter(r *request, timeouts int) time.Duration {
-	first := r.limit
-	if first == 0 {
-		first = attemptTimeout
+// lingering returns how long an overdue attempt goes on. A renewal does while it can still count.
+func (r *request) lingering(c *Client) time.Duration {
+	if r.timers == nil {
+		return c.lingering()
 	}
-	if r.urgent && c.directory.mayBeBalanced() {
-		first, timeouts = first/2, timeouts-8
-	} else if r.urgent {
-		timeouts--
-	}
-	return clamp(first<<clamp(timeouts, 0, 16), 0, first+c.config.Timeout)
+	return clamp(r.timers.validFor, c.lingering(), forever)
 }
 
 // send repeats the request until it succeeds, fails for good, or the context ends. The request
-// must be numbered or safe to repeat. An attempt that has timed out goes on, and the first answer counts.
+// must be numbered or safe to repeat. The first answer to any attempt counts.
 func (c *Client) send(ctx context.Context, r *request, result any) *Error {
-	return c.sendUntil(ctx, ctx, r, result)
+	return c.sendUntil(ctx, c.background, r, result)
 }
 
-// sendUntil is send with a longer context for the attempts, which a stream needs.
-func (c *Client) sendUntil(ctx, attempts context.Context, r *request, result any) *Error {
+// sendUntil is send with the context that ends a stream.
+func (c *Client) sendUntil(ctx, parent context.Context, r *request, result any) *Error {
+	v := c.newContest()
+	defer v.abandonBefore(forever)
 	var last *Error
-	inDoubt := false // an attempt may have been applied
-	began, timeouts, backoff, late := uptime(), 0, backoffMin, make(chan answer, 1)
-	for ctx.Err() == nil {
-		r.repeated = inDoubt
-		err := c.accept(r, c.attempt(ctx, attempts, r, timeouts, late), result)
+	r.repeated = false
+	began, backoff, isWrite := uptime(), backoffMin, r.method != http.MethodGet
+	for due := began; ctx.Err() == nil || len(v.flights) > 0; {
+		var a *attempt
+		if v.newest != nil {
+			a = v.await(ctx, due)
+		}
+		if a == nil && ctx.Err() != nil {
+			break
+		} else if a == nil {
+			silent := v.awaitsNewest()
+			if silent && v.newest.responds.Load() { // a long body is no silence
+				due = forever
+				continue
+			} else if silent {
+				last, r.repeated = timeoutError(v.newest.target.address), isWrite
+			}
+			if a = v.start(ctx, parent, r); a != nil {
+				v.add(a)
+				due = a.overdueAt
+			}
+			continue
+		}
+		if a.failure != nil && a != v.newest { // its rival goes on
+			continue
+		}
+		err := c.accept(r, a, result)
 		if err == nil {
 			return nil
 		}
 		// Without the session, this attempt had no effect. The member reports an unknown outcome
 		// because it cannot know of earlier ones.
-		if err.Code == ErrSessionExpired || r.method == http.MethodGet {
+		if err.Code == ErrSessionExpired || !isWrite {
 			err.Outcome = NotApplied
 		}
-		if (!err.transient && err.cause == nil) || (err.stranger && r.optional) {
-			if inDoubt && err.Outcome == NotApplied && !err.Code.isVerdict() {
+		if !err.transient && err.cause == nil {
+			if r.repeated && err.Outcome == NotApplied && !err.Code.isVerdict() {
 				err.Outcome = Unknown
 			}
 			return err
 		}
-		inDoubt = inDoubt || err.Outcome != NotApplied
+		r.repeated = r.repeated || err.Outcome != NotApplied
 		if last == nil || ctx.Err() == nil || (err.Code == ErrUnreachable && last.Code == ErrUnreachable) {
 			last = err
 		}
-		if err.Code == ErrDeadlineExceeded {
-			timeouts++
-		}
-		sleep(ctx, err.retryAfter+random(backoff))
+		due = uptime() + err.retryAfter + random(backoff)
 		backoff = clamp(2*backoff, backoffMin, clamp((uptime()-began)/4, backoffShort, backoffMax))
 	}
+	if a := v.newest; v.awaitsNewest() {
+		r.target, r.repeated = a.target, r.repeated || isWrite
+		if keepSlot(ctx, a); last == nil {
+			last = timeoutError(a.target.address)
+		}
+	}
 	err := contextError(ctx, last)
-	if inDoubt {
+	if r.repeated {
 		err.Outcome = Unknown
 	}
 	return err
@@ -126,106 +131,8 @@ func (c *Client) mayPass(err *Error) bool {
 	return err.isLocal() || (err.Code == ErrUnauthenticated && c.login.mayRecover())
 }
 
-// attempt sends the request once, and returns its answer, its timeout, or an earlier attempt's answer.
-func (c *Client) attempt(ctx, attempts context.Context, r *request, timeouts int, late chan answer) answer {
-	link, token, err := c.directory.take(ctx, r, late)
-	if err != nil {
-		return answer{err: err}
-	} else if link == nil {
-		return <-late
-	}
-	// Cancelling closes the connection, so a request that will end soon is left to end. But at a hung
-	// member, callers that give up early would pile up connections.
-	if !r.stream && r.wait <= lockPoll && !c.directory.hasPlenty(link.target) {
-		attempts = c.background
-	}
-	own, t, limit := *r, link.target, c.limitAfter(r, timeouts)
-	patience := limit + r.wait + time.Duration(len(r.body))*time.Second/uploadBytesPerSecond
-	encoded, sent, current := r.encode(t.address, token, c.directory.known()), uptime(), make(chan answer, 1)
-	timeout := func() answer {
-		c.directory.fail(t, sent, timeoutError(t.address))
-		return answer{target: t, sent: sent, err: timeoutError(t.address)}
-	}
-	go func() {
-		to, a := current, answer{target: t, sent: sent}
-		a.response, a.err = link.roundTrip(attempts, encoded, patience, clamp(limit, silenceMax, forever), func() bool {
-			current <- timeout()
-			to = late
-			return !own.stream
-		})
-		if a.err == nil {
-			a.body, a.err = c.receive(attempts, link, &own, a.response)
-		}
-		var failure *Error
-		if a.err == nil || attempts.Err() == nil {
-			failure = c.judge(&own, a, token)
-		}
-		if to == late && failure == nil && attempts.Err() == nil {
-			select {
-			case late <- a:
-			default:
-			}
-		}
-		if !own.stream || a.err != nil {
-			c.directory.release(link, failure.clone())
-		}
-		if to == current {
-			current <- a
-		}
-	}()
-	select {
-	case a := <-current:
-		return a
-	case a := <-late:
-		return a
-	case <-ctx.Done():
-		if ctx.Err() == context.DeadlineExceeded && uptime()-sent > r.wait+suspectAfter {
-			return timeout()
-		}
-		return answer{target: t, sent: sent, err: timeoutError(t.address)}
-	}
-}
-
-// receive reads a response. A stream keeps its connection until it is closed or the context ends.
-func (c *Client) receive(ctx context.Context, link *connection, r *request, response *http.Response) ([]byte, *Error) {
-	c.directory.noteResponse(link, response)
-	// It may be from an older member of another cluster.
-	if isResult(response) && response.Header.Get(clusterHeader) == "" && !link.greeted {
-		link.close()
-		return nil, networkError(ErrConnectionLost, link.target.address, errors.New("the response does not name its cluster")).inDoubt()
-	}
-	if !r.stream || response.StatusCode >= 300 {
-		return link.finish(response)
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	response.Body = &stream{response.Body, cancel}
-	go func() {
-		<-ctx.Done()
-		link.close()
-		c.directory.release(link, nil)
-	}()
-	return nil, nil
-}
-
-// judge reports an answer to the directory. It returns the error unless that is the cluster's verdict.
-func (c *Client) judge(r *request, a answer, token string) *Error {
-	switch err := a.err; {
-	case err != nil && err.Code == ErrOverloaded:
-	case err != nil && err.Code == ErrUnauthenticated:
-		err.transient = c.login.forget(token)
-	case err != nil && (err.unwelcome || err.Code == ErrTLS || err.Code == ErrWrongCluster):
-		err.transient = c.directory.fail(a.target, a.sent, err)
-	case err != nil && err.isLocal():
-		c.directory.fail(a.target, a.sent, err)
-	default:
-		c.directory.succeed(a.target, err == nil && r.method != http.MethodGet)
-		return nil
-	}
-	return a.err
-}
-
-// accept stores an answer in the request and in the result.
-func (c *Client) accept(r *request, a answer, result any) *Error {
+// accept stores the answer to an attempt in the request and in the result.
+func (c *Client) accept(r *request, a *attempt, result any) *Error {
 	if a.target != nil {
 		r.target, r.sent = a.target, a.sent
 	}
@@ -235,7 +142,7 @@ func (c *Client) accept(r *request, a answer, result any) *Error {
 	if a.err != nil {
 		return a.err
 	} else if r.stream {
-		*result.(*io.ReadCloser) = a.response.Body
+		*result.(*io.ReadCloser) = &stream{a.response.Body, a.cancel}
 		return nil
 	}
 	err := decode(a.target.address, a.response, a.body, result)

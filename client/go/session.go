@@ -28,6 +28,7 @@ type session struct {
 	tried       chan struct{} // closed after the first call to close it in the cluster, or with finished
 	revokeErr   *Error        // of that call
 	unconfirmed chan struct{} // gets an element when a renewal does not show that the session only waits
+	verifying   sync.Mutex    // one read at a time follows the renewals that report a break
 
 	mu         sync.Mutex
 	validUntil time.Duration // by uptime
@@ -46,10 +47,6 @@ func (s *session) write(ctx context.Context, r *request, result any) *Error {
 	}
 	return err
 }
-
-// The session counts as valid for this long after its last acknowledged renewal was sent. The rest
-// of the TTL allows for clocks that are being slewed: see client/lib/sessions.cc.
-func (s *session) validFor() time.Duration { return s.ttl / 6 * 5 }
 
 // check returns why the session has ended, or nil. It reads the clock itself, because no timer has
 // fired yet when a stopped process continues.
@@ -132,10 +129,7 @@ func (s *session) run(opened time.Duration) {
 		close(s.finished)
 	}()
 	deadlines.add(s)
-	for sent := opened; s.awaitDue(sent); {
-		c.pool.retire(s, s.ttl)
-		sent = s.renew(sent)
-	}
+	s.renew(opened)
 	c.pool.retire(s, 0)
 
 	if s.awaitDiscard() && !s.mustExpire {
@@ -143,7 +137,7 @@ func (s *session) run(opened time.Duration) {
 	}
 	close(s.tried)
 	// An outage does not count against the TTL, so the session's claim would outlast it.
-	for err := s.revokeErr; err != nil && !err.isDenial() && sleep(c.background, retryPause); {
+	for err := s.revokeErr; err != nil && !err.isDenial() && sleep(c.background, repeatPause); {
 		err = s.revoke()
 	}
 }
@@ -177,5 +171,5 @@ func (s *session) revoke() *Error {
 func (s *session) call(method string) *Error {
 	ctx, cancel := context.WithTimeout(s.client.background, s.client.config.Timeout)
 	defer cancel()
-	return s.client.send(ctx, &request{method: method, path: fmt.Sprintf("sessions/%d", s.id), urgent: true}, nil)
+	return s.client.send(ctx, &request{method: method, path: fmt.Sprintf("sessions/%d", s.id), timers: claimTimers}, nil)
 }

@@ -111,7 +111,7 @@ func (w *waiter) await(ctx context.Context, s *session) (uint64, *Error) {
 			return 0, s.check()
 		case err == nil:
 			w.queued = true
-		case err.Code == ErrUnauthenticated && w.reached && w.left() > 0 && sleep(ctx, retryPause):
+		case err.Code == ErrUnauthenticated && w.reached && w.left() > 0 && sleep(ctx, repeatPause):
 			// Like a holder, it keeps trying while its session lasts.
 		case err.Code == errLockCancelled:
 		case reads && ctx.Err() == nil && !w.client.mayPass(err):
@@ -130,7 +130,7 @@ func (w *waiter) poll(ctx context.Context, s *session, r *request) (uint64, *Err
 		send = w.client.send
 	}
 	if r.wait == 0 {
-		r.urgent, limit = true, w.client.config.Timeout
+		r.timers, limit = claimTimers, w.client.config.Timeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -158,7 +158,7 @@ func (w *waiter) pollLong(ctx context.Context, s *session) uint64 {
 			cancel()
 		})
 		token, err := w.poll(polling, s, r)
-		if err != nil && polling.Err() != nil && ctx.Err() == nil && r.target != nil {
+		if err != nil && (polling.Err() != nil || err.Code == ErrDeadlineExceeded) && ctx.Err() == nil && r.target != nil {
 			w.client.directory.fail(r.target, uptime()-attemptTimeout, timeoutError(r.target.address))
 		}
 		if cancel(); token != 0 || err != nil {
@@ -198,7 +198,7 @@ func (w *waiter) outlasts(ctx context.Context, err *Error) bool {
 	if !(hasEnded(err) || w.client.mayPass(err)) || !w.reached || w.left() <= 0 || ctx.Err() != nil {
 		return false
 	}
-	sleep(ctx, retryPause) // if the context ends, the next call reports that
+	sleep(ctx, repeatPause) // if the context ends, the next call reports that
 	return true
 }
 

@@ -109,7 +109,7 @@ func (w *Watcher) reopen() *Error {
 		if w.oneStream || !w.client.mayPass(err) || time.Since(began) > w.client.config.Timeout {
 			break
 		}
-		sleep(w.ctx, retryPause)
+		sleep(w.ctx, repeatPause)
 	}
 	return err
 }

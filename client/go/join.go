@@ -95,7 +95,7 @@ func (w *worker) join(wanted claim) *Error {
 	return nil
 }
 
-// An older member refuses the fields that it does not know.
+// An older member refuses the fields that it does not know, and has no code for that.
 func explainOldMember(err *Error) *Error {
 	for _, field := range []string{"id", "mark"} {
 		if err.Code == ErrInvalidArgument && strings.Contains(err.Message, `"`+field+`" is not a field`) {

@@ -102,7 +102,6 @@ func (p *problem) toError() *Error {
 		Code: p.Code, Outcome: p.Outcome, Message: p.Message, Revision: p.Revision,
 		retryAfter: time.Duration(p.RetryAfterMs) * time.Millisecond,
 		transient:  isTransient(p.Status),
-		unwelcome:  p.Code == ErrPermissionDenied && strings.HasPrefix(p.Message, "the Host "),
 	}
 }
 
@@ -135,8 +134,10 @@ func refusalIn(address string, response *http.Response, body []byte) *Error {
 	case response.StatusCode < 300:
 		return nil
 	case json.Unmarshal(body, &refusal) == nil && refusal.Code != "" && refusal.Outcome != "":
-		return refusal.toError()
-	case strings.Contains(string(body), "accepts only TLS"):
+		err := refusal.toError()
+		err.unwelcome = err.Code == ErrPermissionDenied && refusedFor(response, err.Message) == "host"
+		return err
+	case refusedFor(response, string(body)) == "tls":
 		return newError(ErrTLS, "%s accepts only TLS: set Config.CAFile or COORDCTL_TLS_CA", address)
 	case isTransient(response.StatusCode) || response.StatusCode >= 500:
 		page := networkError(ErrUnreachable, address, fmt.Errorf("a proxy answers %s", response.Status))
@@ -144,6 +145,19 @@ func refusalIn(address string, response *http.Response, body []byte) *Error {
 		return page.inDoubt()
 	}
 	return strangerError(address, response, body)
+}
+
+// refusedFor returns why an address refuses this client, whatever it asks: "host", "tls" or nothing.
+// Members of version 0.7 and older lack the header, and only their wording shows it.
+func refusedFor(response *http.Response, message string) string {
+	switch reason := response.Header.Get("Coord-Refusal"); {
+	case reason == "" && strings.HasPrefix(message, "the Host "):
+		return "host"
+	case reason == "" && strings.Contains(message, "accepts only TLS"):
+		return "tls"
+	default:
+		return reason
+	}
 }
 
 func strangerError(address string, response *http.Response, body []byte) *Error {

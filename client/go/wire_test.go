@@ -1,0 +1,29 @@
+package coord
+
+import (
+	"net/http"
+	"testing"
+)
+
+func TestRefusalOfAnAddress_IsKnownByItsHeader_OrByAnOlderMembersWording(t *testing.T) {
+	denial := func(message string) string {
+		return `{"code":"permissionDenied","outcome":"notApplied","message":"` + message + `"}`
+	}
+	for _, each := range []struct {
+		header, body string
+		code         Code
+		endsSession  bool
+	}{
+		{"host", denial("reworded"), ErrPermissionDenied, false},
+		{"", denial("the Host a is unknown"), ErrPermissionDenied, false},
+		{"", denial("ada lacks a right"), ErrPermissionDenied, true},
+		{"tls", "reworded", ErrTLS, false},
+		{"", "this port accepts only TLS", ErrTLS, false},
+		{"", "a proxy's page", ErrUnsupported, false},
+	} {
+		response := &http.Response{StatusCode: http.StatusForbidden, Header: http.Header{"Coord-Refusal": {each.header}}}
+		if err := refusalIn("a:1", response, []byte(each.body)); err.Code != each.code || err.isDenial() != each.endsSession {
+			t.Errorf("%+v: %v", each, err)
+		}
+	}
+}

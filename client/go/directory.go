@@ -15,8 +15,6 @@ import (
 const (
 	// An address that leaves a probe or an attempt to connect unanswered for this long comes last.
 	silentAfter = time.Second
-	// How long a request waits for a new connection before it takes one that may lead to a fault.
-	replacementGrace = 50 * time.Millisecond
 	// After this many refusals in a row, it is not just one member behind a balancer that refuses.
 	refusalsMax = 5
 	// After this long with responses only from another cluster, the client's own counts as replaced.
@@ -62,7 +60,6 @@ type target struct {
 
 	failingSince time.Duration // the first of the errors in a row
 	failedAt     time.Duration // the last failure; it outlasts successes, until a probe clears it
-	doubtedAt    time.Duration // the last failure that other connections may share
 	servedAt     time.Duration // the last success
 	askedAt      time.Duration // since when it owes a response
 
@@ -98,7 +95,6 @@ func (d *directory) take(ctx context.Context, r *request, v *contest) (*connecti
 		if d.origin == nil {
 			d.decideCluster()
 		}
-		waited := uptime() - began
 		switch {
 		case d.refusedAt >= began:
 			return nil, "", d.refusal.clone()
@@ -107,15 +103,15 @@ func (d *directory) take(ctx context.Context, r *request, v *contest) (*connecti
 		case d.origin == nil || !ready:
 			d.survey(func(t *target) bool { return d.origin != nil || t.seen == nil })
 		default:
-			if link := d.find(r, v, waited); link != nil {
+			if link := d.find(r, v); link != nil {
 				if link.renews = r.renews; link.renews {
 					link.target.renewing++
 				}
 				return link, token, nil
 			}
 		}
-		// Pauses and graces end without a signal.
-		changed, timer := d.changed, time.NewTimer(clamp(waited/4, probePause/4, overlapAfter))
+		// Pauses end without a signal.
+		changed, timer := d.changed, time.NewTimer(clamp((uptime()-began)/4, probePause/4, overlapAfter))
 		d.mu.Unlock()
 		select {
 		case <-changed:
@@ -191,10 +187,6 @@ func (d *directory) fail(t *target, sent time.Duration, err *Error) bool {
 		if timedOut && t.askedAt == 0 {
 			t.askedAt = now - silentAfter
 		}
-		// A proxy that responds routes each request, and the connections to a dead member end.
-		if !err.stranger && err.Code != ErrConnectionLost {
-			t.doubtedAt = now
-		}
 		d.noteTrouble()
 	}
 	return err.transient || !(d.noteForeign(err) || d.allRefuse())
@@ -230,7 +222,7 @@ func (d *directory) greets() bool {
 // The rest of this file needs the mutex.
 
 // find returns an idle connection for the request. If it returns none, one is being opened.
-func (d *directory) find(r *request, v *contest, waited time.Duration) *connection {
+func (d *directory) find(r *request, v *contest) *connection {
 	d.choose()
 	chosen, isRival := d.chosen, len(v.flights) > 0
 	isUntried := func(t *target) bool {
@@ -271,13 +263,13 @@ func (d *directory) find(r *request, v *contest, waited time.Duration) *connecti
 		return nil
 	}
 	link := from.idle[len(from.idle)-1]
-	// A balancer may have tied the connection to the member that has failed, or the path may be dead.
-	doubted := link.servedAt < from.doubtedAt && (d.isBalanced(from) || from.isSilent())
+	// The next attempt gets a new connection if a balancer may have tied this one to a member that
+	// fails. A proxy that responds routes each request, and the connections to a dead member end.
+	doubted := d.isBalanced(from) && from.err != nil && !from.err.stranger && from.err.Code != ErrConnectionLost
+	// The same if the path may be dead. A claim's first rival is too common to show that.
 	doubted = doubted || (v.isAt(from) && link.servedAt < v.silentSince() && (r.timers == nil || len(v.flights) > 1))
 	if mayDial && (doubted || (from != chosen && from.err != nil)) {
-		if d.connect(chosen); waited < replacementGrace {
-			return nil
-		}
+		d.connect(chosen)
 	}
 	return from.remove(link)
 }

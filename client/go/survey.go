@@ -144,7 +144,7 @@ func (d *directory) prepare(link *connection, greets bool) {
 		if err != nil && (d.olderAt != 0 || (err.Code != ErrOverloaded && err.Code != ErrUnauthenticated && d.isBalanced(t))) {
 			link.close() // it may lead to another cluster, or the next one to another member
 		}
-		if isNew && len(t.idle) >= standingMax && t.idle[0].servedAt < t.doubtedAt {
+		if isNew && len(t.idle) >= standingMax && t.err != nil {
 			t.discard(t.idle[0]) // which this one replaces
 		}
 		if opened {

@@ -114,7 +114,7 @@ func (c *Client) sendUntil(ctx, parent context.Context, r *request, result any) 
 		backoff = clamp(2*backoff, backoffMin, clamp((uptime()-began)/4, backoffShort, backoffMax))
 	}
 	if a := v.newest; v.awaitsNewest() {
-		r.target, r.repeated = a.target, r.repeated || isWrite
+		r.repeated = r.repeated || isWrite
 		if keepSlot(ctx, a); last == nil {
 			last = timeoutError(a.target.address)
 		}

@@ -151,17 +151,17 @@ func (w *waiter) poll(ctx context.Context, s *session, r *request) (uint64, *Err
 // also reports any error. A balancer may limit the length of a request, so there all polls are short.
 func (w *waiter) pollLong(ctx context.Context, s *session) uint64 {
 	for s.ttl <= confirmingTTLMax && w.left() > 2*lockPoll && !w.client.directory.mayBeBalanced() {
-		r := w.readRequest(s, clamp(w.left()-lockPoll, lockPoll, confirmedPoll))
 		polling, cancel := context.WithCancel(ctx)
-		w.client.spawn(func() {
-			w.awaitMiss(polling, s)
+		missed := make(chan uint64, 1)
+		go func() {
+			missed <- w.awaitMiss(polling, s)
 			cancel()
-		})
-		token, err := w.poll(polling, s, r)
-		if err != nil && (polling.Err() != nil || err.Code == ErrDeadlineExceeded) && ctx.Err() == nil && r.target != nil {
-			w.client.directory.fail(r.target, uptime()-attemptTimeout, timeoutError(r.target.address))
-		}
-		if cancel(); token != 0 || err != nil {
+		}()
+		token, err := w.poll(polling, s, w.readRequest(s, clamp(w.left()-lockPoll, lockPoll, confirmedPoll)))
+		cancel()
+		if found := <-missed; found != 0 {
+			return found
+		} else if token != 0 || err != nil {
 			return token
 		}
 	}
@@ -170,17 +170,17 @@ func (w *waiter) pollLong(ctx context.Context, s *session) uint64 {
 
 // awaitMiss returns when the session is no longer queued, which a poll at a hung member misses.
 // Ending a poll closes its connection, so a renewal that is late, or from a member that lags, must not.
-func (w *waiter) awaitMiss(ctx context.Context, s *session) {
+func (w *waiter) awaitMiss(ctx context.Context, s *session) (token uint64) {
 	for {
 		select {
 		case <-ctx.Done():
-			return
+			return 0
 		case <-s.unconfirmed:
 		}
 		r := w.readRequest(s, attemptTimeout)
 		r.renews = true
 		if token, err := w.poll(ctx, s, r); token != 0 || (err != nil && !w.client.mayPass(err)) {
-			return
+			return token
 		}
 	}
 }

@@ -61,7 +61,7 @@ type target struct {
 	failingSince time.Duration // the first of the errors in a row
 	failedAt     time.Duration // the last failure; it outlasts successes, until a probe clears it
 	servedAt     time.Duration // the last success
-	askedAt      time.Duration // since when it owes a response
+	askedAt      time.Duration // since when it owes the response to a probe or an attempt to connect
 
 	open      int           // connections, idle or in use
 	renewing  int           // those in use for a renewal, which will soon be idle again
@@ -180,13 +180,9 @@ func (d *directory) fail(t *target, sent time.Duration, err *Error) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t.draining = t.draining || err.Code == errShuttingDown // the head of a stream is older than the drain
-	now, timedOut := uptime(), err.Code == ErrDeadlineExceeded
-	if sent >= t.failedAt { // one fault fails all attempts in progress
+	if sent >= t.failedAt {                                // one fault fails all attempts in progress
 		t.note(err)
-		t.failedAt, d.roams = now, true
-		if timedOut && t.askedAt == 0 {
-			t.askedAt = now - silentAfter
-		}
+		t.failedAt, d.roams = uptime(), true
 		d.noteTrouble()
 	}
 	return err.transient || !(d.noteForeign(err) || d.allRefuse())

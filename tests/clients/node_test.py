@@ -55,6 +55,9 @@ class NodeClient(unittest.TestCase):
     def test_parsers(self):
         self.node("parsers.js")
 
+    def test_renewals(self):
+        self.node("renewals.js")
+
     def test_keys(self):
         self.start(Cluster(1, STEADY))
         self.node("keys.js")

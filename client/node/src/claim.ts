@@ -3,8 +3,8 @@
 import { asCoordError, CoordError, hasCode, ignore, SESSION_ENDED, TRANSIENT, withOutcome } from "./errors";
 import type { Grant, Session, Sessions } from "./sessions";
 import { milliseconds, TTL_MS_MIN } from "./settings";
-import { bounded, type Limit, pause, RETRY_PAUSE_MS, throwIfAborted, within } from "./timing";
-import { PATIENCE_MS, type Request } from "./transport";
+import { bounded, type Limit, PATIENCE_MS, pause, RETRY_PAUSE_MS, throwIfAborted, within } from "./timing";
+import type { Request } from "./transport";
 import type { WaitOptions } from "./types";
 import { encodeJson, type Fields, textOf, type WireBytes, type WireInteger } from "./wire";
 
@@ -48,7 +48,7 @@ export class Claim {
       let session: Session | undefined;
       try {
         throwIfAborted(this.#limit.signals);
-        session = await this.sessions.take(this.#ttl, this.#callLimit());
+        session = await this.sessions.take(this.#ttl, "session", this.#callLimit());
         const token = await this.#awaitGrant(session), signals = [...this.#limit.signals, session.signal];
         // After an outage, work must not start with a lock that is about to be lost.
         while (session.remaining() < session.ttl / 3) await bounded(pause(within(10)), { ...this.#limit, signals });
@@ -56,9 +56,8 @@ export class Claim {
         return { session, token };
       } catch (thrown) {
         const error = asCoordError(thrown), ended = hasCode(error, ...SESSION_ENDED);
-        if (!session) this.#reached ||= error.code === "deadlineExceeded" && !!this.sessions.cluster.transport.cluster;
-        else if (hasCode(error, "lockBusy", "runFailed") && !this.signal?.aborted) this.sessions.put(session);
-        else await bounded(this.sessions.withdraw(session), within(GRACE_MS)).catch(ignore);
+        if (session && hasCode(error, "lockBusy", "runFailed") && !this.signal?.aborted) this.sessions.put(session);
+        else if (session) await bounded(this.sessions.withdraw(session), within(GRACE_MS)).catch(ignore);
         throwIfAborted(this.#limit.signals);
         if (ended || await this.#outlasts(error)) continue;
         if (!this.#queued || !hasCode(error, ...TRANSIENT)) throw withOutcome(error, "notApplied");
@@ -103,7 +102,7 @@ export class Claim {
   #acquireRequest(session: Session): Request {
     const keepPlace = this.#left() > 0, wait = keepPlace || this.wait === 0 ? 0 : 1;
     return {
-      method: "POST", path: `${this.kind}s/`, number: session.nextNumber(), urgent: true,
+      method: "POST", path: `${this.kind}s/`, number: session.nextNumber(), lane: "claim",
       query: () => this.kind === "job" && !this.run ? { elapsed: performance.now() - this.#began } : {},
       body: encodeJson({ ...this.#terms, session: session.id, wait, keepPlace, resume: this.run?.id }),
     };
@@ -111,13 +110,15 @@ export class Claim {
 
   #pollRequest(session: Session): Request {
     return {
-      method: "GET", path: this.kind === "election" ? "elections/" : "locks/", urgent: true,
+      method: "GET", path: this.kind === "election" ? "elections/" : "locks/", lane: "claim",
       query: { name: this.name, session: session.id }, wait: Math.max(Math.min(this.#left(), POLL_MS), 1),
     };
   }
 
   /** Returns whether to go on after a failure, and pauses if so. */
   async #outlasts(error: unknown): Promise<boolean> {
+    // With settings that have worked, a timeout comes from an outage or from the client's own queue.
+    this.#reached ||= hasCode(error, "deadlineExceeded") && !!this.sessions.cluster.transport.cluster;
     // Before it has queued, `unsupported` is the cluster's verdict on the claim.
     const refused = !this.#queued && hasCode(error, "unsupported");
     if (!this.#reached || refused || this.#left() <= 0 || !this.sessions.cluster.mayPass(error)) return false;

@@ -8,7 +8,7 @@ import { Holds } from "./hold";
 import { runOnce } from "./job";
 import { Candidate } from "./lead";
 import { Sessions } from "./sessions";
-import { readSettings } from "./settings";
+import { readSettings, unknownOptions } from "./settings";
 import { type Limit, within } from "./timing";
 import type { Request } from "./transport";
 import type {
@@ -24,7 +24,7 @@ interface WireTxn {
   results: { items?: WireItem[]; more?: boolean; deleted?: number; number?: WireInteger; key?: WireBytes }[];
 }
 
-/** A client of one cluster. One is enough for a process, and its calls may overlap. */
+/** A client of one cluster. It belongs to the thread that created it, and its calls may overlap. */
 export class Client {
   readonly #cluster: Cluster;
   readonly #sessions: Sessions;
@@ -37,6 +37,8 @@ export class Client {
     this.#cluster = new Cluster(readSettings(options));
     this.#sessions = new Sessions(this.#cluster, this.#closing.signal);
     this.#holds = new Holds((message) => void Promise.resolve(message).then(options.log ?? logToStderr).catch(ignore));
+    const unknown = unknownOptions(options);
+    if (unknown.length > 0) this.#holds.log(`new Client ignores these unknown options: ${unknown.join(", ")}`);
   }
 
   /**

@@ -2,8 +2,9 @@
 
 import { statSync } from "node:fs";
 import { CoordError, except, hasCode, ignore, invalid, LOCAL, TRANSIENT } from "./errors";
+import { Queue } from "./queue";
 import { readSecret, type Settings } from "./settings";
-import { bounded, inBackground, type Limit, pause, RETRY_PAUSE_MS, Semaphore, throwIfAborted } from "./timing";
+import { bounded, inBackground, type Limit, pause, RETRY_PAUSE_MS, throwIfAborted } from "./timing";
 import { type Request, type Response, Transport } from "./transport";
 import { encodeJson } from "./wire";
 
@@ -12,9 +13,9 @@ const TOKEN = /^[ -~]*$/;
 
 export class Cluster {
   readonly transport: Transport;
-  readonly #slots = new Semaphore(REQUESTS_MAX);
-  /** A release or a job's report must not wait behind a backlog of reads and writes. */
-  readonly #urgentSlots = new Semaphore(REQUESTS_MAX);
+  readonly #readsAndWrites = new Queue(REQUESTS_MAX);
+  readonly #claims = new Queue(REQUESTS_MAX);
+  readonly #releases = new Queue(REQUESTS_MAX);
   readonly #closed = new AbortController();
   /** The password, or without a user the token, as last read. */
   #secret: Buffer;
@@ -33,12 +34,16 @@ export class Cluster {
   }
 
   async call<T>(request: Request, limit: Limit): Promise<Response<T>> {
-    const send = () => this.#send<T>(request, { ...limit, signals: [...limit.signals, this.#closed.signal] });
-    const slots = request.urgent ? this.#urgentSlots : this.#slots;
+    let leave: (() => void) | undefined;
     try {
-      return await (request.sustains || request.wait ? send() : slots.run(limit, send));
+      leave = await this.#queueOf(request)?.enter(limit, request.lane === "claim");
+      return await this.#send<T>(request, { ...limit, signals: [...limit.signals, this.#closed.signal] });
     } catch (error) {
       throw this.transport.conclude(request, error);
+    } finally {
+      // The next call would otherwise find the connection busy, and open another.
+      if (request.lingering) void request.lingering.then(leave);
+      else leave?.();
     }
   }
 
@@ -54,6 +59,12 @@ export class Cluster {
       await this.transport.send({ method: "POST", path: "logout" }, this.#token, limit).catch(ignore);
     }
     this.transport.close();
+  }
+
+  #queueOf({ lane, wait }: Request): Queue | undefined {
+    if (lane === "renewal" || wait) return undefined;
+    if (lane === "release") return this.#releases;
+    return lane ? this.#claims : this.#readsAndWrites;
   }
 
   async #send<T>(request: Request, limit: Limit): Promise<Response<T>> {
@@ -88,7 +99,7 @@ export class Cluster {
     const limit = inBackground(Math.max(ttl, timeout), this.#closed.signal);
     try {
       const response = await this.transport.send<{ token?: string }>(
-        { method: "POST", path: "login", body, sustains: ttl }, "", limit,
+        { method: "POST", path: "login", body, lane: "renewal" }, "", limit,
       ).catch(except("deadlineExceeded"));  // each caller has its own limit
       if (response) [this.#token, this.#refusal] = [response.body.token ?? "", undefined];
     } catch (error) {
@@ -122,7 +133,7 @@ export class Cluster {
     this.#renewing = true;
     const { signal } = this.#closed, { ttl } = this.settings;
     while (!signal.aborted) {
-      const request: Request = { method: "POST", path: "login/renew", sustains: ttl };
+      const request: Request = { method: "POST", path: "login/renew", lane: "renewal" };
       const interval = await this.call<{ ttl_ms?: number }>(request, inBackground(ttl)).then(
         ({ body }) => (body.ttl_ms || 30_000) / 3, (error) => hasCode(error, ...TRANSIENT) ? 0 : 10_000);
       await pause(inBackground(Math.max(interval, RETRY_PAUSE_MS), signal));

@@ -12,8 +12,6 @@ export function shuffled<T>(list: readonly T[]): T[] {
 }
 
 export class Dialer {
-  /** The sockets over which a request may have left. */
-  readonly established = new WeakSet<net.Socket>();
   readonly #resolved = new Map<string, dns.LookupAddress[]>();
   readonly #resolving = new Map<string, Promise<dns.LookupAddress[]>>();
   #context?: tls.SecureContext;
@@ -35,14 +33,12 @@ export class Dialer {
     const socket: net.Socket = secureContext
       ? tls.connect({ ...options, servername, secureContext, rejectUnauthorized: true, ALPNProtocols: ["http/1.1"] })
       : net.connect(options);
-    return socket.setNoDelay().once(secureContext ? "secureConnect" : "connect", () => this.established.add(socket));
+    return socket.setNoDelay().once("connect", () => socket.unref());
   }
 
   readonly #lookup: net.LookupFunction = (host, { all }, reply) => {
-    // Not in a microtask: a connection that fails at once would do so before its request listens for errors.
     Promise.resolve(this.#resolved.get(host) ?? this.#resolve(host)).then(shuffled).then(
-      (found) => setImmediate(() => reply(null, all ? found : found[0]!.address, found[0]!.family)),
-      (error: Error) => setImmediate(() => reply(error, [])));
+      (found) => reply(null, all ? found : found[0]!.address, found[0]!.family), (error: Error) => reply(error, []));
   };
 
   #resolve(host: string): Promise<dns.LookupAddress[]> {

@@ -22,6 +22,9 @@ export class LockLostError extends CoordError {
   override name = "LockLostError";
 }
 
+/** A member's refusal of the name by which it was reached. Despite its code, it is no verdict on the user's rights. */
+export class HostRefusal extends CoordError {}
+
 export const TRANSIENT = ["notLeader", "noQuorum", "deadlineExceeded", "overloaded", "shuttingDown", "unreachable",
   "connectionLost", "requestTimeout"];
 /** Faults of one address, which are wrong settings if all addresses have them. */
@@ -60,6 +63,10 @@ export function cancellation(signal: AbortSignal): CoordError {
   const reason: unknown = signal.reason;
   if (reason instanceof CoordError) return withOutcome(reason, "notApplied");
   return new CoordError("cancelled", "the call was cancelled", "notApplied", reason);
+}
+
+export function timeout(): CoordError {
+  return new CoordError("deadlineExceeded", "the call timed out");
 }
 
 export function invalid(message: string): CoordError {

@@ -25,7 +25,7 @@ export class Holds {
     try {
       await sessions.cluster.call({
         method: "DELETE", path: `${kind}s/`, query: { name, session: session.id, token },
-        number: session.nextNumber(), urgent: true,
+        number: session.nextNumber(), lane: "release",
       }, within(sessions.cluster.settings.timeout, sessions.closing));
       sessions.put(session);
     } catch (thrown) {

@@ -49,7 +49,7 @@ async function report(claim: Claim, session: Session, token: bigint, settled: Se
   const { sessions, name } = claim, { cluster } = sessions, failed = "error" in settled;
   const reason = failed ? describe(settled.error).slice(0, REASON_LENGTH_MAX) : undefined;
   const fields = { name, session: session.id, token, id: claim.run?.id, outcome: failed ? "failed" : "done", reason };
-  const request: Request = { method: "PUT", path: "jobs/", body: encodeJson(fields), urgent: true };
+  const request: Request = { method: "PUT", path: "jobs/", body: encodeJson(fields), lane: "release" };
   for (const began = performance.now(); ; await pause(within(RETRY_PAUSE_MS))) {
     try {
       await cluster.call(request, within(cluster.settings.timeout, sessions.closing));

@@ -1,33 +1,26 @@
-// Sessions: their deadlines, renewals and pool.
+// Sessions: their deadlines and their pool.
 //
 // A session serves one user at a time: a write, or a claim from its request to its release. The cluster would take
 // a second claim of the same session for a retry, and grant both. Closing a session removes what a failed call left.
 
 import { hostname } from "node:os";
 import { type Cluster, REQUESTS_MAX } from "./cluster";
-import { asCoordError, CoordError, except, hasCode, ignore, SESSION_ENDED, withOutcome } from "./errors";
-import { bounded, inBackground, type Limit, now, pause, RETRY_PAUSE_MS, Semaphore } from "./timing";
+import { asCoordError, CoordError, ignore, withOutcome } from "./errors";
+import { Queue } from "./queue";
+import { Renewer, timersOf } from "./renewer";
+import { bounded, every, inBackground, type Limit, now, pause, RETRY_PAUSE_MS } from "./timing";
 import type { Request } from "./transport";
-import type { WireInteger } from "./wire";
 
 const TICK_MS = 100;
-const BATCH_SESSIONS_MAX = 64;
 const REVOKE_MS_MAX = 5000;
 const SPARE_INTERVAL_MS = 4000;
-/** In TTLs after a renewal was sent. The rest allows for the tick, and for clocks that are being slewed. */
-const VALID = 5 / 6;
-/** In TTLs. A break must be noticed within a quarter. */
-const RENEW_AFTER = 1 / 6;
 
-interface Renewal { id: string; lost?: boolean; lost_at?: WireInteger }
 /** What a session holds. `confirmed` is the revision at which it was last seen held. */
 export interface Grant { kind: "lock" | "election"; name: string; token: bigint; confirmed: bigint }
 
 export class Session {
   /** Set while work may rely on the session. */
   grant?: Grant;
-  /** When the next renewal is due, by `now()`. Infinite while one is under way. */
-  renewAt = 0;
   renewalFailure?: CoordError;
   /** By `performance.now()`. */
   idleSince = 0;
@@ -45,8 +38,7 @@ export class Session {
   }
 
   extend(sent: number): void {
-    this.#validUntil = sent + VALID * this.ttl;
-    this.renewAt = sent + RENEW_AFTER * this.ttl;
+    this.#validUntil = Math.max(this.#validUntil, sent + timersOf(this.ttl).validFor);
     this.renewalFailure = undefined;
   }
 
@@ -70,28 +62,33 @@ export class Sessions {
   #idle: Session[] = [];
   /** Sessions that may have a claim, and that the cluster has not yet closed. */
   readonly #withdrawn = new Set<Session>();
-  readonly #writers = new Semaphore(REQUESTS_MAX);
-  #ticker?: NodeJS.Timeout;
+  readonly #writers = new Queue(REQUESTS_MAX);
+  #renewers: Renewer[] = [];
+  #stopTicking?: () => void;
   #spareAt = 0;
   #retrying = false;
 
   constructor(readonly cluster: Cluster, readonly closing: AbortSignal) {}
 
   /** Returns an idle or a new session, which must go to `put`, `withdraw` or `forget`. */
-  async take(ttl: number, limit: Limit): Promise<Session> {
+  async take(ttl: number, lane: "claim" | "session", limit: Limit): Promise<Session> {
     for (let index = this.#idle.length - 1; index >= 0; index--) {
       const session = this.#idle[index]!;
-      if (session.requestedTtl === ttl && !session.signal.aborted) return this.#idle.splice(index, 1)[0]!;
+      // After a blocked loop, the session may have expired although no tick has ended it.
+      if (session.requestedTtl === ttl && session.remaining() > 0) return this.#idle.splice(index, 1)[0]!;
     }
     // If a response is lost, its session expires unused.
     const query = { ttl, name: this.cluster.settings.name, host: hostname(), pid: process.pid };
     const { body, sent } = await this.cluster
-      .call<{ id: string; ttl_ms: number }>({ method: "POST", path: "sessions", query, urgent: true }, limit)
+      .call<{ id: string; ttl_ms: number }>({ method: "POST", path: "sessions", query, lane }, limit)
       .catch((error) => Promise.reject(withOutcome(asCoordError(error), "notApplied")));
     const session = new Session(body.id, ttl, body.ttl_ms);
     session.extend(sent);
     this.#open.add(session);
-    this.#ticker ??= setInterval(() => this.#tick(), TICK_MS).unref();
+    while (!this.#renewers.some((renewer) => renewer.add(session, sent))) {
+      this.#renewers.push(new Renewer(this.cluster, session.ttl));
+    }
+    this.#stopTicking ??= every(TICK_MS, () => this.#tick());
     return session;
   }
 
@@ -115,37 +112,45 @@ export class Sessions {
   }
 
   /** Sends a write that applies once. */
-  write<T>(request: Request, limit: Limit): Promise<T> {
-    return this.#writers.run(limit, async () => {
-      for (;;) {
-        const session = await this.take(this.cluster.settings.ttl, limit);
-        try {
-          return (await this.cluster.call<T>({ number: session.nextNumber(), ...request }, limit)).body;
-        } catch (thrown) {
-          const error = asCoordError(thrown);
-          if (error.code !== "sessionExpired" || limit.signals.some((signal) => signal?.aborted)) throw error;
-          session.end(error);  // an idle session may have ended unnoticed
-          if (error.outcome !== "notApplied") throw error;
-        } finally {
-          this.put(session);
-        }
-      }
-    });
+  async write<T>(request: Request, limit: Limit): Promise<T> {
+    const leave = await this.#writers.enter(limit);
+    try {
+      return await this.#writeNumbered(request, limit);
+    } finally {
+      leave();
+    }
   }
 
   async close(limit: Limit): Promise<void> {
-    clearInterval(this.#ticker);
+    this.#stopTicking?.();
     // Closing a holder's session would pass its lock on while the work may still run.
     for (const session of this.#open) if (session.grant) this.forget(session);
     const revocations = [...this.#open, ...this.#withdrawn].map((session) => this.#revoke(session));
     await bounded(Promise.all(revocations), limit).catch(ignore);
   }
 
+  async #writeNumbered<T>(request: Request, limit: Limit): Promise<T> {
+    for (;;) {
+      // Writers are few, and a holder's write must not wait for the sessions of a burst of claims.
+      const session = await this.take(this.cluster.settings.ttl, "claim", limit);
+      try {
+        return (await this.cluster.call<T>({ number: session.nextNumber(), ...request }, limit)).body;
+      } catch (thrown) {
+        const error = asCoordError(thrown);
+        if (error.code !== "sessionExpired" || limit.signals.some((signal) => signal?.aborted)) throw error;
+        session.end(error);  // an idle session may have ended unnoticed
+        if (error.outcome !== "notApplied") throw error;
+      } finally {
+        this.put(session);
+      }
+    }
+  }
+
   async #revoke(session: Session): Promise<void> {
     this.forget(session);
+    const lane = this.#withdrawn.has(session) ? "release" : "session";
     try {
-      await this.cluster.call({ method: "DELETE", path: `sessions/${session.id}`, urgent: true },
-        inBackground(REVOKE_MS_MAX));
+      await this.cluster.call({ method: "DELETE", path: `sessions/${session.id}`, lane }, inBackground(REVOKE_MS_MAX));
     } catch (error) {
       if (this.cluster.mayPass(error)) return;
     }
@@ -170,58 +175,15 @@ export class Sessions {
     const at = now();
     const isUseful = (idle: Session) => idle.remaining(at) > 0 && performance.now() < idle.idleSince + idle.ttl;
     this.#idle = this.#idle.filter((session) => isUseful(session) || void this.#revoke(session));
-    const live = [...this.#open].filter((session) => session.remaining(at) > 0);
-    if (live.some((session) => session.renewAt <= at)) {
-      // Sessions that are nearly due go along, and so are due together from then on.
-      const due = live.filter((session) => session.renewAt <= at + RENEW_AFTER * session.ttl / 2);
-      while (due.length > 0) void this.#renewBatch(due.splice(0, BATCH_SESSIONS_MAX));
-    }
-    if (live.length > 0 && at >= this.#spareAt) {
+    for (const renewer of this.#renewers) renewer.tick(at);
+    this.#renewers = this.#renewers.filter((renewer) => !renewer.isEmpty);
+    if (this.#renewers.length > 0 && at >= this.#spareAt) {
       this.#spareAt = at + SPARE_INTERVAL_MS * (1 + Math.random());
       this.cluster.transport.connectSpare();
     }
     if (this.#open.size === 0) {
-      clearInterval(this.#ticker);
-      this.#ticker = undefined;
+      this.#stopTicking?.();
+      this.#stopTicking = undefined;
     }
-  }
-
-  async #renewBatch(batch: Session[]): Promise<void> {
-    for (const session of batch) session.renewAt = Infinity;
-    const ids = batch.map(({ id }) => id).join(), ttl = Math.min(...batch.map((session) => session.ttl));
-    const shared = batch.length === 1 ? undefined
-      : this.#sustain<{ renewed: Renewal[] }>(ttl, { method: "POST", path: "renew", query: { ids } })
-        .catch(except("unsupported", "unknownRoute", "permissionDenied"));  // as from a proxy that lacks the route
-    await Promise.all(batch.map(async (session) => {
-      try {
-        const response = await shared, body = response?.body.renewed.find(({ id }) => id === session.id);
-        await this.#renew(session, response && body && { body, sent: response.sent });
-      } catch (thrown) {
-        // Only the cluster's verdict ends a session before its deadline.
-        const error = session.renewalFailure = asCoordError(thrown);
-        if (hasCode(error, ...SESSION_ENDED, "permissionDenied")) session.end(error);
-        session.renewAt = now() + TICK_MS;
-      }
-    }));
-  }
-
-  /** A session that its batch has left out makes a request of its own, which gets the cause. */
-  async #renew(session: Session, shared?: { body: Renewal; sent: number }): Promise<void> {
-    const { grant, ttl, id } = session;
-    const { body, sent } = shared ?? await this.#sustain<Renewal>(
-      ttl, { method: "POST", path: `sessions/${id}/renew`, query: { since: grant?.confirmed } });
-    // Renewals succeed after a break too, so this one counts only once the lock is known to be held.
-    if (grant && (body.lost || BigInt(body.lost_at ?? 0) > grant.confirmed)) {
-      const shown = await this.#sustain<{ holders: { token: WireInteger }[] }>(
-        ttl, { method: "GET", path: `${grant.kind}s/`, query: { name: grant.name } },
-      ).catch(except("lockNotFound", "noLeaderElected"));
-      if (shown?.body.holders.some(({ token }) => BigInt(token) === grant.token)) grant.confirmed = shown.revision;
-      else if (session.grant === grant) session.end(new CoordError("lockNotHeld", "it was broken"));
-    }
-    if (session.remaining() > 0) session.extend(sent);  // a late response must not revive the session
-  }
-
-  #sustain<T>(ttl: number, request: Request) {
-    return this.cluster.call<T>({ ...request, urgent: true, sustains: ttl }, inBackground(ttl / 2));
   }
 }

@@ -12,6 +12,14 @@ type Variables = NonNullable<ClientOptions["env"]>;
 /** Deadlines are checked every 100 ms, which must fit into the last sixth of a TTL. */
 export const TTL_MS_MIN = 1000;
 const UNIT_MS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+const OPTIONS: Record<keyof ClientOptions, true> = {
+  endpoints: true, timeout: true, ttl: true, name: true, tls: true, caFile: true, certFile: true, keyFile: true,
+  user: true, password: true, passwordFile: true, token: true, tokenFile: true, env: true, log: true,
+};
+
+export function unknownOptions(options: ClientOptions): string[] {
+  return Object.keys(options).filter((name) => !Object.hasOwn(OPTIONS, name));
+}
 
 export function readSettings(options: ClientOptions) {
   const env = options.env ?? process.env, endpoints = options.endpoints ?? (env.COORDCTL_ENDPOINTS || "127.0.0.1");

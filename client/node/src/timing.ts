@@ -1,8 +1,10 @@
 // The clock, cancellation and bounded waits.
 
 import os from "node:os";
-import { cancellation, CoordError, ignore, invalid } from "./errors";
+import { cancellation, type CoordError, ignore, invalid, timeout } from "./errors";
 
+/** How long a member may be silent before a call begins its next attempt. */
+export const PATIENCE_MS = 1000;
 export const RETRY_PAUSE_MS = 250;
 /** Node fires a longer timer at once. */
 export const TIMER_MS_MAX = 2 ** 31 - 1;
@@ -71,7 +73,7 @@ export function bounded<T>(promise: Promise<T>, limit: Limit): Promise<T> {
     unsubscribe = onAbort(limit.signals, reject);
     const check = () => {
       const left = limit.deadline - performance.now();
-      if (left <= 0) return reject(new CoordError("deadlineExceeded", "the call timed out"));
+      if (left <= 0) return reject(timeout());
       timer = setTimeout(check, Math.min(Math.ceil(left), TIMER_MS_MAX));
       if (limit.background) timer.unref();
     };
@@ -82,32 +84,33 @@ export function bounded<T>(promise: Promise<T>, limit: Limit): Promise<T> {
   });
 }
 
+/**
+ * Repeats the action in the background, until the returned function is called. The sockets are read between two calls.
+ *
+ * Work that blocks the loop and then yields by `setImmediate` blocks it again before any timer fires. So the action
+ * runs in an immediate that is always queued first, and the timer only wakes the loop.
+ */
+export function every(ms: number, action: () => void): () => void {
+  // Bun's loop does not sleep while an immediate is queued.
+  const standBy = () => process.versions.bun ? undefined : setImmediate(check).unref();
+  let dueAt = performance.now() + ms, immediate = standBy();
+  const timer = setInterval(() => {
+    dueAt = 0;
+    (immediate ??= setImmediate(check)).ref();
+  }, ms).unref();
+  function check(): void {
+    immediate = standBy();
+    if (performance.now() < dueAt) return;
+    dueAt = performance.now() + ms;
+    action();
+  }
+  return () => {
+    clearInterval(timer);
+    clearImmediate(immediate);
+  };
+}
+
 /** Resolves at the limit. */
 export function pause(limit: Limit): Promise<void> {
   return bounded(new Promise<void>(ignore), limit).catch(ignore);
-}
-
-/** Limits concurrency, in the order of arrival. */
-export class Semaphore {
-  readonly #waiters = new Set<() => void>();
-
-  constructor(private free: number) {}
-
-  async run<T>(limit: Limit, task: () => Promise<T>): Promise<T> {
-    let admit: () => void = ignore;
-    try {
-      if (this.free > 0) this.free--;
-      else await bounded(new Promise<void>((resolve) => this.#waiters.add(admit = resolve)), limit);
-      return await task();
-    } finally {
-      // A waiter that has left the set has a permit, even if its limit came first.
-      if (!this.#waiters.delete(admit)) this.#release();
-    }
-  }
-
-  #release(): void {
-    const [next] = this.#waiters;
-    if (next && this.#waiters.delete(next)) next();
-    else this.free++;
-  }
 }

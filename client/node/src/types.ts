@@ -33,7 +33,7 @@ export interface ClientOptions {
   tokenFile?: string;
   /** The variables to read instead of `process.env`. */
   env?: Readonly<Record<string, string | undefined>>;
-  /** Gets the errors that `lead` outlasts, and reports of work that ignores its signal. Default: standard error. */
+  /** Gets warnings: unknown options, errors that `lead` outlasts, work that ignores its signal. Default: stderr. */
   log?: (message: string) => unknown;
 }
 

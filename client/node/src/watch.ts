@@ -1,10 +1,9 @@
 // Watches, which resume at any member. They have no queue: a slow reader catches up from the cluster's history.
 
-import type { IncomingMessage } from "node:http";
 import type { Cluster } from "./cluster";
 import { CoordError, hasCode, ignore } from "./errors";
 import { bounded, type Limit, onAbort, pause, RETRY_PAUSE_MS, throwIfAborted, within } from "./timing";
-import type { Response } from "./transport";
+import type { Response, Stream } from "./transport";
 import type { Update, WatchOptions } from "./types";
 import { decodeJson, itemOf, type WireInteger, type WireItem } from "./wire";
 
@@ -22,16 +21,16 @@ export async function* watch(cluster: Cluster, closing: AbortSignal, range: obje
   { signal, after, list = false, ...options }: WatchOptions, opened = false): AsyncGenerator<Update, void, void> {
   const signals = [signal, closing];
   for (; ; await pause(within(RETRY_PAUSE_MS * Math.random(), ...signals))) {
-    let stream: Response<IncomingMessage> | undefined;
-    const unsubscribe = onAbort(signals, () => stream?.body.destroy());
+    let stream: Response<Stream> | undefined;
+    const unsubscribe = onAbort(signals, () => stream?.body.close());
     try {
       const query = { ...range, ...options, after, list, progress: "1s" };
-      stream = await cluster.call<IncomingMessage>(
+      stream = await cluster.call<Stream>(
         { method: "GET", path: "kv/", query, stream: true }, within(cluster.settings.timeout, ...signals));
       opened = true;
       if (!list) after ??= stream.revision;
       let events: Update["events"] = [];
-      for await (const message of messages(stream.body, signals)) {
+      for await (const message of messages(stream.body.text, signals)) {
         throwIfAborted(signals);
         if (message.error) throw new CoordError(message.error.code, message.error.message);
         for (const { type, previous, ...item } of message.events ?? []) {
@@ -51,7 +50,7 @@ export async function* watch(cluster: Cluster, closing: AbortSignal, range: obje
       if (stream) cluster.transport.leave(stream.address);
     } finally {
       unsubscribe();
-      stream?.body.destroy();
+      stream?.body.close();
     }
   }
 }

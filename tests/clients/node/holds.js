@@ -1,10 +1,9 @@
 // Locks, leaders and jobs. The contract's table has the faults that need real time.
 const assert = require("node:assert/strict");
 const { execFile } = require("node:child_process");
-const os = require("node:os");
 const { promisify } = require("node:util");
 const { CoordError, LockLostError } = require("coord");
-const { aborted, api, connect, holding, proxy, sleep, test, until } = require("./support");
+const { aborted, api, connect, holding, proxy, sleep, suspend, test, until } = require("./support");
 
 const BUSY = { code: "lockBusy", outcome: "notApplied" };
 const failure = new Error("failed 🔥"), fail = () => Promise.reject(failure);
@@ -12,12 +11,6 @@ const waiters = async (name) => (await api("GET", `locks/${name}`)).waiters.leng
 const lastRun = async (name) => (await api("GET", `jobs/${name}`)).runs[0];
 const breakIt = ({ name, token }, kind = "locks") => api("DELETE", `${kind}/${name}?break&token=${token}`);
 const assertTaken = (name) => assert.rejects(connect().lock(name, assert.fail, { wait: 0 }), BUSY);
-
-/** As if the machine had slept: only the uptime advances. */
-function suspend(seconds) {
-  const uptime = os.uptime;
-  os.uptime = () => uptime() + seconds;
-}
 
 test("tasks of one client exclude each other, with growing tokens", async (name) => {
   const client = connect();
@@ -111,6 +104,24 @@ test("renewals and releases pass requests that are stuck, and a second address i
   await finish();
   stop.abort();
   await stuck;
+});
+
+test("a release passes claims that are stuck", async (name) => {
+  const way = await proxy(), client = connect({ endpoints: way.endpoints, timeout: "10m" });
+  const { finish } = await holding((work) => client.lock(name, work));
+  const stop = new AbortController(), { signal } = stop;
+  way.fault = (request) => request.startsWith("POST /v1/sessions?") && "ignore";
+  const stuck = Promise.allSettled(Array.from({ length: 200 }, () => client.lock(name, assert.fail, { signal })));
+  await finish();
+  stop.abort();
+  await stuck;
+});
+
+test("a claim that has its session passes those that need one", async (name) => {
+  const way = await proxy(), client = connect({ endpoints: way.endpoints });
+  await Promise.all(Array.from({ length: 300 }, (_, index) => client.lock(name + index, () => {})));
+  const nth = (start, count) => way.sent.findIndex((request) => request.startsWith(start) && --count === 0);
+  assert.ok(nth("POST /v1/locks/", 1) < nth("POST /v1/sessions?", 200));
 });
 
 test("closing the client signals its work, and does not pass the lock on", async (name) => {

@@ -2,7 +2,7 @@
 const assert = require("node:assert/strict");
 const { getEventListeners } = require("node:events");
 const http = require("node:http");
-const { api, connect, listen, member, proxy, random, some, test } = require("./support");
+const { api, connect, listen, member, proxy, random, some, suspend, test } = require("./support");
 
 const WRITERS = Number(process.argv[2] ?? 12);
 
@@ -88,6 +88,28 @@ test("a write gets a new session, unless the old one may have applied it", async
   changed.then(endSession).then(() => way.fault = () => {});
   await assert.rejects(client.increment(key), { code: "sessionExpired", outcome: "unknown" });
   assert.equal((await client.get(key)).value, "3");
+});
+
+test("the first write after a long pause takes a new session, and so outlasts a closed connection", async (key) => {
+  const way = await proxy(), client = connect({ endpoints: way.endpoints, ttl: "10m" });
+  await client.put(key, "1");
+  await api("DELETE", `sessions/${way.sent.join().match(/(?<=Idempotency-Key: )\d+/)}`);
+  suspend(700);
+  way.cut();
+  await client.put(key, "2");
+});
+
+test("a refusal of the host or of plain text is known by its header, or an old member's by its words", async (key) => {
+  const refusing = (status, headers, body) =>
+    listen(http.createServer((_, response) => response.writeHead(status, headers).end(body)));
+  const denial = (message) => JSON.stringify({ code: "permissionDenied", outcome: "notApplied", message });
+  for (const [code, endpoints] of [["tls", await refusing(400, { "Coord-Refusal": "tls" }, "no")],
+    ["tls", await refusing(400, {}, "This port accepts only TLS: use https://.")],
+    ["permissionDenied", await refusing(403, { "Coord-Refusal": "host" }, denial("no"))],
+    ["permissionDenied", await refusing(403, {}, denial("the Host a is not a name of this member"))]]) {
+    await assert.rejects(connect({ endpoints }).get(key), { code });
+    await Promise.all(Array.from({ length: 12 }, () => connect({ endpoints: [endpoints, member] }).get(key)));
+  }
 });
 
 test("calls leave addresses that are silent, broken or no member's", async (key) => {

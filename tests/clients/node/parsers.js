@@ -1,12 +1,13 @@
 // Settings and encodings, mostly by seeded properties.
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
-const { Readable } = require("node:stream");
+const { Duplex, Readable } = require("node:stream");
 const { Client } = require("coord");
+const { Connection } = require("./node_modules/coord/dist/connection");
 const { milliseconds, parseEndpoints, readSecret, readSettings } = require("./node_modules/coord/dist/settings");
 const { messages } = require("./node_modules/coord/dist/watch");
 const { decodeJson } = require("./node_modules/coord/dist/wire");
-const { pick, random, some, test } = require("./support");
+const { pick, random, some, test, until } = require("./support");
 
 const INVALID = { code: "invalidArgument", outcome: "notApplied" };
 const tricky = () =>
@@ -54,6 +55,52 @@ property("events survive any chunks, and one that is cut short is dropped", asyn
     for await (const message of messages(chunks, [])) received.push(message);
   }, { code: "connectionLost" });
   assert.deepEqual(received, sent);
+});
+
+/** Reads the response from a connection that delivers it in random pieces. */
+async function receive(response, closes) {
+  const socket = new Duplex({ read() {}, write: (_, __, done) => done() }), connection = new Connection(socket);
+  const reading = connection.request(["GET / HTTP/1.1"], "").then(async (head) => {
+    let text = "";
+    for await (const part of connection.body(head)) text += part;
+    return { status: head.status, revision: head.headers.get("coord-revision"), text, reusable: connection.isReusable };
+  });
+  for (let rest = response, size; rest.length > 0; rest = rest.subarray(size)) {
+    socket.push(rest.subarray(0, size = 1 + random(30)));
+  }
+  if (closes) socket.push(null);
+  return reading;
+}
+
+property("a response survives any framing and any pieces, and one that is cut short fails", async () => {
+  const parts = some(4, () => `${tricky()}\r\n0\r\n`), text = parts.join(""), size = Buffer.byteLength;
+  const chunks = parts.map((part) => `${size(part).toString(16)}${pick(["", ";a=b"])}\r\n${part}\r\n`).join("");
+  const [framing, body] = pick([[`Content-Length: ${size(text)}\r\n`, text], ["", text],
+    ["transfer-encoding:chunked\r\n", `${chunks}0\r\n${pick(["", "A: b\r\n"])}\r\n`]]);
+  const [version, closing] = pick([["1.1", ""], ["1.1", "Connection: Close\r\n"], ["1.0", ""]]);
+  const response = Buffer.from(`${pick(["", "HTTP/1.1 103 Early Hints\r\nLink: a\r\n\r\n"])}` +
+    `HTTP/${version} 201 Created\r\nCOORD-Revision:  7 \r\n${closing}${framing}\r\n${body}`);
+  assert.deepEqual(await receive(response, !framing),
+    { status: 201, revision: "7", text, reusable: !!framing && !closing && version === "1.1" });
+  if (framing) await assert.rejects(receive(response.subarray(0, random(response.length)), true), /closed/);
+});
+
+test("what is not HTTP is neither read nor sent", async () => {
+  const ok = "HTTP/1.1 200 OK\r\n";
+  for (const text of ["SSH-2.0\r\n", "x".repeat(70_000), `${ok}Content-Length: -1\r\n\r\n`,
+    `${ok}Transfer-Encoding: chunked\r\n\r\n\r\n`]) {
+    await assert.rejects(receive(Buffer.from(text)), /not HTTP|malformed/);
+  }
+  const connection = new Connection(new Duplex({ read() {}, write: assert.fail }));
+  await assert.rejects(connection.request(["GET / HTTP/1.1", "A: b\r\nC: d"], ""), /not one line/);
+});
+
+test("unknown options are named in a warning, without their values", async () => {
+  const lines = [], log = (line) => lines.push(line);
+  new Client({ env: {}, log, ttl: "5s" });
+  new Client({ env: {}, log, endpoint: "a", pasword: "secret" });
+  await until(() => lines.length);
+  assert.deepEqual(lines, ["new Client ignores these unknown options: endpoint, pasword"]);
 });
 
 test("wrong settings are refused at once", () => {

@@ -2,7 +2,9 @@
 const assert = require("node:assert/strict");
 const { execFileSync } = require("node:child_process");
 const { CoordError, LockLostError } = require("coord");
-const { connect, proxy, sleep, test } = require("./support");
+const { connect, member, proxy, sleep, test } = require("./support");
+
+const CERTIFIED = { env: {}, caFile: "ca/ca.crt", certFile: "ca/app.crt", keyFile: "ca/app.key" };
 
 test("an idle client renews its token", async (key) => {
   const client = connect({ token: String(execFileSync(process.env.COORDCTL, ["login"], { stdio: "pipe" })) });
@@ -16,6 +18,16 @@ test("a blocked event loop is a pause", async (name) => {
   await assert.rejects(connect().lock(name, block, { ttl: "3s" }), LockLostError);
 });
 
+test("work that blocks the loop again and again, each time for a quarter of the TTL, keeps its lock", async (name) => {
+  await connect().lock(name, async () => {
+    await sleep(450);  // the first renewal is nearly due
+    for (let batch = 0; batch < 8; batch++) {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000);
+      await new Promise(setImmediate);
+    }
+  }, { ttl: "4s" });
+});
+
 test("a wait ends at its limit", async (name) => {
   const client = connect();
   await client.lock(name, async () => {
@@ -26,14 +38,49 @@ test("a wait ends at its limit", async (name) => {
 });
 
 test("slow renewals keep their connections", async (name) => {
-  const way = await proxy(), files = { caFile: "ca/ca.crt", certFile: "ca/app.crt", keyFile: "ca/app.key" };
-  await connect({ endpoints: way.endpoints, env: {}, ...files }).lock(name, async () => {
+  const way = await proxy();
+  await connect({ endpoints: way.endpoints, ...CERTIFIED }).lock(name, async () => {
     way.delay = 800;
     await sleep(5000);
     const warm = way.sockets.length;
     await sleep(6000);
     assert.ok(way.sockets.length <= warm + 1, `${way.sockets.length - warm} new connections`);
   }, { ttl: "6s" });
+});
+
+test("silent renewals do not pile up", async (name) => {
+  const way = await proxy();
+  let most = 0;
+  await assert.rejects(connect({ endpoints: way.endpoints, ...CERTIFIED }).lock(name, async (lock) => {
+    way.fault = () => "ignore";
+    for (; lock.held; await sleep(20)) most = Math.max(most, way.sockets.filter((each) => !each.destroyed).length);
+    way.fault = () => {};
+  }, { ttl: "6s" }), LockLostError);
+  assert.ok(most >= 3 && most <= 6, `${most} connections`);  // three in flight, and those that were just dropped
+});
+
+test("the calls of a backlog cost no connection when they time out or are cancelled", async (key) => {
+  const way = await proxy();
+  const client = connect({ endpoints: way.endpoints, ...CERTIFIED, timeout: "2s" }), calls = [];
+  await Promise.all(Array.from({ length: 200 }, () => client.get(key)));
+  way.delay = 200;  // so the client serves 320 calls a second, and gets 500
+  for (const signalOf of [() => undefined, () => AbortSignal.timeout(1000)]) {
+    for (let turn = 0; turn < 150; turn++, await sleep(40)) {
+      for (let count = 0; count < 20; count++) {
+        calls.push(client.get(key, { signal: signalOf() }).then(() => "served", ({ code }) => code));
+      }
+    }
+  }
+  assert.deepEqual(new Set(await Promise.all(calls)), new Set(["served", "deadlineExceeded", "cancelled"]));
+  assert.ok(way.sockets.length <= 64, `${way.sockets.length} connections`);
+});
+
+test("callers whose timeout is short leave a hung member at once", async (key) => {
+  const endpoints = [member, (await proxy(() => "ignore")).endpoints];
+  for (let round = 0; round < 6; round++) {
+    const client = connect({ endpoints, ...CERTIFIED, timeout: 300 });
+    await client.get(key).catch(() => client.get(key));
+  }
 });
 
 test("a crowd of unanswered requests repeats slowly", async (key) => {

@@ -2,6 +2,7 @@
 const assert = require("node:assert/strict");
 const { execFileSync } = require("node:child_process");
 const fs = require("node:fs");
+const http = require("node:http");
 const { connect, member, proxy, test } = require("./support");
 
 const anonymous = { env: {}, endpoints: member, caFile: "ca/ca.crt" };
@@ -16,6 +17,20 @@ test("a wrong CA, name, protocol or login is named", async (key) => {
     await assert.rejects(connect({ ...anonymous, ...options }).lead(key, "", assert.fail),
       { code, outcome: "notApplied" });
   }
+});
+
+test("a package that takes over node:http gets no request", async (key) => {
+  const way = await proxy(), { request, get, ClientRequest } = http, { addRequest } = http.Agent.prototype;
+  const plain = new http.Agent(), swapping = (original) => function (options, ...rest) {
+    return new.target ? new original({ ...options, agent: plain }) : original({ ...options, agent: plain }, ...rest);
+  };
+  Object.assign(http, { request: swapping(request), get: swapping(get), ClientRequest: swapping(ClientRequest) });
+  http.Agent.prototype.addRequest = (...given) => addRequest.apply(plain, given);
+  const failure = await connect({ endpoints: way.endpoints }).put(key, "").then(() => {}, (error) => error);
+  Object.assign(http, { request, get, ClientRequest });
+  http.Agent.prototype.addRequest = addRequest;
+  assert.doesNotMatch(way.sent.join(), /\/v1\//);
+  assert.ifError(failure);
 });
 
 test("new connections use the last good TLS files", async (key) => {
@@ -40,6 +55,19 @@ test("a changed password is read from its file", async (key) => {
     fs.writeFileSync("password", "second");
     await client.put(key, "", { guard });
   });
+});
+
+test("a watch waits for its new password", async (key) => {
+  coordctl("user add watcher --role admin --password-stdin", "first");
+  fs.writeFileSync("watcher", "first");
+  const client = connect({ user: "watcher", passwordFile: "watcher" }), updates = client.watch(key, { list: true });
+  await updates.next();
+  coordctl("user add watcher --ensure --password-stdin", "second");
+  const next = updates.next();
+  await assert.rejects(client.get(key), { code: "unauthenticated" });
+  const revision = await connect().put(key, "");
+  fs.writeFileSync("watcher", "second");
+  assert.equal((await next).value.revision, revision);
 });
 
 test("a job whose report is refused counts as lost", async (name) => {

@@ -2,6 +2,7 @@
 const { once } = require("node:events");
 const http = require("node:http");
 const net = require("node:net");
+const os = require("node:os");
 const { test: plainTest } = require("node:test");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { Client } = require("coord");
@@ -81,9 +82,17 @@ function holding(call) {
   });
 }
 
+/** As if the machine had slept: only the uptime advances. */
+function suspend(seconds) {
+  const uptime = os.uptime;
+  os.uptime = () => uptime() + seconds;
+}
+
 const aborted = (signal) => signal.aborted ? Promise.resolve() : once(signal, "abort");
 const random = (limit) => (seed = seed * 48271 % 2147483647) % limit;
 const pick = (list) => list[random(list.length)];
 const some = (limit, make) => Array.from({ length: random(limit) }, make);
 
-module.exports = { aborted, api, connect, holding, listen, member, pick, proxy, random, sleep, some, test, until };
+module.exports = {
+  aborted, api, connect, holding, listen, member, pick, proxy, random, sleep, some, suspend, test, until,
+};

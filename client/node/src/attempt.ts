@@ -1,0 +1,124 @@
+// One attempt of a request, at one address: what it sends, and what the response means.
+
+import type { TLSSocket } from "node:tls";
+import type { Connection, Head } from "./connection";
+import { CoordError, describe, HostRefusal, type Outcome } from "./errors";
+import type { Address } from "./settings";
+import { now } from "./timing";
+import type { Request, Response, Stream, Transport } from "./transport";
+import { decodeJson, encodeQuery } from "./wire";
+
+/** More addresses than this are taken for members, whose connections are kept through an election. */
+const BALANCERS_MAX = 2;
+
+interface Problem { code?: string; message: string; outcome?: Outcome; retry_after_ms?: number }
+
+export class Attempt<T> {
+  readonly result: Promise<Response<T>>;
+  /** These two are by `performance.now()`. The second is when a part of the response arrived last. */
+  readonly began = performance.now();
+  progressedAt = -Infinity;
+  /** The pause that a failed attempt's member has asked for. */
+  retryAfterMs = 0;
+  #mayHaveLeft = false;
+  #withdrawn = false;
+  /** Until it goes back to the pool. */
+  #connection?: Connection;
+
+  constructor(private readonly transport: Transport, readonly address: Address, private readonly request: Request,
+    token: string, wait?: number) {
+    this.result = this.#run(token, wait);
+  }
+
+  /** Keeps the request from leaving, and returns whether it may have left already. The connection stays usable. */
+  withdraw(): boolean {
+    this.#withdrawn = true;
+    return this.#mayHaveLeft;
+  }
+
+  cancel(): void {
+    this.#connection?.close();
+  }
+
+  async #run(token: string, wait?: number): Promise<Response<T>> {
+    const { transport, address, request } = this, pool = transport.poolOf(address);
+    const lines = this.#linesOf(token, wait), sent = request.lane ? now() : 0;
+    const forRenewal = request.lane === "renewal", connection = this.#connection = pool.take(forRenewal);
+    let isStreaming = false;
+    try {
+      await connection.established();
+      if (this.#withdrawn) throw new CoordError("cancelled", "the attempt was withdrawn");
+      this.#mayHaveLeft = true;
+      const head = await connection.request(lines, request.body ?? "");
+      const succeeded = transport.isOwnCluster(head.headers.get("coord-cluster")) && head.status < 300;
+      const revision = BigInt(/^\d+$/.exec(head.headers.get("coord-revision") ?? "")?.[0] ?? 0);
+      isStreaming = succeeded && !!request.stream;
+      const body = isStreaming ? { text: connection.body(head), close: () => connection.close() } as Stream
+        : await this.#readJson(connection, head, succeeded);
+      return { body: body as T, revision, address, sent };
+    } catch (error) {
+      throw error instanceof CoordError ? error : this.#networkError(connection, error as Error);
+    } finally {
+      if (!isStreaming) {
+        this.#connection = undefined;
+        pool.put(connection, forRenewal);
+      }
+    }
+  }
+
+  #linesOf(token: string, wait?: number): string[] {
+    const { method, path, query, body = "", number, stream } = this.request, { cluster } = this.transport;
+    const fields = encodeQuery({ wait, ...(typeof query === "function" ? (query as () => object)() : query) });
+    const lines = [
+      `${method} ${path.startsWith("/") ? "" : "/v1/"}${path}${fields && "?"}${fields} HTTP/1.1`,
+      `Host: ${this.address.text}`, "User-Agent: coord-node",
+      `Accept: ${stream ? "text/event-stream" : "application/json"}`,
+    ];
+    if (method === "PUT" || method === "POST") lines.push(`Content-Length: ${Buffer.byteLength(body)}`);
+    if (cluster) lines.push(`Coord-Cluster: ${cluster}`);
+    if (token) lines.push(`Authorization: Bearer ${token}`);
+    if (number) lines.push(`Idempotency-Key: ${number}`);
+    return lines;
+  }
+
+  async #readJson(connection: Connection, head: Head, succeeded: boolean): Promise<unknown> {
+    let text = "";
+    for await (const part of connection.body(head)) {
+      text += part;
+      this.progressedAt = performance.now();
+    }
+    const json = decodeJson(text), problem = json as Problem | undefined;
+    if (succeeded && json) return json;
+    // A balancer may have tied the connection to this member, so that every retry would reach it again.
+    if (head.status === 503 && this.transport.addresses.length <= BALANCERS_MAX) connection.close();
+    const refusal = head.headers.get("coord-refusal") ?? refusalOfOldMember(head.status, text, problem);
+    if (refusal === "tls") {
+      throw new CoordError("tls", `${this.address.text} accepts only TLS: set caFile or COORDCTL_TLS_CA`);
+    }
+    if (!problem?.code || !problem.outcome) throw strangerError(this.address, head.status, text);
+    this.retryAfterMs = problem.retry_after_ms ?? 0;
+    throw new (refusal ? HostRefusal : CoordError)(problem.code, problem.message, problem.outcome);
+  }
+
+  #networkError({ socket }: Connection, error: NodeJS.ErrnoException): CoordError {
+    const isTls = /^(ERR_SSL|ERR_TLS|EPROTO)/.test(error.code ?? "") || (socket as TLSSocket).authorizationError;
+    const code = isTls ? "tls" : this.#mayHaveLeft ? "connectionLost" : "unreachable";
+    const message = `${this.address.text}: ${describe(error).trim()}`;
+    return new CoordError(code, message, this.#mayHaveLeft ? "unknown" : "notApplied", error);
+  }
+}
+
+/** Members of 0.7 and older lack the header Coord-Refusal. Only here does the wording of an error decide anything. */
+function refusalOfOldMember(status: number, text: string, problem?: Problem): string | undefined {
+  if (status === 400 && text.startsWith("This port accepts only TLS")) return "tls";
+  return status === 403 && String(problem?.message).startsWith("the Host ") ? "host" : undefined;
+}
+
+/** The error for a response that is not the API's, or not this cluster's. */
+function strangerError({ text: address }: Address, status: number, body: string): CoordError {
+  if (status >= 500 || status === 408 || status === 429) {
+    return new CoordError("unreachable", `${address}: a proxy responds with ${status}`, "unknown");
+  }
+  const message = `${address} responds with ${status} ${JSON.stringify(body.slice(0, 100))}`;
+  return new CoordError("unsupported", `${message}: is it a client port of this cluster?`, "unknown");
+}

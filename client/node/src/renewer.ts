@@ -1,0 +1,159 @@
+// The renewals of some sessions with one TTL, which share their requests. The rules are in client/docs/holders.md.
+//
+// A renewal includes the reads that it needs after a break, at the same member. So its rivals are theirs too.
+
+import type { Cluster } from "./cluster";
+import { asCoordError, CoordError, except, hasCode, HostRefusal, SESSION_ENDED } from "./errors";
+import type { Grant, Session } from "./sessions";
+import type { Address } from "./settings";
+import { inBackground, now } from "./timing";
+import type { Request } from "./transport";
+import type { WireInteger } from "./wire";
+
+const SESSIONS_MAX = 64;
+const IN_FLIGHT_MAX = 3;
+
+/** The timers of holders.md, in milliseconds. */
+export function timersOf(ttl: number, holds = false) {
+  const clamp = (ms: number, least: number, most: number) => Math.min(Math.max(ms, least), most);
+  const noticeTime = clamp(750, ttl / 14, ttl / 8), renewAfter = ttl / 4 - (holds ? noticeTime : 0);
+  return { validFor: ttl * 5 / 6, renewAfter, rivalAfter: clamp(renewAfter / 2, 250, 5000), retryPause: 100 };
+}
+
+/** `sent` is by `now()`. */
+interface Renewal { sent: number; address: Address; dropped: AbortController }
+interface WireRenewal { id: string; lost?: boolean; lost_at?: WireInteger }
+
+export class Renewer {
+  /** Each with the time at which it was opened, or at which its newest renewal was sent. */
+  readonly #sessions = new Map<Session, number>();
+  /** The oldest first. */
+  readonly #inFlight = new Set<Renewal>();
+  #newest?: Renewal;
+  /** The newest renewal, until it fails or any renewal moves the deadline on. */
+  #silent?: Renewal;
+  /** Whether the sockets have been read since that one was sent. A tick may follow a block at once. */
+  #listened = false;
+  /** Set while the newest renewal has failed. */
+  #retryAt?: number;
+  /** When the renewal was sent from which the deadline counts. */
+  #counted = -Infinity;
+
+  constructor(private readonly cluster: Cluster, private readonly ttl: number) {}
+
+  get isEmpty(): boolean {
+    return this.#sessions.size === 0;
+  }
+
+  /** Takes a new session if it fits. It leaves at the first tick after its end. */
+  add(session: Session, opened: number): boolean {
+    const fits = session.ttl === this.ttl && this.#sessions.size < SESSIONS_MAX;
+    if (fits) this.#sessions.set(session, opened);
+    return fits;
+  }
+
+  tick(at: number): void {
+    for (const session of this.#sessions.keys()) if (session.remaining(at) === 0) this.#sessions.delete(session);
+    const mayJudge = this.#listened || !this.#silent;
+    this.#listened = true;
+    if (this.isEmpty) for (const renewal of this.#inFlight) this.#drop(renewal);
+    else if (mayJudge && at >= this.#nextAt()) this.#start();
+  }
+
+  #nextAt(): number {
+    if (this.#retryAt !== undefined) return this.#retryAt;
+    const holds = [...this.#sessions.keys()].some((session) => session.grant);
+    const { renewAfter, rivalAfter } = timersOf(this.ttl, holds), asked = Math.min(...this.#sessions.values());
+    if (!this.#silent) return asked + renewAfter;
+    const addresses = new Set([...this.#inFlight].map(({ address }) => address));
+    const longer = Math.max(renewAfter, rivalAfter);
+    // A session that was granted slowly may be due before the rival.
+    return Math.min(this.#silent.sent + (addresses.size === IN_FLIGHT_MAX ? longer : rivalAfter), asked + longer);
+  }
+
+  #start(): void {
+    const { transport } = this.cluster, inFlight = [...this.#inFlight];
+    if (this.#silent) transport.suspect(this.#silent.address);
+    if (inFlight.length === IN_FLIGHT_MAX) {
+      this.#drop(inFlight.find(({ sent }) => sent <= this.#counted) ?? inFlight[1]!);
+    }
+    const renewal = { sent: now(), address: transport.addresses[0]!, dropped: new AbortController() };
+    const sessions = [...this.#sessions.keys()];
+    for (const session of sessions) this.#sessions.set(session, renewal.sent);
+    this.#inFlight.add(renewal);
+    this.#newest = this.#silent = renewal;
+    [this.#listened, this.#retryAt] = [false, undefined];
+    void this.#renewAll(renewal, sessions).then((succeeded) => {
+      if (this.#inFlight.delete(renewal)) return succeeded ? this.#onSuccess(renewal) : this.#onFailure(renewal);
+    });
+  }
+
+  #onSuccess({ sent, address }: Renewal): void {
+    if (sent <= this.#counted) return;
+    [this.#counted, this.#silent, this.#retryAt] = [sent, undefined, undefined];
+    this.cluster.transport.lastFailure = undefined;
+    this.cluster.transport.moveTo(address);
+    // The work may block the loop again before the next tick.
+    this.tick(now());
+  }
+
+  #onFailure(renewal: Renewal): void {
+    if (renewal !== this.#newest) return;
+    [this.#silent, this.#retryAt] = [undefined, now() + timersOf(this.ttl).retryPause * (1 + Math.random())];
+    this.cluster.transport.leave(renewal.address);
+  }
+
+  // Its connection may still get the response. In a slow cluster each rival would otherwise need a handshake,
+  // and for that reason be the next one to be dropped.
+  #drop(renewal: Renewal): void {
+    this.#inFlight.delete(renewal);
+    setTimeout(() => renewal.dropped.abort(), timersOf(this.ttl).rivalAfter).unref();
+  }
+
+  /** Returns whether each session has been renewed, or has ended. */
+  async #renewAll(renewal: Renewal, sessions: Session[]): Promise<boolean> {
+    const ids = sessions.map(({ id }) => id).join();
+    const shared = sessions.length === 1 ? undefined
+      : this.#send<{ renewed: WireRenewal[] }>(renewal, { method: "POST", path: "renew", query: { ids } })
+        .catch(except("unsupported", "unknownRoute", "permissionDenied"));  // as from a proxy that lacks the route
+    const results = await Promise.all(sessions.map(async (session) => {
+      try {
+        await this.#renew(renewal, session, (await shared)?.body.renewed.find(({ id }) => id === session.id));
+      } catch (thrown) {
+        const error = asCoordError(thrown);
+        // Only the cluster's verdict ends a session before its deadline.
+        if (hasCode(error, ...SESSION_ENDED, "permissionDenied") && !(error instanceof HostRefusal)) session.end(error);
+        if (!renewal.dropped.signal.aborted) session.renewalFailure = error;
+        return session.signal.aborted;
+      }
+      return true;
+    }));
+    return results.every(Boolean);
+  }
+
+  /** A session that the shared response has left out makes a request of its own, which gets the cause. */
+  async #renew(renewal: Renewal, session: Session, shared?: WireRenewal): Promise<void> {
+    const { grant, id } = session;
+    const { lost, lost_at: lostAt } = shared ?? (await this.#send<WireRenewal>(
+      renewal, { method: "POST", path: `sessions/${id}/renew`, query: { since: grant?.confirmed } })).body;
+    // Renewals succeed after a break too, so this one counts only once the lock is known to be held.
+    if (grant && (lost || BigInt(lostAt ?? 0) > grant.confirmed) && !await this.#confirm(renewal, grant)) {
+      if (session.grant === grant) session.end(new CoordError("lockNotHeld", "it was broken"));
+    }
+    if (session.remaining() > 0) session.extend(renewal.sent);  // a late response must not revive the session
+  }
+
+  async #confirm(renewal: Renewal, grant: Grant): Promise<boolean> {
+    const shown = await this.#send<{ holders: { token: WireInteger }[] }>(
+      renewal, { method: "GET", path: `${grant.kind}s/`, query: { name: grant.name } },
+    ).catch(except("lockNotFound", "noLeaderElected"));
+    if (!shown?.body.holders.some(({ token }) => BigInt(token) === grant.token)) return false;
+    grant.confirmed = shown.revision;
+    return true;
+  }
+
+  #send<T>({ address, dropped }: Renewal, request: Request) {
+    const limit = inBackground(timersOf(this.ttl).validFor, dropped.signal);
+    return this.cluster.call<T>({ ...request, lane: "renewal", onlyAt: address }, limit);
+  }
+}

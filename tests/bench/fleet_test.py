@@ -1,4 +1,4 @@
-"""A small secured fleet of each kind keeps its locks and places through a fault, with few connections."""
+"""A small secured fleet of each kind keeps its locks and places through a fault, with few connections and renewals."""
 
 import json
 import subprocess
@@ -25,6 +25,9 @@ class Fleet(unittest.TestCase):
 
     def test_clients_that_stay_outlast_a_frozen_learner(self):
         self.outlast(FLEETS[:3], "freeze-learner", "--learners=2")
+
+    def test_slow_renewals_at_most_double_their_number(self):
+        self.outlast([*FLEETS[:3], "node@100"], "slow")
 
     def outlast(self, fleets, fault, *flags):
         with ThreadPoolExecutor(len(fleets)) as pool:  # most of a run is a wait

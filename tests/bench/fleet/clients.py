@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
+import node_package
 from harness import BIN, ENVIRONMENT, Cluster, Member, wait_until
 from results import Figures
 from security import PREFIX, Security
@@ -23,7 +24,7 @@ from security import PREFIX, Security
 HERE = Path(__file__).parent
 GOPATH = Path("/usr/share/gocode")  # where Debian installs Go libraries
 # Clients in one process: within its limit on open files, and for Python few enough to share one interpreter lock.
-KINDS = {"go": 1000, "libcoord": 250, "python": 25, "etcd": 1000}
+KINDS = {"go": 1000, "libcoord": 250, "python": 25, "node": 250, "etcd": 1000}
 
 
 class Claims(NamedTuple):
@@ -37,15 +38,18 @@ def missing_for(kind: str) -> str | None:
         return "Go"
     if kind == "etcd" and not ((GOPATH / "src/go.etcd.io").is_dir() and shutil.which("etcdctl")):
         return "golang-etcd-server-dev and etcdctl"
-    return None
+    return node_package.missing() if kind == "node" else None
 
 
 def prepare(kind: str, source: Path, folder: Path) -> list[str]:
-    """Returns the driver's command line. Those in Go are compiled in `folder`."""
+    """Returns the driver's command line. Those in Go and the package for Node.js are compiled in `folder`."""
     if kind == "libcoord":
         return [str(BIN / "fleet-driver")]
     if kind == "python":
         return ["env", f"PYTHONPATH={source}/client/python", "/usr/bin/python3", "-B", str(HERE / "python_driver.py")]
+    if kind == "node":
+        node_package.install(folder, source)
+        return ["node", str(shutil.copy(HERE / "node_driver.js", folder))]
     for file in HERE.glob("*.go"):
         shutil.copy(file, folder)
     (folder / "go.mod").write_text(

@@ -24,15 +24,16 @@ from results import Figures
 from world import sandbox
 
 from .clients import Fleet, missing_for, prepare
+from .slowness import add_relays, slow_down
 
 SIGNALS = {"kill": signal.SIGKILL, "freeze": signal.SIGSTOP, "stop": signal.SIGTERM}
-FAULTS = ("none", *SIGNALS, *(f"{each}-learner" for each in SIGNALS), "rolling", "restart")
+FAULTS = ("none", *SIGNALS, *(f"{each}-learner" for each in SIGNALS), "rolling", "restart", "slow")
 # A session that nobody renews ends within a TTL of the cluster's return, whatever its grace period.
 LOSS_SHOWS_S = 10 + 1
 COUNTED_S = 8  # the time after a fault in which new connections count
 PATIENCE_S = 120  # for the cluster to serve again under a storm of clients
 LOSSES = ("locks_lost", "places_lost", "reported_lost")
-LIMITS = {"kill": {"new_connections": 1.0}, "restart": {"all_lead_s": 60.0}}
+LIMITS = {"kill": {"new_connections": 1.0}, "restart": {"all_lead_s": 60.0}, "slow": {"renewals_ratio": 2.0}}
 
 
 def idle(options: Namespace) -> None:
@@ -52,6 +53,8 @@ def idle(options: Namespace) -> None:
             sys.exit("--systems is only for etcd's client")
     if "restart" in options.faults and options.role != "leaders":
         sys.exit("--faults restart needs --role leaders")
+    if "slow" in options.faults and (options.faults != ["slow"] or systems != ["coord"]):
+        sys.exit("--faults slow is only for Coord, and its relays would change the other faults")
     if not options.learners and any(each.endswith("-learner") for each in options.faults):
         sys.exit("a learner's fault needs --learners")
     if options.learners and systems != ["coord"]:
@@ -117,6 +120,7 @@ def live_through_faults(options: Namespace, system: str, command: list[str], kin
         with new_cluster(options, system) as cluster, \
                 Fleet(cluster, security_of(options), kind, size, options.role) as fleet:
             cluster.start_seconds_max = PATIENCE_S
+            links = add_relays(fleet) if "slow" in options.faults else []
             began = time.monotonic()
             fleet.start(command)
             figures = {"start_s": time.monotonic() - began} | measure_idle(fleet, options.duration)
@@ -132,6 +136,8 @@ def live_through_faults(options: Namespace, system: str, command: list[str], kin
                     time.sleep(LOSS_SHOWS_S)  # a new leader moves their streams away, each at a renewal
                 if fault == "none":
                     figures |= measure_idle(fleet, options.duration) | fleet.losses(cluster.members[0])
+                elif fault == "slow":
+                    figures |= slow_down(fleet, links) | fleet.losses(cluster.members[0])
                 else:
                     figures |= restart_all(fleet) if fault == "restart" else outlast(fleet, fault, options.pause, run)
                 yield f"{fault} {run}", figures

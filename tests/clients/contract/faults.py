@@ -187,7 +187,7 @@ def broken_in_lag(stage):
         yield from broken(stage)
         stage.sleep_until(1.5)
         response = site.plain[1].request("GET", "/v1/kv/import?consistency=local", None, site.headers)
-        assert response.status != 200, "n2 has caught up"
+        assert response.status in (404, 503), "n2 does not lag"  # 503: its access rules are too old by now
     stage.history.lagging_until = time.monotonic()
     if site.surroundings.stay_at == (2,):
         stage.history.unreachable_until = stage.history.lagging_until

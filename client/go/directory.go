@@ -3,6 +3,7 @@ package coord
 // The choice of an address and a connection. All requests go to one address until it fails, and then
 // to the best of those that have ever responded, over a connection that is open already (standby.go).
 // That may be the same address: it can be a balancer, where one request says nothing about the next.
+// A rival (rivals.go) goes to the next address without waiting for a failure.
 
 import (
 	"context"
@@ -217,32 +218,16 @@ func (d *directory) greets() bool {
 
 // The rest of this file needs the mutex.
 
-// find returns an idle connection for the request. If it returns none, one is being opened.
+// find returns an idle connection for the request. If it returns none, one is being opened, or will be.
 func (d *directory) find(r *request, v *contest) *connection {
-	d.choose()
-	chosen, isRival := d.chosen, len(v.flights) > 0
-	isUntried := func(t *target) bool {
-		return t.seen != nil && !v.isAt(t) && !t.isDown() && (t.isReady() || !t.isSilent())
-	}
-	if v.isAt(chosen) && d.count(isUntried) > 0 {
-		chosen = d.best(isUntried)
-	}
-	if chosen.err != nil || v.isAt(chosen) { // so all have failed that can be chosen
-		d.survey(func(t *target) bool {
-			return t != chosen && (t.seen == nil || t.isSilent()) && (t.open == 0 || len(t.idle) > 0)
-		})
-	}
+	chosen := d.destination(v)
+	from, mayConnect := chosen, v.mayConnect(r) || d.isBalanced(chosen) // a balancer may need many tries
 	d.busy = d.busy || (!r.renews && !r.lasts())
-	from := chosen
-	if len(chosen.idle) == 0 && (r.renews || (isRival && !r.lasts())) {
+	if len(chosen.idle) == 0 && (r.renews || (len(v.flights) > 0 && !r.lasts())) {
 		from = d.best(func(t *target) bool { return t.isReady() && !t.isSilent() && !v.isAt(t) })
 	}
-	// During an election a whole fleet's renewals are silent, and handshakes would only delay them. So a
-	// claim's rival waits longer for a standing connection. Behind a balancer, it may need many tries.
-	mayDial := !isRival || r.timers == nil || d.isBalanced(chosen) ||
-		uptime() >= v.silentSince()+time.Duration(clamp(len(v.flights)+1, 2, 3))*r.timers.rivalAfter
 	if from == nil || len(from.idle) == 0 {
-		if mayDial {
+		if mayConnect {
 			d.connect(chosen)
 		}
 		return nil
@@ -264,10 +249,28 @@ func (d *directory) find(r *request, v *contest) *connection {
 	doubted := d.isBalanced(from) && from.err != nil && !from.err.stranger && from.err.Code != ErrConnectionLost
 	// The same if the path may be dead. A claim's first rival is too common to show that.
 	doubted = doubted || (v.isAt(from) && link.servedAt < v.silentSince() && (r.timers == nil || len(v.flights) > 1))
-	if mayDial && (doubted || (from != chosen && from.err != nil)) {
+	if mayConnect && (doubted || (from != chosen && from.err != nil)) {
 		d.connect(chosen)
 	}
 	return from.remove(link)
+}
+
+// destination returns the chosen target, or for a rival the next one. If none is left, a rival goes
+// to the chosen one again, because only its connection may be at fault.
+func (d *directory) destination(v *contest) *target {
+	if d.choose(); v.isAt(d.chosen) {
+		if next := d.best(func(t *target) bool {
+			return t.seen != nil && !v.isAt(t) && t.failedAt < v.silentSince() && !t.isDown() && (t.isReady() || !t.isSilent())
+		}); next != nil {
+			return next
+		}
+	}
+	if d.chosen.err != nil || v.isAt(d.chosen) { // so all have failed that can be chosen
+		d.survey(func(t *target) bool {
+			return t != d.chosen && (t.seen == nil || t.isSilent()) && (t.open == 0 || len(t.idle) > 0)
+		})
+	}
+	return d.chosen
 }
 
 // put makes a connection idle, or forgets it if it has ended or is of no more use.

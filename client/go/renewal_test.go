@@ -157,3 +157,14 @@ func TestTiming_SharedRenewal_GetsASharedRival(t *testing.T) {
 	}
 	equal(t, alone.Load(), 0)
 }
+
+func TestRenewal_OnADeadConnection_ReturnsToItsMember_IfTheOthersFail(t *testing.T) {
+	slow(t)
+	t.Parallel()
+	f := startFacade(t, 3)
+	lock := must(f.connect(t, 16*time.Second).Lock(ctx, t.Name()))
+	f.suffer(at("/renew", refuse(503, "noQuorum")))
+	f.members[0].suffer(at("/renew", inTurn(silence)))
+	eventually(t, "it is renewed", func() bool { return f.renewals() > 0 || !lock.Held() })
+	matches(t, lock.Err(), nil)
+}

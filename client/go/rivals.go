@@ -188,6 +188,14 @@ func (v *contest) awaitsNewest() bool { return contains(v.flights, v.newest) }
 // silentSince returns when the last attempt in flight was sent. There must be one.
 func (v *contest) silentSince() time.Duration { return v.flights[len(v.flights)-1].sent }
 
+// mayConnect reports whether the next attempt may open a connection. During an election a whole fleet's
+// renewals are silent, and handshakes would only delay them. So a claim's rival waits longer for a
+// standing connection.
+func (v *contest) mayConnect(r *request) bool {
+	return len(v.flights) == 0 || r.timers == nil ||
+		uptime() >= v.silentSince()+time.Duration(clamp(len(v.flights)+1, 2, rivalsMax))*r.timers.rivalAfter
+}
+
 // isAt reports whether an attempt is in flight at the target.
 func (v *contest) isAt(t *target) bool {
 	for _, a := range v.flights {

@@ -131,7 +131,7 @@ rpc::Task<void> Sessions::open_default() {
     ++failures_;
     failure_ = session.error();
   }
-  for (auto& waiter : std::exchange(waiters_, {})) waiter->fulfill();
+  default_opened_.notify();
   changed_();
 }
 
@@ -141,12 +141,10 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::wait_for_default(Insta
     auto session = default_session();
     if (session != nullptr) co_return session;
     if (failures_ != failures_before) co_return failure_;
-    auto paf = kj::newPromiseAndFulfiller<void>();
-    waiters_.push_back(kj::mv(paf.fulfiller));
     const Duration left = std::max(Duration(0), deadline - environment_.clock());
     bool late = false;
     try {
-      co_await environment_.timer.timeoutAfter(to_kj(left), kj::mv(paf.promise));
+      co_await environment_.timer.timeoutAfter(to_kj(left), default_opened_.wait());
     } catch (const kj::Exception&) {
       late = true;
     }

@@ -176,7 +176,7 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   unsigned failures_ = 0;
   Error failure_;
   std::optional<Error> open_error_;
-  std::vector<kj::Own<kj::PromiseFulfiller<void>>> waiters_;
+  rpc::Broadcast default_opened_;  // or the attempt has failed
   std::vector<std::shared_ptr<LiveSession>> open_;
   // Extra sessions for concurrent requests for one lock, which a session cannot hold twice.
   std::vector<std::shared_ptr<LiveSession>> extra_;

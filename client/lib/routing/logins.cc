@@ -122,7 +122,7 @@ rpc::Task<std::optional<Status>> Logins::try_token(Connection& connection) {
     token_cluster_ = reply.cluster;
     connection.token_number = number;
     renew_at_ = std::min(renew_at_, environment_.clock() + reply.ttl / kRenewDivisor);
-    notify();
+    changes_.notify();
   }
   if (!is_unauthenticated(status)) co_return status;
   if (!token_cluster_.is_zero() && !reply.cluster.is_zero() && reply.cluster != token_cluster_) {
@@ -159,7 +159,7 @@ rpc::Task<Status> Logins::send_password(Connection& connection) {
   password_refusal_.reset();
   KJ_DEFER({
     --password_logins_;
-    notify();
+    changes_.notify();
   });
   const auto send = [&](const Secret& password) {
     return connection.log_in(
@@ -397,20 +397,13 @@ rpc::Task<void> Logins::close(Calls& calls, Instant deadline) {
   password_ = {};
   next_password_ = {};
   password_in_file_ = {};
-  notify();
+  changes_.notify();
   if (!token_is_shared_ && calls.connected()) (void)co_await log_out(calls, deadline);
   forget_token();
 }
 
 kj::Promise<void> Logins::changed_within(Duration most) {
-  std::erase_if(waiters_, [](auto& waiter) { return !waiter->isWaiting(); });
-  auto paf = kj::newPromiseAndFulfiller<void>();
-  waiters_.push_back(kj::mv(paf.fulfiller));
-  return paf.promise.exclusiveJoin(environment_.timer.afterDelay(to_kj(most)));
-}
-
-void Logins::notify() {
-  for (auto& waiter : std::exchange(waiters_, {})) waiter->fulfill();
+  return changes_.wait().exclusiveJoin(environment_.timer.afterDelay(to_kj(most)));
 }
 
 }  // namespace coord::internal

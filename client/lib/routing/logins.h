@@ -13,12 +13,12 @@
 #include <functional>
 #include <optional>
 #include <string>
-#include <vector>
 
 #include "client/lib/routing/connection.h"
 #include "client/lib/routing/environment.h"
 #include "coord/client.h"
 #include "raft/base/backoff.h"
+#include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 
 namespace coord::internal {
@@ -78,9 +78,8 @@ class Logins final {
   rpc::Task<Status> renew_at(Connection& connection, Instant deadline, milliseconds& ttl);
   rpc::Task<Status> log_out_at(Connection& connection, Instant deadline, bool& ended);
 
-  // Resolves at the next notify(), or after `most`.
+  // Resolves at the next of `changes_`, or after `most`.
   kj::Promise<void> changed_within(Duration most);
-  void notify();
 
   Environment& environment_;
   const std::string client_name_;
@@ -111,7 +110,7 @@ class Logins final {
   Backoff refusal_backoff_{seconds(1), seconds(60)};
 
   bool closed_ = false;
-  std::vector<kj::Own<kj::PromiseFulfiller<void>>> waiters_;
+  rpc::Broadcast changes_;
 };
 
 }  // namespace coord::internal

@@ -200,7 +200,7 @@ class SessionWorker final {
     if (op_.options.on_joined.get()) op_.options.on_joined.get()(session_->id);
   }
 
-  // Reads the assignment anew, because a poll at a member that lags shows no break.
+  // Reads the assignment again, because a poll at a member that lags shows no break.
   rpc::Task<void> confirm() {
     std::optional<Assignment> found;
     const Send send = [&](Attempt attempt) {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 )
 
@@ -26,14 +25,12 @@ type batchKey struct {
 type renewalBatch struct {
 	// Under the pool's mutex, while it gathers.
 	ids      []string
+	sessions map[LeaseID]*session
 	contests []*contest
 
-	started chan struct{} // closed when attempt is set
-	attempt *attempt      // nil if the sessions must try again
-
-	decoding sync.Once
-	response struct{ Renewed []renewal }
-	err      *Error
+	started chan struct{}    // closed when attempt is set
+	attempt *attempt         // nil if the sessions must try again
+	renewed map[LeaseID]bool // complete when the attempt has ended
 }
 
 // An older member would refuse the route, and close the connection.
@@ -55,9 +52,10 @@ func (k *renewer) startShared() *attempt {
 	batch := p.gathering[key]
 	isFirst := batch == nil || len(batch.ids) == batchSessionsMax
 	if isFirst {
-		batch = &renewalBatch{started: make(chan struct{})}
+		batch = &renewalBatch{sessions: map[LeaseID]*session{}, started: make(chan struct{}), renewed: map[LeaseID]bool{}}
 		p.gathering[key] = batch
 	}
+	batch.sessions[s.id] = s
 	batch.ids, batch.contests = append(batch.ids, fmt.Sprint(s.id)), append(batch.contests, k.contest)
 	p.mu.Unlock()
 	if !isFirst {
@@ -72,7 +70,7 @@ func (k *renewer) startShared() *attempt {
 	}
 	p.mu.Unlock()
 	r := &request{method: http.MethodPost, path: "renew", body: jsonBody(arguments{"ids": strings.Join(batch.ids, ",")}),
-		timers: &key.timers, renews: true, batch: batch}
+		timers: &key.timers, renews: true, batch: batch, onSuccess: batch.count}
 	// The end of the first session is no failure of the others.
 	if a := k.start(s.renewing, k.client.background, r, batch.contests[1:]...); a != nil && (a.target != nil || s.check() == nil) {
 		batch.attempt = a
@@ -80,13 +78,16 @@ func (k *renewer) startShared() *attempt {
 	return batch.attempt
 }
 
-// result returns the session's part of the response, which is empty if it was left out.
-func (b *renewalBatch) result(s *session, a *attempt) (renewal, *Error) {
-	b.decoding.Do(func() { b.err = s.client.accept(&request{}, a, &b.response) })
-	for _, each := range b.response.Renewed {
-		if each.ID == s.id && b.err == nil {
-			return each, nil
+func (b *renewalBatch) count(a *attempt) *Error {
+	var response struct{ Renewed []renewal }
+	if err := decode(a.target.address, a.response, a.body, &response); err != nil {
+		return err
+	}
+	for _, each := range response.Renewed {
+		if s := b.sessions[each.ID]; s != nil {
+			b.renewed[each.ID] = true
+			s.count(each, a.sent)
 		}
 	}
-	return renewal{}, b.err
+	return nil
 }

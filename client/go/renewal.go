@@ -38,7 +38,7 @@ func (s *session) renew(opened time.Duration) {
 	defer k.abandonBefore(forever)
 	for s.renewing.Err() == nil {
 		if a := k.await(s.renewing, k.next()); a != nil {
-			k.count(a)
+			k.pace(a)
 		} else if uptime() >= k.next() {
 			k.send()
 		}
@@ -71,6 +71,14 @@ func (k *renewer) send() {
 		if held := s.breakable(); held != nil && k.form != withoutSince {
 			r.query = arguments{"since": held.confirmed.Load()}
 		}
+		r.onSuccess = func(a *attempt) *Error {
+			var renewed renewal
+			err := decode(a.target.address, a.response, a.body, &renewed)
+			if renewed.Lost = renewed.Lost || a.request.query == nil; err == nil { // without since, it shows no break
+				s.count(renewed, a.sent)
+			}
+			return err
+		}
 		a = k.start(s.renewing, s.client.background, r)
 	}
 	if a != nil {
@@ -81,31 +89,16 @@ func (k *renewer) send() {
 	}
 }
 
-// count acts on the end of a renewal.
-func (k *renewer) count(a *attempt) {
-	s, r := k.session, a.request
-	var renewed renewal
-	var err *Error
-	if r.batch == nil {
-		err = s.client.accept(&r, a, &renewed)
-	} else if renewed, err = r.batch.result(s, a); renewed.ID == 0 && (err == nil || err.stranger || !err.transient) {
+// pace acts on the end of a renewal. A success has counted by then.
+func (k *renewer) pace(a *attempt) {
+	s, r := k.session, &a.request
+	switch err := a.err; {
+	case r.batch != nil && !r.batch.renewed[s.id] && (err == nil || err.stranger || !err.transient):
 		// It must wait for a commit, or the cause of a refusal is needed, or a proxy refuses the route.
 		k.fallBack(alone)
-		return
-	}
-	switch {
 	case err == nil:
 		k.abandonBefore(a.sent) // they can no longer move the deadline on
 		k.form, k.due = shared, 0
-		held := s.breakable()
-		if held != nil && (renewed.Lost || renewed.LostAt > held.confirmed.Load() || (r.batch == nil && r.query == nil)) {
-			s.client.spawn(func() { s.verify(held, a.sent) })
-		} else {
-			s.extend(a.sent)
-		}
-		if !renewed.Queued && len(s.unconfirmed) == 0 {
-			s.unconfirmed <- struct{}{}
-		}
 	case err.Code == ErrInvalidArgument && r.query != nil:
 		k.fallBack(withoutSince)
 	default:
@@ -118,6 +111,22 @@ func (k *renewer) count(a *attempt) {
 func (k *renewer) fallBack(next form) {
 	if k.form < next {
 		k.form, k.due = next, uptime()
+	}
+}
+
+// count takes the response to a renewal that was sent at that time. It does not wait for the session's
+// goroutine, which can be seconds behind in a process that is short of processor time.
+func (s *session) count(renewed renewal, sent time.Duration) {
+	if held := s.breakable(); held != nil && (renewed.Lost || renewed.LostAt > held.confirmed.Load()) {
+		s.client.spawn(func() { s.verify(held, sent) })
+	} else {
+		s.extend(sent)
+	}
+	if !renewed.Queued {
+		select {
+		case s.unconfirmed <- struct{}{}:
+		default:
+		}
 	}
 }
 

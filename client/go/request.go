@@ -35,6 +35,8 @@ type request struct {
 	timers *timers       // if a claim depends on it, its rivals keep this pace
 	renews bool          // a renewal or a check after it, which takes a connection to any member
 	batch  *renewalBatch // of a shared renewal
+	// If set, it gets each successful attempt, on that attempt's goroutine.
+	onSuccess func(*attempt) *Error
 
 	// Of the last attempt.
 	target   *target

@@ -68,6 +68,9 @@ func (v *contest) start(ctx, parent context.Context, r *request, others ...*cont
 			a.responds.Store(true)
 			a.body, a.err = a.receive(link)
 		}
+		if a.err == nil && a.request.onSuccess != nil {
+			a.err = a.request.onSuccess(a)
+		}
 		if a.err == nil || parent.Err() == nil {
 			a.failure = c.judge(a, token)
 		}

@@ -41,6 +41,7 @@ coord_python_test(PythonClient.ReadsEachFormOfResponse python_http_test.py FIRST
 coord_python_test(PythonClient.ConnectsSecurelyToOneCluster python_connect_test.py FIRST_TIER)
 coord_python_test(PythonClient.OutlastsMembersAndTokens python_connect_test.py)
 coord_python_test(PythonClient.NamesWrongEndpointsInTime python_connect_test.py TIMING)
+coord_python_test(PythonClient.GivesASlowRenewalRivals python_renewals_test.py FIRST_TIER)
 coord_python_test(PythonClient.RenewsOverASecondConnection python_fleet_test.py FIRST_TIER)
 coord_python_test(PythonClient.FailsOverWithFewConnections python_fleet_test.py TIMING)
 coord_python_test(PythonClient.StaysAtItsEndpoints python_stay_test.py)

@@ -27,7 +27,7 @@ _PATIENCE = 2.0  # a live member responds or refuses sooner
 _PATIENCE_MAX = 600.0
 _PAUSE_MIN, _PAUSE_MAX = 0.01, 0.2  # between two attempts, doubling
 _LONG_WAIT = 5.0  # only the polls for locks last longer
-_HEDGES_MAX = 16  # for each Use, so that they add little to an overload
+_HEDGES_MAX = 16  # so that they add little to an overload
 _ABANDONED_MAX = 16  # attempts that outlive their calls; each keeps a connection outside the lanes
 _TOKEN_CHECK_INTERVAL = 10.0  # timers do not count suspend
 _NO_RESPONSE = Error("deadlineExceeded", "no member responded in time")  # shared, so only copies are raised
@@ -45,7 +45,7 @@ class Call:
     use: Use = Use.CALL
     wait_until: float = 0.0  # of a poll: until when the member may hold its response back
     patience: float = _PATIENCE  # how much longer a response should take at most; doubles after each timeout
-    eager: bool = False  # it is cheap and a lock waits for it, so it is hedged as early as a renewal
+    eager: bool = False  # it is cheap and a lock waits for it, so it is hedged early
     writes: bool = False  # its errors have an outcome
     number: str | None = None  # of a write: SESSION/NUMBER, which makes it apply once
 
@@ -58,10 +58,10 @@ class Call:
     attempt_ended: asyncio.Future[bool] | None = None
 
 
-@dataclass
-class _Attempt:
+@dataclass(eq=False)
+class Attempt:
     patience: float
-    started_at: float
+    started_at: float = field(default_factory=now)
     logins: int | None = None  # Login.count; None if the login itself failed
     endpoint: Endpoint | None = None
     connection: Connection | None = None
@@ -109,8 +109,8 @@ class Cluster:
         self.poll_refused_at = -math.inf  # for a quota, or the limit of open files
         self._directory = Directory(settings, self.pool)
         self._login = Login(settings, self._directory, self.pool)
-        self._hedges: dict[Use, set[asyncio.Task[Response]]] = {use: set() for use in Use}
-        self._abandoned: set[asyncio.Task[Response]] = set()
+        self._hedges: set[asyncio.Task[Response]] = set()
+        self._abandoned: set[asyncio.Task[object]] = set()
         self._maintaining = False
 
     def deadline(self) -> float:
@@ -123,7 +123,7 @@ class Cluster:
 
     async def call(self, call: Call, lane: Lane | None = None) -> Response:
         call.patience = min(call.patience, self.settings.timeout / 2.5)  # leaves time for another member
-        attempts: dict[asyncio.Task[Response], _Attempt] = {}
+        attempts: dict[asyncio.Task[Response], Attempt] = {}
         entered = None
         try:
             if lane:
@@ -138,14 +138,12 @@ class Cluster:
             if entered:
                 entered.release()
             for task, attempt in attempts.items():
-                self._abandoned.add(detach(task))
-                task.add_done_callback(self._abandoned.discard)
-                if (attempt.connection is None or attempt.connection.sends_much or call.use is Use.POLL
-                        or len(self._abandoned) > _ABANDONED_MAX):
+                self.abandon(attempt, task)
+                if call.use is Use.POLL:
                     task.cancel()
-                if (left := attempt.endpoint) and left is not self.pool.current and call.tries > 1:
-                    asyncio.get_running_loop().call_later(STALL, left.end_silent_polls, attempt.started_at)
-                self._hedges[call.use].discard(task)
+                if call.tries > 1:
+                    self.end_silent_polls(attempt)
+                self._hedges.discard(task)
                 call.in_doubt |= attempt.sent_at is not None
         raise make_error(failure.code, failure.message, _outcome(call, failure), failure.retry_after)
 
@@ -154,13 +152,41 @@ class Cluster:
             with contextlib.suppress(Error):  # then the token expires
                 await self.call(Call(Request("POST", "logout", {}), deadline))
 
-    async def _run(self, call: Call, attempts: dict[asyncio.Task[Response], _Attempt]) -> Response:
+    async def send(self, call: Call, attempt: Attempt) -> Response:
+        """Makes one attempt, without retries."""
+        await self._login.ensure()
+        attempt.logins = self._login.count
+        try:
+            return await self._send(call, attempt)
+        except Error as error:
+            if error.code == "unauthenticated":
+                self._login.refused(attempt.logins)
+            raise
+
+    def leave(self, attempt: Attempt) -> None:
+        """The attempt has failed or is silent, so the next one goes elsewhere."""
+        if attempt.endpoint:
+            self._directory.failed(attempt.endpoint)
+
+    def abandon(self, attempt: Attempt, task: asyncio.Task[object]) -> None:
+        """Nobody waits for the attempt. It may still end by itself, which saves its connection."""
+        self._abandoned.add(detach(task))
+        task.add_done_callback(self._abandoned.discard)
+        if attempt.connection is None or attempt.connection.sends_much or len(self._abandoned) > _ABANDONED_MAX:
+            task.cancel()
+
+    def end_silent_polls(self, overtaken: Attempt) -> None:
+        """If the attempt's member stays silent, its polls follow the other requests."""
+        if (left := overtaken.endpoint) and left is not self.pool.current:
+            asyncio.get_running_loop().call_later(STALL, left.end_silent_polls, overtaken.started_at)
+
+    async def _run(self, call: Call, attempts: dict[asyncio.Task[Response], Attempt]) -> Response:
         failure, next_at, patience = _NO_RESPONSE, now(), call.patience
         while now() < call.deadline and (attempts or next_at < call.deadline or not failure.retry_after):
             if now() >= next_at:
                 stagger = math.inf if call.use is Use.POLL else self.settings.timeout / 5
                 needs_dial = bool(attempts) and not self._directory.has_alternative()
-                if call.eager or call.use is Use.RENEWAL:  # an election is no reason for a handshake
+                if call.eager:  # an election is no reason for a handshake
                     stagger = patience * (0.75 if needs_dial else 0.25)
                 if attempts:
                     next_at = max(each.silent_since + stagger for each in attempts.values())
@@ -186,31 +212,27 @@ class Cluster:
                     call.deadline = max(call.deadline, each.connection.received_at + self.settings.timeout)
         raise make_error(failure.code, failure.message, failure.outcome, failure.retry_after)
 
-    def _start_attempt(self, call: Call, attempts: dict[asyncio.Task[Response], _Attempt]) -> None:
-        hedges = self._hedges[call.use]
-        if attempts and len(hedges) >= _HEDGES_MAX:
+    def _start_attempt(self, call: Call, attempts: dict[asyncio.Task[Response], Attempt]) -> None:
+        if attempts and len(self._hedges) >= _HEDGES_MAX:
             return
         for silent in attempts.values():
-            if silent.endpoint:
-                self._directory.failed(silent.endpoint)
-        attempt = _Attempt(call.patience + self.lag.of_request, now())
+            self.leave(silent)
+        attempt = Attempt(call.patience + self.lag.of_request)
         call.tries += 1
         task = asyncio.create_task(self._attempt(call, attempt))
         if attempts:
-            hedges.add(task)
-            task.add_done_callback(hedges.discard)
-            asyncio.get_running_loop().call_later(attempt.patience, hedges.discard, task)
+            self._hedges.add(task)
+            task.add_done_callback(self._hedges.discard)
+            asyncio.get_running_loop().call_later(attempt.patience, self._hedges.discard, task)
         attempts[task] = attempt
 
-    async def _attempt(self, call: Call, attempt: _Attempt) -> Response:
+    async def _attempt(self, call: Call, attempt: Attempt) -> Response:
         try:
-            return await self._send(call, attempt)
+            return await self.send(call, attempt)
         finally:
             wake(call.attempt_ended)  # a turn of the loop sooner than a callback of the task
 
-    async def _send(self, call: Call, attempt: _Attempt) -> Response:
-        await self._login.ensure()
-        attempt.logins = self._login.count
+    async def _send(self, call: Call, attempt: Attempt) -> Response:
         attempt.endpoint = endpoint = await self._directory.choose()
         if not self._maintaining:
             self._maintaining = True
@@ -234,16 +256,16 @@ class Cluster:
             self._directory.search.start()
         return response
 
-    def _prepare_retry(self, call: Call, attempt: _Attempt, failure: Error) -> float:
+    def _prepare_retry(self, call: Call, attempt: Attempt, failure: Error) -> float:
         """Returns the pause before the next attempt, or raises the failure if it is final."""
         log.debug("%s %s failed: %s", call.request.method, call.request.path, failure)
         # A member reports an expired session as in doubt because it does not know that no attempt came before.
         if attempt.sent_at is not None and failure.outcome != "notApplied" and failure.code != "sessionExpired":
             call.in_doubt = True
         if failure.code == "unauthenticated":
-            if attempt.logins is None or not self._login.refused(attempt.logins):
-                raise failure
-            if call.logged_in_again and attempt.logins == self._login.count:
+            # Unless the credentials have changed since the attempt, only one new login is worth a try.
+            may_log_in = self._login.has_password and not call.logged_in_again
+            if attempt.logins is None or (attempt.logins == self._login.count and not may_log_in):
                 raise failure
             call.logged_in_again = True
             return 0.0
@@ -263,14 +285,14 @@ class Cluster:
         # The handshakes for a fleet's renewals go first. Meanwhile the session's checks find a grant.
         if call.started_at + _LONG_WAIT < now() < call.wait_until - _LONG_WAIT:
             pause += random.uniform(0, _LONG_WAIT)
-        return pause + (0.0 if call.use is Use.RENEWAL else failure.retry_after)
+        return pause + failure.retry_after
 
     async def _renew_token(self) -> None:
         while self._login.has_password or self._login.token:
             if self._login.token and now() >= self._login.renew_at:
                 try:
-                    renewed = await self.call(Call(Request("POST", "login/renew", {}), self.deadline(), Use.RENEWAL))
-                    self._login.renewed(renewed.json["ttl_ms"])
+                    call = Call(Request("POST", "login/renew", {}), self.deadline(), Use.RENEWAL, eager=True)
+                    self._login.renewed((await self.call(call)).json["ttl_ms"])
                 except Error as error:
                     if not self.may_pass(error):
                         log.warning("the login cannot be renewed: %s", error)

@@ -36,8 +36,8 @@ class Login:
                 raise Error("unauthenticated", self._refusal)
             await self._log_in_once()
 
-    def refused(self, count: int) -> bool:
-        """A member has refused a request that was sent after `count` logins. Returns whether a retry may help."""
+    def refused(self, count: int) -> None:
+        """A member has refused a request that was sent after `count` logins."""
         if count == self.count:
             if self.has_password:
                 self._needed = True
@@ -45,7 +45,6 @@ class Login:
             elif (token := read_token_update(self._credentials)) and token != self.token:
                 self.count += 1
                 self._use(token)
-        return self.has_password or count != self.count
 
     def renewed(self, ttl_ms: int) -> None:
         self.renew_at = now() + (ttl_ms / 4000 or _PAUSE_MAX)

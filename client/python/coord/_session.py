@@ -1,7 +1,6 @@
 """One session: opening it, renewing it, and checking its claims against the cluster's state.
 
-A session is valid for five sixths of its TTL after the last acknowledged renewal was *sent*, which allows for clocks
-that are slewed in opposite directions. After that it is lost, whatever a member responds later.
+It is lost once `valid_for` has passed since its last successful renewal was *sent*, whatever a member responds later.
 """
 
 import asyncio
@@ -11,19 +10,17 @@ import os
 import socket
 from collections.abc import Awaitable, Callable, Sequence
 
-from ._cluster import Call, Cluster, Lane
+from ._cluster import Attempt, Call, Cluster, Lane
 from ._errors import Error
 from ._http import Query, Request, Response
 from ._pool import Use
+from ._renewals import Renewals, Timers
 from ._tasks import now, spawn
 from ._values import Json, read_bytes, to_duration
 
 Key = tuple[str, bytes]  # "lock" or "election", and a name
 
-_VALID_PART = 5 / 6
-# A session is renewed after a quarter of its TTL. A broken lock must be reported within that time, so a holder renews
-# earlier by about this much.
-_NOTICE_TIME = 0.75
+_TIMEOUT_MAX = 3600.0  # that a member accepts
 _LATENESS = 0.25  # of a renewal, before a waiter no longer relies on it
 
 
@@ -66,7 +63,7 @@ class Session:
         """Starts to open it, in the `lane`."""
         self.id = ""  # until it is open
         self.ttl = self.wanted_ttl = ttl
-        self.renewed_at = math.inf
+        self.renewed_at = math.inf  # when the last successful renewal was sent
         self.ended = False  # never reset, so that a renewal cannot revive what another thread has seen as lost
         self.claims: set[Claim] = set()
         self.keys: set[Key] = set()  # those of its claims, and the abandoned ones
@@ -74,14 +71,20 @@ class Session:
         self.used_at = now()
         self.opening = spawn(self._open(deadline, lane))
         self._cluster, self._lanes = cluster, lanes
+        self._valid_for = 0.0
         self._writes = 0
         self._checked_at = 0.0
-        self._renewing = asyncio.Lock()
+        self._renewals = Renewals(cluster, self)
+        self._verifying = asyncio.Lock()
         self._tasks: list[asyncio.Task[None]] = []
 
     @property
+    def timers(self) -> Timers:
+        return Timers(self.ttl, self.has_holder())
+
+    @property
     def valid_until(self) -> float:
-        return self.renewed_at + self.ttl * _VALID_PART
+        return self.renewed_at + self._valid_for
 
     def alive(self) -> bool:
         """Any thread may call this."""
@@ -132,53 +135,26 @@ class Session:
         lane = self._lanes.checks if method == "GET" else self._lanes.claims
         return await self._cluster.call(Call(Request(method, path, query), self._cluster.deadline(), eager=True), lane)
 
-    async def _open(self, deadline: float, lane: Lane | None) -> None:
-        try:
-            query = {"ttl": to_duration(self.ttl), "name": self._cluster.settings.name, "host": socket.gethostname(),
-                     "pid": str(os.getpid())}
-            while True:
-                # If a response is lost, that session expires unused.
-                call = Call(Request("POST", "sessions", query), deadline)
-                granted = (await self._cluster.call(call, lane)).json
-                assert call.sent_at is not None
-                self.ttl = int(granted["ttl_ms"]) / 1000
-                if now() < call.sent_at + self.ttl * _VALID_PART:
-                    break
-                await asyncio.sleep(0.1)
-                if now() >= deadline:
-                    raise Error("deadlineExceeded", f"the cluster responds too slowly for a TTL of {self.ttl} s")
-        except BaseException:
-            self.ended = True
-            raise
-        self.id, self.renewed_at = granted["id"], call.sent_at
-        self._tasks = [spawn(self._keep_alive()), spawn(self._check_periodically())]
+    def lane(self) -> Lane:
+        return self._lanes.holders_renewals if self.has_holder() else self._lanes.other_renewals
 
-    async def _keep_alive(self) -> None:
-        earlier = min(max(_NOTICE_TIME, self.ttl / 14), self.ttl / 8)
-        while self.alive():
-            await asyncio.sleep(self.renewed_at + self.ttl / 4 - earlier - now())
-            if not self.has_holder():
-                await asyncio.sleep(self.renewed_at + self.ttl / 4 - now())
-            since = min((each.since for each in self.claims if each.active and each.since), default=None)
+    async def renew(self, attempt: Attempt) -> bool:
+        """Sends one renewal. Returns whether a claim may have been broken."""
+        async def send(since: int | None) -> Json:
+            query = {"since": since, "timeout": to_duration(min(self._valid_for, _TIMEOUT_MAX))}
+            call = Call(Request("POST", f"sessions/{self.id}/renew", query), math.inf, Use.RENEWAL)
+            return (await self._cluster.send(call, attempt)).json
+        since = min((each.since for each in self.claims if each.active and each.since), default=None)
+        try:
             try:
-                async with self._renewing:
-                    await self._renew(since)
-            except Error:
-                await asyncio.sleep(min(0.1, self.valid_until - now()))
-        self.end()
-
-    async def _renew(self, since: int | None) -> None:
-        lane = self._lanes.holders_renewals if self.has_holder() else self._lanes.other_renewals
-        call = Call(Request("POST", f"sessions/{self.id}/renew", {"since": since}), self.valid_until, Use.RENEWAL,
-                    patience=min(2.0, self.ttl / 4))
-        try:
-            renewed = (await self._cluster.call(call, lane)).json
+                renewed = await send(since)
+            except Error as error:
+                if error.code != "invalidArgument" or not since:
+                    raise
+                renewed = await send(None) | {"lost": True}  # an older member does not know "since"
         except Error as error:
-            if error.code == "invalidArgument" and since:  # an older member does not know "since"
-                await self._verify_holders()
-                return await self._renew(None)
             # Only the cluster's verdict on this request ends the session before its deadline.
-            if call.sent_at is not None and error.code in ("leaseNotFound", "sessionExpired", "permissionDenied"):
+            if attempt.sent_at is not None and error.code in ("leaseNotFound", "sessionExpired", "permissionDenied"):
                 code = "sessionExpired" if error.code == "leaseNotFound" else error.code
                 self.end(Error(code, f"its session could not be renewed: {error.message}"))
             raise
@@ -186,13 +162,9 @@ class Session:
             raise Error("unsupported", "the response to a renewal is not a member's")
         if renewed.get("queued") and len(self.claims) == 1 and not self.abandoned:
             self._checked_at = now() + _LATENESS  # a check would show the same
-        if renewed.get("lost"):
-            await self._verify_holders()
-        assert call.sent_at is not None
-        if self.alive():
-            self.renewed_at = call.sent_at
+        return bool(renewed.get("lost"))
 
-    async def _verify_holders(self) -> None:
+    async def verify_holders(self) -> None:
         """Until this succeeds, a renewal must not count: a member may serve renewals and nothing else."""
         async def verify(claim: Claim) -> None:
             if claim.verify is not None:
@@ -203,10 +175,33 @@ class Session:
                 claim.since = max(claim.since, shown.revision)
             else:
                 claim.lose(Error("lockNotHeld", "it was broken"))
-        holders = [claim for claim in self.claims if claim.active and claim.since]
-        for failure in await asyncio.gather(*map(verify, holders), return_exceptions=True):
-            if failure:
-                raise failure
+        async with self._verifying:  # reads that began before the renewal's response may have missed the break
+            holders = [claim for claim in self.claims if claim.active and claim.since and self.alive()]
+            for failure in await asyncio.gather(*map(verify, holders), return_exceptions=True):
+                if failure:
+                    raise failure
+
+    async def _open(self, deadline: float, lane: Lane | None) -> None:
+        try:
+            query = {"ttl": to_duration(self.ttl), "name": self._cluster.settings.name, "host": socket.gethostname(),
+                     "pid": str(os.getpid())}
+            while True:
+                # If a response is lost, that session expires unused.
+                call = Call(Request("POST", "sessions", query), deadline)
+                granted = (await self._cluster.call(call, lane)).json
+                assert call.sent_at is not None
+                self.ttl = int(granted["ttl_ms"]) / 1000
+                self._valid_for = self.timers.valid_for
+                if now() < call.sent_at + self._valid_for:
+                    break
+                await asyncio.sleep(0.1)
+                if now() >= deadline:
+                    raise Error("deadlineExceeded", f"the cluster responds too slowly for a TTL of {self.ttl} s")
+        except BaseException:
+            self.ended = True
+            raise
+        self.id, self.renewed_at = granted["id"], call.sent_at
+        self._tasks = [spawn(self._renewals.run()), spawn(self._check_periodically())]
 
     async def _check_periodically(self) -> None:
         """Finds the grants that a silent poll has missed, and the abandoned claims that have arrived late."""
@@ -214,8 +209,7 @@ class Session:
             self._checked_at = now()
             while (pause := self._checked_at + max(0.5, min(self.ttl / 4, 5.0)) - now()) > 0:
                 await asyncio.sleep(pause)
-                async with self._renewing:  # its response may replace the check, which would need another connection
-                    pass
+                await self._renewals.settled.wait()  # a response may replace the check, and spare a connection
             polls = {claim.keys[0]: claim.waiting for claim in self.claims if claim.waiting}
             if not polls and not self.abandoned:
                 continue

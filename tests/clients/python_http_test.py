@@ -1,6 +1,7 @@
 """The Python package reads each form of response that a proxy may send, and never reuses a doubtful connection."""
 
 import asyncio
+import json
 import unittest
 from unittest import mock
 
@@ -86,6 +87,22 @@ class Responses(unittest.IsolatedAsyncioTestCase):
 
     async def test_status_without_a_body_fails_without_a_wait(self):
         self.assertEqual(await self.failure(b"HTTP/1.1 204 No Content\r\n\r\n"), ("unsupported", "unknown", True))
+
+    async def test_refusal_of_an_address_is_known_by_its_header_or_an_old_members_words(self):
+        def denial(message):
+            return json.dumps({"code": "permissionDenied", "message": message, "outcome": "notApplied"}).encode()
+        for status, header, body, code, refusal in [
+                (400, b"tls", b"other words", "tls", ""),
+                (400, b"", b"this port needs TLS", "tls", ""),
+                (400, b"", b"other words", "unsupported", ""),
+                (403, b"host", denial("other words"), "permissionDenied", "host"),
+                (403, b"", denial("the Host db is not a name of this member"), "permissionDenied", "host"),
+                (403, b"", denial("ada may not lock the Host db is not mine"), "permissionDenied", "")]:
+            head = b"HTTP/1.1 %d \r\nContent-Length: %d\r\n" % (status, len(body))
+            self.connect()
+            with self.assertRaises(coord.Error) as raised:
+                await self.exchange(head + (header and b"Coord-Refusal: %s\r\n" % header) + b"\r\n" + body)
+            self.assertEqual((raised.exception.code, raised.exception._refusal), (code, refusal), body)
 
     async def test_silence_within_a_body_times_out(self):
         self.assertEqual(await self.failure(OK + SIZED[:-1], silence=0.01), ("deadlineExceeded", "unknown", False))

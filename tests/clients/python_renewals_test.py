@@ -98,6 +98,12 @@ class Test(unittest.TestCase):
         self.assertEqual([address for _, address in sent], ["A", "B"])
         self.assertTrue(1.85 <= sent[1][0] <= 1.95, sent)
 
+    def test_denial_ends_the_session_unless_it_concerns_only_the_address(self):
+        denial = coord.Error("permissionDenied", "")
+        for denial._refusal, held in ("", False), ("host", True):
+            self.hold(3, lambda _, address: (0, denial if address == "A" else {}))
+            self.assertEqual(self.held, held)
+
     def test_first_renewal_counts_from_the_request_for_the_session(self):
         self.assertEqual(self.hold(3.1, lambda *_: (0, {}), grant_takes=3), [(3, "A")])
 

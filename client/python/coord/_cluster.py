@@ -271,7 +271,7 @@ class Cluster:
             return 0.0
         # If only the chosen member is unusable, for example for its certificate, a search finds another.
         unusable = (attempt.endpoint is not None and failure.code != "overloaded"
-                    and (attempt.sent_at is None or failure.code == "wrongCluster"))
+                    and (attempt.sent_at is None or failure.code == "wrongCluster" or bool(failure._refusal)))
         if attempt.endpoint is not None and (unusable or failure.code in PATH_FAILURES):
             self._directory.failed(attempt.endpoint)
         if failure.code not in TRANSIENT and not unusable:

@@ -1,5 +1,6 @@
 """The exceptions, and the classes of error codes."""
 
+import re
 from typing import Literal
 
 Outcome = Literal["notApplied", "applied", "unknown"]
@@ -22,6 +23,7 @@ class Error(Exception):
 
     retry_after = 0.0  # seconds, if a member asked for a pause
     _guard = ""  # that has refused a write
+    _refusal = ""  # why this address has refused the request, if another one may accept it
 
     def __init__(self, code: str, message: str, outcome: Outcome = "notApplied") -> None:
         super().__init__(code, message, outcome)
@@ -45,6 +47,12 @@ def make_error(code: str, message: str, outcome: Outcome, retry_after: float) ->
     error = kind(code, message, outcome)
     error.retry_after = retry_after
     return error
+
+
+def old_cause(message: str) -> str:
+    """For members of 0.7 and older, which give these causes only in words. Nothing else decides by a message."""
+    patterns = {"host": r"^the Host \S+ is not ", "field": "is not a field of this request", "tls": "TLS"}
+    return next((cause for cause, pattern in patterns.items() if re.search(pattern, message)), "")
 
 
 def invalid(message: str) -> Error:

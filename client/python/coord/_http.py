@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import cast
 from urllib.parse import quote_from_bytes
 
-from ._errors import Error, Outcome, invalid, make_error
+from ._errors import Error, Outcome, invalid, make_error, old_cause
 from ._network import Network, refill_spares
 from ._tasks import now, wake, woken_within
 from ._values import Json, to_bytes
@@ -218,7 +218,8 @@ class Connection(asyncio.BufferedProtocol):
             body = json.loads(content)
         except ValueError:
             body = None
-        if status == 400 and body is None and b"TLS" in content:
+        refusal = headers.get(b"coord-refusal", b"").decode(errors="replace")
+        if status == 400 and body is None and (refusal or old_cause(content.decode(errors="replace"))) == "tls":
             raise Error("tls", f"{self.address} accepts only TLS: pass tls_ca or tls, or set COORDCTL_TLS_CA")
         if not isinstance(body, dict) or (status >= 300 and not {"code", "message", "outcome"} <= body.keys()):
             code = "connectionLost" if status in (408, 429) or status >= 500 else "unsupported"  # the first: a proxy's
@@ -227,7 +228,9 @@ class Connection(asyncio.BufferedProtocol):
         if status < 300 or (status == 404 and revision is not None):
             return Response(body, status < 300, int(revision or 0), b"coord-draining" in headers,
                             b"coord-cluster" in headers)
-        raise make_error(body["code"], body["message"], body["outcome"], body.get("retry_after_ms", 0) / 1000)
+        error = make_error(body["code"], body["message"], body["outcome"], body.get("retry_after_ms", 0) / 1000)
+        error._refusal = refusal or ("host" if status == 403 and old_cause(error.message) == "host" else "")
+        raise error
 
     def _describe(self, error: Exception, silence: float, *, connecting: bool) -> Error:
         outcome: Outcome = "notApplied" if connecting else "unknown"

@@ -20,6 +20,7 @@ from ._values import Json, read_bytes, to_duration
 
 Key = tuple[str, bytes]  # "lock" or "election", and a name
 
+_ENDS = "leaseNotFound", "sessionExpired", "permissionDenied"
 _TIMEOUT_MAX = 3600.0  # that a member accepts
 _LATENESS = 0.25  # of a renewal, before a waiter no longer relies on it
 
@@ -154,7 +155,7 @@ class Session:
                 renewed = await send(None) | {"lost": True}  # an older member does not know "since"
         except Error as error:
             # Only the cluster's verdict on this request ends the session before its deadline.
-            if attempt.sent_at is not None and error.code in ("leaseNotFound", "sessionExpired", "permissionDenied"):
+            if attempt.sent_at is not None and error.code in _ENDS and not error._refusal:
                 code = "sessionExpired" if error.code == "leaseNotFound" else error.code
                 self.end(Error(code, f"its session could not be renewed: {error.message}"))
             raise

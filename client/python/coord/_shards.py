@@ -4,7 +4,7 @@ import asyncio
 
 from ._cluster import Call
 from ._core import Core
-from ._errors import Error, invalid
+from ._errors import Error, invalid, old_cause
 from ._holds import Terms, for_election
 from ._http import Request
 from ._log import log
@@ -215,7 +215,7 @@ def _read_grants(assignment: Json) -> dict[Grant, bool]:
 
 def _explain(error: Error) -> Error:
     """An older member refuses the fields that it does not know."""
-    if error.code == "invalidArgument" and "is not a field of this request" in error.message:
+    if error.code == "invalidArgument" and old_cause(error.message) == "field":
         return Error("unsupported", "a member is too old for worker ids and marks: upgrade the cluster")
     return error
 

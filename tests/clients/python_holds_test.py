@@ -9,6 +9,7 @@ import threading
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import python_test
 from harness import eventually, skip, slow
@@ -144,6 +145,20 @@ class Many(Test):
         proxy.cut_responses_at = b"lockNotFound"
         python_test.member.request("DELETE", f"/v1/locks/unread?break&token={lock.token}")
         self.assertTrue(lock.lost.wait(30))
+
+    def test_release_passes_a_full_queue_of_claims(self):
+        async def hang(cluster, call, attempt):
+            if call.request.method == "POST" and call.request.path == "locks/":
+                hung.append(call)
+                await asyncio.Future()
+            return await send(cluster, call, attempt)
+        send, hung, lock = coord._cluster.Cluster.send, [], self.client.lock("released", ttl=60).acquire()
+        with ThreadPoolExecutor(40) as pool, mock.patch("coord._cluster.Cluster.send", hang):
+            with self.client:
+                claims = [pool.submit(self.client.lock(f"queued/{number}", ttl=60).acquire) for number in range(40)]
+                eventually("the lane is full", lambda: len(hung) >= 32)
+                lock.release()
+                self.assertFalse(any(claim.done() for claim in claims))
 
     def test_watches_that_share_polls_get_their_own_events(self):
         start = self.client.put("w/7", "early").revision - 1

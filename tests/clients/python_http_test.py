@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import math
 import unittest
 from unittest import mock
 
@@ -126,6 +127,31 @@ class Lanes(unittest.IsolatedAsyncioTestCase):
         with self.assertRaisesRegex(coord.Error, "no member responded"):
             await cluster.call(coord._cluster.Call(mock.Mock(), deadline=0), lane)
         self.assertFalse(lane.locked())
+
+    async def test_call_that_cannot_be_in_time_fails_unsent_but_one_stall_fails_none(self):
+        async def queue(seconds):
+            await lane.enter(math.inf)
+            asyncio.get_running_loop().call_soon(lane.release)
+            await lane.enter(now() + seconds)
+            lane.release()
+        lane, now = coord._cluster.Lane(1), coord._tasks.now
+        for seconds in 0.001, 100:
+            lane.note_success(now() - seconds)
+        await queue(50)
+        lane.note_success(now() - 100)
+        with self.assertRaisesRegex(coord.Error, "behind this client's earlier ones"):
+            await queue(50)
+        await queue(150)
+        await lane.enter(now() + 50)  # a call that has not waited finds out whether they are still slow
+
+    async def test_call_that_times_out_just_after_it_was_sent_stays_at_its_member(self):
+        cluster = coord._cluster.Cluster(mock.Mock(endpoints=[], tls=None, stay=False, timeout=100))
+        for seconds, leaves in (1, False), (100, True):
+            call = coord._cluster.Call(mock.Mock(), deadline=coord._tasks.now() + seconds)
+            attempt = coord._cluster.Attempt(call.patience, endpoint=mock.Mock(), sent_at=coord._tasks.now())
+            with mock.patch.object(cluster, "leave") as leave:
+                cluster._prepare_retry(call, attempt, coord.Error("deadlineExceeded", ""))
+            self.assertEqual(leave.called, leaves)
 
 
 if __name__ == "__main__":

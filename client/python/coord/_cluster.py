@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import math
 import random
+from collections import deque
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 
@@ -28,7 +29,7 @@ _PATIENCE_MAX = 600.0
 _PAUSE_MIN, _PAUSE_MAX = 0.01, 0.2  # between two attempts, doubling
 _LONG_WAIT = 5.0  # only the polls for locks last longer
 _HEDGES_MAX = 16  # so that they add little to an overload
-_ABANDONED_MAX = 16  # attempts that outlive their calls; each keeps a connection outside the lanes
+_ABANDONED_MAX = 32  # attempts that outlive their calls and keep their connections; those of a whole lane
 _TOKEN_CHECK_INTERVAL = 10.0  # timers do not count suspend
 _NO_RESPONSE = Error("deadlineExceeded", "no member responded in time")  # shared, so only copies are raised
 
@@ -80,24 +81,32 @@ class Lane(asyncio.Semaphore):
     def __init__(self, size: int, *, patient: bool = False) -> None:
         super().__init__(size)
         self._patient = patient  # the time in the queue does not count while the calls ahead succeed
-        self.succeeded_at = 0.0  # of the latest call
+        self._succeeded_at = 0.0  # of the latest call
+        self._durations = deque[float](maxlen=2 * size)  # of the latest calls; more than one stall can delay
 
     async def enter(self, deadline: float) -> float:
         """Returns the deadline for the call, after which release() must follow."""
-        queued_at = now()
-        while self.locked():
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(deadline + self._extension(queued_at) - now()):
-                    await self.acquire()
-                    break
-            if now() >= deadline + self._extension(queued_at):
-                raise Error("deadlineExceeded", "the operation timed out behind this client's earlier ones")
-        else:
+        if not self.locked():
             await self.acquire()
-        return deadline + self._extension(queued_at)
+            return deadline
+        queued_at = now()
+        while (left := deadline + self._extension(queued_at) - now()) > 0:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(left):
+                    await self.acquire()
+                deadline += self._extension(queued_at)
+                if deadline - now() > min(self._durations, default=0.0):
+                    return deadline
+                self.release()  # it would only delay the calls that can still be in time
+                break
+        raise Error("deadlineExceeded", "the operation timed out behind this client's earlier ones")
+
+    def note_success(self, entered_at: float) -> None:
+        self._succeeded_at = now()
+        self._durations.append(self._succeeded_at - entered_at)
 
     def _extension(self, queued_at: float) -> float:
-        return max(0.0, self.succeeded_at - queued_at) if self._patient else 0.0
+        return max(0.0, self._succeeded_at - queued_at) if self._patient else 0.0
 
 
 class Cluster:
@@ -128,9 +137,10 @@ class Cluster:
         try:
             if lane:
                 call.deadline, entered = await lane.enter(call.deadline), lane
+            entered_at = now()
             response = await self._run(call, attempts)
             if lane:
-                lane.succeeded_at = now()
+                lane.note_success(entered_at)
             return response
         except Error as error:
             failure = error
@@ -272,8 +282,10 @@ class Cluster:
         # If only the chosen member is unusable, for example for its certificate, a search finds another.
         unusable = (attempt.endpoint is not None and failure.code != "overloaded"
                     and (attempt.sent_at is None or failure.code == "wrongCluster" or bool(failure._refusal)))
-        if attempt.endpoint is not None and (unusable or failure.code in PATH_FAILURES):
-            self._directory.failed(attempt.endpoint)
+        # The member is not at fault if the call had spent its time in the queue.
+        too_late = failure.code == "deadlineExceeded" and call.deadline < attempt.started_at + call.patience / 2
+        if unusable or (failure.code in PATH_FAILURES and not too_late):
+            self.leave(attempt)
         if failure.code not in TRANSIENT and not unusable:
             raise failure
         self.failure = failure

@@ -10,6 +10,7 @@ from ._polls import Polls
 from ._session import Claim
 from ._sessions import Sessions
 from ._settings import Settings
+from ._tasks import now
 
 # Limits the connections, and the sessions for writes. Renewals, locks and watches have lanes of their own.
 _CONCURRENT_MAX = 32
@@ -32,12 +33,15 @@ class Core:
     async def write(self, request: Request) -> Response:
         """Applies the request at most once, however often it is sent."""
         deadline = await self._lane.enter(self.cluster.deadline())
+        entered_at = now()
         try:
             while True:
                 claim = Claim("write", [], _WRITE_SESSION_TTL)
                 try:
                     session = await self.sessions.join(claim, deadline, None)
-                    return await session.write(Call(request, deadline))
+                    response = await session.write(Call(request, deadline))
+                    self._lane.note_success(entered_at)
+                    return response
                 except Error as error:
                     if error.code != "sessionExpired" or error.outcome != "notApplied":
                         raise

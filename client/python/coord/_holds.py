@@ -200,7 +200,7 @@ async def release(core: Core, hold: Hold) -> None:
 
 
 async def _join(core: Core, hold: Hold) -> Session:
-    return await core.sessions.join(hold, core.cluster.deadline(), core.sessions.lanes.claims)
+    return await core.sessions.join(hold, core.cluster.deadline(), core.sessions.lanes.openings)
 
 
 async def _queue_within_limit(core: Core, hold: Hold) -> None:
@@ -303,7 +303,7 @@ async def _release_held(core: Core, hold: Hold, session: Session) -> None:
     call = Call(request, core.cluster.deadline(), eager=True, writes=True)
     try:
         # With a number, a retry can tell its own release from a break.
-        await (session.write if len(session.claims) == 1 else core.cluster.call)(call, core.sessions.lanes.claims)
+        await (session.write if len(session.claims) == 1 else core.cluster.call)(call, core.sessions.lanes.releases)
         hold.standing = False
         if not hold.names:
             session.end()

@@ -270,7 +270,7 @@ async def _finish(core: Core, call: JobCall, reason: str | None) -> None:
         report = Call(Request("PUT", "jobs/", query), core.cluster.deadline(), eager=True, writes=True,
                       in_doubt=in_doubt)
         try:
-            await core.cluster.call(report, core.sessions.lanes.claims)
+            await core.cluster.call(report, core.sessions.lanes.releases)
             call.standing = False
         except Error as error:
             # Without a login the session expires, unlike in an outage.

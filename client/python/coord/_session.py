@@ -51,8 +51,9 @@ class Lanes:
     def __init__(self) -> None:
         self.holders_renewals = Lane(128)
         self.other_renewals = Lane(96)
-        self.claims = Lane(32, patient=True)
-        self.checks = Lane(32, patient=True)
+        # Each kind has its own queue, so that a burst of one kind delays no other.
+        self.openings, self.claims, self.releases, self.checks, self.verifications = (
+            Lane(32, patient=True) for _ in range(5))
 
 
 def not_renewed() -> Error:
@@ -132,8 +133,8 @@ class Session:
         if token := (await self.call("DELETE", path, {**query, "cancel": True})).json["token"]:
             await self.call("DELETE", path, {**query, "token": token})
 
-    async def call(self, method: str, path: str, query: Query) -> Response:
-        lane = self._lanes.checks if method == "GET" else self._lanes.claims
+    async def call(self, method: str, path: str, query: Query, lane: Lane | None = None) -> Response:
+        lane = lane or (self._lanes.verifications if method == "GET" else self._lanes.releases)
         return await self._cluster.call(Call(Request(method, path, query), self._cluster.deadline(), eager=True), lane)
 
     def lane(self) -> Lane:
@@ -215,7 +216,7 @@ class Session:
             if not polls and not self.abandoned:
                 continue
             with contextlib.suppress(Error):
-                shown = (await self.call("GET", f"sessions/{self.id}", {})).json
+                shown = (await self.call("GET", f"sessions/{self.id}", {}, self._lanes.checks)).json
                 held, waiting = _read_keys(shown.get("held", [])), _read_keys(shown.get("waiting", []))
                 for key in polls.keys() - waiting:
                     polls[key].cancel()

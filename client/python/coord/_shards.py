@@ -185,13 +185,14 @@ class _Assignment:
         async def attempt() -> None:
             call = Call(request, self._core.cluster.deadline(), eager=method != "POST", writes=True)
             try:
-                await self._core.cluster.call(call, self._core.sessions.lanes.claims)
+                await self._core.cluster.call(call, lanes.claims if method == "POST" else lanes.releases)
             except Error as error:
                 if error.code not in ("sessionExpired", "leaseNotFound"):
                     raise _explain(error) from None
                 self._session.end(Error("sessionExpired", error.message))
         body = {name: value for name, value in arguments.items() if name != "name"}
         request = Request(method, "groups/", self._query, body or None)
+        lanes = self._core.sessions.lanes
         await self._service.retries.run(self._core, attempt)
 
     async def _verify(self) -> None:

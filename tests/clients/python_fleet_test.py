@@ -166,48 +166,48 @@ class SlowHandshakes(Test):
         self.client = self.connect()
         self.client.get("k")
 
-    def lengthen_the_search(self):
-        """As the lag of a starved client does."""
-        self.enterContext(mock.patch("coord._directory.STALL", 20))
+    def silence_the_others(self):
         for proxy in self.others:
             proxy.silent = True
         self.await_renewal([self.front])
         time.sleep(0.3)  # for its response
 
     @timing
-    def test_renewal_uses_an_open_connection_during_the_search(self):
+    def test_calls_leave_a_draining_member(self):
+        self.cluster.coordctl("member", "drain", self.leader.name)
+        eventually("calls arrive elsewhere", lambda: self.client.put("k", "v" * 5000)
+                   and any(proxy.carried > 10_000 for proxy in self.others), 10)
+
+    @timing
+    def test_rival_returns_to_a_silent_address_if_the_others_fail(self):
         with self.client.lock("l", ttl=6) as lock:
-            self.lengthen_the_search()
-            self.front.accepts = False  # the watch gets no connection, which makes the member a suspect
+            for proxy in self.others:
+                proxy.accepts = False
+            self.front.packet_bytes_max = 1  # the connection is silent from the next renewal on
+            self.await_renewal([self.front])
+            time.sleep(0.1)
+            self.front.packet_bytes_max = None
+            self.assertFalse(lock.lost.wait(5))
+
+    @timing
+    def test_renewal_uses_an_open_connection_beside_silent_dials(self):
+        with self.client.lock("l", ttl=6) as lock:
+            self.silence_the_others()
+            self.front.accepts = False  # the watch gets no connection, which moves the member to the end
             self.addCleanup((pool := ThreadPoolExecutor(1)).shutdown, wait=False)
             pool.submit(lambda: next(iter(self.client.watch("k"))))
             self.assertFalse(lock.lost.wait(6))
 
     @timing
-    def test_search_uses_a_dial_that_is_under_way(self):
+    def test_renewal_uses_a_dial_that_is_under_way(self):
         with self.client.lock("l", ttl=8) as lock:
-            self.lengthen_the_search()
+            self.silence_the_others()
             self.front.delay = 2.5
             self.front.drop_connections()
             eventually("it dials again", lambda: self.front.dials > 1)
             time.sleep(0.5)
             self.front.delay = 0
             self.assertFalse(lock.lost.wait(6))
-
-    @timing
-    def test_two_slow_dials_delay_the_third(self):
-        self.client = self.enterContext(coord.Client([proxy.address for proxy in self.proxies.values()], timeout=30))
-        with self.client.lock("l"):
-            before = self.dials(self.proxies.values())
-            for proxy in self.proxies.values():
-                proxy.delay = 2.8
-                proxy.drop_connections()
-            eventually("it dials again", lambda: self.dials(self.proxies.values()) > before)
-            time.sleep(2.5)
-            for proxy in self.proxies.values():
-                proxy.delay = 0
-            self.await_renewal(self.proxies.values())
-            self.assertEqual(self.dials(self.proxies.values()) - before, 2)
 
 
 class Retries(Test):
@@ -221,6 +221,36 @@ class Retries(Test):
         self.front.accepts, started = False, time.monotonic()
         self.fail_for(self.connect(timeout=0.1), 2)
         self.assertLessEqual(self.front.dials, 8 + 2 * (time.monotonic() - started))
+
+    def test_connections_from_before_a_reboot_cost_one_retry(self):
+        async def send(connection, *arguments):
+            used.append(connection)
+            if connection in stale:
+                connection.close()
+            return await original(connection, *arguments)
+        self.start(1)
+        original, used, stale, client = coord._http.Connection.send, [], set(), self.connect()
+        self.enterContext(mock.patch("coord._directory.Directory._review"))
+        self.enterContext(mock.patch("coord._http.Connection.send", send))
+        self.front.delay = 0.05
+        with ThreadPoolExecutor(8) as pool:
+            eventually("it has many connections", lambda: list(pool.map(client.get, 32 * "k")) and len(set(used)) > 4)
+        time.sleep(0.3)  # for the last dial
+        stale.update(used)
+        used.clear()
+        client.get("k")
+        self.assertLessEqual(len(stale.intersection(used)), 2)
+
+    @timing
+    def test_missing_quorum_is_named_beside_dead_members(self):
+        self.start(3, ["--election-ms", "250"])
+        client = self.enterContext(coord.Client([proxy.address for proxy in self.proxies.values()], timeout=3))
+        client.get("k")
+        for member in self.proxies.keys() - {self.leader}:
+            member.kill()
+        time.sleep(1)
+        for _ in range(3):
+            self.assertRaisesRegex(coord.Error, "noQuorum", client.get, "k")
 
     @timing
     def test_one_dial_outlives_many_calls_and_is_used(self):

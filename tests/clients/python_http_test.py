@@ -150,7 +150,7 @@ class Lanes(unittest.IsolatedAsyncioTestCase):
             call = coord._cluster.Call(mock.Mock(), deadline=coord._tasks.now() + seconds)
             attempt = coord._cluster.Attempt(call.patience, endpoint=mock.Mock(), sent_at=coord._tasks.now())
             with mock.patch.object(cluster, "leave") as leave:
-                cluster._prepare_retry(call, attempt, coord.Error("deadlineExceeded", ""))
+                cluster._judge(call, attempt, coord.Error("deadlineExceeded", ""))
             self.assertEqual(leave.called, leaves)
 
 

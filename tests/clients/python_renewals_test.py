@@ -42,7 +42,7 @@ class Test(unittest.TestCase):
                 raise result or coord.Error("deadlineExceeded", "")
             return mock.Mock(json={"id": "1", **result})
 
-        def leave(attempt):
+        def leave(attempt, error=None):
             if attempt.endpoint == order[0]:
                 order.append(order.pop(0))
 
@@ -54,7 +54,7 @@ class Test(unittest.TestCase):
             return mock.Mock(json={"id": "1", "ttl_ms": 1000 * ttl})
 
         async def main():
-            cluster = mock.Mock(send=send, leave=leave, call=call, **{"lag.of_request": 0})
+            cluster = mock.Mock(send=send, leave=leave, call=call, lag_of=lambda _: 0)
             session = coord._session.Session(cluster, coord._session.Lanes(), ttl, math.inf, None)
             claim = coord._session.Claim("lock", [b"l"], ttl)
             claim.active, claim.token, claim.since = True, 7, 7

@@ -61,12 +61,13 @@ class Call:
 
 @dataclass(eq=False)
 class Attempt:
-    patience: float
+    patience: float  # unless it is a poll, it fails after a silence of twice as long
     started_at: float = field(default_factory=now)
     logins: int | None = None  # Login.count; None if the login itself failed
     endpoint: Endpoint | None = None
     connection: Connection | None = None
     sent_at: float | None = None
+    left: bool = False
 
     @property
     def silent_since(self) -> float:
@@ -173,10 +174,15 @@ class Cluster:
                 self._login.refused(attempt.logins)
             raise
 
-    def leave(self, attempt: Attempt) -> None:
+    def lag_of(self, attempt: Attempt) -> float:
+        """How much of its silence may be this client's own doing."""
+        return self.lag.of_dial if attempt.sent_at is None else self.lag.of_request
+
+    def leave(self, attempt: Attempt, error: Error | None = None) -> None:
         """The attempt has failed or is silent, so the next one goes elsewhere."""
-        if attempt.endpoint:
-            self._directory.failed(attempt.endpoint)
+        if attempt.endpoint and (error or not attempt.left):  # one silence must not keep its endpoint from its turn
+            attempt.left = True
+            self._directory.failed(attempt.endpoint, error)
 
     def abandon(self, attempt: Attempt, task: asyncio.Task[object]) -> None:
         """Nobody waits for the attempt. It may still end by itself, which saves its connection."""
@@ -191,16 +197,12 @@ class Cluster:
             asyncio.get_running_loop().call_later(STALL, left.end_silent_polls, overtaken.started_at)
 
     async def _run(self, call: Call, attempts: dict[asyncio.Task[Response], Attempt]) -> Response:
-        failure, next_at, patience = _NO_RESPONSE, now(), call.patience
+        failure, next_at = _NO_RESPONSE, now()
+        stagger = math.inf if call.use is Use.POLL else call.patience / 4 if call.eager else self.settings.timeout / 5
         while now() < call.deadline and (attempts or next_at < call.deadline or not failure.retry_after):
             if now() >= next_at:
-                stagger = math.inf if call.use is Use.POLL else self.settings.timeout / 5
-                needs_dial = bool(attempts) and not self._directory.has_alternative()
-                if call.eager:  # an election is no reason for a handshake
-                    stagger = patience * (0.75 if needs_dial else 0.25)
                 if attempts:
-                    next_at = max(each.silent_since + stagger for each in attempts.values())
-                    next_at += self.lag.of_dial if needs_dial else self.lag.of_request
+                    next_at = max(each.silent_since + stagger + self.lag_of(each) for each in attempts.values())
                 if now() >= next_at:
                     self._start_attempt(call, attempts)
                     next_at = now() + stagger
@@ -216,7 +218,8 @@ class Cluster:
                 try:
                     return task.result()
                 except Error as error:
-                    failure, next_at = error, now() + self._prepare_retry(call, attempt, error)
+                    failure = self._judge(call, attempt, error)
+                    next_at = now() + self._pause_after(call, failure)
             for each in attempts.values() if outlasts_transfers.get() else ():
                 if each.connection and each.connection.received_at > (each.sent_at or math.inf):
                     call.deadline = max(call.deadline, each.connection.received_at + self.settings.timeout)
@@ -261,13 +264,11 @@ class Cluster:
         headers = {"Idempotency-Key": call.number} if call.number else {}
         response = await endpoint.send(attempt.connection, request, headers, silence, call.use)
         self.failure = _NO_RESPONSE
-        self._directory.served(endpoint, attempt.sent_at)
-        if response.draining:  # the member still serves, so no request waits for the search
-            self._directory.search.start()
+        self._directory.served(endpoint)
         return response
 
-    def _prepare_retry(self, call: Call, attempt: Attempt, failure: Error) -> float:
-        """Returns the pause before the next attempt, or raises the failure if it is final."""
+    def _judge(self, call: Call, attempt: Attempt, failure: Error) -> Error:
+        """Returns the call's error so far, or raises it if it is final."""
         log.debug("%s %s failed: %s", call.request.method, call.request.path, failure)
         # A member reports an expired session as in doubt because it does not know that no attempt came before.
         if attempt.sent_at is not None and failure.outcome != "notApplied" and failure.code != "sessionExpired":
@@ -278,21 +279,27 @@ class Cluster:
             if attempt.logins is None or (attempt.logins == self._login.count and not may_log_in):
                 raise failure
             call.logged_in_again = True
-            return 0.0
-        # If only the chosen member is unusable, for example for its certificate, a search finds another.
-        unusable = (attempt.endpoint is not None and failure.code != "overloaded"
-                    and (attempt.sent_at is None or failure.code == "wrongCluster" or bool(failure._refusal)))
-        # The member is not at fault if the call had spent its time in the queue.
-        too_late = failure.code == "deadlineExceeded" and call.deadline < attempt.started_at + call.patience / 2
-        if unusable or (failure.code in PATH_FAILURES and not too_late):
-            self.leave(attempt)
-        if failure.code not in TRANSIENT and not unusable:
-            raise failure
-        self.failure = failure
+            return failure
         if failure.code == "overloaded" and call.use is Use.POLL:
             self.poll_refused_at = now()
-        if failure.code == "deadlineExceeded" or (unusable and now() >= attempt.started_at + attempt.patience):
+        if failure.code == "deadlineExceeded":
+            if call.deadline < attempt.started_at + call.patience / 2:  # its time was spent in the queue
+                return failure
             call.patience = min(2 * attempt.patience, _PATIENCE_MAX)
+        # If only the chosen member is unusable, for example for its certificate, another may do.
+        if attempt.endpoint and attempt.sent_at is None and attempt.endpoint.is_to_blame(failure):
+            self.leave(attempt, failure)
+            failure = self._directory.explain(failure)
+        elif attempt.endpoint and (failure.code == "wrongCluster" or failure._refusal):
+            self.leave(attempt, failure := Error("unreachable", failure.message))  # a balancer has other members
+        elif failure.code in PATH_FAILURES:
+            self.leave(attempt, failure)
+        if failure.code not in TRANSIENT:
+            raise failure
+        self.failure = failure
+        return failure
+
+    def _pause_after(self, call: Call, failure: Error) -> float:
         pause, call.pause = call.pause * random.uniform(0.5, 1), min(2 * call.pause, _PAUSE_MAX)
         # The handshakes for a fleet's renewals go first. Meanwhile the session's checks find a grant.
         if call.started_at + _LONG_WAIT < now() < call.wait_until - _LONG_WAIT:

@@ -87,7 +87,7 @@ class Endpoint:
         self._pause = self._paused_until = 0.0
         self._failure: Error | None = None  # of the latest dial that failed
         self._closes = False  # a proxy closed the connection after the latest greeting
-        self._responded_at = self._trusted_until = self._scarce_until = 0.0
+        self._failed_at = self._responded_at = self._trusted_until = self._scarce_until = 0.0
 
     def is_connected(self) -> bool:
         """Whether it has a verified connection, as far as it keeps any."""
@@ -106,9 +106,11 @@ class Endpoint:
         """Whether a new connection will probably not be ready soon."""
         return self._paused_until > now() + STALL / 2 or self._has_dialed_for(STALL)
 
-    def explain_stall(self) -> Error:
-        if self._failure and now() < self._paused_until:
-            return self._failure
+    def is_to_blame(self, error: Error) -> bool:
+        """For the failure of a dial or greeting. A limit on connections does not concern those that are open."""
+        return error.code != "unauthenticated" and (error.code != "overloaded" or not self.is_connected())
+
+    def silence(self) -> Error:
         return Error("unreachable", f"{self.address} did not respond")
 
     async def greet(self, use: Use) -> None:
@@ -125,12 +127,12 @@ class Endpoint:
             else:
                 await asyncio.wait([dial := self._dial(use) or next(reversed(self._dials))])
                 if dial.cancelled():
-                    raise self.explain_stall()
+                    raise self.silence()
                 dial.result()
 
     async def take(self, silence: float, use: Use, *, urgent: bool = False) -> Connection:
         """A connection for one call of send()."""
-        woken, dial, started_at, earlier = None, None, now(), self._failure
+        woken, dial, started_at = None, None, now()
         try:
             while True:
                 scarce = now() < self._scarce_until
@@ -141,7 +143,7 @@ class Endpoint:
                     return connection
                 if dial and dial.done() and not dial.cancelled():
                     dial.result()
-                if self._failure and self._failure is not earlier and self._failure.code in PATH_FAILURES:
+                if self._failure and self._failed_at > started_at and self._failure.code in PATH_FAILURES:
                     raise self._failure
                 silent = now() > started_at + silence and self._has_dialed_for(silence)
                 if silent or (use is not Use.LOGIN and self is not self._pool.current):
@@ -177,9 +179,11 @@ class Endpoint:
                 connection.close()
             if error.code == "overloaded" and not connection.is_open():
                 self._scarce_until = now() + _SCARCITY_LASTS
-            if connection.timed_out and self._responded_at < sent_at:
-                self.close_idle(sent_at)  # the whole endpoint is silent, and each would cost a timeout
-                self.end_silent_polls(sent_at)
+            was_stale = error.code == "connectionLost" and 0 < connection.received_at < sent_at and use is not Use.POLL
+            if (was_stale or connection.timed_out) and self._responded_at < sent_at:
+                self.close_idle(sent_at)  # the endpoint is silent or has rebooted, and each would cost a retry
+                if connection.timed_out:
+                    self.end_silent_polls(sent_at)
             raise
         finally:
             del self._busy[connection]
@@ -218,7 +222,7 @@ class Endpoint:
     def _end_dial(self, task: asyncio.Task[None]) -> None:
         started_at = self._dials.pop(task)
         if not task.cancelled() and isinstance(failure := task.exception(), Error):
-            self._failure = failure
+            self._failure, self._failed_at = failure, now()
             if failure.code == "overloaded":
                 self._scarce_until = now() + _SCARCITY_LASTS
             if failure.code != "unauthenticated":  # that connection is kept for the login

@@ -78,7 +78,7 @@ class Renewals:
         if self._next_at is not None:
             due = self._next_at
             if awaited := self._awaited():
-                due += self._cluster.lag.of_request
+                due += self._cluster.lag_of(awaited[-1])
             if len({each.endpoint for each in awaited if each.sent_at}) >= _IN_FLIGHT_MAX:
                 due = max(due, last_at + self._session.timers.renew_after)
         elif now() >= (due := last_at + Timers(self._session.ttl, holds=True).renew_after):  # a grant may come first
@@ -114,7 +114,7 @@ class Renewals:
             log.debug("a renewal of the session %s failed: %s", session.id, error)
             if attempt.started_at == self._newest_at:
                 if error.code != "unauthenticated":
-                    self._cluster.leave(attempt)
+                    self._cluster.leave(attempt, error)
                 self._next_at = now() + session.timers.retry_pause
                 wake(self._changed)
             return

@@ -105,6 +105,19 @@ class Responses(unittest.IsolatedAsyncioTestCase):
                 await self.exchange(head + (header and b"Coord-Refusal: %s\r\n" % header) + b"\r\n" + body)
             self.assertEqual((raised.exception.code, raised.exception._refusal), (code, refusal), body)
 
+    async def test_freed_connection_goes_to_a_renewal_at_any_endpoint_before_a_rival(self):
+        pool, use = coord._pool.Pool(mock.Mock(endpoints=[], tls=None, stay=False), coord._gil.Lag()), coord._pool.Use
+        other, pool.current = pool.endpoint("member:2"), pool.endpoint("member:1")
+        self.enterContext(mock.patch("coord._pool.Endpoint._dial", return_value=None))
+        self.connect()
+        self.connection.cluster = "1"
+        sent = pool.current.send(self.connection, coord._http.Request("GET", "kv", {}), {}, 60, use.CALL)
+        _, rival, renewal = map(asyncio.create_task,
+                                [sent, pool.current.take(60, use.RIVAL), other.take(60, use.RENEWAL)])
+        await asyncio.sleep(0.01)
+        self.connection.data_received(OK + SIZED)
+        self.assertEqual((await renewal, rival.done()), (self.connection, False))
+
     async def test_silence_within_a_body_times_out(self):
         self.assertEqual(await self.failure(OK + SIZED[:-1], silence=0.01), ("deadlineExceeded", "unknown", False))
 

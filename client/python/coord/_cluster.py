@@ -252,6 +252,7 @@ class Cluster:
             spawn(self._directory.review_periodically())
             spawn(self._renew_token())
         attempt.connection = await endpoint.take(attempt.patience, call.use, urgent=call.eager or call.tries > 1)
+        attempt.endpoint = endpoint = self.pool.endpoint(attempt.connection.address)
         attempt.sent_at = now()
         wait = max(0.0, call.wait_until - now())
         # The member gives up first, so that its error arrives, with a cause and an outcome.

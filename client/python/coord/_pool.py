@@ -37,6 +37,7 @@ class Use(enum.IntEnum):
 
     LOGIN = enum.auto()  # like a renewal, but without a greeting, which may need the login
     RENEWAL = enum.auto()  # may take the reserved connection and the spare files
+    RIVAL = enum.auto()  # like a renewal, but its session has one in flight
     CALL = enum.auto()  # may take the reserved connection if it is urgent, or if it can open no other
     POLL = enum.auto()  # the member holds the response back
 
@@ -50,17 +51,17 @@ class Pool:
         self.current: Endpoint | None = None  # gets the requests
         self.reserved = 0  # how many idle connections to each endpoint are left for renewals
         self.settings, self.network, self.lag = settings, Network(settings.tls, spread=settings.stay), lag
-        self._endpoints: dict[str, Endpoint] = {}
+        self.endpoints: dict[str, Endpoint] = {}
 
     def endpoint(self, address: str) -> "Endpoint":
-        return self._endpoints.get(address) or self._endpoints.setdefault(address, Endpoint(self, address))
+        return self.endpoints.get(address) or self.endpoints.setdefault(address, Endpoint(self, address))
 
     def reserve_for_renewals(self) -> None:
         self.reserved = 1
         self.network.keep_spares()
 
     def close_idle(self, seconds: float = _IDLE_MAX) -> None:
-        for endpoint in self._endpoints.values():
+        for endpoint in self.endpoints.values():
             endpoint.close_idle(now() - seconds)
 
     def close(self) -> None:
@@ -131,14 +132,17 @@ class Endpoint:
                 dial.result()
 
     async def take(self, silence: float, use: Use, *, urgent: bool = False) -> Connection:
-        """A connection for one call of send()."""
+        """A connection for one call of send(). A renewal also takes one to an endpoint that responds meanwhile."""
+        sources = list(self._pool.endpoints.values()) if use is Use.RENEWAL else [self]
         woken, dial, started_at = None, None, now()
         try:
             while True:
                 scarce = now() < self._scarce_until
                 takes_any = use < Use.CALL or (use is Use.CALL and (scarce or urgent)) or self._closes
-                if connection := self._take_idle(0 if takes_any else self._pool.reserved + spares_in_use()):
-                    return connection
+                leave = 0 if takes_any else self._pool.reserved + spares_in_use()
+                for each in sources:
+                    if (each is self or each._responded_at > started_at) and (connection := each._take_idle(leave)):
+                        return connection
                 if use is Use.LOGIN and (connection := self._take_unverified()):
                     return connection
                 if dial and dial.done() and not dial.cancelled():
@@ -146,19 +150,21 @@ class Endpoint:
                 if self._failure and self._failed_at > started_at and self._failure.code in PATH_FAILURES:
                     raise self._failure
                 silent = now() > started_at + silence and self._has_dialed_for(silence)
-                if silent or (use is not Use.LOGIN and self is not self._pool.current):
+                if silent or (use > Use.RENEWAL and self is not self._pool.current):
                     raise Error("unreachable", f"{self.address} did not accept a connection in time")
                 if use < Use.CALL or not scarce:
                     dial = self._dial(use, again=dial in self._dials) or dial
                 woken = woken or asyncio.Event()
                 woken.clear()
-                self._waiting[woken] = use
+                for each in sources:
+                    each._waiting[woken] = use
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(min(STALL, silence)):
                         await woken.wait()
         finally:
             if woken:
-                del self._waiting[woken]
+                for each in sources:
+                    del each._waiting[woken]
 
     async def send(self, connection: Connection, request: Request, headers: Mapping[str, str], silence: float,
                    use: Use) -> Response:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from ._cluster import Attempt, Cluster
 from ._errors import Error
 from ._log import log
+from ._pool import Use
 from ._tasks import now, spawn, wake, woken_within
 
 if TYPE_CHECKING:
@@ -103,13 +104,13 @@ class Renewals:
             self._in_flight.pop(second if oldest in self._awaited() else oldest).cancel()
         timers = self._session.timers
         attempt = Attempt(timers.valid_for / 2)
-        self._in_flight[attempt] = spawn(self._renew(attempt))
+        self._in_flight[attempt] = spawn(self._renew(attempt, Use.RIVAL if self._awaited() else Use.RENEWAL))
         self._newest_at, self._next_at = attempt.started_at, attempt.started_at + timers.rival_after
 
-    async def _renew(self, attempt: Attempt) -> None:
+    async def _renew(self, attempt: Attempt, use: Use) -> None:
         session = self._session
         try:
-            may_be_broken = await session.renew(attempt)
+            may_be_broken = await session.renew(attempt, use)
         except Error as error:
             log.debug("a renewal of the session %s failed: %s", session.id, error)
             if attempt.started_at == self._newest_at:

@@ -140,11 +140,11 @@ class Session:
     def lane(self) -> Lane:
         return self._lanes.holders_renewals if self.has_holder() else self._lanes.other_renewals
 
-    async def renew(self, attempt: Attempt) -> bool:
+    async def renew(self, attempt: Attempt, use: Use) -> bool:
         """Sends one renewal. Returns whether a claim may have been broken."""
         async def send(since: int | None) -> Json:
             query = {"since": since, "timeout": to_duration(min(self._valid_for, _TIMEOUT_MAX))}
-            call = Call(Request("POST", f"sessions/{self.id}/renew", query), math.inf, Use.RENEWAL)
+            call = Call(Request("POST", f"sessions/{self.id}/renew", query), math.inf, use)
             return (await self._cluster.send(call, attempt)).json
         since = min((each.since for each in self.claims if each.active and each.since), default=None)
         try:

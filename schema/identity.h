@@ -6,7 +6,7 @@
 //   sasl:NAME                      a principal or a JAAS user, for ZooKeeper's clients
 //
 // So no certificate can have the identity of a token. Identities are matched exactly, but a
-// principal's host may be '*'.
+// principal's host may be '*', and sasl:*@REALM stands for every principal of that realm.
 #pragma once
 
 #include <algorithm>
@@ -83,6 +83,22 @@ inline Status validate_identity(std::string_view text) {
                     "{} is not a valid identity: use a certificate's URI name or a token's "
                     "ISSUER#SUBJECT, in at most {} printable ASCII characters",
                     printable(text), kIdentityBytesMax);
+}
+
+// Refuses a pattern that can match nobody. Older versions have stored such identities, so only new
+// ones are checked. Errors: kInvalidArgument.
+inline Status validate_sasl_pattern(std::string_view identity) {
+  if (!identity.starts_with(kSaslIdentityPrefix)) return {};
+  const std::string_view name = identity.substr(kSaslIdentityPrefix.size());
+  const PrincipalParts parts = split_principal(name);
+  const bool is_any_host = parts.host == "/*" && !parts.primary.empty();
+  const bool is_whole_realm = parts.primary == "*" && parts.host.empty() && parts.realm.size() > 1;
+  const int stars = is_any_host || is_whole_realm ? 1 : 0;
+  if (std::ranges::count(name, '*') == stars && parts.host != "/_HOST") return {};
+  return make_error(ErrorCode::kInvalidArgument,
+                    "{} would match nobody: write sasl:SERVICE/*@REALM for a service on all hosts, "
+                    "or sasl:*@REALM for a whole realm",
+                    printable(identity));
 }
 
 }  // namespace coord

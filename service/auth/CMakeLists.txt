@@ -13,7 +13,11 @@ if(CMAKE_CROSSCOMPILING)
 else()
   find_library(GSSAPI_LIBRARY gssapi_krb5 REQUIRED)
   find_library(KRB5_LIBRARY krb5 REQUIRED)
-  coord_library(service_kerberos SOURCES sasl/kerberos.cc DEPS raft_base ${GSSAPI_LIBRARY} ${KRB5_LIBRARY})
+  pkg_check_modules(RE2 REQUIRED re2) # without its flag -pthread, which the precompiled headers lack
+  coord_library(
+    service_kerberos
+    SOURCES sasl/auth_to_local.cc sasl/kerberos.cc
+    DEPS raft_base ${RE2_LINK_LIBRARIES} ${GSSAPI_LIBRARY} ${KRB5_LIBRARY})
   coord_optimize_little(service_kerberos)
   target_link_libraries(service_auth INTERFACE
                         $<IF:$<BOOL:$<TARGET_PROPERTY:COORD_STATIC>>,service_no_kerberos,service_kerberos>)

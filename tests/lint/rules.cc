@@ -80,7 +80,7 @@ const std::vector<Row>& table() {
       {"service/auth",
        {"raft/base", "raft/core", "service/state", "service/replica", "service/admission",
         "service/store/worker.h", "schema", "schema/rpc"},
-       {"capnp", "kj", "fmt", "openssl", "argon2", "xcrypt", "cjose", "krb5", "posix"}},
+       {"capnp", "kj", "fmt", "openssl", "argon2", "xcrypt", "cjose", "krb5", "re2", "posix"}},
       {"service/api",
        {"raft/base", "raft/core", "raft/node", "service/state", "service/watch", "service/replica",
         "service/admission", "service/health", "service/upkeep", "service/auth", "schema",
@@ -140,7 +140,7 @@ const std::vector<Row>& table() {
 
 // The external package that a header belongs to; nullopt for the standard library.
 std::optional<std::string_view> package_of(std::string_view header) {
-  static constexpr std::array<std::pair<std::string_view, std::string_view>, 30> kPrefixes = {{
+  static constexpr std::array<std::pair<std::string_view, std::string_view>, 31> kPrefixes = {{
       {"capnp/", "capnp"},
       {"kj/", "kj"},
       {"asio", "asio"},
@@ -160,6 +160,7 @@ std::optional<std::string_view> package_of(std::string_view header) {
       {"gssapi/", "krb5"},
       {"krb5/", "krb5"},
       {"profile.h", "krb5"},
+      {"re2/", "re2"},
       {"crypt.h", "xcrypt"},
       {"nlohmann/", "json"},
       {"nghttp2/", "nghttp2"},

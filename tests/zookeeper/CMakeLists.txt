@@ -21,6 +21,8 @@ coord_python_test(ZooKeeperClosing.FollowsOnlyFatalRequests closing_test.py FIRS
 coord_python_test(ZooKeeperRequests.AreAnsweredAsRecorded random_test.py --replay FIRST_TIER)
 coord_python_test(ZkCli.CreatesWatchesAndDeletes zkcli_test.py FIRST_TIER)
 coord_python_test(ZooKeeperSasl.AnswersAsZooKeeperDoes sasl/sasl_test.py Clients)
+coord_python_test(ZooKeeperSasl.NamesPrincipalsAsZooKeeperDoes sasl/sasl_test.py Names)
+coord_python_test(ZooKeeperSasl.MovesASecuredSite sasl/sasl_test.py SecuredMove)
 coord_python_test(ZooKeeperSasl.KeepsALeader sasl/sasl_test.py Leader)
 coord_python_test(ZooKeeperSasl.MovesInAndBack sasl/sasl_test.py Move)
 coord_python_test(ZooKeeperSasl.RefusesBadLogins_AndFollowsItsFiles sasl/sasl_test.py Logins)

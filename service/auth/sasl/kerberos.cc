@@ -42,8 +42,12 @@ std::string take(gss_name_t& name) {
   return take(text);
 }
 
+// The library escapes an @ within a component, such as that of an enterprise name.
 std::string_view realm_of(std::string_view principal) {
-  return principal.substr(principal.find('@') + 1);
+  for (std::size_t at = 0; at < principal.size(); at += principal[at] == '\\' ? 2U : 1U) {
+    if (principal[at] == '@') return principal.substr(at + 1);
+  }
+  return {};
 }
 
 class Gssapi final : public SaslMechanism {
@@ -59,7 +63,8 @@ class Gssapi final : public SaslMechanism {
   SaslStep step(std::string_view token) override {
     SaslStep next = client_.empty() ? accept(token) : has_offered_ ? finish(token) : offer();
     next.name = client_;
-    next.is_local_principal = realm_of(client_) == local_realm_;
+    next.realm = realm_of(client_);
+    next.is_local_principal = next.realm == local_realm_;
     return next;
   }
 
@@ -113,10 +118,8 @@ class Gssapi final : public SaslMechanism {
     if (choice.size() < kNoLayer.size() || choice.front() != kNoLayer.front()) {
       return refuse_sasl("the client requires a security layer: use TLS instead");
     }
-    const std::string id = choice.substr(kNoLayer.size());
-    if (!id.empty() && id != client_) {
-      return refuse_sasl("the authorization id differs from the principal");
-    }
+    // The rest is an authorization id, which grants nothing: the name is the ticket's. Clients send
+    // what their user typed, and the KDC may have changed its case or replaced it.
     return {.is_last = true};
   }
 
@@ -157,10 +160,15 @@ class MemoryKeytab final : public Keytab {
     return std::make_unique<Gssapi>(name_, replay_cache, local_realm_);
   }
 
+  std::string foreign_default_realm() const override {
+    return has_local_key_ ? std::string() : local_realm_;
+  }
+
   Status read(const std::string& path) {
     std::vector<krb5_keytab_entry> keys;
     krb5_error_code code = krb5_init_context(&library_);
-    if (code == 0) code = krb5_kt_resolve(library_, name_.c_str(), &copy_);
+    if (code != 0) return failure(code, "krb5.conf, or the file in KRB5_CONFIG, cannot be read: ");
+    code = krb5_kt_resolve(library_, name_.c_str(), &copy_);
     if (code == 0) code = read_default_realm();
     if (code == 0) code = list("FILE:" + path, keys);
     const bool takes_all = std::ranges::none_of(keys, is_for_zookeeper);
@@ -169,18 +177,22 @@ class MemoryKeytab final : public Keytab {
         code = krb5_kt_add_entry(library_, copy_, &key);
         const krb5_data& realm = key.principal->realm;
         if (local_realm_.empty()) local_realm_.assign(realm.data, realm.length);
+        if (local_realm_ == std::string_view(realm.data, realm.length)) has_local_key_ = true;
       }
       krb5_free_keytab_entry_contents(library_, &key);
     }
     if (code == 0 && keys.empty()) return make_error(ErrorCode::kInvalidArgument, "it has no key");
-    if (code == 0) return {};
+    return code == 0 ? Status::success() : failure(code, "");
+  }
+
+ private:
+  Status failure(krb5_error_code code, std::string_view prefix) const {
     const char* const text = krb5_get_error_message(library_, code);
-    Error error = make_error(ErrorCode::kInvalidArgument, "{}", text);
+    Error error = make_error(ErrorCode::kInvalidArgument, "{}{}", prefix, text);
     krb5_free_error_message(library_, text);
     return error;
   }
 
- private:
   static bool is_for_zookeeper(const krb5_keytab_entry& key) {
     const krb5_data* const service = key.principal->data;
     return key.principal->length > 0 &&
@@ -220,6 +232,7 @@ class MemoryKeytab final : public Keytab {
   krb5_context library_ = nullptr;
   krb5_keytab copy_ = nullptr;
   std::string local_realm_;  // the default realm, as in ZooKeeper; without one, the first key's
+  bool has_local_key_ = false;
 };
 
 }  // namespace

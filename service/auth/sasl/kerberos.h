@@ -18,6 +18,8 @@ class Keytab {
   virtual ~Keytab() = default;
   // The keytab must exist during the first step. `replay_cache` is the path of a file.
   virtual std::unique_ptr<SaslMechanism> start(const std::string& replay_cache) const = 0;
+  // The default realm of krb5.conf, if no key belongs to it. Otherwise empty.
+  virtual std::string foreign_default_realm() const = 0;
 };
 
 // Always fails in the programs that link no_kerberos.cc.

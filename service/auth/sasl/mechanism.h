@@ -18,7 +18,10 @@ struct SaslStep {
   bool is_last = false;                   // the client has logged in
   // The user or principal, once it is known. After a failure, it is only the client's claim.
   std::string name = {};
+  std::string realm = {};           // empty unless it is a principal
   bool is_local_principal = false;  // its realm is the member's default realm
+  // Sasl adds what the rules make of a principal.
+  std::optional<std::string> short_name = {};
 };
 
 inline SaslStep refuse_sasl(std::string_view why, std::string_view name = {}) {

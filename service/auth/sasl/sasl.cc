@@ -9,6 +9,7 @@
 #include "raft/base/encoding.h"
 #include "schema/identity.h"
 #include "service/auth/issuers.h"
+#include "service/auth/sasl/auth_to_local.h"
 #include "service/auth/sasl/digest_md5.h"
 #include "service/auth/sasl/kerberos.h"
 
@@ -36,6 +37,24 @@ class Sasl::Files final {
   }
 
   SaslStep step(SaslExchange& exchange, std::string_view token, const std::string& nonce) {
+    SaslStep next = step_mechanism(exchange, token, nonce);
+    if (next.status.ok() && !next.realm.empty()) next.short_name = auth_to_local_(next);
+    return next;
+  }
+
+  // Debian's krb5.conf comes with a default realm, which silently turns both settings off.
+  std::string warning() const {
+    const std::string realm = keytab_ == nullptr ? "" : keytab_->foreign_default_realm();
+    if (realm.empty() || !(options_.remove_host || options_.remove_realm)) return {};
+    return fmt::format(
+        "the default_realm of krb5.conf is {}, but zookeeper-keytab has no key of it. The rule "
+        "DEFAULT shortens only that realm's principals",
+        printable(realm));
+  }
+
+ private:
+  SaslStep step_mechanism(SaslExchange& exchange, std::string_view token,
+                          const std::string& nonce) {
     if (exchange.mechanism != nullptr) return exchange.mechanism->step(token);
     if (exchange.is_kerberos) {
       // The ticket may have a key that was added a moment ago. read() reports failures.
@@ -49,7 +68,6 @@ class Sasl::Files final {
     return exchange.mechanism->step(token);
   }
 
- private:
   Status read_users() {
     if (options_.jaas_file.empty()) return {};
     Result<std::string> text = read_key_file(options_.jaas_file);
@@ -65,6 +83,11 @@ class Sasl::Files final {
     if (options_.keytab.empty()) return {};
     auto keytab = read_keytab(options_.keytab);
     if (!keytab) return keytab.error();
+    if (!auth_to_local_) {
+      auto rules = parse_auth_to_local(options_.auth_to_local);
+      if (!rules) return rules.error();
+      auth_to_local_ = std::move(*rules);
+    }
     keytab_ = std::move(*keytab);
     return {};
   }
@@ -72,12 +95,14 @@ class Sasl::Files final {
   const SaslOptions options_;
   JaasUsers users_;
   std::unique_ptr<Keytab> keytab_;
+  AuthToLocal auth_to_local_;  // set with keytab_
 };
 
 Sasl::Sasl(const SaslOptions& options, Dependencies dependencies)
     : deps_(std::move(dependencies)),
       files_(std::make_shared<Files>(options)),
       failure_(files_->read()) {
+  if (const std::string warning = files_->warning(); !warning.empty()) deps_.warn(warning);
   if (!options.jaas_file.empty() || !options.keytab.empty()) following_.emplace(follow_files());
 }
 
@@ -124,11 +149,11 @@ rpc::Task<void> Sasl::follow_files() {
   }
 }
 
-// As in ZooKeeper, a principal of another realm keeps all its parts.
+// As in ZooKeeper, a principal without a short name keeps all its parts.
 std::string sasl_id(const SaslStep& step, const SaslOptions& options) {
-  if (!step.is_local_principal) return step.name;
+  if (!step.short_name) return step.name;
   const PrincipalParts parts = split_principal(step.name);
-  return fmt::format("{}{}{}", parts.primary, options.remove_host ? "" : parts.host,
+  return fmt::format("{}{}{}", *step.short_name, options.remove_host ? "" : parts.host,
                      options.remove_realm ? "" : parts.realm);
 }
 
@@ -138,6 +163,7 @@ std::vector<std::string> sasl_identities(const SaslStep& step, const SaslOptions
   std::vector<std::string> all = {prefix + step.name, prefix + id, prefix + on_any_host(step.name),
                                   prefix + on_any_host(id)};
   if (options.remove_host) std::swap(all[1], all[2]);
+  if (!step.realm.empty()) all.push_back(fmt::format("{}*@{}", prefix, step.realm));
   return all;
 }
 

@@ -24,7 +24,9 @@ class Principals final {
       std::string note = fmt::format("ACLs name {:?}", fmt::join(ids, ", "));
       const std::string identity = std::string(kSaslIdentityPrefix) + service;
       // Any client can write an ACL, and an administrator will paste this command into a shell.
-      if (validate_identity(identity).ok() && identity.find_first_of("'\\") == std::string::npos) {
+      // A leading star would admit a whole realm.
+      if (validate_identity(identity).ok() && validate_sasl_pattern(identity).ok() &&
+          !service.starts_with('*') && identity.find_first_of("'\\") == std::string::npos) {
         note += fmt::format(
             "; with access control, run: coordctl user add {} --role ROLE --identity '{}'",
             user_for(service, made_up), identity);

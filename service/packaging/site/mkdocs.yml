@@ -107,6 +107,7 @@ nav:
       - service/docs/zookeeper.md
       - service/docs/zookeeper-sasl.md
       - service/docs/zookeeper-move.md
+      - service/docs/zookeeper-secured-move.md
       - service/docs/zookeeper-differences.md
       - service/docs/both-move.md
   - Reference:

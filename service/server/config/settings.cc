@@ -17,6 +17,7 @@
 #include "schema/limits.h"
 #include "schema/rpc/net/socket_address.h"
 #include "service/admission/request_limits.h"
+#include "service/auth/sasl/auth_to_local.h"
 #include "service/server/config/addresses.h"
 #include "service/server/config/config.h"
 #include "service/server/config/settings_file.h"
@@ -500,16 +501,22 @@ std::vector<Setting> table() {
        .field = [](auto& c) -> Field { return &c.sasl.keytab; },
        .help = "Keytab for ZooKeeper's clients that log in by Kerberos. It is read again when it "
                "changes"});
+  add({.name = "zookeeper-kerberos-auth-to-local",
+       .kind = Kind::kNameRules,
+       .field = [](auto& c) -> Field { return &c.sasl.auth_to_local; },
+       .help = "Rules that give principals their short names, as in ZooKeeper's property "
+               "zookeeper.security.auth_to_local",
+       .default_help = "DEFAULT"});
   add({.name = "zookeeper-kerberos-remove-host",
        .kind = Kind::kChoice,
        .field = [](auto& c) -> Field { return &c.sasl.remove_host; },
-       .help = "Whether ACLs name the principals of the member's realm without their host",
+       .help = "Whether ACLs name the principals that have a short name without their host",
        .default_value = "false",
        .choices = {"true", "false"}});
   add({.name = "zookeeper-kerberos-remove-realm",
        .kind = Kind::kChoice,
        .field = [](auto& c) -> Field { return &c.sasl.remove_realm; },
-       .help = "Whether ACLs name the principals of the member's realm without their realm",
+       .help = "Whether ACLs name the principals that have a short name without their realm",
        .default_value = "false",
        .choices = {"true", "false"}});
   add({.name = "audit-log",
@@ -728,6 +735,8 @@ std::string placeholder_of(const Setting& setting) {
       return "NAME";
     case Kind::kIssuers:
       return "ISSUER=FILE,...";
+    case Kind::kNameRules:
+      return "RULES";
     case Kind::kWords:
       return "NAME,...";
     case Kind::kPrefixCounts:
@@ -904,6 +913,10 @@ Result<std::string> read_value(const Setting& setting, std::string_view written)
       return make_error(ErrorCode::kInvalidArgument, "expected one name, not a list");
     case Kind::kIssuers:
       return read_issuers(written);
+    case Kind::kNameRules: {
+      const auto rules = parse_auth_to_local(written);
+      return checked(rules ? Status::success() : rules.error());
+    }
     case Kind::kHosts:
     case Kind::kWords: {
       const auto items = setting.kind == Kind::kHosts ? parse_hosts(written) : split_list(written);

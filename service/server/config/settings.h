@@ -39,6 +39,7 @@ struct Setting {
     kWords,  // WORD,...
     kWord,
     kIssuers,    // ISSUER=FILE,...
+    kNameRules,  // ZooKeeper's auth_to_local
     kAddress,    // HOST:PORT
     kAddresses,  // HOST:PORT,...
     kUrl,        // http://HOST:PORT, or https
@@ -78,7 +79,8 @@ struct Setting {
   std::string variable() const { return variable_of(name); }
   bool is_list() const {
     return kind == Kind::kAddresses || kind == Kind::kMembers || kind == Kind::kHosts ||
-           kind == Kind::kWords || kind == Kind::kIssuers || has_limits_by_name();
+           kind == Kind::kWords || kind == Kind::kIssuers || kind == Kind::kNameRules ||
+           has_limits_by_name();
   }
   bool has_limits_by_name() const {
     return kind == Kind::kPrefixCounts || kind == Kind::kPrefixBytes || kind == Kind::kUserRates ||

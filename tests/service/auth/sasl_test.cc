@@ -122,14 +122,24 @@ RC_GTEST_PROP(Principal, Parts_MakeUpTheName, ()) {
   RC_ASSERT(fmt::format("{}{}{}", parts.primary, parts.host, parts.realm) == name);
 }
 
-TEST(Principal, OnlyPlainLocalNames_AreShortened) {
+TEST(Principal, Identities_GoFromTheWholeNameToTheRealm) {
   const SaslOptions both{.remove_host = true, .remove_realm = true};
-  EXPECT_THAT(sasl_identities({.name = "a/h@R", .is_local_principal = true}, both),
-              testing::ElementsAre("sasl:a/h@R", "sasl:a/*@R", "sasl:a", "sasl:a"));
-  EXPECT_EQ(sasl_id({.name = "a/h@R"}, both), "a/h@R");
-  for (const std::string name : {"a/h/i@R", "a\\/h@R", "a\\@S@R"}) {
-    EXPECT_THAT(sasl_identities({.name = name, .is_local_principal = true}, both),
-                testing::Each("sasl:" + name));
+  EXPECT_THAT(sasl_identities({.name = "a/h@R", .realm = "R", .short_name = "b"}, both),
+              testing::ElementsAre("sasl:a/h@R", "sasl:a/*@R", "sasl:b", "sasl:b", "sasl:*@R"));
+  EXPECT_EQ(sasl_id({.name = "a/h@R", .realm = "R", .short_name = "b"}, {}), "b/h@R");
+  EXPECT_EQ(sasl_id({.name = "a/h@R", .realm = "R"}, both), "a/h@R");
+  // A user of the JAAS file belongs to no realm.
+  EXPECT_THAT(sasl_identities({.name = "a@R"}, both), testing::Each("sasl:a@R"));
+}
+
+TEST(Principal, PatternThatMatchesNobody_IsRefused) {
+  for (const char* fine :
+       {"sasl:*@R", "sasl:a/*@R", "sasl:a/*", "sasl:a/h@R", "sasl:_HOST", "spiffe://a/*"}) {
+    EXPECT_TRUE(validate_sasl_pattern(fine).ok()) << fine;
+  }
+  for (const char* dead : {"sasl:*", "sasl:*@", "sasl:*@*", "sasl:a@*", "sasl:a*@R", "sasl:*/h@R",
+                           "sasl:*/*@R", "sasl:a/*.org@R", "sasl:a/_HOST@R", "sasl:a/*/b@R"}) {
+    EXPECT_FALSE(validate_sasl_pattern(dead).ok()) << dead;
   }
 }
 

@@ -111,7 +111,7 @@ class Kerberos(Mechanism):
 
     def add_key(self, name, keytab):
         """Gives the principal a new key, and appends that to the keytab."""
-        realm = name.partition("@")[2]
+        realm = name.rpartition("@")[2]
         if name not in self.known:
             self.administer(realm, "addprinc", "-randkey", name)
         self.known.add(name)

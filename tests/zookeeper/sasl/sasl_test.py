@@ -17,7 +17,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 import raw_client as zk  # noqa: E402
-from harness import AS_UPGRADED, BIN, eventually, skip  # noqa: E402
+from harness import AS_UPGRADED, BIN, ENVIRONMENT, ROOT, eventually, skip  # noqa: E402
 from import_test import imported, restore  # noqa: E402
 from reference import JARS, QUICK_JVM, require  # noqa: E402
 from secured import Secured, errors  # noqa: E402
@@ -44,9 +44,6 @@ def logins(cluster):
 
 def add_users(cluster):
     """Runs the manual's commands."""
-    for role in "hbase", "kafka":
-        cluster.coordctl("role", "add", role)
-        cluster.coordctl("role", "allow", role, "read,write", "_coord/zk/")
     for command in re.findall(r"(?m)^coordctl (.*)", PAGE):
         cluster.coordctl(*shlex.split(command, comments=True))
 
@@ -114,18 +111,6 @@ class Clients(Site):
                 cluster.coordctl("user", "remove", mechanism.owner.partition("/")[0])
                 self.assertIn("SyncConnected, AuthFailed", ask("plain", cluster.endpoints))
 
-    def test_HostAndRealm_AreRemovedAsByZooKeeper(self):
-        def ids(server):
-            names = [self.kerberos.owner, self.kerberos.stranger, f"hbase/a.example.org@{TRUSTED}"]
-            clients = [self.log_in(server, self.kerberos, name) for name in names]
-            return [each.ok(zk.get_acl(each.ok(zk.create("/n", flags=zk.SEQUENTIAL, acl=OWN))))[0] for each in clients]
-
-        for parts in ["Host"], ["Realm"], ["Host", "Realm"]:
-            with self.kerberos.zookeeper(*(f"kerberos.remove{part}FromPrincipal=true" for part in parts)) as reference:
-                print(expected := ids(reference))
-            flags = [f"--zookeeper-kerberos-remove-{part.lower()}=true" for part in parts]
-            self.assertEqual(ids(self.coord(*flags)), expected)
-
     def test_JaasFile_IsReadAsByJava(self):
         password = r'"gr\374ße \"a\" \\ //b /*c*/ \q\t$;"'
         self.digest.file.write_text(f"""/* Server {{ */ QuorumServer {{ a.B required user_jürgen="no"; }};\r
@@ -135,6 +120,44 @@ class Clients(Site):
             username="jürgen" password={password}; }};""")
         with self.java(self.digest) as ask:
             self.assertIn("sasl:jürgen", ask("plain", self.coord().endpoints))
+
+
+class Names(Site):
+    def ids(self, server, names):
+        """What the scheme `auth` stores for each principal."""
+        clients = [self.log_in(server, self.kerberos, name) for name in names]
+        return [each.ok(zk.get_acl(each.ok(zk.create("/n", flags=zk.SEQUENTIAL, acl=OWN))))[0][0].id
+                for each in clients]
+
+    def compare(self, names, rules, removed):
+        flags = [f"--zookeeper-kerberos-remove-{part.lower()}=true" for part in removed]
+        if rules:
+            self.kerberos.jvm_flags.append(f"-Dzookeeper.security.auth_to_local={rules}")
+            flags.append(f"--zookeeper-kerberos-auth-to-local={rules}")
+        with self.kerberos.zookeeper(*(f"kerberos.remove{part}FromPrincipal=true" for part in removed)) as reference:
+            print(expected := dict(zip(names, self.ids(reference, names))))
+        self.assertEqual(dict(zip(names, self.ids(self.coord(*flags), names))), expected)
+        return expected
+
+    def test_HostAndRealm_AreRemovedAsByZooKeeper(self):
+        for removed in ["Host"], ["Realm"], ["Host", "Realm"]:
+            self.compare([self.kerberos.owner, self.kerberos.stranger, f"hbase/a.example.org@{TRUSTED}"], "", removed)
+
+    def test_Rules_GiveTheIdsOfZooKeeper(self):
+        lines = Path(__file__).with_name("rules.txt").read_text().splitlines()
+        cases = [line.split() for line in lines if line and not line.startswith("#")]
+        names = [name for _, *names in cases for name in names]
+        rules = [rule for rule, *_ in cases]
+        self.compare(names, "\n".join(rules), [])
+        ids = self.compare(names, "".join(rules), ["Host", "Realm"])
+        self.assertGreaterEqual(len({each for each in ids.values() if "@" not in each}), 30)
+
+    def test_ManualsRules_GiveTheIdsOfItsTable(self):
+        settings = re.search(r"(?ms)^zookeeper-kerberos-auth-to-local = .*?(?=^```)", PAGE)[0]
+        names, shortest, with_rules = zip(*re.findall(r"(?m)^\| `(\S+@\S+)` \| `(\S+)` \| `(\S+)` \|", PAGE))
+        for text, expected in (settings, shortest), (re.sub(r".*-remove-.*", "", settings), with_rules):
+            (file := self.folder / "names.conf").write_text(text)
+            self.assertEqual(self.ids(self.coord(f"--config={file}"), names), list(expected))
 
 
 class Leader(Site):
@@ -219,6 +242,66 @@ class Move(Site):
                 self.check_owner(reference, mechanism, "/old", "/new")
 
 
+class SecuredMove(Site):
+    """Types the commands of the manual's page into one shell, for three members on loopback."""
+
+    PAGE = (ROOT / "service/docs/zookeeper-secured-move.md").read_text()
+
+    def setUp(self):
+        super().setUp()
+        self.shell = self.enterContext(subprocess.Popen(
+            ["bash", "-e"], cwd=self.folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+            env={**ENVIRONMENT, "PATH": f"{BIN}:{ENVIRONMENT['PATH']}"}))
+        self.type("trap 'kill $(jobs -p); wait' EXIT")
+
+    def type(self, commands, **variables):
+        settings = [f"{name}={shlex.quote(str(value))}" for name, value in variables.items()]
+        print(*settings, commands, "echo typed", sep="\n", file=self.shell.stdin, flush=True)
+        output = ""
+        while (line := self.shell.stdout.readline()) != "typed\n":
+            self.assertTrue(line, f"failed: {commands}\n{output}")
+            output += line
+        return output
+
+    def test_ClusterIsNeverOpen_AndNoSessionEnds(self):
+        settings = re.search(r"(?s)```text\n(.*?)```", self.PAGE)[1]
+        (self.folder / "sasl.conf").write_text(settings.replace("/etc/coord/zookeeper.keytab", str(self.kerberos.file)))
+        self.kerberos.jvm_flags.append("-Dzookeeper.security.auth_to_local=" + re.search("local = (.*)", settings)[1])
+        start_users, add, merge, restore_one, start, check = re.findall(r"(?s)```sh\n(.*?)```", self.PAGE)
+        hosts = [f"127.0.1.{number}" for number in (1, 2, 3)]
+        members = ",".join(f"n{host[-1]}={host}:4702" for host in hosts)
+        machines = [dict(data=host, name=f"n{host[-1]}", members=members, coord=f"{host}:4701",
+                         zk_address=f"127.0.0.1:218{host[-1]}") for host in hosts]  # the host of the keytab
+        addresses = [machine["zk_address"] for machine in machines]
+        removals = [f"kerberos.remove{part}FromPrincipal=true" for part in ("Host", "Realm")]
+        with self.kerberos.zookeeper(*removals) as reference, self.java(self.kerberos) as ask:
+            self.type(start_users + add)
+            self.assertEqual(ask("lead", ",".join([reference.endpoints, *addresses])), "first leads")
+            unchanged = ask("check")
+            old = self.log_in(reference, self.kerberos, f"rm/a.example.org@{REALM}")
+            old.ok(zk.create("/yarn", flags=zk.EPHEMERAL, acl=OWN))
+            reference.members[0].stop()
+
+            self.type(merge, zk_data=reference.members[0].data)
+            for machine in machines:
+                self.type(restore_one, **machine)
+            for machine in machines:
+                self.type(start, **machine)
+            anonymous = eventually("a member answers", lambda: re.search("serves|not logged in", self.type(
+                "COORDCTL_USER= COORDCTL_PASSWORD_FILE= coordctl --endpoints $coord ls 2>&1 && echo serves || :")))
+            self.assertEqual(anonymous[0], "not logged in")
+            self.assertIn("access control is on", self.type(check))
+
+            self.assertEqual(ask("check"), unchanged)
+            with old.resume(addresses[0]) as resumed, zk.Client(addresses[1]) as stranger:
+                self.assertEqual(exchange(resumed, self.kerberos.client(f"rm/b.example.org@{REALM}")), 0)
+                resumed.ok(zk.create("/new", acl=OWN))
+                for path in "/yarn", "/new":
+                    self.assertEqual(resumed.ok(zk.get_acl(path))[0], [zk.Acl(zk.ALL, "sasl", "yarn")])
+                self.assertEqual(exchange(stranger, self.kerberos.client(self.kerberos.stranger)), 0)
+                self.assertEqual(errors(stranger, zk.get_data("/yarn"), zk.get_data("/")), [zk.NO_AUTH, 0])
+
+
 class Logins(Site):
     def setUp(self):
         super().setUp()
@@ -284,9 +367,32 @@ class Logins(Site):
         client = self.connect(self.cluster)
         self.assertEqual(exchange(client, self.kerberos.client(self.kerberos.owner, service="zk")), 0)
 
-    def test_AnotherAuthorizationId_IsRefused(self):
-        sasl = self.kerberos.client(self.kerberos.stranger, authorization_id=self.kerberos.owner)
-        self.refused("authorization id", sasl)
+    def test_WholeRealm_IsAdmitted_AfterTheMoreSpecificIdentities(self):
+        add_users(self.cluster)
+        self.cluster.coordctl("user", "add", "all", "--role", "zookeeper", "--identity", f"sasl:*@{REALM}")
+        self.cluster.enable()
+        for name in self.kerberos.owner, f"ann@{REALM}", f"a/b/c@{REALM}":
+            self.log_in(self.cluster, self.kerberos, name).ok(zk.exists("/"))
+        eventually("all are audited", lambda: len(logins(self.cluster)) == 3)
+        self.assertEqual([each["user"] for each in logins(self.cluster)], ["hbase", "all", "all"])
+        for name in f"ann@{TRUSTED}", rf"ann\@{REALM}@{TRUSTED}":
+            self.refused("no user has the identity", self.kerberos.client(name))
+
+    def test_PatternThatMatchesNobody_IsRefused_AndLeavesNoUser(self):
+        done = self.cluster.coordctl("user", "add", "hive", "--identity", f"sasl:hive/_HOST@{REALM}", check=False)
+        self.assertIn("would match nobody", done.stderr)
+        self.assertNotIn("hive", self.cluster.coordctl("user", "list").stdout)
+
+    def test_AnotherAuthorizationId_GivesNothingOfThatName(self):
+        add_users(self.cluster)
+        self.log_in(self.cluster, self.kerberos).ok(zk.create("/owners", acl=OWN))
+        for claimed in self.kerberos.owner, "hbase", "super", "Ann":
+            client = self.connect(self.cluster)
+            sasl = self.kerberos.client(self.kerberos.stranger, authorization_id=claimed)
+            self.assertEqual(exchange(client, sasl), 0)
+            self.assertEqual([name for scheme, name in client.ok(zk.WHO_AM_I) if scheme == "sasl"],
+                             [self.kerberos.stranger])
+            self.assertEqual(errors(client, zk.get_data("/owners")), [zk.NO_AUTH])
         self.refused("authorization id", lambda client: exchange(
             client, self.digest.client("solr"), lambda token: token and token + b',authzid="kafka"'))
 
@@ -324,6 +430,7 @@ class Logins(Site):
 
     def test_UnusableKrb5Conf_ClosesWithoutARefusal(self):
         self.configure("").write_text(f"includedir {self.folder}/missing\n")
+        self.member.expect_log("krb5.conf, or the file in KRB5_CONFIG, cannot be read")
 
         def closes():
             try:
@@ -343,6 +450,7 @@ class Logins(Site):
         self.assertEqual(list(ids()), ["a", f"a@{TRUSTED}", f"a@{STRANGE}"])
         self.configure(f"default_realm = {TRUSTED}")
         self.assertEqual(list(ids()), [f"a@{REALM}", "a", f"a@{STRANGE}"])
+        self.assertEqual(re.findall(r"default_realm of krb5.conf is (\S+), but", self.member.log()), [f'"{TRUSTED}"'])
 
     def test_FullQuota_LetsKazooTryAgain(self):
         add_users(self.cluster)
@@ -453,7 +561,7 @@ class Logins(Site):
 
     def test_DefaultUser_ServesUnboundNames_AndPassesTheSessionOn(self):
         add_users(self.cluster)
-        self.cluster.coordctl("user", "add", "legacy", "--role", "kafka", "--no-password")
+        self.cluster.coordctl("user", "add", "legacy", "--role", "zookeeper", "--no-password")
         self.cluster.enable()
         with zk.Client(self.cluster.ports[self.member]) as client:
             self.assertEqual(exchange(client, self.digest.client("solr")), 0)

@@ -85,16 +85,18 @@ inline Status validate_identity(std::string_view text) {
                     printable(text), kIdentityBytesMax);
 }
 
-// Refuses a pattern that can match nobody. Older versions have stored such identities, so only new
-// ones are checked. Errors: kInvalidArgument.
+// Refuses a pattern that can match nobody. Members accept it all the same, because stored users and
+// their exported files may have one. Errors: kInvalidArgument.
 inline Status validate_sasl_pattern(std::string_view identity) {
   if (!identity.starts_with(kSaslIdentityPrefix)) return {};
   const std::string_view name = identity.substr(kSaslIdentityPrefix.size());
   const PrincipalParts parts = split_principal(name);
-  const bool is_any_host = parts.host == "/*" && !parts.primary.empty();
-  const bool is_whole_realm = parts.primary == "*" && parts.host.empty() && parts.realm.size() > 1;
-  const int stars = is_any_host || is_whole_realm ? 1 : 0;
-  if (std::ranges::count(name, '*') == stars && parts.host != "/_HOST") return {};
+  const bool is_whole_realm = parts.primary == "*" && parts.host.empty() && !parts.realm.empty();
+  const int stars = parts.host == "/*" || is_whole_realm ? 1 : 0;
+  if (std::ranges::count(name, '*') == stars && !parts.host.starts_with("/_HOST") &&
+      !parts.primary.empty() && parts.realm != "@") {
+    return {};
+  }
   return make_error(ErrorCode::kInvalidArgument,
                     "{} would match nobody: write sasl:SERVICE/*@REALM for a service on all hosts, "
                     "or sasl:*@REALM for a whole realm",

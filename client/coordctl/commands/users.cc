@@ -81,6 +81,17 @@ Status check_identities(const AccountArguments& arguments) {
   return {};
 }
 
+// A script may repeat a pattern that its user already has.
+Status check_new_identities(Client& client, const AccountArguments& arguments) {
+  for (const std::string& identity : arguments.identities) {
+    const Status pattern = validate_sasl_pattern(identity);
+    if (pattern.ok()) continue;
+    const Result<UserInfo> user = fetch_user(client, arguments.name);
+    if (!user || std::ranges::count(user->identities, identity) == 0) return pattern;
+  }
+  return {};
+}
+
 Result<AuthChanged> bind_identities(Client& client, const AccountArguments& arguments) {
   Result<AuthChanged> changed = AuthChanged();
   for (const std::string& identity : arguments.identities) {
@@ -162,6 +173,8 @@ ExitCode user_add(Context& context, const AccountArguments& arguments) {
   const Printer& out = context.out();
   const std::string& user = arguments.name;
   if (Status valid = check_identities(arguments); !valid) return out.usage(valid.error().message);
+  if (Status valid = check_new_identities(context.client(), arguments); !valid)
+    return out.usage(valid.error().message);
   // A mistyped role must not leave half a user behind.
   for (const std::string& role : arguments.roles) {
     const Result<RoleInfo> found = find_role(context.client(), role);
@@ -201,6 +214,8 @@ ExitCode user_add(Context& context, const AccountArguments& arguments) {
 ExitCode user_bind(Context& context, const AccountArguments& arguments) {
   const Printer& out = context.out();
   if (Status valid = check_identities(arguments); !valid) return out.usage(valid.error().message);
+  if (Status valid = check_new_identities(context.client(), arguments); !valid)
+    return out.usage(valid.error().message);
   return report_auth_change(
       out, bind_identities(context.client(), arguments),
       json_done("bound").bytes("user", arguments.name).text("identity", arguments.identities[0]),

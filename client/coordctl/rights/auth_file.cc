@@ -205,11 +205,13 @@ class ClusterRights final {
 void note_likely_mistakes(const Printer& out, const Rights& rights) {
   for (const auto& [name, user] : rights.users) {
     for (const std::string& identity : user.identities) {
-      const bool covers_hosts =
-          identity.starts_with(kSaslIdentityPrefix) && split_principal(identity).host == "/*";
-      if (std::ranges::count(identity, '*') > (covers_hosts ? 1 : 0))
+      const Status pattern = validate_sasl_pattern(identity);
+      if (identity.find('*') == identity.npos) {
+        if (!pattern.ok()) out.note(pattern.error().message);
+      } else if (!pattern.ok() || !identity.starts_with(kSaslIdentityPrefix)) {
         out.note(
             fmt::format("the identity {} is matched exactly: * is no pattern", brief(identity)));
+      }
     }
   }
   for (const QuotaKind& kind : kQuotaKinds) {

@@ -10,7 +10,6 @@
 #include <vector>
 
 #include "raft/base/printable.h"
-#include "schema/identity.h"
 #include "service/api/calls.h"
 #include "service/api/codec.h"
 #include "service/api/forward.h"
@@ -115,12 +114,6 @@ rpc::Task<Status> commit_auth_locally(Context& api, schema::AuthCommand::Reader 
                                view(origin.getAddress()), "Auth.change"},
                               status.error());
     }
-  }
-  if (status.ok() && command.isChange() && command.getChange().isAddIdentity()) {
-    // Not in the state, which must still apply the entries of older leaders.
-    const std::string identity(view(command.getChange().getAddIdentity().getIdentity()));
-    if (api.deps.state.access().user_with(identity) == nullptr)
-      status = validate_sasl_pattern(identity);
   }
   if (status.ok() && api.deps.state.level() < kIdentitiesLevel && command.isChange() &&
       (command.getChange().isAddIdentity() || command.getChange().isRemoveIdentity())) {

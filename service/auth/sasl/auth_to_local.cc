@@ -15,6 +15,10 @@ namespace coord::service {
 
 namespace {
 
+// Newer versions of RE2 do not convert it from std::string_view.
+re2::StringPiece piece(std::string_view text) {
+  return {text.data(), text.size()};
+}
 using Fields = std::vector<re2::StringPiece>;
 
 // Text with references to numbered fields.
@@ -116,6 +120,9 @@ bool combines_classes(std::string_view pattern) {
 Result<std::shared_ptr<const RE2>> take_pattern(std::string_view& text, char end) {
   const Result<std::string_view> source = take_until(text, end);
   if (!source) return source.error();
+  // No name with a backslash reaches the rules, so this would silently match nothing.
+  if (source->find("\\\\") != source->npos)
+    return unreadable("write a single backslash where zoo.cfg or a shell needs two");
   auto pattern = std::make_shared<const RE2>(std::string(*source), RE2::Quiet);
   if (pattern->ok() && !combines_classes(*source)) return pattern;
   return make_error(ErrorCode::kInvalidArgument,
@@ -145,6 +152,8 @@ Result<Rule> take_rule(std::string_view& text) {
   text.remove_prefix(2);
   const Result<std::string_view> written = take_until(text, ']');
   if (!written) return written.error();
+  if (written->find('\\') != written->npos)
+    return unreadable("write $ without a shell's backslash");
   const Result<Template> format = read_template(*written, Part::kFormat, rule.components);
   if (!format) return format.error();
   rule.format = *format;
@@ -196,8 +205,8 @@ std::optional<std::string> short_name(const std::vector<Rule>& rules, const Sasl
   const PrincipalParts parts = split_principal(step.name);
   // A longer name is no id, and replacing all matches can take time in the square of the length.
   if (parts.realm.empty() || step.name.size() > limits::kAclIdBytesMax) return std::nullopt;
-  Fields fields = {parts.realm.substr(1), parts.primary};
-  if (!parts.host.empty()) fields.emplace_back(parts.host.substr(1));
+  Fields fields = {piece(parts.realm.substr(1)), piece(parts.primary)};
+  if (!parts.host.empty()) fields.push_back(piece(parts.host.substr(1)));
   for (const Rule& rule : rules) {
     std::optional<std::string> name = apply(rule, fields, step.is_local_principal);
     if (!name) continue;

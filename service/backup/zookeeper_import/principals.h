@@ -28,7 +28,8 @@ class Principals final {
       if (validate_identity(identity).ok() && validate_sasl_pattern(identity).ok() &&
           !service.starts_with('*') && identity.find_first_of("'\\") == std::string::npos) {
         note += fmt::format(
-            "; with access control, run: coordctl user add {} --role ROLE --identity '{}'",
+            "; with access control, unless a user admits it already, run: "
+            "coordctl user add {} --role ROLE --identity '{}'",
             user_for(service, made_up), identity);
       } else {
         note += "; there is no command for it, because of its length or its characters";

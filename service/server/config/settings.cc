@@ -915,7 +915,11 @@ Result<std::string> read_value(const Setting& setting, std::string_view written)
       return read_issuers(written);
     case Kind::kNameRules: {
       const auto rules = parse_auth_to_local(written);
-      return checked(rules ? Status::success() : rules.error());
+      if (!rules) return rules.error();
+      std::string line(written);  // as --check-config prints it
+      std::ranges::replace_if(
+          line, [](char c) { return c == '\n' || c == '\r'; }, ' ');
+      return line;
     }
     case Kind::kHosts:
     case Kind::kWords: {

@@ -79,7 +79,7 @@ class Apply(unittest.TestCase):
     def test_star_is_noted_unless_it_is_a_principals_host(self):
         self.serve()
         exact = ["spiffe://example.org/*", "urn:a/*", "sasl:*", "sasl:a/*.org@R", "sasl:*/*@R", "sasl:a/*@*"]
-        for identity in *exact, "sasl:a/*@R", "sasl:a/*", "sasl:a/host@R":
+        for identity in *exact, "sasl:a/*@R", "sasl:a/*", "sasl:a/host@R", "sasl:*@R":
             done = self.cluster.coordctl("auth", "apply", "-", "--dry-run", environment=self.login,
                                          stdin=json.dumps({"users": {"a": {"identities": identity}}}))
             self.assertEqual("* is no pattern" in done.stderr, identity in exact, identity)

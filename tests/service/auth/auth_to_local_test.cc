@@ -38,6 +38,8 @@ TEST(AuthToLocal, UnreadableRule_IsRefusedWithItsPlace) {
            {"RULE:[1:$1", "a ] is missing"},
            {"RULE:[1:$2]", "from 0 to 1"},
            {"RULE:[1:$10]", "too high"},
+           {"RULE:[1:\\$1]", "without a shell's backslash"},
+           {"RULE:[1:$1](a\\\\.b)", "single backslash"},
            {"RULE:[1:$1](a", "a ) is missing"},
            {"RULE:[1:$1]((a|b))", "wrong or not supported"},
            {"RULE:[1:$1]([a-z&&[^b]])", "combines classes"},

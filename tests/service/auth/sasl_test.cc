@@ -137,8 +137,9 @@ TEST(Principal, PatternThatMatchesNobody_IsRefused) {
        {"sasl:*@R", "sasl:a/*@R", "sasl:a/*", "sasl:a/h@R", "sasl:_HOST", "spiffe://a/*"}) {
     EXPECT_TRUE(validate_sasl_pattern(fine).ok()) << fine;
   }
-  for (const char* dead : {"sasl:*", "sasl:*@", "sasl:*@*", "sasl:a@*", "sasl:a*@R", "sasl:*/h@R",
-                           "sasl:*/*@R", "sasl:a/*.org@R", "sasl:a/_HOST@R", "sasl:a/*/b@R"}) {
+  for (const char* dead :
+       {"sasl:*", "sasl:*@", "sasl:*@*", "sasl:a@*", "sasl:a*@R", "sasl:*/h@R", "sasl:*/*@R",
+        "sasl:a/*.org@R", "sasl:a/_HOST@R", "sasl:a/*/b@R", "sasl:a/*@", "sasl:@R"}) {
     EXPECT_FALSE(validate_sasl_pattern(dead).ok()) << dead;
   }
 }

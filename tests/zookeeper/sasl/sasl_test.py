@@ -267,7 +267,7 @@ class SecuredMove(Site):
         settings = re.search(r"(?s)```text\n(.*?)```", self.PAGE)[1]
         (self.folder / "sasl.conf").write_text(settings.replace("/etc/coord/zookeeper.keytab", str(self.kerberos.file)))
         self.kerberos.jvm_flags.append("-Dzookeeper.security.auth_to_local=" + re.search("local = (.*)", settings)[1])
-        start_users, add, merge, restore_one, start, check = re.findall(r"(?s)```sh\n(.*?)```", self.PAGE)
+        *prepare, merge, restore_one, start, check = re.findall(r"(?s)```sh\n(.*?)```", self.PAGE)
         hosts = [f"127.0.1.{number}" for number in (1, 2, 3)]
         members = ",".join(f"n{host[-1]}={host}:4702" for host in hosts)
         machines = [dict(data=host, name=f"n{host[-1]}", members=members, coord=f"{host}:4701",
@@ -275,7 +275,7 @@ class SecuredMove(Site):
         addresses = [machine["zk_address"] for machine in machines]
         removals = [f"kerberos.remove{part}FromPrincipal=true" for part in ("Host", "Realm")]
         with self.kerberos.zookeeper(*removals) as reference, self.java(self.kerberos) as ask:
-            self.type(start_users + add)
+            self.type("".join(prepare))
             self.assertEqual(ask("lead", ",".join([reference.endpoints, *addresses])), "first leads")
             unchanged = ask("check")
             old = self.log_in(reference, self.kerberos, f"rm/a.example.org@{REALM}")
@@ -382,6 +382,9 @@ class Logins(Site):
         done = self.cluster.coordctl("user", "add", "hive", "--identity", f"sasl:hive/_HOST@{REALM}", check=False)
         self.assertIn("would match nobody", done.stderr)
         self.assertNotIn("hive", self.cluster.coordctl("user", "list").stdout)
+        # A file of rights may have one, and a script may then repeat it.
+        self.cluster.coordctl("auth", "apply", "-", stdin='{users: {hive: {identities: "sasl:hive/_HOST"}}}')
+        self.cluster.coordctl("user", "add", "hive", "--ensure", "--identity", "sasl:hive/_HOST")
 
     def test_AnotherAuthorizationId_GivesNothingOfThatName(self):
         add_users(self.cluster)

@@ -33,7 +33,8 @@ export class Dialer {
     const socket: net.Socket = secureContext
       ? tls.connect({ ...options, servername, secureContext, rejectUnauthorized: true, ALPNProtocols: ["http/1.1"] })
       : net.connect(options);
-    return socket.setNoDelay().once("connect", () => socket.unref());
+    // The probes keep an idle spare known to firewalls, and close it if its host has failed.
+    return socket.setNoDelay().setKeepAlive(true, 1000).once("connect", () => socket.unref());
   }
 
   readonly #lookup: net.LookupFunction = (host, { all }, reply) => {

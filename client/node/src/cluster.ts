@@ -13,9 +13,10 @@ const TOKEN = /^[ -~]*$/;
 
 export class Cluster {
   readonly transport: Transport;
-  readonly #readsAndWrites = new Queue(REQUESTS_MAX);
-  readonly #claims = new Queue(REQUESTS_MAX);
-  readonly #releases = new Queue(REQUESTS_MAX);
+  readonly #queues = {
+    session: new Queue(REQUESTS_MAX), claim: new Queue(REQUESTS_MAX), release: new Queue(REQUESTS_MAX),
+    other: new Queue(REQUESTS_MAX),
+  };
   readonly #closed = new AbortController();
   /** The password, or without a user the token, as last read. */
   #secret: Buffer;
@@ -34,9 +35,10 @@ export class Cluster {
   }
 
   async call<T>(request: Request, limit: Limit): Promise<Response<T>> {
+    const { lane = "other", wait } = request;
     let leave: (() => void) | undefined;
     try {
-      leave = await this.#queueOf(request)?.enter(limit, request.lane === "claim");
+      if (lane !== "renewal" && !wait) leave = await this.#queues[lane].enter(limit);
       return await this.#send<T>(request, { ...limit, signals: [...limit.signals, this.#closed.signal] });
     } catch (error) {
       throw this.transport.conclude(request, error);
@@ -59,12 +61,6 @@ export class Cluster {
       await this.transport.send({ method: "POST", path: "logout" }, this.#token, limit).catch(ignore);
     }
     this.transport.close();
-  }
-
-  #queueOf({ lane, wait }: Request): Queue | undefined {
-    if (lane === "renewal" || wait) return undefined;
-    if (lane === "release") return this.#releases;
-    return lane ? this.#claims : this.#readsAndWrites;
   }
 
   async #send<T>(request: Request, limit: Limit): Promise<Response<T>> {

@@ -22,7 +22,8 @@ export class Pool {
   /** A renewal takes any idle connection rather than wait for a handshake, which needs several turns of the loop. */
   take(forRenewal: boolean): Connection {
     for (;;) {
-      const connection = (forRenewal ? this.#reserved.pop() : undefined) ?? this.#others.pop() ?? this.#dial();
+      const connection = (forRenewal ? this.#reserved.pop() : undefined) ?? this.#others.pop() ?? this.#surplus()
+        ?? this.#dial();
       if (connection.isReusable) return connection;
       connection.close();
     }
@@ -40,6 +41,11 @@ export class Pool {
 
   close(): void {
     for (const connection of this.#all) connection.close();
+  }
+
+  /** After a slow spell, the renewals may have all the connections that a member allows. They keep only one. */
+  #surplus(): Connection | undefined {
+    return this.#reserved.length > 1 ? this.#reserved.shift() : undefined;
   }
 
   #dial(): Connection {

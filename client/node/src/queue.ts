@@ -7,17 +7,16 @@ import { bounded, type Limit } from "./timing";
 const GROWTH_PER_CALL = 1.02;
 
 export class Queue {
-  readonly #ahead = new Set<() => void>();
-  readonly #behind = new Set<() => void>();
+  readonly #waiting = new Set<() => void>();
   /** How long a call now takes. It rises slowly and falls fast, because too high a figure fails calls needlessly. */
   #callMs = 1;
 
   constructor(private free: number) {}
 
-  /** Waits for a place, and returns the function that gives it up. A call `ahead` passes all others. */
-  async enter(limit: Limit, ahead = false): Promise<() => void> {
+  /** Waits for a place, and returns the function that gives it up. */
+  async enter(limit: Limit): Promise<() => void> {
     if (this.free > 0) this.free--;
-    else await this.#wait(ahead ? this.#ahead : this.#behind, limit);
+    else await this.#wait(limit);
     const began = performance.now();
     return () => {
       this.#callMs = Math.min(this.#callMs * GROWTH_PER_CALL, (this.#callMs + performance.now() - began) / 2);
@@ -25,21 +24,21 @@ export class Queue {
     };
   }
 
-  async #wait(line: Set<() => void>, limit: Limit): Promise<void> {
+  async #wait(limit: Limit): Promise<void> {
     let admit: () => void = ignore;
     try {
-      await bounded(new Promise<void>((resolve) => line.add(admit = resolve)), limit);
+      await bounded(new Promise<void>((resolve) => this.#waiting.add(admit = resolve)), limit);
       if (performance.now() + this.#callMs > limit.deadline) throw timeout();
     } catch (error) {
-      // A call that has left the line has a place, even if its limit came first.
-      if (!line.delete(admit)) this.#passOn();
+      // A call that has left the queue has a place, even if its limit came first.
+      if (!this.#waiting.delete(admit)) this.#passOn();
       throw error;
     }
   }
 
   #passOn(): void {
-    const line = this.#ahead.size > 0 ? this.#ahead : this.#behind, [next] = line;
-    if (next && line.delete(next)) next();
+    const [next] = this.#waiting;
+    if (next && this.#waiting.delete(next)) next();
     else this.free++;
   }
 }

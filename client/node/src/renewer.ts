@@ -1,4 +1,4 @@
-// The renewals of some sessions with one TTL, which share their requests. The rules are in client/docs/holders.md.
+// The renewals of some sessions, which share their requests. The rules are in client/docs/holders.md.
 //
 // A renewal includes the reads that it needs after a break, at the same member. So its rivals are theirs too.
 
@@ -6,7 +6,7 @@ import type { Cluster } from "./cluster";
 import { asCoordError, CoordError, except, hasCode, HostRefusal, SESSION_ENDED } from "./errors";
 import type { Grant, Session } from "./sessions";
 import type { Address } from "./settings";
-import { inBackground, now } from "./timing";
+import { inBackground, now, PATIENCE_MS } from "./timing";
 import type { Request } from "./transport";
 import type { WireInteger } from "./wire";
 
@@ -27,7 +27,7 @@ interface WireRenewal { id: string; lost?: boolean; lost_at?: WireInteger }
 export class Renewer {
   /** Each with the time at which it was opened, or at which its newest renewal was sent. */
   readonly #sessions = new Map<Session, number>();
-  /** The oldest first. */
+  /** Those that can still move the deadline on, the oldest first. */
   readonly #inFlight = new Set<Renewal>();
   #newest?: Renewal;
   /** The newest renewal, until it fails or any renewal moves the deadline on. */
@@ -36,10 +36,8 @@ export class Renewer {
   #listened = false;
   /** Set while the newest renewal has failed. */
   #retryAt?: number;
-  /** When the renewal was sent from which the deadline counts. */
-  #counted = -Infinity;
 
-  constructor(private readonly cluster: Cluster, private readonly ttl: number) {}
+  constructor(private readonly cluster: Cluster) {}
 
   get isEmpty(): boolean {
     return this.#sessions.size === 0;
@@ -47,7 +45,7 @@ export class Renewer {
 
   /** Takes a new session if it fits. It leaves at the first tick after its end. */
   add(session: Session, opened: number): boolean {
-    const fits = session.ttl === this.ttl && this.#sessions.size < SESSIONS_MAX;
+    const fits = this.#sessions.size < SESSIONS_MAX;
     if (fits) this.#sessions.set(session, opened);
     return fits;
   }
@@ -60,10 +58,15 @@ export class Renewer {
     else if (mayJudge && at >= this.#nextAt()) this.#start();
   }
 
+  /** The shortest TTL sets the pace. Otherwise each TTL would need its own requests and connections. */
+  #timers() {
+    const sessions = [...this.#sessions.keys()];
+    return timersOf(Math.min(...sessions.map(({ ttl }) => ttl)), sessions.some(({ grant }) => grant));
+  }
+
   #nextAt(): number {
     if (this.#retryAt !== undefined) return this.#retryAt;
-    const holds = [...this.#sessions.keys()].some((session) => session.grant);
-    const { renewAfter, rivalAfter } = timersOf(this.ttl, holds), asked = Math.min(...this.#sessions.values());
+    const { renewAfter, rivalAfter } = this.#timers(), asked = Math.min(...this.#sessions.values());
     if (!this.#silent) return asked + renewAfter;
     const addresses = new Set([...this.#inFlight].map(({ address }) => address));
     const longer = Math.max(renewAfter, rivalAfter);
@@ -72,11 +75,9 @@ export class Renewer {
   }
 
   #start(): void {
-    const { transport } = this.cluster, inFlight = [...this.#inFlight];
+    const { transport } = this.cluster;
     if (this.#silent) transport.suspect(this.#silent.address);
-    if (inFlight.length === IN_FLIGHT_MAX) {
-      this.#drop(inFlight.find(({ sent }) => sent <= this.#counted) ?? inFlight[1]!);
-    }
+    if (this.#inFlight.size === IN_FLIGHT_MAX) this.#drop([...this.#inFlight][1]!);
     const renewal = { sent: now(), address: transport.addresses[0]!, dropped: new AbortController() };
     const sessions = [...this.#sessions.keys()];
     for (const session of sessions) this.#sessions.set(session, renewal.sent);
@@ -89,8 +90,9 @@ export class Renewer {
   }
 
   #onSuccess({ sent, address }: Renewal): void {
-    if (sent <= this.#counted) return;
-    [this.#counted, this.#silent, this.#retryAt] = [sent, undefined, undefined];
+    // An overtaken renewal may still be connecting, which keeps a finished program from exiting.
+    for (const older of this.#inFlight) if (older.sent <= sent) this.#drop(older);
+    this.#silent = this.#retryAt = undefined;
     this.cluster.transport.lastFailure = undefined;
     this.cluster.transport.moveTo(address);
     // The work may block the loop again before the next tick.
@@ -99,7 +101,7 @@ export class Renewer {
 
   #onFailure(renewal: Renewal): void {
     if (renewal !== this.#newest) return;
-    [this.#silent, this.#retryAt] = [undefined, now() + timersOf(this.ttl).retryPause * (1 + Math.random())];
+    [this.#silent, this.#retryAt] = [undefined, now() + this.#timers().retryPause * (1 + Math.random())];
     this.cluster.transport.leave(renewal.address);
   }
 
@@ -107,7 +109,7 @@ export class Renewer {
   // and for that reason be the next one to be dropped.
   #drop(renewal: Renewal): void {
     this.#inFlight.delete(renewal);
-    setTimeout(() => renewal.dropped.abort(), timersOf(this.ttl).rivalAfter).unref();
+    setTimeout(() => renewal.dropped.abort(), Math.min(this.#timers().rivalAfter, PATIENCE_MS)).unref();
   }
 
   /** Returns whether each session has been renewed, or has ended. */
@@ -153,7 +155,7 @@ export class Renewer {
   }
 
   #send<T>({ address, dropped }: Renewal, request: Request) {
-    const limit = inBackground(timersOf(this.ttl).validFor, dropped.signal);
-    return this.cluster.call<T>({ ...request, lane: "renewal", onlyAt: address }, limit);
+    const untilDropped = inBackground(Infinity, dropped.signal);
+    return this.cluster.call<T>({ ...request, lane: "renewal", onlyAt: address }, untilDropped);
   }
 }

@@ -85,9 +85,7 @@ export class Sessions {
     const session = new Session(body.id, ttl, body.ttl_ms);
     session.extend(sent);
     this.#open.add(session);
-    while (!this.#renewers.some((renewer) => renewer.add(session, sent))) {
-      this.#renewers.push(new Renewer(this.cluster, session.ttl));
-    }
+    while (!this.#renewers.some((each) => each.add(session, sent))) this.#renewers.push(new Renewer(this.cluster));
     this.#stopTicking ??= every(TICK_MS, () => this.#tick());
     return session;
   }

@@ -24,7 +24,7 @@ export interface Request {
   stream?: boolean;
   /**
    * What a lock depends on passes reads and writes, and is repeated sooner. Renewals and their logins never queue,
-   * and have reserved connections. Releases queue only behind releases. Claims pass requests for sessions.
+   * and have reserved connections. Each other lane has its own queue, so that a burst in one delays no other.
    */
   lane?: "renewal" | "release" | "claim" | "session";
   /** Makes only one attempt, at this address. */

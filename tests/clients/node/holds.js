@@ -75,6 +75,14 @@ for (const others of [0, 2]) {
   });
 }
 
+test("sessions with different TTLs share a renewal", async (name) => {
+  const way = await proxy(), client = connect({ endpoints: way.endpoints });
+  const held = await Promise.all(["10m", "1h"].map((ttl) => holding((work) => client.lock(name + ttl, work, { ttl }))));
+  suspend(150);
+  await until(() => way.sent.some((request) => /^POST \/v1\/renew\?ids=\w+,/.test(request)));
+  for (const { finish } of held) await finish();
+});
+
 test("the release and the report of a job notice a break", async (name) => {
   await assert.rejects(connect().lock(name, breakIt), LockLostError);
   await assert.rejects(connect().runOnce(name, breakIt, { id: "1" }), LockLostError);
@@ -115,6 +123,23 @@ test("a release passes claims that are stuck", async (name) => {
   await finish();
   stop.abort();
   await stuck;
+});
+
+test("a claim that needs a session is not starved by those that have one", async (name) => {
+  const way = await proxy(), client = connect({ endpoints: way.endpoints, ttl: "10m", timeout: "10m" });
+  const stop = new AbortController(), { signal } = stop;
+  const held = await Promise.all(
+    Array.from({ length: 70 }, (_, index) => holding((work) => client.lock(name + index, work))));
+  await Promise.all(held.map(({ finish }) => finish()));
+  way.fault = (request) => request.startsWith("POST /v1/locks/") && "ignore";
+  const claim = () => client.lock(name, assert.fail, { signal }).catch(() => {}), stuck = held.map(claim);
+  const count = (start) => way.sent.filter((request) => request.startsWith(start)).length;
+  way.sent.length = 0;
+  await until(() => count("POST /v1/locks/") >= 64);
+  stuck.push(claim());
+  await until(() => count("POST /v1/sessions?") > 0);
+  stop.abort();
+  await Promise.all(stuck);
 });
 
 test("a claim that has its session passes those that need one", async (name) => {

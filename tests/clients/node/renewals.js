@@ -1,15 +1,17 @@
 // The rules for slow renewals and a full queue, on a clock that the test moves.
 const assert = require("node:assert/strict");
+const { Socket } = require("node:net");
 const os = require("node:os");
 const { setImmediate: turn } = require("node:timers/promises");
 const { CoordError, HostRefusal } = require("./node_modules/coord/dist/errors");
+const { Pool } = require("./node_modules/coord/dist/pool");
 const { Queue } = require("./node_modules/coord/dist/queue");
 const { Renewer } = require("./node_modules/coord/dist/renewer");
 const { Session } = require("./node_modules/coord/dist/sessions");
 const { readSettings } = require("./node_modules/coord/dist/settings");
 const { within } = require("./node_modules/coord/dist/timing");
 const { Transport } = require("./node_modules/coord/dist/transport");
-const { test } = require("./support");
+const { test, until } = require("./support");
 
 const STEP_MS = 125;
 let clock = 0;
@@ -18,19 +20,19 @@ os.uptime = () => clock / 1000;
 
 /**
  * Holds a lock with a TTL of 10 s, whose session was opened at 0 and granted at `from`. For each request,
- * `respond(member, time, path)` returns how long it takes, and optionally its body or its error.
+ * `respond(member, time, path, signal)` returns how long it takes, and optionally its body or its error.
  */
 async function hold(respond, { members = "A,B,C", from = 0, to = 30_000 } = {}) {
   const settings = readSettings({ env: {}, endpoints: members }), transport = new Transport(settings);
   transport.addresses.splice(0, Infinity, ...settings.addresses);
   const pending = new Set(), sent = [], session = new Session("1", 10_000, 10_000);
-  const call = ({ onlyAt: { host }, path }) => new Promise((resolve, reject) => {
-    const [ms, body = {}] = respond(host, clock, path), settle = body instanceof Error ? reject : resolve;
+  const call = ({ onlyAt: { host }, path }, { signals: [dropped] }) => new Promise((resolve, reject) => {
+    const [ms, body = {}] = respond(host, clock, path, dropped), settle = body instanceof Error ? reject : resolve;
     const request = { due: clock + ms, settle: () => settle(body instanceof Error ? body : { body, revision: 9n }) };
     if (path.endsWith("renew")) sent.push(`${host}${clock}`);
     pending.add(request);
   });
-  const renewer = new Renewer({ transport, call }, session.ttl);
+  const renewer = new Renewer({ transport, call });
   session.grant = { kind: "lock", name: "a", token: 5n, confirmed: 5n };
   session.extend(0);
   renewer.add(session, 0);
@@ -64,6 +66,20 @@ test("rivals go on at a balancer, and slow down while three members are silent",
     ["A1750", "A2625", "A3500", "A4375", "A5250"]);
   assert.deepEqual(await hold(() => [Infinity]),
     { sent: ["A1750", "B2625", "C3500", "A5250", "B6125", "C7000"], lost: "sessionExpired at 8375" });
+});
+
+test("an overtaken renewal is cancelled, because its dial would keep the program alive", async () => {
+  const signals = {};
+  await hold((member, _, __, signal) => (signals[member] = signal, [member === "A" ? Infinity : 0]), { to: 3000 });
+  await until(() => signals.A.aborted);
+});
+
+test("renewals keep only one connection from other calls", () => {
+  const pool = new Pool({ dial: () => new Socket() }), rivals = [pool.take(true), pool.take(true), pool.take(true)];
+  for (const connection of rivals) pool.put(connection, true);
+  const taken = [false, false, false, true].map((forRenewal) => rivals.indexOf(pool.take(forRenewal)));
+  assert.deepEqual(taken, [0, 1, -1, 2]);
+  pool.close();
 });
 
 test("a renewal that reports a break counts only after a read, which has rivals too", async () => {

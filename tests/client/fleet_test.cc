@@ -27,6 +27,12 @@ class FleetTest : public SimulatedClientTest {
     dials = cluster.on(kMembers).calls = 0;
     return std::move(held).value();
   }
+  // coordctl would terminate its command.
+  static bool must_stop(const Lock& held) { return held.session().remaining() < seconds(2); }
+  void await_renewal() {
+    const std::size_t before = cluster.on(kRenew).calls;
+    ASSERT_TRUE(pass_until([&] { return cluster.on(kRenew).calls > before; }));
+  }
   void kill(std::size_t index) {
     member(index).up = false;
     member(index).cut();
@@ -129,6 +135,53 @@ TEST_F(FleetTest, DistantHolderWithoutASpare_FinishesItsLogin_WhenItsMemberHangs
   const std::size_t reached = accepted();
   pass(milliseconds(700));
   EXPECT_EQ(accepted(), reached);
+}
+
+// The slow connection looks hung, and a redial replaces it before its renewals return.
+TEST_F(FleetTest, SlowRenewals_Count_ThoughTheirConnectionIsReplaced) {
+  use_balancer();
+  sticky = true;
+  const Lock held = hold();
+  for (milliseconds login{500}; login <= milliseconds(2500); login += milliseconds(250)) {
+    cluster.on(kLogin).always = Fault{.response_delay = login};
+    for (const Method each : {kRenew, kMembers})
+      cluster.on(each).always = Fault{.response_delay = milliseconds(2800)};
+    EXPECT_FALSE(pass_until([&] { return must_stop(held); }, seconds(20))) << login.count();
+    for (const Method each : {kLogin, kRenew, kMembers}) cluster.on(each).always.reset();
+    pass(seconds(20));
+  }
+}
+
+TEST_F(FleetTest, SlowRenewal_Counts_OnTheSecondConnectionOfAMemberThatIsSetAside) {
+  use_balancer();
+  sticky = true;
+  const Lock held = hold();
+  cluster.on(kWrite).always = kStall;
+  std::optional<Result<PutResult>> written;
+  client().async_put("k", std::string(100'000, 'v'), {.timeout = seconds(20)}, into(written));
+  pass(seconds(4));
+  await_renewal();
+  pass(milliseconds(1500));
+  for (const Method each : {kLogin, kRenew, kMembers}) cluster.on(each).always = kStall;
+  cluster.on(kRenew).next = {Fault{.response_delay = seconds(4)}};
+  await_renewal();
+  EXPECT_FALSE(pass_until([&] { return !held.held(); }, seconds(8)));
+  EXPECT_FALSE(wait(written).ok());
+}
+
+// A slow write makes the only member look hung just before a renewal is due.
+TEST_F(FleetTest, Renewal_IsSentOnTime_WhileAllMembersAreSetAside) {
+  use_balancer();
+  sticky = true;
+  const Lock held = hold();
+  await_renewal();
+  pass(milliseconds(200));
+  for (const Method each : {kLogin, kRenew, kMembers, kWrite})
+    cluster.on(each).always = Fault{.response_delay = milliseconds(2800)};
+  std::optional<Result<PutResult>> written;
+  client().async_put("k", "v", into(written));
+  EXPECT_FALSE(pass_until([&] { return must_stop(held); }, seconds(20)));
+  EXPECT_TRUE(written.has_value());
 }
 
 TEST_F(FleetTest, Balancer_IsNotDialledThroughoutAnElection) {

@@ -123,6 +123,17 @@ std::shared_ptr<Connection> Directory::pick_after(const Connection& previous,
   return best == nullptr ? nullptr : best->connection;
 }
 
+std::shared_ptr<Connection> Directory::pick_silent(const std::vector<const Connection*>& busy) {
+  if (closed_ || has_connection() || refusal().has_value()) return nullptr;
+  const auto load = [&](const auto& each) { return std::ranges::count(busy, each.get()); };
+  std::shared_ptr<Connection> best;
+  for (const auto& each : endpoints_) {
+    if (each->silent && (best == nullptr || load(each->withdrawn) < load(best)))
+      best = each->withdrawn;
+  }
+  return best;
+}
+
 std::shared_ptr<Connection> Directory::pick_leader() {
   // Returns null briefly during the first attempt to connect to the leader, until that attempt
   // succeeds or the leader is given up.
@@ -338,8 +349,9 @@ void Directory::set_aside(const std::shared_ptr<Connection>& connection) {
   start_connecting(*endpoint);
   if (leader_ == endpoint) mark_leader_unreachable();
   connection->calls.cancel("the member does not respond");
-  if (connection->bypass != nullptr) connection->bypass->close();
-  connection->bypass = nullptr;
+  // The second connection closes with its last renewal, which may still be in time.
+  if (const auto second = std::exchange(connection->bypass, nullptr))
+    second->calls.cancel("the member does not respond");
   connect_if_alone();
 }
 

@@ -58,6 +58,8 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   // Null if nothing is connected. It opens none, so a fleet's rivals cost no handshakes.
   std::shared_ptr<Connection> pick_after(const Connection& previous,
                                          const std::vector<const Connection*>& busy);
+  // The least `busy` connection that is set aside for its silence. Null if another one is in use.
+  std::shared_ptr<Connection> pick_silent(const std::vector<const Connection*>& busy);
   // Set while every request must fail immediately: the endpoints belong to different clusters
   // (kWrongCluster), none is usable, or none accepts the client (kUnauthenticated, kTls). The last
   // kind ends after a while, so that the caller's request makes another attempt.

@@ -53,7 +53,11 @@ rpc::Task<void> Directory::redial(Endpoint& endpoint) {
   if (connection == nullptr || closed_ || find(address) != &endpoint) co_return;
   if (!admit(endpoint, *connection).ok()) co_return;
   if (endpoint.connection == nullptr) {
-    if (endpoint.withdrawn != nullptr) endpoint.withdrawn->close();
+    if (const auto replaced = endpoint.withdrawn) {
+      // Its member may only be slow, and the renewals in flight there are then the first to return.
+      replaced->calls.cancel("the connection was replaced");
+      after(std::min(shortest_ttl_, kConnectTimeout), [replaced] { replaced->close(); });
+    }
     connected(endpoint, std::move(connection));
   } else if (connected_to(connection->member()) == nullptr) {
     endpoint.redial_backoff.reset();

@@ -52,7 +52,8 @@ rpc::Task<std::optional<Rivals::Ended>> Rivals::step(HolderTimers timers) {
     const Duration most =
         left > Duration(0) ? std::min(left, timers.notice_time) : timers.notice_time;
     auto woken = has_ended_.wait().exclusiveJoin(environment_.timer.afterDelay(to_kj(most)));
-    if (left <= Duration(0)) woken = woken.exclusiveJoin(directory_.when_changed());
+    if (left <= Duration(0) || phase_ == Phase::kUnconnected)
+      woken = woken.exclusiveJoin(directory_.when_changed());
     co_await kj::mv(woken);
   }
   const auto ended = std::ranges::find_if(flights_, has_ended);
@@ -63,6 +64,7 @@ rpc::Task<std::optional<Rivals::Ended>> Rivals::step(HolderTimers timers) {
 Instant Rivals::due(const HolderTimers& timers) const {
   if (phase_ == Phase::kFailed) return retry_at_;
   if (phase_ == Phase::kAnswered) return newest_sent_ + timers.renew_after;
+  if (phase_ == Phase::kUnconnected && directory_.has_connection()) return newest_sent_;
   std::set<MemberId> members;
   for (const Flight& flight : flights_) members.insert(flight.connection->member());
   return newest_sent_ + (members.size() == kFlightsMax
@@ -77,6 +79,9 @@ bool Rivals::start(const HolderTimers& timers) {
   if (phase_ != Phase::kAnswered && newest_at_ != nullptr)
     connection = directory_.pick_after(*newest_at_, busy);
   if (connection == nullptr) connection = directory_.pick(Route::kLeader);
+  // In a slow cluster all members look hung. Waiting for one to respond would cost a round trip.
+  const bool is_connected = connection != nullptr;
+  if (!is_connected) connection = directory_.pick_silent(busy);
   if (connection == nullptr) return false;
   if (phase_ == Phase::kSilent) {
     // Without a spare connection, a client that stays must look for another member.
@@ -87,7 +92,7 @@ bool Rivals::start(const HolderTimers& timers) {
   // A firewall may have dropped the idle second connection, and there is no other way.
   if (std::ranges::count(busy, connection.get()) > 1) connection->bypass = nullptr;
   if (flights_.size() == kFlightsMax) flights_.erase(std::next(flights_.begin()));
-  phase_ = Phase::kSilent;
+  phase_ = is_connected ? Phase::kSilent : Phase::kUnconnected;
   newest_sent_ = environment_.clock();
   newest_at_ = connection;
   Flight& flight = flights_.emplace_back();

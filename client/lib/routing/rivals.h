@@ -51,7 +51,9 @@ class Rivals final {
     std::optional<Status> status = {};  // set when it has ended
     std::optional<rpc::Task<void>> task = {};
   };
-  enum class Phase : std::uint8_t { kAnswered, kSilent, kFailed };
+  // kUnconnected: the newest attempt is silent too, but went to a member that was set aside. The
+  // next one is then due as soon as there is a connection.
+  enum class Phase : std::uint8_t { kAnswered, kSilent, kUnconnected, kFailed };
 
   Instant due(const HolderTimers& timers) const;
   // Returns false if there is no connection.

@@ -172,6 +172,23 @@ TEST_F(RenewalTest, Hold_IsKept_ThoughEachSlowReadIsOvertakenByAnotherBreak) {
   EXPECT_TRUE(kept->held());
 }
 
+TEST_F(RenewalTest, Release_FollowsTheGuardedWritesThatWereStartedBeforeIt) {
+  constexpr int kWrites = 3000;  // more than can be in flight
+  auto held = lock("l");
+  int ended = 0;
+  int written = 0;
+  for (int i = 0; i < kWrites; ++i) {
+    client().async_put("k", "v", {.guard = held->guard()}, [&](const Result<PutResult>& result) {
+      ++ended;
+      written += result.ok();
+    });
+  }
+  *held = Lock();
+  ASSERT_TRUE(pass_until([&] { return ended == kWrites; }));
+  EXPECT_EQ(written, kWrites);
+  EXPECT_FALSE(cluster.state().lock(commands::lock("l")).has_value());
+}
+
 TEST_F(RenewalTest, Renewals_Count_AtAClusterThatRecordsNoBreaks) {
   renewals.always = Fault{.edit_response = [](Reader, Builder response) {
     for (auto result : response.as<schema::Lease::RenewResults>().getResults())

@@ -59,8 +59,12 @@ func (k *renewer) startShared() *attempt {
 	batch.ids, batch.contests = append(batch.ids, fmt.Sprint(s.id)), append(batch.contests, k.contest)
 	p.mu.Unlock()
 	if !isFirst {
-		<-batch.started
-		return batch.attempt
+		select {
+		case <-batch.started:
+			return batch.attempt
+		case <-s.renewing.Done(): // the batch may wait seconds for a connection
+			return nil
+		}
 	}
 	defer close(batch.started)
 	sleep(s.renewing, clamp(s.ttl/100, 0, batchDelayMax))

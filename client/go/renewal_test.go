@@ -168,3 +168,23 @@ func TestRenewal_OnADeadConnection_ReturnsToItsMember_IfTheOthersFail(t *testing
 	eventually(t, "it is renewed", func() bool { return f.renewals() > 0 || !lock.Held() })
 	matches(t, lock.Err(), nil)
 }
+
+func TestTiming_Revoke_DoesNotWaitForASharedRival(t *testing.T) {
+	timing(t)
+	t.Parallel()
+	p := startProxy(t, shared)
+	client := connect(t, coord.Config{Endpoints: p.address})
+	var leases []*coord.Lease
+	for len(leases) < 24 {
+		leases = append(leases, must(client.Lease(ctx, 40*time.Second)))
+	}
+	var silent atomic.Int32
+	p.inject("/renew", counted(&silent, silence))
+	eventually(t, "a renewal is silent", func() bool { return silent.Load() > 0 })
+	time.Sleep(4 * time.Second) // its rival is due after 3.6 s, and may connect after 7.1 s
+	began := time.Now()
+	matches(t, leases[12].Revoke(), nil)
+	if took := time.Since(began); took > 1500*time.Millisecond {
+		t.Fatal(took)
+	}
+}

@@ -16,6 +16,8 @@ import (
 const (
 	// An address that leaves a probe or an attempt to connect unanswered for this long comes last.
 	silentAfter = time.Second
+	// How long a rival waits for a new connection before it takes one that may be dead.
+	replacementGrace = 50 * time.Millisecond
 	// After this many refusals in a row, it is not just one member behind a balancer that refuses.
 	refusalsMax = 5
 	// After this long with responses only from another cluster, the client's own counts as replaced.
@@ -104,14 +106,14 @@ func (d *directory) take(ctx context.Context, r *request, v *contest) (*connecti
 		case d.origin == nil || !ready:
 			d.survey(func(t *target) bool { return d.origin != nil || t.seen == nil })
 		default:
-			if link := d.find(r, v); link != nil {
+			if link := d.find(r, v, uptime()-began); link != nil {
 				if link.renews = r.renews; link.renews {
 					link.target.renewing++
 				}
 				return link, token, nil
 			}
 		}
-		// Pauses end without a signal.
+		// Pauses and graces end without a signal.
 		changed, timer := d.changed, time.NewTimer(clamp((uptime()-began)/4, probePause/4, overlapAfter))
 		d.mu.Unlock()
 		select {
@@ -219,7 +221,7 @@ func (d *directory) greets() bool {
 // The rest of this file needs the mutex.
 
 // find returns an idle connection for the request. If it returns none, one is being opened, or will be.
-func (d *directory) find(r *request, v *contest) *connection {
+func (d *directory) find(r *request, v *contest, waited time.Duration) *connection {
 	chosen := d.destination(v)
 	from, mayConnect := chosen, v.mayConnect(r) || d.isBalanced(chosen) // a balancer may need many tries
 	d.busy = d.busy || (!r.renews && !r.lasts())
@@ -244,11 +246,16 @@ func (d *directory) find(r *request, v *contest) *connection {
 		return nil
 	}
 	link := from.idle[len(from.idle)-1]
+	// A firewall that has lost its state drops all connections, and there may be too many to try each.
+	// A renewal's first rival is too common to show that.
+	if v.isAt(from) && link.servedAt < v.silentSince() && (!r.renews || len(v.flights) > 1) {
+		if d.connect(from); waited < replacementGrace {
+			return nil
+		}
+	}
 	// The next attempt gets a new connection if a balancer may have tied this one to a member that
 	// fails. A proxy that responds routes each request, and the connections to a dead member end.
 	doubted := d.isBalanced(from) && from.err != nil && !from.err.stranger && from.err.Code != ErrConnectionLost
-	// The same if the path may be dead. A claim's first rival is too common to show that.
-	doubted = doubted || (v.isAt(from) && link.servedAt < v.silentSince() && (r.timers == nil || len(v.flights) > 1))
 	if mayConnect && (doubted || (from != chosen && from.err != nil)) {
 		d.connect(chosen)
 	}

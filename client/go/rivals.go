@@ -192,11 +192,17 @@ func (v *contest) awaitsNewest() bool { return contains(v.flights, v.newest) }
 func (v *contest) silentSince() time.Duration { return v.flights[len(v.flights)-1].sent }
 
 // mayConnect reports whether the next attempt may open a connection. During an election a whole fleet's
-// renewals are silent, and handshakes would only delay them. So a claim's rival waits longer for a
-// standing connection.
+// renewals are silent, and handshakes would only delay them. So a renewal's rival waits longer for a
+// standing connection. Any other rival has a caller, whose wait may be short.
 func (v *contest) mayConnect(r *request) bool {
-	return len(v.flights) == 0 || r.timers == nil ||
-		uptime() >= v.silentSince()+time.Duration(clamp(len(v.flights)+1, 2, rivalsMax))*r.timers.rivalAfter
+	if len(v.flights) == 0 || r.timers == nil {
+		return true
+	}
+	silence := attemptTimeout
+	if r.renews {
+		silence = time.Duration(clamp(len(v.flights)+1, 2, rivalsMax)) * r.timers.rivalAfter
+	}
+	return uptime() >= v.silentSince()+silence
 }
 
 // isAt reports whether an attempt is in flight at the target.

@@ -21,6 +21,7 @@ import (
 	"reflect"
 	"regexp"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -173,6 +174,7 @@ type proxy struct {
 	target         atomic.Value // an address
 	fault          atomic.Pointer[fault]
 	opened, closed atomic.Int32 // connections of clients
+	ordinals       sync.Map     // of those connections, by the client's address
 }
 
 func startProxy(t *testing.T, target string) *proxy {
@@ -200,9 +202,9 @@ func startProxy(t *testing.T, target string) *proxy {
 			forward.ServeHTTP(w, r)
 		}
 	}))
-	p.Config.ConnState = func(_ net.Conn, state http.ConnState) {
+	p.Config.ConnState = func(socket net.Conn, state http.ConnState) {
 		if state == http.StateNew {
-			p.opened.Add(1)
+			p.ordinals.Store(socket.RemoteAddr().String(), p.opened.Add(1))
 		} else if state == http.StateClosed {
 			p.closed.Add(1)
 		}
@@ -228,6 +230,17 @@ func (p *proxy) inject(pattern string, chosen fault) {
 		}
 	}
 	p.fault.Store(&filtered)
+}
+
+// dropConnections silences the open connections, like a firewall that has lost its state. New ones work.
+func (p *proxy) dropConnections() {
+	last := p.opened.Load()
+	p.inject("", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		if ordinal, _ := p.ordinals.Load(r.RemoteAddr); ordinal.(int32) <= last {
+			silence(w, r, forward)
+		}
+		forward.ServeHTTP(w, r)
+	})
 }
 
 func silence(_ http.ResponseWriter, r *http.Request, _ http.Handler) {

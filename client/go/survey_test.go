@@ -89,12 +89,12 @@ func TestLongPoll_LeavesTheLastConnection_WhileTheSpareIsDraining(t *testing.T) 
 		for _, each := range d.targets {
 			each.seen, each.open, each.idle = &view{}, 1, []*connection{{target: each}}
 		}
-		if show(d); d.find(&request{wait: confirmedPoll}, &contest{}) != nil {
+		if show(d); d.find(&request{wait: confirmedPoll}, &contest{}, 0) != nil {
 			t.Fatalf("after %s, the poll took the last connection", sign)
 		}
 		respond(d, http.StatusOK, "")
 		d.fail(d.targets[1], uptime(), &Error{Code: ErrDeadlineExceeded})
-		if d.find(&request{wait: confirmedPoll}, &contest{}) == nil {
+		if d.find(&request{wait: confirmedPoll}, &contest{}, 0) == nil {
 			t.Errorf("after %s, the poll still waits when the drain has ended", sign)
 		}
 	}

@@ -1,0 +1,52 @@
+package coord_test
+
+// When a rival gets a new connection.
+
+import (
+	"testing"
+	"time"
+
+	"coord"
+)
+
+// connectMany returns a client with that many idle connections, or a few more.
+func connectMany(t *testing.T, p *proxy, count int) *coord.Client {
+	client := connect(t, coord.Config{Endpoints: p.address})
+	p.inject("/v1/kv/", late(500*time.Millisecond))
+	equal(t, burst(client, count, 20*time.Second), count)
+	return client
+}
+
+func TestTiming_Holder_WithManyDeadConnections_OpensANewOne(t *testing.T) {
+	timing(t)
+	t.Parallel()
+	p := startProxy(t, shared)
+	lock := must(connectMany(t, p, 20).Lock(ctx, t.Name(), coord.TTL(10*time.Second)))
+	p.dropConnections()
+	time.Sleep(9 * time.Second)
+	matches(t, lock.Err(), nil)
+}
+
+func TestTiming_Call_WithManyDeadConnections_SendsItsFirstRivalOnANewOne(t *testing.T) {
+	timing(t)
+	t.Parallel()
+	p := startProxy(t, shared)
+	client := connectMany(t, p, 20)
+	p.dropConnections()
+	equal(t, burst(client, 1, 2500*time.Millisecond), 1)
+}
+
+func TestTiming_ShortWait_OnDeadConnections_GetsAFreeLock(t *testing.T) {
+	timing(t)
+	t.Parallel()
+	for name, count := range map[string]int{"one": 1, "many": 20} {
+		count := count
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := startProxy(t, shared)
+			client := connectMany(t, p, count)
+			p.dropConnections()
+			matches(t, failure(client.Lock(ctx, t.Name(), coord.Wait(time.Second))), nil)
+		})
+	}
+}

@@ -139,6 +139,7 @@ class Member final : private HostPeers, private HostDisk, private HostProcess {
   // For tests and simulations.
   const raft::Node& node() const { return *node_; }
   const State& state() const { return *state_; }
+  const WatchHub& watches() const { return api_->watches; }
   ClusterId cluster() const { return membership_.cluster(); }
 
  private:

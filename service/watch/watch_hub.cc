@@ -176,6 +176,7 @@ void WatchHub::Impl::continue_after_slice() {
   if (std::exchange(had_new_events_, false) && earned_slices_ > 0 &&
       shared_.timer.now() - began_ < kShareOfTurnMax) {
     --earned_slices_;
+    ++further_slices_;
     return next_slice();
   }
   tasks_.add(timer_.afterDelay(0 * kj::SECONDS).then(std::move(next_slice)));
@@ -479,7 +480,9 @@ void WatchHub::Impl::shut_down() {
 }
 
 WatchHub::Stats WatchHub::Impl::stats() const {
-  Stats stats{.watches = watches_.size(), .ring_bytes = shared_.ring.bytes()};
+  Stats stats{.watches = watches_.size(),
+              .ring_bytes = shared_.ring.bytes(),
+              .further_slices = further_slices_};
   for (const WatchId id : busy_) {
     const Entry& entry = watches_.at(id);
     stats.behind += entry.watcher.live() ? 0 : 1;

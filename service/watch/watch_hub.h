@@ -132,7 +132,8 @@ class WatchHub {
     std::uint64_t watches = 0;
     std::uint64_t behind = 0;  // not live: listing, or reading history
     std::uint64_t ring_bytes = 0;
-    std::uint64_t lag_max = 0;  // revisions that the slowest watch has yet to examine
+    std::uint64_t lag_max = 0;         // revisions that the slowest watch has yet to examine
+    std::uint64_t further_slices = 0;  // so far, after the first slice of their turn
   };
   Stats stats() const;
 

@@ -181,10 +181,11 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   // The remaining budget, and the turn that it belongs to.
   WatchBudget budget_;
   kj::TimePoint budget_turn_ = kj::origin<kj::TimePoint>();
-  Instant began_;                  // that turn's first slice
-  std::size_t earned_slices_ = 0;  // that it may still have
-  std::size_t new_bytes_ = 0;      // of the watched changes since began_
-  bool had_new_events_ = false;    // offered or sent in this slice; see Watcher::is_past_start()
+  Instant began_;                     // that turn's first slice
+  std::size_t earned_slices_ = 0;     // that it may still have
+  std::uint64_t further_slices_ = 0;  // see Stats
+  std::size_t new_bytes_ = 0;         // of the watched changes since began_
+  bool had_new_events_ = false;       // offered or sent in this slice; see Watcher::is_past_start()
 
   kj::TaskSet tasks_;  // last: its tasks use everything above
 };

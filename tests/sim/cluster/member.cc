@@ -7,6 +7,7 @@
 #include "service/server/config/cluster_file.h"
 #include "service/server/membership/applicant.h"
 #include "service/store/snapshot.h"
+#include "service/watch/watcher.h"
 #include "tests/raft/storage/borrowed_file_system.h"
 #include "tests/sim/cluster/metered_tables.h"
 
@@ -19,6 +20,8 @@ constexpr ClusterId kOrigin{0xc1};
 // Work takes no virtual time, so it is counted. The bound is the sum of the watch and read budgets.
 // truth.cc bounds the keys changed per revision.
 constexpr std::size_t kReadsPerTurnMax = 7000;
+// A turn's many changes earn delivery further slices, which only real time would cut short.
+constexpr std::size_t kReadsPerWatchSlice = service::WatchBudget::kChanges;
 constexpr std::pair<service::Table, const char*> kMetered[] = {
     {service::Table::kChanges, "the history"}, {service::Table::kLocks, "locks"}};
 
@@ -130,9 +133,13 @@ class Member::Running final : public Process {
     if (host_.truth_.cluster.is_zero()) host_.truth_.cluster = member->cluster();
     if (host_.runs()) host_.turn_ended(host_);
     host_.truth_.level = std::max(host_.truth_.level, member->state().level());
+    const std::uint64_t all_slices = member->watches().stats().further_slices;
+    const std::uint64_t slices = all_slices - std::exchange(further_slices_, all_slices);
     for (const auto& [table, what] : kMetered) {
       const std::size_t reads = tables->take_reads(table);
-      if (reads <= kReadsPerTurnMax) continue;
+      const std::size_t earned =
+          table == service::Table::kChanges ? slices * kReadsPerWatchSlice : 0;
+      if (reads <= kReadsPerTurnMax + earned) continue;
       host_.simulation_.fail("{} reads {} records of {} in one turn", name(host_.host()), reads,
                              what);
     }
@@ -154,6 +161,7 @@ class Member::Running final : public Process {
   Member& host_;
   kj::Own<kj::Network> network_;
   Prng random_;
+  std::uint64_t further_slices_ = 0;  // of the watches, before this turn
   bool ending_ = false;
   const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
 };

@@ -13,6 +13,8 @@ struct LongPolls {
   // longer.
   static constexpr milliseconds kProvingTtlMax{30'000};
   static constexpr milliseconds kProvenPollMax{60'000};
+  // It lasts this multiple of the claim's age, so that a young claim relies least on renewals.
+  static constexpr int kProvenPollPerAge = 4;
 
   Calls& calls;
   Sessions& sessions;
@@ -22,10 +24,12 @@ struct LongPolls {
   std::function<kj::Promise<Status>(Attempt, milliseconds)> poll;
   Instant until = Instant::max();
   Duration length_max = kProvenPollMax;
+  Instant began = environment.clock();
 
   // Waits for `wait`, or longer on a connection that renewals prove alive.
   rpc::Task<Status> next(milliseconds wait, Duration attempt_timeout, Duration timeout) {
-    Duration length = length_max;
+    Duration length =
+        std::min<Duration>(kProvenPollPerAge * (environment.clock() - began), length_max);
     const Send send = [&](Attempt attempt) {
       return poll(attempt,
                   std::chrono::ceil<milliseconds>(std::min(length, until - environment.clock())));

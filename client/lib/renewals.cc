@@ -17,6 +17,8 @@ namespace {
 
 // Below feature level 4 the cluster records no breaks, and only a holder's poll finds one.
 constexpr std::uint64_t kBreaksNotRecorded = std::numeric_limits<std::uint64_t>::max();
+// Polls rely on renewals to notice a hung member, and a wait may end long before a rival starts.
+constexpr Duration kRenewalLate = milliseconds(500);
 
 HolderTimers timers_of(const LiveSession& session) {
   return HolderTimers(session.ttl, !session.locks.empty());
@@ -52,7 +54,13 @@ rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
     leader = result.leader;
     session->renewed.lost_at = std::max(session->renewed.lost_at, result.lost_at);
   };
-  const Send send = [&](Attempt attempt) { return send_renewal(attempt, session->id, take); };
+  const Send send = [&](Attempt attempt) {
+    auto suspect = [this, &session, used = attempt.connection.shared_from_this()] {
+      if (used == proven() && !session->names.empty()) directory_.suspect(used, Route::kLeader);
+    };
+    auto late = environment_.timer.afterDelay(to_kj(kRenewalLate)).then(kj::mv(suspect));
+    return send_renewal(attempt, session->id, take).attach(late.eagerlyEvaluate(nullptr));
+  };
   Rivals rivals(environment_, directory_, calls_, send, session->renewed.sent);
   while (!session->ended.load()) {
     const std::optional<Rivals::Ended> renewal = co_await rivals.step(timers_of(*session));

@@ -88,6 +88,16 @@ TEST_F(RenewalTest, SlowRenewal_Counts_FromItsOwnSending_ThoughItsRivalsHang) {
   EXPECT_EQ(now() - sent, Duration(seconds(10)) * 5 / 6);
 }
 
+TEST_F(RenewalTest, SlowRival_Counts_ThoughFurtherRivalsHaveStarted) {
+  const auto held = lock("l");
+  renewals.next = {kStall, Fault{.response_delay = seconds(4)}};
+  renewals.always = kStall;
+  ASSERT_TRUE(pass_until([&] { return renewals.calls == 2; }));
+  const Instant sent = now();
+  ASSERT_TRUE(pass_until([&] { return !held->held(); }));
+  EXPECT_EQ(now() - sent, Duration(seconds(10)) * 5 / 6);
+}
+
 TEST_F(RenewalTest, FirstRenewal_IsSentAtOnce_AfterASlowGrant) {
   options.session_ttl = seconds(3);
   cluster.on(kWrite).next = {Fault{.response_delay = milliseconds(1300)}};

@@ -1,7 +1,6 @@
 #include "client/lib/routing/rivals.h"
 
 #include <algorithm>
-#include <iterator>
 #include <set>
 #include <utility>
 #include <vector>
@@ -9,7 +8,9 @@
 namespace coord::internal {
 namespace {
 
-constexpr std::size_t kFlightsMax = 3;
+// With attempts at so many members, a further one is unlikely to do better. None is dropped for it:
+// it holds no connection of its own, and may be the one that is about to succeed.
+constexpr std::size_t kMembersTried = 3;
 
 }  // namespace
 
@@ -67,7 +68,7 @@ Instant Rivals::due(const HolderTimers& timers) const {
   if (phase_ == Phase::kUnconnected && directory_.has_connection()) return newest_sent_;
   std::set<MemberId> members;
   for (const Flight& flight : flights_) members.insert(flight.connection->member());
-  return newest_sent_ + (members.size() == kFlightsMax
+  return newest_sent_ + (members.size() >= kMembersTried
                              ? std::max(timers.renew_after, timers.rival_after)
                              : timers.rival_after);
 }
@@ -91,7 +92,6 @@ bool Rivals::start(const HolderTimers& timers) {
   }
   // A firewall may have dropped the idle second connection, and there is no other way.
   if (std::ranges::count(busy, connection.get()) > 1) connection->bypass = nullptr;
-  if (flights_.size() == kFlightsMax) flights_.erase(std::next(flights_.begin()));
   phase_ = is_connected ? Phase::kSilent : Phase::kUnconnected;
   newest_sent_ = environment_.clock();
   newest_at_ = connection;

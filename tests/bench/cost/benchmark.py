@@ -18,7 +18,7 @@ from load.etcd import Etcd
 from load.http import Http
 from load.native import Native
 from load.plan import Plan
-from load.wire import Tenant, Wire
+from load.wire import STORED, Tenant, Wire
 from load.zookeeper import ZooKeeper
 from results import Figures, Results
 from security import PREFIX
@@ -27,9 +27,10 @@ from .lockstep import Lockstep
 
 WIRES: dict[str, type[Wire]] = {"native": Native, "etcd": Etcd, "http": Http, "zookeeper": ZooKeeper}
 # In this order, no write's checkpoint falls due while renewals wait, and no other request pays for watchers.
-REQUESTS = "renewal", "get", "put", "lock", "watch"
+REQUESTS = "renewal", "get", "put", "lock", "watch", "list"
 SIDES = "coord", "release"
 TTL_S = 600
+LISTED_KEYS, LISTED_BYTES = 500, 2048
 FLAGS = (*STEADY, "--busy-poll-us=0", *(f"--zookeeper-{end}-session-timeout-ms={TTL_S}000" for end in ("min", "max")))
 
 
@@ -81,6 +82,11 @@ class Client:
         self.wire.changed.clear()
         self.wire.check_open()
 
+    async def list(self) -> None:
+        before = self.wire.tenant.received_bytes
+        await self.call("list")
+        assert self.wire.tenant.received_bytes - before > LISTED_KEYS * LISTED_BYTES, "a list lacks values"
+
 
 def cost(options: Namespace) -> None:
     """The leader's instructions, allocations and system calls for a request, beside those of a release."""
@@ -105,15 +111,19 @@ async def measure(options: Namespace, side: str, library: Path, results: Results
     cluster = configure(options, "coord", FLAGS, options.coord if side == "coord" else programs_of(options.release))
     cluster.start_seconds_max = 300
     lockstep, security = Lockstep(cluster, library), security_of(options)
-    assert security
-    security.require_tls(cluster)
+    if security:
+        security.require_tls(cluster)
     with cluster:
-        security.enable_access_control(cluster)
+        if security:
+            security.enable_access_control(cluster)
+            cluster.coordctl("role", "allow", "bench", "read,write", STORED.decode(), "--prefix")
         lockstep.begin()
         clients = {protocol: await connect(options, lockstep, protocol) for protocol in options.protocols}
         lockstep.pass_time(3000)
         lockstep.take_profile()
         for request, protocol in itertools.product(sorted(set(options.requests), key=REQUESTS.index), clients):
+            if (protocol, request) == ("zookeeper", "list"):  # it lists only names
+                continue
             profile, figures = await count(lockstep, clients[protocol], request, options.rounds)
             say(f"{side} {protocol}/{request}:", *(f"{name}={value:.6g}" for name, value in figures.items()))
             results.add(f"{protocol}/{request}", side, figures)
@@ -125,11 +135,11 @@ async def measure(options: Namespace, side: str, library: Path, results: Results
 
 
 async def connect(options: Namespace, lockstep: Lockstep, protocol: str) -> list[Client]:
-    assert (security := security_of(options))
-    user = security.users[0]
-    tls = ssl.create_default_context(cafile=security.ca)
-    tls.load_cert_chain(security.certificate(user), security.key(user))
-    tls.set_alpn_protocols(["h2"] if protocol == "etcd" else [])
+    user, tls = "user1", None
+    if security := security_of(options):
+        tls = ssl.create_default_context(cafile=security.ca)
+        tls.load_cert_chain(security.certificate(user), security.key(user))
+        tls.set_alpn_protocols(["h2"] if protocol == "etcd" else [])
     wires = await lockstep.complete(WIRES[protocol](lockstep.leader.address, Tenant(user, "127.0.0.1", tls=tls)).open()
                                     for _ in range(options.batch))
     parent = f"{PREFIX}-{protocol}-busy".encode()  # the wires recognize an event by "busy/"
@@ -149,6 +159,13 @@ async def count(lockstep: Lockstep, clients: list[Client], request: str, rounds:
             clients[0].key.name) for each in clients)
         for each in clients:
             each.wire.changed.clear()  # an event stream begins with the current value
+    shares = rounds * (LISTED_KEYS if request == "list" else len(clients))
+    if request == "list":
+        clients = clients[:1]
+        keys = [b"%b%04d" % (STORED, number) for number in range(LISTED_KEYS)]
+        for first in range(0, LISTED_KEYS, 100):
+            await lockstep.complete([clients[0].wire.store(keys[first:first + 100], b"x" * LISTED_BYTES)])
+        lockstep.pass_time(11_000)  # until a checkpoint has moved the values to their files
     for times in 2, rounds:  # the first pass is the warm-up
         began_ms = lockstep.elapsed_ms
         if request == "watch":
@@ -160,4 +177,4 @@ async def count(lockstep: Lockstep, clients: list[Client], request: str, rounds:
     waited_ms = (lockstep.elapsed_ms - began_ms) / rounds
     if request == "put":
         await lockstep.complete(each.get() for each in clients)
-    return profile, {name: total / rounds / len(clients) for name, total in counts.items()} | {"waited_ms": waited_ms}
+    return profile, {name: total / shares for name, total in counts.items()} | {"waited_ms": waited_ms}

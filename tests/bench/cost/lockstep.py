@@ -33,6 +33,8 @@ class Lockstep:
                 file.truncate(mmap.PAGESIZE)
                 self.controls.append(memoryview(mmap.mmap(file.fileno(), 0)).cast("q"))
             member.environment = {"LD_PRELOAD": str(library), "STOPPED_CLOCK": file.name}
+        # Callgrind counts an instruction for each byte of a `rep movsb`, which glibc uses for large copies.
+        self.leader.environment["GLIBC_TUNABLES"] = f"glibc.cpu.x86_rep_movsb_threshold={1 << 30}"
         self.leader.wrapper = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--separate-threads=yes",
                                "--collect-systime=yes", "--compress-strings=no", "--vgdb=no",
                                f"--callgrind-out-file={cluster.directory}/profile"]

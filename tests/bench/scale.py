@@ -25,9 +25,12 @@ from results import Figures
 MIB = 1 << 20
 PENDING = re.compile(rb"^coord_checkpoint_pending_bytes (\d+)", re.MULTILINE)
 # Each group runs on a new cluster, in this order. Watches and leases get their own, so that memory is theirs alone.
-GROUPS = [["fill", "update", "list", "unpaged", "recover", "shrink", "delete"], ["watches"], ["leases"]]
+GROUPS = [["fill", "unpaged", "update", "list", "unpaged_updated", "renewals_alone", "renewals", "recover", "shrink",
+           "delete"], ["watches"], ["fanout"], ["leases"]]
+BRINGS = {"unpaged": "unpaged_updated", "renewals": "renewals_alone"}  # a figure that would mislead without the other
 CLIENT_FLAGS = {"keys": 100_000, "value_bytes": 2048, "outstanding": 256, "updates": 100_000, "rate": 0,
-                "watchers": 3, "stalled_watchers": 0, "watches": 500_000, "leases": 500_000, "ttl": 60, "seconds": 0}
+                "watchers": 3, "stalled_watchers": 0, "watches": 500_000, "fanout": 10_000, "leases": 500_000,
+                "ttl": 60, "seconds": 0}
 
 
 def read_key(member: Member) -> Any:
@@ -78,6 +81,27 @@ class Bench:
     def unpaged(self) -> Figures:
         return self.load("unpaged")
 
+    def unpaged_updated(self) -> Figures:
+        """The values are then no longer stored in the order of their keys."""
+        self.load("update", updates=3 * self.options.keys, watchers=0, stalled_watchers=0, rate=0, seconds=0)
+        self.settle()
+        return self.unpaged()
+
+    def renewals_alone(self) -> Figures:
+        return self.load("renewals", seconds=2)
+
+    def renewals(self) -> Figures:
+        """The flood has a process of its own, so that no renewal waits for it in the client."""
+        flood: Figures = {}
+        leader = self.cluster.leader()
+        goal = int(await_serving(leader)["revision"]) + self.options.outstanding
+        with self.client("update", flood, updates=10**12, watchers=0, stalled_watchers=0, seconds=0) as client:
+            while int(await_serving(leader)["revision"]) < goal and client.poll() is None:
+                self.pause()
+            figures = self.load("renewals")
+            client.terminate()
+        return figures | {"updates_per_s": flood["updates_per_s"], "update_p50_ms": flood["p50_ms"]}
+
     def delete(self) -> Figures:
         return self.load("delete")
 
@@ -95,6 +119,10 @@ class Bench:
 
     def watches(self) -> Figures:
         return self.load("watches")
+
+    def fanout(self) -> Figures:
+        assert (process := self.cluster.leader().process)
+        return self.load("fanout", leader_process=process.pid)
 
     def leases(self) -> Figures:
         return self.load("leases")
@@ -141,10 +169,10 @@ class Bench:
         await_serving(member)
         return time.monotonic() - begun
 
-    def load(self, workload: str) -> Figures:
+    def load(self, workload: str, **flags: object) -> Figures:
         figures: Figures = {}
         before = sum(map(cpu_s, self.members))
-        with self.client(workload, figures):
+        with self.client(workload, figures, **flags):
             pass
         return figures | {"members_cpu_s": sum(map(cpu_s, self.members)) - before}
 
@@ -209,11 +237,11 @@ def scale(options: argparse.Namespace) -> None:
         if "update" in only and not device_statistics(options.dir).exists():
             sys.exit(f"{options.dir} has no block device to count writes at: choose a --dir on ext4 or XFS")
         quota = (8 << 30) + 4 * (options.keys + options.updates) * options.value_bytes
-        watches = max(options.watches, options.watchers + options.stalled_watchers)
+        watches = max(options.watches, options.fanout, options.watchers + options.stalled_watchers)
         limit = f"--quota-backend-bytes={quota}" if system == "etcd" else f"--max-watches={watches}"
         with new_cluster(options, system, limit) as cluster:
             yield from ((name, getattr(Bench(cluster, options), name)()) for name in group if name in only)
-    only = set(options.only)
+    only = {*options.only, *(BRINGS[name] for name in options.only if name in BRINGS)}
     if {"shrink", "delete"} <= only:
         sys.exit("--only: shrink and delete each need all the keys")
     if only & set(GROUPS[0]):

@@ -17,6 +17,7 @@
 
 #include "raft/base/prng.h"
 #include "tests/bench/etcd/connection.h"
+#include "tests/bench/load/processor_time.h"
 #include "tests/bench/measurement.h"
 
 namespace coord::bench {
@@ -39,14 +40,19 @@ struct Plan {
   std::size_t watchers = 3;
   std::size_t stalled_watchers = 0;
   std::uint64_t watches = 500'000;
+  std::size_t fanout = 10'000;
+  int leader_process = 0;
   std::uint64_t leases = 500'000;
   std::uint32_t ttl_s = 60;
   std::uint32_t duration_s = 0;
 };
 
 constexpr std::string_view kRange = "/etcdserverpb.KV/Range";
+constexpr std::string_view kPut = "/etcdserverpb.KV/Put";
 constexpr std::string_view kTxn = "/etcdserverpb.KV/Txn";
 constexpr std::string_view kWatch = "/etcdserverpb.Watch/Watch";
+constexpr std::string_view kGrant = "/etcdserverpb.Lease/LeaseGrant";
+constexpr std::string_view kKeepAlive = "/etcdserverpb.Lease/LeaseKeepAlive";
 constexpr std::uint64_t kTxnOperations = 100;
 constexpr std::size_t kTxnsOutstanding = 8;
 // Connections that share the watches or the leases, with one stream each.
@@ -183,8 +189,7 @@ double slowest_put_ms(Client& writer, const std::function<bool()>& goes_on) {
   Clock::duration slowest{0};
   while (goes_on()) {
     const auto sent = Clock::now();
-    writer.begin("/etcdserverpb.KV/Put", Message().add(1, "bench-beside").add(2, "x"),
-                 [](std::string_view) {});
+    writer.begin(kPut, Message().add(1, "bench-beside").add(2, "x"), [](std::string_view) {});
     writer.drain();
     slowest = std::max(slowest, Clock::now() - sent);
   }
@@ -509,6 +514,60 @@ Figures watches(const Plan& plan) {
           {"watches_per_s", real(plan.watches) / in_s(ready - begun)}};
 }
 
+// Watchers of one key at the leader, each with its own connection. A put starts when all of them
+// have the event of the one before.
+Figures fanout(const Plan& plan) {
+  constexpr std::string_view kKey = "bench-fanout";
+  constexpr int kUnmeasuredPuts = 3;
+  constexpr int kPuts = 30;
+  clockid_t leader_clock{};
+  if (plan.leader_process == 0 || ::clock_getcpuclockid(plan.leader_process, &leader_clock) != 0) {
+    fail("fanout needs the leader's process ID in --leader-process");
+  }
+  Client client(plan);
+  // Coord closes a connection that has made no call after 20 s.
+  client.begin(kRange, Message().add(1, kKey), [](std::string_view) {});
+  std::vector<Revisions> seen(plan.fanout);
+  std::string value;
+  std::uint64_t created = 0;
+  std::uint64_t events = 0;
+  for (std::size_t i = 0; i < plan.fanout; ++i) {
+    client.open(plan.leader, kWatch, [&, i](std::string_view response) {
+      if (number_in(response, 4) != 0) fail("the server canceled a watch");
+      created += number_in(response, 3);
+      for (; const auto event = Message::take(response, 11); ++events) {
+        const std::string_view kv = require(event->bytes, 2).bytes;
+        if (require(kv, 1).bytes != kKey || require(kv, 5).bytes != value) {
+          fail("an event has another key or value than the last put");
+        }
+        seen[i].add(number_in(kv, 3));
+      }
+    });
+    client.write(i, Message().add(1, Message().add(1, kKey).bytes()));
+    while (created <= i) client.exchange();
+  }
+  Connection writer(plan.loop, plan.leader);
+  Prng prng(1);
+  Revisions written;
+  Histogram spans;
+  double leader_s = 0;
+  for (int put = -kUnmeasuredPuts; put < kPuts; ++put) {
+    if (put == 0) leader_s = -ProcessorTime::read_s(leader_clock);
+    value = random_value(prng, plan.value_bytes);
+    const auto sent = Clock::now();
+    written.add(revision_of(writer.call(kPut, Message().add(1, kKey).add(2, value).bytes())));
+    while (events < written.count * plan.fanout) client.exchange();
+    if (put >= 0) spans.record(Clock::now() - sent);
+    for (const Revisions& each : seen) {
+      if (each != written) fail("an event is missing or repeated, or has a wrong revision");
+    }
+  }
+  leader_s += ProcessorTime::read_s(leader_clock);
+  return {{"last_event_p50_ms", 1000 * in_s(spans.percentile(0.5))},
+          {"last_event_max_ms", 1000 * in_s(spans.max())},
+          {"leader_cpu_us", 1e6 * leader_s / real(kPuts * plan.fanout)}};
+}
+
 // --- Leases --------------------------------------------------------------------------------------
 
 std::uint64_t count_leased_keys(const Plan& plan) {
@@ -527,12 +586,11 @@ Clock::time_point keep_leases(const Plan& plan, Figures& figures) {
   std::array<std::deque<Clock::time_point>, kStreams> sent;
   Histogram latencies;
   for (std::size_t i = 0; i < kStreams; ++i) {
-    client.open(plan.leader, "/etcdserverpb.Lease/LeaseKeepAlive",
-                [&, i](std::string_view response) {
-                  latencies.record(Clock::now() - sent[i].front());
-                  sent[i].pop_front();
-                  if (number_in(response, 3) != 0) schedule(number_in(response, 2));
-                });
+    client.open(plan.leader, kKeepAlive, [&, i](std::string_view response) {
+      latencies.record(Clock::now() - sent[i].front());
+      sent[i].pop_front();
+      if (number_in(response, 3) != 0) schedule(number_in(response, 2));
+    });
   }
   const auto begun = Clock::now();
   auto last_sent = begun;
@@ -555,7 +613,7 @@ Clock::time_point keep_leases(const Plan& plan, Figures& figures) {
   };
   for (std::uint64_t next = 0; next < plan.leases || client.outstanding() > 0; renew_due()) {
     for (; next < plan.leases && client.outstanding() < plan.outstanding; ++next) {
-      client.begin("/etcdserverpb.Lease/LeaseGrant", Message().add(1, plan.ttl_s), on_granted);
+      client.begin(kGrant, Message().add(1, plan.ttl_s), on_granted);
     }
   }
   figures.emplace_back("grants_per_s", real(plan.leases) / in_s(Clock::now() - begun));
@@ -585,6 +643,61 @@ Figures leases(const Plan& plan) {
   return figures;
 }
 
+// Has a stream of its own, so that it does not wait for an earlier renewal in the client.
+struct Renewal final : Call {
+  static constexpr std::uint64_t kTtlS = 10;
+  static constexpr seconds kTimeout{5};
+
+  void answered(bool succeeded, std::string_view response) override {
+    ended = true;
+    const std::uint64_t ttl_s = succeeded ? number_in(response, 3) : 0;
+    if (ttl_s > 0 && ttl_s <= kTtlS) latency = std::min(latency, Clock::now() - sent);
+  }
+
+  const Clock::time_point sent = Clock::now();
+  Clock::duration latency = kTimeout;  // remains so after a failure
+  bool ended = false;
+};
+
+// Renews leases at a fixed rate: one half of them at the leader, and the other at a follower.
+Figures renewals(const Plan& plan) {
+  constexpr std::size_t kLeases = 200;  // each is renewed once a second
+  const auto follower =
+      std::ranges::find_if(plan.endpoints, [&](const auto& each) { return each != plan.leader; });
+  if (follower == plan.endpoints.end()) fail("renewals needs a follower in --endpoints");
+  std::array<std::deque<Renewal>, 2> calls;
+  std::array<Connection, 2> members{{{plan.loop, plan.leader}, {plan.loop, *follower}}};
+  std::vector<std::uint64_t> ids;
+  Client granter(plan);
+  for (std::size_t i = 0; i < kLeases; ++i) {
+    granter.begin(kGrant, Message().add(1, Renewal::kTtlS),
+                  [&](std::string_view response) { ids.push_back(number_in(response, 2)); });
+  }
+  granter.drain();
+  members[1].call(kRange, Message().add(1, key_name(0)).bytes());  // it then has the leases
+  auto due = Clock::now();
+  for (std::size_t i = 0; i < kLeases * (plan.duration_s != 0 ? plan.duration_s : 10); ++i) {
+    plan.loop.run_until(due += milliseconds(1000 / kLeases));
+    members[i % 2].begin(kKeepAlive, Message().add(1, ids[i % kLeases]).bytes(),
+                         calls[i % 2].emplace_back());
+  }
+  Figures figures;
+  std::uint64_t fails = 0;
+  for (const std::size_t i : {0u, 1u}) {
+    Histogram latencies;
+    for (const Renewal& call : calls[i]) {
+      while (!call.ended && Clock::now() < call.sent + Renewal::kTimeout) plan.loop.turn();
+      latencies.record(call.latency);
+      if (call.latency == Renewal::kTimeout) ++fails;
+    }
+    const std::string member = i == 0 ? "leader" : "follower";
+    figures.emplace_back(member + "_p50_ms", 1000 * in_s(latencies.percentile(0.5)));
+    figures.emplace_back(member + "_p99_ms", 1000 * in_s(latencies.percentile(0.99)));
+  }
+  figures.emplace_back("fails", real(fails));
+  return figures;
+}
+
 }  // namespace
 
 }  // namespace coord::bench
@@ -592,9 +705,9 @@ Figures leases(const Plan& plan) {
 int main(int argc, char** argv) {
   using namespace coord::bench;
   const std::map<std::string, Figures (*)(const Plan&)> workloads = {
-      {"fill", fill},       {"update", update}, {"list", list},
-      {"unpaged", unpaged}, {"thin", thin},     {"delete", delete_all},
-      {"watches", watches}, {"leases", leases}, {"stream", stream_all}};
+      {"fill", fill},         {"update", update},     {"list", list},        {"unpaged", unpaged},
+      {"thin", thin},         {"delete", delete_all}, {"watches", watches},  {"leases", leases},
+      {"stream", stream_all}, {"fanout", fanout},     {"renewals", renewals}};
   Loop loop;
   Plan plan{loop};
   std::string workload;
@@ -616,10 +729,13 @@ int main(int argc, char** argv) {
                  "Further watchers at the leader, which do not read")
       ->check(CLI::NonNegativeNumber);
   add_count("--watches", plan.watches, "Number of watches");
+  add_count("--fanout", plan.fanout, "Connections that watch one key");
+  app.add_option("--leader-process", plan.leader_process, "The leader's process ID, for fanout");
   add_count("--leases", plan.leases, "Number of leases");
   add_count("--ttl", plan.ttl_s, "TTL of the leases in seconds");
   app.add_option("--seconds", plan.duration_s,
-                 "Time limit for updates or unpaged (5); time to hold the watches (1) or leases "
+                 "Time limit for updates, unpaged (5) or renewals (10); time to hold the watches "
+                 "(1) or leases "
                  "(7/6 of the TTL); the pause of a stream's reader (2)");
   try {
     app.parse(argc, argv);

@@ -21,11 +21,11 @@ Utf8Character decode_utf8(std::string_view bytes) {
 }
 
 bool is_utf8(std::string_view bytes) {
-  for (std::size_t i = 0; i < bytes.size(); ++i) {
-    if ((bytes[i] & 0x80) == 0) continue;
+  const auto is_not_ascii = [](unsigned char c) { return c >= 0x80; };
+  for (std::size_t i = 0; (i = skip_bytes(bytes, i, is_not_ascii)) < bytes.size();) {
     const Utf8Character character = decode_utf8(bytes.substr(i));
     if (!character.valid) return false;
-    i += character.size - 1;
+    i += character.size;
   }
   return true;
 }

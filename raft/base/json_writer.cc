@@ -53,13 +53,12 @@ JsonWriter& JsonWriter::id(std::string_view name, std::uint64_t value) {
 JsonWriter& JsonWriter::text(std::string_view name, std::string_view value) {
   begin_value(name);
   out_ += '"';
+  const auto is_special = [](unsigned char c) {
+    return (c < 0x20) | (c >= 0x7f) | (c == '"') | (c == '\\');
+  };
   std::size_t copied = 0;
-  for (std::size_t i = 0; i < value.size();) {
+  for (std::size_t i = 0; (i = skip_bytes(value, i, is_special)) < value.size();) {
     const auto c = static_cast<unsigned char>(value[i]);
-    if (c >= 0x20 && c < 0x7f && c != '"' && c != '\\') {
-      ++i;
-      continue;
-    }
     const Utf8Character next = decode_utf8(value.substr(i));
     if (c >= 0x7f && next.valid && !style_.ascii_only) {
       i += next.size;

@@ -93,7 +93,7 @@ class BasicDecoder {
       in_ = {};
       return {};
     }
-    const std::string_view taken = in_.substr(0, size);
+    const std::string_view taken(in_.data(), size);
     in_.remove_prefix(size);
     return taken;
   }

@@ -72,7 +72,10 @@ class LmdbRead final : public ReadTransaction {
 
   std::optional<std::string_view> get(Table table, std::string_view key) const override {
     if (databases().of(table).own == 0) return std::nullopt;
-    const auto value = layers_get(reader_->txn(), databases().of(table), key);
+    const bool is_plain_value =
+        table == Table::kValues && !key.empty() && key.size() < kLmdbKeyBytesMax;
+    const auto value =
+        is_plain_value ? get_value(key) : layers_get(reader_->txn(), databases().of(table), key);
     if (value) read_ahead(*value);
     return value;
   }
@@ -91,13 +94,31 @@ class LmdbRead final : public ReadTransaction {
     }
     return names;
   }
-  void renew() override { reader_.emplace(file_); }
+  void renew() override {
+    values_.reset();
+    reader_.emplace(file_);
+  }
 
  private:
   const LmdbHandles& databases() const { return reader_->databases(); }
+  // A list often asks for neighbouring values, and a cursor looks in its own page first.
+  std::optional<std::string_view> get_value(std::string_view key) const {
+    if (values_ == nullptr) {
+      MDB_cursor* opened = nullptr;
+      const MDB_dbi database = databases().of(Table::kValues).own;
+      lmdb_check(mdb_cursor_open(reader_->txn(), database, &opened), "cursor_open");
+      values_.reset(opened);
+    }
+    MDB_val sought = val_of(key);
+    MDB_val value;
+    if (!lmdb_found(mdb_cursor_get(values_.get(), &sought, &value, MDB_SET), "get"))
+      return std::nullopt;
+    return view_of(value);
+  }
 
   LmdbFile& file_;
   std::optional<LmdbFile::Reader> reader_;
+  mutable std::unique_ptr<MDB_cursor, void (*)(MDB_cursor*)> values_{nullptr, mdb_cursor_close};
 };
 
 class LmdbWrite final : public WriteTransaction {

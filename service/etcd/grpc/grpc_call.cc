@@ -274,14 +274,10 @@ kj::Promise<void> GrpcCall::drained() {
   return drained_.wait();
 }
 
-GrpcCall::Output GrpcCall::take_output(std::span<std::uint8_t> room) {
+GrpcCall::Output GrpcCall::next_output(std::size_t bytes_max) {
   if (broken_off_) return {};
-  Output output{.bytes = output_.take(room)};
-  account();
-  memory_.advance(output.bytes);
-  load_.server.traffic.sent_bytes += output.bytes;
-  if (output_.size() <= kDrainedBytes) drained_.notify();
-  if (output_.size() > 0) return output;
+  Output output{.bytes = std::min(bytes_max, output_.size())};
+  if (output.bytes < output_.size()) return output;
   output.last = status_.has_value();
   output.has_trailers = output.last && head_.is_grpc();
   if (!output.has_trailers) return output;
@@ -292,6 +288,14 @@ GrpcCall::Output GrpcCall::take_output(std::span<std::uint8_t> room) {
                                      {"grpc-message", text_for_trailer(*status_)}});
   }
   return output;
+}
+
+void GrpcCall::take_output(std::size_t bytes, std::string& out) {
+  output_.take(bytes, out);
+  account();
+  memory_.advance(bytes);
+  load_.server.traffic.sent_bytes += bytes;
+  if (output_.size() <= kDrainedBytes) drained_.notify();
 }
 
 // ---------------------------------------------------------------------------------------------

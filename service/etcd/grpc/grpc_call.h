@@ -60,7 +60,8 @@ class GrpcCall final : public Call, public Http2Session::Request {
   void on_head_complete() override { has_head_ = true; }
   void on_data(std::string_view bytes) override;
   void on_frame(bool last) override;
-  Output take_output(std::span<std::uint8_t> room) override;
+  Output next_output(std::size_t bytes_max) override;
+  void take_output(std::size_t bytes, std::string& out) override;
 
   rpc::Task<void> run_handler();
   std::size_t message_bytes_max() const;

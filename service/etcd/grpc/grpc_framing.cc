@@ -250,10 +250,13 @@ CallStatus MessageWriter::append(const Message& last, std::vector<std::string> p
   }
   append_bytes({prefix, kMessagePrefixBytes});
   for (std::string& part : parts) {
-    seal_tail();
-    tail_ = std::move(part);
+    if (part.size() <= kCopiedBytesMax && tail_.size() <= kGrowingBytesMax) {
+      tail_ += part;
+    } else {
+      seal_tail();
+      sealed_.push_back(std::move(part));
+    }
   }
-  if (!parts.empty()) seal_tail();
   const std::size_t begin = tail_.size();
   tail_.resize(begin + last_bytes);
   last.SerializeWithCachedSizesToArray(reinterpret_cast<std::uint8_t*>(tail_.data() + begin));
@@ -262,30 +265,28 @@ CallStatus MessageWriter::append(const Message& last, std::vector<std::string> p
 }
 
 void MessageWriter::append_bytes(std::string_view bytes) {
-  constexpr std::size_t kGrowingBytesMax = 16 * 1024;
   if (tail_.size() > kGrowingBytesMax) seal_tail();
   tail_ += bytes;
   held_bytes_ += bytes.size();
 }
 
 void MessageWriter::seal_tail() {
-  sealed_.emplace_back().swap(tail_);
+  if (!tail_.empty()) sealed_.emplace_back().swap(tail_);
 }
 
-std::size_t MessageWriter::take(std::span<std::uint8_t> room) {
-  std::size_t taken = 0;
-  while (taken < room.size() && size() > 0) {
+void MessageWriter::take(std::size_t wanted, std::string& out) {
+  CHECK_LE(wanted, size());
+  while (wanted > 0) {
     std::string& first = sealed_.empty() ? tail_ : sealed_.front();
-    const std::size_t bytes =
-        first.copy(reinterpret_cast<char*>(room.data() + taken), room.size() - taken, begin_);
-    taken += bytes;
+    const std::size_t bytes = std::min(wanted, first.size() - begin_);
+    out.append(first, begin_, bytes);
+    wanted -= bytes;
     begin_ += bytes;
     if (begin_ < first.size()) break;
     held_bytes_ -= std::exchange(begin_, 0);
     std::string().swap(first);
     if (!sealed_.empty()) sealed_.pop_front();
   }
-  return taken;
 }
 
 void MessageWriter::clear() {

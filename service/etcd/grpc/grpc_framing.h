@@ -7,7 +7,6 @@
 #include <cstdint>
 #include <list>
 #include <optional>
-#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -83,14 +82,14 @@ inline constexpr std::size_t kRequestFieldsMax = 65'536;
 CallStatus parse_request(std::string_view bytes, Message& request,
                          std::size_t* memory_bytes = nullptr);
 
-// The unsent part of a body. It never copies what it has, and frees memory as it is taken.
+// The unsent part of a body. It copies no large part, and frees memory as it is taken.
 class MessageWriter final {
  public:
   // Appends one message, the serialized `parts` followed by `last`, unless that is too large.
   CallStatus append(const Message& last, std::vector<std::string> parts = {});
   void append_bytes(std::string_view bytes);
-  // Moves the front into `room`, and returns its size.
-  std::size_t take(std::span<std::uint8_t> room);
+  // Moves the first `wanted` bytes to the end of `out`.
+  void take(std::size_t wanted, std::string& out);
   void clear();
 
   std::size_t size() const { return held_bytes_ - begin_; }
@@ -98,6 +97,10 @@ class MessageWriter final {
   std::size_t held_bytes() const { return held_bytes_; }
 
  private:
+  // A small part is cheaper to copy than to keep as a piece of its own.
+  static constexpr std::size_t kCopiedBytesMax = 1024;
+  static constexpr std::size_t kGrowingBytesMax = 16 * 1024;  // of tail_
+
   void seal_tail();
 
   std::list<std::string> sealed_;

@@ -173,13 +173,24 @@ struct Http2Session::Callbacks {
     return 0;
   }
 
-  static ssize_t read_body(nghttp2_session*, StreamId, std::uint8_t* room, std::size_t size,
+  static ssize_t read_body(nghttp2_session*, StreamId, std::uint8_t*, std::size_t size,
                            std::uint32_t* flags, nghttp2_data_source* source, void*) {
-    const Request::Output output = static_cast<Request*>(source->ptr)->take_output({room, size});
+    const Request::Output output = static_cast<Request*>(source->ptr)->next_output(size);
     if (output.bytes == 0 && !output.last) return NGHTTP2_ERR_DEFERRED;
+    *flags |= NGHTTP2_DATA_FLAG_NO_COPY;  // send_body() follows
     if (output.last) *flags |= NGHTTP2_DATA_FLAG_EOF;
     if (output.has_trailers) *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
     return static_cast<ssize_t>(output.bytes);
+  }
+
+  // Puts the body straight into the batch. nghttp2 would copy it into a frame first.
+  static int send_body(nghttp2_session*, nghttp2_frame*, const std::uint8_t* head, std::size_t size,
+                       nghttp2_data_source* source, void* user) {
+    std::string& batch = self(user).batch_;
+    self(user).make_room(kFrameHeadBytes + size);
+    batch += text_of(head, kFrameHeadBytes);
+    static_cast<Request*>(source->ptr)->take_output(size, batch);
+    return batch.size() < kBatchBytes ? 0 : NGHTTP2_ERR_PAUSE;
   }
 
   static nghttp2_session* new_session(Http2Session& user) {
@@ -192,6 +203,7 @@ struct Http2Session::Callbacks {
     nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, frame_received);
     nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, frame_sent);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, stream_closed);
+    nghttp2_session_callbacks_set_send_data_callback(callbacks, send_body);
 
     nghttp2_option* options = nullptr;
     CHECK_EQ(nghttp2_option_new(&options), 0);
@@ -302,8 +314,8 @@ rpc::Task<void> Http2Session::write_output() {
         co_await kj::mv(others_done);
       }
     }
-    std::string batch;
-    if (!collect_output(batch)) co_return;
+    if (!collect_output()) co_return;
+    std::string batch = std::exchange(batch_, {});
     output_taken_.notify();
     idle = batch.empty();
     if (idle) continue;
@@ -325,18 +337,21 @@ rpc::Task<void> Http2Session::write_output() {
   co_await kj::Promise<void>(kj::NEVER_DONE);
 }
 
-bool Http2Session::collect_output(std::string& batch) {
-  while (batch.size() < kBatchBytes) {
+bool Http2Session::collect_output() {
+  while (batch_.size() < kBatchBytes) {
     const std::uint8_t* data = nullptr;
     const ssize_t bytes = nghttp2_session_mem_send(session_.get(), &data);
     if (bytes <= 0) return bytes == 0;
-    const std::string_view frame = text_of(data, static_cast<std::size_t>(bytes));
-    if (const std::size_t size = batch.size() + frame.size(); size > batch.capacity()) {
-      batch.reserve(size < kFrameBytesMax ? size + kSmallBatchBytes : kBatchBytes + kFrameBytesMax);
-    }
-    batch += frame;
+    make_room(static_cast<std::size_t>(bytes));
+    batch_ += text_of(data, static_cast<std::size_t>(bytes));
   }
   return true;
+}
+
+void Http2Session::make_room(std::size_t frame_bytes) {
+  if (const std::size_t size = batch_.size() + frame_bytes; size > batch_.capacity()) {
+    batch_.reserve(size < kFrameBytesMax ? size + kSmallBatchBytes : kBatchBytes + kFrameBytesMax);
+  }
 }
 
 bool Http2Session::spend_turn(std::size_t bytes) {

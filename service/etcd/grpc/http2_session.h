@@ -58,8 +58,9 @@ class Http2Session final {
       bool last = false;
       bool has_trailers = false;  // send_trailers() was called
     };
-    // Fills `room` with more of the response's body.
-    virtual Output take_output(std::span<std::uint8_t> room) = 0;
+    // Announces more of the response's body. take_output() follows at once with that size.
+    virtual Output next_output(std::size_t bytes_max) = 0;
+    virtual void take_output(std::size_t bytes, std::string& out) = 0;
 
    protected:
     ~Request() noexcept {}
@@ -134,7 +135,8 @@ class Http2Session final {
   rpc::Task<void> read_input();
   bool process(std::span<const std::byte> input);
   rpc::Task<void> write_output();
-  bool collect_output(std::string& batch);
+  bool collect_output();
+  void make_room(std::size_t frame_bytes);
   void set_answered(Request& request);
   void count_abandoned_request();
 
@@ -143,6 +145,7 @@ class Http2Session final {
   kj::Timer& timer_;
   Owner& owner_;
   std::unique_ptr<nghttp2_session, Deleter> session_;
+  std::string batch_;  // the frames of one write
   Closing closing_ = Closing::kNo;
   std::size_t unanswered_ = 0;  // open requests
   bool all_answered_ = false;   // by a response since the writer began to wait

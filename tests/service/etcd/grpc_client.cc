@@ -126,7 +126,9 @@ struct GrpcClient::Connection {
                            std::uint32_t* flags, nghttp2_data_source*, void* user) {
     State* call = self(user).find(id);
     if (call == nullptr) return NGHTTP2_ERR_DEFERRED;
-    size = call->output.take({room, size});
+    std::string taken;
+    call->output.take(std::min(size, call->output.size()), taken);
+    size = taken.copy(reinterpret_cast<char*>(room), size);
     if (call->output.size() == 0 && call->half_closed) *flags |= NGHTTP2_DATA_FLAG_EOF;
     if (size == 0 && !call->half_closed) return NGHTTP2_ERR_DEFERRED;
     return static_cast<ssize_t>(size);

@@ -32,10 +32,9 @@ RC_GTEST_PROP(GrpcFraming, Messages_ArriveWhole_WhenCutAnywhere,
   MessageReader reader;
   std::vector<std::string> received;
   const auto transfer = [&] {
-    std::array<std::uint8_t, 40> room;
-    const std::size_t bytes =
-        writer.take(std::span(room).first(*rc::gen::inRange<std::size_t>(1, room.size())));
-    reader.feed({reinterpret_cast<const char*>(room.data()), bytes});
+    std::string taken;
+    writer.take(std::min(*rc::gen::inRange<std::size_t>(1, 400), writer.size()), taken);
+    reader.feed(taken);
     for (; reader.front(); reader.pop()) {
       pb::PutRequest put;
       RC_ASSERT(reader.check_front(1000).ok() && parse_request(*reader.front(), put).ok());

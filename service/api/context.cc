@@ -163,6 +163,7 @@ Endpoint Context::endpoint() {
           .list_connection = [this](ClientPeer& peer) { return activity->list(peer); },
           .open_tree = [this] { return tree->open(); },
           .tree_counts = [this] { return tree->counts(); },
+          .direct_sink = [this](auto sink) { return watches.direct_sink(kj::mv(sink)); },
           .shared_watches = [this](auto& shared) { return watches.shared_watches(shared); },
           .only_waits =
               [this](LeaseId lease, Revision revision) {

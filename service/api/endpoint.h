@@ -23,6 +23,7 @@
 #include "service/api/tree/feed.h"
 #include "service/auth/secrets.h"
 #include "service/replica/clock.h"
+#include "service/watch/direct_sink.h"
 #include "service/watch/shared_watches.h"
 
 namespace coord::service {
@@ -103,6 +104,9 @@ struct Endpoint {
   // yet.
   std::function<std::shared_ptr<TreeFeed>()> open_tree = [] { return nullptr; };
   std::function<TreeCounts()> tree_counts = [] { return TreeCounts(); };
+  // A sink's capability, by which the Watch service recognizes it as direct.
+  std::function<schema::WatchSink::Client(kj::Own<DirectSink>)> direct_sink =
+      [](kj::Own<DirectSink> sink) { return schema::WatchSink::Client(kj::mv(sink)); };
   // For a capability that Watch.share has returned.
   std::function<kj::Promise<SharedWatches*>(schema::Watch::Client&)> shared_watches = {};
   // These two check no rights: show their results only after a call that did.

@@ -32,6 +32,7 @@ struct ProtocolProfile {
   // As in WatchServiceOptions.
   bool watch_waits_for_leader = false;
   bool serial_watches = false;
+  bool direct_watches = false;
   bool resumes_quiet_watches = false;
   bool watch_omits_compacted_previous = false;
 

@@ -54,7 +54,9 @@ class Call {
   // The parts must hold only items of one repeated field. A transport that can send them as they
   // are overrides this.
   virtual void send_joined(std::vector<std::string> parts, const Message& last);
-  // Resolves when the unsent output is below the low-water mark. Several callers may wait.
+  // Whether the unsent output is below the low-water mark.
+  virtual bool is_drained() const = 0;
+  // Resolves when it is. Several callers may wait.
   virtual kj::Promise<void> drained() = 0;
   // Charges the call for what its handler holds for later messages, in place of the last charge.
   virtual void hold(std::size_t /*bytes*/) {}

@@ -14,6 +14,7 @@
 #include "service/etcd/remembered_counts.h"
 #include "service/etcd/version.h"
 #include "service/frontend/context.h"
+#include "service/frontend/event_cache.h"
 #include "service/frontend/memory_budget.h"
 
 namespace coord::service::etcd {
@@ -26,6 +27,7 @@ inline constexpr ProtocolProfile kProfile{.name = "etcd's protocol",
                                           .ignores_invalid_token = true,
                                           .watch_waits_for_leader = true,
                                           .serial_watches = true,
+                                          .direct_watches = true,
                                           .resumes_quiet_watches = true,
                                           .watch_omits_compacted_previous = true,
                                           .snapshot_format = SnapshotFormat::kEtcd};
@@ -51,6 +53,7 @@ class Shared final : public frontend::Context {
 
   Options options;
   frontend::MemoryBudget& memory;
+  frontend::EventCache events{timer(), memory};
   // When MemberList stops waiting for the members' URLs: see await_urls().
   std::optional<Instant> urls_due;
   rpc::FifoMutex range_turn;  // see RangeReader

@@ -9,6 +9,11 @@ namespace coord::frontend {
 
 struct WatchReader::State {
   bool is_wanted() { return consumed.get() != nullptr && consumed->isWaiting(); }
+  void take(schema::WatchBatch::Reader batch) {
+    failed = batch.isFailure();
+    consume(batch);
+    consumed->fulfill();
+  }
 
   Consumer consume;  // null once the reader is gone
   Holder hold;
@@ -17,12 +22,17 @@ struct WatchReader::State {
   kj::Own<kj::PromiseFulfiller<void>> consumed;  // of next()
 };
 
-class WatchReader::Sink final : public schema::WatchSink::Server {
+class WatchReader::Sink final : public service::DirectSink {
  public:
   explicit Sink(std::shared_ptr<State> state) : state_(std::move(state)) {}
 
  private:
   kj::Promise<void> deliver(DeliverContext call) override { return hand_over(state_, call); }
+  bool try_deliver(schema::WatchBatch::Reader batch, std::uint32_t) override {
+    if (!state_->consume || !state_->is_wanted()) return false;
+    state_->take(batch);
+    return true;
+  }
   // Follows a batch that has already reported the failure.
   kj::Promise<void> done(DoneContext) override { return kj::READY_NOW; }
 
@@ -33,9 +43,7 @@ class WatchReader::Sink final : public schema::WatchSink::Server {
     while (state->consume && !state->is_wanted()) co_await state->wanted.wait();
     if (!state->consume) co_return;
     if (waits) state->hold(0);
-    state->failed = batch.isFailure();
-    state->consume(batch);
-    state->consumed->fulfill();
+    state->take(batch);
   }
 
   const std::shared_ptr<State> state_;
@@ -52,8 +60,9 @@ WatchReader::~WatchReader() noexcept {
   state_->wanted.notify();
 }
 
-kj::Promise<WatchReader::Reply> WatchReader::open(Request request) {
-  request.setSink(kj::heap<Sink>(state_));
+kj::Promise<WatchReader::Reply> WatchReader::open(const service::Endpoint& endpoint,
+                                                  Request request) {
+  request.setSink(endpoint.direct_sink(kj::heap<Sink>(state_)));
   return request.send().then([this](Reply reply) {
     if (!reply.hasFailure()) handle_ = reply.getHandle();
     return reply;

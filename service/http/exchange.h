@@ -14,6 +14,7 @@
 
 #include "schema/rpc/task.h"
 #include "service/frontend/connection.h"
+#include "service/frontend/event_cache.h"
 #include "service/frontend/logins.h"
 #include "service/http/arguments.h"
 #include "service/http/response.h"
@@ -24,13 +25,15 @@ namespace coord::service::http {
 
 // What the exchanges of all connections share.
 struct Shared final : frontend::Context {
-  Shared(Options given, Dependencies provided)
+  Shared(Options given, Dependencies provided, frontend::MemoryBudget& memory)
       : Context(provided.endpoint, given.limits),
         options(std::move(given)),
-        dependencies(std::move(provided)) {}
+        dependencies(std::move(provided)),
+        events(timer(), memory) {}
 
   Options options;
   const Dependencies dependencies;
+  frontend::EventCache events;
   std::map<unsigned, std::uint64_t> responses = {};  // by status code
   std::uint64_t date_s = 0;                          // since 1970
   std::string date_header = {};                      // for date_s

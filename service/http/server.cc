@@ -41,7 +41,7 @@ class Server::Impl {
  public:
   Impl(Options options, Dependencies dependencies, frontend::MemoryBudget& memory)
       : memory_(memory),
-        shared_{std::move(options), std::move(dependencies)},
+        shared_{std::move(options), std::move(dependencies), memory},
         connections_(timer()) {}
 
   rpc::Task<void> serve(kj::Own<kj::AsyncIoStream> stream, ClientPeer peer, Routes routes) {

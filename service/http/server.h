@@ -20,7 +20,7 @@
 
 namespace coord::service::http {
 
-inline constexpr ProtocolProfile kProfile{.ignores_invalid_token = true};
+inline constexpr ProtocolProfile kProfile{.ignores_invalid_token = true, .direct_watches = true};
 
 struct Options {
   // Names that a Host header may have, in lower case, besides localhost and IP addresses. "*."

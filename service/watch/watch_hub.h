@@ -28,6 +28,7 @@
 #include "schema/coord.capnp.h"
 #include "schema/limits.h"
 #include "schema/rpc/task.h"
+#include "service/watch/direct_sink.h"
 #include "service/watch/key_intervals.h"
 #include "service/watch/quorum_monitor.h"
 #include "service/watch/shared_watches.h"
@@ -62,6 +63,8 @@ struct WatchServiceOptions {
   // is bounded for all of them together, and no other watch's events come between the parts of a
   // revision. A progress notification is never older than events that the sink has received.
   bool serial = false;
+  // Its sinks are in this process, and may come from WatchHub::direct_sink().
+  bool direct = false;
   // A watch that starts at the compacted revision gets no previous values for that revision, though
   // the history has them. etcd has none, and Kubernetes' storage tests expect that.
   bool omits_compacted_previous = false;
@@ -108,6 +111,7 @@ class WatchHub {
   using Admission = Result<std::unique_ptr<WatchPermit>>;
   using AdmitWatch = std::function<rpc::Task<Admission>(schema::WatchRequest::Reader)>;
   schema::Watch::Client service(AdmitWatch admit = {}, WatchServiceOptions options = {});
+  schema::WatchSink::Client direct_sink(kj::Own<DirectSink> sink);
   // `shared` must be what the share() of such a service has returned.
   kj::Promise<SharedWatches*> shared_watches(schema::Watch::Client& shared);
 

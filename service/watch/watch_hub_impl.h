@@ -2,6 +2,7 @@
 #pragma once
 
 #include <capnp/capability.h>
+#include <capnp/message.h>
 #include <kj/async.h>
 #include <kj/list.h>
 
@@ -47,6 +48,7 @@ struct WatchOutlet {
   explicit WatchOutlet(schema::WatchSink::Client client) : sink(kj::mv(client)) {}
 
   schema::WatchSink::Client sink;
+  DirectSink* direct = nullptr;  // its server, if that is one
   bool shared = false;
   bool serial = false;      // see WatchServiceOptions
   bool one_handle = false;  // see Watch.share
@@ -90,6 +92,8 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   Duration quorum_timeout() const { return options_.quorum_timeout; }
   QuorumMonitor& quorum() { return quorum_; }
   capnp::CapabilityServerSet<schema::Watch>& shared_services() { return shared_services_; }
+  capnp::CapabilityServerSet<schema::WatchSink>& direct_sinks() { return direct_sinks_; }
+  WatchOutletPtr make_outlet(schema::WatchSink::Client sink, const WatchServiceOptions& service);
   // Whether the watch starts beyond this member's next revision, and so must wait.
   bool is_future(const WatchSpec& spec) const;
   kj::Promise<void> wait_for(Revision revision);
@@ -130,6 +134,8 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   // Returns false if the batch joined a pending message. Call send_all() in the same turn.
   bool add_to_message(Entry& entry, WatchBatch batch);
   void send(const WatchOutletPtr& outlet);
+  // Returns false if the outlet's batch needs a call of deliver().
+  bool send_directly(WatchOutlet& outlet);
   void send_all();
   void on_sent(WatchId id);
 
@@ -153,6 +159,7 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   const FillHeader fill_header_;
   const WatchOptions options_;
   capnp::CapabilityServerSet<schema::Watch> shared_services_;  // those that share() has returned
+  capnp::CapabilityServerSet<schema::WatchSink> direct_sinks_;
 
   Revision revision_;  // the newest revision seen
   WatchShared shared_;
@@ -170,6 +177,14 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   std::deque<std::variant<WatchId, WatchOutletPtr>> dropped_;  // see drop()
   std::optional<std::pair<Error, WatchId>> lost_;  // the error for all watches up to that id
   std::vector<WatchOutletPtr> unsent_;
+  // The last batch for a direct sink, and its message, until send_all() ends.
+  struct DirectMessage {
+    explicit DirectMessage(unsigned words) : message(words) {}
+    capnp::MallocMessageBuilder message;
+    schema::WatchBatch::Reader reader;
+    WatchBatch batch;  // equal to no other until a sink has taken it
+  };
+  std::unique_ptr<DirectMessage> direct_message_;
   std::multimap<Revision, kj::Own<kj::PromiseFulfiller<void>>> waiting_;
   // The time of each watch's next progress check. One element per watch that wants any.
   std::set<std::pair<kj::TimePoint, WatchId>> progress_;

@@ -32,6 +32,18 @@ bool WatchOutlet::is_ready() const {
   return progress_is_due() || (!turns.empty() && (!splitting || turns.front() == *splitting));
 }
 
+WatchOutletPtr WatchHub::Impl::make_outlet(schema::WatchSink::Client sink,
+                                           const WatchServiceOptions& service) {
+  auto outlet = std::make_shared<WatchOutlet>(kj::mv(sink));
+  // A remote client's sink may be a promise, for which the lookup would wait without a limit.
+  if (!service.direct) return outlet;
+  auto note = [outlet](kj::Maybe<schema::WatchSink::Server&> found) {
+    KJ_IF_MAYBE (server, found) outlet->direct = static_cast<DirectSink*>(server);
+  };
+  tasks_.add(direct_sinks_.getLocalServer(outlet->sink).then(std::move(note)));
+  return outlet;
+}
+
 void WatchHub::Impl::wake(const WatchOutletPtr& outlet) {
   if (outlet->queued || !outlet->is_ready()) return;
   outlet->queued = true;
@@ -110,10 +122,32 @@ void WatchHub::Impl::send_all() {
     if (outlet->batch) send(outlet);
   }
   unsent_.clear();
+  direct_message_.reset();
+}
+
+bool WatchHub::Impl::send_directly(WatchOutlet& outlet) {
+  if (outlet.direct == nullptr || outlet.bytes_in_flight > 0) return false;
+  const auto* events = std::get_if<WatchEvents>(&*outlet.batch);
+  if (events == nullptr || events->partial || outlet.watches.size() > 1) return false;
+  if (direct_message_ == nullptr || !same(direct_message_->batch, *outlet.batch)) {
+    const auto words = static_cast<unsigned>(words_of(*outlet.batch));
+    direct_message_ = std::make_unique<DirectMessage>(words);
+    auto out = direct_message_->message.initRoot<schema::WatchBatch>();
+    fill_header_(out.initHeader());
+    encode_batch(*outlet.batch, out);
+    direct_message_->reader = out;
+  }
+  if (!outlet.direct->try_deliver(direct_message_->reader, outlet.numbers[0])) return false;
+  direct_message_->batch = *std::exchange(outlet.batch, std::nullopt);
+  on_sent(outlet.watches[0]);
+  outlet.watches.clear();
+  outlet.numbers.clear();
+  return true;
 }
 
 void WatchHub::Impl::send(const WatchOutletPtr& destination) {
   WatchOutlet& outlet = *destination;
+  if (send_directly(outlet)) return;
   const WatchBatch batch = *std::exchange(outlet.batch, std::nullopt);
   const auto numbers = std::exchange(outlet.numbers, {});
   const auto watches =

@@ -110,7 +110,7 @@ class WatchHub::Service final : public schema::Watch::Server, public SharedWatch
     Result<WatchSpec> spec = parse(params.getRequest(), std::move(admitted));
     if (!spec.ok()) co_return fail(context, spec.error());
     const WatchOutletPtr outlet =
-        outlet_ != nullptr ? outlet_ : std::make_shared<WatchOutlet>(params.getSink());
+        outlet_ != nullptr ? outlet_ : hub_.lock()->make_outlet(params.getSink(), options_);
     const std::uint32_t number = params.getRequest().getNumber();
     context.releaseParams();
     const Result<Revision> now = co_await current_revision();
@@ -135,7 +135,7 @@ class WatchHub::Service final : public schema::Watch::Server, public SharedWatch
     if (!admitted.ok()) co_return fail(context, admitted.error());
     if (hub_.expired()) co_return fail(context, gone());
     if (!context.getParams().hasSink()) co_return fail(context, no_sink());
-    auto outlet = std::make_shared<WatchOutlet>(context.getParams().getSink());
+    auto outlet = hub_.lock()->make_outlet(context.getParams().getSink(), options_);
     outlet->shared = true;
     outlet->serial = options_.serial;
     outlet->one_handle = context.getParams().getOneHandle();
@@ -204,6 +204,10 @@ class WatchHub::Service final : public schema::Watch::Server, public SharedWatch
 
 schema::Watch::Client WatchHub::service(AdmitWatch admit, WatchServiceOptions options) {
   return kj::heap<Service>(impl_, nullptr, std::move(admit), options);
+}
+
+schema::WatchSink::Client WatchHub::direct_sink(kj::Own<DirectSink> sink) {
+  return impl_->direct_sinks().add(kj::mv(sink));
 }
 
 kj::Promise<SharedWatches*> WatchHub::shared_watches(schema::Watch::Client& shared) {

@@ -227,11 +227,11 @@ bool is_ours(std::string_view header) {
 // node.
 bool is_endpoint(std::string_view path) {
   static const std::set<std::string_view> headers = {
-      "service/api/endpoint.h",   "service/api/direct_calls.h",
-      "service/api/profile.h",    "service/watch/shared_watches.h",
-      "service/api/tree/feed.h",  "service/auth/secrets.h",
-      "service/replica/clock.h",  "service/admission/request_limits.h",
-      "service/admission/pools.h"};
+      "service/api/endpoint.h",    "service/api/direct_calls.h",
+      "service/api/profile.h",     "service/watch/shared_watches.h",
+      "service/api/tree/feed.h",   "service/auth/secrets.h",
+      "service/replica/clock.h",   "service/admission/request_limits.h",
+      "service/admission/pools.h", "service/watch/direct_sink.h"};
   return headers.contains(path);
 }
 

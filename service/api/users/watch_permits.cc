@@ -82,6 +82,7 @@ schema::Watch::Client make_watch_service(std::shared_ptr<ApiConnection> connecti
   const ProtocolProfile& profile = connection->peer.profile;
   WatchServiceOptions options{.waits_for_leader = profile.watch_waits_for_leader,
                               .serial = profile.serial_watches,
+                              .direct = profile.direct_watches,
                               .omits_compacted_previous = profile.watch_omits_compacted_previous};
   if (profile.resumes_quiet_watches) {
     // Retention leaves the newest revisions alone. A client that compacts them expects the error.

@@ -124,11 +124,13 @@ void GatewayCall::send_joined(std::vector<std::string> parts, const Message& las
   progressed_.notify();
 }
 
-kj::Promise<void> GatewayCall::drained() {
+bool GatewayCall::is_drained() const {
   // A unary response is sent only after its handler has ended.
-  if (method_.shape == Method::Shape::kUnary || response_bytes_ <= kUnsentJsonBytesMax) {
-    return kj::READY_NOW;
-  }
+  return method_.shape == Method::Shape::kUnary || response_bytes_ <= kUnsentJsonBytesMax;
+}
+
+kj::Promise<void> GatewayCall::drained() {
+  if (is_drained()) return kj::READY_NOW;
   std::erase_if(draining_, [](auto& waiter) { return !waiter->isWaiting(); });
   auto pair = kj::newPromiseAndFulfiller<void>();
   draining_.push_back(kj::mv(pair.fulfiller));

@@ -32,6 +32,7 @@ class GatewayCall final : public Call {
   rpc::Task<bool> receive(Message& request) override;
   void send(const Message& response) override;
   void send_joined(std::vector<std::string> parts, const Message& last) override;
+  bool is_drained() const override;
   kj::Promise<void> drained() override;
   void hold(std::size_t bytes) override;
 

@@ -268,9 +268,13 @@ void GrpcCall::offer_output() {
   session_.respond(stream_, *this, {kHttpOk, kGrpcType}, Http2Session::Body::kFollows);
 }
 
+bool GrpcCall::is_drained() const {
+  return !status_ && (is_unary() || output_.size() <= kDrainedBytes);
+}
+
 kj::Promise<void> GrpcCall::drained() {
   if (status_) return kj::NEVER_DONE;
-  if (is_unary() || output_.size() <= kDrainedBytes) return kj::READY_NOW;
+  if (is_drained()) return kj::READY_NOW;
   return drained_.wait();
 }
 

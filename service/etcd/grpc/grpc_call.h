@@ -52,6 +52,7 @@ class GrpcCall final : public Call, public Http2Session::Request {
   rpc::Task<bool> receive(Message& request) override;
   void send(const Message& response) override;
   void send_joined(std::vector<std::string> parts, const Message& last) override;
+  bool is_drained() const override;
   kj::Promise<void> drained() override;
   void hold(std::size_t bytes) override;
   bool try_to_move(std::uint64_t term) override;

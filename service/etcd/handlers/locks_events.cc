@@ -20,9 +20,8 @@ KeyEvents::KeyEvents(Call& call, std::span<const Keys> keys, std::int64_t from_r
   auto opened = [this](frontend::WatchReader::Reply reply) {
     if (reply.hasFailure()) failure_ = to_status(reply.getFailure());
   };
-  opening_ = reader_.open(kj::mv(watch)).then(kj::mv(opened), [this](kj::Exception&&) {
-    failure_ = kStopped;
-  });
+  opening_ = reader_.open(call.shared.endpoint, kj::mv(watch))
+                 .then(kj::mv(opened), [this](kj::Exception&&) { failure_ = kStopped; });
 }
 
 rpc::Task<CallStatus> KeyEvents::next(pb::Event& event) {

@@ -41,6 +41,7 @@ class BackgroundCall final : public Call {
  private:
   rpc::Task<bool> receive(Message&) override { co_return false; }
   void send(const Message&) override {}
+  bool is_drained() const override { return true; }
   kj::Promise<void> drained() override { return kj::READY_NOW; }
 };
 

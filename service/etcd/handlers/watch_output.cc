@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "service/etcd/convert.h"
 
@@ -13,17 +14,17 @@ namespace {
 // Well below the 4 MiB that gRPC clients accept by default.
 constexpr std::size_t kFragmentBytes = 3 * limits::kMiB / 2;
 
-}  // namespace
-
-void convert_events(schema::WatchBatch::Reader batch, std::int64_t start, pb::WatchResponse& out) {
-  for (const auto event : batch.getEvents()) {
-    if (static_cast<std::int64_t>(event.getCurrent().getModRevision()) < start) continue;
-    pb::Event& converted = *out.add_events();
-    if (event.getDeleted()) converted.set_type(pb::Event::DELETE);
-    convert(event.getCurrent(), *converted.mutable_kv());
-    if (event.hasPrevious()) convert(event.getPrevious(), *converted.mutable_prev_kv());
-  }
+// A response with only this event. Protobuf merges it with whatever follows it.
+std::string serialize_event(schema::WatchEvent::Reader event, bool with_previous) {
+  pb::WatchResponse response;
+  pb::Event& converted = *response.add_events();
+  if (event.getDeleted()) converted.set_type(pb::Event::DELETE);
+  convert(event.getCurrent(), *converted.mutable_kv());
+  if (with_previous) convert(event.getPrevious(), *converted.mutable_prev_kv());
+  return response.SerializeAsString();
 }
+
+}  // namespace
 
 WatchOutput::WatchOutput(Call& call) : call_(call) {
   header_.set_revision(1);
@@ -81,29 +82,32 @@ void WatchOutput::send_progress(std::int64_t id, std::int64_t revision) {
   send(id, response);
 }
 
-bool WatchOutput::send_events(pb::WatchResponse& response, EventOptions options) {
-  if (response.events().empty()) return true;
-  if (!joined_ && !options.partial) {
-    send(options.id, response);
-    return true;
-  }
-  if (!joined_) joined_ = Joined{.id = options.id};
-  pb::WatchResponse& joined = joined_->response;
-  for (const pb::Event& event : response.events()) {
-    const std::size_t bytes = event.ByteSizeLong();
-    if (options.may_fragment && joined_->bytes > 0 && joined_->bytes + bytes > kFragmentBytes) {
-      joined.set_fragment(true);
-      send(options.id, joined);
-      joined.Clear();
-      joined_->bytes = 0;
+bool WatchOutput::send_events(schema::WatchBatch::Reader batch, EventOptions options) {
+  const bool is_split = joined_ || batch.getPartial();
+  if (joined_) joined_->parts.emplace_back();
+  for (const auto event : batch.getEvents()) {
+    const auto revision = static_cast<std::int64_t>(event.getCurrent().getModRevision());
+    if (revision < options.start) continue;
+    const auto serialized = call_.shared.events.get(event, event.hasPrevious(), serialize_event);
+    if (!joined_) joined_.emplace(Joined{.id = options.id});
+    if (is_split && options.may_fragment && joined_->bytes > 0 &&
+        joined_->bytes + serialized->size() > kFragmentBytes) {
+      pb::WatchResponse fragment;
+      fragment.set_fragment(true);
+      send_joined(fragment);
       joined_->fragment_sent = true;
     }
-    joined_->bytes += bytes;
-    if (joined_->bytes > joined_bytes_max()) return false;
-    *joined.add_events() = event;
+    joined_->bytes += serialized->size();
+    if (is_split && joined_->bytes > joined_bytes_max()) return false;
+    if (joined_->parts.empty()) joined_->parts.emplace_back();
+    joined_->parts.back() += *serialized;
+    joined_->revision = revision;
   }
-  if (!options.partial) {
-    send(options.id, joined);
+  if (!joined_) return true;
+  joined_->parts.back().shrink_to_fit();  // the memory budget counts only the size
+  if (!batch.getPartial()) {
+    pb::WatchResponse response;
+    send_joined(response);
     joined_.reset();
   }
   return true;
@@ -125,11 +129,17 @@ std::optional<std::int64_t> WatchOutput::fragmenting() const {
   return joined_ && joined_->fragment_sent ? std::optional(joined_->id) : std::nullopt;
 }
 
-void WatchOutput::send(std::int64_t id, pb::WatchResponse& response) {
-  if (!response.events().empty()) advance(response.events().rbegin()->kv().mod_revision());
+void WatchOutput::send(std::int64_t id, pb::WatchResponse& response,
+                       std::vector<std::string> events) {
   *response.mutable_header() = header_;
   response.set_watch_id(id);
-  call_.send(response);
+  call_.send_joined(std::move(events), response);
+}
+
+void WatchOutput::send_joined(pb::WatchResponse& response) {
+  advance(joined_->revision);
+  joined_->bytes = 0;
+  send(joined_->id, response, std::exchange(joined_->parts, {}));
 }
 
 void WatchOutput::forget(std::int64_t id) {

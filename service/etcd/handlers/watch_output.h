@@ -13,6 +13,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "raft/base/limits.h"
 #include "schema/coord.capnp.h"
@@ -24,9 +25,6 @@ namespace coord::service::etcd {
 inline constexpr std::int64_t kNoWatchId = -1;
 // The largest revision that a watch without fragments receives.
 inline constexpr std::size_t kWatchResponseBytesMax = 64 * limits::kMiB;
-
-// Fills in the events of `out`, leaving out those before the revision `start`.
-void convert_events(schema::WatchBatch::Reader batch, std::int64_t start, pb::WatchResponse& out);
 
 class WatchOutput final {
  public:
@@ -49,12 +47,13 @@ class WatchOutput final {
 
   struct EventOptions {
     std::int64_t id = 0;
+    std::int64_t start = 0;  // earlier events are left out
     bool may_fragment = false;
-    bool partial = false;  // the next events are for the same watch, and continue the last revision
   };
-  // Sends the events in `response`, or keeps them until their revision is complete. Overwrites the
-  // other fields of `response`. False if the revision is too large: the watch must then be ended.
-  [[nodiscard]] bool send_events(pb::WatchResponse& response, EventOptions options);
+  // Sends the batch's events, or keeps them until their revision is complete. After a partial
+  // batch, the next must be for the same watch. False if the revision is too large: the watch must
+  // then be ended.
+  [[nodiscard]] bool send_events(schema::WatchBatch::Reader batch, EventOptions options);
 
   bool is_joining() const { return joined_.has_value(); }
   // The watch that has received some fragments of a revision, but not the last.
@@ -69,12 +68,14 @@ class WatchOutput final {
 
   struct Joined {
     std::int64_t id = 0;
-    pb::WatchResponse response = {};
-    std::size_t bytes = 0;
+    std::vector<std::string> parts = {};  // for Call::send_joined()
+    std::size_t bytes = 0;                // of the parts
+    std::int64_t revision = 0;            // of the last event
     bool fragment_sent = false;
   };
 
-  void send(std::int64_t id, pb::WatchResponse& response);
+  void send(std::int64_t id, pb::WatchResponse& response, std::vector<std::string> events = {});
+  void send_joined(pb::WatchResponse& response);
   void forget(std::int64_t id);
 
   Call& call_;

@@ -32,11 +32,14 @@ void free_in_slices(Shared& shared, Map& map) {
 }  // namespace
 
 // The service may hold this longer than the stream exists. It makes one call at a time.
-class WatchStream::Sink final : public schema::WatchSink::Server {
+class WatchStream::Sink final : public DirectSink {
  public:
   WatchStream* stream = nullptr;
 
  protected:
+  bool try_deliver(schema::WatchBatch::Reader batch, Number number) override {
+    return stream != nullptr && stream->try_deliver(batch, number);
+  }
   kj::Promise<void> deliver(DeliverContext context) override {
     if (stream == nullptr) return KJ_EXCEPTION(DISCONNECTED, "the watch stream has ended");
     return stream->deliveries_.wrap(stream->deliver(context.getParams().getBatch()).promise());
@@ -47,7 +50,7 @@ WatchStream::WatchStream(Call& call) : call_(call), output_(call), sink_capabili
   auto sink = kj::heap<Sink>();
   sink_ = sink.get();
   sink_->stream = this;
-  sink_capability_ = kj::mv(sink);
+  sink_capability_ = call.shared.endpoint.direct_sink(kj::mv(sink));
 }
 
 WatchStream::~WatchStream() noexcept {
@@ -78,10 +81,15 @@ rpc::Task<void> WatchStream::deliver(schema::WatchBatch::Reader batch) {
   }
 }
 
+bool WatchStream::try_deliver(schema::WatchBatch::Reader batch, Number number) {
+  const Watch* watch = find(number);
+  if (watch == nullptr || output_.is_joining() || !call_.is_drained()) return false;
+  output_.set_member(batch.getHeader());
+  return output_.send_events(batch, {.id = watch->id, .start = watch->start});
+}
+
 rpc::Task<void> WatchStream::deliver_events(schema::WatchBatch::Reader batch) {
-  pb::WatchResponse all;
-  convert_events(batch, 0, all);
-  const std::size_t bytes = 2 * batch.totalSize().wordCount * sizeof(capnp::word);  // with `all`
+  const std::size_t bytes = batch.totalSize().wordCount * sizeof(capnp::word);
   call_.hold((batch_bytes_ += bytes) + output_.joined_bytes());
   KJ_DEFER(call_.hold((batch_bytes_ -= bytes) + output_.joined_bytes()));
   for (const Number number : batch.getWatches()) {
@@ -89,15 +97,13 @@ rpc::Task<void> WatchStream::deliver_events(schema::WatchBatch::Reader batch) {
     if (!output_.is_joining() || output_.fragmenting()) co_await wait_for(number);
     const Watch* watch = find(number);
     if (watch == nullptr) continue;
-    const bool wants_all = all.events(0).kv().mod_revision() >= watch->start;
-    pb::WatchResponse some;
-    if (!wants_all) convert_events(batch, watch->start, some);
     const WatchOutput::EventOptions options{
-        .id = watch->id, .may_fragment = watch->may_fragment, .partial = batch.getPartial()};
+        .id = watch->id, .start = watch->start, .may_fragment = watch->may_fragment};
     const bool was_fragmenting = output_.fragmenting().has_value();
-    if (!output_.send_events(wants_all ? all : some, options)) {
+    if (!output_.send_events(batch, options)) {
       // Clients recover from a compaction by reading the keys again. Some ignore other reasons.
-      const std::int64_t revision = all.events().rbegin()->kv().mod_revision();
+      const auto last = batch.getEvents()[batch.getEvents().size() - 1].getCurrent();
+      const auto revision = static_cast<std::int64_t>(last.getModRevision());
       output_.send_compacted(options.id, revision + 1, output_.too_large(revision));
       close(number);
     }

@@ -122,7 +122,7 @@ Response refuse_watch(const Exchange& exchange, WatchFormat format, const Error&
   const bool resumes =
       format == WatchFormat::kEventStream && exchange.request.header(Header::kLastEventId);
   if (!resumes || (status != 429 && status != 503)) return error;
-  WatchEncoder encoder({.format = format});
+  WatchEncoder encoder({.format = format}, exchange.shared.events);
   encoder.take();
   encoder.fail(error);
   return Response(kEventStreamType, "retry: 1000\n\n" + encoder.take());
@@ -155,11 +155,11 @@ rpc::Task<Response> watch_keys(Exchange& exchange) {
   frontend::WatchReader reader(
       [&encoder](schema::WatchBatch::Reader batch) { encoder->add(batch); },
       [&exchange](std::size_t bytes) { exchange.connection.set_pending(bytes); });
-  auto opening = reader.open(kj::mv(call));
+  auto opening = reader.open(exchange.shared.endpoint, kj::mv(call));
   const auto reply = co_await kj::mv(opening);
   if (reply.hasFailure()) co_return refuse_watch(exchange, format, decode(reply.getFailure()));
   options.after = reply.getStartRevision() - 1;
-  encoder.emplace(options);
+  encoder.emplace(options, exchange.shared.events);
   const auto renewing = exchange.login->keep_alive();
 
   if (format == WatchFormat::kLongPoll) {

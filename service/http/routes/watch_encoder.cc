@@ -12,7 +12,20 @@
 
 namespace coord::service::http {
 
-WatchEncoder::WatchEncoder(Options options) : options_(options), through_(options.after) {
+namespace {
+
+std::string json_of_event(schema::WatchEvent::Reader event, bool with_previous) {
+  JsonWriter json;
+  json.object().text("type", event.getDeleted() ? "delete" : "put");
+  write_fields(json, event.getCurrent());
+  if (with_previous) write_item(json, "previous", event.getPrevious());
+  return json.end_object().take();
+}
+
+}  // namespace
+
+WatchEncoder::WatchEncoder(Options options, frontend::EventCache& events)
+    : options_(options), events_(events), through_(options.after) {
   if (options_.format == WatchFormat::kLongPoll) json_.object().array("events");
   // The client can resume from this id even if no event follows. A list gets its id when it is
   // complete, so that an interrupted one is repeated.
@@ -67,10 +80,7 @@ void WatchEncoder::add_events(capnp::List<schema::WatchEvent>::Reader events, bo
         json_.number("revision", revision).array("events");
       }
     }
-    json_.object().text("type", event.getDeleted() ? "delete" : "put");
-    write_fields(json_, event.getCurrent());
-    if (options_.previous) write_item(json_, "previous", event.getPrevious());
-    json_.end_object();
+    json_.literal(JsonWriter::kItem, *events_.get(event, options_.previous, json_of_event));
     has_events_ = true;
   }
   if (!partial) end_revision();

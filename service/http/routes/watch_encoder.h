@@ -13,6 +13,7 @@
 #include "raft/base/error.h"
 #include "raft/base/json_writer.h"
 #include "schema/coord.capnp.h"
+#include "service/frontend/event_cache.h"
 
 namespace coord::service::http {
 
@@ -26,7 +27,7 @@ class WatchEncoder final {
     bool list = false;
     bool previous = false;
   };
-  explicit WatchEncoder(Options options);
+  WatchEncoder(Options options, frontend::EventCache& events);
 
   void add(schema::WatchBatch::Reader batch);
   void fail(Error error);
@@ -52,6 +53,7 @@ class WatchEncoder final {
   void flush(bool last);
 
   const Options options_;
+  frontend::EventCache& events_;
   JsonWriter json_;
   std::string out_;
   std::uint64_t through_;

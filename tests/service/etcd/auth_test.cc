@@ -7,6 +7,7 @@
 #include "service/state/access/access_control.h"
 #include "service/state/limits.h"
 #include "tests/service/etcd/auth_fixture.h"
+#include "tests/service/etcd/watch_fixture.h"
 
 namespace coord::service::etcd {
 namespace {
@@ -182,6 +183,29 @@ TEST_F(EtcdAuth, Permissions_AreSortedByKey_AndReplaceThoseForTheSameKeys) {
   for (const char* permission : {"key: 'b' range_end: 'a'", "key: ''", "permType: 7 key: 'a'"}) {
     EXPECT_EQ(permit("r", permission), "etcdserver: invalid auth management") << permission;
   }
+}
+
+TEST_F(EtcdAuth, RevokedUser_GetsNoEvent_ThatWasEncodedForAnother) {
+  enable_as_root();
+  EXPECT_EQ(add_user("reader") + add_role("r") + permit("r", "key: 'k'") + grant("reader", "r"),
+            "");
+  TestWatchStream kept(client);
+  authenticate_as(client, "reader");
+  TestWatchStream revoked(client);
+  authenticate_as(client, "root");
+  for (TestWatchStream* each : {&kept, &revoked}) {
+    each->create("key: 'k'");
+    ASSERT_TRUE(each->read()->created());
+  }
+  EXPECT_EQ(put_error(client, "k"), "");
+  for (TestWatchStream* each : {&kept, &revoked}) EXPECT_EQ(each->read()->events_size(), 1);
+
+  EXPECT_EQ(revoke("reader", "r") + put_error(client, "k"), "");
+  EXPECT_EQ(kept.read()->events_size(), 1);
+  const auto last = revoked.read();
+  EXPECT_TRUE(last->canceled());
+  EXPECT_EQ(last->events_size(), 0);
+  EXPECT_EQ(revoked.next(), "nothing");
 }
 
 TEST_F(EtcdAuth, RulesThatEtcdCannotShow_SurviveItsChanges) {

@@ -41,6 +41,7 @@ class TestCall final : public Call {
  private:
   rpc::Task<bool> receive(Message& request) override;
   void send(const Message& response) override;
+  bool is_drained() const override { return !stalled_; }
   kj::Promise<void> drained() override;
   bool read_into(Message& response, milliseconds patience);
 

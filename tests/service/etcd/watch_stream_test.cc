@@ -40,6 +40,17 @@ TEST_F(EtcdWatchEvents, Events_KeepTheOrderOfTheirTransaction) {
   EXPECT_EQ(deleted->header().member_id(), member_.id().value());
 }
 
+TEST_F(EtcdWatchEvents, Streams_GetPreviousValues_OnlyIfTheyAskedForThem) {
+  put({"k"}, "1");
+  TestWatchStream other(client_);
+  stream_.create("key: 'k' prev_kv: true");
+  other.create("key: 'k'");
+  ASSERT_TRUE(stream_.read() && other.read());
+  put({"k"}, "2");
+  EXPECT_EQ(stream_.next(), "0@3 k=2@3(1)");
+  EXPECT_EQ(other.next(), "0@3 k=2@3");
+}
+
 TEST_F(EtcdWatchEvents, Filters_LeaveOutPutsOrDeletes) {
   put({"a"}, "1");
   delete_prefix("a");

@@ -1,5 +1,5 @@
 coord_test(
   service_frontend_test
-  SOURCES logins_test.cc memory_budget_test.cc request_queue_test.cc retry_test.cc
+  SOURCES event_cache_test.cc logins_test.cc memory_budget_test.cc request_queue_test.cc retry_test.cc
   DEPS service_frontend test_api
   LABELS unit)

@@ -84,6 +84,17 @@ TEST_F(HttpWatch, Stream_ResumesFromItsLastId_WithoutLossOrRepetition) {
   EXPECT_THAT(message(), EndsWith("\nid: " + elsewhere + "\n\n"));
 }
 
+TEST_F(HttpWatch, Streams_GetThePreviousField_OnlyIfTheyAskedForIt) {
+  open_stream("&previous");
+  message();
+  auto asking = std::move(watcher_);
+  open_stream("");
+  message();
+  put("w/new", "v");
+  EXPECT_FALSE(data_of(message())["events"][0].contains("previous"));
+  EXPECT_TRUE(data_of(asking->read_through("\n\n"))["events"][0].contains("previous"));
+}
+
 TEST_F(HttpWatch, LargeRevision_IsOneMessage_InEveryFormat) {
   const std::string after = fmt::format("&after={}", write_large_revision() - 1);
   put("w/later", "v");

@@ -36,9 +36,10 @@ struct Received {
   bool done = false;
   bool partial = false;  // whether the last batch of events was partial
   std::size_t batches = 0;
+  std::vector<const void*> direct;  // an address in each batch that came by a plain call
 };
 
-class TestSink final : public schema::WatchSink::Server {
+class TestSink final : public DirectSink {
  public:
   explicit TestSink(Received& received) : received_(received) {}
 
@@ -54,6 +55,13 @@ class TestSink final : public schema::WatchSink::Server {
   std::size_t outstanding() const { return held_.size(); }
 
  protected:
+  bool try_deliver(schema::WatchBatch::Reader batch, std::uint32_t) override {
+    EXPECT_TRUE(batch.isEvents() && !batch.getPartial());
+    if (slow_) return false;
+    take(batch);
+    received_.direct.push_back(batch.getEvents()[0].getCurrent().getKey().begin());
+    return true;
+  }
   kj::Promise<void> deliver(DeliverContext context) override {
     take(context.getParams().getBatch());
     if (!slow_) return kj::READY_NOW;
@@ -132,6 +140,7 @@ struct WatchWish {
   bool no_put = false;
   bool no_delete = false;
   std::uint32_t progress_ms = 0;
+  bool direct = false;
 };
 
 struct Client {
@@ -188,7 +197,7 @@ class HubHarness {
   Client& watch(WatchWish wish) {
     Client& client = *clients.emplace_back(std::make_unique<Client>());
     client.wish = wish;
-    auto request = hub->service().watchRequest();
+    auto request = hub->service({}, {.direct = wish.direct}).watchRequest();
     auto out = request.initRequest();
     auto ranges = out.initRanges(static_cast<unsigned>(wish.intervals.size()));
     for (unsigned i = 0; i < ranges.size(); ++i) {
@@ -209,7 +218,7 @@ class HubHarness {
     out.setProgressMs(wish.progress_ms);
     auto sink = kj::heap<TestSink>(client.received);
     client.sink = sink.get();
-    schema::WatchSink::Client capability = kj::mv(sink);
+    schema::WatchSink::Client capability = hub->direct_sink(kj::mv(sink));
     request.setSink(capability);
     client.sink_capability = kj::mv(capability);
     calls.add(request.send().then([&client](auto&& response) {

@@ -105,6 +105,26 @@ TEST_F(DefaultHub, Filters_LeaveOutPutsOrDeletes) {
   EXPECT_THAT(keys_of(deletes.received), ElementsAre("a"));
 }
 
+TEST(WatchHub, DirectSinks_ShareOneMessage_AndASlowOneCatchesUp) {
+  Harness h;
+  const WatchWish wish{.intervals = {single("k")}, .direct = true};
+  const Received& first = h.watch(wish).received;
+  const Received& second = h.watch(wish).received;
+  Client& slow = h.watch(wish);
+  h.run();
+  slow.sink->set_slow(true);
+  for (const char* value : {"1", "2", "3"}) {
+    h.put("k", value);
+    h.run();
+  }
+  EXPECT_EQ(first.direct.size(), 3u);
+  EXPECT_EQ(first.direct, second.direct);
+  EXPECT_EQ(slow.received.events.size(), 1u);
+  slow.sink->set_slow(false);
+  h.run();
+  EXPECT_EQ(slow.received.events, first.events);
+}
+
 TEST(WatchHub, ListThenWatch_GivesTheStateOnce_AndThenEverythingAfterIt) {
   Harness h({.batch_bytes_max = 20});
   for (const char* key : {"d", "b", "a", "c", "x"}) h.put(key, "old");

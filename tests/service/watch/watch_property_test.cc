@@ -112,6 +112,7 @@ class RandomRun {
     wish.want_previous = random_.chance(1, 2);
     wish.no_put = random_.chance(1, 6);
     wish.no_delete = random_.chance(1, 6);
+    wish.direct = random_.chance(1, 2);
     wish.progress_ms = static_cast<std::uint32_t>(random_.between(100, 1500));
     Client& client = h_.watch(wish);
     client.sink->set_slow(random_.chance(1, 3));

@@ -1,0 +1,55 @@
+// Recent watch events in one protocol's encoding, so that each is encoded once for all watches.
+//
+// The key is an event that the caller has received from the Watch service, which checks each
+// watch's own rights. So the cache shows no client an event that it would not get otherwise.
+// The cache counts towards the memory budget, and is emptied a second after it began to fill.
+// Loop thread.
+#pragma once
+
+#include <kj/async.h>
+#include <kj/timer.h>
+
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+#include <tuple>
+
+#include "schema/coord.capnp.h"
+#include "service/frontend/memory_budget.h"
+
+namespace coord::frontend {
+
+class EventCache final {
+ public:
+  using Encode = std::string(schema::WatchEvent::Reader event, bool with_previous);
+  using Encoded = std::shared_ptr<const std::string>;
+
+  EventCache(kj::Timer& timer, MemoryBudget& budget)
+      : timer_(timer), budget_(budget), memory_(budget) {}
+  ~EventCache() noexcept {}
+
+  // The result of `encode`, which must be the same function in all calls. `with_previous` must hold
+  // if the event has a previous value.
+  Encoded get(schema::WatchEvent::Reader event, bool with_previous, Encode& encode);
+
+ private:
+  // The revision, `with_previous`, and the key. A key changes at most once in a revision.
+  template <class Key>
+  using Id = std::tuple<std::uint64_t, bool, Key>;
+
+  void keep(Id<std::string> id, Encoded encoded);
+  void shrink_to(std::size_t bytes);
+
+  kj::Timer& timer_;
+  MemoryBudget& budget_;
+  MemoryBudget::Share memory_;
+  std::map<Id<std::string>, Encoded, std::less<>> events_;  // the oldest first
+  std::size_t bytes_ = 0;                                   // of events_
+  bool expires_ = false;                                    // expiry_ is pending
+  kj::Promise<void> expiry_ = nullptr;
+};
+
+}  // namespace coord::frontend

@@ -2,7 +2,7 @@
 name: coord
 
 x-member: &member
-  image: ${COORD_IMAGE:-coord:0.7.0}
+  image: ${COORD_IMAGE:-coord:0.8.0}
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]

@@ -268,4 +268,21 @@ final class HoldsTest extends Support {
       assertTrue(relayed.runOnce(name, Job.id("v1"), run -> {}));
     }
   }
+
+  /** Scala's break throws such a thing, and Kotlin's code may. */
+  @Test
+  void aBareThrowableEndsTheHold() {
+    var held = new ArrayList<Hold>();
+    var thrown = new Throwable();
+    assertSame(thrown, assertThrows(Throwable.class, () -> client.lock(name, lock -> {
+      held.add(lock);
+      HoldsTest.<RuntimeException>throwUndeclared(thrown);
+    })));
+    assertFalse(held.get(0).isHeld());
+  }
+
+  @SuppressWarnings("unchecked")
+  private static <T extends Throwable> void throwUndeclared(Throwable thrown) throws T {
+    throw (T) thrown;
+  }
 }

@@ -25,7 +25,7 @@ final class Holder {
     try {
       if (claim.keeper.isClosing()) hold.stop(CoordException.closed());
       if (hold.isHeld() && hold.stopped() == null) work.run(hold);
-    } catch (Exception | Error e) {
+    } catch (Throwable e) {
       failure = e;
     }
     boolean ownInterrupt = hold.end();
@@ -44,7 +44,7 @@ final class Holder {
       }
       throw error;
     }
-    if (failure != null) throw Holder.<E>asDeclared(failure);
+    if (failure != null) Holder.<E>rethrow(failure);
     if (interrupted && hold instanceof Job.Run && Thread.interrupted()) throw new InterruptedException();
   }
 
@@ -128,9 +128,9 @@ final class Holder {
         : reason.substring(0, Math.min(reason.length(), REASON_CHARS_MAX)).replace('\0', ' ');
   }
 
-  /** The work can only have thrown E, an unchecked exception or InterruptedException. */
+  /** The cast is erased, so the caller gets whatever the work has thrown. */
   @SuppressWarnings("unchecked")
-  private static <E extends Exception> E asDeclared(Throwable thrown) {
-    return (E) thrown;
+  private static <E extends Throwable> void rethrow(Throwable thrown) throws E {
+    throw (E) thrown;
   }
 }

@@ -281,6 +281,15 @@ final class HoldsTest extends Support {
     assertFalse(held.get(0).isHeld());
   }
 
+  @Test
+  void aProxysPageIsNoRecordOfARun() throws Exception {
+    try (var relay = new Relay(); var relayed = new Client(relay.settings())) {
+      relay.treat("PUT /v1/jobs", 1, Relay.Treatment.STRANGER);
+      assertTrue(relayed.runOnce(name, Job.id("v1"), run -> {}));
+    }
+    assertFalse(client.runOnce(name, Job.id("v1"), run -> {}));
+  }
+
   @SuppressWarnings("unchecked")
   private static <T extends Throwable> void throwUndeclared(Throwable thrown) throws T {
     throw (T) thrown;

@@ -130,6 +130,16 @@ final class KeysTest extends Support {
   }
 
   @Test
+  void anAddressWithAnotherServerIsPassedOver() throws Exception {
+    try (var first = new Relay(); var second = new Relay();
+        var relayed = new Client(new Settings().endpoints(first.address() + "," + second.address()))) {
+      relayed.get(name);
+      (first.count("GET") > 0 ? first : second).treat("", Integer.MAX_VALUE, Relay.Treatment.STRANGER);
+      assertEquals(1, relayed.increment(name, 1));
+    }
+  }
+
+  @Test
   void theClientKeepsToItsCluster() throws Exception {
     try (var relay = new Relay(); var relayed = new Client(relay.settings())) {
       relayed.get(name);

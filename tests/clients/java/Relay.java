@@ -18,8 +18,18 @@ import java.util.regex.Pattern;
 final class Relay implements AutoCloseable {
   private static final Pattern LENGTH = Pattern.compile("(?i)content-length: (\\d+)");
 
-  /** The member has served the request, except with BAD_GATEWAY. */
-  enum Treatment { PASS, CUT, STALL_HALFWAY, BAD_GATEWAY, DELAY }
+  /** The member has served the request, unless the treatment has a response of its own. */
+  enum Treatment {
+    PASS(null), CUT(null), STALL_HALFWAY(null), DELAY(null),
+    BAD_GATEWAY("HTTP/1.1 502 Bad Gateway\r\nContent-Length: 6\r\n\r\n<html>"),
+    STRANGER("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n<html>");
+
+    final String response;
+
+    Treatment(String response) {
+      this.response = response;
+    }
+  }
 
   final List<String> requests = new CopyOnWriteArrayList<>();
   volatile Function<String, Treatment> rule = request -> Treatment.PASS;
@@ -70,8 +80,8 @@ final class Relay implements AutoCloseable {
         if (!upstream.equals(String.join(":", address))) return;
         requests.add(request);
         Treatment treatment = rule.apply(request);
-        String response = "HTTP/1.1 502 Bad Gateway\r\nContent-Length: 6\r\n\r\n<html>";
-        if (treatment != Treatment.BAD_GATEWAY) {
+        String response = treatment.response;
+        if (response == null) {
           member.getOutputStream().write(request.getBytes(ISO_8859_1));
           response = message(fromMember);
         }

@@ -113,7 +113,7 @@ final class Cluster {
     } else {
       keep(idle, connection, IDLE_FOR);
     }
-    CoordException error = response.status() < 300 ? null : response.error(endpoint.address);
+    CoordException error = response.isSuccess() ? null : response.error(endpoint.address);
     if (error == null || !error.is("wrongCluster")) pin(response.header("coord-cluster"), endpoint);
     if (error != null) throw error;
     return response;

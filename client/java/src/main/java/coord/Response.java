@@ -27,7 +27,12 @@ record Response(int status, Map<String, String> headers, byte[] body, long sentA
     return Json.parse(body);
   }
 
-  /** Interprets a status other than 2xx. Only a member's own problem can end a call. */
+  /** A proxy's page for maintenance, or another server at the address, may have status 200 too. */
+  boolean isSuccess() {
+    return status < 300 && headers.containsKey("coord-cluster");
+  }
+
+  /** Interprets any other response. Only a member's own problem can end a call. */
   CoordException error(String address) {
     if (header("coord-refusal").equals("tls")) {
       return new CoordException("tls", address + " accepts only TLS: set COORDCTL_TLS_CA")
@@ -37,7 +42,7 @@ record Response(int status, Map<String, String> headers, byte[] body, long sentA
     if (problem == null || !problem.has("code") || !problem.has("outcome")) {
       boolean later = status >= 500 || status == 429 || status == 408;
       return new CoordException(later ? "unreachable" : "internal",
-          status >= 500 ? Outcome.UNKNOWN : Outcome.NOT_APPLIED,
+          status < 300 || status >= 500 ? Outcome.UNKNOWN : Outcome.NOT_APPLIED,
           address + " responded with HTTP " + status + ", but not as a member", null)
           .retry(later ? CoordException.Retry.LATER : CoordException.Retry.ELSEWHERE);
     }

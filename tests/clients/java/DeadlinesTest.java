@@ -118,4 +118,15 @@ final class DeadlinesTest extends Support {
       });
     }
   }
+
+  @Test
+  void aReportWaitsForANewLoginOnlyForOneTtl() throws Exception {
+    try (var relay = new Relay();
+        var relayed = new Client(relay.settings().password("ada", "old").ttl(TTL).timeout(Duration.ofSeconds(1)))) {
+      relay.treat("PUT /v1/jobs", Integer.MAX_VALUE, Relay.Treatment.UNAUTHENTICATED);
+      long began = Clock.now();
+      fails("lockNotHeld", () -> relayed.runOnce(name, Job.id("v1"), run -> {}));
+      assertEquals(TTL.toMillis() + 1000, Clock.now() - began, 1000);
+    }
+  }
 }

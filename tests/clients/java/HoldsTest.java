@@ -290,6 +290,29 @@ final class HoldsTest extends Support {
     assertFalse(client.runOnce(name, Job.id("v1"), run -> {}));
   }
 
+  @Test
+  void aFailedAttemptKeepsItsExceptionIfItsReportIsRepeatedAfterATakeover() throws Exception {
+    try (var relay = new Relay(); var relayed = new Client(relay.settings())) {
+      relay.treat("PUT /v1/jobs", Integer.MAX_VALUE, Relay.Treatment.CUT);
+      assertThrows(IOException.class, () -> relayed.runOnce(name, Job.id("v1"), run -> {
+        start(() -> client.runOnce(name, Job.id("v1"), next -> relay.treat("", 0, Relay.Treatment.PASS)));
+        throw new IOException();
+      }));
+    }
+  }
+
+  @Test
+  void aFailureAfterABreakAndARefusedReportAreLosses() throws Exception {
+    assertThrows(LockLostException.class, () -> client.runOnce(name, Job.id("v1").ttl(Duration.ofHours(1)), run -> {
+      breakLock(run);
+      client.put(name, "", Put.guard(run));
+    }));
+    try (var relay = new Relay(); var relayed = new Client(relay.settings())) {
+      relay.treat("PUT /v1/jobs", Integer.MAX_VALUE, Relay.Treatment.UNAUTHENTICATED);
+      fails("lockNotHeld", () -> relayed.runOnce(name, Job.id("v1"), run -> {}));
+    }
+  }
+
   @SuppressWarnings("unchecked")
   private static <T extends Throwable> void throwUndeclared(Throwable thrown) throws T {
     throw (T) thrown;

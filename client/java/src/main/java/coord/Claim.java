@@ -148,6 +148,6 @@ final class Claim implements AutoCloseable {
   }
 
   private void endSession() {
-    if (session != null) keeper.sessions.end(handBack(), null);
+    if (session != null) keeper.sessions.end(handBack());
   }
 }

@@ -72,6 +72,10 @@ public class CoordException extends RuntimeException {
     return is("sessionExpired", "leaseNotFound");
   }
 
+  boolean isLoss() {
+    return endedSession() || is("lockNotHeld", "staleToken");
+  }
+
   /**
    * Whether waiting can mend the error, by the table in client/docs/services.md. The settings are
    * proven if the same request has succeeded before.

@@ -1,6 +1,7 @@
 package coord;
 
 import coord.CoordException.Outcome;
+import java.util.Map;
 
 /** Runs the work of a granted claim. Afterwards it releases the lock, or reports the attempt. */
 final class Holder {
@@ -59,9 +60,11 @@ final class Holder {
     if (loss == null && hold instanceof Job.Run run) {
       Object reason = stop != null ? stop.getMessage() : failure != null ? failure
           : interrupted ? "interrupted" : null;
-      loss = report(run, reason == null ? null : reason.toString());
+      loss = reason == null ? recordDone(report(run, Map.of("outcome", "done")))
+          : release(report(run, Map.of("outcome", "failed", "reason", shortened(reason.toString()))));
     } else if (loss == null) {
-      loss = release(hold);
+      loss = release(claim.kind.lock("DELETE", claim.name).with("session", claim.session.id)
+          .with("token", hold.token()).numbered(claim.session));
     } else if (claim.terms.arguments.containsKey("delay")) {
       sessions.abandon(claim.handBack());  // closing the session would skip the delay
     }
@@ -70,16 +73,21 @@ final class Holder {
         : new CoordException(stop.code(), Outcome.UNKNOWN, stop.getMessage(), failure);
   }
 
-  /** Returns the loss that the release reveals, or null. If it fails, closing the claim releases. */
-  private CoordException release(Hold hold) {
-    Request request = claim.kind.lock("DELETE", claim.name).with("session", claim.session.id)
-        .with("token", hold.token()).numbered(claim.session);
+  /** It has no number, so that it can be repeated after its session has ended. */
+  private Request report(Job.Run run, Map<String, String> outcome) {
+    return new Request("PUT", "/v1/jobs/").with("name", claim.name).with("session", claim.session.id)
+        .with("token", run.token()).with("id", run.id()).json(outcome);
+  }
+
+  /** Returns the loss that the request reveals, or null. If it fails, closing the claim releases. */
+  private CoordException release(Request request) {
     var call = new Call(cluster, cluster.lanes.releases, request);
     try {
       call.run(Clock.now() + cluster.timeout);
-      sessions.reuse(claim.handBack());
+      if (request.number != null) sessions.reuse(claim.handBack());
     } catch (CoordException e) {
-      if (e.is("lockNotHeld", "staleToken") || e.endedSession() && call.wasAlone()) return e;
+      // A repetition may fail just because an earlier attempt has applied, unless a number prevents that.
+      if (e.isLoss() && (call.wasAlone() || request.number != null && !e.endedSession())) return e;
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
     }
@@ -87,45 +95,35 @@ final class Holder {
   }
 
   /**
-   * Records the attempt, as done if the reason is null. Returns the loss that this reveals, or null.
-   * The request has no number, because it can be repeated after its session has ended.
+   * Returns the loss that the report reveals, or null. An outage does not count against the TTL,
+   * so waiting it out saves a second attempt. A refused login does let the session expire.
    */
-  private CoordException report(Job.Run run, String reason) {
-    Request request = new Request("PUT", "/v1/jobs/").with("name", claim.name)
-        .with("session", claim.session.id).with("token", run.token()).with("id", run.id())
-        .with("outcome", reason == null ? "done" : "failed").with("reason", shortened(reason));
-    // An outage does not count against the TTL, so waiting it out saves a second attempt.
-    long limit = Clock.now() + (reason != null ? cluster.timeout
-        : Math.max(claim.terms.maxWait, claim.session.timers.ttl()));
+  private CoordException recordDone(Request report) {
+    long ttlEnd = Clock.now() + claim.session.timers.ttl();
+    long limit = Math.max(ttlEnd, Clock.now() + claim.terms.maxWait);
     CoordException error;
     try {
       do {
         try {
-          new Call(cluster, cluster.lanes.releases, request)
-              .run(Math.min(limit, Clock.now() + cluster.timeout));
+          new Call(cluster, cluster.lanes.releases, report).run(Math.min(limit, Clock.now() + cluster.timeout));
           return null;
         } catch (CoordException e) {
-          if (e.is("lockNotHeld", "staleToken") || e.endedSession()) return e;
-          if (!e.isTemporary(true) && e.outcome() == Outcome.NOT_APPLIED && !e.is("cancelled")) {
-            return e;
-          }
+          if (e.isLoss()) return e;
           error = e;
         }
         Thread.sleep(Session.Timers.retryPause());
-      } while (error.isTemporary(true) && Clock.now() < limit);
+      } while (error.isTemporary(true) && Clock.now() < (error.is("unauthenticated") ? ttlEnd : limit));
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
       error = new CoordException("cancelled", "the thread was interrupted");
     }
-    sessions.end(claim.handBack(), request);
-    if (reason != null) return null;
-    throw new CoordException(error.code(), Outcome.UNKNOWN,
-        "the work is complete, but its report is unconfirmed: " + error.getMessage(), error);
+    String message = "the work is complete, but its report is unconfirmed: " + error.getMessage();
+    if (error.is("unauthenticated", "permissionDenied")) return new CoordException("lockNotHeld", message);
+    throw new CoordException(error.code(), Outcome.UNKNOWN, message, error);
   }
 
   private static String shortened(String reason) {
-    return reason == null ? null
-        : reason.substring(0, Math.min(reason.length(), REASON_CHARS_MAX)).replace('\0', ' ');
+    return reason.substring(0, Math.min(reason.length(), REASON_CHARS_MAX)).replace('\0', ' ');
   }
 
   /** The cast is erased, so the caller gets whatever the work has thrown. */

@@ -43,7 +43,7 @@ final class Sessions {
   /** Takes back a session that holds nothing, and has no request for a lock on its way. */
   void reuse(Session session) {
     if (idle.size() >= IDLE_MAX) {
-      end(session, null);
+      end(session);
     } else {
       session.idleSince = Clock.now();
       idle.push(session);
@@ -55,23 +55,17 @@ final class Sessions {
     live.remove(session);
   }
 
-  /**
-   * Closes the session in the background, after the given request unless that is null. Closing
-   * releases its lock and withdraws its wait, without a delay.
-   */
-  void end(Session session, Request first) {
+  /** Closes the session in the background. That releases its lock and withdraws its wait, without a delay. */
+  void end(Session session) {
     abandon(session);
-    cluster.threads.runCloser(() -> {
-      if (first != null) insist(first);
-      insist(new Request("DELETE", "/v1/sessions/" + session.id));
-    });
+    cluster.threads.runCloser(() -> insist(new Request("DELETE", "/v1/sessions/" + session.id)));
   }
 
   /** Ends the sessions that have been idle for long at that time, or are lost. */
   void trim(long now) {
     for (Session each : idle) {
       boolean old = now > each.idleSince + IDLE_FOR || each.loss() != null;
-      if (old && idle.remove(each)) end(each, null);
+      if (old && idle.remove(each)) end(each);
     }
   }
 

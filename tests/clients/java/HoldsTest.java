@@ -313,6 +313,16 @@ final class HoldsTest extends Support {
     }
   }
 
+  @Test
+  void aClaimThatFailsIsNotApplied() throws Exception {
+    try (var relay = new Relay(); var relayed = new Client(relay.settings())) {
+      relay.treat("POST /v1/locks", 1, Relay.Treatment.CUT);
+      client.lock(name, lock -> {
+        assertEquals(Outcome.NOT_APPLIED, fails("lockBusy", () -> relayed.lock(name, TRY, inner -> {})).outcome());
+      });
+    }
+  }
+
   @SuppressWarnings("unchecked")
   private static <T extends Throwable> void throwUndeclared(Throwable thrown) throws T {
     throw (T) thrown;

@@ -62,7 +62,7 @@ final class Claim implements AutoCloseable {
         if (grant != null) return grant;
         warned = false;
       } catch (CoordException e) {
-        if (!recover(e, waitEnd)) throw e;
+        if (!recover(e, waitEnd)) throw e.with(Outcome.NOT_APPLIED);  // close withdraws the claim
         if (!warned) cluster.threads.warn("still waiting for \"" + name + "\": " + e, null);
         warned = true;
       }
@@ -116,7 +116,7 @@ final class Claim implements AutoCloseable {
     }
     if (!reply.has("token") || session.loss() == null) return reply;
     if (Clock.now() < waitEnd) return null;
-    throw session.loss().with(Outcome.NOT_APPLIED);
+    throw session.loss();
   }
 
   private Request request(long poll) {

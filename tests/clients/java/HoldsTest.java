@@ -323,6 +323,12 @@ final class HoldsTest extends Support {
     }
   }
 
+  @Test
+  void aLeadersValueMayExceedTheLimitOfAUrl() throws Exception {
+    String value = "x".repeat(100_000);
+    client.campaign(name, value, TRY, leadership -> assertEquals(value, client.leader(name).orElseThrow().value()));
+  }
+
   @SuppressWarnings("unchecked")
   private static <T extends Throwable> void throwUndeclared(Throwable thrown) throws T {
     throw (T) thrown;

@@ -126,7 +126,7 @@ final class Claim implements AutoCloseable {
     Request request = kind != Kind.JOB ? kind.lock("POST", name)
         : new Request("POST", "/v1/jobs/").with("name", name).with("resume", runId)
             .with("elapsed", (Supplier<String>) () -> Clock.now() - began + "ms");
-    request.with("session", session.id).with(terms.arguments).numbered(session);
+    request.with("session", session.id).json(terms.arguments).numbered(session);
     // The first request only queues, so that it keeps no place in the client's lane.
     return terms.maxWait == 0 ? request : request.waiting(poll).with("keep_place", true);
   }

@@ -329,6 +329,17 @@ final class HoldsTest extends Support {
     client.campaign(name, value, TRY, leadership -> assertEquals(value, client.leader(name).orElseThrow().value()));
   }
 
+  @Test
+  void aWriteDoesNotWaitForTheSessionsOfABurstOfClaims() throws Exception {
+    try (var relay = new Relay(); var relayed = new Client(relay.settings().timeout(Duration.ofHours(1)))) {
+      relay.rule = request -> request.contains("ttl_ms=77000") ? Relay.Treatment.STALL_HALFWAY : Relay.Treatment.PASS;
+      LockOptions stalled = new LockOptions().ttl(Duration.ofSeconds(77));
+      for (int i = 0; i < 16; i++) start(() -> relayed.lock(name, stalled, lock -> {}));
+      eventually(() -> relay.count("POST /v1/sessions") >= 2 * 16);  // with their rivals
+      relayed.put(name, "");
+    }
+  }
+
   @SuppressWarnings("unchecked")
   private static <T extends Throwable> void throwUndeclared(Throwable thrown) throws T {
     throw (T) thrown;

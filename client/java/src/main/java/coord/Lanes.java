@@ -8,6 +8,7 @@ final class Lanes {
   final Lane keys = new Lane(64);
   /** Writes in progress, each of which needs a session. */
   final Lane writers = new Lane(32);
+  /** Only those of claims, because a holder's write must not wait for a burst of them. */
   final Lane sessions = new Lane(16);
   final Lane locks = new Lane(16);
   final Lane releases = new Lane(16);

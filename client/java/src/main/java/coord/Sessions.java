@@ -24,13 +24,14 @@ final class Sessions {
     this.onOpened = onOpened;
   }
 
-  Session take(long ttl, long deadline, BooleanSupplier closing) throws InterruptedException {
+  Session take(long ttl, Lanes.Lane lane, long deadline, BooleanSupplier closing)
+      throws InterruptedException {
     for (Session each : idle) {
       if (each.askedTtl == ttl && each.isFresh() && idle.remove(each)) return each;
     }
     var request = new Request("POST", "/v1/sessions").with("ttl_ms", ttl).with("pid", PID);
     try {
-      Response opened = new Call(cluster, cluster.lanes.sessions, request).run(deadline, closing);
+      Response opened = new Call(cluster, lane, request).run(deadline, closing);
       var session = new Session(cluster, ttl, opened);
       live.add(session);
       onOpened.run();

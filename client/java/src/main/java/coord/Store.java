@@ -54,7 +54,7 @@ final class Store {
       cluster.lanes.writers.enter(deadline);
       Session session = null;
       try {
-        session = keeper.sessions.take(keeper.defaultTtl, deadline, () -> false);
+        session = keeper.sessions.take(keeper.defaultTtl, cluster.lanes.keys, deadline, () -> false);
         call = new Call(cluster, cluster.lanes.keys, request.numbered(session));
         return call.run(deadline).json();
       } catch (CoordException e) {

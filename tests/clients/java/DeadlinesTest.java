@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import coord.CoordException.Outcome;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ForkJoinPool;
@@ -127,6 +128,19 @@ final class DeadlinesTest extends Support {
       long began = Clock.now();
       fails("lockNotHeld", () -> relayed.runOnce(name, Job.id("v1"), run -> {}));
       assertEquals(TTL.toMillis() + 1000, Clock.now() - began, 1000);
+    }
+  }
+
+  @Test
+  void workDoesNotStartWithALockThatIsAboutToBeLost() throws Exception {
+    try (var relay = new Relay(); var relayed = new Client(relay.settings().ttl(TTL))) {
+      relay.treat("POST /v1/renew", Integer.MAX_VALUE, Relay.Treatment.STALL_HALFWAY);
+      var waiter = new ArrayList<Task>();
+      client.lock(name, lock -> {
+        waiter.add(start(() -> relayed.lock(name, inner -> Thread.sleep(1500))));
+        Thread.sleep(2700);  // the waiter's session lasts 3333 ms
+      });
+      waiter.get(0).join();
     }
   }
 }

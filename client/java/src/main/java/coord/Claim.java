@@ -114,7 +114,10 @@ final class Claim implements AutoCloseable {
       blockedBy = reply.has("message") ? reply.text("message") : "\"" + name + "\" is taken";
       return null;
     }
-    if (!reply.has("token") || session.loss() == null) return reply;
+    if (!reply.has("token")) return reply;
+    // After an outage, work must not start with a lock that is about to be lost.
+    while (!session.isFresh() && session.loss() == null && Clock.now() < limit) Thread.sleep(10);
+    if (session.loss() == null) return reply;
     if (Clock.now() < waitEnd) return null;
     throw session.loss();
   }

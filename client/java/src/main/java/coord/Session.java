@@ -65,7 +65,7 @@ final class Session {
 
   /** Whether its renewals are on time, so that new work would not start just before a loss. */
   synchronized boolean isFresh() {
-    return loss == null && deadline - Clock.now() > timers.ttl() / 2;
+    return loss == null && deadline - Clock.now() > timers.ttl() / 3;
   }
 
   /** Returns the renewal that is due now, or null. */

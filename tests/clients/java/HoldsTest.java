@@ -9,6 +9,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import coord.CoordException.Outcome;
 import java.io.IOException;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -338,6 +340,14 @@ final class HoldsTest extends Support {
       eventually(() -> relay.count("POST /v1/sessions") >= 2 * 16);  // with their rivals
       relayed.put(name, "");
     }
+  }
+
+  @Test
+  void aHolderIsShownWithItsHost() throws Exception {
+    String host = Files.readString(Path.of("/proc/sys/kernel/hostname")).strip();
+    client.runOnce(name, Job.id("v1"), run -> {});
+    String shown = coordctl("job", "show", name);
+    assertTrue(shown.contains(host), shown);
   }
 
   @SuppressWarnings("unchecked")

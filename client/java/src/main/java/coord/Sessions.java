@@ -1,6 +1,9 @@
 package coord;
 
 import coord.CoordException.Outcome;
+import java.io.FileInputStream;
+import java.io.IOException;
+import java.nio.charset.StandardCharsets;
 import java.util.Deque;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
@@ -11,6 +14,7 @@ import java.util.function.BooleanSupplier;
 final class Sessions {
   private static final int IDLE_MAX = 64;
   private static final long IDLE_FOR = 30_000;
+  private static final String HOST = hostName();
   private static final long PID = ProcessHandle.current().pid();
 
   /** Those that the keeper renews. */
@@ -29,7 +33,7 @@ final class Sessions {
     for (Session each : idle) {
       if (each.askedTtl == ttl && each.isFresh() && idle.remove(each)) return each;
     }
-    var request = new Request("POST", "/v1/sessions").with("ttl_ms", ttl).with("pid", PID);
+    var request = new Request("POST", "/v1/sessions").with("ttl_ms", ttl).with("host", HOST).with("pid", PID);
     try {
       Response opened = new Call(cluster, lane, request).run(deadline, closing);
       var session = new Session(cluster, ttl, opened);
@@ -67,6 +71,15 @@ final class Sessions {
     for (Session each : idle) {
       boolean old = now > each.idleSince + IDLE_FOR || each.loss() != null;
       if (old && idle.remove(each)) end(each);
+    }
+  }
+
+  /** Returns null if it is unknown. InetAddress would ask DNS, which may hang. */
+  private static String hostName() {
+    try (var file = new FileInputStream("/proc/sys/kernel/hostname")) {
+      return new String(file.readAllBytes(), StandardCharsets.UTF_8).strip();
+    } catch (IOException e) {
+      return System.getenv().getOrDefault("HOSTNAME", System.getenv("COMPUTERNAME"));
     }
   }
 

@@ -12,6 +12,8 @@ import coord.Txn.Op;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.logging.Logger;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 
@@ -148,6 +150,23 @@ final class KeysTest extends Support {
       fails("wrongCluster", () -> relayed.lead(name, "", leadership -> {}));
       assertTrue(relay.requests.get(relay.requests.size() - 1).contains("Coord-Cluster: "));
     }
+  }
+
+  @Test
+  void aWatchThatFailsQuicklyDoesNotFloodTheLog() throws Exception {
+    Logger log = Logger.getLogger("coord");
+    var warnings = new AtomicInteger();
+    try (var relay = new Relay(); var relayed = new Client(relay.settings())) {
+      log.setFilter(entry -> !entry.getMessage().contains(relay.address()) || warnings.incrementAndGet() == 1);
+      Watch watch = relayed.watch(Keys.of(name), client.put(name, "a"));
+      client.put(name, "b");
+      watch.next();
+      relay.rule = request -> relay.count("GET") <= 10 ? Relay.Treatment.NOT_FOUND : Relay.Treatment.PASS;
+      client.put(name, "c");
+      watch.next();
+    }
+    log.setFilter(null);
+    assertTrue(warnings.get() == 1 || warnings.get() == 2, warnings + " warnings");
   }
 
   @Test

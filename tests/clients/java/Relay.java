@@ -22,6 +22,7 @@ final class Relay implements AutoCloseable {
   enum Treatment {
     PASS(null), CUT(null), STALL_HALFWAY(null), DELAY(null),
     BAD_GATEWAY("HTTP/1.1 502 Bad Gateway\r\nContent-Length: 6\r\n\r\n<html>"),
+    NOT_FOUND("HTTP/1.1 404 Not Found\r\nContent-Length: 6\r\n\r\n<html>"),
     STRANGER("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n<html>"),
     UNAUTHENTICATED("HTTP/1.1 401\r\nContent-Type: application/problem+json\r\nContent-Length: 62\r\n\r\n"
         + "{\"code\":\"unauthenticated\",\"outcome\":\"notApplied\",\"message\":\"\"}");

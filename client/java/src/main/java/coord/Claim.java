@@ -55,16 +55,12 @@ final class Claim implements AutoCloseable {
     long waitEnd = began + terms.maxWait;
     long firstEnd = began + (cluster.hasResponded() && terms.maxWait > 0
         ? FIRST_RESPONSE : cluster.timeout);
-    boolean warned = false;
     while (true) {
       try {
         Json grant = step(waitEnd, Math.max(waitEnd + OVERRUN, blockedBy == null ? firstEnd : 0));
         if (grant != null) return grant;
-        warned = false;
       } catch (CoordException e) {
         if (!recover(e, waitEnd)) throw e.with(Outcome.NOT_APPLIED);  // close withdraws the claim
-        if (!warned) cluster.threads.warn("still waiting for \"" + name + "\": " + e, null);
-        warned = true;
       }
       if (Clock.now() >= waitEnd && blockedBy != null) {
         throw new CoordException("lockBusy", blockedBy);
@@ -142,11 +138,12 @@ final class Claim implements AutoCloseable {
     if (!error.is("replyDiscarded") && !error.isTemporary(reached)) return false;
     if (!reached && !ended) return false;
     if (session == null && error.is("unauthenticated")) return false;  // it has no place to keep
-    if (Clock.now() >= waitEnd) {
+    long left = waitEnd - Clock.now();
+    if (left <= 0) {
       // An idle session may have been revoked, which must not fail a single try.
       return blockedBy != null || ended && Clock.now() < began + cluster.timeout;
     }
-    keeper.pause(Math.min(Session.Timers.retryPause(), waitEnd - Clock.now()));
+    keeper.pauseAfter(error, "the wait for \"" + name + "\"", Math.min(Session.Timers.retryPause(), left));
     return true;
   }
 

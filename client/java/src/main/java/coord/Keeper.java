@@ -20,6 +20,7 @@ final class Keeper {
   private static final long TICK = 50;
   private static final long IDLE_TICK = 1000;
   private static final long SPARE_CHECK = 4000;
+  private static final long LOG_INTERVAL = 10_000;
 
   final Cluster cluster;
   final Sessions sessions;
@@ -31,6 +32,7 @@ final class Keeper {
   private volatile boolean asleep;
   private volatile long spareDueAt;
   private volatile long tokenDueAt;
+  private volatile long logDueAt;
 
   Keeper(Settings settings) {
     cluster = new Cluster(settings);
@@ -49,6 +51,15 @@ final class Keeper {
   /** Sleeps, unless the client is closed meanwhile. */
   void pause(long millis) throws InterruptedException {
     closing.await(millis, TimeUnit.MILLISECONDS);
+  }
+
+  /** Pauses before a retry that may go on forever, and logs the error unless another was just logged. */
+  void pauseAfter(CoordException error, String activity, long millis) throws InterruptedException {
+    if (Clock.now() >= logDueAt) {
+      logDueAt = Clock.now() + LOG_INTERVAL;
+      cluster.threads.warn("retrying " + activity + ": " + error, null);
+    }
+    Thread.sleep(millis);
   }
 
   /** Stops all work, and gives it and then the releases one timeout each. */

@@ -92,8 +92,7 @@ public final class Lead extends Terms<Lead> {
         }
         if (hold == null) {
           if (!(e instanceof CoordException error) || !error.isTemporary(proven)) throw e;
-          keeper.cluster.threads.warn("still campaigning in \"" + name + "\": " + e, null);
-          keeper.pause(Clock.jittered(PAUSE_MIN));
+          keeper.pauseAfter(error, "the campaign in \"" + name + "\"", Clock.jittered(PAUSE_MIN));
           return false;
         }
         if (options.onError == null) throw e;
@@ -126,9 +125,8 @@ public final class Lead extends Terms<Lead> {
           if (!temporary || hold.stopped() != null || persists(e, ttl) && options.onError != null) {
             throw e;
           }
-          keeper.cluster.threads.warn("the work of \"" + name + "\" starts again: " + e, null);
+          keeper.pauseAfter(e, "the work of \"" + name + "\"", PAUSE_MIN);
         }
-        Thread.sleep(PAUSE_MIN);
       }
     }
 

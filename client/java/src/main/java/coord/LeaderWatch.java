@@ -31,8 +31,7 @@ public final class LeaderWatch {
       } catch (CoordException e) {
         if (Thread.interrupted()) throw new InterruptedException();
         if (!e.is("compacted") && !e.isTemporary(last != null)) throw e;
-        keeper.cluster.threads.warn("still observing \"" + name + "\": " + e, null);
-        keeper.pause(Session.Timers.retryPause());
+        keeper.pauseAfter(e, "to observe \"" + name + "\"", Session.Timers.retryPause());
       }
     }
   }

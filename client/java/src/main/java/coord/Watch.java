@@ -62,8 +62,7 @@ public final class Watch {
         if (!events.isEmpty()) return events;
       } catch (CoordException e) {
         if (!e.isTemporary(proven)) throw e;
-        cluster.threads.warn("a watch is waiting for the cluster: " + e, null);
-        keeper.pause(Session.Timers.retryPause());
+        keeper.pauseAfter(e, "a watch", Session.Timers.retryPause());
       }
     } while (Clock.now() < end);
     return List.of();

@@ -83,8 +83,7 @@ final class DeadlinesTest extends Support {
       long began = Clock.now();
       assertEquals(Outcome.UNKNOWN, fails("deadlineExceeded", () -> relayed.put(name, "")).outcome());
       assertEquals(Outcome.NOT_APPLIED, fails("deadlineExceeded", () -> relayed.get(name)).outcome());
-      assertEquals(List.of(), relayed.watch(Keys.of(name), 1).poll(Duration.ZERO));
-      assertEquals(3000, Clock.now() - began, 400);
+      assertEquals(2000, Clock.now() - began, 400);
     }
   }
 

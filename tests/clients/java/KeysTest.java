@@ -173,7 +173,6 @@ final class KeysTest extends Support {
   void aWatchHasEachChangeOnceThroughLostResponses() throws Exception {
     try (var relay = new Relay(); var relayed = new Client(relay.settings())) {
       Watch watch = relayed.watch(Keys.prefix(name), client.list(Keys.of(name)).revision());
-      assertEquals(List.of(), watch.poll(Duration.ofMillis(10)));
       var seen = new ArrayList<String>();
       for (String value : List.of("a", "b", "")) {
         relay.treat("GET", 1, Relay.Treatment.CUT);

@@ -1,6 +1,5 @@
 package coord;
 
-import java.time.Duration;
 import java.util.List;
 
 /**
@@ -33,27 +32,11 @@ public final class Watch {
 
   /** Waits for changes, and returns the events of one or more whole revisions. */
   public List<Event> next() throws InterruptedException {
-    return await(Clock.NEVER);
-  }
-
-  /** Like {@link #next}, but returns no events after about this time, also in an outage. */
-  public List<Event> poll(Duration wait) throws InterruptedException {
-    return await(Clock.now() + Clock.millis(wait));
-  }
-
-  /** {@return the revision up to which all changes were returned} */
-  public long revision() {
-    return revision;
-  }
-
-  private List<Event> await(long end) throws InterruptedException {
     Cluster cluster = keeper.cluster;
-    do {
-      long now = Clock.now();
-      long wait = Math.max(1, Math.min(POLL, end - now));
-      Request request = Store.request("GET", keys).with("after", revision).waiting(wait);
+    while (true) {
+      Request request = Store.request("GET", keys).with("after", revision).waiting(POLL);
       try {
-        long deadline = Math.min(end + 1000, now + 2 * wait + cluster.timeout);
+        long deadline = Clock.now() + 2 * POLL + cluster.timeout;
         Json reply = new Call(cluster, null, request).run(deadline, keeper::isClosing).json();
         List<Event> events = reply.objects("events").stream()
             .map(each -> new Event(each.text("type").equals("delete"), new KeyValue(each))).toList();
@@ -64,7 +47,11 @@ public final class Watch {
         if (!e.isTemporary(proven)) throw e;
         keeper.pauseAfter(e, "a watch", Session.Timers.retryPause());
       }
-    } while (Clock.now() < end);
-    return List.of();
+    }
+  }
+
+  /** {@return the revision up to which all changes were returned} */
+  public long revision() {
+    return revision;
   }
 }

@@ -5,6 +5,7 @@ import java.util.HashSet;
 import java.util.Set;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.function.BooleanSupplier;
 
@@ -21,7 +22,7 @@ final class Call {
 
   private final Cluster cluster;
   private final Request request;
-  private final Lanes.Lane lane;
+  private final Lane lane;
   private final Race race;
   private final BlockingQueue<Result> results = new LinkedBlockingQueue<>();
   private final Set<Endpoint> refusing = new HashSet<>();
@@ -35,7 +36,7 @@ final class Call {
   private boolean hasPlace;
 
   /** The lane may be null. */
-  Call(Cluster cluster, Lanes.Lane lane, Request request) {
+  Call(Cluster cluster, Lane lane, Request request) {
     this.cluster = cluster;
     this.lane = lane;
     this.request = request;
@@ -163,6 +164,33 @@ final class Call {
     if (hasPlace && (answered || running == 0)) {
       hasPlace = false;
       lane.leave();
+    }
+  }
+
+  /** A queue that limits the calls in flight, first in and first out. */
+  static final class Lane {
+    private final Semaphore places;
+    /** A moving average of the successful calls' durations. A lost update does no harm. */
+    private volatile long usualMillis;
+
+    Lane(int size) {
+      places = new Semaphore(size, true);
+    }
+
+    /** Fails while there is still time for a usual call, which would cost a connection in vain. */
+    void enter(long deadline) throws InterruptedException {
+      long left = deadline - Clock.now();
+      if (!places.tryAcquire(left - Math.min(usualMillis, left / 2), TimeUnit.MILLISECONDS)) {
+        throw new CoordException("deadlineExceeded", "the call timed out in the client's queue");
+      }
+    }
+
+    void succeeded(long millis) {
+      usualMillis = (3 * usualMillis + millis) / 4;
+    }
+
+    void leave() {
+      places.release();
     }
   }
 }

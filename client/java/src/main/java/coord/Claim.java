@@ -89,10 +89,10 @@ final class Claim implements AutoCloseable {
     long deadline = Math.min(limit, Clock.now() + cluster.timeout);
     if (session == null) {
       long ttl = terms.ttl > 0 ? terms.ttl : keeper.defaultTtl;
-      session = keeper.sessions.take(ttl, cluster.lanes.sessions, deadline, keeper::isClosing);
+      session = keeper.sessions.take(ttl, keeper.sessionLane, deadline, keeper::isClosing);
     }
     long poll = queued ? Math.max(1, Math.min(POLL, waitEnd - Clock.now())) : 0;
-    var call = new Call(cluster, queued ? null : cluster.lanes.locks, request(poll));
+    var call = new Call(cluster, queued ? null : keeper.lockLane, request(poll));
     Response response;
     try {
       // A poll's rival must have time for its own wait.

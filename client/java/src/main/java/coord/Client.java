@@ -107,7 +107,7 @@ public final class Client implements AutoCloseable {
 
   /** {@return a watch of the election's leader} */
   public LeaderWatch observe(String name) {
-    return new LeaderWatch(keeper, Objects.requireNonNull(name));
+    return new LeaderWatch(keeper, store, Objects.requireNonNull(name));
   }
 
   /** {@return the key, if it exists} */

@@ -31,7 +31,6 @@ final class Cluster {
   final List<Endpoint> endpoints;
   final long timeout;
   final Login login;
-  final Lanes lanes = new Lanes();
   private final Supplier<SSLContext> tls;
   private final Set<Connection> open = ConcurrentHashMap.newKeySet();
   private final AtomicReference<Endpoint> current;

@@ -81,7 +81,7 @@ final class Holder {
 
   /** Returns the loss that the request reveals, or null. If it fails, closing the claim releases. */
   private CoordException release(Request request) {
-    var call = new Call(cluster, cluster.lanes.releases, request);
+    var call = new Call(cluster, claim.keeper.releaseLane, request);
     try {
       call.run(Clock.now() + cluster.timeout);
       if (request.number != null) sessions.reuse(claim.handBack());
@@ -105,7 +105,7 @@ final class Holder {
     try {
       do {
         try {
-          new Call(cluster, cluster.lanes.releases, report).run(Math.min(limit, Clock.now() + cluster.timeout));
+          new Call(cluster, claim.keeper.releaseLane, report).run(Math.min(limit, Clock.now() + cluster.timeout));
           return null;
         } catch (CoordException e) {
           if (e.isLoss()) return e;

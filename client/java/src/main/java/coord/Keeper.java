@@ -27,6 +27,10 @@ final class Keeper {
   final long defaultTtl;
   /** The claims that wait, work or release. */
   final Set<Claim> claims = ConcurrentHashMap.newKeySet();
+  // The queues of claims. Renewals, waits and watches pass them by, and Store has its own.
+  final Call.Lane sessionLane = new Call.Lane(16);
+  final Call.Lane lockLane = new Call.Lane(16);
+  final Call.Lane releaseLane = new Call.Lane(16);
   private final CountDownLatch closing = new CountDownLatch(1);
   private final Thread thread;
   private volatile boolean asleep;

@@ -5,13 +5,15 @@ import java.util.Optional;
 /** Follows an election's leader. It is for one thread at a time, and needs no closing. */
 public final class LeaderWatch {
   private final Keeper keeper;
+  private final Store store;
   private final String name;
   private long revision;
   /** Null before the first result. */
   private Optional<Leader> last;
 
-  LeaderWatch(Keeper keeper, String name) {
+  LeaderWatch(Keeper keeper, Store store, String name) {
     this.keeper = keeper;
+    this.store = store;
     this.name = name;
   }
 
@@ -38,7 +40,7 @@ public final class LeaderWatch {
 
   Optional<Leader> read() {
     try {
-      Response response = new Store(keeper).read(Claim.Kind.ELECTION.lock("GET", name));
+      Response response = store.read(Claim.Kind.ELECTION.lock("GET", name));
       Json election = response.json();
       revision = response.revision();
       return election.objects("holders").stream().findFirst()

@@ -28,7 +28,7 @@ final class Sessions {
     this.onOpened = onOpened;
   }
 
-  Session take(long ttl, Lanes.Lane lane, long deadline, BooleanSupplier closing)
+  Session take(long ttl, Call.Lane lane, long deadline, BooleanSupplier closing)
       throws InterruptedException {
     for (Session each : idle) {
       if (each.askedTtl == ttl && each.isFresh() && idle.remove(each)) return each;

@@ -9,6 +9,10 @@ import java.util.List;
 final class Store {
   private final Keeper keeper;
   private final Cluster cluster;
+  /** It also opens the sessions of writes, which must not wait for those of a burst of claims. */
+  private final Call.Lane lane = new Call.Lane(64);
+  /** Writes in progress, each of which needs a session. */
+  private final Call.Lane writers = new Call.Lane(32);
 
   Store(Keeper keeper) {
     this.keeper = keeper;
@@ -21,7 +25,7 @@ final class Store {
 
   Response read(Request request) {
     try {
-      return new Call(cluster, cluster.lanes.keys, request).run(Clock.now() + cluster.timeout);
+      return new Call(cluster, lane, request).run(Clock.now() + cluster.timeout);
     } catch (InterruptedException e) {
       throw interrupted(Outcome.NOT_APPLIED, e);
     }
@@ -51,11 +55,11 @@ final class Store {
     long deadline = Clock.now() + cluster.timeout;
     Call call = null;
     try {
-      cluster.lanes.writers.enter(deadline);
+      writers.enter(deadline);
       Session session = null;
       try {
-        session = keeper.sessions.take(keeper.defaultTtl, cluster.lanes.keys, deadline, () -> false);
-        call = new Call(cluster, cluster.lanes.keys, request.numbered(session));
+        session = keeper.sessions.take(keeper.defaultTtl, lane, deadline, () -> false);
+        call = new Call(cluster, lane, request.numbered(session));
         return call.run(deadline).json();
       } catch (CoordException e) {
         if (session != null && e.endedSession()) session.lose(e);
@@ -63,7 +67,7 @@ final class Store {
       } finally {
         // An attempt that is still on its way cannot apply after the session's next number.
         if (session != null) keeper.sessions.reuse(session);
-        cluster.lanes.writers.leave();
+        writers.leave();
       }
     } catch (InterruptedException e) {
       throw interrupted(call == null ? Outcome.NOT_APPLIED : call.outcome(), e);

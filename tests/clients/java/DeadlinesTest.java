@@ -142,4 +142,20 @@ final class DeadlinesTest extends Support {
       waiter.get(0).join();
     }
   }
+
+  @Test
+  void closeKeepsTheLockOfWorkThatHasNotReturned() throws Exception {
+    var closed = new Client(new Settings().timeout(Duration.ofSeconds(1)));
+    var working = new CountDownLatch(1);
+    var end = new Semaphore(0);
+    Task holder = start(() -> closed.lock(name, lock -> {
+      working.countDown();
+      end.acquireUninterruptibly();
+    }));
+    working.await();
+    closed.close();
+    fails("lockBusy", () -> client.lock(name, TRY, lock -> {}));
+    end.release();
+    holder.failure(LockLostException.class);
+  }
 }

@@ -164,10 +164,11 @@ public final class Client implements AutoCloseable {
   }
 
   /**
-   * Stops all work, releases its locks, and ends the client's threads and sockets.
+   * Stops all work, waits for it, and ends the client's threads and sockets.
    *
-   * <p>The work has the client's timeout to end, and its guarded writes apply meanwhile. The lock
-   * of work that takes longer is lost, and left to expire. The releases have one more timeout.
+   * <p>The work has the client's timeout to return, and its lock is then released. Meanwhile it can
+   * write, once it has cleared its interrupt. The lock of work that takes longer is lost, and left
+   * to expire. The releases have one more timeout.
    */
   @Override
   public void close() {

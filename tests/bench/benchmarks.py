@@ -175,7 +175,7 @@ class PlainHttp(http.client.HTTPSConnection):
 
 def python_calls(options: Namespace) -> None:
     """One client's gets and puts with TLS and a user: the package coord against python3-etcd3 and http.client, all on
-    Coord. Fails below 0.9 of python3-etcd3's rate."""
+    Coord. Fails below python3-etcd3's rate."""
     def connect(side: str, leader: Member) -> Any:
         import etcd3  # build() installs it
         security = security_of(options)

@@ -10,12 +10,12 @@ from types import EllipsisType, FrameType
 from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
 from . import _holds, _jobs, _operations, _service, _shards, _watches, _workers
-from ._core import Core
-from ._engine import BaseClient, Job
+from ._core import Core, Sender
+from ._engine import BaseClient
 from ._errors import Error
 from ._groups import Group, mirror_of
 from ._handles import BaseAcquirer, Handle, LeaseHandle, LockHandle, bind
-from ._tasks import now
+from ._tasks import now, run_inline
 from ._values import Data, Event, Leader, to_bytes
 from ._views import View
 from ._workers import Leadership, Shard, Worker
@@ -39,7 +39,7 @@ class _Handle(Handle):
     def _acquire(self) -> None:
         self.lost = _holds.Alarm(self._hold)
         self._hold.on_loss = self.lost.set
-        _wait(self._start_acquire())
+        self._start_acquire().wait()
 
 
 class Lock(LockHandle, _Handle):
@@ -134,17 +134,17 @@ class Watch(_watches.Feed[T]):
         self.close()
 
 
-def _wait(job: Job[T]) -> T:
-    try:
-        job.done.wait()
-    finally:
-        job.cancel()  # after Ctrl-C
-    return job.result()
-
-
 def _method(operation: Callable[Concatenate[Core, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate["Client", P], T]:
     def method(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return _wait(self._engines.submit(bind(operation, *args, **kwargs)))
+        return self._engines.submit(bind(operation, *args, **kwargs)).wait()
+    functools.update_wrapper(method, operation)
+    return method
+
+
+def _inline(operation: Callable[Concatenate[Sender, P], Coroutine[Any, Any, T]]
+            ) -> Callable[Concatenate["Client", P], T]:
+    def method(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return run_inline(bind(operation, *args, **kwargs)(self._engines.lines()))
     functools.update_wrapper(method, operation)
     return method
 
@@ -152,14 +152,14 @@ def _method(operation: Callable[Concatenate[Core, P], Coroutine[Any, Any, T]]) -
 class Client(BaseClient):
     """A client of one cluster. Share it between all threads of a process."""
 
-    get = _method(_operations.get)
-    list = _method(_operations.list_keys)
-    count = _method(_operations.count)
-    put = _method(_operations.put)
-    delete = _method(_operations.delete)
-    cas = _method(_operations.cas)
-    increment = _method(_operations.increment)
-    txn = _method(_operations.transact)
+    get = _inline(_operations.get)
+    list = _inline(_operations.list_keys)
+    count = _inline(_operations.count)
+    put = _inline(_operations.put)
+    delete = _inline(_operations.delete)
+    cas = _inline(_operations.cas)
+    increment = _inline(_operations.increment)
+    txn = _inline(_operations.transact)
     lease_grant = _method(_operations.lease_grant)
     lease_renew = _method(_operations.lease_renew)
     lease_revoke = _method(_operations.lease_revoke)

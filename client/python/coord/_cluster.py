@@ -49,6 +49,7 @@ class Call:
     eager: bool = False  # it is cheap and a lock waits for it, so it is hedged early
     writes: bool = False  # its errors have an outcome
     number: str | None = None  # of a write: SESSION/NUMBER, which makes it apply once
+    begun: "Attempt | None" = None  # the first attempt, if a caller's thread has sent it
 
     sent_at: float | None = None  # when the attempt that ended last was sent; None if it was not
     in_doubt: bool = False  # an attempt without a result may have taken effect, or still may
@@ -118,7 +119,7 @@ class Cluster:
         self.failure = _NO_RESPONSE  # the latest transient one, unless a call has succeeded since
         self.poll_refused_at = -math.inf  # for a quota, or the limit of open files
         self._directory = Directory(settings, self.pool)
-        self._login = Login(settings, self._directory, self.pool)
+        self.login = Login(settings, self._directory, self.pool)
         self._hedges: set[asyncio.Task[Response]] = set()
         self._abandoned: set[asyncio.Task[object]] = set()
         self._maintaining = False
@@ -126,14 +127,28 @@ class Cluster:
     def deadline(self) -> float:
         return now() + self.settings.timeout
 
+    def patience(self, wanted: float = _PATIENCE) -> float:
+        return min(wanted, self.settings.timeout / 2.5)  # leaves time for another member
+
+    def prefers(self, endpoint: Endpoint) -> bool:
+        """Whether it gets the requests, and can spare a connection. Any thread may call this."""
+        return endpoint is self.pool.current and not (endpoint.draining or endpoint.is_scarce()
+                                                      or self._directory.has_failed(endpoint))
+
+    def note_success(self) -> None:
+        """Any thread may call this."""
+        self.failure = _NO_RESPONSE
+
     def may_pass(self, error: Error) -> bool:
         """Whether work without a deadline should continue after the error, if its request has succeeded before."""
         return (error.code in TRANSIENT or error.code in PATH_FAILURES - {"wrongCluster"}
-                or (error.code == "unauthenticated" and self._login.may_change))
+                or (error.code == "unauthenticated" and self.login.may_change))
 
     async def call(self, call: Call, lane: Lane | None = None) -> Response:
-        call.patience = min(call.patience, self.settings.timeout / 2.5)  # leaves time for another member
+        call.patience = self.patience(call.patience)
         attempts: dict[asyncio.Task[Response], Attempt] = {}
+        if call.begun:
+            call.tries, attempts[asyncio.create_task(self._attempt(call, call.begun))] = 1, call.begun
         entered = None
         try:
             if lane:
@@ -159,19 +174,20 @@ class Cluster:
         raise make_error(failure.code, failure.message, _outcome(call, failure), failure.retry_after)
 
     async def log_out(self, deadline: float) -> None:
-        if self._login.has_password and self._login.token:
+        if self.login.has_password and self.login.token:
             with contextlib.suppress(Error):  # then the token expires
                 await self.call(Call(Request("POST", "logout", {}), deadline))
 
     async def send(self, call: Call, attempt: Attempt) -> Response:
         """Makes one attempt, without retries."""
-        await self._login.ensure()
-        attempt.logins = self._login.count
+        if attempt is not call.begun:
+            await self.login.ensure()
+            attempt.logins = self.login.count
         try:
             return await self._send(call, attempt)
         except Error as error:
-            if error.code == "unauthenticated":
-                self._login.refused(attempt.logins)
+            if error.code == "unauthenticated" and attempt.logins is not None:
+                self.login.refused(attempt.logins)
             raise
 
     def leave(self, attempt: Attempt, error: Error | None = None) -> None:
@@ -245,27 +261,31 @@ class Cluster:
         finally:
             wake(call.attempt_ended)  # a turn of the loop sooner than a callback of the task
 
-    async def _send(self, call: Call, attempt: Attempt) -> Response:
+    async def _connect(self, call: Call, attempt: Attempt) -> None:
         attempt.endpoint = endpoint = await self._directory.choose()
         if not self._maintaining:
             self._maintaining = True
             spawn(self._directory.review_periodically())
             spawn(self._renew_token())
         attempt.connection = await endpoint.take(attempt.patience, call.use, urgent=call.eager or call.tries > 1)
-        attempt.endpoint = endpoint = self.pool.endpoint(attempt.connection.address)
+        attempt.endpoint = self.pool.endpoint(attempt.connection.address)
         attempt.sent_at = now()
+
+    async def _send(self, call: Call, attempt: Attempt) -> Response:
+        if attempt is not call.begun:
+            await self._connect(call, attempt)
+        assert attempt.connection and attempt.endpoint
         wait = max(0.0, call.wait_until - now())
-        # The member gives up first, so that its error arrives, with a cause and an outcome.
-        timeout = 0.75 * max(0.0, min(attempt.patience, call.deadline - now()))
-        query = {"wait": to_duration(wait) if call.use is Use.POLL else None, "timeout": to_duration(timeout),
+        timeout = member_timeout(min(attempt.patience, call.deadline - now()))
+        query = {"wait": to_duration(wait) if call.use is Use.POLL else None, "timeout": timeout,
                  "elapsed": None if call.request.began is None else to_duration(now() - call.request.began)}
         request = Request(call.request.method, call.request.path, {**query, **call.request.query}, call.request.body)
         # Hedges take over from a silent attempt, so it can wait longer for a member that is only slow.
         silence = attempt.patience + (wait if call.use is Use.POLL else attempt.patience)
         headers = {"Idempotency-Key": call.number} if call.number else {}
-        response = await endpoint.send(attempt.connection, request, headers, silence, call.use)
-        self.failure = _NO_RESPONSE
-        self._directory.served(endpoint)
+        response = await attempt.endpoint.send(attempt.connection, request, headers, silence, call.use)
+        self.note_success()
+        self._directory.served(attempt.endpoint)
         return response
 
     def _judge(self, call: Call, attempt: Attempt, failure: Error) -> Error:
@@ -276,8 +296,8 @@ class Cluster:
             call.in_doubt = True
         if failure.code == "unauthenticated":
             # Unless the credentials have changed since the attempt, only one new login is worth a try.
-            may_log_in = self._login.has_password and not call.logged_in_again
-            if attempt.logins is None or (attempt.logins == self._login.count and not may_log_in):
+            may_log_in = self.login.has_password and not call.logged_in_again
+            if attempt.logins is None or (attempt.logins == self.login.count and not may_log_in):
                 raise failure
             call.logged_in_again = True
             return failure
@@ -308,17 +328,22 @@ class Cluster:
         return pause + failure.retry_after
 
     async def _renew_token(self) -> None:
-        while self._login.has_password or self._login.token:
-            if self._login.token and now() >= self._login.renew_at:
+        while self.login.has_password or self.login.token:
+            if self.login.token and now() >= self.login.renew_at:
                 try:
                     call = Call(Request("POST", "login/renew", {}), self.deadline(), Use.RENEWAL, eager=True)
-                    self._login.renewed((await self.call(call)).json["ttl_ms"])
+                    self.login.renewed((await self.call(call)).json["ttl_ms"])
                 except Error as error:
                     if not self.may_pass(error):
                         log.warning("the login cannot be renewed: %s", error)
-                        self._login.renewed(0)
-            pause = max(self._login.renew_at - now(), 0.25) if self._login.token else 1
+                        self.login.renewed(0)
+            pause = max(self.login.renew_at - now(), 0.25) if self.login.token else 1
             await asyncio.sleep(min(pause, _TOKEN_CHECK_INTERVAL))
+
+
+def member_timeout(patience: float) -> str:
+    """The member gives up first, so that its error arrives, with a cause and an outcome."""
+    return to_duration(0.75 * max(0.0, patience))
 
 
 def _outcome(call: Call, failure: Error) -> Outcome:

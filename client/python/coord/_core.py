@@ -1,6 +1,7 @@
 """The state of a client on its I/O thread, and the two kinds of plain requests: reads and numbered writes."""
 
 import asyncio
+from typing import Protocol
 
 from ._cluster import Call, Cluster, Lane
 from ._errors import Error
@@ -17,6 +18,18 @@ _CONCURRENT_MAX = 32
 _WRITE_SESSION_TTL = 60.0
 
 
+class Sender(Protocol):
+    """What an operation on keys needs: the Core, or Lines on a caller's thread."""
+
+    async def read(self, request: Request) -> Response: ...
+    async def write(self, request: Request) -> Response: ...
+    async def lose(self, claim: Claim, cause: Error) -> None: ...
+
+
+def write_claim() -> Claim:
+    return Claim("write", [], _WRITE_SESSION_TTL)
+
+
 class Core:
     def __init__(self, settings: Settings) -> None:
         # Waiters and watches may each take a quarter of the process's files.
@@ -30,13 +43,13 @@ class Core:
     async def read(self, request: Request) -> Response:
         return await self.cluster.call(Call(request, self.cluster.deadline()), self._lane)
 
-    async def write(self, request: Request) -> Response:
+    async def write(self, request: Request, deadline: float | None = None) -> Response:
         """Applies the request at most once, however often it is sent."""
-        deadline = await self._lane.enter(self.cluster.deadline())
+        deadline = await self._lane.enter(deadline or self.cluster.deadline())
         entered_at = now()
         try:
             while True:
-                claim = Claim("write", [], _WRITE_SESSION_TTL)
+                claim = write_claim()
                 try:
                     session = await self.sessions.join(claim, deadline, None)
                     response = await session.write(Call(request, deadline))
@@ -49,3 +62,6 @@ class Core:
                     self.sessions.leave(claim)
         finally:
             self._lane.release()
+
+    async def lose(self, claim: Claim, cause: Error) -> None:
+        claim.lose(cause)

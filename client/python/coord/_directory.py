@@ -63,6 +63,9 @@ class Directory:
         self._failures.pop(endpoint, None)
         self._foreign_since = None
 
+    def has_failed(self, endpoint: Endpoint) -> bool:
+        return endpoint in self._failures
+
     def explain(self, error: Error) -> Error:
         """The error of a call that could not use its endpoint. It is final only if no member may yet respond."""
         if any(each not in self._failures for each in self._order):

@@ -1,7 +1,7 @@
 """The I/O thread. All logic runs there, once, as coroutines; Client and AsyncClient only wait in different ways.
 
 So renewals and deadlines do not depend on the caller's threads or event loop, and neither KeyboardInterrupt nor a
-cancellation can strike in the middle of a step.
+cancellation can strike in the middle of a step. The exception is Client's operations on keys: see _lines.
 """
 
 import asyncio
@@ -16,10 +16,11 @@ from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 from . import _gil, _settings
 from ._core import Core
 from ._errors import Error
+from ._lines import Lines
 from ._log import log
 from ._settings import File, Settings
 from ._tasks import now
-from ._threads import Signal, original, start_thread
+from ._threads import Signal, is_patched, original, start_thread
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -46,6 +47,13 @@ class Job(Generic[T]):
         except Error as error:
             raise error.with_traceback(None)  # the caller's frames matter, not the I/O thread's
 
+    def wait(self) -> T:
+        try:
+            self.done.wait()
+        finally:
+            self.cancel()  # after Ctrl-C
+        return self.result()
+
     def cancel(self) -> None:
         if not self.done.is_set():
             with contextlib.suppress(RuntimeError):  # the loop was closed
@@ -58,6 +66,7 @@ class Engine:
     def __init__(self, settings: Settings) -> None:
         self.stopped = Signal()
         self._core = Core(settings)
+        self.lines = Lines(self, self._core)
         self._mutex = original("_thread", "RLock")()  # orders submissions and closing
         self._loop: asyncio.AbstractEventLoop | None = None
         self._get_thread = original("_thread", "get_ident")
@@ -90,6 +99,10 @@ class Engine:
             elif not self._closed:
                 self._loop.call_soon_threadsafe(self._closing.set)
             self._closed = True
+
+    def may_block(self) -> bool:
+        """Whether this thread may wait on a socket. Under gevent, that would stop the other greenlets."""
+        return not (self._closed or sys.is_finalizing() or is_patched() or self._thread == self._get_thread())
 
     def refuse_own_thread(self) -> None:
         """A finalizer may run on the I/O thread, where waiting would stop all renewals."""
@@ -150,6 +163,9 @@ class Engines:
     def submit(self, operation: Callable[Concatenate[Core, P], Coroutine[Any, Any, T]], /, *args: P.args,
                **kwargs: P.kwargs) -> Job[T]:
         return self._own().submit(lambda core: operation(core, *args, **kwargs))
+
+    def lines(self) -> Lines:
+        return self._own().lines
 
     def close(self) -> Signal:
         engine = self._own()

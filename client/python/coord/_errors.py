@@ -1,6 +1,7 @@
 """The exceptions, and the classes of error codes."""
 
 import re
+import traceback
 from typing import Literal
 
 Outcome = Literal["notApplied", "applied", "unknown"]
@@ -53,6 +54,12 @@ def old_cause(message: str) -> str:
     """For members of 0.7 and older, which give these causes only in words. Nothing else decides by a message."""
     patterns = {"host": r"^the Host \S+ is not ", "field": "is not a field of this request", "tls": "TLS"}
     return next((cause for cause, pattern in patterns.items() if re.search(pattern, message)), "")
+
+
+def is_foreign(error: Exception) -> bool:
+    """Whether the application has raised it in the middle of this package's code, as a signal's handler can."""
+    return any((frame.f_globals.get("__package__") or frame.f_globals.get("__name__"))
+               not in (__package__, "ssl", "json", "urllib") for frame, _ in traceback.walk_tb(error.__traceback__))
 
 
 def invalid(message: str) -> Error:

@@ -10,7 +10,7 @@ from types import EllipsisType, FrameType
 from typing import Any, Generic, TypeVar
 
 from . import _holds
-from ._core import Core
+from ._core import Sender
 from ._engine import Engines, Job
 from ._errors import Error
 from ._holds import Hold, Terms
@@ -195,7 +195,7 @@ def handle_of(argument: Any) -> Any:
     return argument._own() if isinstance(argument, BaseAcquirer) else argument
 
 
-def bind(operation: Callable[..., T], /, *args: Any, **kwargs: Any) -> Callable[[Core], T]:
+def bind(operation: Callable[..., T], /, *args: Any, **kwargs: Any) -> Callable[[Sender], T]:
     """Looks the handles up and runs generators in the caller's thread, for an operation on the I/O thread."""
     def resolve(argument: Any) -> Any:
         return list(argument) if isinstance(argument, Iterator) else handle_of(argument)

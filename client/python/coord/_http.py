@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import cast
 from urllib.parse import quote_from_bytes
 
-from ._errors import Error, Outcome, invalid, make_error, old_cause
+from ._errors import Error, Outcome, invalid, is_foreign, make_error, old_cause
 from ._network import Network, refill_spares
 from ._tasks import now, wake, woken_within
 from ._values import Json, to_bytes
@@ -51,6 +51,9 @@ class Response:
 class Connection(asyncio.BufferedProtocol):
     """Carries one request at a time, and never reconnects."""
 
+    pooled = True  # its endpoint keeps it between requests
+    ended = False  # the current request is its last
+
     def __init__(self, address: str, network: Network) -> None:
         self.address = address
         self.cluster: str | None = None  # the id that the other end has shown
@@ -77,14 +80,10 @@ class Connection(asyncio.BufferedProtocol):
 
     async def send(self, request: Request, headers: Mapping[str, str], silence: float) -> Response:
         """Fails if the member is silent for `silence` seconds."""
-        self.used_at, self._silence, reusable = now(), silence, False
+        self._silence, reusable = silence, False
         try:
-            self._unsent = memoryview(self._encode(request, headers))
-            self.sends_much = len(self._unsent) > _PART_BYTES
-            await self._transfer()
-            status, fields, stays_open = await self._read_head()
-            content = b"" if status in (204, 304) else await self._read_body(fields)
-            reusable = stays_open and not self._unread and not self._unsent  # a refusal may precede the request's end
+            self._begin(request, headers)
+            status, fields, content, reusable = await self._read_response()
         except UnicodeError as error:
             raise invalid(f"cannot send the request to {self.address}: {error}") from None
         except OSError as error:
@@ -92,7 +91,7 @@ class Connection(asyncio.BufferedProtocol):
             raise self._describe(self._failure or error, silence, connecting=False) from None
         finally:
             self._silence, self._unsent = None, _NOTHING  # even an empty slice keeps the whole request in memory
-            if not reusable:
+            if not reusable or self.ended:
                 self.close()
         return self._decode(status, fields, content)
 
@@ -131,6 +130,19 @@ class Connection(asyncio.BufferedProtocol):
     def resume_writing(self) -> None:
         self._writable = True
         wake(self._progress)
+
+    def _begin(self, request: Request, headers: Mapping[str, str]) -> None:
+        self.used_at, self._unsent = now(), memoryview(self._encode(request, headers))
+        self.sends_much = len(self._unsent) > _PART_BYTES
+
+    async def _read_response(self) -> tuple[int, _Fields, bytes, bool]:
+        """Writes the request meanwhile. Returns the status, fields and body, and whether the connection is reusable."""
+        if not self._unread:
+            await self._transfer()
+        status, fields, stays_open = await self._read_head()
+        content = b"" if status in (204, 304) else await self._read_body(fields)
+        # A refusal may precede the request's end.
+        return status, fields, content, stays_open and not self._unread and not self._unsent
 
     async def _transfer(self) -> None:
         """Writes the next part of the request, if there is one, and waits for progress in either direction."""
@@ -216,7 +228,9 @@ class Connection(asyncio.BufferedProtocol):
         revision = headers.get(b"coord-revision")
         try:
             body = json.loads(content)
-        except ValueError:
+        except ValueError as failure:
+            if is_foreign(failure):
+                raise
             body = None
         refusal = headers.get(b"coord-refusal", b"").decode(errors="replace")
         if status == 400 and body is None and (refusal or old_cause(content.decode(errors="replace"))) == "tls":

@@ -44,29 +44,19 @@ class Network:
         return await self._host(address).resolve()
 
     async def connect(self, protocol: asyncio.BaseProtocol, address: str, silence: float, *, urgent: bool) -> None:
-        loop, opened = asyncio.get_running_loop(), []
-
-        async def dial(target: _Target) -> socket.socket:
-            try:
-                opened.append(sock := _open_socket(target[0], urgent))
-                async with asyncio.timeout(_CONNECT_MAX):
-                    await _connect(sock, target[1])
-                return sock
-            except OSError as error:
-                code = "overloaded" if error.errno in (errno.EMFILE, errno.ENFILE) else "unreachable"
-                raise Error(code, f"cannot connect to {address}: {error.strerror or 'no response'}") from None
         targets = await self.resolve(address)
         context = self._tls.current() if self._tls else None
         async with asyncio.timeout(silence):
-            try:
-                opened.remove(connected := await first_success(dial, targets, _NEXT_ADDRESS_AFTER))
-            finally:
-                for each in opened:
-                    loop.remove_writer(each.fileno())
-                    each.close()
-                refill_spares()
-            name = self._host(address).name.rstrip(".") if context else None  # certificates have no final dot
-            await loop.create_connection(lambda: protocol, sock=connected, ssl=context, server_hostname=name)
+            await asyncio.get_running_loop().create_connection(
+                lambda: protocol, sock=await _dial_any(address, targets, urgent), ssl=context,
+                server_hostname=self._certified_name(address) if context else None)
+
+    async def open_socket(self, address: str, *, urgent: bool) -> socket.socket:
+        """A non-blocking socket that belongs to no event loop. The TLS handshake is left to the caller."""
+        sock = await _dial_any(address, await self.resolve(address), urgent)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return sock if not self._tls else self._tls.current().wrap_socket(
+            sock, server_hostname=self._certified_name(address), do_handshake_on_connect=False)
 
     def keep_spares(self) -> None:
         _spare_users.add(self)
@@ -76,6 +66,9 @@ class Network:
         _spare_users.discard(self)
         while not _spare_users and _close_spare():
             pass
+
+    def _certified_name(self, address: str) -> str:
+        return self._host(address).name.rstrip(".")  # certificates have no final dot
 
 
 def refill_spares() -> None:
@@ -119,6 +112,28 @@ def _open_socket(family: int, urgent: bool) -> socket.socket:
             if (spare := _spares.pop()).family == family:
                 return spare
             spare.close()  # another thread may get the descriptor first
+
+
+async def _dial_any(address: str, targets: list[_Target], urgent: bool) -> socket.socket:
+    loop, opened = asyncio.get_running_loop(), []
+
+    async def dial(target: _Target) -> socket.socket:
+        try:
+            opened.append(sock := _open_socket(target[0], urgent))
+            async with asyncio.timeout(_CONNECT_MAX):
+                await _connect(sock, target[1])
+            return sock
+        except OSError as error:
+            code = "overloaded" if error.errno in (errno.EMFILE, errno.ENFILE) else "unreachable"
+            raise Error(code, f"cannot connect to {address}: {error.strerror or 'no response'}") from None
+    try:
+        opened.remove(connected := await first_success(dial, targets, _NEXT_ADDRESS_AFTER))
+        return connected
+    finally:
+        for each in opened:
+            loop.remove_writer(each.fileno())
+            each.close()
+        refill_spares()
 
 
 async def _connect(sock: socket.socket, target: Any) -> None:

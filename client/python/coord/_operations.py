@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Any, Literal
 
 from . import txn
-from ._core import Core
+from ._core import Core, Sender
 from ._errors import Error, LockLost, invalid
 from ._handles import AnyLease, BaseAcquirer, LeaseHandle, LockHandle, handle_of
 from ._http import Request, Response
@@ -15,7 +15,7 @@ from ._values import (Claims, Data, Item, Json, Leader, Page, Result, read_bytes
 Guard = LockHandle | BaseAcquirer[Any] | Data | None  # or "lock:NAME:TOKEN" from another process
 
 
-async def get(core: Core, key: Data, *, revision: int | None = None, consistency: str | None = None) -> Item | None:
+async def get(core: Sender, key: Data, *, revision: int | None = None, consistency: str | None = None) -> Item | None:
     """The key, or None if it does not exist. `revision` reads the past.
 
     `consistency` is "linearizable" (the default), "at-least:REVISION", "max-staleness:2s" or "local".
@@ -25,7 +25,7 @@ async def get(core: Core, key: Data, *, revision: int | None = None, consistency
     return read_item(response.json) if response.found else None
 
 
-async def list_keys(core: Core, prefix: Data = "", *, start: Data | None = None, end: Data | None = None,
+async def list_keys(core: Sender, prefix: Data = "", *, start: Data | None = None, end: Data | None = None,
                     limit: int | None = None, cursor: str | None = None, keys_only: bool = False,
                     revision: int | None = None, consistency: str | None = None,
                     sort: Literal["key", "version", "create_revision", "mod_revision", "value"] | None = None,
@@ -52,13 +52,13 @@ async def list_keys(core: Core, prefix: Data = "", *, start: Data | None = None,
             return Page(items, int(page["revision"]), cursor)
 
 
-async def count(core: Core, prefix: Data = "", *, consistency: str | None = None) -> int:
+async def count(core: Sender, prefix: Data = "", *, consistency: str | None = None) -> int:
     """The number of keys with the prefix."""
     query: Json = {"key": to_bytes(prefix), "prefix": True, "count_only": True, "consistency": consistency}
     return int((await core.read(Request("GET", "kv", query))).json["count"])
 
 
-async def put(core: Core, key: Data, value: Data, *, lease: AnyLease = None, ttl: float | None = None,
+async def put(core: Sender, key: Data, value: Data, *, lease: AnyLease = None, ttl: float | None = None,
               keep_lease: bool = False, guard: Guard = None, previous: bool = False) -> Result:
     """Writes the key. With `guard`, it is written only while that lock is held.
 
@@ -70,14 +70,14 @@ async def put(core: Core, key: Data, value: Data, *, lease: AnyLease = None, ttl
     return await _write(core, Request("PUT", "kv", query, to_bytes(value)), guard)
 
 
-async def delete(core: Core, key: Data, *, prefix: bool = False, all: bool = False, guard: Guard = None,
+async def delete(core: Sender, key: Data, *, prefix: bool = False, all: bool = False, guard: Guard = None,
                  previous: bool = False) -> Result:
     """Deletes the key, or all keys with that prefix. The empty prefix also needs `all`."""
     query: Json = {"key": to_bytes(key), "prefix": prefix, "all": all, "previous": previous}
     return await _write(core, Request("DELETE", "kv", query), guard)
 
 
-async def transact(core: Core, when: Sequence[txn.Condition] = (), then: Sequence[txn.Operation] = (),
+async def transact(core: Sender, when: Sequence[txn.Condition] = (), then: Sequence[txn.Operation] = (),
                    otherwise: Sequence[txn.Operation] = (), *, guard: Guard = None) -> Result:
     """Atomically runs `then` if all conditions are true, else `otherwise`. The module coord.txn builds both."""
     body = txn.nested(when, then, otherwise).json
@@ -85,7 +85,7 @@ async def transact(core: Core, when: Sequence[txn.Condition] = (), then: Sequenc
     return await _write(core, Request("POST", "txn", {}, body), guard)
 
 
-async def cas(core: Core, key: Data, expected: Item | Data | None, value: Data, *, lease: AnyLease = None,
+async def cas(core: Sender, key: Data, expected: Item | Data | None, value: Data, *, lease: AnyLease = None,
               ttl: float | None = None, keep_lease: bool = False, guard: Guard = None) -> Result:
     """Compare-and-swap. The result is true if the key was written, as by put().
 
@@ -99,7 +99,7 @@ async def cas(core: Core, key: Data, expected: Item | Data | None, value: Data, 
     return await transact(core, [condition], [write], guard=guard)
 
 
-async def increment(core: Core, key: Data, by: int = 1, *, ttl: float | None = None, keep_lease: bool = False,
+async def increment(core: Sender, key: Data, by: int = 1, *, ttl: float | None = None, keep_lease: bool = False,
                     guard: Guard = None) -> int:
     """Adds to a decimal number, and returns the sum. A missing key counts as 0.
 
@@ -161,7 +161,7 @@ def _id_of(lease: AnyLease) -> int | None:
     return lease.id if isinstance(lease, (LeaseHandle, BaseAcquirer)) else lease
 
 
-async def _write(core: Core, request: Request, guard: Guard) -> Result:
+async def _write(core: Sender, request: Request, guard: Guard) -> Result:
     hold = None
     if isinstance(guard, LockHandle):
         hold, guard = guard._hold, guard.guard
@@ -174,6 +174,6 @@ async def _write(core: Core, request: Request, guard: Guard) -> Result:
         if guard is not None and error.code == "staleToken":
             error._guard = to_text(guard)
             if hold is not None:
-                hold.lose(error)
+                await core.lose(hold, error)
         raise
     return read_result(json, int(json["revision"]))

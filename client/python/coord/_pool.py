@@ -56,6 +56,10 @@ class Pool:
     def endpoint(self, address: str) -> "Endpoint":
         return self.endpoints.get(address) or self.endpoints.setdefault(address, Endpoint(self, address))
 
+    def headers(self) -> dict[str, str]:
+        cluster = {"Coord-Cluster": self.cluster} if self.cluster else {}
+        return {"Accept": "application/json", "User-Agent": "coord-python", **cluster, **self.credentials}
+
     def reserve_for_renewals(self) -> None:
         self.reserved = 1
         self.network.keep_spares()
@@ -103,6 +107,9 @@ class Endpoint:
     def is_dialing(self) -> bool:
         return bool(self._dials)
 
+    def is_scarce(self) -> bool:
+        return now() < self._scarce_until
+
     def is_stalled(self) -> bool:
         """Whether a new connection will probably not be ready soon."""
         return self._paused_until > now() + STALL / 2 or self._has_dialed_for(STALL)
@@ -121,7 +128,7 @@ class Endpoint:
             if connection := self._take_idle():
                 was_idle = connection.used_at < started_at
                 try:
-                    await self._greet(connection, _GREETING_SILENCE + self._pool.lag.of_request)
+                    await self.verify(connection, _GREETING_SILENCE + self._pool.lag.of_request)
                 except Error as error:  # after a reboot, each old connection breaks at its first use
                     if error.code != "connectionLost" or connection.is_open() or not was_idle:
                         raise
@@ -131,13 +138,36 @@ class Endpoint:
                     raise self.silence()
                 dial.result()
 
+    async def verify(self, connection: Connection, silence: float) -> None:
+        """Sends the greeting."""
+        credentials = self._pool.credentials
+        try:
+            response = await self.send(connection, _MEMBERS, {}, silence, Use.CALL)
+        except Error as error:
+            if error.code == "unauthenticated" and credentials is not self._pool.credentials:
+                raise Error("unreachable", f"{self.address} has refused an earlier login") from None
+            raise
+        try:
+            connection.cluster = self._check(view := response.json)
+        except Error:
+            self.close_idle(now())
+            self._closes, self._trusted_until = False, 0.0
+            raise
+        owners = [member["id"] for member in view["members"] if member["endpoint"] == self.address]
+        self.view, self.may_be_balancer = view, owners != [view["member"]]
+        self.members = {view["member"], *(self.members if self.may_be_balancer else ())}
+        self.draining |= bool(view.get("draining"))
+        self._closes = not connection.is_open() and not response.draining
+        if self._closes and self._pool.cluster:
+            self._trusted_until = now() + _TRUST_LASTS
+
     async def take(self, silence: float, use: Use, *, urgent: bool = False) -> Connection:
         """A connection for one call of send(). A renewal also takes one to an endpoint that responds meanwhile."""
         sources = list(self._pool.endpoints.values()) if use is Use.RENEWAL else [self]
         woken, dial, started_at = None, None, now()
         try:
             while True:
-                scarce = now() < self._scarce_until
+                scarce = self.is_scarce()
                 takes_any = use < Use.CALL or (use is Use.CALL and (scarce or urgent)) or self._closes
                 leave = 0 if takes_any else self._pool.reserved + spares_in_use()
                 for each in sources:
@@ -169,8 +199,7 @@ class Endpoint:
     async def send(self, connection: Connection, request: Request, headers: Mapping[str, str], silence: float,
                    use: Use) -> Response:
         pool, sent_at, failed_before = self._pool, now(), connection.failed
-        cluster = {"Coord-Cluster": pool.cluster} if pool.cluster else {}
-        headers = {"Accept": "application/json", "User-Agent": "coord-python", **cluster, **pool.credentials, **headers}
+        cluster, headers = pool.cluster, {**pool.headers(), **headers}
         self._busy[connection], connection.failed = use, False
         try:
             response = await connection.send(request, headers, silence)
@@ -250,34 +279,12 @@ class Endpoint:
         connection = self._take_unverified() or await connect()
         if use is not Use.LOGIN:
             if now() >= self._trusted_until:
-                await self._greet(connection, _DIAL_SILENCE)
+                await self.verify(connection, _DIAL_SILENCE)
                 if connection.is_open():
                     return
                 connection = await connect()
             connection.cluster = self.view["cluster"]
         self._put_back(connection)
-
-    async def _greet(self, connection: Connection, silence: float) -> None:
-        credentials = self._pool.credentials
-        try:
-            response = await self.send(connection, _MEMBERS, {}, silence, Use.CALL)
-        except Error as error:
-            if error.code == "unauthenticated" and credentials is not self._pool.credentials:
-                raise Error("unreachable", f"{self.address} has refused an earlier login") from None
-            raise
-        try:
-            connection.cluster = self._check(view := response.json)
-        except Error:
-            self.close_idle(now())
-            self._closes, self._trusted_until = False, 0.0
-            raise
-        owners = [member["id"] for member in view["members"] if member["endpoint"] == self.address]
-        self.view, self.may_be_balancer = view, owners != [view["member"]]
-        self.members = {view["member"], *(self.members if self.may_be_balancer else ())}
-        self.draining |= bool(view.get("draining"))
-        self._closes = not connection.is_open() and not response.draining
-        if self._closes and self._pool.cluster:
-            self._trusted_until = now() + _TRUST_LASTS
 
     def _check(self, view: Json) -> str:
         if "cluster" not in view:
@@ -293,7 +300,7 @@ class Endpoint:
 
     def _put_back(self, connection: Connection) -> None:
         self._idle = [each for each in self._idle if each.is_open()]
-        if connection.is_open():
+        if connection.is_open() and connection.pooled:
             self._idle.insert(0 if connection.failed else len(self._idle), connection)
             self._wake()
 

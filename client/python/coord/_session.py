@@ -109,10 +109,13 @@ class Session:
         for task in self._tasks:
             task.cancel()
 
+    def next_number(self) -> str:
+        self._writes += 1
+        return f"{self.id}/{self._writes}"
+
     async def write(self, call: Call, lane: Lane | None = None) -> Response:
         """Only one may run at a time."""
-        self._writes += 1
-        call.writes, call.number = True, f"{self.id}/{self._writes}"
+        call.writes, call.number = True, call.number if call.begun else self.next_number()
         try:
             return await self._cluster.call(call, lane)
         except Error as error:

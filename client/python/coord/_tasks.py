@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, cast
 
 from ._errors import TRANSIENT, Error
 from ._log import log
@@ -36,6 +36,15 @@ def _forget(task: asyncio.Task[Any]) -> None:
     _running.discard(task)
     if not task.cancelled() and (failure := task.exception()) and not isinstance(failure, Error):
         log.error("a task of the client failed", failure=failure)
+
+
+def run_inline(work: Coroutine[Any, Any, T]) -> T:
+    """Runs a coroutine that never suspends, on this thread."""
+    try:
+        work.send(None)
+    except StopIteration as end:
+        return cast(T, end.value)
+    raise AssertionError("the coroutine has suspended")
 
 
 async def first_success(function: Callable[[A], Coroutine[Any, Any, T]], choices: Sequence[A], stagger: float) -> T:

@@ -20,13 +20,13 @@ _WAIT_MAX = 3600.0  # gevent takes a wait without a timer for a deadlock
 
 def original(module: str, name: str) -> Any:
     """The attribute as it is without monkey patching."""
-    if _is_patched():
+    if is_patched():
         return sys.modules["gevent.monkey"].get_original(module, name)
     return getattr(importlib.import_module(module), name)
 
 
 def start_thread(name: str, function: Callable[[], None]) -> None:
-    if _is_patched():
+    if is_patched():
         original("_thread", "start_new_thread")(function, ())
     else:
         threading.Thread(target=function, name=name, daemon=True).start()
@@ -100,14 +100,14 @@ async def set_within(seconds: float | None, *signals: Signal) -> bool:
     return False
 
 
-def _is_patched() -> bool:
+def is_patched() -> bool:
     return bool(getattr(sys.modules.get("gevent.monkey"), "saved", None))
 
 
 @contextlib.contextmanager
 def _sleeper() -> Iterator[tuple[Callable[[float], bool], Callable[[], object]]]:
     """A function that sleeps and returns whether it was woken, and one that wakes it from any thread."""
-    if _is_patched():
+    if is_patched():
         # Not run_callback_threadsafe(): it changes the loop's count of watchers while the loop runs without the GIL.
         # A lost update can end the program with LoopExit.
         watcher, event = sys.modules["gevent"].get_hub().loop.async_(), importlib.import_module("gevent.event").Event()

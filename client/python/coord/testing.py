@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from ._client import Client, _wait
+from ._client import Client
 from ._core import Core
 from ._engine import Engines
 from ._errors import Error
@@ -147,7 +147,7 @@ class Server:
             for token in tokens:
                 await core.write(Request("DELETE", path, query | {"break": True, "shard": shard, "token": token}))
         with _PlainClient(self.endpoint, _TIMEOUT) as client:
-            _wait(client._engines.submit(run))
+            client._engines.submit(run).wait()
 
 
 class _PlainClient(Client):

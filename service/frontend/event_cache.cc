@@ -1,7 +1,6 @@
 #include "service/frontend/event_cache.h"
 
 #include <algorithm>
-#include <string_view>
 #include <utility>
 
 #include "raft/base/limits.h"
@@ -17,30 +16,33 @@ constexpr std::size_t kCachedBytesMax = 4 * limits::kMiB;
 constexpr std::size_t kBudgetDivisor = 16;
 constexpr kj::Duration kCacheLifetime = 1 * kj::SECONDS;
 
-std::size_t cost_of(const std::string& key, const std::string& encoded) {
+}  // namespace
+
+std::size_t EventCache::Entry::cost() const {
   constexpr std::size_t kNodeBytes = 160;
   return kNodeBytes + key.size() + encoded.capacity();
 }
 
-}  // namespace
-
 EventCache::Encoded EventCache::get(schema::WatchEvent::Reader event, bool with_previous,
                                     Encode& encode) {
-  const auto current = event.getCurrent();
-  const Id<std::string_view> id(current.getModRevision(), with_previous, view(current.getKey()));
-  if (const auto found = events_.find(id); found != events_.end()) return found->second;
-  Encoded encoded = std::make_shared<const std::string>(encode(event, with_previous));
-  keep(Id<std::string>(id), encoded);
-  return encoded;
+  const std::uint64_t revision = event.getCurrent().getModRevision();
+  const std::string_view key = view(event.getCurrent().getKey());
+  if (const auto found = events_.find({revision, with_previous, key}); found != events_.end()) {
+    return {found->second, &found->second->encoded};
+  }
+  const auto entry =
+      std::make_shared<const Entry>(Entry{std::string(key), encode(event, with_previous)});
+  keep({revision, with_previous, entry->key}, entry);
+  return {entry, &entry->encoded};
 }
 
-void EventCache::keep(Id<std::string> id, Encoded encoded) {
-  const std::size_t cost = cost_of(std::get<std::string>(id), *encoded);
+void EventCache::keep(Id id, std::shared_ptr<const Entry> entry) {
+  const std::size_t cost = entry->cost();
   const std::size_t share = budget_.bytes_max() / kBudgetDivisor;
   if (cost > share) return;
   const std::size_t bytes_max = std::max(cost, std::min(share, kCachedBytesMax));
   shrink_to(bytes_max - cost);
-  events_.emplace_hint(events_.end(), std::move(id), std::move(encoded));
+  events_.emplace_hint(events_.end(), id, std::move(entry));
   memory_.hold(bytes_ += cost);
   if (std::exchange(expires_, true)) return;
   auto expire = [this] {
@@ -53,8 +55,8 @@ void EventCache::keep(Id<std::string> id, Encoded encoded) {
 
 void EventCache::shrink_to(std::size_t bytes) {
   while (bytes_ > bytes) {
-    const auto oldest = events_.extract(events_.begin());
-    bytes_ -= cost_of(std::get<std::string>(oldest.key()), *oldest.mapped());
+    bytes_ -= events_.begin()->second->cost();
+    events_.erase(events_.begin());
   }
 }
 

@@ -11,10 +11,10 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <functional>
 #include <map>
 #include <memory>
 #include <string>
+#include <string_view>
 #include <tuple>
 
 #include "schema/coord.capnp.h"
@@ -37,18 +37,23 @@ class EventCache final {
 
  private:
   // The revision, `with_previous`, and the key. A key changes at most once in a revision.
-  template <class Key>
-  using Id = std::tuple<std::uint64_t, bool, Key>;
+  using Id = std::tuple<std::uint64_t, bool, std::string_view>;
+  struct Entry {
+    std::string key;  // its Id points here
+    std::string encoded;
 
-  void keep(Id<std::string> id, Encoded encoded);
+    std::size_t cost() const;
+  };
+
+  void keep(Id id, std::shared_ptr<const Entry> entry);
   void shrink_to(std::size_t bytes);
 
   kj::Timer& timer_;
   MemoryBudget& budget_;
   MemoryBudget::Share memory_;
-  std::map<Id<std::string>, Encoded, std::less<>> events_;  // the oldest first
-  std::size_t bytes_ = 0;                                   // of events_
-  bool expires_ = false;                                    // expiry_ is pending
+  std::map<Id, std::shared_ptr<const Entry>> events_;  // the oldest first
+  std::size_t bytes_ = 0;                              // of events_
+  bool expires_ = false;                               // expiry_ is pending
   kj::Promise<void> expiry_ = nullptr;
 };
 

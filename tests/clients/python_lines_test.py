@@ -5,6 +5,7 @@ import importlib.util
 import os
 import random
 import signal
+import socket
 import subprocess
 import threading
 import time
@@ -32,7 +33,7 @@ def get_line(client):
     def attempt():
         for _ in range(coord._lines._CALLS_TO_OPEN):
             client.put("warm", "")
-        return next((line for line in lines(client)._idle if line.is_ready() and line.is_current(True)), None)
+        return next((line for line in lines(client)._idle if line.is_ready() and line.is_current()), None)
     return eventually("the client has a line", attempt, SOON)
 
 
@@ -120,7 +121,7 @@ class Attempts(OneMember):
         self.assertEqual(self.client.get("k").value, value)
 
     def test_write_outlasts_the_end_of_its_session(self):
-        self.member.request("DELETE", f"/v1/sessions/{self.line.claim.session.id}")
+        self.member.request("DELETE", f"/v1/sessions/{self.sessions()[0]}")
         self.assertEqual([self.client.increment("n") for _ in range(2)], [1, 2])
 
     def test_line_that_was_closed_while_idle_leaves_no_doubt(self):
@@ -154,6 +155,20 @@ class Signals(OneMember):
                 self.client.get("warm")
             self.proxy.silent = False
             self.assertEqual((caught.exception, line.is_open(), self.client.get("none")), (failure, False, None))
+
+    def test_interrupted_write_does_not_overwrite_the_next(self):
+        late = []
+
+        def delay(line):
+            late.append(bytes(line._unsent))
+            raise KeyboardInterrupt
+        with mock.patch.object(coord._line.Line, "_transfer", delay), self.assertRaises(KeyboardInterrupt):
+            self.client.put("k", "old")
+        self.client.put("k", "new")
+        with socket.create_connection(("127.0.0.1", self.member.port), SOON) as connection:
+            connection.sendall(late[0])
+            self.assertTrue(connection.recv(1))
+        self.assertEqual(self.other.get("k").text, "new")
 
     def test_handler_calls_the_client(self):
         self.proxy.delay, results = 0.3, []
@@ -203,8 +218,16 @@ class Limits(OneMember):
                 time.sleep(0.02)
                 return not lines(self.client)._kept
             eventually("it has no line", call, SOON)
-            self.assertEqual((self.line.is_open(), self.line.claim.session.claims), (False, set()))
+            self.assertFalse(self.line.is_open())
             self.assertTrue(all(call() for _ in range(60)))
+
+    def test_writer_needs_one_session_on_and_off_its_line(self):
+        self.client.put("large", bytes(100_000))
+        self.assertRaisesRegex(coord.Error, "notANumber", self.client.increment, "large")
+        self.client.lease_revoke(self.client.lease_grant(60))
+        with blocked_thread(self.client):
+            self.client.put("k", "")
+        self.assertEqual(len(self.sessions()), 1)
 
     def test_reader_opens_no_session(self):
         before = self.sessions()

@@ -1,4 +1,4 @@
-"""A line: a connection that a caller's thread can use without the I/O thread, and a session for its writes.
+"""A line: a connection that a caller's thread can use without the I/O thread.
 
 One thread owns it at a time. The caller's thread accepts only a prompt success, and judges nothing else: it leaves the
 bytes that it has read to the I/O thread, whose send() then finishes the same attempt.
@@ -11,7 +11,6 @@ import ssl
 from collections.abc import Mapping
 
 from ._cluster import Cluster, member_timeout
-from ._core import write_claim
 from ._errors import Error, is_foreign
 from ._http import Connection, Request, Response
 from ._pool import Endpoint
@@ -25,7 +24,7 @@ class Line(Connection):
 
     def __init__(self, cluster: Cluster, endpoint: Endpoint) -> None:
         super().__init__(endpoint.address, cluster.pool.network)
-        self.endpoint, self.claim, self.logins = endpoint, write_claim(), cluster.login.count
+        self.endpoint, self.logins = endpoint, cluster.login.count
         self.calls, self.deadline = 0, cluster.deadline()  # the recent calls, and the deadline of the latest
         self.begun = False  # attempt() has sent a request, and has left its response to send()
         self._cluster, self._credentials = cluster, cluster.pool.credentials
@@ -54,11 +53,9 @@ class Line(Connection):
         """For a request. Input on an idle connection is its end, or a proxy's 408."""
         return self.is_open() and self._silence is None and not (self.begun or self.failed or self._poll.poll(0))
 
-    def is_current(self, writes: bool) -> bool:
-        """Whether the I/O thread would use the same member, login and session."""
-        session = self.claim.session
-        return (self._cluster.prefers(self.endpoint) and self._credentials is self._cluster.pool.credentials
-                and (not writes or bool(session and not session.ended and session.is_fresh())))
+    def is_current(self) -> bool:
+        """Whether the I/O thread would use the same member and login."""
+        return self._cluster.prefers(self.endpoint) and self._credentials is self._cluster.pool.credentials
 
     def attempt(self, request: Request, number: str | None, seconds: float) -> Response | None:
         """Blocks for up to `seconds`. Without a response, `begun` says whether the request may have been sent."""

@@ -2,7 +2,8 @@
 
 That saves two switches of threads. Anything but a prompt success continues in Cluster.call(), with the same attempt,
 deadline and number. A caller takes no lock, and only moves a line out of a list and back, because a signal's handler
-may raise an exception or call the client between any two steps.
+may raise an exception or call the client between any two steps. A write borrows a vacant session in the same way, so
+lines add none to the user's quota. If an exception makes a caller drop it, it is revoked like any idle session.
 """
 
 import asyncio
@@ -11,11 +12,11 @@ import select
 from typing import TYPE_CHECKING
 
 from ._cluster import Attempt, Call
-from ._core import Core
+from ._core import Core, write_claim
 from ._errors import Error
 from ._http import Request, Response
 from ._line import Line
-from ._session import Claim
+from ._session import Claim, Session
 from ._tasks import now
 
 if TYPE_CHECKING:
@@ -36,7 +37,6 @@ class Lines:
         self._idle: list[Line] = []  # the thread that removes a line owns it
         self._kept: set[Line] = set()  # only the I/O thread changes it
         self._counted_since, self._missed = 0.0, 0  # the successful calls that found no line
-        self._writes = False  # a client that only reads needs no session
 
     async def read(self, request: Request) -> Response:
         return self._send(request, writes=False)
@@ -50,55 +50,63 @@ class Lines:
 
     def _send(self, request: Request, *, writes: bool) -> Response:
         may_block = self._engine.may_block()
-        line = self._take(writes) if may_block else None
+        line = self._take() if may_block else None
         if line and (response := self._attempt(line, request, writes)):
             return response
         response = self._engine.submit(lambda core: core.write(request) if writes else core.read(request)).wait()
         if may_block and not line:
-            self._count_miss(writes)
+            self._count_miss()
         return response
 
-    def _take(self, writes: bool) -> Line | None:
+    def _take(self) -> Line | None:
         try:
             line = self._idle.pop()
         except IndexError:
             return None
         line.calls, line.deadline = line.calls + 1, self._cluster.deadline()
-        if line.is_ready() and line.is_current(writes):
+        if line.is_ready() and line.is_current():
             return line
         line.end()
         return None
 
     def _attempt(self, line: Line, request: Request, writes: bool) -> Response | None:
         """None if the request has not been sent."""
+        session = self._core.sessions.find(write_claim()) if writes else None
         try:
-            number = line.claim.session.next_number() if writes and line.claim.session else None
-            response = line.attempt(request, number, self._prompt)
+            number = session.next_number() if session else None
+            response = line.attempt(request, number, self._prompt) if session or not writes else None
         except BaseException:
+            if session:
+                session.vacate()  # the next write's number keeps this one from applying after it
             line.end()
             raise
         if not line.begun:
+            if session:
+                session.vacate()
             self._give_back(line)
             return response
         begun = Attempt(self._cluster.patience(), started_at=line.used_at, logins=line.logins, endpoint=line.endpoint,
                         connection=line, sent_at=line.used_at)
         call = Call(request, line.deadline, number=number, begun=begun)
         try:
-            job = self._engine.submit(lambda _: self._continue(line, call))
+            job = self._engine.submit(lambda _: self._continue(line, call, session))
         except Error as error:  # the client was closed
             line.end()
             raise Error(error.code, error.message, "unknown") from None
         return job.wait()
 
-    async def _continue(self, line: Line, call: Call) -> Response:
+    async def _continue(self, line: Line, call: Call, session: Session | None) -> Response:
         """Outside the lane, whose queue would delay a response that has arrived."""
+        claim = write_claim()
+        if session:
+            session.add(claim)
         try:
-            session = line.claim.session if call.number else None
             return await (session.write(call) if session else self._cluster.call(call))
         except Error as error:
-            if not call.number or error.code != "sessionExpired" or error.outcome != "notApplied":
+            if not session or error.code != "sessionExpired" or error.outcome != "notApplied":
                 raise
         finally:
+            self._core.sessions.leave(claim)
             self._give_back(line) if line.is_ready() else line.end()
         return await self._core.write(call.request, call.deadline)
 
@@ -112,10 +120,10 @@ class Lines:
             self._idle.remove(line)
             line.end()
 
-    def _count_miss(self, writes: bool) -> None:
+    def _count_miss(self) -> None:
         if now() > self._counted_since + _PERIOD:
             self._counted_since, self._missed = now(), 0
-        self._missed, self._writes = self._missed + 1, self._writes or writes
+        self._missed += 1
         if self._missed == _CALLS_TO_OPEN and hasattr(select, "poll"):
             with contextlib.suppress(Error):  # the client was closed
                 self._engine.submit(lambda _: self._keep_line())
@@ -129,8 +137,6 @@ class Lines:
         self._kept.add(line := Line(self._cluster, endpoint))
         try:
             await line.open(self._cluster.settings.timeout, urgent=False)
-            if self._writes:
-                await self._core.sessions.join(line.claim, self._cluster.deadline(), None)
         except BaseException:
             line.end()
             raise
@@ -144,5 +150,3 @@ class Lines:
         finally:
             self._kept.remove(line)
             self._end_if_idle(line)
-            line.claim.in_doubt = not line.ended  # its caller may yet take a number, so the session is not reused
-            self._core.sessions.leave(line.claim)

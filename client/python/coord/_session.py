@@ -74,6 +74,7 @@ class Session:
         self._cluster, self._lanes = cluster, lanes
         self._valid_for = 0.0
         self._writes = 0
+        self._vacancy: list[bool] = []  # one item while nobody uses it; unlike with a flag, taking that is atomic
         self._checked_at = 0.0
         self._renewals = Renewals(cluster, self)
         self._verifying = asyncio.Lock()
@@ -95,6 +96,24 @@ class Session:
 
     def is_fresh(self) -> bool:
         return now() < self.renewed_at + self.ttl / 2
+
+    def occupy(self) -> bool:
+        """Whether it was vacant. Any thread may call this, and then has it alone until vacate()."""
+        try:
+            self._vacancy.pop()
+        except IndexError:
+            return False
+        self.used_at = now()
+        return True
+
+    def vacate(self) -> None:
+        self.used_at, self._vacancy = now(), [True]
+
+    def add(self, claim: Claim) -> None:
+        """Sessions.leave() must follow."""
+        claim.session, claim.standing, claim.in_doubt = self, False, False
+        self.claims.add(claim)
+        self.keys.update(claim.keys)
 
     def has_holder(self) -> bool:
         return any(claim.active for claim in self.claims)

@@ -32,13 +32,11 @@ class Sessions:
 
     async def join(self, claim: Claim, deadline: float, lane: Lane | None) -> Session:
         """Finds or opens a session for the claim. However this ends, leave() must follow."""
-        if (session := self._find(claim)) is None:
+        if (session := self.find(claim)) is None:
             self._forget_ended()
             self._open.append(session := Session(self._cluster, self.lanes, claim.ttl, deadline, lane))
             self._sweep.start()
-        claim.session, claim.standing, claim.in_doubt = session, False, False
-        session.claims.add(claim)
-        session.keys.update(claim.keys)
+        session.add(claim)
         if not session.id:
             await asyncio.wait([session.opening])
             session.opening.result()
@@ -49,7 +47,6 @@ class Sessions:
         if (session := claim.session) is None or claim not in session.claims:
             return
         session.claims.remove(claim)
-        session.used_at = now()
         if remains := claim.standing or claim.in_doubt:
             session.abandoned.update(claim.keys)
         else:
@@ -58,6 +55,8 @@ class Sessions:
             self._revoke(session)
         elif remains:
             self._remove(functools.partial(session.withdraw, claim.keys[0]), claim.keys)
+        elif not session.claims:
+            session.vacate()
 
     def watch_deadlines(self) -> None:
         """Must follow each grant."""
@@ -78,14 +77,15 @@ class Sessions:
         if self._removals:
             await asyncio.wait(self._removals, timeout=deadline - now())
 
-    def _find(self, claim: Claim) -> Session | None:
+    def find(self, claim: Claim) -> Session | None:
+        """Occupies a vacant session, or picks one to share. For a claim without keys, any thread may call this."""
         sharable = []
         for session in self._open:
             if session.ended or session.wanted_ttl != claim.ttl or not session.is_fresh():
                 continue
             if session.keys:
                 sharable.append(session)
-            elif session.id and not session.claims:
+            elif session.id and session.occupy():
                 return session
         if not claim.keys or len(sharable) < _UNSHARED:
             return None

@@ -21,8 +21,11 @@ Utf8Character decode_utf8(std::string_view bytes) {
 }
 
 bool is_utf8(std::string_view bytes) {
-  const auto is_not_ascii = [](unsigned char c) { return c >= 0x80; };
-  for (std::size_t i = 0; (i = skip_bytes(bytes, i, is_not_ascii)) < bytes.size();) {
+  for (std::size_t i = 0; i < bytes.size();) {
+    if ((bytes[i] & 0x80) == 0) {
+      i = skip_words(bytes, i + 1, [](std::uint64_t word) { return word; });
+      continue;
+    }
     const Utf8Character character = decode_utf8(bytes.substr(i));
     if (!character.valid) return false;
     i += character.size;

@@ -1,8 +1,10 @@
 // UTF-8 (RFC 3629) and base64 (RFC 4648).
 #pragma once
 
+#include <bit>
 #include <cstddef>
 #include <cstdint>
+#include <cstring>
 #include <string>
 #include <string_view>
 
@@ -19,21 +21,19 @@ bool is_utf8(std::string_view bytes);
 // A surrogate is encoded like any other code point, which gives invalid UTF-8.
 std::string encode_utf8(std::uint32_t point);
 
-// The position of the first byte from `from` on for which `is_sought` holds, or the size. If that
-// predicate has no branches, the compiler tests a block of bytes at once.
-std::size_t skip_bytes(std::string_view bytes, std::size_t from, auto is_sought) {
-  constexpr std::size_t kBlockBytes = 16;
-  const auto is_sought_at = [&](std::size_t at) -> unsigned char {
-    return is_sought(static_cast<unsigned char>(bytes[at]));
-  };
-  // In text that is not ASCII, they follow each other.
-  if (from < bytes.size() && is_sought_at(from)) return from;
-  for (; from + kBlockBytes <= bytes.size(); from += kBlockBytes) {
-    unsigned char any = 0;
-    for (std::size_t i = 0; i < kBlockBytes; ++i) any |= is_sought_at(from + i);
-    if (any != 0) break;
+// `byte` in each byte of a word.
+constexpr std::uint64_t each_byte(std::uint8_t byte) {
+  return byte * 0x0101'0101'0101'0101ULL;
+}
+// Advances `from` to the first byte whose top bit `mark(word)` sets, eight bytes at a time. Leaves
+// the last few bytes to the caller.
+std::size_t skip_words(std::string_view bytes, std::size_t from, auto mark) {
+  if constexpr (std::endian::native != std::endian::little) return from;
+  for (std::uint64_t word = 0; from + sizeof word <= bytes.size(); from += sizeof word) {
+    std::memcpy(&word, bytes.data() + from, sizeof word);
+    const std::uint64_t marked = mark(word) & each_byte(0x80);
+    if (marked != 0) return from + static_cast<std::size_t>(std::countr_zero(marked)) / 8;
   }
-  while (from < bytes.size() && !is_sought_at(from)) ++from;
   return from;
 }
 

@@ -51,14 +51,28 @@ JsonWriter& JsonWriter::id(std::string_view name, std::uint64_t value) {
 }
 
 JsonWriter& JsonWriter::text(std::string_view name, std::string_view value) {
+  return quote(name, value, Utf8::kUnknown);
+}
+
+JsonWriter& JsonWriter::quote(std::string_view name, std::string_view value, Utf8 utf8) {
   begin_value(name);
   out_ += '"';
-  const auto is_special = [](unsigned char c) {
-    return (c < 0x20) | (c >= 0x7f) | (c == '"') | (c == '\\');
+  const bool only_ascii_is_plain = utf8 == Utf8::kUnknown || style_.ascii_only;
+  // Marks the bytes that fail the test below. No sum carries into the next byte.
+  const auto mark_special = [only_ascii_is_plain](std::uint64_t word) {
+    const std::uint64_t low = word & each_byte(0x7f);
+    const auto is_not = [low](std::uint8_t c) { return (low ^ each_byte(c)) + each_byte(0x7f); };
+    const std::uint64_t is_not_control = low + each_byte(0x80 - 0x20);
+    const std::uint64_t plain = is_not_control & is_not(0x7f) & is_not('"') & is_not('\\');
+    return only_ascii_is_plain ? word | ~plain : ~(word | plain);
   };
   std::size_t copied = 0;
-  for (std::size_t i = 0; (i = skip_bytes(value, i, is_special)) < value.size();) {
+  for (std::size_t i = 0; i < value.size();) {
     const auto c = static_cast<unsigned char>(value[i]);
+    if (c >= 0x80 ? !only_ascii_is_plain : c >= 0x20 && c != 0x7f && c != '"' && c != '\\') {
+      i = skip_words(value, i + 1, mark_special);
+      continue;
+    }
     const Utf8Character next = decode_utf8(value.substr(i));
     if (c >= 0x7f && next.valid && !style_.ascii_only) {
       i += next.size;
@@ -75,7 +89,7 @@ JsonWriter& JsonWriter::text(std::string_view name, std::string_view value) {
 }
 
 JsonWriter& JsonWriter::bytes(std::string_view name, std::string_view value) {
-  if (is_utf8(value)) return text(name, value);
+  if (is_utf8(value)) return quote(name, value, Utf8::kValid);
   return object(name).text("base64", to_base64(value)).end_object();
 }
 

@@ -85,6 +85,9 @@ class JsonWriter final {
   std::string take() { return std::exchange(out_, {}); }
 
  private:
+  enum class Utf8 : bool { kUnknown, kValid };
+
+  JsonWriter& quote(std::string_view name, std::string_view value, Utf8 utf8);
   JsonWriter& open(std::string_view name, char bracket);
   JsonWriter& close(char bracket);
   void begin_value(std::string_view name);

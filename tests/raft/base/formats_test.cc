@@ -33,12 +33,15 @@ TEST(JsonWriter, AnyBytes_AreWrittenAsTheLibraryDoes) {
   for (int i = 0; i < 50'000; ++i) {
     std::string bytes(prng.below(6), ' ');
     for (char& c : bytes) c = kBytes[prng.below(kBytes.size())];
-    // Plain text is tested in blocks.
+    // Plain text is tested a word at a time.
     for (int run = 0; run < i % 3; ++run)
       bytes.insert(prng.below(bytes.size() + 1), prng.below(40), 'a');
     ASSERT_EQ(json_of(bytes, {.letters = "btnfr", .ascii_only = true}),
               Library(bytes).dump(-1, ' ', true, Library::error_handler_t::replace));
     ASSERT_EQ(Library::parse(json_of(bytes, {})) == bytes, is_utf8(bytes));
+    if (!is_utf8(bytes)) continue;
+    const JsonStyle style{.ascii_only = i % 2 == 0};
+    ASSERT_EQ(JsonWriter(style).bytes(JsonWriter::kItem, bytes).take(), json_of(bytes, style));
   }
 }
 

@@ -19,20 +19,25 @@ constexpr kj::Duration kCacheLifetime = 1 * kj::SECONDS;
 }  // namespace
 
 std::size_t EventCache::Entry::cost() const {
-  constexpr std::size_t kNodeBytes = 160;
+  constexpr std::size_t kNodeBytes = 176;
   return kNodeBytes + key.size() + encoded.capacity();
 }
 
 EventCache::Encoded EventCache::get(schema::WatchEvent::Reader event, bool with_previous,
                                     Encode& encode) {
-  const std::uint64_t revision = event.getCurrent().getModRevision();
-  const std::string_view key = view(event.getCurrent().getKey());
-  if (const auto found = events_.find({revision, with_previous, key}); found != events_.end()) {
+  const auto current = event.getCurrent();
+  Id id{.revision = current.getModRevision(),
+        .version = current.getVersion(),
+        .previous_revision = event.hasPrevious() ? event.getPrevious().getModRevision() : 0,
+        .with_previous = with_previous,
+        .key = view(current.getKey())};
+  if (const auto found = events_.find(id); found != events_.end()) {
     return {found->second, &found->second->encoded};
   }
   const auto entry =
-      std::make_shared<const Entry>(Entry{std::string(key), encode(event, with_previous)});
-  keep({revision, with_previous, entry->key}, entry);
+      std::make_shared<const Entry>(Entry{std::string(id.key), encode(event, with_previous)});
+  id.key = entry->key;
+  keep(id, entry);
   return {entry, &entry->encoded};
 }
 
@@ -43,7 +48,7 @@ void EventCache::keep(Id id, std::shared_ptr<const Entry> entry) {
   const std::size_t bytes_max = std::max(cost, std::min(share, kCachedBytesMax));
   shrink_to(bytes_max - cost);
   events_.emplace_hint(events_.end(), id, std::move(entry));
-  memory_.hold(bytes_ += cost);
+  memory_.hold(bytes_ += cost, MemoryBudget::WaitsFor::kMember);
   if (std::exchange(expires_, true)) return;
   auto expire = [this] {
     expires_ = false;

@@ -1,6 +1,6 @@
 // Recent watch events in one protocol's encoding, so that each is encoded once for all watches.
 //
-// The key is an event that the caller has received from the Watch service, which checks each
+// A lookup needs the event, which the caller has received from the Watch service, which checks each
 // watch's own rights. So the cache shows no client an event that it would not get otherwise.
 // The cache counts towards the memory budget, and is emptied a second after it began to fill.
 // Loop thread.
@@ -9,13 +9,13 @@
 #include <kj/async.h>
 #include <kj/timer.h>
 
+#include <compare>
 #include <cstddef>
 #include <cstdint>
 #include <map>
 #include <memory>
 #include <string>
 #include <string_view>
-#include <tuple>
 
 #include "schema/coord.capnp.h"
 #include "service/frontend/memory_budget.h"
@@ -36,8 +36,16 @@ class EventCache final {
   Encoded get(schema::WatchEvent::Reader event, bool with_previous, Encode& encode);
 
  private:
-  // The revision, `with_previous`, and the key. A key changes at most once in a revision.
-  using Id = std::tuple<std::uint64_t, bool, std::string_view>;
+  struct Id {
+    std::uint64_t revision = 0;
+    // In an imported history, a key may change several times in a revision. These two differ then.
+    std::uint64_t version = 0;
+    std::uint64_t previous_revision = 0;
+    bool with_previous = false;
+    std::string_view key;
+
+    friend auto operator<=>(const Id&, const Id&) = default;
+  };
   struct Entry {
     std::string key;  // its Id points here
     std::string encoded;

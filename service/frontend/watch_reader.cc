@@ -28,11 +28,8 @@ class WatchReader::Sink final : public service::DirectSink {
 
  private:
   kj::Promise<void> deliver(DeliverContext call) override { return hand_over(state_, call); }
-  bool try_deliver(schema::WatchBatch::Reader batch, std::uint32_t) override {
-    if (!state_->consume || !state_->is_wanted()) return false;
-    state_->take(batch);
-    return true;
-  }
+  bool is_ready(std::uint32_t) override { return state_->consume && state_->is_wanted(); }
+  void take(schema::WatchBatch::Reader batch, std::uint32_t) override { state_->take(batch); }
   // Follows a batch that has already reported the failure.
   kj::Promise<void> done(DoneContext) override { return kj::READY_NOW; }
 

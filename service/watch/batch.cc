@@ -73,10 +73,10 @@ struct Measure {
   std::size_t operator()(const WatchProgress&) const { return 0; }
 };
 
-// A key changes at most once per revision, so key and revision identify a change.
+// The key is not enough: in an imported history, it may change twice in a revision.
 bool same_event(const WatchEvents::Event& a, const WatchEvents::Event& b) {
-  return a.change.mod_revision == b.change.mod_revision && a.change.key == b.change.key &&
-         (a.previous == nullptr) == (b.previous == nullptr);
+  return a.change.mod_revision == b.change.mod_revision && a.change.number == b.change.number &&
+         a.change.key == b.change.key && (a.previous == nullptr) == (b.previous == nullptr);
 }
 
 struct Same {

@@ -10,10 +10,11 @@ namespace coord::service {
 
 class DirectSink : public schema::WatchSink::Server {
  public:
-  // Takes whole revisions of events for the watch `number`, unless it would have to wait: then it
-  // returns false, and deliver() follows. No call of deliver() is in progress. Other sinks get the
-  // same `batch`, so that lists no watches. Must not call the hub.
-  virtual bool try_deliver(schema::WatchBatch::Reader batch, std::uint32_t number) = 0;
+  // Whether the watch `number` can take events without waiting. No deliver() is in progress.
+  virtual bool is_ready(std::uint32_t number) = 0;
+  // Follows at once, with whole revisions. Other sinks get the same `batch`, so that lists no
+  // watches. Must not call the hub.
+  virtual void take(schema::WatchBatch::Reader batch, std::uint32_t number) = 0;
 };
 
 }  // namespace coord::service

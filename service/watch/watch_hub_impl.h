@@ -182,7 +182,7 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
     explicit DirectMessage(unsigned words) : message(words) {}
     capnp::MallocMessageBuilder message;
     schema::WatchBatch::Reader reader;
-    WatchBatch batch;  // equal to no other until a sink has taken it
+    WatchBatch batch;
   };
   std::unique_ptr<DirectMessage> direct_message_;
   std::multimap<Revision, kj::Own<kj::PromiseFulfiller<void>>> waiting_;

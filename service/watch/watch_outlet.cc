@@ -129,16 +129,17 @@ bool WatchHub::Impl::send_directly(WatchOutlet& outlet) {
   if (outlet.direct == nullptr || outlet.bytes_in_flight > 0) return false;
   const auto* events = std::get_if<WatchEvents>(&*outlet.batch);
   if (events == nullptr || events->partial || outlet.watches.size() > 1) return false;
-  if (direct_message_ == nullptr || !same(direct_message_->batch, *outlet.batch)) {
-    const auto words = static_cast<unsigned>(words_of(*outlet.batch));
-    direct_message_ = std::make_unique<DirectMessage>(words);
+  if (!outlet.direct->is_ready(outlet.numbers[0])) return false;
+  WatchBatch batch = *std::exchange(outlet.batch, std::nullopt);
+  if (direct_message_ == nullptr || !same(direct_message_->batch, batch)) {
+    direct_message_ = std::make_unique<DirectMessage>(static_cast<unsigned>(words_of(batch)));
     auto out = direct_message_->message.initRoot<schema::WatchBatch>();
     fill_header_(out.initHeader());
-    encode_batch(*outlet.batch, out);
+    encode_batch(batch, out);
     direct_message_->reader = out;
+    direct_message_->batch = std::move(batch);
   }
-  if (!outlet.direct->try_deliver(direct_message_->reader, outlet.numbers[0])) return false;
-  direct_message_->batch = *std::exchange(outlet.batch, std::nullopt);
+  outlet.direct->take(direct_message_->reader, outlet.numbers[0]);
   on_sent(outlet.watches[0]);
   outlet.watches.clear();
   outlet.numbers.clear();

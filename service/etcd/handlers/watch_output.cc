@@ -82,31 +82,47 @@ void WatchOutput::send_progress(std::int64_t id, std::int64_t revision) {
   send(id, response);
 }
 
-bool WatchOutput::send_events(schema::WatchBatch::Reader batch, EventOptions options) {
-  const bool is_split = joined_ || batch.getPartial();
-  if (joined_) joined_->parts.emplace_back();
-  for (const auto event : batch.getEvents()) {
-    const auto revision = static_cast<std::int64_t>(event.getCurrent().getModRevision());
-    if (revision < options.start) continue;
-    const auto serialized = call_.shared.events.get(event, event.hasPrevious(), serialize_event);
-    if (!joined_) joined_.emplace(Joined{.id = options.id});
-    if (is_split && options.may_fragment && joined_->bytes > 0 &&
-        joined_->bytes + serialized->size() > kFragmentBytes) {
+std::vector<WatchOutput::Event> WatchOutput::serialize(schema::WatchBatch::Reader batch) {
+  const auto events = batch.getEvents();
+  std::vector<Event> serialized;
+  serialized.reserve(events.size());
+  for (const auto event : events) {
+    serialized.push_back(
+        {.revision = static_cast<std::int64_t>(event.getCurrent().getModRevision()),
+         .bytes = call_.shared.events.get(event, event.hasPrevious(), serialize_event)});
+  }
+  return serialized;
+}
+
+bool WatchOutput::send_events(std::span<const Event> events, EventOptions options) {
+  while (!events.empty() && events.front().revision < options.start) events = events.subspan(1);
+  if (events.empty()) return true;
+  pb::WatchResponse response;
+  if (!joined_ && !options.partial) {
+    std::size_t bytes = 0;
+    for (const Event& event : events) bytes += event.bytes->size();
+    std::vector<std::string> parts(1);
+    parts[0].reserve(bytes);
+    for (const Event& event : events) parts[0] += *event.bytes;
+    advance(events.back().revision);
+    send(options.id, response, std::move(parts));
+    return true;
+  }
+  if (!joined_) joined_ = Joined{.id = options.id};
+  for (const Event& event : events) {
+    const std::size_t bytes = event.bytes->size();
+    if (options.may_fragment && joined_->bytes > 0 && joined_->bytes + bytes > kFragmentBytes) {
       pb::WatchResponse fragment;
       fragment.set_fragment(true);
       send_joined(fragment);
       joined_->fragment_sent = true;
     }
-    joined_->bytes += serialized->size();
-    if (is_split && joined_->bytes > joined_bytes_max()) return false;
-    if (joined_->parts.empty()) joined_->parts.emplace_back();
-    joined_->parts.back() += *serialized;
-    joined_->revision = revision;
+    joined_->bytes += bytes;
+    if (joined_->bytes > joined_bytes_max()) return false;
+    joined_->parts.push_back(*event.bytes);
+    joined_->revision = event.revision;
   }
-  if (!joined_) return true;
-  joined_->parts.back().shrink_to_fit();  // the memory budget counts only the size
-  if (!batch.getPartial()) {
-    pb::WatchResponse response;
+  if (!options.partial) {
     send_joined(response);
     joined_.reset();
   }

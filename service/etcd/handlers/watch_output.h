@@ -12,6 +12,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <optional>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -45,15 +46,21 @@ class WatchOutput final {
   // Sends nothing if the stream is already beyond `revision`, or keeps events of the watch back.
   void send_progress(std::int64_t id, std::int64_t revision);
 
+  struct Event {
+    std::int64_t revision = 0;
+    frontend::EventCache::Encoded bytes;  // a part for Call::send_joined()
+  };
+  std::vector<Event> serialize(schema::WatchBatch::Reader batch);
+
   struct EventOptions {
     std::int64_t id = 0;
     std::int64_t start = 0;  // earlier events are left out
     bool may_fragment = false;
+    bool partial = false;  // the next events are for the same watch, and continue the last revision
   };
-  // Sends the batch's events, or keeps them until their revision is complete. After a partial
-  // batch, the next must be for the same watch. False if the revision is too large: the watch must
-  // then be ended.
-  [[nodiscard]] bool send_events(schema::WatchBatch::Reader batch, EventOptions options);
+  // Sends the events, or keeps them until their revision is complete. False if the revision is too
+  // large: the watch must then be ended.
+  [[nodiscard]] bool send_events(std::span<const Event> events, EventOptions options);
 
   bool is_joining() const { return joined_.has_value(); }
   // The watch that has received some fragments of a revision, but not the last.

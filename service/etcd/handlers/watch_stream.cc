@@ -10,6 +10,7 @@
 #include <string_view>
 #include <utility>
 
+#include "raft/base/check.h"
 #include "schema/codec.h"
 #include "service/etcd/handlers/handlers.h"
 
@@ -37,8 +38,9 @@ class WatchStream::Sink final : public DirectSink {
   WatchStream* stream = nullptr;
 
  protected:
-  bool try_deliver(schema::WatchBatch::Reader batch, Number number) override {
-    return stream != nullptr && stream->try_deliver(batch, number);
+  bool is_ready(Number number) override { return stream != nullptr && stream->is_ready(number); }
+  void take(schema::WatchBatch::Reader batch, Number number) override {
+    stream->take(batch, number);
   }
   kj::Promise<void> deliver(DeliverContext context) override {
     if (stream == nullptr) return KJ_EXCEPTION(DISCONNECTED, "the watch stream has ended");
@@ -81,15 +83,21 @@ rpc::Task<void> WatchStream::deliver(schema::WatchBatch::Reader batch) {
   }
 }
 
-bool WatchStream::try_deliver(schema::WatchBatch::Reader batch, Number number) {
-  const Watch* watch = find(number);
-  if (watch == nullptr || output_.is_joining() || !call_.is_drained()) return false;
+bool WatchStream::is_ready(Number number) {
+  return find(number) != nullptr && !output_.is_joining() && call_.is_drained();
+}
+
+void WatchStream::take(schema::WatchBatch::Reader batch, Number number) {
+  const Watch& watch = watches_.at(number);
   output_.set_member(batch.getHeader());
-  return output_.send_events(batch, {.id = watch->id, .start = watch->start});
+  const bool sent =
+      output_.send_events(output_.serialize(batch), {.id = watch.id, .start = watch.start});
+  CHECK(sent, "only a split revision can be too large");
 }
 
 rpc::Task<void> WatchStream::deliver_events(schema::WatchBatch::Reader batch) {
-  const std::size_t bytes = batch.totalSize().wordCount * sizeof(capnp::word);
+  const std::vector<WatchOutput::Event> all = output_.serialize(batch);
+  const std::size_t bytes = 2 * batch.totalSize().wordCount * sizeof(capnp::word);  // with `all`
   call_.hold((batch_bytes_ += bytes) + output_.joined_bytes());
   KJ_DEFER(call_.hold((batch_bytes_ -= bytes) + output_.joined_bytes()));
   for (const Number number : batch.getWatches()) {
@@ -97,13 +105,14 @@ rpc::Task<void> WatchStream::deliver_events(schema::WatchBatch::Reader batch) {
     if (!output_.is_joining() || output_.fragmenting()) co_await wait_for(number);
     const Watch* watch = find(number);
     if (watch == nullptr) continue;
-    const WatchOutput::EventOptions options{
-        .id = watch->id, .start = watch->start, .may_fragment = watch->may_fragment};
+    const WatchOutput::EventOptions options{.id = watch->id,
+                                            .start = watch->start,
+                                            .may_fragment = watch->may_fragment,
+                                            .partial = batch.getPartial()};
     const bool was_fragmenting = output_.fragmenting().has_value();
-    if (!output_.send_events(batch, options)) {
+    if (!output_.send_events(all, options)) {
       // Clients recover from a compaction by reading the keys again. Some ignore other reasons.
-      const auto last = batch.getEvents()[batch.getEvents().size() - 1].getCurrent();
-      const auto revision = static_cast<std::int64_t>(last.getModRevision());
+      const std::int64_t revision = all.back().revision;
       output_.send_compacted(options.id, revision + 1, output_.too_large(revision));
       close(number);
     }

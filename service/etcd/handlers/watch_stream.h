@@ -88,8 +88,9 @@ class WatchStream final {
   void refuse(Number number, const Error& error);
 
   // Batches (watch_stream.cc).
-  // As DirectSink::try_deliver.
-  bool try_deliver(schema::WatchBatch::Reader batch, Number number);
+  // These two as in DirectSink.
+  bool is_ready(Number number);
+  void take(schema::WatchBatch::Reader batch, Number number);
   rpc::Task<void> deliver(schema::WatchBatch::Reader batch);
   rpc::Task<void> deliver_events(schema::WatchBatch::Reader batch);
   rpc::Task<void> deliver_failure(schema::WatchBatch::Reader batch);

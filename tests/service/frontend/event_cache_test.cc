@@ -50,6 +50,19 @@ TEST_F(CachedEvents, Event_IsEncodedOnce_AndNeverTakenForAnother) {
   EXPECT_EQ(get(5, "a", 0), first);
 }
 
+TEST_F(CachedEvents, ChangesOfOneKeyInOneRevision_AreToldApart) {
+  capnp::MallocMessageBuilder message;
+  auto event = message.initRoot<schema::WatchEvent>();
+  event.initCurrent().setModRevision(5);
+  event.initPrevious().setModRevision(4);
+  const auto deleted = cache_.get(event, true, encode);
+  event.getCurrent().setVersion(1);
+  EXPECT_NE(cache_.get(event, true, encode), deleted);
+  event.getCurrent().setVersion(0);
+  event.getPrevious().setModRevision(5);
+  EXPECT_NE(cache_.get(event, true, encode), deleted);
+}
+
 TEST_F(CachedEvents, Memory_IsCountedAndBounded_AndSoonGivenBack) {
   for (int round = 0; round < 2; ++round) {
     for (std::uint64_t revision = 1; revision <= 100; ++revision) get(revision, "k", 100'000);

@@ -55,12 +55,11 @@ class TestSink final : public DirectSink {
   std::size_t outstanding() const { return held_.size(); }
 
  protected:
-  bool try_deliver(schema::WatchBatch::Reader batch, std::uint32_t) override {
+  bool is_ready(std::uint32_t) override { return !slow_; }
+  void take(schema::WatchBatch::Reader batch, std::uint32_t) override {
     EXPECT_TRUE(batch.isEvents() && !batch.getPartial());
-    if (slow_) return false;
     take(batch);
     received_.direct.push_back(batch.getEvents()[0].getCurrent().getKey().begin());
-    return true;
   }
   kj::Promise<void> deliver(DeliverContext context) override {
     take(context.getParams().getBatch());

@@ -105,6 +105,19 @@ TEST_F(DefaultHub, Filters_LeaveOutPutsOrDeletes) {
   EXPECT_THAT(keys_of(deletes.received), ElementsAre("a"));
 }
 
+TEST(WatchHub, ChangesOfOneKeyInOneRevision_AreNotTakenForEachOther) {
+  Harness h;
+  h.change({{"k", "imported"}, {"k", std::nullopt}});
+  const Received& puts =
+      h.watch({.intervals = {single("k")}, .from = 1, .no_delete = true, .direct = true}).received;
+  const Received& deletes =
+      h.watch({.intervals = {single("k")}, .from = 1, .no_put = true, .direct = true}).received;
+  h.run();
+  ASSERT_EQ(puts.direct.size() + deletes.direct.size(), 2u);
+  EXPECT_FALSE(puts.events.at(0).deleted);
+  EXPECT_TRUE(deletes.events.at(0).deleted);
+}
+
 TEST(WatchHub, DirectSinks_ShareOneMessage_AndASlowOneCatchesUp) {
   Harness h;
   const WatchWish wish{.intervals = {single("k")}, .direct = true};

@@ -14,7 +14,7 @@ coord_library(service_etcd
   SOURCES remembered_counts.cc call.cc convert.cc status.cc
           handlers/kv.cc handlers/kv_operations.cc handlers/range.cc handlers/range_pages.cc
           handlers/txn.cc handlers/txn_check.cc handlers/txn_read.cc handlers/leases.cc
-          handlers/range_parts.cc handlers/range_stream.cc handlers/watch_output.cc
+          handlers/item_parts.cc handlers/range_stream.cc handlers/watch_output.cc
           handlers/watch_requests.cc handlers/watch_stream.cc handlers/locks.cc
           handlers/locks_events.cc handlers/locks_queue.cc
           grpc/grpc_call.cc grpc/grpc_framing.cc grpc/grpc_load.cc grpc/http2_session.cc

@@ -31,7 +31,9 @@ EventCache::Encoded EventCache::get(schema::WatchEvent::Reader event, bool with_
         .previous_revision = event.hasPrevious() ? event.getPrevious().getModRevision() : 0,
         .with_previous = with_previous,
         .key = view(current.getKey())};
-  if (const auto found = events_.find(id); found != events_.end()) {
+  // A lone watch asks only for new events, and should not pay for a search.
+  const bool is_new = events_.empty() || events_.rbegin()->first < id;
+  if (const auto found = is_new ? events_.end() : events_.find(id); found != events_.end()) {
     return {found->second, &found->second->encoded};
   }
   const auto entry =

@@ -9,8 +9,8 @@
 #include "schema/limits.h"
 #include "schema/rpc/task.h"
 #include "service/etcd/call.h"
+#include "service/etcd/handlers/item_parts.h"
 #include "service/etcd/handlers/range_pages.h"
-#include "service/etcd/handlers/range_parts.h"
 
 namespace coord::service::etcd {
 

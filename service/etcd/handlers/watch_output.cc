@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "service/etcd/convert.h"
+#include "service/etcd/handlers/item_parts.h"
 
 namespace coord::service::etcd {
 
@@ -13,16 +14,6 @@ namespace {
 
 // Well below the 4 MiB that gRPC clients accept by default.
 constexpr std::size_t kFragmentBytes = 3 * limits::kMiB / 2;
-
-// A response with only this event. Protobuf merges it with whatever follows it.
-std::string serialize_event(schema::WatchEvent::Reader event, bool with_previous) {
-  pb::WatchResponse response;
-  pb::Event& converted = *response.add_events();
-  if (event.getDeleted()) converted.set_type(pb::Event::DELETE);
-  convert(event.getCurrent(), *converted.mutable_kv());
-  if (with_previous) convert(event.getPrevious(), *converted.mutable_prev_kv());
-  return response.SerializeAsString();
-}
 
 }  // namespace
 

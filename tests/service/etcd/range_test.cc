@@ -7,8 +7,8 @@
 #include <utility>
 #include <vector>
 
+#include "service/etcd/handlers/item_parts.h"
 #include "service/etcd/handlers/range_pages.h"
-#include "service/etcd/handlers/range_parts.h"
 #include "tests/service/etcd/kv_fixture.h"
 
 namespace coord::service::etcd {

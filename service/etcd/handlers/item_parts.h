@@ -1,4 +1,5 @@
-// The `kvs` of a RangeResponse in wire format, as parts for Call::send_joined().
+// The `kvs` of a RangeResponse and the `events` of a WatchResponse in wire format, as parts for
+// Call::send_joined().
 //
 // libprotobuf would need an object and two strings for each item, and a second copy of its value.
 #pragma once
@@ -8,6 +9,7 @@
 #include <utility>
 #include <vector>
 
+#include "schema/coord.capnp.h"
 #include "schema/item_view.h"
 
 namespace coord::service::etcd {
@@ -22,5 +24,8 @@ class RangeParts final {
 
   std::vector<std::string> parts_;  // each has whole items
 };
+
+// A WatchResponse with only this event.
+std::string serialize_event(schema::WatchEvent::Reader event, bool with_previous);
 
 }  // namespace coord::service::etcd

@@ -9,6 +9,7 @@ import struct
 import sys
 import unittest
 from pathlib import Path
+from unittest import mock
 
 from harness import ROOT, Cluster, Group, eventually
 
@@ -16,6 +17,7 @@ sys.path.append(str(ROOT / "tests/zookeeper"))
 import raw_client as zk  # noqa: E402
 
 PAGE = os.sysconf("SC_PAGESIZE")
+MAY_LEAK = {"ASAN_OPTIONS": "detect_leaks=0"}  # a fault in a damaged file skips destructors, and the program then exits
 
 
 def large(text):
@@ -89,7 +91,8 @@ class Case(unittest.TestCase):
     def expect_refusal(self, text):
         before = contents(self.data)
         self.member.log_file.unlink()
-        self.member.start()
+        with mock.patch.dict(self.member.environment, MAY_LEAK):
+            self.member.start()
         self.expect_exit(5, text)
         self.assertEqual(contents(self.data), before)
         self.assertIn("snapshot recover", self.member.log())
@@ -98,8 +101,7 @@ class Case(unittest.TestCase):
         before = contents(self.data)
         self.backup.unlink(missing_ok=True)
         done = self.ctl("snapshot", "recover", str(self.backup), "--data-dir", str(self.data), "--yes", *flags,
-                        check=False,
-                        environment={"ASAN_OPTIONS": "detect_leaks=0", **variables})  # a fault skips destructors
+                        check=False, environment=MAY_LEAK | variables)
         self.assertEqual(contents(self.data), before)
         self.assertEqual(done.returncode, 0 if self.backup.exists() else 1, done.stderr)
         return done

@@ -87,8 +87,6 @@ std::string_view to_string(Situation situation) {
       return "a lagging state machine throttled replication";
     case Situation::kCommitAheadOfDisk:
       return "an entry was committed before it was durable here";
-    case Situation::kCommitBeforeLeadersDisk:
-      return "a commit overtook the leader's own disk";
     case Situation::kSingleMemberCommit:
       return "a cluster of one committed";
     case Situation::kManyEventsInOneOutput:

@@ -42,7 +42,6 @@ enum class Situation : std::uint8_t {
   kProbeWhileReplicating,
   kStateLags,
   kCommitAheadOfDisk,
-  kCommitBeforeLeadersDisk,
   kSingleMemberCommit,
   kManyEventsInOneOutput,
   kGroupCommit,

@@ -459,7 +459,7 @@ void Member::check_reads() const {
   violated("member {} is the only voter, and {} reads are still waiting", id_, reads_waiting_);
 }
 
-// A leader's uncommitted bytes are bounded.
+// A leader's uncommitted bytes are bounded, and it commits only what is on its own disk.
 void Member::check_bounds(const raft::CoreStatus& status) const {
   if (status.role != raft::RoleName::kLeader) return;
   const bool as_before = before_.role == status.role && before_.term == status.term;
@@ -470,15 +470,13 @@ void Member::check_bounds(const raft::CoreStatus& status) const {
       status.uncommitted_bytes > options.uncommitted_bytes_max) {
     violated("member {} accepts {} uncommitted bytes", id_, status.uncommitted_bytes);
   }
+  if (as_before && status.commit > before_.commit && status.commit > status.durable) {
+    violated("member {} commits {}, and its disk ends at {}", id_, status.commit, status.durable);
+  }
 }
 
 void Member::cover(const raft::CoreStatus& status) {
-  if (status.commit > status.durable) {
-    stage_.reached(Situation::kCommitAheadOfDisk);
-    if (status.role == raft::RoleName::kLeader) {
-      stage_.reached(Situation::kCommitBeforeLeadersDisk);
-    }
-  }
+  if (status.commit > status.durable) stage_.reached(Situation::kCommitAheadOfDisk);
   if (status.commit > before_.commit && status.configuration.members().size() == 1) {
     stage_.reached(Situation::kSingleMemberCommit);
   }

@@ -187,8 +187,10 @@ TEST_F(EtcdAuth, Permissions_AreSortedByKey_AndReplaceThoseForTheSameKeys) {
 
 TEST_F(EtcdAuth, RevokedUser_GetsNoEvent_ThatWasEncodedForAnother) {
   enable_as_root();
-  EXPECT_EQ(add_user("reader") + add_role("r") + permit("r", "key: 'k'") + grant("reader", "r"),
-            "");
+  EXPECT_EQ(add_user("reader"), "");
+  EXPECT_EQ(add_role("r"), "");
+  EXPECT_EQ(permit("r", "key: 'k'"), "");
+  EXPECT_EQ(grant("reader", "r"), "");
   TestWatchStream kept(client);
   authenticate_as(client, "reader");
   TestWatchStream revoked(client);
@@ -200,7 +202,8 @@ TEST_F(EtcdAuth, RevokedUser_GetsNoEvent_ThatWasEncodedForAnother) {
   EXPECT_EQ(put_error(client, "k"), "");
   for (TestWatchStream* each : {&kept, &revoked}) EXPECT_EQ(each->read()->events_size(), 1);
 
-  EXPECT_EQ(revoke("reader", "r") + put_error(client, "k"), "");
+  EXPECT_EQ(revoke("reader", "r"), "");
+  EXPECT_EQ(put_error(client, "k"), "");
   EXPECT_EQ(kept.read()->events_size(), 1);
   const auto last = revoked.read();
   EXPECT_TRUE(last->canceled());

@@ -1,6 +1,6 @@
 """usage: examples.py PROGRAM...
 
-Checks that the programs of client/examples, built from any release's sources, do what their first comments say."""
+Checks that the programs of client/examples, built from a release's sources, do what their first comments say."""
 
 import json
 import subprocess

@@ -5,7 +5,7 @@ import unittest
 from pathlib import Path
 
 import java_package
-from harness import STEADY, Cluster, skip, slow, timing
+from harness import STEADY, Cluster, free_port, skip, slow, timing
 from package_tests import PackageTest
 
 JARS = [Path(f"/usr/share/java/{name}.jar") for name in (
@@ -37,7 +37,7 @@ class JavaClient(PackageTest):
     def test_parsers_keys_and_holds(self):
         self.start(Cluster(1, STEADY))
         self.environment["OTHER_CLUSTER"] = self.enterContext(Cluster(1, STEADY)).endpoints
-        self.junit("ParsersTest", "KeysTest", "HoldsTest", options=SIDE_BY_SIDE)
+        self.junit("ParsersTest", "KeysTest", "HoldsTest", "GuardsTest", "StopsTest", options=SIDE_BY_SIDE)
 
     @slow
     def test_secured(self):
@@ -57,6 +57,13 @@ class JavaClient(PackageTest):
     def test_deadlines(self):
         self.start(Cluster(1, STEADY))
         self.junit("DeadlinesTest")
+
+    @timing
+    def test_two_clusters(self):
+        self.start(Cluster(1, STEADY))
+        self.environment["OTHER_CLUSTER"] = self.enterContext(Cluster(1, STEADY)).endpoints
+        self.environment["REFUSING_ADDRESS"] = f"127.0.0.1:{free_port()}"
+        self.junit("ClustersTest", options=SIDE_BY_SIDE)
 
     @timing
     def test_short_lived_tokens(self):

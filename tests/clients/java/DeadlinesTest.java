@@ -88,6 +88,18 @@ final class DeadlinesTest extends Support {
   }
 
   @Test
+  void aWriteThatMeetsOnlyAProxysPageHasAnUnknownOutcome() throws Exception {
+    try (var relay = new Relay(); var relayed = new Client(relay.settings().timeout(Duration.ofSeconds(1)))) {
+      relayed.put(name, "");
+      for (Relay.Treatment page : Relay.PAGES) {
+        relay.treat("PUT", Integer.MAX_VALUE, page);
+        CoordException error = assertThrows(CoordException.class, () -> relayed.put(name, ""));
+        assertTrue(error.is("unreachable", "deadlineExceeded") && error.outcome() == Outcome.UNKNOWN, error::toString);
+      }
+    }
+  }
+
+  @Test
   void closeEndsThreadsAndSocketsThatAreStalled() throws Exception {
     client.close();
     try (var relay = new Relay()) {
@@ -109,7 +121,7 @@ final class DeadlinesTest extends Support {
         var relayed = new Client(new Settings().endpoints(first.address() + "," + second.address()))) {
       relayed.lock(name, lock -> {
         Relay spare = first.count("POST /v1/locks") > 0 ? second : first;
-        eventually(() -> spare.count("GET /livez") > 0);
+        eventually(() -> spare.count("GET /livez") > 1);  // the first one has compared the clusters
         spare.close();  // it accepts no further connection
         (spare == first ? second : first).treat("", Integer.MAX_VALUE, Relay.Treatment.STALL_HALFWAY);
         eventually(() -> spare.count("POST /v1/renew") > 0);

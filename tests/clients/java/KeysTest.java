@@ -12,6 +12,7 @@ import coord.Txn.Op;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.logging.Logger;
 import java.util.stream.Stream;
@@ -41,8 +42,61 @@ final class KeysTest extends Support {
     assertEquals(List.of(name + 1, name + 2),
         client.list(Keys.range(name + 1, name + 3)).items().stream().map(KeyValue::key).toList());
     assertEquals(6, client.delete(Keys.prefix(name)));
-    fails("invalidArgument", () -> client.delete(Keys.prefix("")));
     assertEquals(Outcome.NOT_APPLIED, fails("valueTooLarge", () -> client.put(name, new byte[1_500_000])).outcome());
+  }
+
+  @Test
+  void aDeleteFromTheFirstKeyNeedsItsOwnWord() {
+    try (var alone = new Client(new Settings().endpoints(System.getenv("OTHER_CLUSTER")))) {
+      for (String key : List.of("a", "b", "c")) alone.put(key, "");
+      for (Keys unset : List.of(Keys.prefix(""), Keys.range("", "z"), Keys.range("", ""))) {
+        fails("invalidArgument", () -> alone.delete(unset));
+        fails("invalidArgument", () -> alone.deleteUnguarded(unset));
+        fails("invalidArgument", () -> alone.txn(new Txn().then(Op.delete(unset))));
+      }
+      fails("reversedRange", () -> alone.delete(Keys.range("a", "")));
+      assertEquals(3, alone.list(Keys.range("", "z")).items().size());
+      assertEquals(1, alone.delete(Keys.before("b")));
+      assertEquals(2, alone.list(Keys.all()).items().size());
+      assertEquals(2, alone.delete(Keys.all()));
+      alone.put("a", "");
+      assertEquals(1, alone.txn(new Txn().then(Op.delete(Keys.all()))).results().get(0).number());
+    }
+  }
+
+  @Test
+  void anIncrementKeepsTheExpiry() {
+    assertEquals(1, client.increment(name, 1));
+    assertEquals(2, client.increment(name, 1));
+    assertFalse(expires());
+    client.put(name, "5", Put.ttl(Duration.ofHours(1)));
+    assertEquals(6, client.increment(name, 1));
+    assertEquals(7, client.increment(name, 1, Put.unguarded()));
+    assertTrue(expires());
+    assertTrue(client.cas(name, "7", "8"));
+    assertFalse(expires());
+    client.put(name, "5", Put.ttl(Duration.ofHours(1)));
+    client.txn(new Txn().then(Op.increment(name, 1)));
+    assertFalse(expires());
+  }
+
+  @Test
+  void anIncrementKeepsAnotherOwnersLease() {
+    String lease = call(new Request("POST", "/v1/leases").json(Map.of("ttl", "1h"))).text("id");
+    call(Store.request("PUT", Keys.of(name)).with("lease", lease).body(new byte[] {'1'}));
+    assertEquals(2, client.increment(name, 1));
+    call(new Request("DELETE", "/v1/leases/" + lease));
+    assertTrue(client.get(name).isEmpty());
+  }
+
+  @Test
+  void aRateLimitsWindowSurvivesItsRefunds() {
+    fails("keyNotFound", () -> client.increment(name, -1, Put.keepLease()));
+    assertEquals(1, client.increment(name, 1, Put.ttl(Duration.ofHours(1))));
+    assertEquals(2, client.increment(name, 1, Put.ttl(Duration.ofHours(9))));
+    assertEquals(1, client.increment(name, -1, Put.keepLease()));
+    assertEquals(0, client.increment(name, -1));
+    assertTrue(client.get(name).orElseThrow().remaining().orElseThrow().toHours() <= 1);
   }
 
   @Test
@@ -136,7 +190,7 @@ final class KeysTest extends Support {
     try (var first = new Relay(); var second = new Relay();
         var relayed = new Client(new Settings().endpoints(first.address() + "," + second.address()))) {
       relayed.get(name);
-      (first.count("GET") > 0 ? first : second).treat("", Integer.MAX_VALUE, Relay.Treatment.STRANGER);
+      (first.count("GET /v1/kv") > 0 ? first : second).treat("", Integer.MAX_VALUE, Relay.Treatment.STRANGER);
       assertEquals(1, relayed.increment(name, 1));
     }
   }
@@ -161,12 +215,22 @@ final class KeysTest extends Support {
       Watch watch = relayed.watch(Keys.of(name), client.put(name, "a"));
       client.put(name, "b");
       watch.next();
-      relay.rule = request -> relay.count("GET") <= 10 ? Relay.Treatment.NOT_FOUND : Relay.Treatment.PASS;
+      relay.rule = request -> relay.count("GET") <= 10 ? Relay.Treatment.NOT_HTTP : Relay.Treatment.PASS;
       client.put(name, "c");
       watch.next();
     }
     log.setFilter(null);
     assertTrue(warnings.get() == 1 || warnings.get() == 2, warnings + " warnings");
+  }
+
+  @Test
+  void aWatchOutlastsAProxysPageEvenAtItsFirstRequest() throws Exception {
+    try (var relay = new Relay(); var relayed = new Client(relay.settings())) {
+      for (Relay.Treatment page : Relay.PAGES) {
+        relay.treat("GET", 1, page);
+        assertEquals(1, relayed.watch(Keys.of(name), client.put(name, "") - 1).next().size());
+      }
+    }
   }
 
   @Test
@@ -188,5 +252,9 @@ final class KeysTest extends Support {
     client.put(name, "d");
     coordctl("compact", Long.toString(client.put(name, "e")));
     fails("compacted", client.watch(Keys.of(name), old)::next);
+  }
+
+  private boolean expires() {
+    return client.get(name).orElseThrow().remaining().isPresent();
   }
 }

@@ -83,7 +83,8 @@ final class ParsersTest {
   void aProxysPageEndsNoSession() throws IOException {
     CoordException error = read("HTTP/1.1 403 Forbidden\r\n\r\n{\"code\":\"leaseNotFound\"}").error("proxy");
     assertFalse(error.endedSession());
-    assertEquals(CoordException.Retry.ELSEWHERE, error.retry);
+    assertEquals(CoordException.Retry.LATER, error.retry);
+    assertEquals(CoordException.Outcome.UNKNOWN, error.outcome());
   }
 
   @Test

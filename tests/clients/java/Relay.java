@@ -24,8 +24,12 @@ final class Relay implements AutoCloseable {
     BAD_GATEWAY("HTTP/1.1 502 Bad Gateway\r\nContent-Length: 6\r\n\r\n<html>"),
     NOT_FOUND("HTTP/1.1 404 Not Found\r\nContent-Length: 6\r\n\r\n<html>"),
     STRANGER("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n<html>"),
-    UNAUTHENTICATED("HTTP/1.1 401\r\nContent-Type: application/problem+json\r\nContent-Length: 62\r\n\r\n"
-        + "{\"code\":\"unauthenticated\",\"outcome\":\"notApplied\",\"message\":\"\"}");
+    NOT_HTTP("SSH-2.0-Other\r\n"),
+    STRANGERS_JSON(page(200, "application/json", "{\"revision\":1,\"deleted\":0,\"items\":[],\"holders\":[]}")),
+    STRANGERS_NOT_FOUND(problem(404, "notFound")),
+    STRANGERS_VERDICT(problem(410, "sessionExpired")),
+    /** From a member, whose id of 0 fits any cluster. */
+    UNAUTHENTICATED(problem(401, "unauthenticated").replaceFirst("\r\n", "\r\nCoord-Cluster: 0\r\n"));
 
     final String response;
 
@@ -33,6 +37,9 @@ final class Relay implements AutoCloseable {
       this.response = response;
     }
   }
+
+  static final List<Treatment> PAGES = List.of(Treatment.NOT_FOUND, Treatment.STRANGER, Treatment.STRANGERS_JSON,
+      Treatment.STRANGERS_NOT_FOUND, Treatment.STRANGERS_VERDICT);
 
   final List<String> requests = new CopyOnWriteArrayList<>();
   volatile Function<String, Treatment> rule = request -> Treatment.PASS;
@@ -94,6 +101,16 @@ final class Relay implements AutoCloseable {
         client.getOutputStream().write(response.getBytes(ISO_8859_1), 0, response.length() - missing);
       }
     }
+  }
+
+  private static String problem(int status, String code) {
+    return page(status, "application/problem+json",
+        "{\"code\":\"" + code + "\",\"outcome\":\"notApplied\",\"message\":\"\"}");
+  }
+
+  private static String page(int status, String type, String body) {
+    return "HTTP/1.1 " + status + "\r\nContent-Type: " + type + "\r\nContent-Length: " + body.length() + "\r\n\r\n"
+        + body;
   }
 
   private static String message(InputStream input) throws IOException {

@@ -89,6 +89,17 @@ abstract class Support {
     Thread.sleep(Long.MAX_VALUE);
   }
 
+  /** Swallows the interrupt, as a careless handler does. */
+  static void awaitInterrupt() {
+    assertThrows(InterruptedException.class, Support::untilInterrupted);
+  }
+
+  /** The loss replaces whatever the work has thrown, so this checks that too. */
+  static void losing(Executable call) {
+    Throwable cause = assertThrows(LockLostException.class, call).getCause();
+    if (cause != null && !(cause instanceof InterruptedException)) throw new AssertionError(cause);
+  }
+
   static String coordctl(String... arguments) throws IOException, InterruptedException {
     List<String> command = Stream.concat(Stream.of(System.getenv("COORDCTL")), Stream.of(arguments)).toList();
     Process process = new ProcessBuilder(command).redirectError(ProcessBuilder.Redirect.INHERIT).start();

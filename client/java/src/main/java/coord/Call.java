@@ -26,7 +26,12 @@ final class Call {
   private final Race race;
   private final BlockingQueue<Result> results = new LinkedBlockingQueue<>();
   private final Set<Endpoint> refusing = new HashSet<>();
+  /** The addresses that have failed, or were silent until the next attempt. */
+  private final Set<Endpoint> passed = new HashSet<>();
+  private Race.Flight newest;
   private CoordException lastError;
+  /** The latest refusal by another cluster, or null. */
+  private CoordException foreign;
   private int failures;
   // The attempts share these four, under the monitor.
   private int running;
@@ -85,6 +90,7 @@ final class Call {
     while (true) {
       long now = Clock.now();
       if (cluster.isClosed() || closing.getAsBoolean()) throw CoordException.closed();
+      if (passed.size() == cluster.endpoints.size() && isClusterGone()) throw foreign;
       if (now >= deadline) throw timedOut();
       // Rivals grow rarer, so that a long timeout costs few. A poll is silent for its wait by design.
       long rivalAfter = Math.max(patience, (now - began) / 3) + request.wait;
@@ -103,26 +109,36 @@ final class Call {
 
   private void noteFailure(Race.Flight flight, CoordException error) {
     int count = cluster.endpoints.size();
+    if (error.is("wrongCluster")) foreign = error;
     if (error.retry == CoordException.Retry.ELSEWHERE && refusing.add(flight.endpoint())
         && refusing.size() == count) {
-      throw error;
+      throw isClusterGone() ? foreign : error;
     }
-    // A member's own error says more than an address that is down.
-    if (lastError == null || !error.is("unreachable") || lastError.is("connectionLost")) {
-      lastError = error;
+    // A member's own error says more than another cluster, and that more than an address that is down.
+    if (lastError == null || !error.is("unreachable", "wrongCluster") || lastError.is("connectionLost")
+        || error == foreign && lastError.is("unreachable")) {
+      // The addresses that are down may be the client's own cluster, in an outage.
+      lastError = error == foreign ? new CoordException("unreachable", error.getMessage()) : error;
     }
     int laps = ++failures / count;
     long pause = laps == 0 ? 0 : Clock.jittered(Math.min(25L << Math.min(laps, 4), 250));
     race.failed(flight, Math.max(pause, error.retryAfter));
   }
 
+  private boolean isClusterGone() {
+    return foreign != null && cluster.identity.isGone();
+  }
+
   private CoordException timedOut() {
+    if (isClusterGone()) return foreign;
     if (lastError != null && race.addressesInFlight() == 0) return lastError;
     return new CoordException("deadlineExceeded", "no response in time from "
         + cluster.current().address + (lastError == null ? "" : "; " + lastError.getMessage()));
   }
 
   private void launch(Race.Flight flight) {
+    if (newest != null) passed.add(newest.endpoint());
+    newest = flight;
     cluster.threads.run(() -> results.add(attempt(flight)));
   }
 

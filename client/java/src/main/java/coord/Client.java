@@ -3,6 +3,7 @@ package coord;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 
@@ -12,10 +13,13 @@ import java.util.Optional;
  * <pre>{@code
  * try (var client = new Client()) {
  *   client.lock("reports", lock -> {
- *     client.put("report/latest", render(), Put.guard(lock));
+ *     client.put("report/latest", render());
  *   });
  * }
  * }</pre>
+ *
+ * <p>On the thread that runs the work, a write through this client has the guard of the innermost
+ * exclusive hold. It fails with {@code staleToken} once that hold is lost.
  *
  * <p>A call is retried until the client's timeout, and a retried write applies once. A failure is
  * a {@link CoordException}. Calls that wait throw {@code InterruptedException} at an interrupt. The
@@ -127,35 +131,40 @@ public final class Client implements AutoCloseable {
 
   /** Sets a key to these bytes, and returns the write's revision. */
   public long put(String key, byte[] value, Put... options) {
-    Request request = Store.request("PUT", Keys.of(key)).with(Put.arguments(options));
-    return store.write(request.body(value.clone())).number("revision");
+    Map<String, Object> arguments = Put.arguments(options);
+    String guard = (String) arguments.remove("guard");
+    Request request = Store.request("PUT", Keys.of(key)).with(arguments);
+    return store.write(request.body(value.clone()), guard).number("revision");
   }
 
   /** Sets a key if it has the expected value, or with null if it is absent. Returns whether so. */
   public boolean cas(String key, String expected, String value, Put... options) {
-    var compare = expected == null ? Txn.Compare.absent(key) : Txn.Compare.value(key, "=", expected);
-    return txn(new Txn().when(compare).only("put", key, "value", value, options)).succeeded();
+    return txn(Txn.cas(key, expected, value, options)).succeeded();
   }
 
-  /** Adds to a key's decimal value, and returns the sum. A missing key counts as 0. */
+  /** Adds to a key's decimal value, keeps its expiry, and returns the sum. A missing key counts as 0. */
   public long increment(String key, long by, Put... options) {
-    Txn txn = new Txn().only("increment", key, "by", Long.toString(by), options);
-    return txn(txn).results().get(0).number();
+    return txn(Txn.increment(key, by, options)).results().get(0).number();
   }
 
   /** Deletes keys, and returns their number. */
   public long delete(Keys keys) {
-    return store.write(Store.request("DELETE", keys)).number("deleted");
+    return store.delete(keys, null);
   }
 
   /** Deletes keys while the lock is held, and returns their number. */
   public long delete(Keys keys, Hold held) {
-    return store.write(Store.request("DELETE", keys).with("guard", held.guard())).number("deleted");
+    return store.delete(keys, held.guard());
+  }
+
+  /** Deletes keys without the guard that an enclosing hold implies, and returns their number. */
+  public long deleteUnguarded(Keys keys) {
+    return store.delete(keys, Nesting.UNGUARDED);
   }
 
   /** Runs a transaction. */
   public Txn.Result txn(Txn txn) {
-    return Txn.Result.of(store.write(txn.request()));
+    return Txn.Result.of(store.write(txn.request(), txn.chosenGuard()));
   }
 
   /** {@return a watch of the changes after a revision, such as that of a listing or a write} */
@@ -185,7 +194,7 @@ public final class Client implements AutoCloseable {
   }
 
   /**
-   * The code that runs under a lock, on the caller's thread. It must end when it is interrupted.
+   * The code that runs under a lock, on the caller's thread. It must end once {@link Hold#isStopped}.
    *
    * @param <H> what it holds
    * @param <E> the checked exception that it may throw, and that the call passes on

@@ -31,11 +31,10 @@ final class Cluster {
   final List<Endpoint> endpoints;
   final long timeout;
   final Login login;
+  final Identity identity = new Identity(this);
   private final Supplier<SSLContext> tls;
   private final Set<Connection> open = ConcurrentHashMap.newKeySet();
   private final AtomicReference<Endpoint> current;
-  /** Of the first cluster that has responded. Another one would grant the same locks again. */
-  private final AtomicReference<String> id = new AtomicReference<>();
   private volatile boolean closed;
 
   Cluster(Settings settings) {
@@ -64,16 +63,13 @@ final class Cluster {
     current.set(endpoint);
   }
 
-  boolean hasResponded() {
-    return id.get() != null;
-  }
-
   boolean isClosed() {
     return closed;
   }
 
   /** Logs in if necessary, and returns a response of 2xx. Throws CoordException otherwise. */
   Response send(Route route, Request request) {
+    identity.choose(route);
     var forLogin = new Route(route.flight, route.forRenewals, route.expiry, () -> true);
     String token = login.token(route, logIn -> exchange(forLogin, logIn, ""));
     try {
@@ -85,8 +81,8 @@ final class Cluster {
     }
   }
 
-  /** Like send, with the given token or none. */
-  Response exchange(Route route, Request request, String token) {
+  /** Returns whatever responds, which may be a proxy or another cluster. The token may be empty. */
+  Response transfer(Route route, Request request, String token) {
     Endpoint endpoint = route.flight.endpoint();
     Deque<Connection> idle = endpoint.idle(route.forRenewals);
     Connection connection = route.flight.fresh() ? null : takeIdle(idle, route.expiry);
@@ -106,15 +102,13 @@ final class Cluster {
     }
     // A balancer may have tied this connection to a member without a quorum. A young one stays, so
     // that an outage costs at most one handshake a second.
-    boolean suspect = response.status() >= 500 && Clock.now() > connection.openedAt + 1000;
+    boolean suspect = (response.status() >= 500 || !response.isFromMember())
+        && Clock.now() > connection.openedAt + 1000;
     if (suspect || response.header("connection").contains("close")) {
       connection.close();
     } else {
       keep(idle, connection, IDLE_FOR);
     }
-    CoordException error = response.isSuccess() ? null : response.error(endpoint.address);
-    if (error == null || !error.is("wrongCluster")) pin(response.header("coord-cluster"), endpoint);
-    if (error != null) throw error;
     return response;
   }
 
@@ -133,8 +127,16 @@ final class Cluster {
     open.forEach(Connection::close);
   }
 
+  /** Like send, with the given token or none. */
+  private Response exchange(Route route, Request request, String token) {
+    Response response = transfer(route, request, token);
+    identity.check(route.flight, response);
+    if (!response.isSuccess()) throw response.error(route.flight.endpoint().address);
+    return response;
+  }
+
   private String head(Endpoint endpoint, Request request, String token) {
-    String cluster = id.get();
+    String cluster = identity.id();
     return request.method + " " + request.target() + " HTTP/1.1\r\nHost: " + endpoint.address
         + "\r\nUser-Agent: coord-java\r\nAccept: application/json"
         + (cluster == null ? "" : "\r\nCoord-Cluster: " + cluster)
@@ -142,13 +144,6 @@ final class Cluster {
         + (request.number == null ? "" : "\r\nIdempotency-Key: " + request.number)
         + (request.method.equals("GET") ? "" : "\r\nContent-Length: " + request.body.length)
         + "\r\n\r\n";
-  }
-
-  private void pin(String cluster, Endpoint endpoint) {
-    if (cluster.isEmpty() || cluster.equals("0") || id.compareAndSet(null, cluster)) return;
-    if (cluster.equals(id.get())) return;
-    throw new CoordException("wrongCluster", Outcome.UNKNOWN,
-        endpoint.address + " belongs to another cluster", null).retry(CoordException.Retry.ELSEWHERE);
   }
 
   private static Connection takeIdle(Deque<Connection> idle, long expiry) {

@@ -30,8 +30,10 @@ final class Holder {
       failure = e;
     }
     boolean ownInterrupt = hold.end();
-    // The release must be sent even if the thread is interrupted.
-    boolean interrupted = Thread.interrupted();
+    // The release must be sent even if the thread is interrupted. If the work has swallowed the
+    // interrupt of an enclosing hold, that hold's work must still get it.
+    boolean interrupted = Thread.interrupted()
+        || hold.isStoppedFromOutside() && !(failure instanceof InterruptedException);
     CoordException error;
     try {
       error = finish(hold, interrupted);
@@ -41,7 +43,7 @@ final class Holder {
     if (failure instanceof Error fatal) throw fatal;
     if (error != null) {
       if (failure instanceof InterruptedException && !ownInterrupt) {
-        Thread.currentThread().interrupt();  // the error replaces the caller's own interrupt
+        Thread.currentThread().interrupt();  // the error replaces an interrupt that was for the caller
       }
       throw error;
     }

@@ -108,8 +108,9 @@ final class Keeper {
   private void tick(long now) {
     Map<Race.Flight, List<Session>> due = new HashMap<>();
     for (Session each : sessions.live) {
-      if (each.loss() != null) continue;
       Hold hold = each.hold();
+      if (hold != null) hold.remind(now);
+      if (each.loss() != null) continue;
       if (hold != null && isClosing()) hold.stop(CoordException.closed());
       if (hold != null && now >= hold.stopAt) {
         hold.stop(new CoordException("deadlineExceeded", "the work has exceeded its time limit"));
@@ -142,8 +143,8 @@ final class Keeper {
       var flight = new Race.Flight(next, false, Clock.now());
       var route = new Cluster.Route(flight, true, Clock.now() + SPARE_CHECK, () -> true);
       try {
-        cluster.exchange(route, new Request("GET", "/livez"), "");
-        return;
+        String id = cluster.transfer(route, new Request("GET", "/livez"), "").cluster();
+        if (id != null && id.equals(cluster.identity.id())) return;
       } catch (CoordException ignored) {
         // Try the next address, as a renewal would.
       }

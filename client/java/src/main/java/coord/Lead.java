@@ -122,7 +122,7 @@ public final class Lead extends Terms<Lead> {
           return;
         } catch (CoordException e) {
           boolean temporary = e.isTemporary(false) || e.is("compacted", "tls");
-          if (!temporary || hold.stopped() != null || persists(e, ttl) && options.onError != null) {
+          if (!temporary || hold.isStopped() || persists(e, ttl) && options.onError != null) {
             throw e;
           }
           keeper.pauseAfter(e, "the work of \"" + name + "\"", PAUSE_MIN);

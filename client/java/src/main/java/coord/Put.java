@@ -5,7 +5,12 @@ import java.util.HashMap;
 import java.util.Map;
 import java.util.Objects;
 
-/** An option of a put, a compare-and-swap or an increment. Without any, the key never expires. */
+/**
+ * An option of a put, a compare-and-swap or an increment.
+ *
+ * <p>Without a TTL or {@link #keepLease}, the key never expires. Only {@link Client#increment} keeps
+ * an existing key's expiry by itself.
+ */
 public final class Put {
   private final String name;
   private final Object value;
@@ -15,14 +20,23 @@ public final class Put {
     this.value = Objects.requireNonNull(value);
   }
 
-  /** Applies the write only while the lock is held. Otherwise it fails with {@code staleToken}. */
+  /**
+   * Applies the write only while the lock is held. Otherwise it fails with {@code staleToken}.
+   * It replaces the guard that an enclosing hold implies.
+   */
   public static Put guard(Hold held) {
     return guard(held.guard());
   }
 
   /** Likewise, with the text of {@link Hold#guard} from another process. */
   public static Put guard(String text) {
+    if (text.isEmpty()) throw new IllegalArgumentException("the guard is empty");
     return new Put("guard", text);
+  }
+
+  /** Writes without the guard that an enclosing hold implies, so also after its loss. */
+  public static Put unguarded() {
+    return new Put("guard", Nesting.UNGUARDED);
   }
 
   /** Deletes the key after this time. An increment gives the TTL only to a new key. */

@@ -27,9 +27,18 @@ record Response(int status, Map<String, String> headers, byte[] body, long sentA
     return Json.parse(body);
   }
 
-  /** A proxy's page for maintenance, or another server at the address, may have status 200 too. */
+  /** Any other response is a proxy's page, whatever its status and its body. */
+  boolean isFromMember() {
+    return !header("coord-cluster").isEmpty();
+  }
+
+  /** Returns the id of the member's cluster. It is null for a page, and before the member has joined. */
+  String cluster() {
+    return isFromMember() && !header("coord-cluster").equals("0") ? header("coord-cluster") : null;
+  }
+
   boolean isSuccess() {
-    return status < 300 && headers.containsKey("coord-cluster");
+    return status < 300 && isFromMember();
   }
 
   /** Interprets any other response. Only a member's own problem can end a call. */
@@ -38,13 +47,11 @@ record Response(int status, Map<String, String> headers, byte[] body, long sentA
       return new CoordException("tls", address + " accepts only TLS: set COORDCTL_TLS_CA")
           .retry(CoordException.Retry.ELSEWHERE);
     }
-    Json problem = header("content-type").startsWith("application/problem+json") ? json() : null;
+    Json problem = isFromMember() && header("content-type").startsWith("application/problem+json") ? json() : null;
     if (problem == null || !problem.has("code") || !problem.has("outcome")) {
-      boolean later = status >= 500 || status == 429 || status == 408;
-      return new CoordException(later ? "unreachable" : "internal",
-          status < 300 || status >= 500 ? Outcome.UNKNOWN : Outcome.NOT_APPLIED,
-          address + " responded with HTTP " + status + ", but not as a member", null)
-          .retry(later ? CoordException.Retry.LATER : CoordException.Retry.ELSEWHERE);
+      // The proxy may have passed the request on.
+      return new CoordException("unreachable", Outcome.UNKNOWN,
+          address + " responded with HTTP " + status + ", but not as a member", null);
     }
     Outcome outcome = switch (problem.text("outcome")) {
       case "notApplied" -> Outcome.NOT_APPLIED;
@@ -54,7 +61,7 @@ record Response(int status, Map<String, String> headers, byte[] body, long sentA
     var error = new CoordException(problem.text("code"), outcome, problem.text("message"), null);
     error.revision = revision();
     error.retryAfter = problem.has("retry_after_ms") ? problem.number("retry_after_ms") : 0;
-    boolean local = headers.containsKey("coord-refusal") || error.is("wrongCluster", "unknownRoute");
+    boolean local = headers.containsKey("coord-refusal") || error.is("unknownRoute");
     return local ? error.retry(CoordException.Retry.ELSEWHERE) : error;
   }
 

@@ -50,8 +50,24 @@ final class Store {
     return new Listing(page.number("revision"), List.copyOf(items));
   }
 
+  /** A null guard means the implied one. */
+  Json write(Request request, String guard) {
+    Nesting nesting = Nesting.current();
+    nesting.beginWrite();
+    try {
+      String chosen = guard != null ? guard : nesting.impliedGuard(keeper);
+      return writeOnce(chosen.equals(Nesting.UNGUARDED) ? request : request.with("guard", chosen));
+    } finally {
+      nesting.endWrite();
+    }
+  }
+
+  long delete(Keys keys, String guard) {
+    return write(new Request("DELETE", "/v1/kv/").with(keys.toDelete()), guard).number("deleted");
+  }
+
   /** Numbers the write in a session that it has to itself, so that its attempts apply once. */
-  Json write(Request request) {
+  private Json writeOnce(Request request) {
     long deadline = Clock.now() + cluster.timeout;
     Call call = null;
     try {

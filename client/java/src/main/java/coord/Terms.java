@@ -30,6 +30,10 @@ public abstract class Terms<T extends Terms<T>> implements Cloneable {
     return with("delay", duration.isZero() ? null : Clock.millis(duration) + "ms");
   }
 
+  boolean isExclusive() {
+    return !arguments.containsKey("mode") && arguments.getOrDefault("permits", 1).equals(1);
+  }
+
   static long ttlMillis(Duration duration) {
     long millis = Clock.millis(duration);
     if (millis < 1000) throw new IllegalArgumentException("a TTL must be at least 1 s");

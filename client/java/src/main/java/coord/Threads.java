@@ -34,7 +34,11 @@ final class Threads {
   }
 
   void warn(String message, Throwable cause) {
-    logger.execute(() -> LOG.log(System.Logger.Level.WARNING, message, cause));
+    try {
+      logger.execute(() -> LOG.log(System.Logger.Level.WARNING, message, cause));
+    } catch (OutOfMemoryError ignored) {
+      // No thread could start, and the caller may be stopping work.
+    }
   }
 
   Thread create(String role, Runnable task) {

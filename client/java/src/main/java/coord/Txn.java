@@ -11,6 +11,7 @@ public final class Txn {
   private final List<Object> then = new ArrayList<>();
   private final List<Object> otherwise = new ArrayList<>();
   private String guard;
+  private boolean writes;
 
   /** Creates an empty transaction. */
   public Txn() {}
@@ -23,33 +24,65 @@ public final class Txn {
 
   /** Adds operations that run if the comparisons hold. */
   public Txn then(Op... all) {
-    for (Op each : all) then.add(each.fields);
-    return this;
+    return add(then, all);
   }
 
   /** Adds operations that run if a comparison fails. */
   public Txn otherwise(Op... all) {
-    for (Op each : all) otherwise.add(each.fields);
-    return this;
+    return add(otherwise, all);
   }
 
-  /** Fails the whole transaction with {@code staleToken} unless the lock is held. */
+  /**
+   * Fails the whole transaction with {@code staleToken} unless the lock is held. It replaces the
+   * guard that an enclosing hold implies. A transaction takes only one.
+   */
   public Txn guard(Hold held) {
-    guard = held.guard();
-    return this;
+    return withGuard(held.guard());
   }
 
-  /** Adds one operation to the first list, and takes a guard among its options as its own. */
-  Txn only(String op, String key, String field, Object value, Put... options) {
-    Map<String, Object> fields = Op.write(op, key, field, value, options).fields;
-    guard = (String) fields.remove("guard");
-    then.add(fields);
-    return this;
+  /** Writes without the guard that an enclosing hold implies, so also after its loss. */
+  public Txn unguarded() {
+    return withGuard(Nesting.UNGUARDED);
+  }
+
+  /** Returns the transaction of Client.cas. */
+  static Txn cas(String key, String expected, String value, Put... options) {
+    Map<String, Object> arguments = Put.arguments(options);
+    return new Txn().withGuard((String) arguments.remove("guard"))
+        .when(expected == null ? Compare.absent(key) : Compare.value(key, "=", expected))
+        .then(Op.write("put", key, "value", value, arguments));
+  }
+
+  /** Returns the transaction of Client.increment. Keeping the lease would fail on a missing key. */
+  static Txn increment(String key, long by, Put... options) {
+    Map<String, Object> arguments = Put.arguments(options);
+    Txn txn = new Txn().withGuard((String) arguments.remove("guard"));
+    Op literal = Op.write("increment", key, "by", Long.toString(by), arguments);
+    if (!arguments.isEmpty()) return txn.then(literal);
+    return txn.when(Compare.exists(key)).then(Op.increment(key, by, Put.keepLease())).otherwise(literal);
+  }
+
+  /** Returns null if an enclosing hold implies the guard. */
+  String chosenGuard() {
+    return guard == null && !writes ? Nesting.UNGUARDED : guard;
   }
 
   Request request() {
-    return new Request("POST", "/v1/txn").with("guard", guard)
-        .json(Map.of("compares", compares, "then", then, "else", otherwise));
+    return new Request("POST", "/v1/txn").json(Map.of("compares", compares, "then", then, "else", otherwise));
+  }
+
+  private Txn add(List<Object> branch, Op... all) {
+    for (Op each : all) {
+      branch.add(each.fields);
+      writes |= !each.fields.get("op").equals("get");
+    }
+    return this;
+  }
+
+  private Txn withGuard(String text) {
+    if (guard != null) throw new IllegalArgumentException("a transaction takes only one guard");
+    guard = text;
+    return this;
   }
 
   /** A comparison. An operator is one of {@code = != < <= > >=}. */
@@ -91,7 +124,7 @@ public final class Txn {
     }
   }
 
-  /** An operation. It takes no {@link Put#guard}, because only a whole transaction has one. */
+  /** An operation. It refuses {@link Put#guard} and {@link Put#unguarded}, which are for a whole transaction. */
   public static final class Op {
     private final Map<String, Object> fields = new HashMap<>();
 
@@ -107,27 +140,30 @@ public final class Txn {
 
     /** Sets a key. */
     public static Op put(String key, String value, Put... options) {
-      return write("put", key, "value", value, options);
+      return write("put", key, "value", value, Put.arguments(options));
     }
 
     /** Sets a key to these bytes. */
     public static Op put(String key, byte[] value, Put... options) {
-      return write("put", key, "value", value.clone(), options);
+      return write("put", key, "value", value.clone(), Put.arguments(options));
     }
 
     /** Deletes keys. */
     public static Op delete(Keys keys) {
-      return new Op("delete", keys.arguments);
+      return new Op("delete", keys.toDelete());
     }
 
-    /** Adds to a key's decimal value. A missing key counts as 0. */
+    /** Adds to a key's decimal value. A missing key counts as 0. Without an option, it removes the expiry. */
     public static Op increment(String key, long by, Put... options) {
-      return write("increment", key, "by", Long.toString(by), options);
+      return write("increment", key, "by", Long.toString(by), Put.arguments(options));
     }
 
-    private static Op write(String op, String key, String field, Object value, Put... options) {
+    private static Op write(String op, String key, String field, Object value, Map<String, Object> options) {
+      if (options.containsKey("guard")) {
+        throw new IllegalArgumentException("an operation takes no guard: use Txn.guard or Txn.unguarded");
+      }
       var made = new Op(op, Map.of("key", key, field, value));
-      made.fields.putAll(Put.arguments(options));
+      made.fields.putAll(options);
       return made;
     }
   }

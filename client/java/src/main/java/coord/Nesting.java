@@ -1,0 +1,114 @@
+package coord;
+
+import java.util.ArrayList;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Set;
+
+/**
+ * The holds whose work runs on one thread, of any client.
+ *
+ * <p>It interrupts the thread for them, takes those interrupts back, and chooses the guard of the
+ * thread's writes. Other threads inherit nothing, because a pool's thread outlives the work.
+ */
+final class Nesting {
+  /** In place of a guard: the write has none, not even an implied one. */
+  static final String UNGUARDED = "";
+  private static final ThreadLocal<Nesting> OF_THREAD = new ThreadLocal<>();
+
+  private final Thread thread = Thread.currentThread();
+  /** Outermost first. Only the work's thread changes it, and so reads it without the monitor. */
+  private final List<Hold> working = new ArrayList<>();
+  private final Set<Hold> raised = new HashSet<>();
+  /** Whether somebody else had interrupted the thread first. That interrupt stays. */
+  private boolean foreign;
+  private boolean writing;
+  /** The hold whose repeated interrupt waits for the end of a write, or null. */
+  private Hold deferred;
+
+  private Nesting() {}
+
+  /** Returns that of the current thread, which is empty outside any work. */
+  static Nesting current() {
+    Nesting nesting = OF_THREAD.get();
+    return nesting != null ? nesting : new Nesting();
+  }
+
+  /** Called on the work's thread, before the work. */
+  synchronized void enter(Hold hold) {
+    OF_THREAD.set(this);
+    working.add(hold);
+    // An outer hold was stopped between the grant and now.
+    if (!raised.isEmpty() && thread.isInterrupted()) hold.stopFromOutside();
+  }
+
+  /** Called on the work's thread, after the work. Returns whether it was interrupted for this hold. */
+  synchronized boolean exit(Hold hold) {
+    working.remove(hold);
+    if (working.isEmpty()) OF_THREAD.remove();
+    if (!raised.remove(hold)) return false;
+    if (foreign || !raised.isEmpty()) {
+      thread.interrupt();  // the work may have consumed an interrupt that was not only its own
+    } else {
+      Thread.interrupted();
+    }
+    return true;
+  }
+
+  /**
+   * Stops the holds inside this one, and interrupts the thread. May block, because an interrupt
+   * closes the channel in which the thread waits.
+   */
+  synchronized void raise(Hold hold) {
+    int depth = working.indexOf(hold);
+    if (depth < 0) return;
+    if (raised.isEmpty()) foreign = thread.isInterrupted();
+    raised.add(hold);
+    working.subList(depth + 1, working.size()).forEach(Hold::stopFromOutside);
+    thread.interrupt();
+  }
+
+  /** Afterwards the first interrupt of a stopped hold has arrived, whichever thread has raised it. */
+  synchronized void raiseOnce(Hold hold) {
+    if (hold.stopped() != null && !raised.contains(hold)) raise(hold);
+  }
+
+  /** Like raise, but lets a write finish, which may be the report of this very loss. */
+  synchronized void repeat(Hold hold) {
+    if (writing) {
+      deferred = hold;
+    } else {
+      raise(hold);
+    }
+  }
+
+  synchronized void beginWrite() {
+    writing = true;
+  }
+
+  synchronized void endWrite() {
+    writing = false;
+    if (deferred != null) raise(deferred);
+    deferred = null;
+  }
+
+  boolean hasLostHold(Keeper keeper) {
+    return working.stream().anyMatch(each -> each.keeper == keeper && !each.isHeld());
+  }
+
+  /**
+   * Returns the guard of the client's innermost exclusive hold, or UNGUARDED. A write has only one
+   * guard, so the cluster cannot check the outer holds, and their loss fails the write here.
+   */
+  String impliedGuard(Keeper keeper) {
+    String guard = UNGUARDED;
+    for (Hold each : working) {
+      if (each.keeper != keeper || !each.exclusive) continue;
+      if (!each.isHeld()) {
+        throw new CoordException("staleToken", "the write is inside \"" + each.name() + "\", which is lost");
+      }
+      guard = each.guard();
+    }
+    return guard;
+  }
+}

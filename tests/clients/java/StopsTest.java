@@ -1,0 +1,156 @@
+package coord;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assertions.fail;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.ThreadFactory;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.logging.LogRecord;
+import java.util.logging.Logger;
+import java.util.logging.StreamHandler;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.parallel.Execution;
+import org.junit.jupiter.api.parallel.ExecutionMode;
+
+/** How a stop reaches work that nests holds, or swallows interrupts. */
+@Execution(ExecutionMode.CONCURRENT)
+final class StopsTest extends Support {
+  @Test
+  void aLossStaysVisibleIsRepeatedAndIsLogged() {
+    var lines = new CopyOnWriteArrayList<String>();
+    var handler = new StreamHandler() {
+      @Override
+      public void publish(LogRecord entry) {
+        lines.add(Thread.currentThread().getName() + ": " + entry.getMessage());
+      }
+    };
+    Logger log = Logger.getLogger("coord");
+    log.addHandler(handler);
+    losing(() -> client.lock(name, lock -> {
+      assertFalse(lock.isStopped());
+      breakLock(lock);
+      for (int i = 0; i < 3; i++) awaitInterrupt();
+      assertTrue(lock.isStopped());
+      for (String start : List.of("lost \"" + name, "the work of \"" + name + "\" goes on")) {
+        while (lines.stream().noneMatch(each -> each.startsWith("coord-log: " + start))) awaitInterrupt();
+      }
+    }));
+    log.removeHandler(handler);
+    assertFalse(Thread.interrupted());
+  }
+
+  @Test
+  void anInnerLossDoesNotReplaceTheInterruptOfAnOuterOne() {
+    losing(() -> client.campaign(name, "", TRY, leadership -> {
+      losing(() -> client.lock(name, TRY.ttl(Duration.ofHours(1)), lock -> {
+        breakLock(lock);  // only the release reveals that
+        breakLock(leadership);
+        untilInterrupted();
+      }));
+      assertTrue(Thread.currentThread().isInterrupted());
+    }));
+    assertFalse(Thread.interrupted());
+  }
+
+  @Test
+  void anOuterLossStopsEachInnerHoldOfAnyClient() throws Exception {
+    var socket = new Semaphore(0);
+    try (var other = new Client()) {
+      losing(() -> client.lock(name, outer -> other.lock(name + "/shared", TRY.shared(), shared -> {
+        assertThrows(InterruptedException.class, () -> client.runOnce(name + "/job", Job.id("v1"), run -> {
+          run.onStop(socket::release);
+          breakLock(outer);
+          socket.acquireUninterruptibly();
+          assertTrue(run.isStopped() && run.isHeld() && shared.isStopped());
+          Thread.interrupted();
+        }));
+      })));
+    }
+    assertTrue(client.runOnce(name + "/job", Job.id("v1"), run -> {}), "the stopped attempt was recorded as done");
+  }
+
+  @Test
+  void anInnerLossLeavesTheOuterWorkAlone() throws Exception {
+    client.lock(name, outer -> {
+      losing(() -> client.lock(name + "/inner", inner -> {
+        breakLock(inner);
+        untilInterrupted();
+      }));
+      Thread.sleep(1500);  // a repeated interrupt would end this
+      assertFalse(outer.isStopped());
+    });
+  }
+
+  @Test
+  void lostWorkStartsNoFurtherJob() {
+    losing(() -> client.lock(name, lock -> {
+      breakLock(lock);
+      awaitInterrupt();
+      assertThrows(InterruptedException.class, () -> client.runOnce(name + "/job", Job.id("v1"), run -> fail()));
+    }));
+  }
+
+  @Test
+  void aSwallowedStopReturnsAtTheEndOfAnInnerHoldAndStillAllowsALastSave() {
+    fails("cancelled", () -> client.lock(name, outer -> {
+      client.lock(name + "/inner", inner -> {
+        outer.stop(CoordException.closed());
+        awaitInterrupt();
+      });
+      assertTrue(Thread.interrupted());
+      client.lock(name + "/inner", inner -> client.increment(name, inner.isStopped() ? 100 : 1));
+      client.increment(name, 1);
+    }));
+    assertEquals("2", client.get(name).orElseThrow().value());
+  }
+
+  @Test
+  void aRepeatedInterruptWaitsForTheEndOfAWrite() throws Exception {
+    try (var relay = new Relay(); var relayed = new Client(relay.settings())) {
+      relay.delayMillis = 2500;
+      relay.treat("PUT /v1/kv", Integer.MAX_VALUE, Relay.Treatment.DELAY);
+      losing(() -> relayed.lock(name, lock -> {
+        breakLock(lock);
+        awaitInterrupt();
+        relayed.put(name, "report", Put.unguarded());
+        assertTrue(Thread.interrupted());
+      }));
+    }
+  }
+
+  @Test
+  void theKeeperRunsNoCallbackWhenNoThreadCanStart() {
+    var threads = new CopyOnWriteArrayList<String>();
+    var blocker = new Semaphore(0);
+    int count = 50;  // more than there are idle workers
+    fails("deadlineExceeded", () -> client.runOnce(name, Job.id("v1"), run -> {
+      for (int i = 0; i < count; i++) {
+        run.onStop(() -> {
+          threads.add(Thread.currentThread().getName());
+          blocker.acquire();
+        });
+      }
+      var field = Threads.class.getDeclaredField("workers");
+      field.setAccessible(true);
+      var workers = (ThreadPoolExecutor) field.get(run.keeper.cluster.threads);
+      ThreadFactory working = workers.getThreadFactory();
+      workers.setThreadFactory(task -> {
+        throw new OutOfMemoryError("unable to create native thread");
+      });
+      run.stopAt = 0;
+      awaitInterrupt();
+      Thread.sleep(500);
+      workers.setThreadFactory(working);
+      blocker.release(count);
+    }));
+    assertEquals(count, threads.size());
+    assertFalse(threads.contains("coord-keeper"));
+  }
+}

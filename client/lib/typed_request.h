@@ -37,11 +37,15 @@ milliseconds timeout_of(const Op& op) {
   }
 }
 
-// Rejects the guard of a Lock that holds nothing. The client must check this, because a server
-// treats a zero token as no guard.
+// Rejects an empty guard, and that of a Lock that holds nothing. The client must check this,
+// because a server treats a zero token as no guard.
 inline std::optional<Error> check_guard(const Guard& guard) {
-  const bool none = guard.lock == LockName() && guard.token.is_zero() && !guard.shard.has_value();
-  if (none || (!guard.token.is_zero() && guard.token != Guard::kInvalidToken)) return std::nullopt;
+  if (guard.lock == LockName() && guard.token.is_zero() && !guard.shard.has_value()) {
+    if (guard.may_be_empty) return std::nullopt;
+    return make_error(ErrorCode::kInvalidArgument,
+                      "the guard is empty: to write without one, omit it or pass Guard::none()");
+  }
+  if (!guard.token.is_zero() && guard.token != Guard::kInvalidToken) return std::nullopt;
   return make_error(ErrorCode::kStaleToken,
                     "the guard does not belong to a held lock{}: its Lock, Leadership or Shard was "
                     "empty, moved from, released or lost",
@@ -59,6 +63,9 @@ class TypedWrite final : public WriteRequest {
   void run(std::unique_ptr<Job> self, Core& core) override {
     if constexpr (requires { op_.options.guard; }) {
       if (auto error = check_guard(op_.options.guard.get())) return fail(std::move(*error));
+    }
+    if constexpr (requires { check_deletes(op_); }) {
+      if (const Status status = check_deletes(op_); !status.ok()) return fail(status.error());
     }
     static_cast<void>(self.release());
     if constexpr (requires { op_.options.retry; }) {

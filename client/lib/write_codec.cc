@@ -261,7 +261,37 @@ void encode_job_call(schema::JobWrite::Builder target, const AcquireWrite& op) {
       static_cast<std::uint32_t>(std::min<std::uint64_t>(to_ms(op.terms.delay), UINT32_MAX)));
 }
 
+Status check_deleted(const KeyRange& range) {
+  const bool is_open =
+      range.kind() == KeyRange::Kind::kPrefix || range.kind() == KeyRange::Kind::kFrom;
+  if (!is_open || !range.begin().empty() || range.is_all()) return {};
+  return make_error(ErrorCode::kInvalidArgument,
+                    "the prefix or the start of the range is empty: to delete every key, pass "
+                    "KeyRange::all()");
+}
+
+Status check_deleted(const Txn& txn) {
+  for (const auto* branch : {&txn.then_operations(), &txn.else_operations()}) {
+    for (const TxnOperation& operation : *branch) {
+      const auto* del = std::get_if<TxnOperation::Delete>(&operation.what);
+      const auto* nested = std::get_if<TxnOperation::Nested>(&operation.what);
+      Status status;
+      if (del != nullptr) status = check_deleted(del->range);
+      if (nested != nullptr && !nested->txn.empty()) status = check_deleted(nested->txn.front());
+      if (!status.ok()) return status;
+    }
+  }
+  return {};
+}
+
 }  // namespace
+
+Status check_deletes(const op::Delete& op) {
+  return check_deleted(op.range);
+}
+Status check_deletes(const op::Transact& op) {
+  return check_deleted(op.txn);
+}
 
 void encode(schema::Write::Builder target, const op::Put& op) {
   auto put = is_expiring_put(op.options)

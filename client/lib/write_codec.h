@@ -90,6 +90,10 @@ struct GroupWrite {
   What what;
 };
 
+// Refuses a delete of every key, unless its range is KeyRange::all(). A server cannot check this.
+Status check_deletes(const op::Delete& op);
+Status check_deletes(const op::Transact& op);
+
 void encode(schema::Write::Builder target, const op::Put& op);
 void encode(schema::Write::Builder target, const op::Delete& op);
 void encode(schema::Write::Builder target, const op::Cas& op);

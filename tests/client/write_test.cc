@@ -396,6 +396,32 @@ TEST_F(WriteTest, Error_NamesTheCause_WhenEverySessionIsGrantedTooLate) {
   EXPECT_EQ(session.error().code, ErrorCode::kDeadlineExceeded);
 }
 
+TEST_F(WriteTest, DeleteOfEveryKey_IsRefusedUnsent_UnlessTheRangeIsAll) {
+  ASSERT_TRUE(put("a", "1").ok());
+  const std::size_t before = write_calls();
+  const auto refused = [](const auto& result) {
+    return !result.ok() && result.error().code == ErrorCode::kInvalidArgument &&
+           result.error().outcome == Outcome::kNotApplied;
+  };
+  for (const KeyRange& range :
+       {KeyRange::prefix(""), KeyRange::from(""), TxnOperation::Delete().range}) {
+    const Txn in_else = Txn().otherwise(txn::put("b", "1"), txn::del_range(range));
+    EXPECT_TRUE(refused(perform(op::Delete{range, {}})));
+    for (const Txn& each :
+         {Txn().then(txn::del_range(range)), in_else, Txn().then(txn::nested(in_else))}) {
+      EXPECT_TRUE(refused(perform(op::Transact{each, {}})));
+    }
+  }
+  EXPECT_EQ(write_calls(), before);
+
+  EXPECT_EQ(perform(op::Range{KeyRange::prefix(""), {}})->items.size(), 1u);
+  EXPECT_EQ(perform(op::Delete{KeyRange::between("", "a"), {}})->deleted, 0u);
+  EXPECT_EQ(perform(op::Delete{KeyRange::all(), {}})->deleted, 1u);
+  ASSERT_TRUE(put("a", "2").ok());
+  ASSERT_TRUE(perform(op::Transact{Txn().then(txn::del_range(KeyRange::all())), {}}).ok());
+  EXPECT_FALSE(perform(op::Get{"a", {}})->found());
+}
+
 TEST_F(SecondWriteTest, ClosedClient_CancelsOutstandingWrites) {
   member(0).on(kWrite).next = {kStall};
   std::optional<Result<PutResult>> sent;

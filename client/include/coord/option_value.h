@@ -15,7 +15,7 @@ namespace coord {
 template <class T>
 class OptionValue final {
  public:
-  OptionValue() : value_(), self_(this) {}
+  OptionValue() : value_(absent()), self_(this) {}
   template <class U>
   requires(std::convertible_to<U, T> && !std::same_as<std::remove_cvref_t<U>, OptionValue>)
       OptionValue(U&& value)
@@ -35,6 +35,15 @@ class OptionValue final {
   const T* operator->() const { return &get(); }
 
  private:
+  // The value of an option that is not given.
+  static T absent() {
+    if constexpr (requires { T::none(); }) {
+      return T::none();
+    } else {
+      return T();
+    }
+  }
+
   union {
     T value_;
   };

@@ -79,7 +79,7 @@ struct TxnOperation {
     bool keep_lease = false;
   };
   struct Delete {
-    KeyRange range = KeyRange::all();
+    KeyRange range = KeyRange::prefix({});  // refused until it is set
     bool want_previous = false;
   };
   struct Increment {

@@ -86,7 +86,7 @@ class KeyRange {
   enum class Kind : std::uint8_t { kKey, kPrefix, kBetween, kFrom };
 
   static KeyRange key(std::string key) { return {Kind::kKey, std::move(key), {}}; }
-  // Every key that starts with `prefix`; empty: every key.
+  // Every key that starts with `prefix`; empty: every key, but see all().
   static KeyRange prefix(std::string prefix) { return {Kind::kPrefix, std::move(prefix), {}}; }
   // begin <= key < end
   static KeyRange between(std::string begin, std::string end) {
@@ -94,19 +94,29 @@ class KeyRange {
   }
   // begin <= key
   static KeyRange from(std::string begin) { return {Kind::kFrom, std::move(begin), {}}; }
-  static KeyRange all() { return prefix({}); }
+  // Equal to an empty prefix, but only this one can be deleted: an empty prefix() or from() may
+  // come from an unset variable, so a delete refuses it with kInvalidArgument.
+  static KeyRange all() {
+    KeyRange range = prefix({});
+    range.is_all_ = true;
+    return range;
+  }
 
   Kind kind() const { return kind_; }
   const std::string& begin() const { return begin_; }
   const std::string& end() const { return end_; }  // kBetween only
+  bool is_all() const { return is_all_; }          // made by all()
 
-  friend bool operator==(const KeyRange&, const KeyRange&) = default;
+  friend bool operator==(const KeyRange& a, const KeyRange& b) {
+    return a.kind_ == b.kind_ && a.begin_ == b.begin_ && a.end_ == b.end_;
+  }
 
  private:
   KeyRange(Kind kind, std::string begin, std::string end)
       : kind_(kind), begin_(std::move(begin)), end_(std::move(end)) {}
 
   Kind kind_;
+  bool is_all_ = false;
   std::string begin_ = {};
   std::string end_ = {};
 };
@@ -130,15 +140,19 @@ struct LockName {
 
 // A fencing condition on a write. The write applies only while `token` is the lock holder's token,
 // and otherwise fails with kStaleToken. Get one from a Lock, Leadership or Shard, or fill in
-// another process's token. Guard() means no condition. A name without a token always fails.
+// another process's token. A guard without a token always fails, and so does Guard().
 struct Guard {
   // The token of a guard that always fails, such as the guard of a Lock that holds nothing.
   static constexpr LockToken kInvalidToken = LockToken::max();
   static constexpr LockToken kNobody = kInvalidToken;  // older name
 
+  // No condition. This is the default of every option `guard`.
+  static Guard none() { return {.lock = {}, .may_be_empty = true}; }
+
   LockName lock;
   LockToken token = {};
   std::optional<std::uint32_t> shard = {};  // if set, `lock.name` is that of a group
+  bool may_be_empty = false;                // distinguishes none() from a variable that is unset
 };
 
 // Retry policy for a write whose response is lost.

@@ -185,7 +185,8 @@ Duration LeaseRenewals::try_to_answer(Call& call, const Confirmation& confirmed)
     }
     const Duration left = std::max(time_until_safe(lease, *terms, confirmed), -confirmed.waited);
     renewals.push_back(left <= kNow ? Renewal(terms->ttl) : Renewal(left_behind(lease)));
-    if (left <= kNow) deadlines_.extend(lease, confirmed.clock);
+    // No further than a later leader would, or this one would report too much remaining time.
+    if (left <= kNow) deadlines_.extend(lease, confirmed.clock - confirmed.waited);
     first = std::min(first, left);
     last = std::max(last, left);
     if (left != kNever) patience = std::min(patience, left + patience_of(terms->ttl));

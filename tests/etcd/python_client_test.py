@@ -6,6 +6,7 @@ import io
 import queue
 import sys
 import threading
+import time
 import unittest
 
 import harness
@@ -163,6 +164,13 @@ class PythonClient(unittest.TestCase):
             next(etcd.watch("once/a", start_revision=first)[0])
         self.assertEqual(raised.exception.compacted_revision, second)
 
+    def refresh(self, holder, ttl):
+        """Returns the lease's id. The answer lacks the time that it took, which is 0 unless the machine stalls."""
+        began = time.monotonic()
+        (answer,) = holder.refresh()
+        self.assertIn(answer.TTL, range(ttl - round(time.monotonic() - began), ttl + 1))
+        return answer.ID
+
     def test_leases(self):
         etcd = self.etcd
         lease = etcd.lease(600, lease_id=-5)
@@ -171,7 +179,7 @@ class PythonClient(unittest.TestCase):
         self.assertRaises(PreconditionFailedError, etcd.lease, 600, lease_id=-5)
         etcd.put("leased", "v", lease=lease)
         self.assertEqual((list(lease.keys), etcd.get("leased")[1].lease_id), ([b"leased"], -5))
-        self.assertEqual([(answer.ID, answer.TTL) for answer in lease.refresh()], [(-5, 600)])
+        self.assertEqual(self.refresh(lease, 600), -5)
         lease.revoke()
         self.assertEqual(etcd.get("leased"), (None, None))
         self.assertEqual(etcd.get_lease_info(-5).TTL, -1)
@@ -188,7 +196,7 @@ class PythonClient(unittest.TestCase):
         # Without waiting: the library's wait does not work with Debian's version of tenacity.
         self.assertFalse(second.acquire(timeout=0))
         self.assertEqual([first.is_acquired(), second.is_acquired(), second.release()], [True, False, False])
-        self.assertEqual(first.refresh()[0].TTL, 600)
+        self.refresh(first, 600)
         self.assertTrue(first.release())
         with second:
             self.assertEqual([first.is_acquired(), second.is_acquired()], [False, True])

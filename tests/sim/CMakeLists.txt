@@ -14,6 +14,7 @@ coord_library(sim_cluster
           cluster/lost_disks.cc cluster/lock_terms.cc cluster/deployment.cc cluster/scenarios.cc
           cluster/zookeeper_client.cc cluster/groups.cc cluster/ailments.cc cluster/majority.cc
           cluster/jobs.cc cluster/renewal_checker.cc cluster/renewal_trials.cc cluster/renewer.cc
+          cluster/foreign_renewers.cc
   DEPS sim_core service_server coord memory_database test_grpc_client)
 coord_optimize_little(sim_cluster)
 
@@ -43,14 +44,14 @@ if(COORD_SANITIZE)
   simulation_test(13_scenarios_violate_nothing sim 1 "--scenario each --seeds 13")
   simulation_test(2_zookeeper_seeds_violate_nothing sim 1 "--scenario zookeeper --seeds 2")
   simulation_test(2_group_seeds_violate_nothing sim 1 "--scenario groups --seeds 2")
-  simulation_test(7_renewal_trials_violate_nothing sim 1 "--scenario renewals --seeds 7")
+  simulation_test(8_renewal_trials_violate_nothing sim 1 "--scenario renewals --seeds 8")
   simulation_test(10_majorities_serve sim 1 "--scenario majority --seeds 10")
 else()
   simulation_test(100_seeds_violate_nothing sim 2301 "--seeds 100 --seconds 30")
   simulation_test(8_cluster_seeds_violate_nothing sim 231 "--cluster --seeds 8")
   simulation_test(3_zookeeper_seeds_violate_nothing sim 16 "--scenario zookeeper --seeds 3")
   simulation_test(3_group_seeds_violate_nothing sim 16 "--scenario groups --seeds 3")
-  simulation_test(14_renewal_trials_violate_nothing sim 201 "--scenario renewals --seeds 14")
+  simulation_test(24_renewal_trials_violate_nothing sim 201 "--scenario renewals --seeds 24")
   simulation_test(30_majorities_serve sim 1 "--scenario majority --seeds 30")
   simulation_test(blank_founders_listen_first sim 35 "--scenario founders-lost --seed 35")
   simulation_test(unlisted_leader_keeps_its_address sim 73 "--scenario random --seed 73")

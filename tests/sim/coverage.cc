@@ -313,6 +313,12 @@ std::string_view to_string(Situation situation) {
       return "a renewal succeeded in time while all disks stalled";
     case Situation::kRenewedAfterExcess:
       return "so did one whose last committed renewal was over a grace period old";
+    case Situation::kEtcdRenewedSlowly:
+      return "etcd's keep-alive was answered after more than 2 s";
+    case Situation::kHttpRenewedSlowly:
+      return "so was a renewal over HTTP";
+    case Situation::kZooKeeperRenewedSlowly:
+      return "so was ZooKeeper's ping";
     case Situation::kRenewalLeftBehind:
       return "a call was answered without a renewal that had to wait";
     case Situation::kLeaseEndedUnderElections:

@@ -160,6 +160,9 @@ enum class Situation : std::uint8_t {
   kRenewedAfterExcess,
   kRenewalLeftBehind,
   kLeaseEndedUnderElections,
+  kEtcdRenewedSlowly,
+  kHttpRenewedSlowly,
+  kZooKeeperRenewedSlowly,
   kCount,
 };
 

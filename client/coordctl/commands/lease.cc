@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <chrono>
 #include <string>
 #include <thread>
 
@@ -17,6 +18,12 @@ namespace {
 JsonWriter json_of_lease(LeaseId id, milliseconds ttl, milliseconds remaining) {
   JsonWriter json = json_object().number("id", id).integer("ttl_ms", ttl.count());
   return json.integer("remaining_ms", remaining.count());
+}
+
+// A lease lasts its TTL from the sending of its grant or renewal.
+JsonWriter json_of_lease(LeaseId id, milliseconds ttl, std::chrono::steady_clock::time_point sent) {
+  const auto took = std::chrono::ceil<milliseconds>(std::chrono::steady_clock::now() - sent);
+  return json_of_lease(id, ttl, ttl - std::min(ttl, took));
 }
 
 void write_lock_name(JsonWriter& json, const LockName& lock) {
@@ -71,9 +78,10 @@ Status check_session(Context& context, LeaseId id) {
 }  // namespace
 
 ExitCode lease_grant(Context& context, milliseconds ttl) {
+  const auto sent = std::chrono::steady_clock::now();
   const Result<LeaseGrantResult> lease = context.client().lease_grant(ttl);
   if (!lease) return context.out().fail(lease.error());
-  context.out().result(json_of_lease(lease->id, lease->ttl, lease->ttl), fmt::to_string(lease->id));
+  context.out().result(json_of_lease(lease->id, lease->ttl, sent), fmt::to_string(lease->id));
   return ExitCode::kOk;
 }
 
@@ -87,9 +95,10 @@ ExitCode lease_revoke(Context& context, LeaseId id) {
 
 ExitCode lease_keepalive(Context& context, const KeepaliveArguments& arguments) {
   while (true) {
+    const auto sent = std::chrono::steady_clock::now();
     const Result<milliseconds> ttl = context.client().lease_renew(arguments.id);
     if (!ttl) return context.out().fail(ttl.error());
-    context.out().result(json_of_lease(arguments.id, *ttl, *ttl),
+    context.out().result(json_of_lease(arguments.id, *ttl, sent),
                          fmt::format("{}\tttl {}", arguments.id, format_duration(*ttl)));
     if (arguments.once) return ExitCode::kOk;
     std::this_thread::sleep_for(std::max(*ttl / 3, milliseconds(1)));

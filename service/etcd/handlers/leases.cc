@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <list>
 #include <memory>
+#include <optional>
 #include <set>
 #include <span>
 #include <string>
@@ -83,13 +84,18 @@ constexpr milliseconds kTimerPauseMin{250};
 constexpr milliseconds kOvertakingDelay{250};
 // Of one stream. etcd's Go client repeats an unanswered renewal twice a second.
 constexpr std::size_t kRenewalCallsMax = 128;
+// A response's TTL is rounded to the nearest second, so that a prompt one has the lease's own.
+constexpr milliseconds kTtlRounding{500};
 
 struct Renewals {
   std::span<const std::uint64_t> ids;
   bool urgent = false;
 };
 
-using RenewReply = std::unique_ptr<DirectRenew>;
+struct RenewReply {
+  std::unique_ptr<DirectRenew> call;
+  Instant sent;  // by the boot clock; the leases last their TTLs from here (P6)
+};
 
 rpc::Task<void> await_next_leader(Shared& shared) {
   do {
@@ -105,9 +111,10 @@ kj::Promise<RenewReply> send_renewals(Call& call, Renewals renewals) {
   auto renew = std::make_unique<DirectRenew>(renewals.ids.size_bytes());
   renew->params().setIds(kj::arrayPtr(renewals.ids.data(), renewals.ids.size()));
   renew->params().setUrgent(renewals.urgent);
-  kj::Promise<void> sent = call.login->send(*renew);
+  RenewReply reply{std::move(renew), call.shared.endpoint.clock.boot_clock()};
+  kj::Promise<void> sent = call.login->send(*reply.call);
   kj::Promise<void> elected = await_next_leader(call.shared);
-  return sent.then([renew = std::move(renew)]() mutable { return std::move(renew); })
+  return sent.then([reply = std::move(reply)]() mutable { return std::move(reply); })
       .exclusiveJoin(elected.then([&call, renewals] { return send_renewals(call, renewals); }));
 }
 
@@ -117,23 +124,42 @@ bool is_failover(const Error& error) {
          error.code == ErrorCode::kUnreachable || error.code == ErrorCode::kConnectionLost;
 }
 
+// etcd's clients count the TTL from the response, so it must not include the time that the renewal
+// took. Returns nothing if less than a second is left, because 0 would mean that the lease has
+// ended.
+std::optional<std::int64_t> ttl_after(Duration took, std::uint64_t ttl_ms) {
+  if (took <= kTtlRounding) return ttl_seconds(ttl_ms);
+  const milliseconds rest = milliseconds(ttl_ms) - std::chrono::ceil<milliseconds>(took);
+  const seconds left = std::chrono::floor<seconds>(rest + kTtlRounding);
+  return left > seconds(0) ? std::optional(left.count()) : std::nullopt;
+}
+
 // Only a lease that is known to have ended gets TTL 0. Any other refusal ends the stream, after the
-// stream's other leases have their answers. Leaves those in `ids` that the others did not wait for.
-CallStatus answer_renewals(Call& call, std::vector<std::uint64_t>& ids,
-                           capnp::List<schema::RenewResult>::Reader results,
+// stream's other leases have their answers. Leaves those in `ids` that must be renewed again: the
+// others did not wait for them, or their renewal took their whole TTL.
+CallStatus answer_renewals(Call& call, std::vector<std::uint64_t>& ids, const RenewReply& renewed,
                            pb::LeaseResponse& response) {
+  const auto results = renewed.call->results().getResults();
   if (results.size() != ids.size()) return {Code::kInternal, "renewals are missing in the reply"};
+  const Duration took = call.shared.endpoint.clock.boot_clock() - renewed.sent;
   CallStatus status;
   const std::vector<std::uint64_t> sent = std::exchange(ids, {});
   for (unsigned i = 0; i < results.size(); ++i) {
-    if (!results[i].isFailure() || is_unknown_lease(results[i].getFailure())) {
-      response.set_id(static_cast<std::int64_t>(sent[i]));
-      response.set_ttl(results[i].isFailure() ? 0 : ttl_seconds(results[i].getTtlMs()));
-      call.send(response);
-    } else if (decode(results[i].getFailure()).code == ErrorCode::kDeadlineExceeded) {
-      ids.push_back(sent[i]);
-    } else {
+    std::optional<std::int64_t> ttl;
+    if (!results[i].isFailure()) {
+      ttl = ttl_after(took, results[i].getTtlMs());
+    } else if (is_unknown_lease(results[i].getFailure())) {
+      ttl = 0;
+    } else if (decode(results[i].getFailure()).code != ErrorCode::kDeadlineExceeded) {
       status = to_status(results[i].getFailure());
+      continue;
+    }
+    if (ttl) {
+      response.set_id(static_cast<std::int64_t>(sent[i]));
+      response.set_ttl(*ttl);
+      call.send(response);
+    } else {
+      ids.push_back(sent[i]);
     }
   }
   return status;
@@ -146,9 +172,9 @@ rpc::Task<CallStatus> renew_leases(Call& call, std::vector<std::uint64_t> ids, b
   for (Retry retry(call.shared, kRenewalRetryPause, call.shared.now() + kRenewalTimeout);;) {
     const Renewals renewals{.ids = ids, .urgent = urgent};
     const RenewReply renewed = co_await send_renewals(call, renewals);
-    const auto reply = renewed->results();
+    const auto reply = renewed.call->results();
     if (!reply.hasFailure()) {
-      CallStatus status = answer_renewals(call, ids, reply.getResults(), response);
+      CallStatus status = answer_renewals(call, ids, renewed, response);
       if (!status.ok() || ids.empty()) co_return status;
       continue;
     }

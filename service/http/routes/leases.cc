@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <chrono>
 #include <limits>
 #include <utility>
 #include <vector>
@@ -60,8 +61,18 @@ std::uint64_t read_ttl_ms(Arguments& arguments, LeaseKind kind) {
   return static_cast<std::uint64_t>(ttl.value_or(kSessionTtlDefault).count());
 }
 
-void write_ttl(JsonWriter& json, std::uint64_t id, std::uint64_t ttl_ms) {
-  json.id("id", id).number("ttl_ms", ttl_ms).number("remaining_ms", ttl_ms);
+Instant boot_time(const Exchange& exchange) {
+  return exchange.shared.endpoint.clock.boot_clock();
+}
+
+// A lease lasts its TTL from the start of its grant or renewal (P6), however long that call takes.
+std::uint64_t left_of(std::uint64_t ttl_ms, Duration took) {
+  const auto took_ms = static_cast<std::uint64_t>(std::chrono::ceil<milliseconds>(took).count());
+  return ttl_ms - std::min(ttl_ms, took_ms);
+}
+
+void write_ttl(JsonWriter& json, std::uint64_t id, std::uint64_t ttl_ms, std::uint64_t left_ms) {
+  json.id("id", id).number("ttl_ms", ttl_ms).number("remaining_ms", left_ms);
 }
 
 // Spares a waiter the short polls by which it would notice that a grant has not reached it.
@@ -77,8 +88,8 @@ void write_lock_name(JsonWriter& json, schema::LockName::Reader lock) {
 }
 
 void write_lease(JsonWriter& json, schema::LeaseInfo::Reader lease) {
-  json.id("id", lease.getId()).number("ttl_ms", lease.getTtlMs());
-  json.number("remaining_ms", lease.getRemainingMs()).boolean("session", lease.getSession());
+  write_ttl(json, lease.getId(), lease.getTtlMs(), lease.getRemainingMs());
+  json.boolean("session", lease.getSession());
   json.bytes("name", view(lease.getName())).bytes("host", view(lease.getHost()));
   json.number("pid", lease.getPid()).number("attached_keys", lease.getKeys());
   json.objects("held", lease.getLocks(), write_lock_name);
@@ -117,12 +128,22 @@ rpc::Task<Response> grant_lease(Exchange& exchange) {
   const auto pid = arguments.number("pid", std::numeric_limits<std::uint32_t>::max());
   grant.setPid(static_cast<std::uint32_t>(pid.value_or(0)));
   if (Status status = arguments.finish(); !status.ok()) co_return status.error();
+  const bool numbered = call.write().getSession() != 0;
+  const Instant sent = boot_time(exchange);
   auto failure = co_await call.send(schema::WriteResult::LEASE_GRANT);
   if (failure) co_return *std::move(failure);
 
   const auto granted = call.result().getLeaseGrant();
+  std::uint64_t left_ms = left_of(granted.getTtlMs(), boot_time(exchange) - sent);
+  if (numbered) {  // the result may be that of an earlier copy of the request
+    auto get = exchange.services().getLease().getRequest();
+    get.setId(granted.getId());
+    get.setWithoutKeys(true);
+    const auto reply = co_await get.send();
+    left_ms = reply.getInfo().getRemainingMs();  // 0 after a failure
+  }
   JsonWriter json;
-  write_ttl(json.object(), granted.getId(), granted.getTtlMs());
+  write_ttl(json.object(), granted.getId(), granted.getTtlMs(), left_ms);
   Response response(json, 201);
   response.add_header("Location", fmt::format("{}/{}", exchange.request.path(), granted.getId()));
   co_return response;
@@ -145,7 +166,9 @@ rpc::Task<Response> renew_lease(Exchange& exchange) {
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
   DirectRenew call(sizeof(id));
   call.params().initIds(1).set(0, id);
+  const Instant sent = boot_time(exchange);
   co_await exchange.login->send(call);
+  const Duration took = boot_time(exchange) - sent;
   const auto reply = call.results();
   if (reply.hasFailure()) co_return Response(reply.getFailure(), Repetition::kSafe);
   const auto result = reply.getResults()[0];
@@ -153,7 +176,7 @@ rpc::Task<Response> renew_lease(Exchange& exchange) {
   // Otherwise a holder that renews faithfully would lose its locks when its token expires.
   exchange.login->renew_if_due();
   JsonWriter json;
-  write_ttl(json.object(), id, result.getTtlMs());
+  write_ttl(json.object(), id, result.getTtlMs(), left_of(result.getTtlMs(), took));
   if (since) json.boolean("lost", result.getLostAt() > *since);
   if (!since) write_queued(json, exchange, id, reply.getHeader());
   co_return json;
@@ -165,7 +188,9 @@ rpc::Task<Response> renew_sessions(Exchange& exchange) {
   DirectRenew call(8 * ids.size());
   call.params().setIds(kj::arrayPtr(ids.data(), ids.size()));
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
+  const Instant sent = boot_time(exchange);
   co_await exchange.login->send(call);
+  const Duration took = boot_time(exchange) - sent;
   const auto reply = call.results();
   if (reply.hasFailure()) co_return Response(reply.getFailure(), Repetition::kSafe);
   JsonWriter json;
@@ -174,7 +199,7 @@ rpc::Task<Response> renew_sessions(Exchange& exchange) {
     const auto result = reply.getResults()[i];
     if (result.isFailure()) continue;
     exchange.login->renew_if_due();
-    write_ttl(json.object(), ids[i], result.getTtlMs());
+    write_ttl(json.object(), ids[i], result.getTtlMs(), left_of(result.getTtlMs(), took));
     json.number("lost_at", std::min(result.getLostAt(), reply.getHeader().getRevision()));
     write_queued(json, exchange, ids[i], reply.getHeader());
     json.end_object();

@@ -243,7 +243,7 @@ TEST_F(EtcdLeases, KeepAlive_ContinuesOnTheSameStream_WhenTheLeaderDies) {
   stream->write(lease(1));
   cluster.step();
   cluster.isolate(leader.id());
-  EXPECT_EQ(next(*stream, seconds(3)), "1:5");
+  EXPECT_EQ(next(*stream, seconds(3)), "1:4") << "it has waited for the election";
   EXPECT_FALSE(stream->ended());
 }
 
@@ -260,7 +260,7 @@ TEST_F(EtcdLeases, KeepAlive_IsNotRepeated_ToASlowLeader) {
   stream->write(lease(1));
   EXPECT_EQ(next(*stream, seconds(3)), "none");
   hold_disks(false);
-  EXPECT_EQ(next(*stream), "1:600");
+  EXPECT_EQ(next(*stream), "1:597");
   cluster.run(milliseconds(20));
   EXPECT_LE(leader.node().applied().value() - before.value(), 3u) << "one renewal, and the clock";
 }
@@ -273,13 +273,24 @@ TEST_F(EtcdLeases, KeepAlive_InAStall_AnswersAShortLeaseBeforeALongOne) {
   cluster.stall_disks();
   const auto stream = client.open(kKeepAlive);
   for (const std::int64_t id : {1, 2}) stream->write(lease(id));
-  EXPECT_EQ(next(*stream, seconds(1)), "2:5") << "in the same call";
+  EXPECT_EQ(next(*stream, seconds(1)), "2:4") << "in the same call, after a tenth of its TTL";
   stream->write(lease(2));
   stream->half_close();
   EXPECT_EQ(next(*stream, seconds(1)), "2:5") << "in a later call";
   EXPECT_EQ(next(*stream, seconds(9)), "none");
-  EXPECT_EQ(next(*stream, seconds(3)), "1:60");
+  EXPECT_EQ(next(*stream, seconds(3)), "1:50") << "without the time that it waited";
+  EXPECT_LE(time_to_live("ID: 1").ttl(), 50);
   EXPECT_TRUE(stream->finish().ok());
+}
+
+TEST_F(EtcdLeases, KeepAlive_RenewsAgain_IfTheRenewalTookTheWholeTtl) {
+  grant(1, 2);
+  const auto stream = client.open(kKeepAlive);
+  for (std::size_t i = 1; i <= 3; ++i) cluster.member(i).log().held = true;
+  stream->write(lease(1));
+  EXPECT_EQ(next(*stream, seconds(3)), "none");
+  for (std::size_t i = 1; i <= 3; ++i) cluster.member(i).log().held = false;
+  EXPECT_EQ(next(*stream, seconds(1)), "1:2");
 }
 
 TEST_F(EtcdLeases, KeepAlive_ReachesTheNewLeader_WhenTheOldOneIsSilent) {

@@ -118,6 +118,31 @@ TEST_F(HttpApi, Lease_EndsWithItsKeys) {
   EXPECT_EQ(ask("POST " + lease + "/renew").field("code"), "leaseNotFound");
 }
 
+TEST_F(HttpApi, RemainingTime_ExcludesTheWaitForTheResponse) {
+  const std::string id = ask("POST /v1/leases?ttl=60s").field("id");
+  for (const std::string& target :
+       {std::string("/v1/leases?ttl=60s"), "/v1/leases/" + id + "/renew", "/v1/renew?ids=" + id}) {
+    auto client = connect();
+    cluster_.leader().log().held = true;
+    client->start("POST " + target);
+    cluster_.run(seconds(2));
+    cluster_.leader().log().held = false;
+    const nlohmann::json body = client->reply().json();
+    const nlohmann::json lease = body.contains("renewed") ? body["renewed"][0] : body;
+    EXPECT_EQ(lease["ttl_ms"], 60'000) << target;
+    EXPECT_NEAR(lease["remaining_ms"].get<double>(), 58'000, 200) << target;
+  }
+}
+
+TEST_F(HttpApi, RepeatedGrant_ReportsTheTimeThatIsLeft) {
+  const std::string key = "Idempotency-Key: " + session() + "/1\r\n";
+  const std::string id = ask("POST /v1/leases?ttl=60s", key).field("id");
+  cluster_.run(seconds(3));
+  const Reply repeated = ask("POST /v1/leases?ttl=60s", key);
+  EXPECT_EQ(repeated.field("id"), id);
+  EXPECT_NEAR(repeated.json()["remaining_ms"].get<double>(), 57'000, 200);
+}
+
 TEST_F(HttpApi, LockWaiter_KeepsItsPlaceAcrossConnections_ButNotPastItsWait) {
   const std::string lock = " /v1/locks/jobs/a:b?session=";
   const std::string holder = session(), first = session(), second = session();

@@ -15,6 +15,8 @@ constexpr Duration kRenewalSample = milliseconds(100);
 constexpr milliseconds kExpirySlack{2000};
 // The product's, less the interval of the samples.
 constexpr milliseconds kOutageMin{1400};
+// From the leader through a follower to the client, on healthy links.
+constexpr milliseconds kResponseTravelMax{200};
 
 }  // namespace
 
@@ -80,9 +82,21 @@ void RenewalChecker::renewed(const Sent& sent, Lease& lease, std::uint64_t lost_
   simulation_.reached(Situation::kRenewedEarly);
 }
 
-bool RenewalChecker::all_ended() const {
-  return std::ranges::all_of(leases_, [](const auto& entry) {
-    return entry.second.is_checked || entry.second.ttl > kAwaitedTtlMax;
+void RenewalChecker::promised(LeaseId id, milliseconds time, std::string_view response) {
+  simulation_.log_event("{} promises lease {} for {} ms", response, id, time.count());
+  Lease& lease = leases_.at(id);
+  sample(id, lease);
+  lease.touched_ms = clock_ms_;
+  const Instant until = simulation_.now() + shortest(time) - kResponseTravelMax;
+  if (until <= lease.promised_until) return;
+  lease.promised_until = until;
+  lease.promised_by = response;
+  if (truth_.has_ended(id)) check_end(id, lease);
+}
+
+bool RenewalChecker::all_ended(milliseconds ttl_max) const {
+  return std::ranges::all_of(leases_, [ttl_max](const auto& entry) {
+    return entry.second.is_checked || entry.second.ttl > ttl_max;
   });
 }
 
@@ -129,10 +143,20 @@ void RenewalChecker::check_overdue(LeaseId id, const Lease& lease, const service
                    lease.ttl.count(), (now - touched).count());
 }
 
+// The real time in which the fastest clock counts that much.
+microseconds RenewalChecker::shortest(milliseconds time) const {
+  return microseconds(time.count() * 1'000'000'000 / (1'000'000 + drift_max_));
+}
+
 void RenewalChecker::check_end(LeaseId id, const Lease& lease) {
+  if (lease.may_end) return;
+  if (truth_.end_of(id) < lease.promised_until) {
+    return simulation_.fail(
+        "lease {} of {} ms ended {} ms earlier than promised by {}", id, lease.ttl.count(),
+        (lease.promised_until - truth_.end_of(id)) / milliseconds(1), lease.promised_by);
+  }
   const Duration life = truth_.end_of(id) - lease.acknowledged;
-  const microseconds least(lease.ttl.count() * 1'000'000'000 / (1'000'000 + drift_max_));
-  if (lease.may_end || life >= least) return;
+  if (life >= shortest(lease.ttl)) return;
   simulation_.fail("lease {} of {} ms ended {} ms after an acknowledged renewal was sent", id,
                    lease.ttl.count(), life / milliseconds(1));
 }

@@ -1,6 +1,7 @@
 // Checks promise P6 against what holders were told, in real time and whatever the members stored.
 //
 //   - A lease lasts its TTL from the sending of its last acknowledged renewal, clock drift aside.
+//   - It also lasts as long as any response has promised a client that counts from its arrival.
 //   - No renewal succeeds that was sent after any member had applied the lease's end.
 //   - A renewal reports every break that any member had applied when it was sent.
 //   - A lease that nobody renews ends within its TTL and a grace period, or two after outages.
@@ -9,6 +10,7 @@
 #include <map>
 #include <memory>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "tests/sim/cluster/member.h"
@@ -48,16 +50,20 @@ class RenewalChecker {
   Sent sending(LeaseId lease);
   // The answer is RenewResult.lostAt, or the reason for having none.
   void answered(const Sent& sent, const Result<std::uint64_t>& answer);
+  // A response has just arrived, by which its client relies on the lease for that long.
+  void promised(LeaseId lease, milliseconds time, std::string_view response);
 
   // Except leases with a longer TTL than this, for which a run does not wait.
   static constexpr milliseconds kAwaitedTtlMax{30'000};
-  bool all_ended() const;
+  bool all_ended(milliseconds ttl_max = kAwaitedTtlMax) const;
 
  private:
   struct Lease {
     milliseconds ttl{0};
     std::uint64_t token = 0;
     Instant acknowledged;  // when the newest acknowledged grant or renewal was sent
+    Instant promised_until = {};
+    std::string promised_by = {};
     bool may_end = false;
     bool is_checked = false;  // its end
     Index renewed_at = {};
@@ -71,6 +77,7 @@ class RenewalChecker {
   const service::State* newest_state() const;
   void sample(LeaseId id, Lease& lease);
   void check_overdue(LeaseId id, const Lease& lease, const service::State& state);
+  microseconds shortest(milliseconds time) const;
   void check_end(LeaseId id, const Lease& lease);
   void renewed(const Sent& sent, Lease& lease, std::uint64_t lost_at);
 

@@ -2,10 +2,12 @@
 
 #include <algorithm>
 #include <array>
+#include <memory>
 #include <utility>
 
 #include "schema/model.h"
 #include "schema/rpc/sync.h"
+#include "tests/sim/cluster/foreign_renewers.h"
 
 namespace coord::sim::cluster {
 
@@ -13,6 +15,8 @@ namespace {
 
 // Beyond this, the age of a lease's last committed renewal delays an answer during a stall.
 constexpr milliseconds kEarlyAgeMax{10'000};
+
+constexpr std::size_t kTrialCount = 8;
 
 struct TrialLease {
   milliseconds ttl{0};
@@ -83,10 +87,11 @@ class RenewalTrial {
 
   void run() {
     constexpr std::array kTrials = {
-        &RenewalTrial::lose_renewals,     &RenewalTrial::depose_leader,
-        &RenewalTrial::delay_applying,    &RenewalTrial::stall_expiries,
-        &RenewalTrial::repeat_elections,  &RenewalTrial::stall_all_disks,
-        &RenewalTrial::lose_long_renewals};
+        &RenewalTrial::lose_renewals,      &RenewalTrial::depose_leader,
+        &RenewalTrial::delay_applying,     &RenewalTrial::stall_expiries,
+        &RenewalTrial::repeat_elections,   &RenewalTrial::stall_all_disks,
+        &RenewalTrial::lose_long_renewals, &RenewalTrial::lose_late_answers};
+    static_assert(kTrials.size() == kTrialCount);
     const Truth& truth = host().truth();
     const auto is_ready = [&] {
       return truth.level >= service::kAutomaticLevel && truth.access_control == stage_.swarm.access;
@@ -117,6 +122,27 @@ class RenewalTrial {
       rng_.chance(1, 2) ? transfer() : restart_all();
     }
     run_for(seconds(2));
+  }
+
+  // Renewals of long TTLs wait in a stall for their answers, and then a crash takes them out of all
+  // logs. The stall's time counts for no lease, so the last answer is the one at risk.
+  void lose_late_answers() {
+    const seconds ttl(rng_.chance(1, 3) ? rng_.between(4, 120) : rng_.between(35, 60));
+    const Duration age = between(rng_, ttl / 3, ttl / 2);
+    const auto protocol = static_cast<Protocol>(simulation_.plan.seed / kTrialCount % 3);
+    const ForeignLease lease{.protocol = protocol,
+                             .member = any_member(),
+                             .members = static_cast<Host>(stage_.members.size()),
+                             .ttl = ttl,
+                             .renew_at = simulation_.now() + age};
+    const auto is_done = std::make_shared<bool>(false);
+    host().begin(renew_late(stage_.renewer, lease).promise().then([is_done] { *is_done = true; }));
+    run_for(age - up_to(rng_, milliseconds(300)));
+    stall_all(Member::Stall::kLog);
+    simulation_.run_until(simulation_.now() + ttl / 2, [&] { return *is_done; });
+    restart_all();
+    simulation_.run_until(simulation_.now() + ttl + seconds(25),
+                          [&] { return stage_.renewer.checker().all_ended(ttl); });
   }
 
   // The leader is cut off, and mostly suspended, so that it misses how its successor ends leases.

@@ -20,6 +20,7 @@ class Renewer {
   Renewer(ClientHost& host, RenewalChecker& checker) : host_(host), checker_(checker) {}
 
   ClientHost& host() { return host_; }
+  RenewalChecker& checker() { return checker_; }
   // Connects and logs in, which other calls do when needed. With users, that takes a commit.
   rpc::Task<void> prepare(Host member);
   // Grants a lease that holds a lock. Returns nothing unless both were acknowledged.

@@ -149,6 +149,7 @@ class World {
     options.config.election = swarm_.election;
     options.config.initial_level = swarm_.initial_level;
     if (!swarm_.renewals) options.config.token_ttl = seconds(15);
+    if (swarm_.renewals) options.config.limits.tree.session_timeout_max_ms = 120'000;
     options.config.password_cost = service::kCheapPasswordCost;
     options.config.history_keep = swarm_.history_keep;
     options.config.history_revisions = kRevisionsKept;

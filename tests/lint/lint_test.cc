@@ -25,7 +25,7 @@ std::string read_file(const fs::path& path) {
 
 // Every file of the tree, relative to the root.
 std::vector<std::string> all_files() {
-  std::vector<std::string> paths = {"README.md", "CMakeLists.txt"};
+  std::vector<std::string> paths = {"README.md", "CHANGELOG.md", "CMakeLists.txt"};
   for (const char* top :
        {"raft", "service", "schema", "client", "tests", "jepsen", ".ci", ".cmake", ".github"}) {
     for (const auto& entry : fs::recursive_directory_iterator(kRoot / top)) {

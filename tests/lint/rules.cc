@@ -515,7 +515,8 @@ Findings check_top_level(const std::vector<std::string>& names) {
                                                    "LICENSE",        "README.md",
                                                    "raft",           "service",
                                                    "schema",         "client",
-                                                   "tests",          "jepsen"};
+                                                   "tests",          "jepsen",
+                                                   "CHANGELOG.md"};
   Findings findings;
   for (const std::string& name : names) {
     if (!name.starts_with('.') && !fixed.contains(name) && name != "build") {

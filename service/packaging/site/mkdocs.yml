@@ -126,6 +126,7 @@ nav:
       - Java: reference/java.md
       - HTTP: reference/http.md
   - Releases:
+      - CHANGELOG.md
       - service/docs/releases.md
       - service/docs/early-releases.md
   - Inside Coord:

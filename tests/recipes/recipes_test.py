@@ -32,8 +32,8 @@ RECIPES, SERVERS = (Page(ROOT, f"client/docs/{name}.md") for name in ("recipes",
 BLOCKS = RECIPES.blocks + SERVERS.blocks + Page(ROOT, "client/docs/java-job.md").blocks
 FILES = {block.text.split()[1]: block.text for block in BLOCKS}
 assert [block.text.split()[1] for block in BLOCKS] == [
-    "crontab", "charges.sql", "bill.sh", "repeat.sh", "timer.py", "schedule.mjs", "start.sh", "v42.sql", "fence.sql",
-    "billing.py", "limit.py", "background.py", "gunicorn.conf.py", "asgi.py", "Billing.java",
+    "crontab", "dump.cron", "charges.sql", "bill.sh", "repeat.sh", "timer.py", "schedule.mjs", "start.sh", "v42.sql",
+    "fence.sql", "billing.py", "limit.py", "background.py", "gunicorn.conf.py", "asgi.py", "Billing.java",
     "Nightly.java"], "each block needs a test"
 # What the page leaves to the reader. No constraint here may hide a repetition.
 TABLES = """CREATE TABLE invoices (number int, host text DEFAULT current_setting('application_name'));
@@ -216,10 +216,10 @@ class Job(Recipe):
         self.holds(self.fail_first)
 
 
-def read_crontab(world):
+def read_crontab(world, name="crontab"):
     """The hours and the command, as cron reads it, to which % is special. The host has its own endpoints."""
     field, line = re.fullmatch(r"#.*\nCOORDCTL_ENDPOINTS=\S+\n0 (\S+) \* \* \* +((?:\\%|[^%\n])+)\n",
-                               world.files["crontab"]).groups()
+                               world.files[name]).groups()
     bounds = field.replace("*", "0-23").split("-")
     return range(int(bounds[0]), int(bounds[-1]) + 1), line.replace(r"\%", "%")
 
@@ -246,9 +246,18 @@ class CronJob(Job, unittest.TestCase):
         assert [world.start("sh repeat.sh 2027-01-14").exit_code() for _ in range(2)] == [0, 0]
         assert world.column("SELECT day::text FROM charges") == 3 * ["2027-01-14"]
 
+    def dump_hourly(self, world):
+        (world.directory / "backup").mkdir()
+        for _ in range(2):
+            assert world.start(read_crontab(world, "dump.cron")[1]).exit_code() == 0
+        [dump] = (world.directory / "backup").iterdir()
+        prevent("the dump is emptied", f"CREATE TABLE {world.schema}.customers" not in dump.read_text())
+
     def plan(self):
         super().plan()
         self.holds(self.make_up_for_a_day)
+        self.holds(self.dump_hourly)
+        self.control("the dump is emptied", "dump.cron", "sh -c .*", self.dump_hourly, instead="pg_dump > backup/a.sql")
         self.control("charged twice", "charges.sql", "CREATE UNIQUE.*", self.take_over, "killed", self.steps)
         self.control("ran on several hosts", "crontab", "job run .* -- ", self.on_three_hosts,
                      instead="lock b -- env COORD_JOB_ID=2027-01-14 ")

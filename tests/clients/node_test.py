@@ -36,6 +36,26 @@ class NodeClient(PackageTest):
         self.start(Cluster(1, STEADY))
         self.node("holds.js")
 
+    def test_nested_holds(self):
+        self.start(Cluster(1, STEADY))
+        self.node("nesting.js")
+
+    def test_pages_of_a_proxy(self):
+        self.start(Cluster(1, STEADY))
+        self.node("pages.js")
+
+    def check_clusters(self, *arguments):
+        self.start(Cluster(1, STEADY))
+        self.environment["FOREIGN_MEMBER"] = self.enterContext(Cluster(1, STEADY)).endpoints
+        self.node("clusters.js", *arguments)
+
+    def test_two_clusters(self):
+        self.check_clusters()
+
+    @timing
+    def test_two_clusters_in_real_time(self):
+        self.check_clusters("real-time")
+
     def test_secured(self):
         self.start_secured(Cluster(1, STEADY))
         self.node("secured.js")

@@ -50,11 +50,10 @@ export class Attempt<T> {
       if (this.#withdrawn) throw new CoordError("cancelled", "the attempt was withdrawn");
       this.#mayHaveLeft = true;
       const head = await connection.request(lines, request.body ?? "");
-      const succeeded = transport.isOwnCluster(head.headers.get("coord-cluster")) && head.status < 300;
       const revision = BigInt(/^\d+$/.exec(head.headers.get("coord-revision") ?? "")?.[0] ?? 0);
-      isStreaming = succeeded && !!request.stream;
+      isStreaming = !!request.stream && head.status < 300 && this.#isOwn(head);
       const body = isStreaming ? { text: connection.body(head), close: () => connection.close() } as Stream
-        : await this.#readJson(connection, head, succeeded);
+        : await this.#readJson(connection, head);
       return { body: body as T, revision, address, sent };
     } catch (error) {
       throw error instanceof CoordError ? error : this.#networkError(connection, error as Error);
@@ -67,7 +66,7 @@ export class Attempt<T> {
   }
 
   #linesOf(token: string, wait?: number): string[] {
-    const { method, path, query, body = "", number, stream } = this.request, { cluster } = this.transport;
+    const { method, path, query, body = "", number, stream } = this.request, cluster = this.transport.identity.id;
     const fields = encodeQuery({ wait, ...(typeof query === "function" ? (query as () => object)() : query) });
     const lines = [
       `${method} ${path.startsWith("/") ? "" : "/v1/"}${path}${fields && "?"}${fields} HTTP/1.1`,
@@ -81,21 +80,31 @@ export class Attempt<T> {
     return lines;
   }
 
-  async #readJson(connection: Connection, head: Head, succeeded: boolean): Promise<unknown> {
+  /** A member sends 0 until it has joined a cluster. */
+  #isOwn({ headers }: Head): boolean {
+    const id = headers.get("coord-cluster");
+    return !!id && id !== "0" && (!!this.request.probe || this.transport.identity.recognizes(id));
+  }
+
+  async #readJson(connection: Connection, head: Head): Promise<unknown> {
     let text = "";
     for await (const part of connection.body(head)) {
       text += part;
       this.progressedAt = performance.now();
     }
     const json = decodeJson(text), problem = json as Problem | undefined;
-    if (succeeded && json) return json;
+    const isOwn = this.#isOwn(head), id = head.headers.get("coord-cluster");
+    if (isOwn && this.request.probe) return id;
+    if (isOwn && head.status < 300 && json) return json;
     // A balancer may have tied the connection to this member, so that every retry would reach it again.
     if (head.status === 503 && this.transport.addresses.length <= BALANCERS_MAX) connection.close();
     const refusal = head.headers.get("coord-refusal") ?? refusalOfOldMember(head.status, text, problem);
     if (refusal === "tls") {
       throw new CoordError("tls", `${this.address.text} accepts only TLS: set caFile or COORDCTL_TLS_CA`);
     }
-    if (!problem?.code || !problem.outcome) throw strangerError(this.address, head.status, text);
+    if (id && !isOwn && !refusal) throw outsiderError(this.address, id, problem?.outcome);
+    // A proxy's page may look like a member's error.
+    if (!(id || refusal) || !problem?.code || !problem.outcome) throw strangerError(this.address, head.status, text);
     this.retryAfterMs = problem.retry_after_ms ?? 0;
     throw new (refusal ? HostRefusal : CoordError)(problem.code, problem.message, problem.outcome);
   }
@@ -114,7 +123,13 @@ function refusalOfOldMember(status: number, text: string, problem?: Problem): st
   return status === 403 && String(problem?.message).startsWith("the Host ") ? "host" : undefined;
 }
 
-/** The error for a response that is not the API's, or not this cluster's. */
+/** The error for any response of a member that is not this cluster's. */
+function outsiderError({ text: address }: Address, id: string, outcome: Outcome = "unknown"): CoordError {
+  if (id === "0") return new CoordError("noQuorum", `${address} has not joined a cluster yet`, outcome);
+  return new CoordError("wrongCluster", `${address} is a member of cluster ${id}, and not of this cluster`, outcome);
+}
+
+/** The error for a response that is not the API's. */
 function strangerError({ text: address }: Address, status: number, body: string): CoordError {
   if (status >= 500 || status === 408 || status === 429) {
     return new CoordError("unreachable", `${address}: a proxy responds with ${status}`, "unknown");

@@ -59,7 +59,10 @@ export class Call<T> {
   }
 
   #onFailure(attempt: Attempt<T>, error: CoordError): void {
-    const { transport, request } = this, transient = hasCode(error, ...TRANSIENT);
+    const { transport, request } = this, { identity } = transport;
+    // Once a member has responded, a proxy's page shows an outage and not a wrong address.
+    if (identity.id && isStrangers(error)) error = new CoordError("unreachable", error.message, error.outcome);
+    const transient = hasCode(error, ...TRANSIENT);
     // Without its session this attempt had no effect. The member only cannot know of earlier ones.
     request.inDoubt ||= error.outcome === "unknown" && error.code !== "sessionExpired";
     if (hasCode(error, ...VERDICTS)) {
@@ -72,6 +75,7 @@ export class Call<T> {
     transport.lastFailure = transient ? error : new CoordError("unreachable", error.message);
     if (attempt !== this.#newest) return;
     transport.leave(attempt.address);
+    if (error.code === "wrongCluster" && identity.isGone) return this.#reject(error);
     const backoff = Math.random() * Math.min(5 * 2 ** this.#attempts, 400);
     this.#schedule(Math.min(attempt.retryAfterMs, PATIENCE_MS) + backoff, () => this.#launch());
   }
@@ -121,6 +125,11 @@ export class Call<T> {
 
 /** Whether another address may accept what this one refuses. */
 function isLocal(error: CoordError): boolean {
-  if (error.code === "unsupported") return error.outcome === "unknown";  // a stranger's, and not the cluster's
+  if (error.code === "unsupported") return isStrangers(error);
   return hasCode(error, ...LOCAL, "wrongCluster") || error instanceof HostRefusal;
+}
+
+/** The cluster's own `unsupported` has the outcome `notApplied`. */
+function isStrangers({ code, outcome }: CoordError): boolean {
+  return code === "unsupported" && outcome === "unknown";
 }

@@ -1,5 +1,6 @@
 // The wait for a lock, a leadership or a job's attempt, through outages and the loss of sessions.
 
+import { refuseGuard } from "./arguments";
 import { asCoordError, CoordError, hasCode, ignore, SESSION_ENDED, TRANSIENT, withOutcome } from "./errors";
 import type { Grant, Session, Sessions } from "./sessions";
 import { milliseconds, TTL_MS_MIN } from "./settings";
@@ -36,7 +37,7 @@ export class Claim {
     this.wait = milliseconds("wait", wait);
     this.delay = milliseconds("delay", delay);
     this.#ttl = milliseconds("ttl", ttl ?? settings.ttl, TTL_MS_MIN);
-    this.#terms = { ...terms, name, delay: this.delay || undefined };
+    this.#terms = { ...refuseGuard(terms), name, delay: this.delay || undefined };
     // Even the shortest wait leaves time to connect and to take a free lock.
     const ms = this.wait === 0 ? settings.timeout : Math.max(this.wait, PATIENCE_MS) + GRACE_MS;
     this.#limit = within(ms, signal, sessions.closing);
@@ -118,7 +119,7 @@ export class Claim {
   /** Returns whether to go on after a failure, and pauses if so. */
   async #outlasts(error: unknown): Promise<boolean> {
     // With settings that have worked, a timeout comes from an outage or from the client's own queue.
-    this.#reached ||= hasCode(error, "deadlineExceeded") && !!this.sessions.cluster.transport.cluster;
+    this.#reached ||= hasCode(error, "deadlineExceeded") && !!this.sessions.cluster.transport.identity.id;
     // Before it has queued, `unsupported` is the cluster's verdict on the claim.
     const refused = !this.#queued && hasCode(error, "unsupported");
     if (!this.#reached || refused || this.#left() <= 0 || !this.sessions.cluster.mayPass(error)) return false;

@@ -1,9 +1,10 @@
 // The public methods, and the one place that builds the client's parts.
 
 import { write } from "node:fs";
+import { callable, checkDeletion, checkTxn, guardOf, refuseGuard, writeOptions } from "./arguments";
 import { Claim } from "./claim";
 import { Cluster } from "./cluster";
-import { asLoss, CoordError, except, hasCode, ignore, invalid, LockLostError } from "./errors";
+import { asLoss, CoordError, except, hasCode, ignore, LockLostError } from "./errors";
 import { Holds } from "./hold";
 import { runOnce } from "./job";
 import { Candidate } from "./lead";
@@ -34,7 +35,7 @@ export class Client {
 
   /** Checks the settings. The first call connects. */
   constructor(options: ClientOptions = {}) {
-    this.#cluster = new Cluster(readSettings(options));
+    this.#cluster = new Cluster(readSettings(refuseGuard(options)));
     this.#sessions = new Sessions(this.#cluster, this.#closing.signal);
     this.#holds = new Holds((message) => void Promise.resolve(message).then(options.log ?? logToStderr).catch(ignore));
     const unknown = unknownOptions(options);
@@ -73,11 +74,11 @@ export class Client {
   }
 
   /** Yields the current leader, and then each change, until the signal is aborted. Nobody leads at `undefined`. */
-  async *observe(name: string, { signal }: CallOptions = {}): AsyncGenerator<Leader | undefined, void, void> {
-    const range = { key: `_coord/election/${name}` }, options = { signal, list: true };
+  async *observe(name: string, options: CallOptions = {}): AsyncGenerator<Leader | undefined, void, void> {
+    const { signal } = refuseGuard(options), range = { key: `_coord/election/${name}` }, terms = { signal, list: true };
     for (let last: string | undefined; !signal?.aborted;) {
       try {
-        for await (const { events } of watch(this.#cluster, this.#closing.signal, range, options, !!last)) {
+        for await (const { events } of watch(this.#cluster, this.#closing.signal, range, terms, !!last)) {
           const event = events.at(-1);
           const leader = event?.type === "put" ? { value: event.value, token: event.createRevision } : undefined;
           const identity = `${leader?.token} ${leader?.value}`;
@@ -116,15 +117,16 @@ export class Client {
   }
 
   /** Sets a key, and returns the revision of the write. */
-  async put(key: Bytes, value: Bytes, options: WriteOptions & Expiry = {}): Promise<bigint> {
+  async put(key: Bytes, value: Bytes, ...rest: [options?: WriteOptions & Expiry]): Promise<bigint> {
     const request: Request = { method: "PUT", path: "kv/", query: { key }, body: toBuffer(value) };
-    return BigInt((await this.#write<{ revision: WireInteger }>(request, options)).revision);
+    return BigInt((await this.#write<{ revision: WireInteger }>(request, writeOptions(rest))).revision);
   }
 
-  /** Deletes a key or a range, and returns the number of deleted keys. Deleting every key needs `all`. */
-  async delete(keys: Bytes | Range, options: WriteOptions & { all?: boolean } = {}): Promise<number> {
-    const request: Request = { method: "DELETE", path: "kv/", query: toRange(keys, "key") };
-    return (await this.#write<{ deleted: number }>(request, options)).deleted;
+  /** Deletes a key or a range, and returns the number of deleted keys. An empty prefix or bound needs `all`. */
+  async delete(keys: Bytes | Range, ...rest: [options?: WriteOptions & { all?: boolean }]): Promise<number> {
+    const query = toRange(keys, "key"), options = writeOptions(rest);
+    checkDeletion({ ...query, ...options });
+    return (await this.#write<{ deleted: number }>({ method: "DELETE", path: "kv/", query }, options)).deleted;
   }
 
   /**
@@ -132,23 +134,28 @@ export class Client {
    * not have changed since, or with `undefined` that the key does not exist.
    */
   async cas(key: Bytes, expected: Bytes | Item | undefined, value: Bytes,
-    { guard, signal, ...expiry }: WriteOptions & Expiry = {}): Promise<boolean> {
+    ...rest: [options?: WriteOptions & Expiry]): Promise<boolean> {
+    const [options, expiry] = splitExpiry(writeOptions(rest));
     const condition = typeof expected === "string" || ArrayBuffer.isView(expected) ? { value: expected }
       : expected === undefined || expected === null ? { exists: false } : { modRevision: expected.modRevision };
     const txn: Txn = { if: [{ key, ...condition }], then: [{ op: "put", key, value: toBuffer(value), ...expiry }] };
-    return (await this.txn(txn, { guard, signal })).succeeded;
+    return (await this.txn(txn, options)).succeeded;
   }
 
-  /** Adds to a decimal value, and returns the sum. A key that does not exist counts as 0. */
-  async increment(key: Bytes, by: number | bigint = 1,
-    { guard, signal, ...expiry }: WriteOptions & Expiry = {}): Promise<bigint> {
-    return (await this.txn({ then: [{ op: "increment", key, by, ...expiry }] }, { guard, signal })).results[0]!.number!;
+  /** Adds to a decimal value, and returns the sum. A missing key counts as 0, and an existing one keeps its expiry. */
+  async increment(key: Bytes, by: number | bigint = 1, ...rest: [options?: WriteOptions & Expiry]): Promise<bigint> {
+    const [options, expiry] = splitExpiry(writeOptions(rest)), add = { op: "increment", key, by, ...expiry } as const;
+    // By itself, keepLease would refuse a missing key.
+    const txn: Txn = Object.values(expiry).some(Boolean) ? { then: [add] }
+      : { if: [{ key, exists: true }], then: [{ ...add, keepLease: true }], else: [add] };
+    return (await this.txn(txn, options)).results[0]!.number!;
   }
 
   /** Applies a transaction. A condition that does not hold is not an error. */
-  async txn({ if: compares, ...branches }: Txn, options: WriteOptions = {}): Promise<TxnResult> {
-    const body = encodeJson({ compares, ...branches });
-    const done = await this.#write<WireTxn>({ method: "POST", path: "txn", body }, options);
+  async txn(txn: Txn, ...rest: [options?: WriteOptions]): Promise<TxnResult> {
+    checkTxn(txn);
+    const { if: compares, ...branches } = txn, body = encodeJson({ compares, ...branches });
+    const done = await this.#write<WireTxn>({ method: "POST", path: "txn", body }, writeOptions(rest));
     return {
       succeeded: done.succeeded, revision: BigInt(done.revision), failed: done.failed_compare,
       found: done.found ? itemOf(done.found) : undefined,
@@ -164,7 +171,7 @@ export class Client {
    * aborted. It starts with the iteration, and fails with `compacted` if the history that it needs is gone.
    */
   watch(keys: Bytes | Range, options: WatchOptions = {}): AsyncGenerator<Update, void, void> {
-    return watch(this.#cluster, this.#closing.signal, toRange(keys, "key"), options);
+    return watch(this.#cluster, this.#closing.signal, toRange(keys, "key"), refuseGuard(options));
   }
 
   /** Cancels all calls, and closes the sessions. A lock whose work still runs is lost, and left to expire. */
@@ -175,13 +182,11 @@ export class Client {
   }
 
   async #read<T>(path: string, { signal, ...query }: CallOptions & Record<string, unknown>): Promise<T> {
-    return (await this.#cluster.call<T>({ method: "GET", path, query }, this.#limit(signal))).body;
+    return (await this.#cluster.call<T>({ method: "GET", path, query: refuseGuard(query) }, this.#limit(signal))).body;
   }
 
-  async #write<T>(request: Request, { signal, guard: holder, ...options }: WriteOptions): Promise<T> {
-    const guard = typeof holder === "string" ? holder : holder?.guard;
-    if (holder !== undefined && !guard) throw invalid("the guard must be the work's argument, or its field guard");
-    const query = { guard, ...request.query, ...options };
+  async #write<T>(request: Request, options: WriteOptions): Promise<T> {
+    const { signal, ...fields } = options, guard = guardOf(options), query = { ...request.query, ...fields, guard };
     try {
       return await this.#sessions.write<T>({ ...request, query }, this.#limit(signal));
     } catch (error) {
@@ -197,9 +202,10 @@ export class Client {
   }
 }
 
-function callable<T>(work: T): T {
-  if (typeof work !== "function") throw invalid("the work must be a function, and the options come after it");
-  return work;
+/** Separates the options of a transaction from those of its operation. */
+function splitExpiry(options: WriteOptions & Expiry): [WriteOptions, Expiry] {
+  const { guard, signal, ...expiry } = options;
+  return ["guard" in options ? { guard, signal } : { signal }, expiry];
 }
 
 let logging = false;

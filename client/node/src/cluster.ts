@@ -22,6 +22,7 @@ export class Cluster {
   #secret: Buffer;
   /** Undefined while a login is needed. It is empty without credentials or without access control. */
   #token?: string;
+  #choice?: Promise<void>;
   #login?: Promise<void>;
   /** A wrong password is tried again only after a growing pause, to stay below the limit on failed logins. */
   #refusal?: { error: CoordError; since: number; until: number };
@@ -64,6 +65,10 @@ export class Cluster {
   }
 
   async #send<T>(request: Request, limit: Limit): Promise<Response<T>> {
+    while (this.transport.identity.needsChoice) {
+      throwIfAborted(limit.signals);
+      await bounded(this.#choice ??= this.#choose().finally(() => this.#choice = undefined), limit);
+    }
     for (let refusals = 0; ; refusals++) {
       while (this.#token === undefined) {
         throwIfAborted(limit.signals);
@@ -77,6 +82,11 @@ export class Cluster {
         if (!hasCode(error, "unauthenticated") || refusals === 2 || !this.#replace(token)) throw error;
       }
     }
+  }
+
+  async #choose(): Promise<void> {
+    const limit = inBackground(this.settings.timeout, this.#closed.signal);
+    await this.transport.identity.choose(limit).catch(except("deadlineExceeded"));  // each caller has its own limit
   }
 
   /** Drops a refused token, and returns whether another can be had. */

@@ -11,6 +11,12 @@ export type Log = (message: string) => void;
 /** How a work has settled. It may throw anything, also `undefined`. */
 export type Settled<T> = { value: T } | { error: unknown };
 
+/**
+ * By the signal of each work, of any client: a function that reads the clock, and returns the loss of that work's hold
+ * or of one around it. A hold is nested in the one whose signal its call was given.
+ */
+const losses = new WeakMap<AbortSignal, () => LockLostError | undefined>();
+
 /** The holds of one client. */
 export class Holds {
   /** The sessions of running work, by their guards. */
@@ -43,8 +49,12 @@ export class Holds {
     stop = new AbortController()): Promise<Settled<T>> {
     const { sessions, name } = claim, subject = `the ${claim.kind} "${name}"`;
     const grant: Grant = { kind: claim.kind === "election" ? "election" : "lock", name, token, confirmed: token };
-    const lock = lockOf(session, grant, stop.signal);
     let loss: LockLostError | undefined, settled: Settled<T>;
+    losses.set(stop.signal, () => {
+      session.remaining();
+      return loss ?? lossBehind(claim.signal);
+    });
+    const lock = lockOf(session, grant, stop.signal);
     // Work that waits only for its signal is not a finished program.
     let timer = setInterval(ignore, TIMER_MS_MAX);
     session.grant = grant;
@@ -60,18 +70,19 @@ export class Holds {
       }),
     ];
     try {
-      throwIfAborted([stop.signal]);
+      throwIfAborted([lock.signal]);
       settled = { value: await work(lock) };
     } catch (error) {
       settled = { error };
     }
-    session.remaining();
+    const anyLoss = lossBehind(stop.signal);
     subscriptions.forEach((unsubscribe) => unsubscribe());
     clearInterval(timer);
     this.#working.delete(lock.guard);
     session.grant = undefined;
     stop.abort(new CoordError("cancelled", `the work for ${subject} has ended`));
-    if (!loss) return settled;
+    // After the loss of an outer hold, the work may have stopped halfway. This hold is intact, and is released.
+    if (!loss) return anyLoss ? { error: lossOf(anyLoss, settled) } : settled;
     // Closing the session would skip the delay.
     if (claim.delay > 0) sessions.forget(session);
     else await bounded(sessions.withdraw(session), within(GRACE_MS)).catch(ignore);
@@ -84,12 +95,17 @@ export class Holds {
   }
 }
 
+/** A signal that combines several, as from `AbortSignal.any`, shows a loss only by its reason. */
+function lossBehind(signal?: AbortSignal): LockLostError | undefined {
+  return signal && (losses.get(signal)?.() ?? (signal.reason instanceof LockLostError ? signal.reason : undefined));
+}
+
 function lossOf(error: CoordError, settled: Settled<unknown>): LockLostError {
   return asLoss(error, "error" in settled ? settled.error : undefined);
 }
 
 function lockOf(session: Session, grant: Grant, signal: AbortSignal): Lock {
-  const { kind, name, token } = grant, isHeld = () => session.grant === grant && session.remaining() > 0;
+  const { kind, name, token } = grant, isHeld = () => session.grant === grant && !lossBehind(signal);
   return {
     name, token, guard: `${kind}:${name}:${token}`,
     get held() {

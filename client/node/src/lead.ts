@@ -34,6 +34,10 @@ export class Candidate {
         const claim = new Claim(this.sessions, "election", this.name, { ...terms, value });
         await this.holds.hold(claim, async (leadership) => settled = await this.#term(leadership, work));
       } catch (error) {
+        // Of holds that are lost together, a nested one may fail the work before this loss is known.
+        if (error instanceof LockLostError && settled && "error" in settled && isInterruption(settled.error)) {
+          settled = undefined;
+        }
         if (error instanceof LockLostError || this.#isTemporary(error)) await this.#pauseAfter(error, signal);
         else if (!signal?.aborted) throw error;
       }

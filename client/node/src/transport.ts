@@ -4,6 +4,7 @@ import { Attempt } from "./attempt";
 import { Call } from "./call";
 import { Dialer, shuffled } from "./dialer";
 import { asCoordError, CoordError, except, hasCode, withOutcome } from "./errors";
+import { Identity } from "./identity";
 import { Pool } from "./pool";
 import type { Address, Settings } from "./settings";
 import { bounded, inBackground, type Limit, PATIENCE_MS, throwIfAborted } from "./timing";
@@ -27,6 +28,8 @@ export interface Request {
    * and have reserved connections. Each other lane has its own queue, so that a burst in one delays no other.
    */
   lane?: "renewal" | "release" | "claim" | "session";
+  /** Asks only for the cluster's id, which is then the response's body. Even a refusal has it, so it needs no login. */
+  probe?: boolean;
   /** Makes only one attempt, at this address. */
   onlyAt?: Address;
   /** Set when an attempt may have been applied. */
@@ -48,8 +51,7 @@ export interface Stream { text: AsyncIterable<string>; close: () => void }
 export class Transport {
   /** The first one is in use, and the second one is the spare. */
   readonly addresses: Address[];
-  /** The id of the first cluster that has responded. Members of another one refuse the later requests. */
-  cluster?: string;
+  readonly identity = new Identity(this);
   /** Of the latest attempt, unless one has succeeded since. It explains a timeout best. */
   lastFailure?: CoordError;
   /** How many calls in progress have met a silence. */
@@ -78,6 +80,7 @@ export class Transport {
   }
 
   leave(address: Address): void {
+    this.identity.noteFailure(address);
     if (this.addresses[0] === address) this.addresses.push(this.addresses.shift()!);
   }
 
@@ -101,12 +104,6 @@ export class Transport {
       .catch(except("unsupported")).catch(() => {
         if (this.addresses[1] === spare) this.addresses.push(...this.addresses.splice(1, 1));
       });
-  }
-
-  /** Judges a response's header Coord-Cluster, which is 0 at a member that has not joined yet. */
-  isOwnCluster(id?: string): boolean {
-    if (id !== "0") this.cluster ??= id;
-    return id !== undefined && id === this.cluster;
   }
 
   poolOf(address: Address): Pool {

@@ -38,7 +38,10 @@ export interface ClientOptions {
 }
 
 export interface CallOptions {
-  /** Cancels the call. If the call runs work, the work's signal is aborted too. */
+  /**
+   * Cancels the call. If the call runs work, the work's signal is aborted too. Inside another lock, give that lock's
+   * signal: its loss is then a loss for this call's work too.
+   */
   signal?: AbortSignal;
 }
 
@@ -60,7 +63,7 @@ export interface WriteOptions extends CallOptions {
   guard?: Lock | string;
 }
 
-/** Without one of these options, a write removes the key's expiry. */
+/** Without one of these options, a write removes the key's expiry. Only the method `increment` keeps it. */
 export interface Expiry {
   ttl?: Duration;
   keepLease?: boolean;

@@ -1,5 +1,6 @@
 // The encoding of requests and responses, as client/docs/http.md describes it.
 
+import { refuseGuard } from "./arguments";
 import { invalid } from "./errors";
 import { milliseconds } from "./settings";
 import type { Bytes, Duration, Item, Range } from "./types";
@@ -62,8 +63,8 @@ export function toBuffer(bytes: Bytes, name = "the value"): Buffer {
   return Buffer.from(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength));  // a copy, for the retries
 }
 
-export function toRange(keys: Bytes | Range, kind: "key" | "prefix"): object {
-  return typeof keys === "object" && !ArrayBuffer.isView(keys) ? keys : { [kind]: keys ?? null };
+export function toRange(keys: Bytes | Range, kind: "key" | "prefix"): Fields {
+  return typeof keys === "object" && !ArrayBuffer.isView(keys) ? refuseGuard(keys) : { [kind]: keys ?? null };
 }
 
 function bytesOf(bytes: WireBytes = ""): Buffer {

@@ -3,13 +3,12 @@ const assert = require("node:assert/strict");
 const { execFile } = require("node:child_process");
 const { promisify } = require("node:util");
 const { CoordError, LockLostError } = require("coord");
-const { aborted, api, connect, holding, proxy, sleep, suspend, test, until } = require("./support");
+const { aborted, api, breakIt, connect, holding, proxy, sleep, suspend, test, until } = require("./support");
 
 const BUSY = { code: "lockBusy", outcome: "notApplied" };
 const failure = new Error("failed 🔥"), fail = () => Promise.reject(failure);
 const waiters = async (name) => (await api("GET", `locks/${name}`)).waiters.length;
 const lastRun = async (name) => (await api("GET", `jobs/${name}`)).runs[0];
-const breakIt = ({ name, token }, kind = "locks") => api("DELETE", `${kind}/${name}?break&token=${token}`);
 const assertTaken = (name) => assert.rejects(connect().lock(name, assert.fail, { wait: 0 }), BUSY);
 
 test("tasks of one client exclude each other, with growing tokens", async (name) => {

@@ -46,6 +46,88 @@ test("comparisons, counters and TTLs", async (key) => {
   assert.ok(await client.get(results[2].key));
 });
 
+test("an increment keeps a TTL or a lease, and starts a missing key without one", async (key) => {
+  const client = connect(), { id: lease } = await api("POST", "leases?ttl=1h");
+  assert.deepEqual([await client.increment(key), await client.increment(key, 2)], [1n, 3n]);
+  assert.equal((await client.get(key)).remainingMs, undefined);
+  await client.put(key, "5", { ttl: "1h" });
+  for (const options of [undefined, { ttl: undefined }, { keepLease: false }]) {
+    await client.increment(key, 1, options);
+    assert.ok((await client.get(key)).remainingMs > 3e6);
+  }
+  await client.put(key, "5", { lease });
+  assert.equal(await client.lock(key, (guard) => client.increment(key, 1, { guard })), 6n);
+  await api("DELETE", `leases/${lease}`);
+  assert.equal(await client.get(key), undefined);
+});
+
+test("a rate limit keeps its window, and a late refund creates no key", async (key) => {
+  const client = connect();
+  await assert.rejects(client.increment(key, -1, { keepLease: true }), { code: "keyNotFound" });
+  assert.equal(await client.increment(key, 1, { ttl: "1h" }), 1n);
+  assert.deepEqual([await client.increment(key), await client.increment(key, 1, { ttl: "9h" })], [2n, 3n]);
+  assert.equal(await client.increment(key, -1, { keepLease: true }), 2n);
+  assert.equal(Math.round((await client.get(key)).remainingMs / 3.6e6), 1);
+});
+
+test("cas, and an increment in a transaction, make a key permanent", async (key) => {
+  const client = connect();
+  for (const write of [() => client.cas(key, "1", "2"), () => client.txn({ then: [{ op: "increment", key }] })]) {
+    await client.put(key, "1", { ttl: "1h" });
+    await write();
+    const { value, remainingMs } = await client.get(key);
+    assert.deepEqual([value, remainingMs], ["2", undefined]);
+  }
+});
+
+test("a delete with an empty prefix or bound is refused unsent, unless it has the option all", async (key) => {
+  const way = await proxy(), client = connect({ endpoints: way.endpoints });
+  const ranges = ["", undefined, null, new Uint8Array()].flatMap((empty) => [{ prefix: empty }, { from: empty },
+    { from: empty, end: key }, { from: key, end: empty }, { prefix: empty, from: key }]);
+  for (const range of ranges) {
+    const op = { op: "delete", ...range };
+    for (const call of [() => client.delete(range), () => client.delete(range, { all: false }),
+      () => client.txn({ then: [op] }), () => client.txn({ else: [{ op: "txn", then: [{ ...op, op: "del" }] }] })]) {
+      await assert.rejects(call, { code: "invalidArgument", message: /needs the option all/ }, String(call));
+    }
+  }
+  assert.deepEqual(way.sent, []);
+  for (const call of [() => client.delete({ prefix: "" }, { all: true }), () => client.delete({ from: key }),
+    () => client.txn({ then: [{ op: "delete", from: "", end: `${key}z`, all: true }] })]) {
+    await client.put(key, "");
+    await call();
+    assert.equal(await client.get(key), undefined);
+  }
+});
+
+test("a guard that would have no effect is refused unsent", async (key) => {
+  const way = await proxy(), client = connect({ endpoints: way.endpoints }), put = { op: "put", key, value: "" };
+  const writes = [["put", key, ""], ["delete", key], ["cas", key, undefined, ""], ["increment", key, 1], ["txn", {}]];
+  const refused = (call) => assert.rejects(async () => call(), { code: "invalidArgument", message: /guard/ });
+  const lock = await connect().lock(key, (held) => held);
+  for (const [method, ...given] of writes) {
+    for (const last of [...[undefined, null, "", {}, [lock, lock]].map((guard) => [{ guard }]), [lock], [lock.guard],
+      [lock.token], [""], [{}, { guard: lock }], [undefined, lock]]) {
+      await refused(() => client[method](...given, ...last));
+    }
+  }
+  for (const guard of [lock, lock.guard, undefined]) {
+    for (const call of [() => client.txn({ then: [put], guard }), () => client.txn({ then: [{ ...put, guard }] }),
+      () => client.txn({ else: [{ op: "txn", then: [{ ...put, guard }] }] }), () => client.delete({ key, guard }),
+      () => client.txn({ if: [{ key, exists: true, guard }] }), () => client.get(key, { guard }),
+      () => client.list(key, { guard }), () => client.watch(key, { guard }).next(), () => connect({ guard }),
+      () => client.leader(key, { guard }), () => client.observe(key, { guard }).next(),
+      () => client.lock(key, assert.fail, { guard }), () => client.runOnce(key, assert.fail, { id: "1", guard }),
+      () => client.lead(key, "", assert.fail, { guard }), () => client.campaign(key, "", assert.fail, { guard })]) {
+      await refused(call);
+    }
+  }
+  assert.deepEqual(way.sent, []);
+  for (const [method, ...given] of writes) {
+    await assert.rejects(client[method](...given, { guard: lock }), { code: "staleToken" }, method);
+  }
+});
+
 test("mistakes in plain JavaScript are refused, and change nothing", async (key) => {
   const client = connect(), revision = await client.put(key, "1"), then = [{ op: "delete", key }];
   for (const call of [() => client.put(key, {}), () => client.put(key, "", { gaurd: "x" }), () => client.delete(),
@@ -131,16 +213,6 @@ test("a call leaves a connection that a balancer has tied to a member without a 
   assert.ok(await connect({ endpoints }).get(key));
 });
 
-test("one foreign address does not end a loop while the others are down", async (name) => {
-  const foreign = await listen(http.createServer((_, response) =>
-    response.writeHead(409).end('{"code":"wrongCluster","outcome":"notApplied","message":""}')));
-  await assert.rejects(connect({ endpoints: foreign }).lead(name, "", assert.fail), { code: "wrongCluster" });
-  const endpoints = [foreign, (await proxy(() => "refuse")).endpoints];
-  await Promise.all(Array.from({ length: 8 }, () => new AbortController()).map((stop) =>
-    connect({ endpoints, timeout: 100, log: () => stop.abort() })
-      .lead(name, "", assert.fail, { signal: stop.signal })));
-});
-
 test("a client names its cluster, and takes no result from another", async (key) => {
   const named = [], endpoints = await listen(http.createServer((request, response) => {
     named.push(request.headers["coord-cluster"]);
@@ -148,7 +220,7 @@ test("a client names its cluster, and takes no result from another", async (key)
   }));
   const client = connect({ endpoints });
   assert.equal((await client.get(key)).modRevision, 2n ** 64n - 1n);
-  await assert.rejects(client.get(key), /of this cluster/);
+  await assert.rejects(client.get(key), { code: "wrongCluster", message: /of this cluster/ });
   assert.equal(named.at(-1), "7");
 });
 

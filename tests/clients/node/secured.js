@@ -77,6 +77,22 @@ test("a job whose report is refused counts as lost", async (name) => {
     { code: "lockNotHeld", message: /cannot record/ });
 });
 
+test("an increment keeps the lease of another user", async (key) => {
+  coordctl("role add counting");
+  coordctl(`role allow counting read,write ${key} --prefix`);
+  coordctl("user add counter --role counting --password-stdin", "secret");
+  const lease = coordctl("lease grant 1h");
+  await connect().put(key, "1", { lease });
+  assert.equal(await connect({ ...anonymous, user: "counter", password: "secret" }).increment(key), 2n);
+  assert.equal((await connect().get(key)).lease, lease);
+});
+
+test("a client logs in after it has compared its endpoints", async (key) => {
+  const ways = [await proxy(), await proxy()];
+  await connect({ endpoints: ways.map((way) => way.endpoints) }).put(key, "");
+  assert.ok(ways.every((way) => way.sent.length > 0));
+});
+
 test("a refused token is replaced from its file, or from coordctl's", async (key) => {
   fs.writeFileSync("token", "old");
   const clients = [{ tokenFile: "token" }, { env: { COORDCTL_TOKEN: "old", COORDCTL_TOKEN_UPDATES: "updates" } }]

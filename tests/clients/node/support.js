@@ -49,11 +49,15 @@ async function listen(server) {
   return `127.0.0.1:${server.address().port}`;
 }
 
-/** `fault(request)` may return "refuse", "ignore", or "lose" for the response. `sent` has the requests. */
-async function proxy(fault = () => {}) {
-  const self = { fault, sent: [], sockets: [], cut: () => self.sockets.splice(0).forEach((each) => each.destroy()) };
+/**
+ * `fault(request)` may return "refuse", "ignore", "lose" for the response, or the `status` and `page` to respond with.
+ * `sent` has the requests. New connections go to `target`.
+ */
+async function proxy(fault = () => {}, target = member) {
+  const cut = () => self.sockets.splice(0).forEach((each) => each.destroy());
+  const self = { fault, target, sent: [], sockets: [], cut };
   self.endpoints = await listen(net.createServer({ noDelay: true }, (near) => {
-    const far = net.connect(member.split(":")[1], "127.0.0.1").setNoDelay();
+    const far = net.connect(self.target.split(":")[1], "127.0.0.1").setNoDelay();
     let action;
     self.sockets.push(near);
     for (const [one, other] of [[near, far], [far, near]]) {
@@ -63,6 +67,7 @@ async function proxy(fault = () => {}) {
       self.sent.push(String(data));
       action ||= self.fault(String(data));
       if (action === "refuse") near.destroy();
+      else if (action?.page) near.end(`HTTP/1.1 ${action.status} Page\r\nConnection: close\r\n\r\n${action.page}`);
       else if (action !== "ignore") far.write(data);
     });
     far.on("data", (data) => {
@@ -88,11 +93,12 @@ function suspend(seconds) {
   os.uptime = () => uptime() + seconds;
 }
 
+const breakIt = ({ name, token }, kind = "locks") => api("DELETE", `${kind}/${name}?break&token=${token}`);
 const aborted = (signal) => signal.aborted ? Promise.resolve() : once(signal, "abort");
 const random = (limit) => (seed = seed * 48271 % 2147483647) % limit;
 const pick = (list) => list[random(list.length)];
 const some = (limit, make) => Array.from({ length: random(limit) }, make);
 
 module.exports = {
-  aborted, api, connect, holding, listen, member, pick, proxy, random, sleep, some, suspend, test, until,
+  aborted, api, breakIt, connect, holding, listen, member, pick, proxy, random, sleep, some, suspend, test, until,
 };

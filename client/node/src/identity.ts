@@ -1,0 +1,84 @@
+// The client's cluster: which one that is, and whether it is gone. Two clusters would each grant the same lock.
+
+import { CoordError } from "./errors";
+import type { Address } from "./settings";
+import { inBackground, type Limit, PATIENCE_MS, pause, throwIfAborted } from "./timing";
+import type { Request, Transport } from "./transport";
+
+/** For how long only other clusters may respond before the addresses that are down no longer count. */
+const FOREIGN_MS_MAX = 30_000;
+/** The wait for silent addresses is counted in steps, so that a blocked event loop uses up only one of them. */
+const STEPS = 10;
+const PROBE: Request = { method: "GET", path: "members", query: { progress: false }, probe: true };
+
+export class Identity {
+  /** The cluster's id, which never changes. Members of another cluster refuse the requests that carry it. */
+  id?: string;
+  /** Since when another cluster has responded, and no member of this one. By `performance.now()`. */
+  #foreignSince = Infinity;
+  /** The addresses that have failed after that had lasted for FOREIGN_MS_MAX. */
+  readonly #givenUp = new Set<Address>();
+
+  constructor(private readonly transport: Transport) {}
+
+  /** A single address has no other to be compared with, so its first response decides. */
+  get needsChoice(): boolean {
+    return this.id === undefined && this.transport.addresses.length > 1;
+  }
+
+  /** As after a restore. Time alone does not show that, because an idle client has not tried its addresses. */
+  get isGone(): boolean {
+    return this.#givenUp.size === this.transport.addresses.length;
+  }
+
+  /** Chooses the cluster of a majority of the addresses, or else the only one that responds. */
+  async choose(limit: Limit): Promise<void> {
+    const { transport } = this, ids = new Map<Address, string>();
+    await this.#poll(ids, limit);
+    if (ids.size === 0) {
+      // An ordinary call waits for the first member, or fails with the cause.
+      const { address, body } = await transport.send<string>({ ...PROBE }, "", limit);
+      await this.#poll(ids.set(address, body), limit);
+    }
+    const clusters = new Set(ids.values()), id = clusters.size === 1 ? [...clusters][0] : this.#majority(ids);
+    if (id === undefined) {
+      const listing = [...ids].map(([{ text }, cluster]) => `${text} to ${cluster}`).sort().join(", ");
+      throw new CoordError("wrongCluster",
+        `the endpoints belong to different clusters (${listing}): check them, and the members' --initial-cluster`);
+    }
+    this.id = id;
+    transport.moveTo(transport.addresses.find((address) => ids.get(address) === id)!);
+  }
+
+  /** Notes the cluster of a member that has responded, and returns whether it is the client's. */
+  recognizes(id: string): boolean {
+    this.id ??= id;
+    if (id === this.id) this.#givenUp.clear();
+    this.#foreignSince = id === this.id ? Infinity : Math.min(this.#foreignSince, performance.now());
+    return id === this.id;
+  }
+
+  noteFailure(address: Address): void {
+    if (performance.now() >= this.#foreignSince + FOREIGN_MS_MAX) this.#givenUp.add(address);
+  }
+
+  /** Asks the addresses that `ids` lacks, until a majority agrees, or each has responded, failed or stayed silent. */
+  async #poll(ids: Map<Address, string>, limit: Limit): Promise<void> {
+    const { transport } = this, done = new AbortController(), signals = [...limit.signals, done.signal];
+    const untilDone = inBackground(Infinity, ...signals);
+    const probes = transport.addresses.filter((address) => !ids.has(address)).map(async (address) => {
+      const { body } = await transport.send<string>({ ...PROBE, onlyAt: address }, "", untilDone);
+      if (this.#majority(ids.set(address, body))) done.abort();
+    });
+    void Promise.allSettled(probes).then(() => done.abort());
+    const stepMs = Math.min(PATIENCE_MS, transport.settings.timeout / 2) / STEPS;
+    for (let step = 0; step < STEPS && !done.signal.aborted; step++) await pause(inBackground(stepMs, ...signals));
+    done.abort();
+    throwIfAborted(limit.signals);
+  }
+
+  #majority(ids: Map<Address, string>): string | undefined {
+    const all = [...ids.values()];
+    return all.find((id) => 2 * all.filter((other) => other === id).length > this.transport.addresses.length);
+  }
+}

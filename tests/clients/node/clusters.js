@@ -1,0 +1,139 @@
+// Endpoints of two clusters, and a restore. The clock runs faster during outages.
+// The argument real-time adds the tests that need the real clock.
+const assert = require("node:assert/strict");
+const http = require("node:http");
+const { api, connect, holding, listen, member, proxy, sleep, test, until } = require("./support");
+
+const FOREIGN = process.env.FOREIGN_MEMBER, REAL_TIME = process.argv[2] === "real-time";
+const WRONG = { code: "wrongCluster", outcome: "notApplied" };
+const addresses = (ways) => ways.map((way) => way.endpoints);
+const several = (make) => Promise.all(Array.from({ length: 8 }, make));
+const realNow = performance.now.bind(performance);
+let skippedMs = 0;
+performance.now = () => realNow() + skippedMs;
+
+/** Lets time pass until the condition holds. */
+async function hurryUntil(condition, stepMs = 500) {
+  for (const began = performance.now(); !condition(performance.now() - began); await sleep(50)) {
+    skippedMs += stepMs;
+  }
+}
+
+function redirect(way, fault, target = way.target) {
+  Object.assign(way, { fault: () => fault, target }).cut();
+}
+
+test("endpoints without a majority are refused before anything is asked of them", async (name) => {
+  const ways = [await proxy(), await proxy(undefined, FOREIGN)];
+  for (const down of [[], [await proxy(() => "refuse")], [await proxy(() => "ignore")]]) {
+    const client = connect({ endpoints: addresses([...ways, ...down]) });
+    await Promise.all([client.lock(name, assert.fail), client.lead(name, "", assert.fail), client.put(name, ""),
+      client.runOnce(name, assert.fail, { id: "1" }), client.watch(name).next(),
+    ].map((call) => assert.rejects(call, { ...WRONG, message: /different clusters/ })));
+  }
+  assert.ok(ways.flatMap((way) => way.sent).every((request) => request.startsWith("GET /v1/members")));
+});
+
+test("every client takes the cluster of the majority, although another responds first", async (key) => {
+  const ways = [await proxy(), await proxy()];
+  for (const way of ways) way.delay = 50;
+  await several(() => connect({ endpoints: [...addresses(ways), FOREIGN] }).increment(key));
+  assert.equal((await api("GET", `kv/${key}`)), 8);
+});
+
+test("a member that is dead, silent or has not joined yet does not count", async (key) => {
+  const joining = await listen(http.createServer((_, response) => response.setHeader("Coord-Cluster", "0").end("{}")));
+  for (const other of [joining, ...addresses([await proxy(() => "refuse"), await proxy(() => "ignore")])]) {
+    await several(() => connect({ endpoints: [other, member] }).increment(key));
+  }
+  assert.equal((await connect().get(key)).value, "24");
+});
+
+test("endpoints are compared when they return after an outage", async (name) => {
+  const ways = [await proxy(() => "refuse"), await proxy(() => "refuse", FOREIGN)];
+  const refusal = assert.rejects(connect({ endpoints: addresses(ways) }).lock(name, assert.fail), WRONG);
+  await until(() => ways.every((way) => way.sent.length > 1));
+  for (const way of ways) way.fault = () => {};
+  await refusal;
+});
+
+test("a blocked event loop does not cut the comparison short", async (name) => {
+  const slow = await proxy(undefined, FOREIGN);
+  slow.delay = 300;
+  const refusal = assert.rejects(connect({ endpoints: [member, slow.endpoints] }).lock(name, assert.fail), WRONG);
+  await sleep(100);
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1200);
+  await refusal;
+});
+
+if (REAL_TIME) {
+  test("a silent address costs a second unless the others are a majority, and a dead one nothing", async (key) => {
+    const [silent, dead, live] = addresses([await proxy(() => "ignore"), await proxy(() => "refuse"), await proxy()]);
+    for (const [others, seconds] of [[[silent], 1], [[silent, live], 0], [[dead], 0]]) {
+      const began = performance.now();
+      await several(() => connect({ endpoints: [member, ...others] }).get(key));
+      assert.equal(Math.round((performance.now() - began) / 1000), seconds);
+    }
+  });
+}
+
+for (const fault of REAL_TIME ? ["ignore"] : ["refuse", "ignore"]) {
+  test(`after a restore every loop and wait ends, although one endpoint goes on to ${fault}`, async (name) => {
+    const ways = [await proxy(), await proxy(), await proxy()], ends = [];
+    const fresh = () => connect({ endpoints: addresses(ways), timeout: REAL_TIME ? "5s" : "1h" });
+    await holding((work) => connect({ ttl: "1h" }).lock(name, work));
+    await holding((work) => connect({ ttl: "1h" }).campaign(name, "", work));
+    await holding((work) => connect({ ttl: "1h" }).runOnce(`${name}j`, work, { id: "1" }));
+    const reporter = await holding((work) => fresh().runOnce(`${name}r`, work, { id: "1" }));
+    const streams = [fresh().watch(name, { list: true }), fresh().observe(name)];
+    for (const stream of streams) await stream.next();
+    const calls = [fresh().lock(name, assert.fail), fresh().lead(name, "", assert.fail),
+      fresh().runOnce(`${name}j`, assert.fail, { id: "1" }), ...streams.map((stream) => stream.next())];
+    for (const path of [`locks/${name}`, `elections/${name}`, `locks/${name}j`]) {
+      await until(async () => (await api("GET", path)).waiters.length);
+    }
+    const began = performance.now();
+    ways.forEach((way, index) => redirect(way, index === 0 && fault, FOREIGN));
+    calls.push(reporter.finish());
+    for (const call of calls) call.catch(({ code }) => ends.push([code, performance.now() - began]));
+    const [limitMs, stepMs] = REAL_TIME ? [38_000, 0] : [400_000, 500];
+    await hurryUntil((ms) => ends.length === calls.length || ms > limitMs, stepMs);
+    assert.deepEqual(ends.map(([code, ms]) => ms >= 30_000 && code), calls.map(() => "wrongCluster"));
+  });
+}
+
+test("one foreign address ends no loop during short outages, or while a member lacks the quorum", async (name) => {
+  const own = await proxy(), other = await proxy(), stop = new AbortController();
+  const { cluster } = await api("GET", "members"), page = '{"code":"noQuorum","outcome":"notApplied","message":""}';
+  const noQuorum = await listen(http.createServer((_, response) =>
+    response.writeHead(503, { "Coord-Cluster": cluster }).end(page)));
+  const client = connect({ endpoints: addresses([own, other]), timeout: "1h" });
+  await client.get(name);
+  await holding((work) => connect({ ttl: "1h" }).campaign(name, "", work));
+  redirect(other, undefined, FOREIGN);
+  const leading = client.lead(name, "", assert.fail, { signal: stop.signal });
+  for (const [outageMs, ...way] of [[20_000, "refuse"], [20_000, "refuse"], [50_000, undefined, noQuorum]]) {
+    redirect(own, ...way);
+    await hurryUntil((ms) => ms > outageMs);
+    redirect(own, undefined, member);
+    await client.get(name);
+  }
+  stop.abort();
+  await leading;
+});
+
+test("a client that was idle since an outage tries all its addresses again", async (key) => {
+  const own = await proxy(), other = await proxy(), stop = new AbortController();
+  const clients = await several(() => connect({ endpoints: addresses([own, other]) }));
+  for (const client of clients) await client.get(key);
+  redirect(own, "refuse");
+  redirect(other, undefined, FOREIGN);
+  other.sent.length = 0;
+  const calls = Promise.allSettled(clients.map((client) => client.get(key, { signal: stop.signal })));
+  await until(() => other.sent.length > 30);
+  stop.abort();
+  await calls;
+  skippedMs += 3.6e6;
+  redirect(own);
+  for (const client of clients) await client.get(key);
+});

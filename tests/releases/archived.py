@@ -36,7 +36,7 @@ def make(binaries, level, target):
         pack(made, target / "archive.tar.xz")
 
 
-def compare(binaries, source, only=None):
+def compare(binaries, source):
     with tempfile.TemporaryDirectory(prefix="coord-test-") as directory:
         made = Path(directory)
         shutil.unpack_archive(source / "archive.tar.xz", made)
@@ -46,7 +46,7 @@ def compare(binaries, source, only=None):
                 print(f"left out, because this machine's clock is earlier: {moment}")
                 del pinned["report"][moment], pinned["keys"][moment]
         actual = answers(binaries, made, pinned["keys"])
-        return differences({only: pinned[only]} if only else pinned, actual, "archive")
+        return differences(pinned, actual, "archive")
 
 
 def at_now():

@@ -37,15 +37,13 @@ def record(binaries, level, log):
                           text=True, bufsize=1) as replay:
         generator = Generator(replay, seed=level)
         for generator.level in range(1, level + 1):
-            generator.fill_level(200 if generator.level < level else 2500 if level < 5 else 4000 if level < 7 else 6000)
-        if level >= 7:
-            generator.loans()
-            generator.large_jobs()
-            generator.large_expiry()
-        if level >= 8:
-            generator.trials()
-        if level >= 5:
-            generator.large_groups()
+            generator.fill_level(200 if generator.level < level else 6000)
+        generator.loans()
+        generator.large_jobs()
+        generator.large_expiry()
+        generator.trials()
+        generator.recoveries()
+        generator.large_groups()
         generator.large_deletes()
     assert replay.returncode == 0
     return "".join(generator.lines)
@@ -203,7 +201,7 @@ class Generator(random.Random):
 
     def large_deletes(self):
         """A range and a lease with too many keys for one entry, and writes between their batches."""
-        count, limit = (10_100, None) if self.level == 3 else (300, 20_000)
+        count, limit = 300, 20_000
         batch = dict(then=[dict(sequentialPut=dict(prefix=b"many/", value=b"v" * 100, lease=20))] * 100)
         self.write(leaseGrant=dict(id=20, ttlMs=1000))
         for delete in dict(delete=dict(range=dict(begin=b"many/", prefix="void"))), dict(leaseRevoke=20):
@@ -360,12 +358,10 @@ class Generator(random.Random):
         for case, (with_ids, failing, sick) in enumerate(cases):
             name, workers = b"loans%d" % case, range(30 + 3 * case, 33 + 3 * case)
             self.start_group(name, workers, max(4, failing), with_ids)
-            tokens, owners = [self.revision] * failing, []
+            tokens = [self.revision] * failing
             for moves in range(7):  # the time until a move doubles five times
                 self.fail(name, workers[:sick], tokens, 10_000 << min(moves, 5))
-                owners.append(self.release_all(name, workers, tokens))
-            if self.level == 7 and sick == len(workers):
-                assert all(set(each) == set(workers) for each in zip(*owners)), f"a shard has not gone round: {owners}"
+                self.release_all(name, workers, tokens)
             if case % 2:  # a lender or a borrower
                 self.write(leaseRevoke=self.choice(workers))
             for pause_ms in 599_000, 1100:  # around the end of the loans
@@ -387,6 +383,19 @@ class Generator(random.Random):
                 self.clock_ms += pause_ms
             assert len(moved) == (4 if pause_ms > 50_000 else 2), moved
 
+    def recoveries(self):
+        """All workers fail, and then only one. Its shards move, unless they too have lost their marks in between."""
+        for case, (with_ids, keeps_marks) in enumerate(itertools.product((False, True), repeat=2)):
+            name, workers = b"recoveries%d" % case, range(85 + 3 * case, 88 + 3 * case)
+            self.start_group(name, workers, 24, with_ids)
+            tokens = [self.revision] * 24
+            self.fail(name, workers, tokens, 10_000)
+            self.mark(name, workers[1:] if keeps_marks else workers, tokens, "none")
+            self.fail(name, workers[:1], tokens, 100)
+            before, after = (self.release_all(name, workers, tokens) for _ in range(2))
+            moved = [number for number in range(24) if before[number] != after[number]]
+            assert len(moved) > 2 if keeps_marks else len(moved) == 2, moved
+
     def start_group(self, name, workers, shards, with_ids):
         self.clock_ms += 3_600_000  # ends all loans and delays, so that only this group takes revisions
         self.send(advanceLocks="void")
@@ -400,9 +409,12 @@ class Generator(random.Random):
         """These workers mark those of the shards that they own, also just before and just after `duration_ms`."""
         for pause_ms in 0, duration_ms // 2, duration_ms // 2 - 20, 40:
             self.clock_ms += pause_ms
-            self.send(writes=[
-                dict(group=dict(name=name, lease=lease, mark=dict(number=number, token=token, trouble="failing")))
-                for lease in workers for number, token in enumerate(tokens)])
+            self.mark(name, workers, tokens, "failing")
+
+    def mark(self, name, workers, tokens, trouble):
+        self.send(writes=[
+            dict(group=dict(name=name, lease=lease, mark=dict(number=number, token=token, trouble=trouble)))
+            for lease in workers for number, token in enumerate(tokens)])
 
     def release_all(self, name, workers, tokens):
         """Updates `tokens`, and returns the former owners: only an owner's release leads to a grant."""

@@ -74,7 +74,7 @@ class Json(Test):
         for release in PINNED:
             with self.subTest(release):
                 pinned = map(json.loads, (HERE / release / "printed.jsonl").read_text().splitlines())
-                self.assert_none(printed.compare(pinned, BIN, BIN, LEVELS[NEWEST]))
+                self.assert_none(printed.compare(pinned, BIN, BIN))
 
     def test_the_comparison_allows_only_added_fields_and_varying_values(self):
         was = {"id": "7", "count": 1, "items": [{"key": "a"}], "rates": [{"reads": 2}]}

@@ -59,23 +59,20 @@ def differences(pinned, actual, where=""):
     return [] if same else [f"{where} was {was[:300]}, and is {now[:300]}"]
 
 
-def record(binaries, level):
-    """The steps that apply to a release, each with its answer."""
+def record(binaries):
+    """The steps, each with its answer."""
     pinned = []
-    # From level 2 on, the first write has revision 2.
-    varying = VARYING | ({"revision", "create_revision", "mod_revision", "found_mod_revision"} if level < 2 else set())
-    with caller(binaries, binaries, level) as call:
+    with caller(binaries, binaries) as call:
         for line in Path(__file__).with_name("steps.txt").read_text().splitlines():
-            needed, varies, step = re.fullmatch(r"(?:@(\d+) )?(~ )?(.*)", line).groups()
-            if step and not step.startswith("#") and int(needed or 1) <= level:
-                answer = call(step)
-                pinned.append(answer | {"json": masked(answer["json"], varying, everything=bool(varies))})
+            if line and not line.startswith("#"):
+                answer = call(line.removeprefix("~ "))
+                pinned.append(answer | {"json": masked(answer["json"], VARYING, everything=line.startswith("~ "))})
     return pinned
 
 
-def compare(pinned, server, client, level):
+def compare(pinned, server, client):
     """Repeats the steps with coordd and coordctl from these folders."""
-    with caller(server, client, level) as call:
+    with caller(server, client) as call:
         return [line for each in pinned for line in differences(each, call(each["step"]), f"{each['step']}: ")]
 
 
@@ -87,7 +84,7 @@ def await_level(member, level):
 
 
 @contextmanager
-def caller(server, client, level):
+def caller(server, client):
     cluster = Cluster(1)
     member = cluster.members[0]
     member.binaries, cluster.binaries, cluster.health = server, client, ["health"]
@@ -120,9 +117,8 @@ def caller(server, client, level):
         return {"step": step, "code": code, "json": objects}
 
     with cluster, closing(member.connect()) as watch:
-        if level >= 3:
-            await_level(member, level)
-            cluster.await_discoverable()
-            # For the listings of watches and connections.
-            watch.request("GET", "/v1/kv/watched", headers={"Accept": "text/event-stream"})
+        await_level(member, AUTOMATIC_LEVEL)
+        cluster.await_discoverable()
+        # For the listings of watches and connections.
+        watch.request("GET", "/v1/kv/watched", headers={"Accept": "text/event-stream"})
         yield call

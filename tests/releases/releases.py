@@ -6,15 +6,15 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 # Commit and feature level, oldest first.
-LEVELS = {"430f445": 1, "073bbdb": 3, "e9fc1b22": 4, "5c88443d": 5, "3a0882e6": 6, "b28c5474": 7, "9fd3b222": 8}
-NEWEST = list(LEVELS)[-1]
+LEVELS = {"430f445": 1, "073bbdb": 3, "e9fc1b22": 4, "5c88443d": 5, "3a0882e6": 6, "b28c5474": 7, "9fd3b222": 8,
+          "d4802e7a": 9}
+NEWEST = list(LEVELS)[-1]  # the only one whose programs still run
 PINNED = list(LEVELS)[1:]  # README.md says where the first one is pinned
-PROGRAMS_KEPT = list(LEVELS)[3:]  # programs that were written for their libraries keep working
 ARCHIVED = list(LEVELS)[4:]  # they have `snapshot follow`
 AUTOMATIC_LEVEL = 4  # an upgraded cluster gets higher ones only on request
-# Founds a cluster at the level at which the releases up to 0.6 do. They ignore the variable, but would refuse the flag.
+# Founds a cluster at the level at which the pinned JSON began, and the pinned data up to 0.7.
 FOUND_AS_RELEASED = {"COORD_INITIAL_FEATURE_LEVEL": str(AUTOMATIC_LEVEL)}
-REVERSIBLE = [release for release in LEVELS if LEVELS[release] >= AUTOMATIC_LEVEL]  # an upgrade can be taken back
+REVERSIBLE = [release for release in LEVELS if LEVELS[release] >= AUTOMATIC_LEVEL]  # their files are written alike
 
 
 def in_history(release: str) -> bool:

@@ -40,7 +40,8 @@ class Single(Cluster):
         self.member, self.level, self.headers = self.members[0], level, {}
         self.binaries = self.member.binaries = binaries
         self.member.flags = ["--advertise-peer", PEER]
-        self.member.environment |= FOUND_AS_RELEASED
+        # No request raises the level to 9, and `upgrade finish` would take a later version beyond it.
+        self.member.environment |= FOUND_AS_RELEASED if level < 9 else {"COORD_INITIAL_FEATURE_LEVEL": str(level)}
 
     def start(self):
         self.member.start()
@@ -73,8 +74,7 @@ def make(binaries, level, target):
         member, made = single.member, single.directory / "made"
         await_level(member, level)
         fill(single, "checkpointed")
-        if level >= 7:
-            fill_loan(single.call)
+        fill_loan(single.call)
         member.stop()
         single.start()
         fill(single, "logged")
@@ -92,7 +92,7 @@ def make(binaries, level, target):
         (made / "backup").write_bytes(member.request("GET", "/v1/snapshot", headers=single.headers).body)
         member.stop()
         shutil.copytree(member.data, made / "stopped", ignore=unneeded)
-        assert level < 4 or list(made.glob("killed/state/*.values")), "there is no value file"
+        assert list(made.glob("killed/state/*.values")), "there is no value file"
 
         answers = {kind: masked(read(binaries, level, made, kind), VARYING) for kind in KINDS}
         (made / "answers.json").write_text(json.dumps(answers | {"written": written(binaries, level, made)}, indent=1))
@@ -135,13 +135,12 @@ def fill(single, name):
     call("PUT", f"kv/{name}/leased?lease={call('POST', 'leases?ttl=24h')['id']}", "x")
     holder, waiter = (call("POST", f"sessions?ttl=24h&name={role}")["id"] for role in ("holder", "waiter"))
     single.increment_once(holder)
+    call("POST", f"sessions/{holder}/renew")
     call("POST", f"locks/{name}?session={holder}")
     single.member.request("POST", f"/v1/locks/{name}?session={waiter}&wait=1s&keep_place")
     call("POST", f"elections/{name}?session={holder}&value=address")
     call("POST", f"roles?name={name}")
     call("POST", f"roles/{name}/rules?right=read&key={name}/&prefix")
-    if single.level < 4:
-        return
     call("POST", f"locks?session={holder}", {"names": ["m", "n"], "permits": 5, "take": 2, "delay": "1m"})
     call("PUT", "config/zookeeper-max-session-timeout-ms?value=86400000")
     with zk.Client(single.member.address, timeout_ms=86_400_000) as client:
@@ -155,19 +154,15 @@ def fill(single, name):
                         zk.create(f"/{name}/timed/child"),  # keeps its parent from expiring
                         zk.create(f"/{name}/gone"), zk.delete(f"/{name}/gone")):
             client.ok(request)
-        if single.level >= 6:
-            fill_worker_ids(call, f"{name}-ids")
-            client.ok(zk.create(f"/{name}/users", "x", acl=[*private, zk.Acl(zk.READ, "sasl", "root")]))
-    if single.level >= 7:
-        fill_jobs(single, f"{name}-job")
-        call("PUT", f"kv/{name}/expiring?ttl=24h", numbered_text(name, 600))
-        call("POST", "txn", {"then": [{"op": "increment", "key": "expiring", "ttl": "24h"}]})
-        single.coordctl("user", "add", name, "--identity", f"spiffe://example.org/{name}",
-                        "--identity", f"https://issuer.example#{name}")
-    if single.level >= 8:
-        single.trust(f"https://{name}.example")
-    if single.level >= 5:  # last, because it holds the upgrade
-        fill_groups(call, name, holder, waiter)
+        client.ok(zk.create(f"/{name}/users", "x", acl=[*private, zk.Acl(zk.READ, "sasl", "root")]))
+    fill_worker_ids(call, f"{name}-ids")
+    fill_jobs(single, f"{name}-job")
+    call("PUT", f"kv/{name}/expiring?ttl=24h", numbered_text(name, 600))
+    call("POST", "txn", {"then": [{"op": "increment", "key": "expiring", "ttl": "24h"}]})
+    single.coordctl("user", "add", name, "--identity", f"spiffe://example.org/{name}",
+                    "--identity", f"https://issuer.example#{name}", "--identity", f"sasl:*@{name.upper()}.EXAMPLE")
+    single.trust(f"https://{name}.example")
+    fill_groups(call, name, holder, waiter)  # last, because it holds the upgrade
 
 
 def fill_groups(call, name, first, second):

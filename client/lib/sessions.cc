@@ -33,6 +33,20 @@ Duration shortest_ttl(const std::vector<std::shared_ptr<LiveSession>>& sessions)
   return sessions.empty() ? Duration(0) : std::ranges::min(sessions, {}, &LiveSession::ttl)->ttl;
 }
 
+// The holds that are neither released nor broken.
+std::vector<std::shared_ptr<LiveLock>> holds_of(const LiveSession& session) {
+  std::vector<std::shared_ptr<LiveLock>> holds;
+  for (const auto& [token, weak] : session.locks) {
+    if (auto hold = weak.lock(); hold != nullptr && !hold->gone.load())
+      holds.push_back(std::move(hold));
+  }
+  return holds;
+}
+
+bool any_in_use(const std::vector<std::shared_ptr<LiveLock>>& holds) {
+  return std::ranges::any_of(holds, [](const auto& hold) { return hold->in_use.load(); });
+}
+
 struct Opened {
   LeaseId id;
   milliseconds ttl{0};
@@ -247,7 +261,7 @@ rpc::Task<Status> Sessions::close(std::shared_ptr<LiveSession> session, Instant 
   }
   // Invalidate it locally before any server can act on the revocation.
   end(*session);
-  lost_.insert(session->id);  // for close_all(), if the client is destroyed meanwhile
+  lost_.try_emplace(session->id);  // for close_all(), if the client is destroyed meanwhile
   std::vector<LeaseId> leases = {session->id};
   Status status = co_await revoke(std::move(leases), deadline);
   if (status.ok()) {
@@ -258,23 +272,16 @@ rpc::Task<Status> Sessions::close(std::shared_ptr<LiveSession> session, Instant 
   co_return status;
 }
 
-void Sessions::protect_work(const std::shared_ptr<LiveLock>& hold) {
-  std::erase_if(working_, [](const auto& each) { return each.expired(); });
-  working_.push_back(hold);
-}
-
 rpc::Task<void> Sessions::close_all(Instant deadline) {
   closed_ = true;
   for (auto& session : std::vector(open_)) lose_if_expired(*session);
-  std::vector<LeaseId> leases(lost_.begin(), lost_.end());
-  lost_.clear();
   for (auto& session : std::vector(open_)) {
-    leases.push_back(session->id);
+    lost_[session->id] = holds_of(*session);
     end(*session);
   }
-  for (const auto& each : working_) {
-    const std::shared_ptr<LiveLock> hold = each.lock();
-    if (hold && hold->in_use.load()) std::erase(leases, hold->session->id);
+  std::vector<LeaseId> leases;
+  for (const auto& [id, holds] : std::exchange(lost_, {})) {
+    if (!any_in_use(holds)) leases.push_back(id);
   }
   if (leases.empty()) co_return;
   (void)co_await revoke(std::move(leases), deadline);
@@ -332,7 +339,8 @@ rpc::Task<void> Sessions::expire() {
     Duration pause = kExpireInterval;
     for (const auto& session : std::vector(open_)) {
       const Duration left = session->valid_until() - environment_.clock();
-      if (left <= Duration(0)) {
+      // Loops and waits last as long as their session, whose TTL may be minutes.
+      if (left <= Duration(0) || directory_.is_replaced()) {
         lose(*session, Loss::kByClock);
       } else {
         pause = std::min(pause, left);
@@ -352,11 +360,7 @@ void Sessions::lose(LiveSession& session, Loss loss) {
   const auto is_it = [&](const auto& other) { return other.get() == &session; };
   const auto place = std::find_if(open_.begin(), open_.end(), is_it);
   const auto lost = place == open_.end() ? nullptr : *place;
-  std::vector<std::shared_ptr<LiveLock>> locks;
-  for (const auto& [token, weak] : session.locks) {
-    if (auto hold = weak.lock(); hold != nullptr && !hold->gone.load())
-      locks.push_back(std::move(hold));
-  }
+  std::vector<std::shared_ptr<LiveLock>> locks = holds_of(session);
   end(session);
   if (loss == Loss::kByServer || lost == nullptr) return;
   // A revocation would skip the delay, which is for exactly this case.
@@ -371,11 +375,10 @@ void Sessions::lose(LiveSession& session, Loss loss) {
 rpc::Task<void> Sessions::revoke_when_unused(std::shared_ptr<LiveSession> session,
                                              std::vector<std::shared_ptr<LiveLock>> locks) {
   const auto in_use = [&] {
-    return environment_.clock() < session->valid_until() ||
-           std::ranges::any_of(locks, [](const auto& hold) { return hold->in_use.load(); });
+    return environment_.clock() < session->valid_until() || any_in_use(locks);
   };
   const Instant until = environment_.clock() + Duration(session->ttl);
-  lost_.insert(session->id);
+  lost_[session->id] = locks;
   while (in_use() || (session->has_outstanding() && environment_.clock() < until)) {
     co_await environment_.timer.afterDelay(to_kj(kExpireInterval));
   }
@@ -406,7 +409,7 @@ rpc::Task<void> Sessions::acknowledge(std::shared_ptr<LiveSession> session) {
 // Revokes a lost session, so that waiters for its locks need not wait until it expires.
 // An outage does not count against the TTL, so no time limit would be long enough.
 rpc::Task<void> Sessions::revoke_until_answered(LeaseId id) {
-  lost_.insert(id);
+  lost_.try_emplace(id);
   const std::vector<LeaseId> leases = {id};
   while (!closed_) {
     const Status status = co_await revoke(leases, environment_.clock() + kRevokeRound);

@@ -126,11 +126,10 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   void lose(LiveSession& session, Loss loss);
   // The error from the last attempt to open a session, if it failed.
   const std::optional<Error>& open_error() const { return open_error_; }
-  // Revokes all open and lost sessions. Called when the client closes.
+  // Revokes all open and lost sessions. Called when the client closes. A session with a hold that
+  // is still in use is left to expire, because that hold's work may still run.
   rpc::Task<void> close_all(Instant deadline);
   bool closed() const { return closed_; }
-  // While that hold is in use, close_all() leaves its session to expire: its work may still run.
-  void protect_work(const std::shared_ptr<LiveLock>& hold);
 
   // Returns when a renewal has reported a break that the worker must confirm().
   rpc::Task<void> until_doubted(const LiveLock& worker);
@@ -180,8 +179,8 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   std::vector<std::shared_ptr<LiveSession>> open_;
   // Extra sessions for concurrent requests for one lock, which a session cannot hold twice.
   std::vector<std::shared_ptr<LiveSession>> extra_;
-  std::set<LeaseId> lost_;  // sessions whose revocation is delayed or unconfirmed
-  std::vector<std::weak_ptr<LiveLock>> working_;
+  // Sessions whose revocation is delayed or unconfirmed, with the holds that delay it.
+  std::map<LeaseId, std::vector<std::shared_ptr<LiveLock>>> lost_;
   std::weak_ptr<Connection> proven_;
   rpc::Broadcast changes_;  // of proven_, a worker is doubted, or a session ends
   kj::TaskSet tasks_;

@@ -291,9 +291,65 @@ TEST_F(HeldLockTest, ClosedClient_RevokesItsRefusedSession) {
   refuse_renewals();
   ASSERT_TRUE(pass_until([&] { return !held->held(); }, seconds(1)));
   EXPECT_FALSE(is_revoked(held->session()));
+  const Session session = held->session();
+  *held = Lock();
   destroy_client();
   settle();
-  EXPECT_TRUE(is_revoked(held->session()));
+  EXPECT_TRUE(is_revoked(session));
+}
+
+TEST_F(HeldLockTest, ClosedClient_LeavesARefusedSession_WhileItsLockIsInUse) {
+  refuse_renewals();
+  ASSERT_TRUE(pass_until([&] { return !held->held(); }, seconds(1)));
+  destroy_client();
+  settle();
+  EXPECT_FALSE(is_revoked(held->session()));
+}
+
+TEST_F(HeldLockTest, ClosedClient_LeavesOnlySessionsWithALiveHoldToExpire) {
+  const Session idle = perform(op::OpenSession{}).value();
+  const Session done = perform(op::OpenSession{}).value();
+  const Session broken = perform(op::OpenSession{}).value();
+  const Lock lost = lock("lost", {.session = broken}).value();
+  break_lock(commands::lock("lost"));
+  ASSERT_TRUE(pass_until([&] { return !lost.held(); }));
+  ASSERT_TRUE(lock("done", {.session = done}).ok());  // its release is not sent yet
+  destroy_client();
+  settle();
+  for (const Session& session : {idle, done, broken}) EXPECT_TRUE(is_revoked(session));
+  pass(seconds(1));
+  EXPECT_EQ(claims(), 1u);
+  EXPECT_TRUE(pass_until([&] { return claims() == 0; }, seconds(3)));
+}
+
+TEST_F(HeldLockTest, NestedHolds_AreStoppedButKept_WhenTheOuterLockIsBroken) {
+  const std::stop_token outer = held->stop_token();
+  Lock released = lock("released", {.stop = outer}).value();
+  std::optional<Status> answer;
+  released.async_release(into(answer));
+  ASSERT_TRUE(wait(answer).ok());
+  const Lock inner = lock("inner", {.stop = outer}).value();
+  const Leadership innermost =
+      perform(op::Campaign{"e", "me", {.stop = inner.stop_token()}}).value();
+  EXPECT_FALSE(innermost.stop_token().stop_requested());
+  break_lock(kL);
+  ASSERT_TRUE(pass_until([&] { return outer.stop_requested(); }));
+  EXPECT_TRUE(inner.stop_token().stop_requested());
+  EXPECT_TRUE(innermost.stop_token().stop_requested());
+  EXPECT_FALSE(released.stop_token().stop_requested());
+  pass(seconds(10));
+  EXPECT_TRUE(inner.held() && innermost.held());
+  EXPECT_TRUE(put("a", "1", {.guard = inner.guard()}).ok());
+}
+
+TEST_F(LockTest, NestedLock_IsStopped_BeforeAnOuterOneInAnotherSessionPassesOn) {
+  const Session own = perform(op::OpenSession{{.ttl = seconds(60)}}).value();
+  const Lock outer = lock("l").value();
+  const Lock inner = lock("inner", {.session = own, .stop = outer.stop_token()}).value();
+  renewals.always = kStall;
+  ASSERT_TRUE(pass_until([&] { return inner.stop_token().stop_requested(); }, seconds(3)));
+  EXPECT_EQ(claims(), 1u);
+  EXPECT_TRUE(inner.held());
 }
 
 TEST_F(LockTest, Session_CanCampaignAgain_WhenProclaimNoticedTheBreak) {
@@ -405,7 +461,27 @@ TEST_F(LockTest, Guard_RejectsEveryWrite_WhenNoLockIsHeld) {
     EXPECT_TRUE(refused(perform(op::Transact{Txn(), {.guard = guard}})));
   }
   EXPECT_EQ(member(0).on(kWrite).calls, writes);
-  EXPECT_TRUE(put("a", "3", {.guard = Guard()}).ok());
+}
+
+TEST_F(HeldLockTest, Guard_IsNeverDropped_WhenItIsUnsetOrMovedFrom) {
+  const std::size_t writes = cluster.on(kWrite).calls;
+  const auto refused = [](const auto& result) {
+    return !result.ok() && result.error().code == ErrorCode::kInvalidArgument;
+  };
+  const Guard unset;
+  EXPECT_TRUE(refused(put("a", "1", {.guard = unset})));
+  EXPECT_TRUE(refused(perform(op::Delete{KeyRange::key("a"), {.guard = unset}})));
+  EXPECT_TRUE(refused(perform(op::Cas{"a", Expect::absent(), "1", {.guard = unset}})));
+  EXPECT_TRUE(refused(perform(op::Transact{Txn(), {.guard = unset}})));
+  EXPECT_EQ(cluster.on(kWrite).calls, writes);
+
+  std::vector<Guard> guards = {held->guard(), Guard::none()};
+  const Guard taken = std::move(guards[0]);
+  guards[1].lock = taken.lock;
+  for (const Guard& guard : guards) EXPECT_FALSE(put("a", "1", {.guard = guard}).ok());
+  EXPECT_TRUE(applied().empty());
+  EXPECT_TRUE(put("a", "2", {.guard = Guard::none()}).ok());
+  EXPECT_TRUE(put("a", "3", {.guard = {}}).ok());
 }
 
 TEST_F(LockTest, WaitingAcquire_SurvivesTheLossOfItsMember) {

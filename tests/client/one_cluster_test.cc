@@ -161,6 +161,115 @@ TEST_F(OneClusterTest, RefusedClient_Works_OnceTheMembersAreOneCluster) {
   EXPECT_TRUE(held.ok()) << held.error().message;
 }
 
+enum class Down { kRefusing, kSilent, kSilentAndConnected };
+enum class Wait { kLock, kCampaign, kJob, kJoin, kView, kWatch, kObserver };
+
+// One wait of a client, whose cluster is replaced at two of its three addresses.
+class RestoreTest : public OneClusterTest,
+                    public ::testing::WithParamInterface<std::tuple<Wait, Down>> {
+ protected:
+  // A session that expires during the wait, or one that would outlast it.
+  RestoreTest() {
+    options.session_ttl = seconds(std::get<Down>(GetParam()) == Down::kSilent ? 10 : 120);
+  }
+  void TearDown() override {
+    destroy_client();
+    settle();
+  }
+
+  void start_waiting() {
+    const auto end = [this](const auto& result) {
+      ended = result.ok() ? Status() : Status(result.error());
+    };
+    switch (std::get<Wait>(GetParam())) {
+      case Wait::kLock:
+        held_ = lock("l").value();
+        return client().async_lock("l", {}, end);
+      case Wait::kCampaign:
+        leadership_ = perform(op::Campaign{"e", "a", {}}).value();
+        return client().async_campaign("e", "b", {}, end);
+      case Wait::kJob:
+        attempt_ = perform(op::CallJob{"j", {.id = "1"}}).value();
+        return client().async_attempt("j", {.id = "1"}, end);
+      case Wait::kJoin:
+        return client().async_join("g", "a", nullptr, {.shards = 0}, end);
+      case Wait::kView:
+        view_ = perform(op::OpenView{"v/", {}}).value();
+        return follow(view_);
+      case Wait::kWatch:
+        watcher_ = client().watch(KeyRange::all());
+        return follow(watcher_);
+      case Wait::kObserver:
+        observer_ = client().observe("e");
+        return follow(observer_);
+    }
+  }
+  void take_down(std::size_t index) {
+    const Down down = std::get<Down>(GetParam());
+    member(index).up = down != Down::kRefusing;
+    member(index).stopped = member(index).mute = down != Down::kRefusing;
+    if (down != Down::kSilentAndConnected) member(index).cut();
+  }
+
+  std::optional<Status> ended;
+
+ private:
+  template <class Source>
+  void follow(Source& source) {
+    source.async_next([this, &source](const auto& update) {
+      if (update.ok()) return follow(source);
+      ended = update.error();
+    });
+  }
+
+  Lock held_;
+  Leadership leadership_;
+  std::optional<JobAttempt> attempt_;
+  View view_;
+  Watcher watcher_;
+  ElectionObserver observer_;
+};
+
+TEST_P(RestoreTest, Wait_Ends_ThoughOneEndpointStaysDown) {
+  start_waiting();
+  pass(seconds(7));
+  take_down(0);
+  cluster.restart_alone(1);
+  cluster.restart_alone(2);
+  const Instant restored = now();
+  pass(seconds(25));
+  ASSERT_FALSE(ended.has_value()) << "the old cluster may still return";
+  ASSERT_TRUE(pass_until([&] { return ended.has_value(); }, seconds(300)));
+  EXPECT_EQ(ended->error().code, ErrorCode::kWrongCluster) << ended->error().message;
+  // A silent connection must first be noticed.
+  EXPECT_LE((now() - restored) / seconds(1), 40);
+}
+
+TEST_P(RestoreTest, Wait_Continues_WhenItsClusterReturnsBesideAForeignAddress) {
+  start_waiting();
+  pass(seconds(7));
+  cluster.restart_alone(2);
+  for (int outage = 0; outage < 2; ++outage) {
+    for (const std::size_t index : {0u, 1u}) take_down(index);
+    pass(seconds(20));
+    for (const std::size_t index : {0u, 1u}) {
+      member(index).up = true;
+      member(index).stopped = member(index).mute = false;
+      member(index).cut();
+    }
+    pass(seconds(12));
+  }
+  // A waiter gets its turn if the holder's session has expired meanwhile.
+  EXPECT_TRUE(!ended.has_value() || ended->ok()) << ended->error().message;
+}
+
+INSTANTIATE_TEST_SUITE_P(Each, RestoreTest,
+                         ::testing::Combine(::testing::Values(Wait::kLock, Wait::kCampaign,
+                                                              Wait::kJob, Wait::kJoin, Wait::kView,
+                                                              Wait::kWatch, Wait::kObserver),
+                                            ::testing::Values(Down::kRefusing, Down::kSilent,
+                                                              Down::kSilentAndConnected)));
+
 TEST_F(OneClusterTest, InvalidEndpoints_FailImmediately) {
   const Instant begin = now();
   options.endpoints = {};

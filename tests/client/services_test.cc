@@ -233,7 +233,7 @@ TEST_F(ServicesTest, DestroyedClient_StopsTheWork_AndLeavesTheSessionToExpire) {
 }
 
 TEST_F(ServicesTest, DestroyedClient_DoesNotResign_WhileTheLeadersWorkRuns) {
-  const Result<Leadership> leadership = perform(op::Campaign{"e", "a", {}, /*runs_work=*/true});
+  const Result<Leadership> leadership = perform(op::Campaign{"e", "a", {}});
   ASSERT_TRUE(leadership.ok());
   destroy_client();
   pass(seconds(1));

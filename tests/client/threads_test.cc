@@ -161,7 +161,8 @@ TEST_F(ClientThreadsTest, Client_MayBeDestroyedByItsOwnHandler) {
   done.get_future().wait();
 }
 
-TEST_F(ClientThreadsTest, Lock_IsReleasedAndLost_WhenItOutlivesTheClient) {
+TEST_F(ClientThreadsTest, Lock_IsLostButNotReleased_WhenItOutlivesTheClient) {
+  options.session_ttl = std::chrono::seconds(60);
   Lock lock;
   {
     Client client(options);
@@ -173,10 +174,7 @@ TEST_F(ClientThreadsTest, Lock_IsReleasedAndLost_WhenItOutlivesTheClient) {
   EXPECT_FALSE(lock.held());
   EXPECT_TRUE(lock.stop_token().stop_requested());
   EXPECT_FALSE(lock.release().ok());
-  members.with([](Cluster& cluster) {
-    EXPECT_TRUE(cluster.state().leases().empty());
-    EXPECT_EQ(cluster.state().lock_counts().locks, 0u);
-  });
+  members.with([](Cluster& cluster) { EXPECT_EQ(cluster.state().lock_counts().locks, 1u); });
 }
 
 // A short-lived object that its watch callback writes to.

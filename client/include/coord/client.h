@@ -17,7 +17,8 @@
 // Failures. Requests go to the leader and are retried at other endpoints until they get a response
 // or time out. Writes carry a session sequence number, so a retried write applies only once.
 // Error::outcome reports whether a failed write was applied; it is kUnknown only when that cannot
-// be determined. Destroying the Client completes outstanding operations with kCancelled.
+// be determined. Destroying the Client completes outstanding operations with kCancelled. A lock
+// that is still held then is lost, and passes on only when its session has expired.
 //
 // A client uses one cluster. If its endpoints belong to different clusters, every operation fails
 // with kWrongCluster: see "One cluster" in client/docs/library.md.

@@ -127,7 +127,6 @@ struct Campaign {
   std::string election;
   std::string value;
   CampaignOptions options;
-  bool runs_work = false;  // as for lead(): closing the client does not resign
 };
 struct Release {
   using Response = Status;

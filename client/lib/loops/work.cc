@@ -97,7 +97,6 @@ Result<bool> lead_once(Leadership leadership, const std::function<Status(Leaders
                        const LeadOptions& options) {
   const std::shared_ptr<HoldState> state = Access::state(leadership);
   LiveLock& hold = *state->live;
-  const std::stop_callback forward(options.stop.get(), [&hold] { hold.stop.request_stop(); });
   const auto resign = [&state] { return call(state->engine, op::Release{state}); };
   Status status;
   try {
@@ -253,8 +252,7 @@ Status Client::lead(std::string election, std::string value,
   const std::stop_token stop = options.stop.get();
   const op::Campaign request{std::move(election),
                              std::move(value),
-                             {.stop = stop, .delay = options.delay, .on_wait = options.on_wait},
-                             /*runs_work=*/true};
+                             {.stop = stop, .delay = options.delay, .on_wait = options.on_wait}};
   internal::Failures failures;
   for (bool accepted = false; !stop.stop_requested();) {
     Result<Leadership> elected = internal::call(engine, request);

@@ -36,7 +36,6 @@ class SessionWorker final {
   rpc::Task<Status> run() {
     session_->locks.emplace(whole_->token, whole_);
     session_->names = whole_->names;
-    core_.sessions().protect_work(whole_);
     const std::function<void()> lose_all = [this] {
       for (auto& [number, grant] : holds_) grant.hold->lose();
       wakeup_.notify();

@@ -151,6 +151,7 @@ rpc::Task<Status> perform(Core& core, op::AcquireLock& op, Lock& result) {
   auto hold =
       co_await acquire(core, std::move(wanted), op.options.session.get(), op.options.stop.get());
   if (!hold.ok()) co_return hold.error();
+  hold.value()->forward_stop(op.options.stop.get());
   result = Access::lock(std::move(hold).value());
   co_return Status();
 }
@@ -166,7 +167,7 @@ rpc::Task<Status> perform(Core& core, op::Campaign& op, Leadership& result) {
   auto hold =
       co_await acquire(core, std::move(wanted), op.options.session.get(), op.options.stop.get());
   if (!hold.ok()) co_return hold.error();
-  if (op.runs_work) core.sessions().protect_work(hold.value()->live);
+  hold.value()->forward_stop(op.options.stop.get());
   result = Access::leadership(std::move(hold).value());
   co_return Status();
 }
@@ -197,7 +198,6 @@ rpc::Task<Status> perform(Core& core, op::CallJob& op, std::optional<JobAttempt>
   auto hold = co_await acquire(core, std::move(wanted), Session(), options.stop.get());
   if (job->run.done()) co_return Status();
   if (!hold.ok()) co_return hold.error();
-  core.sessions().protect_work(hold.value()->live);
   if (options.max_time.has_value()) {
     core.spawn(limit_attempt(core.environment(), hold.value()->live, *options.max_time));
   }

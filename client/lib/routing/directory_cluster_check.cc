@@ -138,6 +138,10 @@ void Directory::check_endpoints() {
   });
 }
 
+bool Directory::is_replaced() const {
+  return foreign_since_ <= environment_.clock() - kForeignTimeMax;
+}
+
 // Recomputes refusal_.
 void Directory::update_refusal() {
   refusal_.reset();
@@ -147,12 +151,9 @@ void Directory::update_refusal() {
                        [&](const auto& endpoint) { return holds(*endpoint); });
   };
   const Instant now = environment_.clock();
-  const bool is_replaced = !all([](const Endpoint& endpoint) {
-    return !endpoint.foreign;
-  }) && all([](const Endpoint& endpoint) {
-    return endpoint.foreign || (endpoint.connection == nullptr && endpoint.failures > 0);
-  });
-  foreign_since_ = is_replaced ? std::min(foreign_since_, now) : Instant::max();
+  const bool only_foreign =
+      !has_connection() && !all([](const Endpoint& endpoint) { return !endpoint.foreign; });
+  foreign_since_ = only_foreign ? std::min(foreign_since_, now) : Instant::max();
   if (endpoints_.empty()) {
     refusal_ = make_error(ErrorCode::kInvalidArgument,
                           "no endpoint is given: ClientOptions::endpoints is empty");
@@ -163,7 +164,7 @@ void Directory::update_refusal() {
     refusal_ = make_error(ErrorCode::kUnreachable, "{}", connect_error());
   } else if (all([](const Endpoint& endpoint) { return endpoint.foreign; })) {
     refusal_ = make_error(ErrorCode::kWrongCluster, "{}", connect_error());
-  } else if (foreign_since_ <= now - kForeignTimeMax) {
+  } else if (is_replaced()) {
     refusal_ = make_error(ErrorCode::kWrongCluster, "{}", connect_error());
     rejected_until_ = now + kForeignRefusalTime;
   } else {

@@ -52,8 +52,12 @@ void add_job_run(CLI::App& job, Action& action, const Globals& globals) {
       "idempotency key: it is the same for all attempts of a run. The command's environment\n"
       "also has COORD_JOB_NAME, COORD_JOB_ID, COORD_JOB_ATTEMPT (from 1), COORD_JOB_TOKEN (the\n"
       "fencing token) and the variables of lock, so --guard lock works.\n\n"
-      "  coordctl job run billing --id \"$(date +%F)\" --wait 3h --max-time 1h -- ./bill\n"
-      "  coordctl job run schema --id v42 -- ./migrate");
+      "Put the work inside sh -c '...', with its redirections, pipes and &&. Outside the quotes\n"
+      "they run at every call, also if the run is done, and a > then empties its file.\n\n"
+      "  coordctl job run schema --id v42 -- sh -c './migrate && ./seed'\n\n"
+      "A daily dump in a crontab, where % needs a backslash:\n\n"
+      "  0 * * * *  coordctl job run dump --id \"$(date +\\%F)\" --wait 1h --max-time 1h -- "
+      "sh -c 'pg_dump shop > \"/backup/shop-$COORD_JOB_ID.sql\"'");
   run.callback([&action, &globals, arguments] {
     if (arguments->options.id->empty() && arguments->options.window.count() == 0) {
       throw CLI::RequiredError("--id, or a --window that is not 0,");

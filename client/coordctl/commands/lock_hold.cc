@@ -160,16 +160,16 @@ ExitCode hold_until_signal(Context& context, SignalWaiter& signals, const Holdin
 
 ExitCode hold_while_running(Context& context, SignalWaiter& signals, const Holding& holding,
                             const std::stop_token& token, const std::vector<std::string>& command) {
-  const Result<ChildResult> child =
-      run_child(signals, {.command = command,
-                          .environment = context.child_environment(holding.environment),
-                          .lost = token,
-                          .grace = holding.grace,
-                          .remaining = [&holding] { return holding.session.remaining(); },
-                          .notice = notice_for(holding.session.ttl()),
-                          .warn = [&context](std::string_view text) { context.out().note(text); },
-                          .max_time = holding.max_time,
-                          .failure_ends_descendants = holding.must_complete});
+  const Result<ChildResult> child = run_child(
+      signals, {.command = command,
+                .environment = context.child_environment(holding.environment),
+                .lost = token,
+                .grace = holding.grace,
+                .remaining = [&holding] { return holding.session.remaining(); },
+                .notice = notice_for(holding.session.ttl()),
+                .warn = [&context](std::string_view text) { context.out().note(text); },
+                .max_time = holding.max_time,
+                .after_failure = holding.must_complete ? Survivors::kNone : Survivors::kDaemons});
   if (!child || (child->signal != 0 && child->signal != SIGHUP)) holding.on_exit();
   if (!child) return context.out().fail(child.error());
   if (!child->failure.empty()) {

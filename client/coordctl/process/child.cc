@@ -14,7 +14,6 @@
 #include <cstring>
 #include <memory>
 #include <optional>
-#include <thread>
 #include <utility>
 
 #include "client/coordctl/process/process_tree.h"
@@ -29,6 +28,16 @@ namespace {
 
 constexpr milliseconds kTimeMax = std::chrono::years(100);  // twice this fits into nanoseconds
 constexpr milliseconds kGraceAfterLossMax{5'000};
+// How long a failed command's descendants may run before SIGTERM. A pipe to a log ends by itself,
+// and must first write the reason for the failure.
+constexpr milliseconds kDrainTime{500};
+constexpr milliseconds kPollInterval{20};
+constexpr std::string_view kKilledAfterGrace =
+    "killed the command's remaining processes, because --grace was over";
+
+Instant now() {
+  return Instant(nanoseconds(Watchdog::now()));
+}
 
 // The part of "NAME=value" before the "=".
 std::string_view name_of(std::string_view variable) {
@@ -96,7 +105,7 @@ class Deadlines {
     if (lost) start_grace();
     return {.term_at = lost ? now : std::min(time_limit_, exclusive_until_ - ns(options_.notice)),
             .kill_at = std::min(exclusive_until_, grace_until_),
-            .awaits_all = options_.failure_ends_descendants && !lost,
+            .awaits_all = options_.after_failure == Survivors::kNone && !lost,
             .is_orderly = !lost && time_limit_ <= exclusive_until_ - ns(options_.notice)};
   }
   // How long to wait before the watchdog gets the next schedule(). A renewal wakes no thread here,
@@ -248,7 +257,7 @@ class RunningChild {
       options_.warn("the command has exited, but processes that it started are still running");
     }
     if (had_leftovers_ && deadlines_.grace_is_over() && !warned_ && options_.warn) {
-      options_.warn("killed the command's remaining processes, because --grace was over");
+      options_.warn(kKilledAfterGrace);
     }
     result.exit_code = shell_exit_code(*report_.wait_status);
     result.signal = termination_signal_;
@@ -300,46 +309,103 @@ class RunningChild {
   // A command that exits by itself may leave a daemon behind on purpose. After any other end, its
   // descendants must be gone before anyone else can acquire the lock.
   void on_exit() {
+    // An enclosing coordctl or a service manager signals this process and the command together.
+    while (const int signal = signals_.wait(milliseconds(0))) forward_signal(signal);
     const bool group_was_signalled = terminal_.stop_listening() || group_was_signalled_;
     interrupted_ = group_was_signalled || termination_signal_ != 0;
     if (watchdog_status_) return;
-    const bool failed = options_.failure_ends_descendants && *report_.wait_status != 0;
-    if (!interrupted_ && !is_lost() && !failed && WIFEXITED(*report_.wait_status)) {
-      daemons_may_stay_ = true;
-      ::kill(watchdog_.pid(), SIGKILL);
-      return;
-    }
     const ProcessTree leftovers(watchdog_.pid(), pid_);
+    const bool failed = *report_.wait_status != 0 && options_.after_failure != Survivors::kAll;
+    if (!interrupted_ && !is_lost() && WIFEXITED(*report_.wait_status)) {
+      if (!failed) return leave_descendants();
+      // Without /proc, a daemon in the command's group looks like any other process there.
+      if (options_.after_failure == Survivors::kDaemons && leftovers.is_readable()) {
+        return end_all_but_daemons(leftovers);
+      }
+    }
     if (is_lost()) {
       deadlines_.start_grace();
-      return report_leftovers(leftovers.describe());  // the watchdog sends SIGTERM
+      // The watchdog sends SIGTERM.
+      if (options_.after_failure == Survivors::kNone) report_leftovers(leftovers.descendants());
+      return;
     }
     deadlines_.end_time_limit();  // the command keeps its own exit code
-    // A pipe to a log ends by itself, and must first write the reason for the failure.
-    for (int i = 0; failed && i < 100; ++i) {
-      watchdog_.set(schedule());
-      std::this_thread::sleep_for(milliseconds(5));
-      reap();
-      if (watchdog_status_) return;
+    const bool is_attempt = options_.after_failure == Survivors::kNone;
+    for (const Instant until = now() + kDrainTime; failed && is_attempt && now() < until;) {
+      if (!pause()) return;
     }
     deadlines_.start_grace();
-    const std::string names = leftovers.describe();
+    const std::vector<pid_t> remaining = leftovers.descendants();
+    had_leftovers_ = !describe_processes(remaining).empty();
+    if (is_attempt) report_leftovers(remaining);
     // A second signal could interrupt the cleanup that the first has started.
     group_was_signalled ? leftovers.terminate_outside_group() : leftovers.terminate();
-    had_leftovers_ = !names.empty();
-    report_leftovers(names);
+  }
+
+  void leave_descendants() {
+    daemons_may_stay_ = true;
+    ::kill(watchdog_.pid(), SIGKILL);
+  }
+
+  // The watchdog keeps the lock's deadlines meanwhile, and spares nothing if the lock is lost.
+  void end_all_but_daemons(const ProcessTree& tree) {
+    // An inherited disposition says nothing about a process.
+    const ProcessTree::DaemonMarks marks{.counts_nohup = !report_.ignored_hangup &&
+                                                         !ignores_hangup(::getpid())};
+    std::vector<pid_t> terminated;  // no daemons, even if they ignore SIGHUP while they clean up
+    const auto scan = [&] {
+      std::vector<pid_t> found = tree.descendants();
+      std::erase_if(found, [&](pid_t pid) {
+        return std::ranges::count(terminated, pid) == 0 && tree.is_daemon(pid, marks);
+      });
+      return found;
+    };
+    // One scan can miss the child of a process that forks and exits.
+    const auto has_work = [&] { return !scan().empty() || !scan().empty(); };
+    for (const Instant until = now() + kDrainTime; has_work() && now() < until;) {
+      if (!pause()) return;
+    }
+    terminated = scan();
+    report_leftovers(terminated);
+    std::ranges::for_each(terminated, terminate_process);
+    for (const Instant until = now() + std::min(options_.grace, kTimeMax); has_work();) {
+      if (now() >= until && !kill_leftovers(scan())) break;
+      if (!pause()) return;
+    }
+    leave_descendants();
+  }
+
+  // Returns false if all of them run as another user.
+  bool kill_leftovers(const std::vector<pid_t>& processes) {
+    if (!std::exchange(warned_, true) && options_.warn) options_.warn(kKilledAfterGrace);
+    const auto is_refused = [](pid_t pid) { return ::kill(pid, SIGKILL) != 0 && errno == EPERM; };
+    return processes.empty() ||
+           std::ranges::count_if(processes, is_refused) < std::ssize(processes);
+  }
+
+  // Waits briefly, while the watchdog stays up to date. Returns false if it has taken over or
+  // ended.
+  bool pause() {
+    watchdog_.set(schedule());
+    const int signal = signals_.wait(kPollInterval);
+    if (is_termination_signal(signal)) termination_signal_ = signal;
+    reap();
+    report_ = watchdog_.take_report();
+    return !watchdog_status_ && !is_lost();
   }
 
   // One of them may be a service that the command has just restarted.
-  void report_leftovers(const std::string& names) const {
-    if (names.empty() || !options_.failure_ends_descendants || !options_.warn) return;
-    options_.warn("the attempt has failed, so its remaining processes are terminated: " + names);
+  void report_leftovers(const std::vector<pid_t>& processes) const {
+    const std::string names = describe_processes(processes);
+    if (names.empty() || !options_.warn) return;
+    options_.warn(fmt::format("the {} has failed, so its remaining processes are terminated: {}",
+                              options_.after_failure == Survivors::kNone ? "attempt" : "command",
+                              names));
   }
 
   // This process has inherited the descendants. They must end, because nothing would stop them if
   // it were killed too.
   void terminate_without_watchdog() {
-    constexpr milliseconds kPollInterval{20};
     terminal_.stop_listening();
     const ProcessTree orphans(::getpid(), pid_);
     orphans.terminate();
@@ -402,7 +468,7 @@ class RunningChild {
 
   void warn_if_unkillable() {
     if (!options_.warn || warned_) return;
-    if (options_.failure_ends_descendants && deadlines_.grace_is_long_over()) {
+    if (options_.after_failure == Survivors::kNone && deadlines_.grace_is_long_over()) {
       warned_ = true;
       return options_.warn(
           "keeping the lock until the command's processes end: some cannot be killed, as under "

@@ -1,6 +1,7 @@
 // Runs a child process under supervision, so that it does not outlive the lock that it runs under.
 #pragma once
 
+#include <cstdint>
 #include <functional>
 #include <list>
 #include <optional>
@@ -15,6 +16,13 @@
 #include "raft/base/types.h"
 
 namespace coord::ctl {
+
+// Which descendants may outlive a command.
+enum class Survivors : std::uint8_t {
+  kAll,
+  kDaemons,  // see ProcessTree::is_daemon()
+  kNone,
+};
 
 struct ChildOptions {
   std::vector<std::string> command;                                   // looked up in PATH
@@ -34,8 +42,8 @@ struct ChildOptions {
   bool has_input = true;  // false: its standard input is /dev/null
   // After this time the command gets SIGTERM, and after `grace` SIGKILL. Unset: no limit.
   std::optional<milliseconds> max_time = {};
-  // Descendants may outlive the command only if it exits with 0.
-  bool failure_ends_descendants = false;
+  // Applies when the command exits by itself with a code other than 0.
+  Survivors after_failure = Survivors::kAll;
 };
 
 // ChildOptions::notice for a session: long enough for most commands to clean up, short enough to
@@ -57,8 +65,8 @@ struct ChildResult {
 };
 
 // Runs the command in its own process group and returns when the command has exited. If it exited
-// by itself, its descendants may keep running. If it died of a signal, or exited after a request to
-// terminate (also Ctrl-C), they are killed before this function returns.
+// by itself, its descendants may keep running, but see `after_failure`. If it died of a signal, or
+// exited after a request to terminate (also Ctrl-C), all are killed before this function returns.
 //
 // Signals: SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGCONT and the three job-control stop signals are
 // forwarded to the group, as a terminal would send them; all others only to the command, as is

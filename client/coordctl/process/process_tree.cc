@@ -11,6 +11,7 @@
 #include <csignal>
 #include <cstddef>
 #include <fstream>
+#include <span>
 #include <string_view>
 #include <utility>
 
@@ -24,7 +25,9 @@ struct ProcessStat {
   bool zombie = false;
   pid_t parent = 0;
   pid_t group = 0;
+  pid_t session = 0;
   std::uint64_t started = 0;
+  bool ignores_hangup = false;
 };
 
 // Zero if the text does not begin with a number.
@@ -53,10 +56,13 @@ std::optional<ProcessStat> read_stat(pid_t pid) {
     for (int i = 2; i < wanted; ++i) at = line.find(' ', at) + 1;
     return line.substr(at);
   };
+  const auto ignored_signals = leading_number<std::uint64_t>(field(33));
   return ProcessStat{.zombie = field(3).starts_with('Z'),
                      .parent = leading_number<pid_t>(field(4)),
                      .group = leading_number<pid_t>(field(5)),
-                     .started = leading_number<std::uint64_t>(field(22))};
+                     .session = leading_number<pid_t>(field(6)),
+                     .started = leading_number<std::uint64_t>(field(22)),
+                     .ignores_hangup = (ignored_signals & (1U << (SIGHUP - 1))) != 0};
 }
 
 // In the /proc of another PID namespace, the same numbers mean other processes.
@@ -82,12 +88,29 @@ void for_each_process(Visit visit) {
   ::close(proc);
 }
 
+}  // namespace
+
+bool ignores_hangup(pid_t pid) {
+  const auto stat = read_stat(pid);
+  return stat && stat->ignores_hangup;
+}
+
 void terminate_process(pid_t pid) {
   ::kill(pid, SIGTERM);
   ::kill(pid, SIGCONT);
 }
 
-}  // namespace
+std::string describe_processes(const std::vector<pid_t>& processes) {
+  std::string text;
+  for (const pid_t pid : processes) {
+    const auto stat = read_stat(pid);
+    if (!stat || stat->zombie) continue;
+    std::string name;  // not the arguments, which may hold secrets
+    if (!std::getline(std::ifstream(fmt::format("/proc/{}/comm", pid)), name)) continue;
+    text += fmt::format("{}{} {}", text.empty() ? "" : ", ", pid, printable(name));
+  }
+  return text;
+}
 
 ProcessTree::ProcessTree(pid_t root, pid_t group) : root_(root), group_(group) {
   if (!proc_is_ours()) return;
@@ -113,16 +136,22 @@ bool ProcessTree::contains(pid_t pid) const {
   return false;
 }
 
-std::string ProcessTree::describe() const {
-  std::string text;
+std::vector<pid_t> ProcessTree::descendants() const {
+  std::vector<pid_t> found;
   for_each_process([&](pid_t pid) {
-    const auto stat = read_stat(pid);
-    if (!stat || stat->zombie || !contains(pid)) return;
-    std::string name;  // not the arguments, which may hold secrets
-    if (!std::getline(std::ifstream(fmt::format("/proc/{}/comm", pid)), name)) return;
-    text += fmt::format("{}{} {}", text.empty() ? "" : ", ", pid, printable(name));
+    if (contains(pid)) found.push_back(pid);
   });
-  return text;
+  return found;
+}
+
+bool ProcessTree::is_daemon(pid_t pid, DaemonMarks marks) const {
+  for (pid_t at = pid; at > 0 && at != root_;) {
+    const auto stat = read_stat(at);
+    if (!stat) return false;
+    if (stat->session != ::getsid(0) || (marks.counts_nohup && stat->ignores_hangup)) return true;
+    at = stat->parent;
+  }
+  return false;
 }
 
 template <class Visit>
@@ -135,21 +164,19 @@ void ProcessTree::for_each_outside_group(Visit visit) const {
   });
 }
 
-void ProcessTree::terminate() const {
-  terminate_outside_group();
-  terminate_process(-group_);
-}
-
-void ProcessTree::terminate_outside_group() const {
+void ProcessTree::terminate_after(std::optional<pid_t> first) const {
   // Collect first, or the scan would also find the processes that signal handlers start to clean
   // up.
-  std::array<pid_t, 4096> found{};
+  std::array<std::pair<std::uint64_t, pid_t>, 4096> found{};  // with their start times
   std::size_t count = 0;
   const auto flush = [&] {
-    std::for_each_n(found.begin(), std::exchange(count, 0), terminate_process);
+    if (first) terminate_process(*std::exchange(first, std::nullopt));
+    const std::span batch(found.data(), std::exchange(count, 0));
+    std::ranges::sort(batch);
+    for (const auto& [started, pid] : batch) terminate_process(pid);
   };
-  for_each_outside_group([&](pid_t pid, const ProcessStat&) {
-    found[count++] = pid;
+  for_each_outside_group([&](pid_t pid, const ProcessStat& stat) {
+    found[count++] = {stat.started, pid};
     if (count == found.size()) flush();
   });
   flush();

@@ -1,8 +1,9 @@
 // ProcessTree: finds and signals the descendants of a process, in any process group or session.
 //
 // The root must be a subreaper, or an orphan would leave the tree. The tree is read from /proc; it
-// appears empty if /proc is missing or belongs to another PID namespace. Only describe() allocates
-// or locks, so a child forked from a multithreaded process can use the rest.
+// appears empty if /proc is missing or belongs to another PID namespace. Only the functions that
+// return a string or a vector allocate, so a child forked from a multithreaded process can use the
+// rest.
 #pragma once
 
 #include <sys/types.h>
@@ -10,8 +11,16 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <vector>
 
 namespace coord::ctl {
+
+// Also works for a zombie. False if /proc does not show the process.
+bool ignores_hangup(pid_t pid);
+// Sends SIGTERM, and SIGCONT so that a stopped process can handle it.
+void terminate_process(pid_t pid);
+// Those of the processes that live, as in `412 "postgres", 413 "sh"`. Empty if there is none.
+std::string describe_processes(const std::vector<pid_t>& processes);
 
 class ProcessTree final {
  public:
@@ -21,12 +30,20 @@ class ProcessTree final {
 
   // Whether the process is a descendant. The root is not.
   bool contains(pid_t pid) const;
-  // The living descendants, as in `412 "postgres", 413 "sh"`. Empty if there is none.
-  std::string describe() const;
+  bool is_readable() const { return root_started_.has_value(); }
+  std::vector<pid_t> descendants() const;
+  // A daemon has left this process's session, or has an ancestor in the tree that is a daemon. With
+  // `counts_nohup`, so is a process that ignores SIGHUP.
+  struct DaemonMarks {
+    bool counts_nohup = false;
+  };
+  bool is_daemon(pid_t pid, DaemonMarks marks) const;
 
-  // Send SIGTERM, and SIGCONT so that a stopped process can handle it.
-  void terminate() const;
-  void terminate_outside_group() const;
+  // As terminate_process(), for the group and then from the oldest process to the youngest. A
+  // nested coordctl thus gets the signal before its command, and does not take the exit for a
+  // normal one.
+  void terminate() const { terminate_after(-group_); }
+  void terminate_outside_group() const { terminate_after(std::nullopt); }
 
   // Sends SIGKILL. A process that is being forked can escape, so repeat this until the root has no
   // children. Returns false if that is futile: the group is empty, and the other descendants cannot
@@ -34,6 +51,7 @@ class ProcessTree final {
   bool kill() const;
 
  private:
+  void terminate_after(std::optional<pid_t> first) const;
   template <class Visit>
   void for_each_outside_group(Visit visit) const;
 

@@ -38,6 +38,7 @@ struct WatchdogMemory {
   std::atomic<bool> terminated{false};
   std::atomic<int> stopped_by{0};
   std::atomic<int> wait_status{kRunning};
+  std::atomic<bool> ignored_hangup{false};
 };
 static_assert(std::atomic<std::int64_t>::is_always_lock_free);
 
@@ -140,15 +141,21 @@ class WatchdogProcess {
 
   // Returns false if no child is left, and so no descendant.
   bool reap() {
-    int status = 0;
-    while (const pid_t pid = ::waitpid(-1, &status, WNOHANG | WUNTRACED | WCONTINUED)) {
-      if (pid < 0) return false;
-      if (pid != command_ || memory_.wait_status != WatchdogMemory::kRunning) continue;
+    constexpr int kAnyChange = WEXITED | WSTOPPED | WCONTINUED;
+    while (true) {
+      // Peek first: reaping removes the command from /proc.
+      siginfo_t child{};
+      if (::waitid(P_ALL, 0, &child, kAnyChange | WNOHANG | WNOWAIT) != 0) return false;
+      const pid_t pid = child.si_pid;
+      if (pid == 0) return true;
+      const bool is_command = pid == command_ && memory_.wait_status == WatchdogMemory::kRunning;
+      if (is_command) memory_.ignored_hangup = ignores_hangup(pid);
+      int status = 0;
+      if (::waitpid(pid, &status, WNOHANG | WUNTRACED | WCONTINUED) != pid || !is_command) continue;
       memory_.stopped_by = WIFSTOPPED(status) ? WSTOPSIG(status) : 0;
       if (WIFEXITED(status) || WIFSIGNALED(status)) memory_.wait_status = status;
       announce_change(channel_);
     }
-    return true;
   }
 
   void update_schedule() {
@@ -238,7 +245,8 @@ Watchdog::Report Watchdog::take_report() {
   const int status = memory_.wait_status;
   return {.terminated = memory_.terminated,
           .stopped_by = memory_.stopped_by.exchange(0),
-          .wait_status = status == WatchdogMemory::kRunning ? std::nullopt : std::optional(status)};
+          .wait_status = status == WatchdogMemory::kRunning ? std::nullopt : std::optional(status),
+          .ignored_hangup = memory_.ignored_hangup};
 }
 
 }  // namespace coord::ctl

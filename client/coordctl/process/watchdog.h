@@ -52,6 +52,7 @@ class Watchdog final {
     bool terminated = false;         // term_at has passed, and SIGTERM was sent
     int stopped_by = 0;              // the signal that stopped the command since the last report
     std::optional<int> wait_status;  // of the command, once it has ended
+    bool ignored_hangup = false;     // the command ignored SIGHUP when it ended
   };
   Report take_report();
   // Readable when there is a new report, or the watchdog has exited.

@@ -13,10 +13,10 @@ add_dependencies(coordctl_threads_test coordctl)
 
 coord_test(coordctl_integration_test
            SOURCES backup_files_test.cc coordctl_test.cc degraded_test.cc locks_test.cc mistakes_test.cc
-                   groups_test.cc jobs_test.cc security_test.cc transfer_test.cc
+                   descendants_test.cc groups_test.cc jobs_test.cc security_test.cc transfer_test.cc
            DEPS integration_load OpenSSL::Crypto LABELS integration
            SLOW ThatItCannotSignal ^DegradedCluster ^StrictHealth ^MistakesWithThreeMembers HasNoCommandLeft
-                TerminatedCommand_ InterruptedStandby_ ElectAgain_ AfterARotation HungCommand_
+                TerminatedCommand_ InterruptedStandby_ ElectAgain_ AfterARotation HungCommand_ OuterExpiry_
            # coordctl allows a second or less for a hint or a logout, whatever --timeout is.
            TIMING BadKeysAndValues WatchOfAPrefix GetsATokenThatEndsWithIt WhenNoMemberRuns
                   PeerPortAsEndpoint HandOver_ CommandPastItsMaxTime_ Jobs.Grace_ LongGrace_)

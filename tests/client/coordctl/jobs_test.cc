@@ -174,6 +174,34 @@ TEST_F(CoordctlJobs, RunWithoutRetry_StaysFailed_UntilItIsForgotten) {
   expect_error("coordctl job show j", 3, "no job");
 }
 
+TEST_F(CoordctlJobs, CronLineOfTheHelp_KeepsTheDump_AtTheNextCall) {
+  out("cat >pg_dump; chmod +x pg_dump", "#!/bin/sh\necho rows of $1\n");
+  // Cron drops the schedule and the backslash. The date is fixed, in case midnight passes.
+  out(R"(coordctl job run --help | sed -n 's/\\%F/day/; s|/backup/||; s/^ *0 \* \* \* \* //p' >line)");
+  EXPECT_EQ(out("PATH=$PATH:.; sh line; sh line; cat shop-day.sql"), "rows of shop\n");
+}
+
+TEST_F(CoordctlJobs, RunOnce_InsideLead_StopsAtItsBreak_AndKeepsItsLockUntilItEnds) {
+  Client client(
+      {.endpoints = {cluster_->endpoints()}, .timeout = seconds(20), .session_ttl = seconds(60)});
+  int attempts = 0;
+  const auto work = [&](const JobAttempt& attempt) {
+    if (++attempts > 1) return Status();
+    const Lock inner = client.lock("inner", {.stop = attempt.stop_token()}).value();
+    out("coordctl elect --break e");
+    EXPECT_TRUE(eventually([&] { return inner.stop_token().stop_requested(); }));
+    expect_error("coordctl lock j --try -- true", 5, "held by");
+    expect_error("coordctl lock inner --try -- true", 5, "held by");
+    return Status();
+  };
+  const auto lead = [&](Leadership& leadership) {
+    const auto ran = client.run_once("j", work, {.id = "a", .stop = leadership.stop_token()});
+    return ran ? Status() : ran.error();
+  };
+  EXPECT_TRUE(client.lead("e", "me", lead).ok());
+  EXPECT_EQ(attempts, 2) << "the stopped attempt must not make the run done";
+}
+
 TEST_F(CoordctlJobs, UnsetVariables_AreRefused) {
   for (const std::string words :
        {"run j --id '' -- true", "run j --id -- true", "run j --id --try -- true", "run j -- true",

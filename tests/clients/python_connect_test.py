@@ -204,6 +204,14 @@ class Security(Test):
         file.write_text(f"{token} ended\n")
         self.assertTrue(client.put("k", "v"))
 
+    def test_increment_keeps_another_users_lease(self):
+        cluster = self.enterContext(Cluster(1, STEADY))
+        self.secure(cluster)
+        owner, other = (self.connect(cluster.endpoints, user=user, password="sécret") for user in ("root", "app"))
+        owner.put("n", "1", lease=(lease := owner.lease_grant(600)))
+        self.assertRaisesRegex(coord.Error, "permissionDenied", other.put, "n", "1", lease=lease)
+        self.assertEqual((other.increment("n"), owner.get("n").lease), (2, lease))
+
     def test_watches_work_without_the_right_to_their_common_prefix(self):
         cluster = self.enterContext(Cluster(1, STEADY))
         cluster.coordctl("role", "add", "narrow")

@@ -8,13 +8,14 @@ from unittest import mock
 
 from python_connect_test import coord
 
-OK = b"HTTP/1.1 200 OK\r\n"
+MEMBER = b"Coord-Cluster: 1\r\n"
+OK = b"HTTP/1.1 200 OK\r\n" + MEMBER
 BODY = b'{"A": "b"}'
 SIZED = b"Content-Length: 10\r\n\r\n" + BODY
 CHUNKED = OK + b"Transfer-Encoding: Chunked\r\n\r\n"
 COMPLETE = [
     OK + SIZED,
-    b"HTTP/1.1 200\ncontent-LENGTH:\t10 \n\n" + BODY,
+    b"HTTP/1.1 200\ncoord-cluster:1\ncontent-LENGTH:\t10 \n\n" + BODY,
     OK + b"X-Content-Length: 1\r\nX: Connection: close\r\nContent-Length: 10\r\n" + SIZED,
     b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\nLink: </>\r\n\r\n" + OK + SIZED,
     CHUNKED + b"A\r\n" + BODY + b"\r\n0\r\n\r\n",
@@ -75,8 +76,8 @@ class Responses(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(await self.failure(response), ("connectionLost", "unknown", False), response[:80])
 
     async def test_last_response_counts_and_ends_the_connection(self):
-        for parts in ([OK + b"Connection: te\r\nConnection: Close\r\n" + SIZED], [b"HTTP/1.0 200 OK\r\n" + SIZED],
-                      [OK + b"\r\n" + BODY[:4], BODY[4:], None], [OK + SIZED + OK], [OK + SIZED, OK]):
+        for parts in ([OK + b"Connection: te\r\nConnection: Close\r\n" + SIZED], [OK + SIZED + OK], [OK + SIZED, OK],
+                      [b"HTTP/1.0 200 OK\r\n" + MEMBER + SIZED], [OK + b"\r\n" + BODY[:4], BODY[4:], None]):
             self.connect()
             self.assertEqual(await self.exchange(*parts), {"A": "b"})
             self.assertFalse(self.connection.is_open(), parts)
@@ -87,7 +88,17 @@ class Responses(unittest.IsolatedAsyncioTestCase):
         self.assertFalse(self.connection.is_open())
 
     async def test_status_without_a_body_fails_without_a_wait(self):
-        self.assertEqual(await self.failure(b"HTTP/1.1 204 No Content\r\n\r\n"), ("unsupported", "unknown", True))
+        self.assertEqual(await self.failure(b"HTTP/1.1 204 No Content\r\n\r\n"), ("connectionLost", "unknown", True))
+
+    async def test_page_without_the_clusters_id_is_no_result_and_no_verdict(self):
+        verdict = json.dumps({"code": "leaseNotFound", "message": "", "outcome": "notApplied"}).encode()
+        for status, body in (200, BODY), (404, verdict), (401, verdict), (400, b"bad TLS record"):
+            self.connect()
+            self.connection.cluster = "1"
+            head = b"HTTP/1.1 %d \r\nCoord-Revision: 1\r\nContent-Length: %d\r\n\r\n" % (status, len(body))
+            with self.assertRaises(coord.Error) as raised:
+                await self.exchange(head + body)
+            self.assertEqual((raised.exception.code, raised.exception.outcome), ("connectionLost", "unknown"), status)
 
     async def test_refusal_of_an_address_is_known_by_its_header_or_an_old_members_words(self):
         def denial(message):
@@ -95,11 +106,11 @@ class Responses(unittest.IsolatedAsyncioTestCase):
         for status, header, body, code, refusal in [
                 (400, b"tls", b"other words", "tls", ""),
                 (400, b"", b"this port needs TLS", "tls", ""),
-                (400, b"", b"other words", "unsupported", ""),
+                (400, b"", b"other words", "connectionLost", ""),
                 (403, b"host", denial("other words"), "permissionDenied", "host"),
                 (403, b"", denial("the Host db is not a name of this member"), "permissionDenied", "host"),
                 (403, b"", denial("ada may not lock the Host db is not mine"), "permissionDenied", "")]:
-            head = b"HTTP/1.1 %d \r\nContent-Length: %d\r\n" % (status, len(body))
+            head = b"HTTP/1.1 %d \r\nContent-Length: %d\r\n" % (status, len(body)) + MEMBER * (status == 403)
             self.connect()
             with self.assertRaises(coord.Error) as raised:
                 await self.exchange(head + (header and b"Coord-Refusal: %s\r\n" % header) + b"\r\n" + body)

@@ -80,6 +80,32 @@ class Keys(Test):
         self.assertEqual(self.client.get("k", revision=first.revision).text, "é")
         self.assertEqual([self.client.delete("k").deleted for _ in range(2)], [1, 0])
 
+    def test_empty_prefix_is_deleted_only_with_all(self):
+        self.client.put("k", "v")
+        everything = txn.delete("", prefix=True)
+        for delete in (lambda: self.client.delete("", prefix=True), lambda: self.client.txn(then=[everything]),
+                       lambda: self.client.txn(otherwise=[txn.nested(then=[everything])])):
+            with self.fails("invalidArgument"):
+                delete()
+        self.assertEqual(self.client.txn(then=[txn.delete("", prefix=True, all=True)]).results[0].deleted, 1)
+
+    def test_increment_keeps_the_expiry_and_cas_removes_it(self):
+        self.assertEqual([self.client.increment("missing") for _ in range(2)], [1, 2])
+        self.assertIsNone(self.client.get("missing").remaining)
+        self.client.put("leased", "1", lease=(lease := self.client.lease_grant(600)))
+        self.assertEqual((self.client.increment("leased"), self.client.get("leased").lease), (2, lease))
+        self.client.put("timed", "1", ttl=600)
+        self.assertEqual(self.client.increment("timed", 2), 3)
+        self.assertGreater(self.client.get("timed").remaining, 500)
+        self.assertTrue(self.client.cas("timed", "3", "4") and self.client.txn(then=[txn.increment("leased")]))
+        self.assertEqual((self.client.get("timed").remaining, self.client.get("leased").lease), (None, 0))
+
+    def test_window_of_a_rate_limit_ends_although_a_plain_increment_refunds(self):
+        self.assertEqual([self.client.increment("rate", ttl=6), self.client.increment("rate", -1)], [1, 0])
+        eventually("the window ends", lambda: not self.client.get("rate"))
+        with self.fails("keyNotFound"):
+            self.client.increment("rate", -1, keep_lease=True)
+
     def test_any_bytes_are_keys_values_and_names(self):
         value = bytes(range(256))
         for key in AWKWARD:

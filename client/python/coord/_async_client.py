@@ -9,12 +9,15 @@ from collections.abc import Awaitable, Callable, Coroutine
 from types import EllipsisType, FrameType
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from . import _holds, _jobs, _operations, _service, _shards, _watches
+from . import _holds, _jobs, _operations, _scopes, _service, _shards, _watches
 from ._core import Core
 from ._engine import BaseClient, Job
-from ._errors import Error
+from ._errors import Error, LockLost
+from ._executors import Calls
 from ._groups import AsyncGroup, mirror_of
-from ._handles import BaseAcquirer, Block, Handle, LeaseHandle, LockHandle, bind
+from ._handles import BaseAcquirer, Block, Handle, LeaseHandle, LockHandle, bind, guarded
+from ._log import log
+from ._tasks import now, spawn
 from ._threads import on_this_loop, until_set
 from ._values import Data, Event, Leader, to_bytes
 from ._views import AsyncView
@@ -24,10 +27,14 @@ P = ParamSpec("P")
 T = TypeVar("T")
 H = TypeVar("H", bound="_Handle")
 
+_CALLS_PATIENCE = 10.0  # before threads that delay a release are reported
+_CANCEL_AGAIN_AFTER = 1.0  # leaves a `finally` clause time to end by itself
+
 
 class _Handle(Handle):
     lost: asyncio.Event
     _timer: _holds.DeadlineTimer | None = None
+    _calls: Calls | None = None  # of a lock's block
 
     async def release(self) -> None:
         """Ends this use, from any task. Raises LockLost if it was lost."""
@@ -38,6 +45,24 @@ class _Handle(Handle):
             await until_set(job.done)  # the release continues after a cancellation
             job.result()
 
+    def _enter(self) -> None:
+        super()._enter()
+        self._block.enter()
+        self._calls = Calls() if self._hold.names else None
+
+    async def _leave(self, *, failed: bool) -> None:
+        """Ends a block at once. If its failure or a cancellation has left calls running, the release waits for them."""
+        _scopes.leave(self._hold)
+        if self._calls:
+            self._calls.close()
+        if self._hold.ended or not self._calls or not self._calls.running(own=failed, shared=failed):
+            return await self.release()
+        assert self._timer
+        self._timer.close()
+        self._hold.ended = True  # a thread may check nothing but `held`
+        with self._reporting_loss():
+            self._engines.submit(_release_after_calls, self._hold, self._calls, failed)
+
     async def _acquire(self) -> None:
         self.lost = _holds.AsyncAlarm(self._hold)
         self._block = Block(self.lost)
@@ -46,11 +71,23 @@ class _Handle(Handle):
             await _wait(self._start_acquire())
             if self._hold.loss is not None:
                 raise self._hold.loss
+            self._hold.check_outer()
             self._timer = _holds.DeadlineTimer(self._hold)
         except BaseException:
             with contextlib.suppress(Error):
                 await self.release()
             raise
+
+
+async def _release_after_calls(core: Core, hold: _holds.Hold, calls: Calls, failed: bool) -> None:
+    """On the I/O thread, because the application may end its event loop or close the client first."""
+    core.linger()
+    waiting = spawn(calls.wait(now(), all=failed))
+    if not (await asyncio.wait([waiting], timeout=_CALLS_PATIENCE))[0]:
+        log.warning("the %s is not released yet: its block has left a call running in an executor", hold)
+    await waiting
+    hold.client = None
+    await _holds.release(core, hold)
 
 
 class AsyncLock(LockHandle, _Handle):
@@ -80,14 +117,17 @@ class AsyncAcquirer(BaseAcquirer[H]):
     def lost(self) -> asyncio.Event:
         return self._own().lost
 
-    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+    async def __aexit__(self, kind: type[BaseException] | None, failure: BaseException | None, _: object) -> None:
         handle = self._pop(self._entered(sys._getframe(1)))
         interrupted = handle._block.leave() and kind is asyncio.CancelledError
-        try:
-            await handle.release()
-        except Error:
-            if kind is None or interrupted:
-                raise
+        with _scopes.keeping_cancellation(handle._hold):
+            try:
+                await handle._leave(failed=kind is not None)
+            except Error:
+                if kind is None or interrupted:
+                    raise
+            if failure is not None and handle._hold.outer_loss():
+                raise failure
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
         if inspect.isasyncgenfunction(function) or inspect.isgeneratorfunction(function):
@@ -100,9 +140,12 @@ class AsyncAcquirer(BaseAcquirer[H]):
         return call
 
     async def _acquire(self, handle: H, frame: FrameType | None) -> H:
-        await handle._acquire()
+        with _scopes.keeping_cancellation(handle._hold):
+            if frame is not None:
+                handle._nest()
+            await handle._acquire()
         if frame is not None:
-            handle._block.enter()
+            handle._enter()
         return self._add(handle, frame)
 
 
@@ -149,17 +192,50 @@ def _method(operation: Callable[Concatenate[Core, P], Coroutine[Any, Any, T]]
     return method
 
 
+def _write(operation: Callable[Concatenate[Core, P], Coroutine[Any, Any, T]]
+           ) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, T]]:
+    """A plain function, so that it sees the caller's holds even if wait_for() or gather() run it in another task."""
+    async def send(self: "AsyncClient", args: Any, named: dict[str, Any], cancelled: asyncio.Task[Any] | None) -> T:
+        implied = named.get("guard")
+        while True:
+            holds = [each for each in implied.holds if each.in_scope] if isinstance(implied, _scopes.Implied) else []
+            try:
+                return await _wait(self._engines.submit(bind(operation, *args, **named)))
+            except LockLost:
+                lost = next((each for each in holds if each.loss), None)
+                if lost and cancelled:  # this failure replaces the cancellation, and the work may catch it
+                    cancelled.get_loop().call_later(_CANCEL_AGAIN_AFTER, _cancel_again, cancelled, lost)
+                if lost or all(each.in_scope for each in holds):
+                    raise
+                # The task has outlived the block, whose release has overtaken the write.
+
+    def method(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, T]:
+        cancelled = isinstance(sys.exception(), asyncio.CancelledError) and _scopes.current_task()
+        return send(self, args, guarded(self._engines, kwargs), cancelled or None)
+    functools.update_wrapper(method, operation)
+    send.__qualname__ = operation.__name__  # for the warning about a missing `await`
+    if sys.version_info >= (3, 12):  # mocks and frameworks ask whether to await it
+        return inspect.markcoroutinefunction(method)
+    vars(method)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
+    return method
+
+
+def _cancel_again(task: asyncio.Task[Any], hold: _holds.Hold) -> None:
+    if hold.in_scope and task.cancelling() and task.cancel():
+        task.uncancel()  # it still counts as one cancellation
+
+
 class AsyncClient(BaseClient):
     """A client of one cluster, with the methods of Client. Share it between all tasks of a process."""
 
     get = _method(_operations.get)
     list = _method(_operations.list_keys)
     count = _method(_operations.count)
-    put = _method(_operations.put)
-    delete = _method(_operations.delete)
-    cas = _method(_operations.cas)
-    increment = _method(_operations.increment)
-    txn = _method(_operations.transact)
+    put = _write(_operations.put)
+    delete = _write(_operations.delete)
+    cas = _write(_operations.cas)
+    increment = _write(_operations.increment)
+    txn = _write(_operations.transact)
     lease_grant = _method(_operations.lease_grant)
     lease_renew = _method(_operations.lease_renew)
     lease_revoke = _method(_operations.lease_revoke)

@@ -9,12 +9,12 @@ from collections.abc import Callable, Coroutine
 from types import EllipsisType, FrameType
 from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
-from . import _holds, _jobs, _operations, _service, _shards, _watches, _workers
+from . import _holds, _jobs, _operations, _scopes, _service, _shards, _watches, _workers
 from ._core import Core, Sender
 from ._engine import BaseClient
 from ._errors import Error
 from ._groups import Group, mirror_of
-from ._handles import BaseAcquirer, Handle, LeaseHandle, LockHandle, bind
+from ._handles import BaseAcquirer, Handle, LeaseHandle, LockHandle, bind, guarded
 from ._tasks import now, run_inline
 from ._values import Data, Event, Leader, to_bytes
 from ._views import View
@@ -39,7 +39,11 @@ class _Handle(Handle):
     def _acquire(self) -> None:
         self.lost = _holds.Alarm(self._hold)
         self._hold.on_loss = self.lost.set
-        self._start_acquire().wait()
+        acquired = self._start_acquire()
+        with self._hold.at_outer_loss(lambda _: acquired.cancel()):
+            acquired.done.wait()
+        self._hold.check_outer()
+        acquired.result()
 
 
 class Lock(LockHandle, _Handle):
@@ -73,7 +77,11 @@ class Acquirer(BaseAcquirer[H]):
 
     def _begin(self, handle: H, frame: FrameType | None = None) -> H:
         try:
+            if frame is not None:
+                handle._nest()
             handle._acquire()
+            if frame is not None:
+                handle._enter()
             return self._add(handle, frame)
         except BaseException:  # also from a signal's handler, just after the grant
             self._uses.pop(handle, None)
@@ -82,8 +90,10 @@ class Acquirer(BaseAcquirer[H]):
             raise
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        handle = self._pop(self._entered(sys._getframe(1)))
         try:
-            self._pop(self._entered(sys._getframe(1))).release()
+            _scopes.leave(handle._hold)
+            handle.release()
         except Error:
             if kind is None:
                 raise
@@ -98,7 +108,8 @@ class Acquirer(BaseAcquirer[H]):
                 return function(*args, **kwargs)
 
         def generate(*args: Any, **kwargs: Any) -> Any:
-            with self:
+            with self as handle:
+                _scopes.leave(handle._hold)  # or the consumer's writes would get the guard
                 return (yield from function(*args, **kwargs))
         return cast(F, functools.wraps(function)(generate if inspect.isgeneratorfunction(function) else call))
 
@@ -144,7 +155,9 @@ def _method(operation: Callable[Concatenate[Core, P], Coroutine[Any, Any, T]]) -
 def _inline(operation: Callable[Concatenate[Sender, P], Coroutine[Any, Any, T]]
             ) -> Callable[Concatenate["Client", P], T]:
     def method(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return run_inline(bind(operation, *args, **kwargs)(self._engines.lines()))
+        named: Any = guarded(self._engines, kwargs) if writes else kwargs
+        return run_inline(bind(operation, *args, **named)(self._engines.lines()))
+    writes = operation in _operations.WRITES
     functools.update_wrapper(method, operation)
     return method
 
@@ -174,6 +187,7 @@ class Client(BaseClient):
              take: int = 1, delay: float = 0) -> Acquirer[Lock]:
         """A reusable lock, held during a `with` block. Leaving the block raises LockLost if the lock was lost.
 
+        An exclusive lock guards the writes to keys that the block's own thread makes through this client.
         Several names are granted in one step. The lock outlives a dead holder by `ttl`, and then stays free for
         `delay`. After `wait` (default: no limit) the call raises LockBusy. A lock with `permits` admits holders until
         that many are taken, and this one takes `take`.

@@ -119,6 +119,7 @@ class Cluster:
         self.failure = _NO_RESPONSE  # the latest transient one, unless a call has succeeded since
         self.poll_refused_at = -math.inf  # for a quota, or the limit of open files
         self._directory = Directory(settings, self.pool)
+        self.replaced = self._directory.replaced
         self.login = Login(settings, self._directory, self.pool)
         self._hedges: set[asyncio.Task[Response]] = set()
         self._abandoned: set[asyncio.Task[object]] = set()
@@ -138,6 +139,10 @@ class Cluster:
     def note_success(self) -> None:
         """Any thread may call this."""
         self.failure = _NO_RESPONSE
+
+    def replacement(self) -> Error:
+        """The error of calls and loops while `replaced` is set."""
+        return Error("wrongCluster", self._directory.foreign.message)
 
     def may_pass(self, error: Error) -> bool:
         """Whether work without a deadline should continue after the error, if its request has succeeded before."""
@@ -186,6 +191,7 @@ class Cluster:
         try:
             return await self._send(call, attempt)
         except Error as error:
+            self._directory.weigh(error)
             if error.code == "unauthenticated" and attempt.logins is not None:
                 self.login.refused(attempt.logins)
             raise
@@ -317,6 +323,8 @@ class Cluster:
             self.leave(attempt, failure)
         if failure.code not in TRANSIENT:
             raise failure
+        if self.replaced.is_set():
+            raise self.replacement()
         self.failure = failure
         return failure
 

@@ -38,7 +38,14 @@ class Core:
         self.sessions = Sessions(self.cluster)
         self.polls = Polls(self.cluster, polls_max)
         self.waiting_lane = asyncio.Semaphore(polls_max)
+        self.lingering: set[asyncio.Task[object]] = set()
         self._lane = Lane(_CONCURRENT_MAX)
+
+    def linger(self) -> None:
+        """Closing the client neither cancels the current operation nor waits for it. Renewals last until its end."""
+        if task := asyncio.current_task():
+            self.lingering.add(task)
+            task.add_done_callback(self.lingering.discard)
 
     async def read(self, request: Request) -> Response:
         return await self.cluster.call(Call(request, self.cluster.deadline()), self._lane)

@@ -18,6 +18,7 @@ from ._log import log
 from ._pool import STALL, Endpoint, Pool, Use
 from ._settings import Settings
 from ._tasks import SingleFlight, first_success, now, spawn
+from ._threads import Signal
 from ._values import Json
 
 _NEXT_LOGIN_AFTER = 1.0
@@ -38,6 +39,8 @@ class Directory:
         self._leader: str | None = None  # the id in the latest view that had one
         self._failures: dict[Endpoint, Error] = {}  # the latest of each, until it responds again
         self._foreign_since: float | None = None  # another cluster has responded, and no member of this one
+        self.foreign = Error("wrongCluster", "")  # the latest response of another cluster
+        self.replaced = Signal()  # set by each such response that shows this cluster to be gone
         self._elect_once = SingleFlight(self._elect_cluster)
 
     async def choose(self) -> Endpoint:
@@ -62,6 +65,24 @@ class Directory:
     def served(self, endpoint: Endpoint) -> None:
         self._failures.pop(endpoint, None)
         self._foreign_since = None
+        self.replaced.clear()
+
+    def weigh(self, error: Error) -> None:
+        """Decides whether another cluster has replaced this one, as after a restore.
+
+        Only responses count, as they arrive. An endpoint's latest failure may be old, or the client's own doing.
+        """
+        if error._cluster == self._pool.cluster or (error.code == "overloaded" and not error._cluster):
+            self._foreign_since = None  # a member has responded, or might if the client had a free file
+            self.replaced.clear()
+        elif error.code == "wrongCluster":
+            self.foreign = error
+            if self._foreign_since is None:
+                if all(each in self._failures or each.is_stalled() for each in self._order):
+                    self._foreign_since = now()
+                    log.warning("only another cluster responds: %s", error)
+            elif now() >= self._foreign_since + _FOREIGN_MAX:  # the other addresses may stay down forever
+                self.replaced.set()
 
     def has_failed(self, endpoint: Endpoint) -> bool:
         return endpoint in self._failures
@@ -70,16 +91,7 @@ class Directory:
         """The error of a call that could not use its endpoint. It is final only if no member may yet respond."""
         if any(each not in self._failures for each in self._order):
             return error if error.code in TRANSIENT else Error("unreachable", error.message)
-        errors = [self._failures[each] for each in self._order]
-        foreign = [each for each in errors if each.code == "wrongCluster"]
-        if not foreign or any(each.code in ("overloaded", "noQuorum") for each in errors):  # that may be a member
-            self._foreign_since = None
-        elif self._foreign_since is None:
-            self._foreign_since = now()
-            log.warning("only another cluster responds: %s", foreign[0])
-        elif now() >= self._foreign_since + _FOREIGN_MAX:  # after a restore, other addresses may stay silent forever
-            errors = foreign
-        return _summarize(errors)
+        return _summarize([self._failures[each] for each in self._order])
 
     async def send_anonymously(self, request: Request) -> Response:
         """For a login, without which no greeting may succeed. The first response counts, even a refusal."""
@@ -91,6 +103,7 @@ class Directory:
             except Error as error:
                 if error.code in PATH_FAILURES or self._pool.cluster is None:  # it may be another cluster's refusal
                     self.failed(endpoint)
+                self.weigh(error)
                 if error.code in PATH_FAILURES:
                     raise
                 return error
@@ -188,6 +201,7 @@ class Directory:
         except Error as error:
             if endpoint.is_to_blame(error):
                 self.failed(endpoint, error)
+            self.weigh(error)
             return error
         self.served(endpoint)
         if self._pool.cluster:

@@ -136,7 +136,11 @@ class Engine:
     async def _run_until_closed(self) -> None:
         await self._closing.wait()
         await asyncio.sleep(0)  # every submitted operation has started, so a release takes effect
-        await _cancel(self._operations)
+        await _cancel(self._operations - self._core.lingering)
+        if self._core.lingering:
+            self._core.sessions.lose_all()
+            self.stopped.set()
+            await asyncio.wait(self._core.lingering)
         deadline = now() + min(self._core.cluster.settings.timeout, _CLOSE_TIMEOUT)
         await self._core.sessions.close(deadline)
         await self._core.cluster.log_out(deadline)

@@ -24,6 +24,7 @@ class Error(Exception):
 
     retry_after = 0.0  # seconds, if a member asked for a pause
     _guard = ""  # that has refused a write
+    _cluster = ""  # the id of the cluster whose member has sent it
     _refusal = ""  # why this address has refused the request, if another one may accept it
 
     def __init__(self, code: str, message: str, outcome: Outcome = "notApplied") -> None:

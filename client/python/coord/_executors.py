@@ -13,34 +13,54 @@ from contextvars import ContextVar
 from typing import Any
 
 from ._tasks import now
-from ._threads import Signal, until_set
+from ._threads import Signal, set_within
 
 _SHARED_WAIT = 10.0
 
-# For each call a signal that its end sets, the task that made it, and the future that this task got.
-_Calls = dict[Signal, tuple[asyncio.Task[Any] | None, asyncio.Future[Any]]]
-_calls: ContextVar[_Calls] = ContextVar("coord.calls")
+_records: ContextVar[tuple["Calls", ...]] = ContextVar("coord.calls", default=())  # of nested work, outermost first
 
 
-def track_calls() -> None:
-    """Starts to record the calls of this task, and of the tasks that it creates."""
-    loop = asyncio.get_running_loop()
-    _calls.set({})
-    if not hasattr(loop, "_coord_tracks_calls"):
-        vars(loop).update(run_in_executor=functools.partial(_run, loop.run_in_executor), _coord_tracks_calls=True)
+class Calls:
+    """Records the calls of this task, and of the tasks that it creates."""
 
+    def __init__(self) -> None:
+        self._task, loop = asyncio.current_task(), asyncio.get_running_loop()
+        # For each call a signal that its end sets, the task that made it, and the future that this task got.
+        self._running: dict[Signal, tuple[asyncio.Task[Any] | None, asyncio.Future[Any]]] = {}
+        _records.set((*_records.get(), self))
+        if not hasattr(loop, "_coord_tracks_calls"):
+            vars(loop).update(run_in_executor=functools.partial(_run, loop.run_in_executor), _coord_tracks_calls=True)
 
-async def outlast_calls() -> None:
-    """Waits for the calls of this task, and of the tasks that it has started, also through cancellations.
+    def close(self) -> None:
+        """Later calls of this task do not count. Those of the tasks that it has created still do."""
+        _records.set(tuple(each for each in _records.get() if each is not self))
 
-    A task that still awaits its call may serve the whole process, so the wait for that call is limited.
-    """
-    calls, limit = _calls.get(), now() + _SHARED_WAIT
-    while running := [ended for ended, (task, result) in calls.copy().items() if not ended.is_set() and (
-            now() < limit or task is asyncio.current_task() or result.cancelled() or (task and task.cancelling()))]:
-        with contextlib.suppress(asyncio.CancelledError, TimeoutError):
-            async with asyncio.timeout(limit - now() if now() < limit else None):
-                await until_set(running[0])
+    def add(self, call: Future[object], result: asyncio.Future[Any]) -> None:
+        ended = Signal()
+        self._running[ended] = asyncio.current_task(result.get_loop()), result
+        call.add_done_callback(lambda _: self._running.pop(ended))
+        call.add_done_callback(lambda _: ended.set())
+
+    def running(self, *, own: bool, shared: bool) -> list[Signal]:
+        """The cancelled calls, and on request those of the work's own task, and those that other tasks await."""
+        return [ended for ended, (task, result) in self._running.copy().items() if not ended.is_set() and (
+            result.cancelled() or (task and task.cancelling()) or (own if task is self._task else shared))]
+
+    async def wait(self, since: float, *, all: bool = True) -> None:
+        """On any event loop. Without `all`, it waits only for the cancelled calls.
+
+        A task that still awaits its call may serve the whole process, so the wait for that call is limited.
+        """
+        limit = since + _SHARED_WAIT
+        while running := self.running(own=all, shared=all and now() < limit):
+            await set_within(limit - now() if now() < limit else None, running[0])
+
+    async def outlast(self) -> None:
+        """Waits for all, also through cancellations."""
+        since = now()
+        while True:
+            with contextlib.suppress(asyncio.CancelledError):
+                return await self.wait(since)
 
 
 def _run(run_in_executor: Callable[..., asyncio.Future[Any]], executor: Executor | None, func: Callable[..., object],
@@ -52,7 +72,7 @@ def _run(run_in_executor: Callable[..., asyncio.Future[Any]], executor: Executor
             return func(*args)
         finally:
             call.set_result(None)
-    if (calls := _calls.get(None)) is None:
+    if not (records := _records.get()):
         return run_in_executor(executor, func, *args)
     if executor is None:  # the default one is private, so another future mirrors the state of the call
         call: Future[object] = Future()
@@ -60,12 +80,6 @@ def _run(run_in_executor: Callable[..., asyncio.Future[Any]], executor: Executor
         result.add_done_callback(lambda _: call.cancel())
     else:
         result = asyncio.wrap_future(call := executor.submit(func, *args))
-    _record(call, result, calls)
+    for record in records:
+        record.add(call, result)
     return result
-
-
-def _record(call: Future[object], result: asyncio.Future[Any], calls: _Calls) -> None:
-    ended = Signal()
-    calls[ended] = asyncio.current_task(result.get_loop()), result
-    call.add_done_callback(lambda _: calls.pop(ended))
-    call.add_done_callback(lambda _: ended.set())

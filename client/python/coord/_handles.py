@@ -9,7 +9,7 @@ from dataclasses import replace
 from types import EllipsisType, FrameType
 from typing import Any, Generic, TypeVar
 
-from . import _holds
+from . import _holds, _scopes
 from ._core import Sender
 from ._engine import Engines, Job
 from ._errors import Error
@@ -30,8 +30,8 @@ class Handle:
 
     @property
     def held(self) -> bool:
-        """Whether it is still held. It reads the clock, so it is right even straight after a pause of the process."""
-        return self._hold.held() and not self._hold.ended
+        """Whether it and the holds around it are still held. It reads the clock, so it is right even after a pause."""
+        return self._hold.held() and not self._hold.ended and not self._hold.outer_loss()
 
     def __repr__(self) -> str:
         return f"<{self._hold}, {'held' if self.held else 'not held'}>"
@@ -49,6 +49,16 @@ class Handle:
         self._hold.client = self._engines
         return self._engines.submit(_holds.acquire, self._hold)
 
+    def _nest(self) -> None:
+        """For a block. A lease is no reason to work, so it has no scope."""
+        if self._hold.names:
+            _scopes.nest(self._engines, self._hold)
+            self._hold.check_outer()
+
+    def _enter(self) -> None:
+        if self._hold.names:
+            _scopes.enter(self._engines, self._hold)
+
     def _start_release(self) -> Job[None]:
         return _release(self._engines, self._hold)
 
@@ -62,6 +72,9 @@ class Handle:
         if self._hold.loss is not None:
             self._hold.on_loss()
             raise self._hold.loss
+        if self._hold.outer_loss():
+            self._hold.on_loss()
+            self._hold.check_outer()
 
 
 class LockHandle(Handle):
@@ -182,9 +195,10 @@ class Block:
         self._inside, self._cancellations = True, self._task.cancelling()
 
     def leave(self) -> bool:
-        """Returns whether the block has cancelled the task, and nothing else has."""
+        """Returns whether a loss explains a cancellation of the task, and nothing else does."""
         self._inside = False
-        return self._cancelled and self._task.uncancel() <= self._cancellations
+        others = self._task.uncancel() if self._cancelled else self._task.cancelling()
+        return self._lost.is_set() and others <= self._cancellations  # a nested hold may have noticed the loss first
 
 
 AnyLease = LeaseHandle | BaseAcquirer[Any] | int | None
@@ -203,13 +217,20 @@ def bind(operation: Callable[..., T], /, *args: Any, **kwargs: Any) -> Callable[
     return lambda core: operation(core, *values, **named)
 
 
+def guarded(engines: Engines, arguments: dict[str, Any]) -> dict[str, Any]:
+    """The keyword arguments of a write, with the guard that the caller's holds imply."""
+    if arguments.get("guard") is None and (holds := _scopes.holds_of(engines)):
+        return arguments | {"guard": _scopes.Implied(holds)}
+    return arguments
+
+
 def _release(engines: Engines, hold: Hold) -> Job[None]:
-    hold.ended, hold.client = True, None
+    hold.ended, hold.in_scope, hold.client = True, False, None
     return engines.submit(_holds.release, hold)
 
 
 def _release_forgotten(weak_hold: "weakref.ref[Hold]") -> None:
     """The reference is weak because a loss's traceback leads from the hold back to its handle."""
-    if (hold := weak_hold()) and isinstance(hold.client, Engines):
+    if (hold := weak_hold()) and not hold.ended and isinstance(hold.client, Engines):
         with contextlib.suppress(Error):
             _release(hold.client, hold)

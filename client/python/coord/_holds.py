@@ -5,9 +5,10 @@ while the claim lasts, and Sessions.leave() covers an attempt that arrives later
 """
 
 import asyncio
+import contextlib
 import math
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 
 from ._cluster import Call, Lane
@@ -45,6 +46,9 @@ class Terms:
     def __str__(self) -> str:
         return " ".join([self.kind, *(repr(name.decode(errors="replace")) for name in self.names)])
 
+    def is_exclusive(self) -> bool:
+        return bool(self.names) and "mode" not in self.arguments and "permits" not in self.arguments
+
 
 class Hold(Claim):
     """One use, from the request to the release. Any thread may call held() and lose()."""
@@ -60,6 +64,9 @@ class Hold(Claim):
         self.blockers = ""  # who was in the way when it was last seen in the queue
         self.ended = False  # its user has asked for the release
         self.client: object = None  # kept from the garbage collector until then
+        self.in_scope = False  # its block or its work is running: see _scopes
+        self.outer: Sequence[Hold] = ()  # those in whose scopes it was requested
+        self._gone = Signal()  # set by its loss, for the holds that are nested in it
 
     def __str__(self) -> str:
         return str(self.terms)
@@ -79,8 +86,29 @@ class Hold(Claim):
         if self.active and self.loss is None:
             self.loss, self.since = LockLost(cause.code, f"the {self} was lost: {cause.message}"), 0
             self.on_loss()
+            self._gone.set()
             if log.is_configured():  # the holder gets a signal, so the loss need not go to standard error
                 log.warning("%s", self.loss)
+
+    def outer_loss(self) -> LockLost | None:
+        """It stops the work like this hold's own loss, but this hold is then released as usual."""
+        return next((each.loss for each in self.outer if each.in_scope and not each.held() and each.loss), None)
+
+    def check_outer(self) -> None:
+        if loss := self.outer_loss():
+            raise LockLost(loss.code, loss.message)
+
+    @contextlib.contextmanager
+    def at_outer_loss(self, listener: Callable[[LockLost], object]) -> Iterator[None]:
+        """Calls the listener, on any thread, if an outer hold is lost before or during the block."""
+        def check() -> None:
+            if loss := self.outer_loss():
+                listener(loss)
+        with contextlib.ExitStack() as stack:
+            for each in self.outer:
+                stack.enter_context(each._gone.calling(check))
+            check()
+            yield
 
     def request(self, session: Session, *, keep_place: bool) -> Request:
         return Request("POST", self.path, {"session": session.id, "keep_place": keep_place}, self.terms.arguments)
@@ -90,12 +118,13 @@ class Hold(Claim):
         return int(json["token"] or 0)
 
     def time_left(self) -> float:
-        """Until it is lost, unless it is renewed."""
-        return self.session.valid_until - now() if self.session and self.held() else math.inf
+        """Until it or an outer hold is lost, unless they are renewed."""
+        return min((each.session.valid_until - now() for each in [*self.outer, self] if each.session and each.held()),
+                   default=math.inf)
 
 
 class Alarm(Signal):
-    """A signal that the hold's loss sets. Its readers check the deadline themselves.
+    """A signal that the loss of the hold, or of an outer one, sets. Its readers check the deadline themselves.
 
     The I/O thread can be blocked, because the garbage collector runs the application's finalizers on any thread. And a
     forked child has no I/O thread.
@@ -106,14 +135,16 @@ class Alarm(Signal):
         self._hold = hold
 
     def is_set(self) -> bool:
-        self._hold.held()
+        if self._hold.held() and self._hold.outer_loss():
+            self.set()
         return super().is_set()
 
     def wait(self, timeout: float | None = None) -> bool:
         until = now() + (math.inf if timeout is None else timeout)
-        while not super().wait(min(until - now(), self._hold.time_left())):
-            if now() >= until:
-                return self.is_set()
+        with self._hold.at_outer_loss(lambda _: self.is_set()):
+            while not super().wait(min(until - now(), self._hold.time_left())):
+                if now() >= until:
+                    return self.is_set()
         return True
 
 
@@ -125,8 +156,8 @@ class AsyncAlarm(asyncio.Event):
         self._hold, self._is_due = hold, is_due
 
     def is_set(self) -> bool:
-        self._hold.held()
-        return super().is_set() or self._hold.loss is not None or self._is_due()
+        lost = self._hold.outer_loss() if self._hold.held() else self._hold.loss
+        return super().is_set() or lost is not None or self._is_due()
 
 
 class DeadlineTimer:
@@ -277,7 +308,8 @@ async def _await_turn(core: Core, hold: Hold, session: Session, until: float) ->
     core.cluster.pool.reserve_for_renewals()
     hold.waiting = waiting = spawn(poll())
     try:
-        await asyncio.wait([waiting])
+        with core.cluster.replaced.calling(waiting.cancel):  # a silent member may hold the poll
+            await asyncio.wait([waiting])
     finally:
         hold.waiting = None
         hold.in_doubt |= waiting.cancel()

@@ -28,6 +28,7 @@ _STATUS = re.compile(rb"http/1\.(\d) ([1-9]\d\d)\s")
 _FIELD = re.compile(rb"\n(content-length|transfer-encoding|connection|coord-[a-z]+):(.*)")
 _CHUNK_SIZE = re.compile(rb"([0-9a-f]{1,16})[ \t]*[;\r]")
 _NOTHING = memoryview(b"")
+_PROBLEM = {"code", "message", "outcome"}  # the fields of a member's error
 
 
 @dataclass
@@ -45,7 +46,6 @@ class Response:
     found: bool  # false for a read of something that does not exist
     revision: int  # of the state that was read or written; 0 if the route has none
     draining: bool  # the member asks its clients to use another one
-    checks_cluster: bool  # the member refuses requests that name another cluster; older ones do not
 
 
 class Connection(asyncio.BufferedProtocol):
@@ -225,7 +225,7 @@ class Connection(asyncio.BufferedProtocol):
         return "\r\n".join(lines).encode("ascii") + (body or b"")
 
     def _decode(self, status: int, headers: _Fields, content: bytes) -> Response:
-        revision = headers.get(b"coord-revision")
+        revision, cluster = headers.get(b"coord-revision"), headers.get(b"coord-cluster")
         try:
             body = json.loads(content)
         except ValueError as failure:
@@ -233,17 +233,19 @@ class Connection(asyncio.BufferedProtocol):
                 raise
             body = None
         refusal = headers.get(b"coord-refusal", b"").decode(errors="replace")
-        if status == 400 and body is None and (refusal or old_cause(content.decode(errors="replace"))) == "tls":
+        # The port refuses this before any member sees it, so only a connection without a greeting can get it.
+        if status == 400 and body is None and not self.cluster and (
+                refusal or old_cause(content.decode(errors="replace"))) == "tls":
             raise Error("tls", f"{self.address} accepts only TLS: pass tls_ca or tls, or set COORDCTL_TLS_CA")
-        if not isinstance(body, dict) or (status >= 300 and not {"code", "message", "outcome"} <= body.keys()):
-            code = "connectionLost" if status in (408, 429) or status >= 500 else "unsupported"  # the first: a proxy's
-            raise Error(code, f"{self.address} responded with status {status}, and not as a member of Coord does: "
-                              f"{content[:200]!r}", "unknown")
+        # A proxy may have sent its own page after it has passed the request on.
+        if not cluster or not isinstance(body, dict) or (status >= 300 and not _PROBLEM <= body.keys()):
+            raise Error("connectionLost", f"{self.address} responded with status {status}, and not as a member of "
+                                          f"Coord does: {content[:200]!r}", "unknown")
         if status < 300 or (status == 404 and revision is not None):
-            return Response(body, status < 300, int(revision or 0), b"coord-draining" in headers,
-                            b"coord-cluster" in headers)
+            return Response(body, status < 300, int(revision or 0), b"coord-draining" in headers)
         error = make_error(body["code"], body["message"], body["outcome"], body.get("retry_after_ms", 0) / 1000)
         error._refusal = refusal or ("host" if status == 403 and old_cause(error.message) == "host" else "")
+        error._cluster = cluster.decode(errors="replace")
         raise error
 
     def _describe(self, error: Exception, silence: float, *, connecting: bool) -> Error:

@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Literal
 
-from . import _holds
+from . import _holds, _scopes
 from ._cluster import Call
 from ._core import Core
 from ._engine import Engines, Job
 from ._errors import VERDICTS, Error, invalid, make_error
-from ._executors import outlast_calls, track_calls
+from ._executors import Calls
 from ._handles import LockHandle
 from ._http import Request
 from ._log import logger
@@ -97,6 +97,7 @@ class JobCall(_holds.Hold):
 
     def has_turn(self, acquired: Job[None]) -> bool:
         """False if the run is done."""
+        self.check_outer()
         if self.run and self.run.outcome == "done":
             return False
         try:
@@ -127,6 +128,12 @@ class AsyncRun(_Run):
     """Like Run. A loss, or a cancellation of the call, cancels the work and sets `stop`."""
 
     stop: asyncio.Event
+    _working = True  # false while at most its calls in executors run
+
+    @property
+    def held(self) -> bool:
+        """Also false while the release waits only for the threads of stopped work, which may check nothing else."""
+        return super().held and (self._working or not self.stop.is_set())
 
 
 def run_once(engines: Engines, call: JobCall, work: Callable[[Run], object]) -> bool:
@@ -135,12 +142,16 @@ def run_once(engines: Engines, call: JobCall, work: Callable[[Run], object]) -> 
     _check_work(work)
     stop = _holds.Alarm(call)
     call.on_loss = stop.set
+    _scopes.nest(engines, call)
+    call.check_outer()
     try:
-        (acquired := engines.submit(_holds.acquire, call)).done.wait()
+        acquired = engines.submit(_holds.acquire, call)
+        with call.at_outer_loss(lambda _: acquired.cancel()):
+            acquired.done.wait()
         if not call.has_turn(acquired):
             return False
         (run := Run(call)).stop = stop
-        with _time_limit(engines, call):
+        with _time_limit(engines, call), _scopes.working_under(engines, call):
             _check_complete(run, work(run))
     except BaseException as failure:
         stop.set()
@@ -154,6 +165,13 @@ def run_once(engines: Engines, call: JobCall, work: Callable[[Run], object]) -> 
 
 async def run_once_async(engines: Engines, call: JobCall, work: Callable[[AsyncRun], Awaitable[object]]) -> bool:
     _check_work(work)
+    _scopes.nest(engines, call)
+    with _scopes.keeping_cancellation(call):
+        call.check_outer()
+        return await _attempt(engines, call, work)
+
+
+async def _attempt(engines: Engines, call: JobCall, work: Callable[[AsyncRun], Awaitable[object]]) -> bool:
     try:
         await until_set((acquired := engines.submit(_holds.acquire, call)).done)
         if not call.has_turn(acquired):
@@ -173,15 +191,17 @@ async def run_once_async(engines: Engines, call: JobCall, work: Callable[[AsyncR
 async def _perform(engines: Engines, call: JobCall, work: Callable[[AsyncRun], Awaitable[object]]) -> None:
     """Runs the work in a task, and returns when its calls in executors have ended too."""
     async def perform() -> None:
-        track_calls()
+        calls = Calls()
         try:
             if call.held():
-                _check_complete(run, await result if inspect.isawaitable(result := work(run)) else result)
+                with _scopes.working_under(engines, call):
+                    _check_complete(run, await result if inspect.isawaitable(result := work(run)) else result)
         except BaseException:
             run.stop.set()
             raise
         finally:
-            await outlast_calls()
+            run._working = False
+            await calls.outlast()
 
     def interrupt() -> None:
         run.stop.set()
@@ -244,6 +264,7 @@ def _check_complete(run: Run | AsyncRun, result: object) -> None:
             result.close()
         raise TypeError(f"the work has returned a {type(result).__name__}, which has not run to its end")
     if run.stop.is_set():  # also by the application, such as a handler for SIGTERM
+        run._hold.check_outer()
         raise run._hold.loss or Error("cancelled", f"the {run._hold} was asked to stop, so its run is not done")
 
 

@@ -8,11 +8,12 @@ from ._core import Core, Sender
 from ._errors import Error, LockLost, invalid
 from ._handles import AnyLease, BaseAcquirer, LeaseHandle, LockHandle, handle_of
 from ._http import Request, Response
+from ._scopes import Implied, Unguarded
 from ._values import (Claims, Data, Item, Json, Leader, Page, Result, read_bytes, read_claimant, read_item,
                       read_result, to_bytes, to_duration, to_json, to_text)
 
 # The clients replace an acquirer by its caller's handle before an operation starts.
-Guard = LockHandle | BaseAcquirer[Any] | Data | None  # or "lock:NAME:TOKEN" from another process
+Guard = LockHandle | BaseAcquirer[Any] | Data | Unguarded | None  # or "lock:NAME:TOKEN" from another process
 
 
 async def get(core: Sender, key: Data, *, revision: int | None = None, consistency: str | None = None) -> Item | None:
@@ -62,6 +63,8 @@ async def put(core: Sender, key: Data, value: Data, *, lease: AnyLease = None, t
               keep_lease: bool = False, guard: Guard = None, previous: bool = False) -> Result:
     """Writes the key. With `guard`, it is written only while that lock is held.
 
+    The default guard of every write to keys is the caller's innermost exclusive hold. coord.UNGUARDED means none.
+
     The key is deleted when `lease` ends, or after `ttl` seconds. With `keep_lease` it must exist, and keeps its
     lease or TTL. Without any of the three, it no longer expires.
     """
@@ -82,6 +85,8 @@ async def transact(core: Sender, when: Sequence[txn.Condition] = (), then: Seque
     """Atomically runs `then` if all conditions are true, else `otherwise`. The module coord.txn builds both."""
     body = txn.nested(when, then, otherwise).json
     del body["op"]
+    if isinstance(guard, Implied) and not _changes_keys(body):
+        guard = None
     return await _write(core, Request("POST", "txn", {}, body), guard)
 
 
@@ -103,11 +108,18 @@ async def increment(core: Sender, key: Data, by: int = 1, *, ttl: float | None =
                     guard: Guard = None) -> int:
     """Adds to a decimal number, and returns the sum. A missing key counts as 0.
 
-    With `ttl`, a new key is deleted after that many seconds, and an existing one keeps its lease or TTL. With only
-    `keep_lease`, the key must exist. Without either, it no longer expires.
+    An existing key keeps its lease or TTL. With `ttl`, a new key is deleted after that many seconds. With only
+    `keep_lease`, the key must exist.
     """
-    write = txn.increment(key, by, ttl=ttl, keep_lease=keep_lease)
-    return (await transact(core, then=[write], guard=guard)).results[0].number
+    writes = [txn.increment(key, by, ttl=ttl, keep_lease=keep_lease)]
+    if ttl is None and not keep_lease:
+        result = await transact(core, [txn.exists(key)], [txn.increment(key, by, keep_lease=True)], writes, guard=guard)
+    else:
+        result = await transact(core, then=writes, guard=guard)
+    return result.results[0].number
+
+
+WRITES = put, delete, transact, cas, increment  # to keys, which a hold guards
 
 
 async def lease_grant(core: Core, ttl: float) -> int:
@@ -161,12 +173,23 @@ def _id_of(lease: AnyLease) -> int | None:
     return lease.id if isinstance(lease, (LeaseHandle, BaseAcquirer)) else lease
 
 
-async def _write(core: Sender, request: Request, guard: Guard) -> Result:
+def _changes_keys(operation: Json) -> bool:
+    if "then" in operation:
+        return any(map(_changes_keys, [*operation["then"], *operation["else"]]))
+    return bool(operation["op"] != "get")
+
+
+async def _write(core: Sender, request: Request, guard: Guard | Implied) -> Result:
     hold = None
-    if isinstance(guard, LockHandle):
-        hold, guard = guard._hold, guard.guard
+    if isinstance(guard, (LockHandle, Implied)):
+        hold = guard.choose() if isinstance(guard, Implied) else guard._hold
+        guard = hold.guard if hold else None
+    elif isinstance(guard, Unguarded):
+        guard = None
     elif guard is not None and not isinstance(guard, (str, bytes)):
         raise TypeError(f"a guard must be what `with client.lock(...) as` gives, not {type(guard).__name__}")
+    elif guard is not None and not guard:
+        raise invalid("the guard is empty: pass coord.UNGUARDED to write without one")
     request.query = {**request.query, "guard": guard}
     try:
         json = (await core.write(request)).json

@@ -1,7 +1,7 @@
 """The connections to the members, by endpoint.
 
-No request may reach another cluster that has appeared at a known address. So each names its cluster, and because older
-members ignore that, a new connection begins with a greeting, which asks for the member list.
+No request may reach another cluster that has appeared at a known address. So each names its cluster, and because a
+proxy may drop that header, a new connection begins with a greeting, which asks for the member list.
 
 A request without a connection takes the first that becomes free or is opened. An endpoint has one dial at a time, which
 outlives the request that began it: otherwise the TLS handshakes of retries would keep a slow member slow.
@@ -204,7 +204,7 @@ class Endpoint:
         try:
             response = await connection.send(request, headers, silence)
             self.draining = response.draining
-            if response.checks_cluster and cluster and (self._closes or len(self.members) > 1):
+            if cluster and (self._closes or len(self.members) > 1):
                 self._trusted_until = now() + _TRUST_LASTS
             return response
         except Error as error:

@@ -71,6 +71,7 @@ class Service:
         self.troubled = Signal()  # a duty has a new mark
         self.deserted = Signal()  # no work runs, and the worker takes no more duties
         self.failure: BaseException | None = None  # the first
+        self.nesting = Hold(terms)  # never requested; it has the holds within which the loop was started
         self._terms, self._round = terms, each_round
         self._duties: deque[Duty] = deque()
         self._trouble, self._first_pause = Trouble(), 0.0  # of lead(), over all its terms
@@ -132,6 +133,14 @@ class Service:
 
     async def run(self, core: Core) -> None:
         self._may_pass = core.cluster.may_pass
+        with self.nesting.at_outer_loss(lambda loss: self.fail(LockLost(loss.code, loss.message))), \
+                core.cluster.replaced.calling(lambda: self.fail(core.cluster.replacement())):
+            await self._repeat(core)
+        # Its caller may be a task or a future that nobody awaits, in a server that keeps running.
+        if self.retries.accepted and isinstance(self.failure, Exception):
+            log.error("the loop for the %s has ended, and does not start again: %r", self._terms, self.failure)
+
+    async def _repeat(self, core: Core) -> None:
         if self._first_pause:
             await set_within(self._first_pause, self.leaving)
         while not self.leaving.is_set():
@@ -142,9 +151,6 @@ class Service:
                     await self._round(core, self, claim)
             with contextlib.suppress(Error):  # then the release continues in the background
                 await _holds.release(core, claim)
-        # Its caller may be a task or a future that nobody awaits, in a server that keeps running.
-        if self.retries.accepted and isinstance(self.failure, Exception):
-            log.error("the loop for the %s has ended, and does not start again: %r", self._terms, self.failure)
 
     async def unless_stopped(self, claim: Duty, step: Coroutine[Any, Any, object]) -> None:
         """Cancels the step if the claim is lost, or the service is leaving."""
@@ -160,6 +166,7 @@ class Service:
 
     async def perform(self, duty: Duty) -> None:
         """Has the worker run the work, and waits for its end."""
+        duty.outer = self.nesting.outer
         with self.leaving.calling(duty.stop.set):
             if duty.may_run() and not self.leaving.is_set():
                 self._duties.append(duty)

@@ -68,6 +68,11 @@ class Sessions:
         if removals := [task for task, keys in self._removals.items() if not keys.isdisjoint(claim.keys)]:
             await asyncio.wait(removals, timeout=seconds)
 
+    def lose_all(self) -> None:
+        """Stops the work of a closed client, but not the renewals."""
+        for claim in [claim for session in self._open for claim in session.claims]:
+            claim.lose(Error("cancelled", "the client was closed"))
+
     async def close(self, deadline: float) -> None:
         for session in self._open:
             if session.claims:  # their work may still be running, so the locks must not pass on at once

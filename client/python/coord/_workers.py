@@ -9,9 +9,10 @@ import threading
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from . import _scopes
 from ._engine import Engines
 from ._errors import invalid
-from ._executors import outlast_calls, track_calls
+from ._executors import Calls
 from ._handles import Block, LockHandle
 from ._holds import AsyncAlarm, DeadlineTimer
 from ._log import log, logger
@@ -111,6 +112,7 @@ class Worker:
         self._unreported: tuple[_Grant, BaseException] | None = None  # of a leadership
         self._ended, self._pid = Signal(), os.getpid()
         self._awaited = False  # a failure reaches the caller at once
+        _scopes.nest(engines, service.nesting)
 
     def leave(self) -> None:
         """Stops all work, and hands each shard over as its work ends. It does not wait, so the work may call it."""
@@ -198,7 +200,8 @@ class Worker:
     def _perform(self, duty: Duty, grant: _Grant) -> None:
         while self._work is not None and duty.may_run():
             try:
-                _call(self._work, grant)
+                with _scopes.working_under(self._engines, duty):
+                    _call(self._work, grant)
                 break
             except BaseException as failure:
                 if self._pid != os.getpid():  # such as the exit of a child that the work has forked
@@ -254,12 +257,14 @@ class AsyncWorker:
     async def wait(self) -> None:
         await until_set(self._ended)
         if self._service.failure is not None:
-            raise self._service.failure
+            with _scopes.keeping_cancellation(self._service.nesting):
+                raise self._service.failure
 
     async def __aenter__(self) -> "AsyncWorker":
         if self._dispatching is not None:
             raise RuntimeError("a worker joins only once: call join() again")
         self._block = Block(asyncio.Event())
+        _scopes.nest(self._engines, self._service.nesting)
         self._dispatching = asyncio.create_task(self._dispatch())
         self._dispatching.add_done_callback(self._end)
         async with contextlib.AsyncExitStack() as on_failure:
@@ -301,7 +306,7 @@ class AsyncWorker:
     def _end(self, _: object) -> None:
         self.leave()
         self._ended.set()
-        if self._service.failure is not None:
+        if self._service.failure is not None and not self._service.nesting.outer_loss():  # that cancels it too
             self._block.interrupt()
 
     def _is_shutting_down(self) -> bool:
@@ -332,13 +337,14 @@ class AsyncWorker:
                 task.cancel()
         grant = (AsyncShard if isinstance(duty, ShardDuty) else AsyncLeadership)(duty, self._is_shutting_down)
         task, listener, delivered = asyncio.current_task(), on_this_loop(interrupt), set[bool]()
-        track_calls()
+        calls = Calls()
         with contextlib.ExitStack() as timers, duty.stop.calling(listener), duty.lost.calling(listener), \
                 contextlib.closing(DeadlineTimer(duty)), contextlib.suppress(asyncio.CancelledError):
             while self._work is not None and duty.may_run():
                 try:
                     grant._working = True
-                    await self._work(grant)
+                    with _scopes.working_under(self._engines, duty):
+                        await self._work(grant)
                     break
                 except GeneratorExit:  # the event loop was closed
                     raise
@@ -348,14 +354,14 @@ class AsyncWorker:
                     if reported := self._service.work_failed(duty, failure):
                         await self._report(duty, grant, failure)
                     grant._working = False
-                    await outlast_calls()  # first, because next_pause() gives the mark an end
+                    await calls.outlast()  # first, because next_pause() gives the mark an end
                     pause = duty.trouble.next_pause() if reported else pause_after(failure)
                 if duty.may_run():
                     await asyncio.sleep(pause)
             grant._working = False
             if not isinstance(duty, ShardDuty):  # a leader resigns when its work returns
                 grant.stop.set()
-            await outlast_calls()
+            await calls.outlast()
 
     async def _report(self, duty: Duty, grant: _AsyncGrant, failure: BaseException) -> None:
         """Like the work, an async handler is cancelled by the signal to stop."""

@@ -101,13 +101,17 @@ def put(key: Data, value: Data, *, lease: AnyLease = None, ttl: float | None = N
     return _operation("put", key, value=to_json(value), lease=lease, ttl=ttl, keep_lease=keep_lease, previous=previous)
 
 
-def delete(key: Data, *, prefix: bool = False, previous: bool = False) -> Operation:
-    return _operation("del", key, prefix=prefix, previous=previous)
+def delete(key: Data, *, prefix: bool = False, all: bool = False, previous: bool = False) -> Operation:
+    """The empty prefix also needs `all`."""
+    return _operation("del", key, prefix=prefix, all=all, previous=previous)
 
 
 def increment(key: Data, by: int = 1, *, lease: AnyLease = None, ttl: float | None = None,
               keep_lease: bool = False) -> Operation:
-    """Adds to a decimal number. A missing key counts as 0, and gets the `ttl`: see Client.increment()."""
+    """Adds to a decimal number. A missing key counts as 0, and gets the `ttl`: see Client.increment().
+
+    Unlike that method, it removes the key's expiry unless it gets `ttl` or `keep_lease`.
+    """
     return _operation("increment", key, by=by, lease=lease, ttl=ttl, keep_lease=keep_lease)
 
 

@@ -1,0 +1,593 @@
+"""What a hold of the Python package means for the code within it: its writes, its nested holds and its threads."""
+
+import asyncio
+import contextlib
+import contextvars
+import importlib.util
+import threading
+import time
+import unittest
+from unittest import mock
+
+import python_lines_test
+from harness import eventually, skip, slow
+from python_application_test import SOON, Application
+from python_services_test import LONG
+from python_testing_test import coord, setUpModule  # noqa: F401
+
+from coord import UNGUARDED, txn
+
+WRITES = [lambda client: client.put("k", "1"),
+          lambda client: client.put("k", "1", ttl=LONG),
+          lambda client: client.delete("k"),
+          lambda client: client.delete("k", prefix=True),
+          lambda client: client.cas("k", "0", "1"),
+          lambda client: client.increment("k"),
+          lambda client: client.txn(then=[txn.get("k"), txn.sequential("k", "")]),
+          lambda client: client.txn([txn.absent("k")], otherwise=[txn.nested(then=[txn.put("k", "1")])])]
+
+
+class Test(Application):
+    """With the TTL of LONG, a holder learns of a break only from a guarded write."""
+
+    def setUp(self):
+        super().setUp()
+        self.other = self.server.client(timeout=30)
+        self.other.put("k", "0")
+
+    def lock(self, *names, client=None, **options):
+        return (client or self.client).lock(*names, ttl=10 * LONG, **options)
+
+    def break_hold(self, grant):
+        kind, name = grant.guard.split(":")[:2]
+        if kind == "shard":
+            self.server.break_shard(name, grant.number)
+        else:
+            (self.server.break_lock if kind == "lock" else self.server.break_election)(name)
+
+    def lose(self, grant):
+        """The holder knows of the loss when this returns."""
+        self.break_hold(grant)
+        self.assertRaises(coord.LockLost, self.other.put, "unwritten", "", guard=grant)
+
+    def holders(self, name):
+        return [each.token for each in self.other.claims(name).holders]
+
+    def value(self):
+        return self.other.get("k").text
+
+    def sent_guards(self):
+        """Records the guard of each request for keys."""
+        def encode(connection, request, headers):
+            if request.path in ("kv", "txn"):
+                guards.append(request.query.get("guard"))
+            return original(connection, request, headers)
+        guards, original = [], coord._http.Connection._encode
+        self.enterContext(mock.patch("coord._http.Connection._encode", encode))
+        return guards
+
+
+class Guards(Test):
+    def test_each_write_of_a_broken_lock_is_refused_and_reveals_the_loss(self):
+        lease = self.client.lease_grant(LONG)
+        for write in *WRITES, lambda client: client.put("k", "1", lease=lease):
+            with self.assertRaises(coord.LockLost), self.lock("l") as lock:
+                self.break_hold(lock)
+                self.assertRaisesRegex(coord.LockLost, "staleToken", write, self.client)
+                self.assertFalse(lock.held)
+            self.assertEqual([(item.key, item.text) for item in self.other.list("k")], [("k", "0")])
+
+    def test_each_exclusive_hold_implies_its_guard(self):
+        def work(grant):
+            self.client.put("k", "1")
+            self.assertEqual(guards[-1], grant.guard)
+            done.append(grant)
+        guards, done = self.sent_guards(), []
+        for hold in self.lock("l"), self.lock("a", "b"), self.client.campaign("e", "", ttl=LONG):
+            with hold as grant:
+                work(grant)
+        (lock := self.lock("l"))(lambda: work(lock._own()))()
+        self.client.lead("e", "", work, ttl=LONG)
+        self.client.run_once("j", work, id="1", ttl=LONG)
+        with self.client.join("g", "", shards=1, work=work, ttl=LONG):
+            eventually("all have written", lambda: len(done) == 7)
+        self.client.put("k", "2")
+        self.assertIsNone(guards[-1])
+
+    def test_break_of_any_of_several_names_refuses_the_write(self):
+        with self.assertRaisesRegex(coord.LockLost, "staleToken"), self.lock("a", "b"):
+            self.server.break_lock("b")
+            self.client.put("k", "1")
+        self.assertEqual(self.value(), "0")
+
+    def test_innermost_exclusive_hold_guards_until_its_release(self):
+        guards = self.sent_guards()
+        with self.lock("outer") as outer:
+            with self.lock("inner") as inner, self.lock("s", shared=True), self.lock("p", permits=2), \
+                    self.client.lease(LONG):
+                self.client.put("k", "")
+                self.client.put("k", "", guard=outer)
+                self.client.put("k", "", guard=UNGUARDED)
+                inner.release()
+                self.client.put("k", "")
+            self.client.put("k", "")
+        self.assertEqual(guards, [inner.guard, outer.guard, None, outer.guard, outer.guard])
+
+    def test_write_fails_unsent_after_an_outer_loss(self):
+        with self.assertRaisesRegex(coord.LockLost, "outer"), self.lock("outer") as outer, self.lock("inner") as inner:
+            self.lose(outer)
+            guards = self.sent_guards()
+            self.assertRaisesRegex(coord.LockLost, "'outer' was lost.*staleToken", self.client.put, "k", "1")
+            self.client.put("k", "2", guard=inner)
+        self.assertEqual((guards[:], self.value()), ([inner.guard], "2"))
+
+    def test_write_in_finally_fails_after_a_loss_unless_it_opts_out(self):
+        with self.assertRaises(coord.LockLost), self.lock("l") as lock:
+            try:
+                self.lose(lock)
+            finally:
+                self.client.put("report", "lost", guard=UNGUARDED)
+                self.client.put("k", "1")
+        self.assertEqual((self.value(), self.other.get("report").text), ("0", "lost"))
+
+    def test_other_calls_clients_and_threads_are_untouched(self):
+        with self.assertRaises(coord.LockLost), self.lock("l") as lock:
+            self.lose(lock)
+            self.client.lease_renew(lease := self.client.lease_grant(LONG))
+            self.client.lease_revoke(lease)
+            self.assertTrue(self.client.txn([txn.exists("k")], [txn.nested(then=[txn.get("k")])]))
+            with self.client.lease(LONG), self.lock("next", client=self.other):
+                self.other.increment("k")
+            self.pool.submit(self.client.increment, "k").result()
+            self.pool.submit(contextvars.copy_context().run, self.client.increment, "k").result()
+
+            async def task():
+                self.client.increment("k")
+            asyncio.run(task())
+            self.client.increment("k", guard=UNGUARDED)
+        self.assertEqual(self.value(), "5")
+
+    def test_shared_locks_acquire_and_decorated_generators_imply_none(self):
+        @self.lock("generator")
+        def items():
+            yield self.client.put("k", "")
+        guards, generator = self.sent_guards(), items()
+        next(generator)
+        self.lock("acquired").acquire()
+        with self.lock("s", shared=True), self.lock("p", permits=2, take=2):
+            self.client.put("k", "")
+        generator.close()
+        self.assertEqual(guards, [None, None])
+
+    def test_forked_child_writes_freely(self):
+        self.assertEqual(self.run_program("""
+with coord.Client() as client, client.lock("l", ttl=60):
+    if (child := os.fork()) == 0:
+        print(client.increment("k"), flush=True)
+        os._exit(0)
+    os.waitpid(child, 0)"""), "1\n")
+
+    def test_last_save_at_a_hand_over_applies(self):
+        def work(shard):
+            self.idle(shard)
+            self.client.put("k", "saved")
+        guards = self.sent_guards()
+        with self.client.join("g", "", shards=1, work=work, ttl=LONG):
+            shard = self.started()
+        self.assertEqual((guards[:], self.value()), ([shard.guard], "saved"))
+
+    def test_error_handlers_can_write(self):
+        def work(grant):
+            self.lose(grant)
+            raise ValueError
+
+        def report(*_):
+            self.client.increment("k")
+            until.set()
+        self.client.lead("e", "", work, on_error=report, until=(until := threading.Event()), ttl=LONG)
+        until = threading.Event()
+        with self.client.join("g", "", shards=1, work=work, on_error=report, until=until, ttl=LONG) as worker:
+            worker.wait()
+        self.assertGreaterEqual(int(self.value()), 2)
+
+    def test_guard_that_would_have_no_effect_is_refused_unsent(self):
+        guards = self.sent_guards()
+        for empty in "", b"":
+            self.assertRaisesRegex(coord.Error, "invalidArgument", self.client.put, "k", "", guard=empty)
+        with self.client.lease(LONG) as lease:
+            for other in False, lease:
+                self.assertRaises(TypeError, self.client.put, "k", "", guard=other)
+        self.assertRaises(TypeError, txn.put, "k", "", guard="lock:l:1")
+        self.assertEqual(guards, [])
+
+    def test_guarded_write_stays_on_the_callers_thread(self):
+        self.enterContext(mock.patch.multiple("coord._lines", **python_lines_test.HURRIED))
+        with self.lock("l") as lock:
+            python_lines_test.get_line(self.client)
+            guards = self.sent_guards()
+            with python_lines_test.blocked_thread(self.client):
+                self.client.put("k", "1")
+        self.assertEqual(guards, [lock.guard])
+
+    @slow
+    def test_scope_is_one_greenlet(self):
+        if not importlib.util.find_spec("gevent"):
+            skip("needs gevent")
+        self.assertEqual(self.run_program("""
+from gevent import monkey; monkey.patch_all()
+import contextlib, contextvars, gevent
+def write():
+    try:
+        return client.increment("k")
+    except coord.LockLost:
+        return "refused"
+def work():
+    with contextlib.suppress(coord.LockLost), client.lock("l", ttl=2) as outer, client.lock("inner", ttl=60) as inner:
+        client._engines.submit(lambda core: core.lose(outer._hold, coord.Error("lockNotHeld", "")))
+        print(inner.lost.wait(15), write(), gevent.spawn(contextvars.copy_context().run, write).get())
+with coord.Client() as client:
+    gevent.spawn(work).get()"""), "True refused 1\n")
+
+
+class AsyncGuards(Test):
+    def test_each_exclusive_hold_guards_the_calls_that_its_task_makes(self):
+        async def test(client):
+            async def work(grant):
+                guards.clear()
+                for write in WRITES:
+                    await write(client)
+                await asyncio.wait_for(client.put("k", "0"), LONG)
+                await asyncio.gather(client.put("k", "0"), client.put("k", "0"))
+                self.assertEqual(set(guards), {grant.guard})
+                done.set()
+            done = asyncio.Event()
+            async with client.join("g", "", shards=1, work=work, ttl=LONG):
+                await done.wait()
+            async with self.lock("l", client=client) as lock:
+                await work(lock)
+                await client.lead("e", "", work, ttl=LONG)
+                await client.run_once("j", work, id="1", ttl=LONG)
+                await (inner := self.lock("inner", client=client))(lambda: work(inner._own()))()
+            self.assertTrue(asyncio.iscoroutinefunction(client.put))
+        guards = self.sent_guards()
+        self.run_async(test)
+
+    def test_new_task_writes_freely_and_may_outlive_the_block(self):
+        async def test(client):
+            async def write(after):
+                await after
+                await client.increment("k")
+            async with self.lock("l", client=client):
+                await asyncio.create_task(write(asyncio.sleep(0)))
+                tasks = [asyncio.create_task(write(ended := asyncio.Future())),
+                         asyncio.create_task(client.increment("k"))]
+            ended.set_result(None)
+            await asyncio.gather(*tasks)
+        guards = self.sent_guards()
+        self.run_async(test)
+        self.assertEqual((set(guards), self.value()), ({None}, "3"))
+
+    def test_write_in_another_task_that_the_release_overtakes_applies(self):
+        async def late(core, *arguments):
+            began.set()
+            await coord._threads.until_set(released)
+            return await original(core, *arguments)
+
+        async def test(client):
+            async with self.lock("l", client=client):
+                task = asyncio.create_task(client.increment("k"))
+                await coord._threads.until_set(began)
+            released.set()
+            self.assertEqual(await task, 1)
+        original, began, released = coord._core.Core.write, coord._threads.Signal(), coord._threads.Signal()
+        self.enterContext(mock.patch("coord._core.Core.write", late))
+        self.run_async(test)
+
+    def test_write_in_finally_fails_after_a_loss_unless_it_opts_out(self):
+        async def test(client):
+            with self.assertRaises(coord.LockLost):
+                async with self.lock("l", client=client) as lock:
+                    try:
+                        self.break_hold(lock)
+                        await client.put("k", "1")
+                    finally:
+                        await client.put("report", "lost", guard=UNGUARDED)
+                        await client.put("k", "2")
+        self.enterContext(mock.patch("coord._async_client._CANCEL_AGAIN_AFTER", LONG))
+        self.run_async(test)
+        self.assertEqual((self.value(), self.other.get("report").text), ("0", "lost"))
+
+    def test_refused_write_that_is_caught_does_not_swallow_the_cancellation(self):
+        async def test(client):
+            with self.assertRaises(coord.LockLost):
+                async with self.lock("l", client=client) as lock:
+                    with contextlib.suppress(coord.Error):
+                        try:
+                            self.lose(lock)
+                            await asyncio.Future()
+                        finally:
+                            await client.put("k", "1")
+                    await asyncio.sleep(SOON)
+                    self.fail("the work has gone on")
+            self.assertEqual(asyncio.current_task().cancelling(), 0)
+        self.run_async(test)
+
+    def test_last_save_applies_and_an_error_handler_is_unguarded(self):
+        async def test(client):
+            async def work(shard):
+                if not guards:
+                    raise ValueError
+                try:
+                    self.grants.put(shard)
+                    await asyncio.Future()
+                finally:
+                    await client.put("k", "saved")
+            worker = client.join("g", "", shards=1, work=work, on_error=lambda *_: client.put("report", ""), ttl=LONG)
+            async with worker:
+                shard = await asyncio.to_thread(self.started)
+            self.assertEqual(guards, [None, shard.guard])
+        guards = self.sent_guards()
+        self.run_async(test)
+        self.assertEqual(self.value(), "saved")
+
+
+class Nesting(Test):
+    def inner_holds(self):
+        """Each calls the work with its grant and its signal to stop."""
+        def lock(work):
+            with self.lock("inner", delay=LONG) as grant:
+                work(grant, grant.lost)
+
+        def join(work):
+            with self.client.join("inner", "", shards=1, work=lambda it: work(it, it.stop), ttl=LONG) as worker:
+                worker.wait()
+        return [lock, join, lambda work: self.client.lead("inner", "", lambda it: work(it, it.stop), ttl=LONG),
+                lambda work: self.client.run_once("job", lambda it: work(it, it.stop), id="1", ttl=LONG)]
+
+    def test_outer_loss_stops_the_inner_work_whose_hold_is_released(self):
+        def work(grant, stop):
+            self.pool.submit(self.lose, outer)
+            seen.append((stop.wait(SOON), grant.held))
+        seen = []
+        for inner in self.inner_holds():
+            with self.assertRaises(coord.LockLost), self.lock("outer", permits=2) as outer:
+                self.assertRaisesRegex(coord.LockLost, "'outer' was lost", inner, work)
+                self.assertRaisesRegex(coord.LockLost, "'outer' was lost", inner, seen.append)
+        self.assertEqual((seen, self.other.claims("inner")), ([(True, False)] * 4, coord.Claims([], [], [])))
+        self.assertEqual([run.outcome for run in self.other.job_show("job").runs], ["failed"])
+
+    def test_leader_and_shard_start_again_after_a_loss_within_a_nested_hold(self):
+        def work(grant):
+            def inner_work(_, stop):
+                self.lose(grant)
+                seen.append(stop.is_set())
+            if inner := next(holds, None):
+                inner(inner_work)
+            else:
+                self.go_on.set()
+        holds, seen = iter(self.inner_holds()), []
+        self.client.lead("e", "", work, ttl=LONG)
+        self.go_on.clear()
+        holds = iter(self.inner_holds())
+        with self.client.join("g", "", shards=1, work=work, ttl=LONG):
+            self.assertTrue(self.go_on.wait(LONG))
+        self.assertEqual(seen, [True] * 8)
+
+    def test_outer_loss_ends_the_wait_for_an_inner_hold(self):
+        def lose(name):
+            eventually("it waits", lambda: self.other.claims(name).waiters)
+            self.lose(outer)
+        for name, inner in zip(["inner", "job"], self.inner_holds()[::3]):
+            self.lock(name, client=self.other).acquire()
+            with self.assertRaises(coord.LockLost), self.lock("outer") as outer:
+                self.pool.submit(lose, name)
+                self.assertRaisesRegex(coord.LockLost, "'outer' was lost", inner, self.fail)
+            eventually("it has left the queue", lambda: not self.other.claims(name).waiters)
+
+    def test_inner_loss_and_a_released_or_replaced_outer_hold_stop_nothing(self):
+        with self.lock("outer") as outer:
+            with self.assertRaises(coord.LockLost), self.lock("inner") as inner:
+                self.lose(inner)
+                with self.lock("inner") as again:
+                    self.assertTrue(again.held)
+                self.lock("acquired").acquire().release()
+            self.client.put("k", "1")
+            with self.lock("next") as following:
+                outer.release()
+                self.assertTrue(following.held and self.client.put("k", "2"))
+
+
+class AsyncNesting(Test):
+    def check(self, inner_work):
+        """Only a cancellation ends the outer work, which catches each failure of the inner hold."""
+        async def test(client):
+            async def lock(work):
+                async with self.lock("inner", client=client) as grant:
+                    await work(grant)
+
+            async def join(work):
+                async with client.join("inner", "", shards=1, work=work, ttl=LONG) as worker:
+                    await worker.wait()
+
+            async def work(outer):
+                if ended.is_set():
+                    return
+                try:
+                    with contextlib.suppress(Exception):
+                        await inner(lambda grant: inner_work(client, outer, grant))
+                    went_on.append(outer)
+                    await asyncio.sleep(SOON)
+                finally:
+                    ended.set()
+            for inner in (lock, join, lambda work: client.lead("inner", "", work, ttl=LONG),
+                          lambda work: client.run_once("job", work, id="1", ttl=LONG)):
+                ended = asyncio.Event()
+                await client.lead("e", "", work, ttl=LONG)
+                ended = asyncio.Event()
+                async with client.join("g", "", shards=1, work=work, ttl=LONG):
+                    await ended.wait()
+                ended = asyncio.Event()
+                with self.assertRaisesRegex(coord.LockLost, "outer"):
+                    async with self.lock("outer", client=client) as outer:
+                        await work(outer)
+                self.assertEqual((went_on, asyncio.current_task().cancelling()), ([], 0))
+        went_on = []
+        self.handle_logs(lambda _: None)
+        self.run_async(test)
+
+    def test_outer_loss_cancels_the_work(self):
+        async def work(_, outer, inner):
+            self.lose(outer)
+            self.grants.put(inner.held)
+            await asyncio.Future()
+        self.check(work)
+        self.assertEqual(set(self.grants.queue), {False})
+
+    def test_both_are_lost_at_once(self):
+        async def work(_, outer, inner):
+            for grant in inner, outer:
+                self.lose(grant)
+            await asyncio.Future()
+        self.check(work)
+
+    def test_failure_of_the_inner_work_does_not_replace_the_cancellation(self):
+        async def work(client, outer, _):
+            self.lose(outer)
+            try:
+                await asyncio.Future()
+            finally:
+                await client.put("k", "1")
+        self.check(work)
+        self.assertEqual(self.value(), "0")
+
+    def test_inner_work_that_swallows_the_cancellation_does_not_hide_it(self):
+        async def work(_, outer, inner):
+            self.lose(outer)
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Future()
+        self.check(work)
+
+    def test_loss_that_a_nested_block_finds_first_ends_the_outer_block(self):
+        async def test(client):
+            with self.assertRaisesRegex(coord.LockLost, "outer"):
+                async with self.lock("outer", client=client) as outer:
+                    self.lose(outer)
+                    async with self.lock("inner", client=client):
+                        self.fail("it has begun")
+            await asyncio.sleep(0)  # no cancellation is left over
+        self.run_async(test)
+
+
+class Threads(Test):
+    def linger(self, grant):
+        """A call that ends only after its hold has turned false, and the test lets it."""
+        self.grants.put(grant)
+        eventually("it is no longer held", lambda: not grant.held)
+        self.go_on.wait(LONG)
+        self.other.increment("k", guard=grant)
+
+    def assert_released_after_the_call(self, name):
+        self.assertRaises(coord.LockBusy, self.other.lock(name, wait=0.3).acquire)
+        self.go_on.set()
+        with self.other.lock(name, wait=SOON):
+            self.assertEqual(self.value(), "1")
+
+    async def interrupt(self, call):
+        """Times out while the call runs."""
+        async def expire():
+            await asyncio.to_thread(self.started)
+            timeout.reschedule(0)
+        with self.assertRaises(TimeoutError):
+            async with asyncio.timeout(None) as timeout:
+                expiring = asyncio.create_task(expire())
+                await call
+        await expiring
+
+    async def block(self, client, name="l"):
+        async with self.lock(name, client=client) as lock:
+            await asyncio.to_thread(self.linger, lock)
+
+    def test_timeout_is_punctual_and_the_release_waits_for_the_thread(self):
+        async def test(client):
+            await self.interrupt(self.block(client))
+            self.assert_released_after_the_call("l")  # with the event loop blocked
+        self.run_async(test)
+
+    def test_exception_beside_a_call_of_another_task(self):
+        async def test(client):
+            async def fail():
+                await asyncio.to_thread(self.started)
+                raise ValueError
+            with self.assertRaises(ValueError):
+                async with self.lock("l", client=client) as lock:
+                    await asyncio.gather(asyncio.to_thread(self.linger, lock), fail())
+            self.assert_released_after_the_call("l")
+        self.run_async(test)
+
+    def test_timeout_that_the_block_catches(self):
+        async def test(client):
+            async with self.lock("l", client=client) as lock:
+                await self.interrupt(asyncio.get_running_loop().run_in_executor(self.pool, self.linger, lock))
+            self.assert_released_after_the_call("l")
+        self.run_async(test)
+
+    def test_call_that_is_left_running_on_purpose_or_begins_later_delays_nothing(self):
+        async def test(client):
+            async with self.lock("left", client=client):
+                calls = [asyncio.get_running_loop().run_in_executor(None, self.go_on.wait, LONG)]
+            self.assertEqual(self.holders("left"), [])
+            await self.interrupt(self.block(client))
+            calls.append(asyncio.get_running_loop().run_in_executor(None, ended.wait, LONG))
+            self.assert_released_after_the_call("l")
+            ended.set()
+        self.addCleanup((ended := threading.Event()).set)
+        self.run_async(test)
+
+    def test_closed_client_renews_until_the_thread_has_ended(self):
+        async def test(client):
+            kept = await self.lock("kept", client=client).acquire()
+            await self.interrupt(self.block(client))
+            await client.close()
+            self.assertFalse(kept.held)
+            self.assert_released_after_the_call("l")
+            self.assertEqual(self.holders("kept"), [kept.token])
+        self.run_async(test)
+
+    def test_job_outlasts_the_thread_of_a_lock_within_it(self):
+        async def test(client):
+            async def work(_):
+                await self.interrupt(self.block(client))
+                raise ValueError
+            job = asyncio.create_task(client.run_once("job", work, id="1", ttl=LONG))
+            await asyncio.to_thread(eventually, "the lock is held", lambda: self.holders("l"))
+            await asyncio.to_thread(self.assert_released_after_the_call, "job")
+            with self.assertRaises(ValueError):
+                await job
+            await asyncio.to_thread(eventually, "the lock is released", lambda: not self.holders("l"))
+        self.run_async(test)
+
+    def test_job_outlasts_its_own_thread_that_follows_a_lock(self):
+        async def test(client):
+            async def work(run):
+                async with self.lock("l", client=client):
+                    await asyncio.to_thread(time.sleep, 0)
+                await asyncio.to_thread(self.linger, run)
+            job = asyncio.create_task(client.run_once("job", work, id="1", ttl=LONG))
+            await asyncio.to_thread(self.started)
+            job.cancel()
+            await asyncio.to_thread(self.assert_released_after_the_call, "job")
+            await asyncio.wait([job])
+        self.run_async(test)
+
+    def test_thread_that_delays_a_release_is_logged(self):
+        async def test(client):
+            await self.interrupt(self.block(client))
+            self.assertIn("'l' is not released yet", self.started())
+            self.go_on.set()
+        self.enterContext(mock.patch("coord._async_client._CALLS_PATIENCE", 0.01))
+        self.handle_logs(lambda record: self.grants.put(record.getMessage()))
+        self.run_async(test)
+
+
+if __name__ == "__main__":
+    unittest.main()

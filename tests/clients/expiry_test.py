@@ -37,8 +37,9 @@ class Expiry(unittest.TestCase):
         self.start()
         for line, value, hours in [("increment n --ttl 1h", "1", 1), ("increment n --by -3 --ttl 9h", "-2", 1),
                                    ("increment n --keep-lease", "-1", 1), ("put n 4 --keep-lease", "4", 1),
-                                   ("cas n --expect 4 --set 5 --keep-lease", "5", 1), ("increment n", "6", None),
-                                   ("increment n --ttl 1h", "7", None), ("cas n --expect 7 --set 8 --ttl 2h", "8", 2)]:
+                                   ("cas n --expect 4 --set 5 --keep-lease", "5", 1), ("increment n", "6", 1),
+                                   ("put n 6", "6", None), ("increment n --ttl 1h", "7", None),
+                                   ("cas n --expect 7 --set 8 --ttl 2h", "8", 2)]:
             self.ctl(line)
             self.expect("n", value, hours)
         self.assertIn("previous\t8", self.ctl("put n 9 --ttl 3h --prev"))
@@ -51,7 +52,7 @@ class Expiry(unittest.TestCase):
         self.expect("ttl", "4", 4)
         self.expect("plain", "keep-lease", None)
         self.assertIn("left out 1 key with a lease or TTL", self.ctl("export ttl"))
-        self.assertIn("will not expire", self.ctl("import -", stdin=self.ctl("get ttl -o json")))
+        self.assertIn("will not expire", self.ctl("import - --leased", stdin=self.ctl("get ttl -o json")))
         for line in "put gone 1", "increment gone":
             self.ctl(line + " --keep-lease", code=3)
         for flags in "--ttl 0s", "--ttl 5", "--ttl 1h --keep-lease", "--ttl 1h --lease 7":

@@ -63,6 +63,9 @@ Guard read_guard(const std::string& given) {
   if (shard)
     guard.shard = static_cast<std::uint32_t>(std::min<std::uint64_t>(take_last(0), UINT32_MAX));
   guard.lock = {.name = text.substr(kind.size() + 1), .election = kind == "election"};
+  if (guard.lock.name.empty()) {
+    throw CLI::ValidationError("--guard", "the name is empty: is a variable unset?");
+  }
   return guard;
 }
 
@@ -74,19 +77,23 @@ void add_guard(CLI::App& command, Guard& target) {
       ->type_name("lock|election|shard");
 }
 
+struct ExpiryHelp {
+  const char* ttl = "Delete the key after this time";
+  const char* keep_lease = "Keep the lease or TTL of an existing key; default: remove it";
+};
+
 // Adds --ttl and --keep-lease, and returns them.
 template <class Arguments>
 std::array<CLI::Option*, 2> add_expiry(CLI::App& command, Arguments& arguments,
-                                       const char* help = "Delete the key after this time") {
+                                       ExpiryHelp help = {}) {
   const auto take = [&arguments](const std::string& text) {
     const Result<milliseconds> ttl = parse_duration(text);
     if (!ttl) throw CLI::ValidationError("--ttl", ttl.error().message);
     if (ttl->count() == 0) throw CLI::ValidationError("--ttl", "must be at least 1ms");
     arguments.ttl = *ttl;
   };
-  return {command.add_option_function<std::string>("--ttl", take, help)->type_name("DURATION"),
-          command.add_flag("--keep-lease", arguments.keep_lease,
-                           "Keep the lease or TTL of an existing key; default: remove it")};
+  return {command.add_option_function<std::string>("--ttl", take, help.ttl)->type_name("DURATION"),
+          command.add_flag("--keep-lease", arguments.keep_lease, help.keep_lease)};
 }
 
 void add_put(CLI::App& app, Action& action) {
@@ -218,9 +225,23 @@ void add_history(CLI::App& app, Action& action) {
 
 void add_del(CLI::App& app, Action& action) {
   CLI::App& command = *app.add_subcommand("del", "Delete a key, or all keys with a prefix");
-  auto arguments = bind_arguments<DeleteArguments>(command, action, del);
-  command.add_option("KEY", arguments->key, "The key, or the prefix")->required();
+  auto arguments = std::make_shared<DeleteArguments>();
+  auto* key = command.add_option("KEY", arguments->key, "The key, or the prefix");
   auto* prefix = command.add_flag("--prefix", arguments->prefix, "Every key that starts with KEY");
+  auto* all = command.add_flag("--all", arguments->all, "Every key of the cluster, without KEY");
+  command.callback([&action, arguments, key] {
+    if (!arguments->all && key->count() == 0) throw CLI::RequiredError("KEY");
+    if (arguments->all && !arguments->key.empty()) {
+      throw CLI::ValidationError(
+          "--all deletes every key, and takes no KEY: did you mean --prefix?");
+    }
+    if (!arguments->all && arguments->prefix && arguments->key.empty()) {
+      throw CLI::ValidationError(
+          "the prefix is empty: is a variable unset? --all deletes every key");
+    }
+    arguments->prefix = arguments->prefix || arguments->all;
+    action = [arguments](Context& context) { return del(context, *arguments); };
+  });
   auto* dry_run = command.add_flag("--dry-run", arguments->dry_run,
                                    "Only print how many keys would be deleted");
   command.add_flag("--prev", arguments->want_previous, "Also print the deleted keys and values");
@@ -235,9 +256,11 @@ void add_del(CLI::App& app, Action& action) {
       [arguments](std::uint64_t number) { arguments->expect_revision = number; },
       "Delete only if the key was last changed at this revision; else exit code 4");
   value->excludes(revision);
-  for (CLI::Option* condition : {value, revision}) condition->excludes(prefix)->excludes(dry_run);
+  for (CLI::Option* condition : {value, revision}) {
+    condition->excludes(prefix)->excludes(all)->excludes(dry_run);
+  }
   command.add_flag("--yes", arguments->yes,
-                   "With --prefix on a terminal: do not ask for confirmation");
+                   "With --prefix or --all on a terminal: do not ask for confirmation");
   add_guard(command, arguments->guard);
   command.footer("Prints how many keys were deleted. Deleting none is not an error.");
 }
@@ -283,9 +306,11 @@ void add_increment(CLI::App& app, Action& action) {
   command.add_option_function<std::string>("--by", take, "May be negative; default: 1")
       ->type_name("N");
   add_expiry(command, *arguments,
-             "Delete a new key after this time; an existing one keeps its expiry");
+             {.ttl = "Delete a new key after this time",
+              .keep_lease = "Create no key; if KEY is missing, exit code 3"});
   add_guard(command, arguments->guard);
-  command.footer("  coordctl increment requests/ada --ttl 1m");
+  command.footer(
+      "An existing key keeps its lease or TTL.\n\n  coordctl increment requests/ada --ttl 1m");
 }
 
 void add_txn(CLI::App& app, Action& action) {
@@ -424,15 +449,20 @@ void add_export(CLI::App& app, Action& action) {
                 "Allow a --dir that is not empty, and replace files in it")
       ->needs(directory);
   command.add_flag("--leased", arguments->leased, "Include the keys that have a lease or TTL");
-  add_number(command, "--rev", arguments->revision, "Export as of this revision");
+  auto* revision = add_number(command, "--rev", arguments->revision, "Export as of this revision");
+  auto* at = add_time(
+      command, "--at", [arguments](PointInTime time) { arguments->at = time; },
+      "Export as of this time");
   auto* stale = command.add_flag("--stale", arguments->stale,
                                  "Read the contacted member's local state; works without a quorum");
-  command
-      .add_option("--from", arguments->backup,
-                  "Read this backup instead of a cluster; TMPDIR needs room for its state")
-      ->type_name("FILE")
-      ->check(not_empty)
-      ->excludes(stale);
+  auto* backup =
+      command
+          .add_option("--from", arguments->backup,
+                      "Read this backup instead of a cluster; TMPDIR needs room for its state")
+          ->type_name("FILE")
+          ->check(not_empty)
+          ->excludes(stale);
+  at->excludes(revision)->excludes(stale)->excludes(backup);
   command.footer(
       "All keys are read at one revision. Each line is {\"key\": ..., \"value\": ...}, with\n"
       "{\"base64\": ...} for bytes that are not UTF-8. Keys under _coord/ are never exported.\n\n"
@@ -440,8 +470,26 @@ void add_export(CLI::App& app, Action& action) {
       "it. A key that cannot be a file there (a/../b, a//b, a/b beside a, one behind a symbolic\n"
       "link) is reported and left out, and the exit code is 1.\n\n"
       "  coordctl export config/ > config.jsonl\n"
+      "  coordctl export config/ --at 10m > config.jsonl\n"
       "  coordctl export config/ --dir config\n"
       "  coordctl export config/ --from coord.backup > config.jsonl");
+}
+
+std::array<CLI::Option*, 3> add_record_options(CLI::App& command, RecordOptions& options) {
+  const auto take = [&options](const std::string& text) {
+    options.base64 = text == "all"      ? Base64::kAll
+                     : text == "values" ? Base64::kValues
+                                        : Base64::kNone;
+  };
+  return {command
+              .add_option_function<std::string>(
+                  "--base64", take, "Which strings to decode; default: as the format shows")
+              ->check(CLI::IsMember({"none", "values", "all"}).description(""))
+              ->type_name("none|values|all"),
+          command.add_flag("--empty-values", options.empty_values,
+                           "Accept a listing without values, and store empty ones"),
+          command.add_flag("--leased", options.leased,
+                           "Accept keys that had a lease or TTL; implied by export --leased")};
 }
 
 void add_import(CLI::App& app, Action& action) {
@@ -453,18 +501,23 @@ void add_import(CLI::App& app, Action& action) {
                                "JSON from export, get -o json, etcdctl get -w json or consul kv "
                                "export; default: standard input")
                    ->check(not_empty);
-  command
-      .add_option("--dir", arguments->directory,
-                  "Put each file below this directory; its path there is the key")
-      ->type_name("DIR")
-      ->check(not_empty)
-      ->excludes(file);
+  auto* directory = command
+                        .add_option("--dir", arguments->directory,
+                                    "Put each file below this directory; its path there is the key")
+                        ->type_name("DIR")
+                        ->check(not_empty)
+                        ->excludes(file);
   command
       .add_option("--strip-prefix", arguments->strip_prefix,
                   "Remove this from the start of every key")
-      ->type_name("PREFIX");
+      ->type_name("PREFIX")
+      ->check(not_empty);
   command.add_option("--add-prefix", arguments->add_prefix, "Then put this before every key")
-      ->type_name("PREFIX");
+      ->type_name("PREFIX")
+      ->check(not_empty);
+  for (CLI::Option* option : add_record_options(command, arguments->records)) {
+    option->excludes(directory);
+  }
   command.add_flag("--dry-run", arguments->dry_run, "Only check the input, and count its keys");
   add_guard(command, arguments->guard);
   command.footer(

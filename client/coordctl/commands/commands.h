@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "client/coordctl/context.h"
+#include "client/coordctl/io/record.h"
 #include "client/coordctl/io/text.h"
 
 namespace coord::ctl {
@@ -22,7 +23,7 @@ struct PutArguments {
   std::string file;  // if not empty, the value is this file's contents
   LeaseId lease;
   bool want_previous = false;
-  Guard guard = {};
+  Guard guard = Guard::none();
   std::optional<milliseconds> ttl = {};
   bool keep_lease = false;
 };
@@ -68,13 +69,14 @@ Status read_archived_history(Context& context, const HistoryArguments& arguments
 struct DeleteArguments {
   std::string key;
   bool prefix = false;
+  bool all = false;  // every key; `prefix` is then set, and `key` is empty
   bool dry_run = false;
   bool yes = false;  // skip the confirmation
   bool want_previous = false;
   // At most one of the two, and only for a single key.
   std::optional<std::string> expect_value = {};
   std::optional<std::uint64_t> expect_revision = {};
-  Guard guard = {};
+  Guard guard = Guard::none();
 };
 ExitCode del(Context& context, const DeleteArguments& arguments);
 
@@ -85,7 +87,7 @@ struct CasArguments {
   std::optional<std::string> expect_value;
   std::optional<std::uint64_t> expect_revision;
   bool expect_absent = false;
-  Guard guard = {};
+  Guard guard = Guard::none();
   std::optional<milliseconds> ttl = {};
   bool keep_lease = false;
 };
@@ -94,7 +96,7 @@ ExitCode cas(Context& context, const CasArguments& arguments);
 struct IncrementArguments {
   std::string key;
   std::int64_t by = 1;
-  Guard guard = {};
+  Guard guard = Guard::none();
   std::optional<milliseconds> ttl = {};
   bool keep_lease = false;
 };
@@ -102,7 +104,7 @@ ExitCode increment(Context& context, const IncrementArguments& arguments);
 
 // The transaction is on standard input.
 struct TxnArguments {
-  Guard guard = {};
+  Guard guard = Guard::none();
 };
 ExitCode run_txn(Context& context, const TxnArguments& arguments);
 
@@ -137,7 +139,7 @@ struct CopyArguments {
   std::string target;
   bool move = false;
   bool overwrite = false;
-  Guard guard = {};
+  Guard guard = Guard::none();
 };
 ExitCode copy_key(Context& context, const CopyArguments& arguments);
 
@@ -147,6 +149,7 @@ struct ExportArguments {
   bool overwrite = false;
   bool leased = false;  // include keys with a lease
   Revision revision;    // 0: the newest
+  std::optional<PointInTime> at = {};
   bool stale = false;
   std::string backup;  // if not empty, instead of the cluster
 };
@@ -156,8 +159,9 @@ struct ImportArguments {
   std::string directory;  // if not empty, instead of the file
   std::string strip_prefix;
   std::string add_prefix;
+  RecordOptions records = {};
   bool dry_run = false;
-  Guard guard = {};
+  Guard guard = Guard::none();
 };
 ExitCode import_keys(Context& context, const ImportArguments& arguments);
 

@@ -189,10 +189,13 @@ ExitCode compare_failed(const Printer& out, const std::string& key,
 }
 
 KeyRange range_of(const DeleteArguments& arguments) {
+  if (arguments.all) return KeyRange::all();
   return arguments.prefix ? KeyRange::prefix(arguments.key) : KeyRange::key(arguments.key);
 }
 
 ExitCode del_dry_run(Context& context, const DeleteArguments& arguments) {
+  const Status held = check_guard(context.client(), arguments.guard);
+  if (!held) return context.out().fail(held.error());
   const Result<std::uint64_t> count = count_keys(context.client(), range_of(arguments));
   if (!count) return context.out().fail(count.error());
   context.out().result(json_object().number("would_delete", *count),
@@ -202,15 +205,9 @@ ExitCode del_dry_run(Context& context, const DeleteArguments& arguments) {
 
 // Returns true if the deletion may proceed.
 Result<bool> confirm_deletion(Context& context, const DeleteArguments& arguments) {
-  if (!arguments.prefix || arguments.yes) return true;
+  if (!arguments.prefix || arguments.yes || !is_interactive()) return true;
   const std::string which =
-      arguments.key.empty() ? "every key, because the prefix is empty"
-                            : fmt::format("every key that begins with {}", brief(arguments.key));
-  if (!is_interactive()) {
-    // Scripts delete prefixes routinely, but rarely mean to delete everything.
-    if (arguments.key.empty()) context.out().note("this deletes " + which);
-    return true;
-  }
+      arguments.all ? "every key" : "every key that begins with " + brief(arguments.key);
   const Result<std::uint64_t> count = count_keys(context.client(), range_of(arguments));
   if (!count) return count.error();
   return *count == 0 ||
@@ -313,9 +310,7 @@ ExitCode put(Context& context, const PutArguments& arguments) {
 
 ExitCode get(Context& context, const GetArguments& arguments) {
   if (arguments.at) {
-    const Result<Revision> then = arguments.at->ago
-                                      ? context.client().revision_ago(arguments.at->time)
-                                      : context.client().revision_at(arguments.at->time);
+    const Result<Revision> then = revision_at(context.client(), *arguments.at);
     if (!then) return context.out().fail(then.error());
     GetArguments as_of_then = arguments;
     as_of_then.at.reset();
@@ -373,8 +368,17 @@ ExitCode cas(Context& context, const CasArguments& arguments) {
 
 ExitCode increment(Context& context, const IncrementArguments& arguments) {
   const txn::IncrementOptions options{.ttl = arguments.ttl, .keep_lease = arguments.keep_lease};
-  const Result<TxnResult> result = context.client().txn(
-      Txn().then(txn::increment(arguments.key, arguments.by, options)), {.guard = arguments.guard});
+  Txn change;
+  if (arguments.ttl || arguments.keep_lease) {
+    change.then(txn::increment(arguments.key, arguments.by, options));
+  } else {
+    // A plain increment removes the key's expiry, and one that keeps it creates no key.
+    change.when(txn::exists(arguments.key))
+        .then(txn::increment(arguments.key, arguments.by, {.keep_lease = true}))
+        .otherwise(txn::increment(arguments.key, arguments.by));
+  }
+  const Result<TxnResult> result =
+      context.client().txn(std::move(change), {.guard = arguments.guard});
   if (!result) return context.out().fail(result.error());
   const auto sum = std::get<TxnOperationResult::Increment>(result->results.at(0).what).number;
   context.out().result(json_object().number("revision", result->revision).integer("number", sum),

@@ -7,8 +7,10 @@
 #include <cctype>
 #include <cstddef>
 #include <cstdio>
+#include <deque>
 #include <filesystem>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <span>
@@ -175,6 +177,9 @@ class Importer final {
     Status done = spool_.open();
     if (done) done = arguments_.directory.empty() ? read_lines() : read_files();
     if (done) done = spool_.rewind();
+    if (done && count_ == 0 && !arguments_.guard.token.is_zero()) {
+      done = check_guard(context_.client(), arguments_.guard);
+    }
     if (done && count_ != 0) done = check_limits(longest_key_);
     if (done && count_ != 0) done = check_limits(largest_value_);
     if (done && !arguments_.dry_run) done = write_all();
@@ -195,28 +200,43 @@ class Importer final {
     }
     if (!named && is_interactive()) context_.out().note("type JSON lines and finish with Ctrl-D");
     rpc::LineReader reader(file->descriptor(), kJsonBytesMax, file->first_bytes());
+    RecordSurvey survey;
     while (true) {
       const auto line = reader.next();
       std::string origin = named ? fmt::format("{}:{}", arguments_.file, reader.line_number())
                                  : fmt::format("line {}", reader.line_number());
       if (!line) return at_origin(origin, line.error());
-      if (!*line) return {};
+      if (!*line) break;
       if ((*line)->find_first_not_of(" \t") == std::string_view::npos) continue;
       std::string text(**line);
       if (Status read = complete_value(reader, text); !read) return at_origin(origin, read.error());
-      Result<std::vector<Record>> records = parse_records(text);
+      Result<std::deque<Record>> records = parse_records(text, arguments_.records);
       if (!records) return at_origin(origin, records.error());
       for (Record& record : *records) {
-        leased_ += record.leased ? 1 : 0;
-        flagged_ += record.has_flags ? 1 : 0;
-        encoded_ += record.looks_encoded ? 1 : 0;
-        is_partial_ = record.has_more;
-        skipped_ += record.is_folder ? 1 : 0;
-        if (record.is_folder) continue;
-        Status taken = take({origin, std::move(record.key), std::move(record.value)});
-        if (!taken) return taken;
+        survey.add(record);
+        if (Status taken = take_record(origin, std::move(record)); !taken) return taken;
       }
     }
+    const Status is_text = survey.check_encoding(RecordSurvey::Shape::kLines);
+    return is_text ? survey.check_values(arguments_.records) : is_text;
+  }
+
+  Status take_record(const std::string& origin, Record record) {
+    leased_ += record.leased ? 1 : 0;
+    flagged_ += record.has_flags ? 1 : 0;
+    is_partial_ = record.has_more;
+    skipped_ += record.is_folder ? 1 : 0;
+    if (record.is_folder) return {};
+    if (const std::string& name = record.consul_namespace; !name.empty()) {
+      const std::string& first = namespaces_.try_emplace(record.key, name).first->second;
+      if (first != name) {
+        return make_error(ErrorCode::kInvalidArgument,
+                          "{}: {} is in Consul's namespaces {} and {}, but would be one key here: "
+                          "import each namespace by itself, with its own --add-prefix",
+                          origin, brief(record.key), brief(first), brief(name));
+      }
+    }
+    return take({origin, std::move(record.key), std::move(record.value)});
   }
 
   Status read_files() {
@@ -344,15 +364,7 @@ class Importer final {
     if (leased_ != 0) {
       out.note(fmt::format("leases are not imported: {} will not expire", key_count(leased_)));
     }
-    if (encoded_ != 0 && encoded_ == count_) {
-      out.note(
-          "all keys and values look like base64, but are taken as text: to decode etcd's keys, "
-          "import etcdctl's output unchanged");
-    }
     if (is_partial_) out.note("etcd has more keys than the input: it was read with --limit");
-    if (count_ > 1 && arguments_.directory.empty() && largest_value_.value.empty()) {
-      out.note("all values are empty: was the input read with --keys-only?");
-    }
     if (flagged_ != 0) out.note(fmt::format("dropped Consul's flags of {}", key_count(flagged_)));
     if (skipped_ != 0 && arguments_.directory.empty()) {
       out.note(fmt::format("skipped {} for Consul's folders", key_count(skipped_)));
@@ -365,7 +377,7 @@ class Importer final {
   std::uint64_t count_ = 0;  // of entries in the spool
   std::uint64_t leased_ = 0;
   std::uint64_t flagged_ = 0;
-  std::uint64_t encoded_ = 0;
+  std::map<std::string, std::string> namespaces_;  // of Consul's keys
   bool is_partial_ = false;
   std::uint64_t skipped_ = 0;
   Entry longest_key_;
@@ -383,6 +395,9 @@ ExitCode export_keys(Context& context, const ExportArguments& arguments) {
   if (arguments.directory == "-") {
     return out.usage("--dir needs a directory; without --dir, the keys go to standard output");
   }
+  const Result<Revision> as_of =
+      arguments.at ? revision_at(context.client(), *arguments.at) : arguments.revision;
+  if (!as_of) return out.fail(as_of.error());
   std::optional<FolderWriter> folder;
   if (!arguments.directory.empty()) {
     Result<FolderWriter> opened = FolderWriter::open(arguments.directory, arguments.overwrite);
@@ -406,7 +421,7 @@ ExitCode export_keys(Context& context, const ExportArguments& arguments) {
         fmt::format("the key {} cannot be a file: {}", brief(record.key), taken.error().message));
     return {};
   };
-  const RangeOptions options{.revision = arguments.revision,
+  const RangeOptions options{.revision = *as_of,
                              .consistency = arguments.stale ? Consistency::local() : Consistency()};
   const Result<Revision> revision =
       arguments.backup.empty()

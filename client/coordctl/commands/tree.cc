@@ -75,6 +75,19 @@ Result<Revision> for_each_key(Client& client, const KeyRange& range, RangeOption
   }
 }
 
+Result<Revision> revision_at(Client& client, PointInTime time) {
+  return time.ago ? client.revision_ago(time.time) : client.revision_at(time.time);
+}
+
+Status check_guard(Client& client, const Guard& guard) {
+  if (guard.token.is_zero()) return {};
+  const Result<TxnResult> checked = client.txn(Txn(), {.guard = guard});
+  if (checked) return {};
+  Error error = checked.error();
+  error.outcome = Outcome::kNotApplied;
+  return error;
+}
+
 ExitCode ls(Context& context, const ListArguments& arguments) {
   // Small, because all but the first key of a subtree are read in vain.
   constexpr std::size_t kPageKeys = 128;

@@ -22,11 +22,12 @@ const char* const kTxnHelp =
     "    create KEY OP REVISION        range PREFIX [limit N]\n"
     "    mod KEY OP REVISION           del KEY\n"
     "    lease KEY OP ID               del-prefix PREFIX\n"
-    "    exists KEY                    increment KEY [BY]\n"
-    "    absent KEY                    sequential PREFIX VALUE [lease ID]\n"
-    "    count PREFIX OP N\n"
+    "    exists KEY                    del-all\n"
+    "    absent KEY                    increment KEY [BY]\n"
+    "    count PREFIX OP N             sequential PREFIX VALUE [lease ID]\n"
     "\n"
     "A put or an increment may end with ttl DURATION or keep-lease, as in their commands.\n"
+    "Without either, both remove the key's lease or TTL.\n"
     "OP is one of = != < <= > >=. Whitespace separates words. A word that contains whitespace\n"
     "or a double quote goes in double quotes, where \\n \\t \\r \\\\ \\\" \\xHH are escapes.\n"
     "Single quotes are ordinary characters. A word that starts with # begins a comment.\n"
@@ -260,6 +261,9 @@ Result<TxnOperation> parse_with_key(const Words& words) {
   }
   if (name.is("get")) return txn::get(words[1].text);
   if (name.is("del")) return txn::del(words[1].text);
+  if (words[1].text.empty()) {
+    return syntax_error("the prefix is empty: is a variable unset? del-all deletes every key");
+  }
   return txn::del_range(KeyRange::prefix(words[1].text));
 }
 
@@ -270,8 +274,12 @@ Result<TxnOperation> parse_operation(const Words& words) {
   if (name.is("range")) return parse_range(words);
   if (name.is("increment")) return parse_increment(words);
   if (name.is("get") || name.is("del") || name.is("del-prefix")) return parse_with_key(words);
+  if (name.is("del-all")) {
+    if (words.size() != 1) return syntax_error("del-all deletes every key, and takes no prefix");
+    return txn::del_range(KeyRange::all());
+  }
   return syntax_error(
-      fmt::format("'{}' is not an operation: use put, get, range, del, del-prefix, "
+      fmt::format("'{}' is not an operation: use put, get, range, del, del-prefix, del-all, "
                   "increment, sequential",
                   name.text));
 }

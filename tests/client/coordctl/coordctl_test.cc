@@ -98,6 +98,9 @@ TEST_F(Coordctl, History_ListsChanges_AndGetReadsByTime) {
   const std::string then = oldest.substr(oldest.find('\t') + 1, 24);
   EXPECT_EQ(out({"get", "a", "--at", then}), "1\t\n");
   EXPECT_EQ(out({"get", "a", "--at", "0"}), "2\n");
+  EXPECT_EQ(json_field(out({"export", "a", "--at", "0"}), "value"), "2");
+  EXPECT_THAT(out({"export", "a", "--at", then}), HasSubstr(R"("value":"1\t")"));
+  EXPECT_THAT(ctl({"export", "a", "--at", "1d"}).err, HasSubstr("the oldest time"));
   const RunResult too_old = ctl({"get", "a", "--at", "1d"});
   EXPECT_NE(too_old.exit_code, 0);
   EXPECT_THAT(too_old.err, HasSubstr("the oldest time that can be read is 20"));
@@ -185,7 +188,6 @@ TEST_F(Coordctl, DelOfAPrefix_HasADryRun_AndShowsHowToReadTheDeletedKeys) {
   const std::string revision = deleted.err.substr(deleted.err.find(again) + again.size());
   EXPECT_EQ(out({"get", "d/", "--prefix", "--rev", revision.substr(0, revision.find('\n'))}),
             "d/1\tone\nd/2\ttwo\n");
-  EXPECT_THAT(ctl({"del", "", "--prefix"}).err, HasSubstr("every key"));
 }
 
 TEST_F(Coordctl, GuardedWrites_ApplyOnlyWhileTheLockIsHeld) {
@@ -562,6 +564,12 @@ TEST(CoordctlAlone, UsageError_IsExitCode2_WithAHelpfulLine) {
            {"get", "k", "--rev", "99999999999999999999"},
            {"get", "k", "--rev", "two\nlines"},
            {"get", "k", "--prefix", "--limit", "-1"},
+           {"export", "k", "--at", ""},
+           {"export", "k", "--at", "1m", "--rev", "2"},
+           {"export", "k", "--at", "1m", "--stale"},
+           {"export", "k", "--at", "1m", "--from", "backup"},
+           {"import", "--base64", ""},
+           {"import", "--dir", "d", "--base64", "values"},
            {"put", "k", "v", "--lease", "-1"},
            {"lease", "ttl", "-1"},
            {"lease", "revoke", "99999999999999999999"},

@@ -145,6 +145,41 @@ RC_GTEST_PROP(ImportRecord, Line_IsRefused_WhenCutShortOrExtended, (char extra))
   RC_ASSERT(!parse_records(line + extra + "x").ok());
 }
 
+TEST(ImportRecord, Array_HasOneEncoding_WhicheverKeyShowsIt) {
+  for (const std::string mark : {R"("flags":0)", R"("namespace":"x")"}) {
+    const auto records =
+        parse_records(R"([{"key":"a","value":"MQ=="},{"key":"b","value":"Mg==",)" + mark + "}]");
+    ASSERT_TRUE(records.ok()) << records.error().message;
+    EXPECT_EQ(records->at(0).value + records->at(1).value, "12");
+  }
+  EXPECT_THAT(refusal_of(R"([{"key":"a","value":"x y"},{"key":"b","flags":0,"value":""}])"),
+              HasSubstr("item 1: \"value\" is not valid base64"));
+  EXPECT_THAT(refusal_of(R"([{"key":"a","value":"MTIz\nNA==\n"}])"), HasSubstr("--base64 values"));
+  EXPECT_EQ(refusal_of(R"([{"key":"a","value":"blue"},{"key":"b","value":"red"}])"), "accepted");
+  EXPECT_EQ(refusal_of(R"([{"key":"a","value":""}])"), "accepted");
+}
+
+TEST(ImportRecord, Response_MayLackSomeValues_OrHaveNoKeys) {
+  EXPECT_EQ(refusal_of(R"({"kvs":[{"key":"YQ==","mod_revision":2},)"
+                       R"({"key":"Yg==","mod_revision":2,"value":"MQ=="}],"other":[1]})"),
+            "accepted");
+  for (const char* empty : {"[]", R"({"header":{}})", R"({"kvs":null})", R"({"kvs":[]})"}) {
+    EXPECT_EQ(refusal_of(empty), "accepted") << empty;
+  }
+}
+
+TEST(ImportRecord, Json_IsRefused_WhenDeepOrWide) {
+  for (const std::string start : {"", R"({"kvs":)", R"({"header":)", R"({"key":"a","lease":)"}) {
+    EXPECT_THAT(refusal_of(start + std::string(100'000, '[')), HasSubstr("16 levels deep"));
+  }
+  std::string wide = R"({"header":[)";
+  for (int i = 0; i < 10'000; ++i) wide += "{},";
+  EXPECT_THAT(refusal_of(wide + "{}]}"), HasSubstr("too many fields"));
+  EXPECT_THAT(refusal_of("[0]"), HasSubstr("item 1: a key must be a JSON object"));
+  EXPECT_THAT(refusal_of("[[]]"), HasSubstr("item 1: a key must be a JSON object"));
+  EXPECT_THAT(refusal_of(R"({"kvs":[{"mod_revision":2}]})"), HasSubstr("\"key\" is missing"));
+}
+
 TEST(ImportRecord, Refusal_NamesTheCause) {
   EXPECT_THAT(refusal_of(R"({"key":"a"})"), HasSubstr("\"value\" is missing"));
   EXPECT_THAT(refusal_of(R"({"key":"a","value":5})"), HasSubstr("not a JSON number"));

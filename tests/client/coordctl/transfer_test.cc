@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <string>
+#include <vector>
 
 #include "tests/client/coordctl/shell.h"
 
@@ -63,7 +64,7 @@ TEST_F(Transfer, Export_LeavesOutLocksAndLeasedKeys) {
 
 TEST_F(Transfer, Import_DecodesTheJsonOfEtcdAndConsul) {
   serve();
-  out(R"(sed 's/$/\r/' | coordctl import)",
+  out(R"(sed 's/$/\r/' | coordctl import --leased)",
       "\xef\xbb\xbf"
       R"({"header":{"revision":3}}
 {"header":{},"kvs":[{"key":"YQ==","mod_revision":2,"value":"MQ==","lease":-7}],"count":1}
@@ -79,17 +80,123 @@ TEST_F(Transfer, Import_DecodesTheJsonOfEtcdAndConsul) {
                                            record("c/e", "2") + record("mode", "blue"));
 }
 
-TEST_F(Transfer, Import_Warns_OfEtcdsKeysThatAreUndecodedOrIncomplete) {
+TEST_F(Transfer, Import_Warns_OfAnIncompleteResponseOfEtcd) {
   serve();
-  const auto notes = [&](const std::string& input) {
-    return out("coordctl import --dry-run 2>&1", input);
+  expect_error("coordctl import", 0, "--limit",
+               R"({"kvs":[{"key":"YQ==","mod_revision":2,"value":"MQ=="}],"more":true})");
+}
+
+TEST_F(Transfer, Import_WritesNothing_UntilToldWhatDoubtfulInputMeans) {
+  serve();
+  struct Case {
+    std::string input;
+    std::string flags;   // that the refusal must name
+    std::string stored;  // with those flags
   };
-  const std::string encoded = record("YQ==", "MQ==");
-  EXPECT_THAT(notes(encoded), HasSubstr("look like base64"));
-  EXPECT_EQ(notes(encoded + record("b", "")), "would import 2 keys\n");
-  EXPECT_THAT(notes(R"({"kvs":[{"key":"YQ==","mod_revision":2}],"more":true})"),
-              HasSubstr("--limit"));
-  EXPECT_THAT(notes(record("a", "") + record("b", "")), HasSubstr("--keys-only"));
+  const std::string etcd = R"({"key":"YQ==","create_revision":2,"mod_revision":2)";
+  const std::string own = R"("create_revision":2,"mod_revision":2,"version":1,"lease":)";
+  const std::string consul = R"({"key":"b","flags":0,"value":"Mg=="})";
+  const std::string array = R"([{"key":"a","value":"MQ=="},{"key":"b","value":""}])";
+  for (const Case& each : std::vector<Case>{
+           {R"({"kvs":[)" + etcd + "}]}", "--empty-values", record("a", "")},
+           {etcd + "}\n" + etcd + "}", "--empty-values", record("a", "")},
+           {consul + "\n" + R"({"kvs":[)" + etcd + "}]}", "--empty-values",
+            record("a", "") + record("b", "2")},
+           {R"({"key":"a",)" + own + "0}", "--empty-values", record("a", "")},
+           {R"({"key":"mode",)" + own + "0}", "--empty-values",
+            record("a", "old") + record("mode", "")},
+           {record("YQ==", "MQ=="), "--base64 all", record("a", "1")},
+           {record("YQ==", "MQ==") + record("w6k=", "") + record("AQ==", ""), "--base64 all",
+            record("\\u0001", "") + record("a", "1") + record("\u00e9", "")},
+           {record("YQ==", "MQ=="), "--base64 none", record("YQ==", "MQ==") + record("a", "old")},
+           {array, "--base64 values", record("a", "1") + record("b", "")},
+           {array, "--base64 none", record("a", "MQ==") + record("b", "")},
+           {record("a", "MQ==") + consul, "--base64 values", record("a", "1") + record("b", "2")},
+           {etcd + R"(,"value":"MQ==","lease":7})", "--leased", record("a", "1")},
+           {record("b") + R"({"key":"a","value":"1",)" + own + "7}", "--leased",
+            record("a", "1") + record("b")},
+           {R"({"key":"a","value":"1",)" + own + R"(0,"remaining_ms":5})", "--leased",
+            record("a", "1")},
+       }) {
+    SCOPED_TRACE(each.input);
+    out("coordctl del --all; coordctl put a old");
+    expect_error("coordctl import", 1, each.flags, each.input);
+    expect_error("cat > f; coordctl import f", 1, each.flags, each.input);
+    expect_error("coordctl -o json import f --dry-run", 1, each.flags);
+    EXPECT_EQ(out("coordctl export ''"), record("a", "old"));
+    out("coordctl import f " + each.flags);
+    EXPECT_EQ(out("coordctl export ''"), each.stored);
+  }
+}
+
+TEST_F(Transfer, Import_NeedsNoFlag_ForAnExportOfEmptyOrBase64Values) {
+  serve();
+  for (const std::string& data :
+       {records("set/", 3, ""), records("key/", 3, "MQ=="), record("mode", "blue"),
+        record("YQ==", "MQ==") + record("b", "")}) {
+    out("coordctl del --all; coordctl import", data);
+    out("coordctl export '' | coordctl import; coordctl -o json get '' --prefix | coordctl import");
+    EXPECT_EQ(out("coordctl export ''"), data);
+  }
+}
+
+TEST_F(Transfer, Import_RefusesAKey_ThatIsInTwoOfConsulsNamespaces) {
+  serve();
+  const auto entry = [](const std::string& key, const std::string& fields) {
+    return R"([{"key":")" + key + R"(","flags":0,"value":"MQ==")" + fields + "}]\n";
+  };
+  for (const char* other : {"", R"(,"namespace":"y")", R"(,"namespace":"x","partition":"p")"}) {
+    expect_error("coordctl import", 1, "its own --add-prefix",
+                 entry("a", R"(,"namespace":"x")") + entry("a", other));
+  }
+  EXPECT_EQ(out("coordctl export ''"), "");
+  out("coordctl import",
+      entry("a", "") + entry("a", R"(,"namespace":"default")") + entry("b", R"(,"namespace":"x")"));
+  EXPECT_EQ(out("coordctl export ''"), record("a", "1") + record("b", "1"));
+}
+
+TEST_F(Transfer, EmptyPrefix_DeletesAndReplacesNothing_WithoutTheWordAll) {
+  serve();
+  const std::string data = record("a/1") + record("b/1");
+  out("coordctl import", data);
+  for (const char* flags : {"", " --yes", " --prev", " --dry-run", " -o json"}) {
+    expect_error(std::string("coordctl del '' --prefix") + flags, 2, "--all deletes every key");
+  }
+  expect_error("coordctl del --prefix", 2, "KEY is required");
+  expect_error("coordctl del a/ --all", 2, "did you mean --prefix?");
+  expect_error("coordctl del --all --expect v", 2, "excludes");
+  expect_error("coordctl txn", 2, "del-all", "then\nput c v\ndel-prefix \"\"\n");
+  expect_error("coordctl import --add-prefix ''", 2, "must not be empty", record("a/1", "new"));
+  expect_error("coordctl import --strip-prefix ''", 2, "must not be empty", record("a/1", "new"));
+  EXPECT_EQ(out("coordctl del --all --dry-run"), "would delete 2\n");
+  EXPECT_EQ(out("coordctl export ''"), data);
+  for (const char* line : {"coordctl del --all", "coordctl del '' --prefix --all",
+                           "printf 'then\\ndel-all' | coordctl txn"}) {
+    out("coordctl import", data);
+    out(line);
+    EXPECT_EQ(out("coordctl export ''"), "") << line;
+  }
+}
+
+TEST_F(Transfer, Guard_IsCheckedOrRefused_ByEveryCommandThatTakesOne) {
+  serve();
+  out("coordctl put a 1; mkdir in; echo 2 > in/a; printf 'then\\nput a 2' > txn");
+  const std::string stale =
+      out("coordctl lock l -- sh -c 'printf %s --guard=lock:l:$COORD_LOCK_TOKEN'");
+  for (const std::string command :
+       {"put a 2", "del a", "del a --expect 1", "del a --prefix", "del --all", "del a --dry-run",
+        "cas a --expect 1 --set 2", "increment a", "increment b", "txn < txn", "cp a b", "mv a b",
+        "import --dir in", "import --dir in --dry-run", "import < /dev/null"}) {
+    const std::string line = "coordctl " + command + " ";
+    EXPECT_EQ(sh(line + stale).exit_code, 5) << line;
+    expect_error(line + "--guard ''", 2, "--guard: must be");
+    expect_error(line + "--guard lock::7", 2, "the name is empty");
+    expect_error(line + stale + " --guard lock:m:7", 2, "given twice");
+  }
+  expect_error("coordctl cas a --expect 1 --set $UNSET " + stale, 2, "--set needs a value");
+  expect_error("coordctl lease grant 1h " + stale, 2, "has no flag");
+  EXPECT_EQ(out("coordctl export ''"), record("a", "1"));
+  EXPECT_EQ(out("coordctl lock l -- coordctl del a --dry-run --guard lock"), "would delete 1\n");
 }
 
 TEST_F(Transfer, Import_WritesNothing_WhenALateLineIsBad) {

@@ -67,6 +67,14 @@ TEST(TxnText, EveryOperation_IsParsed) {
   EXPECT_EQ(parsed->txn.else_operations().size(), 1u);
 }
 
+TEST(TxnText, DeleteOfEveryKey_NeedsItsOwnWord) {
+  using ::testing::HasSubstr;
+  EXPECT_THAT(error_of("then\ndel-prefix \"\"\n"), HasSubstr("del-all deletes every key"));
+  EXPECT_THAT(error_of("else\ndel-prefix \"\"\n"), HasSubstr("del-all deletes every key"));
+  EXPECT_THAT(error_of("then\ndel-all p/\n"), HasSubstr("takes no prefix"));
+  EXPECT_EQ(error_of("if\ncount \"\" = 0\nthen\nrange \"\"\ndel-all\n"), "");
+}
+
 TEST(TxnText, QuotedKeyword_IsAnOrdinaryWord) {
   const Result<TxnText> parsed = parse_txn("then\nput \"then\" \"#\"\n");
   ASSERT_TRUE(parsed.ok());

@@ -1,0 +1,85 @@
+"""What the pages on keys promise of coordctl: undoing a large delete, the memory of `import`, and `increment`."""
+
+import json
+import re
+import subprocess
+import unittest
+from pathlib import Path
+
+from harness import BIN, ENVIRONMENT, SANITIZED, STEADY, Cluster, eventually, skip
+
+PAGE = Path(__file__).resolve().parents[2] / "client/docs/keys.md"
+
+
+class Keys(unittest.TestCase):
+    def setUp(self):
+        self.cluster = self.enterContext(Cluster(1, STEADY))
+
+    def shell(self, script, stdin=""):
+        variables = {**ENVIRONMENT, "PATH": f"{BIN}:{ENVIRONMENT['PATH']}", "COORDCTL_TIMEOUT": "60s",
+                     "COORDCTL_ENDPOINTS": self.cluster.endpoints}
+        done = subprocess.run(["bash", "-eo", "pipefail", "-c", script], input=stdin, capture_output=True, text=True,
+                              cwd=self.cluster.directory, env=variables, timeout=300)
+        self.assertEqual(done.returncode, 0, f"{script}\n{done.stderr}")
+        return done.stdout
+
+    def state(self, key):
+        """The value, the lease, and the hours that are left of the TTL."""
+        item = json.loads(self.shell(f"coordctl -o json get {key}"))
+        return item["value"], int(item["lease"]), round(item.get("remaining_ms", 0) / 3_600_000)
+
+    def test_the_page_undoes_a_delete_of_several_revisions(self):
+        menu = {f"menu/{number}": str(number) for number in range(25_000)}
+        self.shell("coordctl import", "".join(json.dumps({"key": k, "value": v}) + "\n" for k, v in menu.items()))
+        self.shell("coordctl put menu/today fish --ttl 1h")
+        section = PAGE.read_text().partition("## Undo a mistake\n")[2].partition("\n## ")[0]
+        printed = self.shell("".join(re.findall(r"```sh\n(.*?)```", section, re.DOTALL)))
+        put, deleted, _ = map(int, re.findall(r"revision (\d+)", printed))
+        self.assertGreater(deleted, put + 1, "the delete must take several revisions")
+        restored = dict(line.split("\t") for line in self.shell("coordctl get menu/ --prefix").splitlines())
+        self.assertEqual(len(restored), 25_001)
+        self.assertTrue(restored == {**menu, "menu/soup": "tomato"})
+
+    def test_import_takes_memory_in_proportion(self):
+        if SANITIZED:
+            skip("a sanitizer needs more memory than the limit")
+        item = '{"key":"YS8x","create_revision":2,"mod_revision":2,"version":1,"value":"MQ=="}'
+        size = 16 << 20
+        for text, answer in [("[" * size, "levels deep"), ('{"header":[' + "0," * (size // 2), "too many fields"),
+                             ('{"kvs":[' + ",".join([item] * (size // len(item))) + "]}", "would import")]:
+            (self.cluster.directory / "input").write_text(text)
+            limited = f"ulimit -d {8 * size >> 10}; coordctl import input --dry-run 2>&1 || true"
+            self.assertIn(answer, self.shell(limited))
+
+    def test_increment_creates_a_permanent_key_and_keeps_a_ttl(self):
+        self.assertEqual(self.shell("coordctl increment new --by 5; coordctl increment new"), "5\n6\n")
+        self.assertEqual(self.state("new"), ("6", 0, 0))
+        # A rate limit's counter, and a refund to it.
+        self.shell("coordctl increment rate/ada --by 20 --ttl 2h; coordctl increment rate/ada --by -1")
+        self.assertEqual(self.state("rate/ada"), ("19", 0, 2))
+        self.shell("coordctl put rate/bob 1 --ttl 8s; coordctl increment rate/bob")
+        eventually("the counter expires", lambda: self.shell("coordctl get rate/bob --count") == "0\n")
+
+    def test_increment_keeps_the_lease_of_another_user(self):
+        self.shell("""echo secret > password
+            coordctl role add counters; coordctl role allow counters read,write count/
+            coordctl user add root --role admin --password-stdin < password
+            for name in ann bob; do coordctl user add $name --role counters --password-stdin < password; done
+            coordctl auth enable""")
+        ann, bob = (f"coordctl --user {name} --password-file password" for name in ("ann", "bob"))
+        lease = int(self.shell(f"{ann} lease grant 1h"))
+        self.shell(f"{ann} put count/a 1 --lease {lease}; if {bob} put count/b 1 --lease {lease}; then exit 1; fi")
+        self.assertEqual(self.shell(f"{bob} increment count/a"), "2\n")
+        self.shell(f"{ann} lease revoke {lease}")
+        self.assertEqual(self.shell(f"{bob} get count/ --prefix"), "")
+
+    def test_put_cas_and_a_transactions_increment_make_a_key_permanent(self):
+        lease = self.shell("coordctl lease grant 1h").strip()
+        for write in "put n 2", "cas n --expect 1 --set 2", r"txn <<< $'then\nincrement n'":
+            for expiry in "--ttl 1h", f"--lease {lease}":
+                self.shell(f"coordctl put n 1 {expiry}; coordctl {write}")
+                self.assertEqual(self.state("n"), ("2", 0, 0), write)
+
+
+if __name__ == "__main__":
+    unittest.main()

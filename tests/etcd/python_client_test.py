@@ -168,7 +168,8 @@ class PythonClient(unittest.TestCase):
         """Returns the lease's id. The answer lacks the time that it took, which is 0 unless the machine stalls."""
         began = time.monotonic()
         (answer,) = holder.refresh()
-        self.assertIn(answer.TTL, range(ttl - round(time.monotonic() - began), ttl + 1))
+        took = time.monotonic() - began
+        self.assertIn(answer.TTL, range(int(ttl - took) if took > 0.5 else ttl, ttl + 1))
         return answer.ID
 
     def test_leases(self):

@@ -84,8 +84,9 @@ constexpr milliseconds kTimerPauseMin{250};
 constexpr milliseconds kOvertakingDelay{250};
 // Of one stream. etcd's Go client repeats an unanswered renewal twice a second.
 constexpr std::size_t kRenewalCallsMax = 128;
-// A response's TTL is rounded to the nearest second, so that a prompt one has the lease's own.
-constexpr milliseconds kTtlRounding{500};
+// A response within this time has the lease's own TTL, as in etcd. The protocol has only whole
+// seconds, and one less would halve the shortest TTL.
+constexpr milliseconds kPromptRenewalMax{500};
 
 struct Renewals {
   std::span<const std::uint64_t> ids;
@@ -128,9 +129,9 @@ bool is_failover(const Error& error) {
 // took. Returns nothing if less than a second is left, because 0 would mean that the lease has
 // ended.
 std::optional<std::int64_t> ttl_after(Duration took, std::uint64_t ttl_ms) {
-  if (took <= kTtlRounding) return ttl_seconds(ttl_ms);
+  if (took <= kPromptRenewalMax) return ttl_seconds(ttl_ms);
   const milliseconds rest = milliseconds(ttl_ms) - std::chrono::ceil<milliseconds>(took);
-  const seconds left = std::chrono::floor<seconds>(rest + kTtlRounding);
+  const seconds left = std::chrono::floor<seconds>(rest);
   return left > seconds(0) ? std::optional(left.count()) : std::nullopt;
 }
 

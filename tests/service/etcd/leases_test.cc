@@ -260,7 +260,7 @@ TEST_F(EtcdLeases, KeepAlive_IsNotRepeated_ToASlowLeader) {
   stream->write(lease(1));
   EXPECT_EQ(next(*stream, seconds(3)), "none");
   hold_disks(false);
-  EXPECT_EQ(next(*stream), "1:597");
+  EXPECT_EQ(next(*stream), "1:596");
   cluster.run(milliseconds(20));
   EXPECT_LE(leader.node().applied().value() - before.value(), 3u) << "one renewal, and the clock";
 }
@@ -278,7 +278,7 @@ TEST_F(EtcdLeases, KeepAlive_InAStall_AnswersAShortLeaseBeforeALongOne) {
   stream->half_close();
   EXPECT_EQ(next(*stream, seconds(1)), "2:5") << "in a later call";
   EXPECT_EQ(next(*stream, seconds(9)), "none");
-  EXPECT_EQ(next(*stream, seconds(3)), "1:50") << "without the time that it waited";
+  EXPECT_EQ(next(*stream, seconds(3)), "1:49") << "without the time that it waited";
   EXPECT_LE(time_to_live("ID: 1").ttl(), 50);
   EXPECT_TRUE(stream->finish().ok());
 }

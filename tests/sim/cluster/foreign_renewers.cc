@@ -17,7 +17,7 @@ namespace {
 
 // Longer than a member keeps a renewal waiting.
 constexpr Duration kForeignPatience = seconds(70);
-// etcd's TTLs are whole seconds, so a member rounds to the nearest.
+// etcd's TTLs are whole seconds, so a response that is this prompt has the whole TTL.
 constexpr milliseconds kEtcdRounding{500};
 
 kj::Promise<void> sleep_until(ClientHost& host, Instant time) {
@@ -38,9 +38,10 @@ rpc::Task<bool> keep_alive_once(EtcdClient& client, RenewalChecker& checker, Lea
   auto reading = client.read(*stream, response, kForeignPatience);
   const bool received = co_await std::move(reading);
   if (!received || response.ttl() == 0) co_return false;
-  checker.promised(lease, seconds(response.ttl()) - kEtcdRounding, "etcd's keep-alive");
-  if (client.host.simulation().now() > sent + seconds(2))
-    client.host.simulation().reached(Situation::kEtcdRenewedSlowly);
+  const bool is_slow = client.host.simulation().now() > sent + seconds(2);
+  const milliseconds rounding = is_slow ? milliseconds(0) : kEtcdRounding;
+  checker.promised(lease, seconds(response.ttl()) - rounding, "etcd's keep-alive");
+  if (is_slow) client.host.simulation().reached(Situation::kEtcdRenewedSlowly);
   co_return true;
 }
 

@@ -1,8 +1,10 @@
 """The contract's table covers every pair, and its judge notices wrong histories. contract/run runs the table."""
 
+import fnmatch
 import itertools
 import sys
 import unittest
+import unittest.mock
 
 from harness import ROOT
 
@@ -10,11 +12,14 @@ sys.path.append(str(ROOT / "jepsen"))
 
 from contract import table  # noqa: E402
 from contract.clients import CLIENTS, ONLY_LEAD  # noqa: E402
+from contract.clusters import judge_refusals  # noqa: E402
 from contract.history import RIVAL, Call, Claim, History, Load, Loop  # noqa: E402
 from contract.jobs import judge_run  # noqa: E402
 from contract.judge import judge  # noqa: E402
 from contract.loads import BURST_LOCKS, judge_backlog, judge_burst  # noqa: E402
 from contract.loop_judge import judge_loops  # noqa: E402
+from contract.network import Gateway, Link  # noqa: E402
+from contract.pages import judge_pages  # noqa: E402
 
 FAULT_ROWS = [row for row in table.ROWS if table.code_of(row) == "plain"]
 
@@ -41,6 +46,12 @@ class Table(unittest.TestCase):
             delays = {delayed for moment, _, (_, delayed) in table.parts_of(row, client) if moment == "holding"}
             self.assertEqual(delays, {False, True})
 
+    def test_every_client_meets_nesting_pages_and_other_clusters(self):
+        for rows in "nests/*", "*/*-page", "clusters/*", "restore/*":
+            self.assertTrue(rows := fnmatch.filter(table.ROWS, rows))
+            for row, client in itertools.product(rows, CLIENTS):
+                self.assertTrue(table.concerns(row, client), (row, client))
+
     def test_a_sample_follows_its_seed_and_is_varied(self):
         rows = table.sample(table.ROWS, 5, 1)
         self.assertEqual(rows, table.sample(table.ROWS, 5, 1))
@@ -51,7 +62,7 @@ class Table(unittest.TestCase):
         self.assertFalse(any(map(table.runs_alone, table.sample(table.ROWS, 3, table.SEED))))
 
     def test_successive_turns_cover_every_row(self):
-        rows = [row for turn in range(50, 58) for row in table.sample(table.ROWS, 20, 1, turn)]
+        rows = [row for turn in range(50, 59) for row in table.sample(table.ROWS, 20, 1, turn)]
         self.assertCountEqual(rows[:len(table.ROWS)], table.ROWS)
 
 
@@ -147,6 +158,12 @@ class Judge(Judged):
         self.check("too late", lambda at: [holder(101, closed=at), waiter(125)], 106, None, **OUTAGE)
         self.check("too late", lambda at: [holder(101, closed=102), waiter(at)], 102, 111)
 
+    def test_only_some_clients_may_refuse_a_majority_with_a_stray(self):
+        def refused(client="go", error="wrongCluster notApplied"):
+            return [claim(client, asked=100, ended=(101, error))]
+        self.check("never got", refused, "go", "node", may_refuse={"go"})
+        self.check("never got", lambda error: refused(error=error), "wrongCluster", "unreachable", may_refuse={"go"})
+
     def test_a_wait_that_ends_at_the_wrong_time(self):
         self.check("gave up", lambda at: [waiter(None, "go", wait=3, ended=at)], 102, 101, **OUTAGE)
         self.check("outlasted", lambda at: [waiter(None, "go", wait=3, ended=at)], 103, 105, **OUTAGE)
@@ -197,6 +214,21 @@ class LoopJudge(Judged):
         self.check("twice", lambda at: [loop(hung, (at, None, 2), code="hangs")], 113, 111, **SILENCE)
         self.check("twice", lambda at: [leaver(112, code="hangs"), heir(at)], 113, 111)
 
+    def test_nested_work_may_outlast_its_loss_only_without_a_step(self):
+        def nested(worked=108, stopped=113, entered=92):
+            return [loop((91, stopped, 1, {"entered": entered, "worked": worked}), code="nests-job"), heir(110)]
+        self.assertEqual(self.verdict(nested(stopped=109), **SILENCE), [])
+        self.check("twice", lambda at: nested(worked=at), 108, 111, **SILENCE)
+        self.check("twice", lambda at: nested(stopped=at), 113, None, **SILENCE)
+        self.check("never ran", lambda at: nested(entered=at), 92, None, **SILENCE)
+
+    def test_a_break_of_the_inner_hold_alone(self):
+        def broken(entered=103, stopped=None):
+            return [loop((91, stopped, 1, {"entered": entered}), code="nests-lock", events={"unnested": 100})]
+        for wrong in 92, 111:
+            self.check("start again", broken, 103, wrong)
+        self.check("needlessly", lambda at: broken(stopped=at), None, 104)
+
     def test_an_interruption(self):
         self.check("needlessly", lambda at: [leaver(105, {"end": at}), heir(106)], 104, 105.5)
         self.check("needlessly", lambda code: [loop((91, 108, 1), code=code), heir(110)], "blocks-stop", "blocks-log",
@@ -243,6 +275,63 @@ class LoopJudge(Judged):
         self.check("went back", lambda text: view((102, text)), right, "4 1 odd=1 value=1")
         self.check("catch up", lambda at: view((at, right)), 111, 113)
         self.check("as current", lambda at: view((at, "5 0 even=0 value=0"), (116, right)), 108, 114, **SILENCE)
+
+
+def key_call(kind, **events):
+    made = claim(**{"asked": 100.1} | events)
+    made.kind = kind
+    return {"key_calls": [made]}
+
+
+class PageJudge(Judged):
+    def verdict(self, records, paged_until=112):
+        return [text for _, text in judge_pages(History(10, began=100, paged_until=paged_until, **records))]
+
+    def test_a_success_during_the_page(self):
+        for kind in "put", "get":
+            self.check("result", lambda at: key_call(kind, ended=at), 113, 111)
+        for records in "claims", "calls":
+            self.check("grant", lambda at: {records: [claim(asked=101, granted=at)]}, 113, 111)
+
+    def test_a_call_that_is_not_retried(self):
+        for wrong in "notFound", "unsupported":
+            self.check("not retried", lambda code: key_call("get", ended=(105, code)), "unreachable", wrong)
+        self.check("not retried", lambda code: key_call("put", ended=(103, code)), "", "unreachable", paged_until=102)
+        self.check("not return", lambda at: key_call("put", ended=at), 113, None)
+
+    def test_a_watch_that_ends_or_misses_a_change(self):
+        for wrong in 99, None:
+            self.check("outlast", lambda at: key_call("watch", served=at), 113, wrong)
+        self.check("outlast", lambda at: key_call("watch", served=113, ended=at), None, 114)
+
+
+class Gateways(unittest.TestCase):
+    def test_only_a_greeting_passes_a_page(self):
+        client = unittest.mock.Mock(is_closing=lambda: False)
+        http, native = Gateway(link := Link(), client), Gateway(link, client)
+        self.assertTrue(http.passes_request(put := b"PUT /v1/kv/a HTTP/1.1\r\n") and native.passes_request(b"\0"))
+        link.page = b"page"
+        self.assertFalse(http.passes_request(put) or http.passes_request(b"body") or native.passes_request(b"\0"))
+        self.assertFalse(http.passes_response(b"late"))
+        self.assertEqual(client.write.call_args_list, [((b"page",),)] * 3)
+        self.assertTrue(http.passes_request(b"GET /v1/members? HTTP/1.1\r\n") and http.passes_response(b"members"))
+
+
+class RefusalJudge(Judged):
+    REFUSED = 130, "wrongCluster notApplied"
+
+    def verdict(self, records):
+        return [text for _, text in judge_refusals(History(10, began=100, refused_by=140, **records))]
+
+    def test_each_kind_of_call_must_end_with_wrong_cluster_in_time(self):
+        for records, (finding, wrong) in itertools.product(["claims", "loops", "calls", "key_calls"], [
+                ("kept waiting", None), ("too late", (141, "wrongCluster")), ("did not end", (130, "unreachable")),
+                ("did not end", (130, "")), ("did not end", (99, "wrongCluster"))]):
+            self.check(finding, lambda ended: {records: [claim(asked=90, ended=ended)]}, self.REFUSED, wrong)
+
+    def test_a_grant_of_another_cluster(self):
+        self.check("unsafe", lambda at: {"claims": [claim(granted=at, ended=self.REFUSED)]}, None, 101)
+        self.check("unsafe", lambda at: {"loops": [loop((at, 120, 1), events={"ended": self.REFUSED})]}, 91, 115)
 
 
 def load(served, failed=()):

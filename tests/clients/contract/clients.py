@@ -10,6 +10,7 @@ variables. The first line of its input is `TTL_MS TIMEOUT_MS`, and the others ar
     end NAME                            release, cancel the wait, or leave
     write NAME                          put the key NAME with the guard of the ended claim
     read NAME                           get the key NAME with the consistency `local`, between `asked` and `ended`
+    put|get|watch NAME REVISION         call for the key NAME until `ended`; each change after the revision is `served`
     reads NAME RATE                     get the key NAME so many times a second, or 64 at a time if the rate is 0;
                                         each 100th success is `served`
     locks NAME COUNT                    ask for the locks NAME/0, NAME/1 and so on at once, and keep them;
@@ -22,6 +23,9 @@ The detail of an event of history.Run is `SHARD TOKEN`, where the token 0 means 
 
 A loop's work waits for its signal, and then takes 2% of the TTL to stop. CODE is a key of table.CODES. The work of a
 shard misbehaves while the file /run/cues/NAME.SHARD exists, and a callback while /run/cues/all does.
+
+With the CODE `nests-lock` or `nests-job`, a leader's work keeps calling the lock or job NAME.TOKEN, and catches its
+errors. With `nests-long-lock` or `nests-long-job`, that call has 30 times the TTL.
 """
 
 import compileall
@@ -46,6 +50,7 @@ PYTHON = ["python", "python-asyncio", "python-gevent"]
 CLIENTS = ["libcoord", "coordctl", *PYTHON, "go", "node", "java"]
 ONLY_LEAD = {"node", "java"}  # they have neither join nor view
 NATIVE = {"libcoord", "coordctl"}
+WANT_ONE_CLUSTER = {*NATIVE, "go"}  # at their start, they refuse even a minority of another cluster's endpoints
 
 
 def missing_for(client):
@@ -129,6 +134,10 @@ class Library:
         self.claims[loop.name] = loop
         self.send(f"{loop.kind} {loop.name} {loop.code} {loop.shards} {loop.worker_id or '-'} {ms(loop.return_within)}")
 
+    def call_key(self, call, after):
+        self.claims[call.name] = call
+        self.send(f"{call.kind} {call.name} {after}")
+
     def start_load(self, load, number):
         self.claims[load.name] = load
         self.send(f"{load.kind} {load.name} {number}")
@@ -166,6 +175,14 @@ class Coordctl:
                      while say stopped; read -rt $1 -u 3; [[ $0 == hangs && -e $cue ]]; do :; done; say stopped
                    }
                    if [[ $0 == threads ]]; then work $1 & wait; else work $1; fi"""
+    # Its arguments are the name, the kind and the TTL of the inner call, and coordctl's command line.
+    NESTING_WORK = """say() { echo $1 $EPOCHREALTIME 0 $COORD_ELECTION_TOKEN; }
+                      export -f say; trap 'say stopped; exit' TERM; say granted
+                      [[ $1 == job ]] && words='job run --id=v42' || words=lock
+                      while sleep 0.2; say worked; do
+                        "${@:3}" $words $0.$COORD_ELECTION_TOKEN --ttl=$2 -- \\
+                          bash -c 'say entered; while sleep 0.2; do say worked; done' 2>/dev/null & wait
+                      done"""
 
     def __init__(self, name, command, environment, ttl, log=None, timeout=TIMEOUT):
         self.name, self.by_name, self.log = name, {}, log
@@ -185,8 +202,8 @@ class Coordctl:
         text = process.stderr.read() if process.stderr else ""
         if process.wait() == 0:
             return ""
-        with contextlib.suppress(ValueError, KeyError):
-            return "{error} {outcome} {message}".format_map({"outcome": "-"} | json.loads(text))
+        with contextlib.suppress(ValueError, KeyError, IndexError):  # a loop has also printed its earlier losses
+            return "{error} {outcome} {message}".format_map({"outcome": "-"} | json.loads(text.splitlines()[-1]))
         return f"exit code {process.returncode}: {text}"
 
     def ask(self, claim):
@@ -201,6 +218,14 @@ class Coordctl:
                                              "LD_PRELOAD", "bash", "-c", self.JOB_WORK, f"{call.fails:d}")
         background(self.read, call, self.by_name[call.name])
 
+    def call_key(self, call, after):
+        words = {"put": ["value"], "watch": [f"--rev={after + 1}", "--", "bash", "-c", "echo served $EPOCHREALTIME"]}
+        process = self.by_name[call.name] = self.start(call.kind, call.name, *words.get(call.kind, []))
+        if call.kind == "watch":
+            background(self.read, call, process)
+        else:
+            background(lambda: call.record("ended", self.error_of(process)))
+
     def close(self):
         for process in self.processes:
             process.kill()
@@ -211,8 +236,11 @@ class Coordctl:
         if loop.kind == "join" and loop.worker_id:
             words += ["--keep-going", f"--id={loop.worker_id}"]
             words += [f"--return-within={ms(loop.return_within)}ms"] if loop.return_within else []
-        self.by_name[loop.name] = self.start(*words, loop.name, f"--ttl={ms(loop.ttl)}ms", "--", "bash", "-c",
-                                             self.LOOP_WORK, loop.code, str(loop.ttl / 50), CUES / loop.name,
+        work = [self.LOOP_WORK, loop.code, str(loop.ttl / 50), CUES / loop.name]
+        if loop.code.startswith("nests"):
+            inner_ttl = loop.ttl * (30 if "long" in loop.code else 1)
+            work = [self.NESTING_WORK, loop.name, loop.code.rpartition("-")[2], f"{ms(inner_ttl)}ms", *self.command]
+        self.by_name[loop.name] = self.start(*words, loop.name, f"--ttl={ms(loop.ttl)}ms", "--", "bash", "-c", *work,
                                              log=self.log)
         background(self.read, loop, self.by_name[loop.name])
 

@@ -4,11 +4,12 @@ It notes in the history how long it kept the clients from a quorum. That is all 
 """
 
 import contextlib
+import json
 import os
 import signal
 import time
 
-from .clients import path_of
+from .clients import WANT_ONE_CLUSTER, path_of
 from .history import RIVAL
 from .network import background, dropping
 
@@ -16,6 +17,13 @@ LEADERS_LINKS = ["127.1.1.2", "127.1.1.3", "127.1.2.1", "127.1.3.1"]
 # In TTLs. coordctl signals its command 0.63 after it sent the last renewal that has succeeded, or the grant.
 SLOW_RENEWAL = 0.25  # two in a row are in time, so a rival may need a handshake first
 SLOW_GRANT = 0.425  # in time only if the first renewal follows at once
+FOREIGN_SECONDS = 30  # for which only another cluster must respond, before silent addresses no longer count
+# It has fields of a member's responses, so that only the missing header gives it away.
+JSON_PAGE = "application/json", json.dumps({
+    "status": "maintenance", "revision": 1 << 40, "id": "1", "ttl_ms": 10_000, "token": 1 << 40, "lost": False,
+    "items": [], "events": [], "previous": [], "succeeded": True, "results": [],
+    "run": {"id": "v42", "key": "page", "outcome": "running", "attempts": 1}})
+HTML_PAGE = "text/html", "<html><body>Down for maintenance</body></html>"
 
 
 def leader_killed(stage):
@@ -76,6 +84,63 @@ def proxy_errors(stage):
     stage.sleep_until(0.2)
     stage.site.balancer.restart()
     stage.history.unreachable_until = time.monotonic()
+
+
+def paging(stage, page, briefly):
+    """A gateway before each member responds with status 200, and without Coord-Cluster."""
+    kind, body = page
+    response = f"HTTP/1.1 200 OK\r\nContent-Type: {kind}\r\nContent-Length: {len(body)}\r\n\r\n{body}"
+    for link in stage.site.client_links.values():
+        link.page = response.encode()
+    yield
+    stage.sleep_until(0.2) if briefly else await_successors(stage)
+    stage.history.paged_until = time.monotonic()
+    for link in stage.site.client_links.values():
+        link.page = b""
+    stage.history.unreachable_until = time.monotonic()
+
+
+def without_majority(stage):
+    """The fault is in the clients' endpoints."""
+    yield
+    stage.sleep_until(1)
+    stage.history.refused_by = time.monotonic()
+
+
+def member_dead(stage):
+    stage.site.members[0].kill()
+    stage.site.lead(stage.site.members[1])
+    yield
+    stage.sleep_until(1)
+
+
+def stray_among_members(stage):
+    stage.history.may_refuse = WANT_ONE_CLUSTER
+    yield from member_dead(stage)
+
+
+def member_silent(stage):
+    stage.site.lasting.enter_context(dropping(stage.site.entrances[:1]))
+    yield
+    stage.sleep_until(1)
+
+
+def restored(stage, silent=False):
+    """n1 outlives the quorum, so its last response is an error. Then its address stays down.
+
+    A client needs up to a TTL to try each address, and to report.
+    """
+    site = stage.site
+    site.coordctl("snapshot", "save", backup := str(site.directory / "backup"))
+    for member in site.members[1:]:
+        member.kill()
+    stage.sleep_until(1)
+    if silent:
+        site.lasting.enter_context(dropping(site.entrances[:1]))
+    site.members[0].kill()
+    site.restore_without_n1(backup)
+    stage.history.refused_by = time.monotonic() + FOREIGN_SECONDS + stage.history.ttl
+    yield
 
 
 def dns_down(stage, failing=True, latency=0):
@@ -147,10 +212,15 @@ def holders(stage):
 
 
 def broken(stage):
+    for loop, run in stage.inner_victims:  # first, because the end of the outer work would release them
+        (holder,) = stage.site.call("GET", path := f"/v1/locks/{loop.name}.{run.token}")["holders"]
+        response = stage.site.call("DELETE", f"{path}?break&token={holder['token']}")
+        assert "code" not in response, response
+        loop.record("unnested")
     for claim in holders(stage):
         claim.record("breaking")
         response = stage.site.call("DELETE", f"{path_of(claim)}?break&token={claim.details['granted']}")
-        assert "error" not in response, response
+        assert "code" not in response, response
         claim.record("broken")
     for loop, run in stage.victims:
         loop.record("breaking", f"{run.shard} {run.token}")

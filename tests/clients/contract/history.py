@@ -29,6 +29,8 @@ class Claim:
     write      the application made a guarded write after the successor had started
     wrote      that write returned; the detail is its error
     stored     the key of that write exists
+
+    A put, a get or a watch has only `asked` and `ended`, and a watch `served` at its latest change.
     """
 
     client: str
@@ -66,6 +68,8 @@ class Run(Claim):
     signalled  the work got the signal to stop
     failed     the work threw
     reported   the handler for errors got that failure
+    entered    the work of its inner lock or job began, most recently
+    worked     work with an inner lock or job made its latest step, outside that call or inside
     """
 
     loop: "Loop" = None
@@ -132,6 +136,7 @@ class Loop(Claim):
     killed     in a way that leaves its session to expire
     shown      the group was shown; the detail lists the shards in trouble
     sick       its failures last until their shards have moved
+    unnested   an operator broke the lock or job inside its work
     """
 
     shards: int = 1
@@ -147,7 +152,7 @@ class Loop(Claim):
             revision, current, *items = detail.split()
             items = [tuple(item.rpartition("/")[2].split("=")) for item in items]
             self.copies.append(Copy(at, int(revision), current == "1", int(dict(items).get("value", -1)), items))
-        elif event in ("granted", "signalled", "failed", "reported", "stopped"):
+        elif event in ("granted", "signalled", "failed", "reported", "stopped", "entered", "worked"):
             shard, token = map(int, detail.split())
             if "closed" in self:  # the rival's last poll has returned late
                 return
@@ -190,6 +195,10 @@ class History:
     paused_until: float = 0  # the clients were stopped
     misbehaved_until: float = 0  # the user's code did
     lagging_until: float = 0  # the clients' member lagged; if they had no other, they could not use the cluster
+    paged_until: float = 0  # a gateway responded in place of the members
+    refused_by: float = 0  # all calls and loops must have ended with wrongCluster by then; 0: none may
+    may_refuse: set = field(default_factory=set)  # the clients whose claims may end so all the same
     claims: list = field(default_factory=list)  # in the order in which they were asked
     loops: list = field(default_factory=list)  # the same
     calls: list = field(default_factory=list)  # the same; each job has one run
+    key_calls: list = field(default_factory=list)  # the same; puts, gets and watches

@@ -6,6 +6,8 @@ import time
 from .history import Call
 from .scenes import Scene
 
+NO_RUN = {"key": None, "outcome": None, "attempts": 0}
+
 
 def completing(scene, fails=False, after_the_fault=False):
     """The first of three callers ends its work. Their window is over before the fault is."""
@@ -27,6 +29,20 @@ def failing(scene):
 
 def working(scene):
     completing(scene, after_the_fault=True)
+
+
+def calling(scene):
+    """The first call comes during the fault. The application repeats a call that fails before it is queued."""
+    scene.await_holders()
+    scene.await_fault()
+    while scene.await_event(call := scene.call(), "granted", "ended") and "granted" not in call:
+        if not call.details["ended"] or scene.stage.healed.is_set() and call["asked"] > scene.stage.history.paged_until:
+            return
+        scene.stage.history.calls.remove(call)
+        time.sleep(scene.ttl / 10)
+    scene.stage.healed.wait()
+    while scene.stage.has_time() and not drive({scene.client.name: scene.client}, [call]):
+        time.sleep(0.05)
 
 
 def drive(clients, calls):
@@ -57,7 +73,7 @@ def judge_jobs(history, site):
     """Only clients that are cut off from a working cluster may have to repeat complete work."""
     return [(job, text) for job in sorted({call.job for call in history.calls})
             for text in judge_run([call for call in history.calls if call.job == job],
-                                  site.call("GET", f"/v1/jobs/{job}")["runs"][0],
+                                  (site.call("GET", f"/v1/jobs/{job}").get("runs") or [NO_RUN])[0],
                                   may_repeat=history.unreachable_until > history.outage_until)]
 
 

@@ -15,7 +15,7 @@ def judge_loops(history):
     for name in sorted({loop.name for loop in history.loops}):
         loops = [loop for loop in history.loops if loop.name == name]
         safe, live = ([whole], [fresh]) if loops[0].kind == "view" else ([one_run], [undisturbed, run_again, reported])
-        for half, rules in ("unsafe", safe), ("not live", [*live, failing_shards_move, loops_end_rightly]):
+        for half, rules in ("unsafe", safe), ("not live", [*live, failing_shards_move, nested, loops_end_rightly]):
             findings += [(name, f"{half}: {text}") for rule in rules for text in rule(history, loops)]
     return list(dict.fromkeys(findings))
 
@@ -59,6 +59,8 @@ def one_run(history, loops):
             if first.loop is not second.loop:
                 if first.loop.code == "hangs" and (is_broken(first) or may_be_lost(history, first)):
                     stopped = min(stopped, first["signalled"])  # a client can do no more
+                if "worked" in first and stopped < NEVER:  # it may have waited for its inner release since then
+                    stopped = first["worked"]
                 if is_broken(first):
                     limit = max(limit, notice_due(history, first))
                 if first["granted"] < history.paused_until and first.client != RIVAL:
@@ -122,6 +124,15 @@ def failing_shards_move(history, loops):
     for shard in sorted({run.shard for run in loops[0].runs if "failed" in run and "sick" in loops[0]}):
         if loops[0].moved_at(shard, loops) > history.began + MOVE_SECONDS_MAX:
             yield f"shard {shard} stayed where it fails"
+
+
+def nested(history, loops):
+    loop = loops[0]
+    if loop.code.startswith("nests") and not any("entered" in run for run in loop.runs):
+        yield "the inner work never ran"
+    elif "unnested" in loop and "breaking" not in loop:
+        if not 0 < loop.runs[0]["entered"] - loop["unnested"] <= (NOTICE + FIRST_GRANT) * history.ttl:
+            yield "the inner work did not start again after its break"
 
 
 def reported(_, loops):

@@ -23,9 +23,9 @@ EXITS = {
 }
 
 
-def staying(scene):
+def staying(scene, **terms):
     """The rival may take over during the fault. Afterwards it leaves, and the client must run everything again."""
-    loop, rival = scene.start_with_rival()
+    loop, rival = scene.start_with_rival(**terms)
     scene.stage.healed.wait()
     scene.stage.sleep_until(1)
     scene.end(rival)
@@ -33,6 +33,11 @@ def staying(scene):
     scene.await_state(lambda: not any(run.shard == other.shard and run.token < other.token
                                       for run in loop.running() for other in rival.runs))
     scene.await_balance()
+
+
+def nesting(scene, code, breaks):
+    """The leader's work has an inner lock or job. `breaks` names the holds that the fault `break` hits."""
+    staying(scene, code=code, breaks=breaks)
 
 
 def leaving(scene):
@@ -138,15 +143,19 @@ class LoopScene(Scene):
         client.start_loop(loop)
         return loop
 
-    def start_with_rival(self):
+    def start_with_rival(self, code=None, breaks=("outer",)):
         """Returns both loops when the fault has begun."""
         terms = {"kind": self.kind, "shards": SHARDS if self.kind == "join" else 1}
-        loop = self.start(self.client, Loop(self.client.name, self.name, self.ttl, **terms, code=self.stage.code,
-                                            worker_id="app" if self.has_options else ""))
+        loop = self.start(self.client, Loop(self.client.name, self.name, self.ttl, **terms,
+                                            code=code or self.stage.code, worker_id="app" if self.has_options else ""))
         self.await_balance()
         rival = self.start(self.stage.rival, Loop(self.stage.rival.name, self.name, 3600, **terms))
         self.await_event(rival, "queued")
-        self.settle()
+        if loop.code.startswith("nests"):
+            self.await_state(lambda: any("entered" in run for run in loop.runs))
+        if "inner" in breaks:
+            self.stage.inner_victims.extend((loop, run) for run in loop.runs if "entered" in run)
+        self.settle(victims=int("outer" in breaks))
         self.await_holders()
         self.await_fault()
         return loop, rival

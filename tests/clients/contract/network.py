@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import re
 import socket
 import struct
 import threading
@@ -74,11 +75,41 @@ class Link:
     refuses: bool = False  # new connections
     response_delay: float = 0
     bytes_per_second: float = 0  # of each connection and direction; 0: no limit
+    page: bytes = b""  # a gateway's own response, in place of the member's
+
+
+class Gateway:
+    """Decides what passes on one connection. While its link has a page, only a greeting over HTTP does.
+
+    Without the greeting, a client that has closed its connections would never show what it makes of a page in a call.
+    """
+
+    def __init__(self, link, client):
+        self.link, self.client = link, client
+        self.is_http = self.greets = False
+
+    def passes_request(self, data):
+        if request := re.match(rb"[A-Z]+ (/\S*) HTTP/1", data):
+            self.is_http, self.greets = True, request[1].startswith(b"/v1/members")
+        if self.link.page and not self.greets:
+            if request or not self.is_http:  # otherwise it is a body
+                self.client.write(self.link.page)
+            return False
+        return True
+
+    def passes_response(self, _):
+        """The member responds to a request from before the page, or continues a stream."""
+        if self.link.page and not self.greets:
+            if not self.client.is_closing():
+                self.client.write(self.link.page)
+                self.client.close()
+            return False
+        return True
 
 
 def relay(address, target, round_trip=0):
     """Forwards connections with that latency, and returns their Link. Many kernels lack netem."""
-    async def copy(source, sink, delay):
+    async def copy(source, sink, delay, passes):
         loop, due = asyncio.get_running_loop(), 0
 
         def in_order(action):
@@ -87,7 +118,8 @@ def relay(address, target, round_trip=0):
             loop.call_at(due, action)
         with contextlib.suppress(OSError):
             while data := await source.read(4096):
-                in_order(lambda data=data: sink.is_closing() or sink.write(data))
+                if passes(data):
+                    in_order(lambda data=data: sink.is_closing() or sink.write(data))
                 if rate := link.bytes_per_second:
                     await asyncio.sleep(len(data) / rate)
         in_order(sink.close)
@@ -100,7 +132,9 @@ def relay(address, target, round_trip=0):
             far_reader, far_writer = await asyncio.open_connection(*target)
         except OSError:
             return writer.close()
-        await asyncio.gather(copy(reader, far_writer, lambda: 0), copy(far_reader, writer, lambda: link.response_delay))
+        gateway = Gateway(link, writer)
+        await asyncio.gather(copy(reader, far_writer, lambda: 0, gateway.passes_request),
+                             copy(far_reader, writer, lambda: link.response_delay, gateway.passes_response))
 
     async def serve(listener):
         tasks = []  # the event loop holds only weak references

@@ -3,8 +3,10 @@
     127.0.1.N   member N               127.0.4.N   the balancer, for client N
     127.0.2.N   the same without TLS   127.0.5.N   advertised behind a balancer, and out of reach
     127.0.3.N   the same, by a relay   127.1.M.N   peer N as member M dials it, so that each link can be cut
+    127.0.6.N   a cluster of its own
 """
 
+import collections
 import contextlib
 import shutil
 import time
@@ -32,7 +34,8 @@ class Surroundings:
     client_certificate: bool = False
     password: bool = False
     relayed: bool = False  # the links of the clients and of n1, so that a fault can slow them down
-    stay_at: tuple = ()  # the only members that the clients use; all but the first refuse them until the fault
+    stay_at: tuple = ()  # the only members that the clients use; the relays of all but the first refuse until the fault
+    endpoints: tuple = ()  # the clients' hosts, in place of the members'
     ttl: float = 0  # in place of --ttl
     timeout: float = TIMEOUT
 
@@ -69,6 +72,10 @@ class Site(Group):
             self.lasting.enter_context(dropping(self.advertised[:2]))  # the third refuses connections
             self.balancer = surroundings.balancer(self.directory, backends, surroundings)
             self.balancer.restart()
+        self.endpoints_given = collections.deque(surroundings.endpoints)
+        for host in surroundings.endpoints:
+            if host.startswith("127.0.6."):
+                Group([Member(f"stray{host[-1]}", self.directory, host)]).start()
         self.lead(self.members[0])
 
     @property
@@ -136,7 +143,8 @@ class Site(Group):
 
     def environment(self, client):
         known = [self.advertised[number - 1] for number in self.surroundings.stay_at or NUMBERS]
-        addresses = [FRONTS[client]] if self.surroundings.balancer else known
+        self.endpoints_given.rotate()  # each process gets another order
+        addresses = [FRONTS[client]] if self.surroundings.balancer else self.endpoints_given or known
         endpoints = ",".join(f"{self.host(address)}:{PORT}" for address in addresses)
         return ENVIRONMENT | self.variables | {"COORDCTL_ENDPOINTS": endpoints}
 
@@ -149,6 +157,16 @@ class Site(Group):
         partial.touch(0o600)
         partial.write_text(text)
         return str(partial.replace(self.directory / name))
+
+    def restore_without_n1(self, backup):
+        members = "n2=peer2:4712,n3=peer3:4713"
+        for member in self.members[1:]:
+            shutil.rmtree(member.data)
+            self.coordctl("snapshot", "restore", backup, "--data-dir", str(member.data), "--name", member.name,
+                          "--initial-cluster", members)
+            member.flags[member.flags.index("--initial-cluster") + 1] = members
+            member.start()
+        eventually("the restored cluster is healthy", self.healthy)
 
     def lead(self, member):
         eventually(f"{member.name} leads", lambda: self.call("GET", "/v1/leader").get("name") == member.name

@@ -16,12 +16,14 @@ from world import sandbox
 
 from . import table
 from .clients import Coordctl, Library, Rival
+from .clusters import judge_refusals
 from .history import NEVER, History
 from .jobs import JobScene, judge_jobs
 from .judge import judge
 from .loop_judge import judge_loops
 from .loop_scenes import EXITS, LoopScene, give_cues
 from .network import background, dropping
+from .pages import judge_pages
 from .scenes import Scene
 from .site import Site
 
@@ -38,12 +40,14 @@ class Stage:
         self.rival = Rival(self.site)
         self.commands, self.code, self.clients = commands, table.code_of(row), []
         self.victims = []  # loops, each with the run that misbehaves or is broken
+        self.inner_victims = []  # the same, with the run whose inner lock or job is broken
         self.log = os.pipe() if self.code == "blocks-log" else (None, None)
-        shared = functools.cache(self.start_client)
+        # After a restore, one call's failures must not help another.
+        shared = self.start_client if self.code == "restore" else functools.cache(self.start_client)
         self.parts = [(play, Scene(self, shared(name), f"{name}.{play.__name__}.{number}", *terms))
                       for name in commands for number, (_, play, terms) in enumerate(table.parts_of(row, name))]
         start = self.start_client if self.code in EXITS else shared
-        self.parts += [(play, LoopScene(self, start(name), f"{name}.{play.__name__}.{terms[0]}", *terms))
+        self.parts += [(play, LoopScene(self, start(name), f"{name}.{table.name_of(play)}.{terms[0]}", *terms))
                        for name in commands for play, terms in table.loops_of(row, name)]
         self.parts += [(play, JobScene(self, shared(name), f"{name}.{play.__name__}.{kind}", kind))
                        for name in commands for play, kind in table.jobs_of(row)]
@@ -92,14 +96,16 @@ class Stage:
         return FAILED if any(findings for _, findings in verdicts.values()) else PASSED
 
     def report(self, verbose):
-        history, findings = self.history, judge(self.history) + judge_loops(self.history)
-        findings += judge_jobs(history, self.site)
+        if (history := self.history).refused_by:
+            findings = judge_refusals(history)
+        else:
+            findings = judge(history) + judge_loops(history) + judge_jobs(history, self.site) + judge_pages(history)
         print(f"no quorum in reach for {max(0, history.unreachable_until - history.began):.1f} s, "
               f"load average {os.getloadavg()[0]:.0f}")
         for _, scene in self.parts:
             if (texts := [text for name, text in findings if name == scene.name]) or verbose:
                 print(f"  {scene.name}: {'; '.join(texts) or 'ok'}")
-                for claim in [claim for claim in history.claims + history.calls
+                for claim in [claim for claim in history.claims + history.calls + history.key_calls
                               if claim.name.partition("#")[0] == scene.name][-4:]:
                     print(f"      {claim.describe(history.began)}")
                 shards = [int(number) for number in re.findall(r"shard (\d+)", " ".join(texts))][:4] or range(4)

@@ -1,13 +1,15 @@
 """The situations. A row is one fault in one surroundings; in it, every client plays every moment.
 
 Only holders meet the faults of SLOWNESS. In the further rows the surroundings are `direct`, and the first word is
-the user's code, what happens to a fleet, `jobs` or `loads`.
+the user's code, what happens to a fleet, `jobs`, `loads`, `nests`, `clusters` or `restore`.
 """
 
 import dataclasses
+import itertools
 import random
+from functools import partial
 
-from . import faults, jobs, loads, loop_scenes, scenes
+from . import clusters, faults, jobs, loads, loop_scenes, pages, scenes
 from .balancers import Haproxy, Nginx
 from .clients import CLIENTS, ONLY_LEAD, PYTHON
 from .site import Surroundings
@@ -47,6 +49,29 @@ SLOWNESS = {
     "lag-break": (faults.broken_in_lag, {"relayed": True, "password": True, "stay_at": (2, 3)}, ["direct"]),
     "lag-break-alone": (faults.broken_in_lag, {"relayed": True, "password": True, "stay_at": (2,)}, ["direct"]),
 }
+# A gateway responds with its own page: until all locks are lost, or so briefly that none may be.
+PAGES = {f"{'brief-' * briefly}{kind}-page": (partial(faults.paging, page=page, briefly=briefly), {"relayed": True})
+         for kind, page in (("json", faults.JSON_PAGE), ("html", faults.HTML_PAGE)) for briefly in (False, True)}
+# The clients' endpoints, by the addresses of site.py.
+CLUSTERS = {
+    "two": (faults.without_majority, {"endpoints": ("127.0.1.1", "127.0.6.1")}),
+    "three": (faults.without_majority, {"endpoints": ("127.0.1.1", "127.0.6.1", "127.0.6.2")}),
+    "majority": (faults.stray_among_members,
+                 {"endpoints": ("127.0.1.1", "127.0.1.2", "127.0.1.3", "127.0.2.3", "127.0.6.1")}),
+    "one-dead": (faults.member_dead, {"endpoints": ("127.0.1.1", "127.0.1.2", "127.0.1.3")}),
+    "one-silent": (faults.member_silent, {"endpoints": ("127.0.1.1", "127.0.1.2", "127.0.1.3")}),
+}
+# What n1's address does afterwards. A client that stays at n1 and n2 has only one address that responds.
+RESTORES = {f"one-{of}{does}": (partial(faults.restored, silent=does == "hangs"), {"stay_at": stay_at})
+            for of, stay_at in (("", ()), ("of-two-", (1, 2))) for does in ("refuses", "hangs")}
+ALL_FAULTS = FAULTS | PAGES | SLOWNESS | CLUSTERS | RESTORES
+# For each fault: whether the inner lock or job has a long TTL, and the holds that an operator breaks. With a long TTL,
+# the inner hold outlasts a silence, and only its release reveals its break.
+NESTS = {
+    "break": [(False, ("outer",)), (False, ("inner",)), (False, ("outer", "inner")), (True, ("outer", "inner"))],
+    "silence": [(False, ()), (True, ())],
+    "pause": [(False, ()), (True, ())],
+}
 MOMENTS = {
     "acquiring": [scenes.acquiring],
     "waiting": [scenes.waiting, scenes.succeeding, scenes.cancelling, scenes.timing_out],
@@ -81,7 +106,7 @@ FLEETS = {
     "start-first": loop_scenes.starting_first,
     "no-return": loop_scenes.not_returning,
 }
-JOB_FAULTS = ["leader-killed", "leader-hung", "leader-cut-off", "long-outage", "silence", "pause"]
+JOB_FAULTS = ["leader-killed", "leader-hung", "leader-cut-off", "long-outage", "silence", "pause", *PAGES]
 SEED = 350  # of a sample, by default
 # Each with the clients' timeout, in TTLs of 10 s.
 LOADS = {"backlog": (loads.backlog, 0.5), "burst": (loads.burst, loads.BURST_SECONDS / 10)}
@@ -92,6 +117,10 @@ ROWS = [*(f"{place}/{fault}" for fault in FAULTS for place, surroundings in SURR
           if fault != "break" or code not in loop_scenes.EXITS),
         *(f"{fleet}/leader-killed" for fleet in FLEETS),
         *(f"jobs/{fault}" for fault in JOB_FAULTS),
+        *(f"direct/{fault}" for fault in PAGES),
+        *(f"nests/{fault}" for fault in NESTS),
+        *(f"clusters/{fault}" for fault in CLUSTERS),
+        *(f"restore/{fault}" for fault in RESTORES),
         *(f"loads/{load}" for load in LOADS)]
 
 
@@ -99,11 +128,17 @@ def surroundings_of(row):
     place, fault = row.split("/")
     if place == "loads":
         return Surroundings(tls=True, ttl=10, timeout=LOADS[fault][1])
-    return dataclasses.replace(SURROUNDINGS.get(place, Surroundings()), **(FAULTS | SLOWNESS)[fault][1])
+    return dataclasses.replace(SURROUNDINGS.get(place, Surroundings()), **ALL_FAULTS[fault][1])
 
 
 def fault_of(row):
-    return (FAULTS | SLOWNESS)[row.split("/")[1]][0]
+    return ALL_FAULTS[row.split("/")[1]][0]
+
+
+def name_of(play):
+    if isinstance(play, partial):
+        return "-".join([play.keywords["code"], *play.keywords["breaks"]])
+    return play.__name__
 
 
 def code_of(row):
@@ -121,12 +156,21 @@ def parts_of(row, client):
     if place not in SURROUNDINGS:
         if place == "blocks-log":
             yield "holding", scenes.holding, TERMS[0]
+        elif place == "clusters":
+            for kind in "lock", "elect", "lock":
+                yield "acquiring", clusters.contending, (kind, False)
+        elif place == "restore":
+            yield "waiting", clusters.queueing, ("lock", False)
+            yield "watching", clusters.following, ("watch", False)
         return
     if fault in SLOWNESS:
         for terms in TERMS:
             yield "holding", scenes.starting if fault == "slow-grant" else scenes.holding, terms
         return
-    turn = list(SURROUNDINGS).index(place) + list(FAULTS).index(fault)
+    if fault in PAGES:
+        for play, kind in (pages.calling, "put"), (pages.calling, "get"), (pages.watching, "watch"):
+            yield play.__name__, play, (kind, False)
+    turn = list(SURROUNDINGS).index(place) + list(ALL_FAULTS).index(fault)
     for moment, plays in MOMENTS.items():
         for play in plays:
             turn += 1
@@ -148,11 +192,18 @@ def all_loops_of(row, client):
             for kind in "lead", "join":
                 yield loop_scenes.staying, (kind, True)
     elif place in SURROUNDINGS:
-        turn = list(SURROUNDINGS).index(place) + list(FAULTS).index(fault)
+        turn = list(SURROUNDINGS).index(place) + list(ALL_FAULTS).index(fault)
         yield loop_scenes.staying, LOOP_TERMS[turn % 4]
         yield loop_scenes.leaving, LOOP_TERMS[(turn + 1) % 4]
         if client != "coordctl":
             yield loop_scenes.viewing, ("view", False)
+    elif place == "nests":
+        for (long, breaks), kind in itertools.product(NESTS[fault], ["lock", "job"]):
+            yield partial(loop_scenes.nesting, code=f"nests-{'long-' * long}{kind}", breaks=breaks), ("lead", False)
+    elif place == "restore":
+        yield clusters.standing_by, ("lead", False)
+        for kind in ["lead", "join"] + ["view"] * (client != "coordctl"):
+            yield clusters.looping, (kind, kind != "view")
     elif place in FLEETS:
         yield FLEETS[place], ("join", True)
     elif client in CODES.get(place, []):
@@ -169,6 +220,10 @@ def jobs_of(row):
     if place == "jobs":
         for turn, play in enumerate([jobs.completing, jobs.failing, jobs.working], JOB_FAULTS.index(fault)):
             yield play, ["id", "window"][turn % 2]
+        if fault in PAGES:
+            yield jobs.calling, "id"
+    elif place == "restore":
+        yield clusters.awaiting_run, "id"
 
 
 def load_of(row, client):

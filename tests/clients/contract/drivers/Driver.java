@@ -2,6 +2,7 @@ import coord.Client;
 import coord.CoordException;
 import coord.Hold;
 import coord.Job;
+import coord.Keys;
 import coord.Lead;
 import coord.LockOptions;
 import coord.Put;
@@ -55,6 +56,12 @@ final class Driver {
           words[4].equals("1"));
       case "end" -> ends.get(name).run();
       case "write" -> report(name, "wrote", () -> client.put(name, "late", Put.guard(holds.get(name))));
+      case "put" -> report(name, "ended", () -> client.put(name, "value"));
+      case "get" -> report(name, "ended", () -> client.get(name));
+      case "watch" -> report(name, "ended", () -> {
+        var watch = client.watch(Keys.of(name), Long.parseLong(words[2]));
+        while (true) watch.next().forEach(event -> say(name, "served", ""));
+      });
       case "reads" -> reads(name, Long.parseLong(words[2]));
       case "locks" -> keepLocks(name, Integer.parseInt(words[2]));
       default -> throw new IllegalArgumentException(words[0]);
@@ -98,7 +105,8 @@ final class Driver {
     if (code.equals("sigterm")) Runtime.getRuntime().addShutdownHook(new Thread(client::close));
     Thread thread = report(name, "ended", () -> {
       try {
-        client.lead(name, "value", options, leadership -> work(name, code, leadership));
+        client.lead(name, "value", options, code.startsWith("nests")
+            ? leadership -> nest(name, code, leadership) : leadership -> work(name, code, leadership));
       } finally {
         if (code.equals("uncaught")) System.exit(1);  // as the end of main would
       }
@@ -131,6 +139,38 @@ final class Driver {
       do {
         nap(ttl / 50);
       } while (cued(name, code, "hangs"));
+    } finally {
+      say(name, "stopped", grant);
+    }
+  }
+
+  /** Only an interrupt ends it. It lets every InterruptedException pass. */
+  private void nest(String name, String code, Hold leadership) throws InterruptedException {
+    String grant = "0 " + leadership.token();
+    String inner = name + "." + leadership.token();
+    Duration innerTtl = Duration.ofMillis(code.contains("long") ? 30 * ttl : ttl);
+    Client.Work<Hold, RuntimeException> innerWork = hold -> {
+      say(name, "entered", grant);
+      while (true) {
+        Thread.sleep(200);
+        say(name, "worked", grant);
+      }
+    };
+    say(name, "granted", grant);
+    try {
+      while (true) {
+        Thread.sleep(200);
+        say(name, "worked", grant);
+        try {
+          if (code.endsWith("job")) {
+            client.runOnce(inner, Job.id("v42").ttl(innerTtl), innerWork::run);
+          } else {
+            client.lock(inner, new LockOptions().ttl(innerTtl), innerWork);
+          }
+        } catch (CoordException e) {
+          continue;
+        }
+      }
     } finally {
       say(name, "stopped", grant);
     }

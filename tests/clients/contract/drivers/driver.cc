@@ -23,6 +23,7 @@
 #include <string>
 #include <string_view>
 #include <thread>
+#include <tuple>
 #include <utility>
 
 namespace {
@@ -80,15 +81,25 @@ void work(Claim& claim, const Hold& hold, const std::stop_token& end) {
   claim.report("stopped", "", held_at);
 }
 
+// The end must cancel only the wait. Afterwards it would trigger the stop token, like a loss.
+auto acquire(const Claim& claim, const std::stop_token& end, const auto& call) {
+  std::stop_source waiting;
+  const std::stop_callback cancel(end, [&] { waiting.request_stop(); });
+  return call({.wait = claim.wait, .stop = waiting.get_token(), .delay = claim.delay});
+}
+
 void lock(coord::Client& client, Claim& claim, const std::stop_token& end) {
-  auto hold = client.lock(claim.name, {.wait = claim.wait, .stop = end, .delay = claim.delay});
+  auto hold = acquire(claim, end, [&](const coord::LockOptions& options) {
+    return client.lock(claim.name, options);
+  });
   if (hold) work(claim, *hold, end);
   claim.report("ended", hold ? error_of(hold->release()) : error_of(hold));
 }
 
 void elect(coord::Client& client, Claim& claim, const std::stop_token& end) {
-  auto hold =
-      client.campaign(claim.name, "value", {.wait = claim.wait, .stop = end, .delay = claim.delay});
+  auto hold = acquire(claim, end, [&](const coord::CampaignOptions& options) {
+    return client.campaign(claim.name, "value", options);
+  });
   if (hold) work(claim, *hold, end);
   claim.report("ended", hold ? error_of(hold->resign()) : error_of(hold));
 }
@@ -107,6 +118,19 @@ void call_job(coord::Client& client, const Claim& claim, const coord::JobOptions
   };
   claim.report("ended", error_of(client.run_once(claim.name.substr(0, claim.name.find('#')), work,
                                                  options)));
+}
+
+std::string call_key(coord::Client& client, const Claim& claim, const std::string& kind,
+                     std::uint64_t after) {
+  if (kind == "put") return error_of(client.put(claim.name, "value"));
+  if (kind == "get") return error_of(client.get(claim.name));
+  auto watcher =
+      client.watch(coord::KeyRange::key(claim.name), {.from = coord::Revision(after + 1)});
+  for (;;) {
+    const auto update = watcher.next();
+    if (!update) return error_of(update);
+    if (!update->events.empty()) claim.report("served", "");
+  }
 }
 
 // One call of lead, join or view.
@@ -170,6 +194,7 @@ struct Loop {
   template <class Hold>
   coord::Status start(std::uint32_t shard, const Hold& hold) const {
     std::async(code == "threads" ? std::launch::async : std::launch::deferred, [&] {
+      if (code.starts_with("nests")) return nest(hold.token().value(), hold.stop_token());
       work(shard, hold.token().value(), hold.stop_token());
     }).get();
     return {};
@@ -194,6 +219,36 @@ struct Loop {
     // Real work takes time to stop. Without that, a release that came too early would not overlap.
     std::this_thread::sleep_for(ttl / 50);
     block("hangs", cue_of(shard));
+    claim.report("stopped", grant);
+  }
+
+  // The inner work has only the inner stop token.
+  void nest(std::uint64_t token, const std::stop_token& stop) const {
+    const std::string grant = fmt::format("0 {}", token);
+    const std::string name = fmt::format("{}.{}", claim.name, token);
+    const auto step = [&](const std::stop_token& until) {
+      std::this_thread::sleep_for(milliseconds(200));  // stands for a step of the work
+      if (until.stop_requested()) return false;
+      claim.report("worked", grant);
+      return true;
+    };
+    const auto inner_work = [&](const auto& hold) -> coord::Status {
+      claim.report("entered", grant);
+      while (step(hold.stop_token())) continue;
+      return {};
+    };
+    claim.report("granted", grant);
+    while (step(stop)) {
+      if (code.ends_with("job")) {  // a job always shares the leader's session
+        std::ignore = client.run_once(name, inner_work, {.id = "v42", .stop = stop});
+        continue;
+      }
+      const auto session =
+          code == "nests-long-lock" ? client.open_session({.ttl = 30 * ttl}) : client.session();
+      if (!session) continue;
+      const auto inner = client.lock(name, {.session = *session, .stop = stop});
+      if (inner) std::ignore = inner_work(*inner);
+    }
     claim.report("stopped", grant);
   }
 
@@ -295,6 +350,14 @@ int main() {
       claim.report("asked", "");
       const auto read = client.get(name, {.consistency = coord::Consistency::local()});
       claim.report("ended", error_of(read));
+      continue;
+    }
+    if (command == "put" || command == "get" || command == "watch") {
+      std::uint64_t revision = 0;
+      std::cin >> revision;
+      claim.thread = std::jthread([&client, &claim, command, revision] {
+        claim.report("ended", call_key(client, claim, command, revision));
+      });
       continue;
     }
     if (command == "reads" || command == "locks") {

@@ -109,6 +109,23 @@ func (c claim) callJob(client *coord.Client, run coord.LockOption, fails bool) {
 	c.report("ended", err)
 }
 
+func (c claim) callKey(client *coord.Client, kind string, after uint64) (err error) {
+	switch ctx := context.Background(); kind {
+	case "put":
+		_, err = client.Put(ctx, c.name, []byte("value"))
+	case "get":
+		_, err = client.Get(ctx, c.name)
+	default:
+		var watcher *coord.Watcher
+		for watcher, err = client.Watch(ctx, coord.Key(c.name), coord.After(after)); err == nil; {
+			if _, err = watcher.Next(); err == nil {
+				c.report("served", nil)
+			}
+		}
+	}
+	return err
+}
+
 func main() {
 	input := bufio.NewReader(os.Stdin)
 	readDuration := func() time.Duration {
@@ -162,6 +179,13 @@ func main() {
 			} else {
 				go c.keepLocks(client, number)
 			}
+		case "put", "get", "watch":
+			var revision uint64
+			if _, err := fmt.Fscan(input, &revision); err != nil {
+				log.Fatal(err)
+			}
+			c.name = name
+			go func() { c.report("ended", c.callKey(client, command, revision)) }()
 		case "read":
 			c.name = name
 			c.report("asked", nil)

@@ -39,9 +39,31 @@ function hold(name, acquire, delay, wait) {
   }, { signal: endOf(name), delay: Number(delay), wait: Number(wait) || undefined }));
 }
 
+// The inner work has only the inner signal.
+async function nest(name, code, { token, signal }) {
+  const note = (event) => say(name, event, now(), 0, token);
+  async function innerWork(inner) {
+    for (note("entered"); await nap(200, inner.signal), !inner.signal.aborted;) note("worked");
+  }
+  const options = { signal, ttl: ttl * (code.includes("long") ? 30 : 1) };
+  for (note("granted"); await nap(200, signal), !signal.aborted;) {
+    note("worked");
+    await (code.endsWith("job") ? client.runOnce(`${name}.${token}`, innerWork, { id: "v42", ...options })
+      : client.lock(`${name}.${token}`, innerWork, options)).catch(() => {});
+  }
+  note("stopped");
+}
+
+async function watch(name, revision) {
+  for await (const { events } of client.watch({ key: name }, { after: BigInt(revision) })) {
+    if (events.length > 0) say(name, "served", now());
+  }
+}
+
 async function lead(name, code, _, id) {
   const cued = (...codes) => codes.includes(code) && existsSync(`/run/cues/${name}.0`);
   async function work({ token, signal }) {
+    if (code.startsWith("nests")) return nest(name, code, { token, signal });
     const note = (event) => say(name, event, now(), 0, token);
     note("granted");
     const thread = code === "threads" ? new Worker("setInterval(() => {}, 100)", { eval: true }) : undefined;
@@ -100,6 +122,9 @@ const commands = {
   elect: (name, ...terms) => hold(name, (...rest) => client.campaign(name, "value", ...rest), ...terms),
   end: (name) => ends.get(name).abort(),
   write: (name) => report(name, "wrote", client.put(name, "late", { guard: locks.get(name) })),
+  put: (name) => report(name, "ended", client.put(name, "value")),
+  get: (name) => report(name, "ended", client.get(name)),
+  watch: (name, revision) => report(name, "ended", watch(name, revision)),
   job(name, id, window, fails) {
     const end = endOf(name);
     report(name, "ended", client.runOnce(name.split("#")[0], async (run) => {

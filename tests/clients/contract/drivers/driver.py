@@ -147,6 +147,10 @@ class Loop(Reporter):
             while self.cued(grant, "hangs"):
                 time.sleep(LOOK_INTERVAL)
 
+    def inner_terms(self, grant):
+        """The name and the options of the lock or job inside the leader's work."""
+        return f"{self.name}.{grant.token}", {"ttl": self.ttl * (30 if "long" in self.code else 1), "wait": 1}
+
     def show(self, update):
         items = " ".join(f"{key}={item.text}" for key, item in sorted(update.snapshot.items()))
         self.report("saw", f"{update.snapshot.revision} {update.current:d} {items}")
@@ -164,7 +168,25 @@ class BlockingLoop(Loop):
                 with self.client.join(self.name, "value", until=self.until, **self.options) as worker:
                     worker.wait()
 
+    def nest(self, grant):
+        def inner_work(stop):
+            self.note("entered", grant)
+            while not stop.wait(2 * LOOK_INTERVAL) and not grant.stop.is_set():
+                self.note("worked", grant)
+        name, options = self.inner_terms(grant)
+        with self.running(grant):
+            while not grant.stop.wait(2 * LOOK_INTERVAL):
+                self.note("worked", grant)
+                with contextlib.suppress(coord.Error):
+                    if self.code.endswith("job"):
+                        self.client.run_once(name, lambda run: inner_work(run.stop), id="v42", **options)
+                    else:
+                        with self.client.lock(name, **options) as lock:
+                            inner_work(lock.lost)
+
     def work(self, grant):
+        if self.code.startswith("nests"):
+            return self.nest(grant)
         if self.code != "threads":
             return self.work_in_thread(grant, grant.stop.wait)
         with ThreadPoolExecutor() as pool:
@@ -195,7 +217,28 @@ class AsyncLoop(Loop):
                 async with self.client.join(self.name, "value", **self.options) as worker:
                     await worker.wait()
 
+    async def nest(self, grant):
+        """Only a cancellation ends it."""
+        async def inner_work(_):
+            self.note("entered", grant)
+            while True:
+                await asyncio.sleep(2 * LOOK_INTERVAL)
+                self.note("worked", grant)
+        name, options = self.inner_terms(grant)
+        with self.running(grant):
+            while True:
+                await asyncio.sleep(2 * LOOK_INTERVAL)
+                self.note("worked", grant)
+                with contextlib.suppress(coord.Error):
+                    if self.code.endswith("job"):
+                        await self.client.run_once(name, inner_work, id="v42", **options)
+                    else:
+                        async with self.client.lock(name, **options) as lock:
+                            await inner_work(lock)
+
     async def work(self, grant):
+        if self.code.startswith("nests"):
+            return await self.nest(grant)
         if self.code == "threads":
             return await asyncio.to_thread(self.work_in_thread, grant,
                                            lambda _: time.sleep(LOOK_INTERVAL) or grant.stop.is_set())
@@ -278,6 +321,28 @@ class LocalRead(Call):
         self.report("asked")
         with self.reporting("ended"):
             await self.client.get(self.name, consistency="local")
+
+
+class KeyCall(Call):
+    def __init__(self, client, kind, name, revision):
+        self.client, self.kind, self.name, self.after = client, kind, name, int(revision)
+
+    def call(self):
+        return self.client.put(self.name, "value") if self.kind == "put" else self.client.get(self.name)
+
+    def run(self):
+        with self.reporting("ended"):
+            if self.kind != "watch":
+                return self.call()
+            for _ in self.client.watch(self.name, after=self.after):
+                self.report("served")
+
+    async def run_async(self):
+        with self.reporting("ended"):
+            if self.kind != "watch":
+                return await self.call()
+            async for _ in self.client.watch(self.name, after=self.after):
+                self.report("served")
 
 
 class Load(Reporter):
@@ -375,6 +440,9 @@ class Driver:
             self.claims[name].start()
         elif command == "read":
             self.claims[name] = LocalRead(self.client, name)
+            self.claims[name].start()
+        elif command in ("put", "get", "watch"):
+            self.claims[name] = KeyCall(self.client, command, name, *arguments)
             self.claims[name].start()
         elif command in ("reads", "locks"):
             load_type = AsyncLoad if isinstance(self.client, coord.AsyncClient) else BlockingLoad

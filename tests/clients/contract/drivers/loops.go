@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -81,6 +82,10 @@ func (l loop) view(ctx context.Context) error {
 }
 
 func (l loop) start(ctx context.Context, shard int, token uint64) error {
+	if strings.HasPrefix(l.code, "nests") {
+		l.nest(ctx, token)
+		return nil
+	}
 	if l.code != "threads" {
 		return l.work(ctx, shard, token)
 	}
@@ -113,6 +118,36 @@ func (l loop) work(ctx context.Context, shard int, token uint64) error {
 			panic(poison(shard))
 		}
 	}
+}
+
+// The inner work has only the inner context.
+func (l loop) nest(ctx context.Context, token uint64) {
+	note := func(event string) { fmt.Println(l.name, event, now(), 0, token) }
+	step := func(ctx context.Context) bool {
+		if time.Sleep(200 * time.Millisecond); ctx.Err() != nil {
+			return false
+		}
+		note("worked")
+		return true
+	}
+	innerWork := func(ctx context.Context, _ *coord.Run) error {
+		for note("entered"); step(ctx); {
+		}
+		return nil
+	}
+	name, ttl := fmt.Sprint(l.name, ".", token), coord.TTL(l.ttl)
+	if strings.Contains(l.code, "long") {
+		ttl = coord.TTL(30 * l.ttl)
+	}
+	for note("granted"); step(ctx); {
+		if strings.HasSuffix(l.code, "job") {
+			l.client.RunOnce(ctx, name, innerWork, coord.RunID("v42"), ttl)
+		} else if lock, err := l.client.Lock(ctx, name, ttl); err == nil {
+			innerWork(lock.Context(), nil)
+			lock.Release()
+		}
+	}
+	note("stopped")
 }
 
 func (l loop) onError(err error) {

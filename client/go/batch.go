@@ -33,12 +33,10 @@ type renewalBatch struct {
 	renewed map[LeaseID]bool // complete when the attempt has ended
 }
 
-// An older member would refuse the route, and close the connection.
 func (p *sessionPool) sharesRenewals() bool {
-	hasOlder := p.client.directory.greets()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.open) > unsharedSessionsMax && !hasOlder
+	return len(p.open) > unsharedSessionsMax
 }
 
 // startShared is start for a shared renewal. The first session of a batch sends it.

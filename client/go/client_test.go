@@ -78,6 +78,7 @@ func TestDiscoveredMembers_ReplaceTheEndpoints(t *testing.T) {
 		if gone.Swap(true) {
 			panic(http.ErrAbortHandler)
 		}
+		poseAsMember(w, r)
 		fmt.Fprint(w, members)
 	}))
 	defer seed.Close()
@@ -142,7 +143,8 @@ func TestEndpoint_ThatIsNoMember_IsNamed(t *testing.T) {
 func TestMember_BeforeTheFirstStart_IsNoCluster(t *testing.T) {
 	t.Parallel()
 	proxy := startProxy(t, shared)
-	proxy.inject("/v1/members", inTurn(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+	proxy.inject("/v1/members", inTurn(func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
+		poseAsMember(w, r)
 		fmt.Fprint(w, `{"cluster":"0","member":"1","leader":null,"members":[]}`)
 	}))
 	matches(t, failure(connect(t, coord.Config{Endpoints: proxy.address}).Put(ctx, "founded", nil)), nil)

@@ -26,7 +26,6 @@ type connection struct {
 	socket   net.Conn // nil after a failure, and after "Connection: close"
 	reader   *bufio.Reader
 	readable chan error // gets a value when a response begins or the socket fails
-	greeted  bool       // there are older members, and its address has named the right cluster
 
 	// Under the directory's mutex.
 	idle         bool

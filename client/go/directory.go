@@ -47,8 +47,6 @@ type directory struct {
 	// The first and the last of the responses from another cluster since the last from the origin's.
 	foreignSince, foreignAt time.Duration
 
-	olderAt time.Duration // see greets
-
 	standby
 }
 
@@ -56,7 +54,7 @@ type directory struct {
 type target struct {
 	address  string
 	seen     *view  // by the last successful probe
-	checks   bool   // a member that checks clusterHeader has responded
+	isMember bool   // a member has responded there
 	draining bool   // by the last response: its connections will soon be closed
 	err      *Error // of the last attempt or probe
 	refusals int    // errors in a row that are not transient
@@ -152,8 +150,8 @@ func (d *directory) noteReadable(link *connection, readable chan error, err erro
 func (d *directory) noteResponse(link *connection, response *http.Response) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	t, checks := link.target, response.Header.Get(clusterHeader) != ""
-	if t.askedAt, t.checks = 0, t.checks || checks; !d.isBalanced(t) {
+	t := link.target
+	if t.askedAt, t.isMember = 0, t.isMember || isFromMember(response); !d.isBalanced(t) {
 		link.awaitedUntil = forever // the member is only slow, and another connection would not help
 	}
 	if d.origin != nil && response.Header.Get(clusterHeader) == d.origin.Cluster {
@@ -163,11 +161,6 @@ func (d *directory) noteResponse(link *connection, response *http.Response) {
 	if t.draining && !isTransient(response.StatusCode) { // which is for fail
 		t.failedAt, d.roams = uptime(), true
 		d.noteTrouble()
-	}
-	if !checks && isResult(response) && t.seen != nil {
-		d.olderAt = uptime()
-	} else if checks && d.olderAt != 0 && uptime()-d.olderAt > time.Minute {
-		d.olderAt = 0
 	}
 }
 
@@ -197,6 +190,13 @@ func (d *directory) known() *view {
 	return d.origin
 }
 
+// isReplaced reports whether only another cluster has responded for replacedAfter.
+func (d *directory) isReplaced() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.onlyForeign()
+}
+
 // mayBeBalanced reports whether the chosen address may lead to more than one member.
 func (d *directory) mayBeBalanced() bool {
 	d.mu.Lock()
@@ -208,14 +208,6 @@ func (d *directory) hasPlenty(t *target) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return t.open > concurrentCallsMax
-}
-
-// greets reports whether there are older members, which ignore clusterHeader. Each new connection
-// must then be asked for its cluster first.
-func (d *directory) greets() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.olderAt != 0
 }
 
 // The rest of this file needs the mutex.
@@ -394,11 +386,16 @@ func (d *directory) noteForeign(err *Error) bool {
 		d.foreignSince = now
 	}
 	d.foreignAt = now
+	return d.onlyForeign()
+}
+
+func (d *directory) onlyForeign() bool {
+	now := uptime()
 	// An idle client may not have asked its own members at all.
 	mayServe := func(t *target) bool {
 		return (t.failingSince == 0 || now-t.failingSince < replacedAfter) && t.silence() < replacedAfter
 	}
-	return now-d.foreignSince >= replacedAfter && d.count(mayServe) == 0
+	return d.foreignAt != 0 && now-d.foreignSince >= replacedAfter && d.count(mayServe) == 0
 }
 
 func (d *directory) isBalanced(t *target) bool {

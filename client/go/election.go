@@ -35,7 +35,7 @@ func (c *Client) Lead(ctx context.Context, name, value string, work func(context
 	l := c.newLoop(ctx, wanted.String())
 	defer l.close()
 	l.onError = wanted.onError
-	options = append(options[:len(options):len(options)], OnError(nil)) // for Campaign
+	options = append(options[:len(options):len(options)], func(term *claim) { term.onError, term.loop = nil, l }) // for Campaign
 	var finished bool
 	var failure error
 	var recent trouble

@@ -22,7 +22,7 @@ type Error struct {
 	transient  bool          // a later attempt may succeed
 	unwelcome  bool          // the address refuses this client, whatever it asks
 	stranger   bool          // the response was not a member's
-	lost       bool          // the loss of a hold has ended the call's context
+	loss       *Error        // of a hold in the call's context, which has ended the call
 	retryAfter time.Duration // as the member asks
 }
 
@@ -35,7 +35,7 @@ func (e *Error) Error() string {
 
 // Is reports whether target is the error's Code or Outcome, or ErrLockLost if a loss ended the call.
 func (e *Error) Is(target error) bool {
-	return target == e.Code || target == e.Outcome || (e.lost && target == ErrLockLost)
+	return target == e.Code || target == e.Outcome || (e.loss != nil && target == ErrLockLost)
 }
 
 // Unwrap returns ErrLockLost, the context's error, the network's error or nil.
@@ -155,7 +155,7 @@ func contextError(ctx context.Context, last *Error) *Error {
 			err.Code, err.Message = last.Code, last.Message
 		}
 	} else if loss, _ := ctx.Value(lossKey{}).(*Error); loss != nil {
-		err.Message, err.lost = "the context ended with a loss: "+loss.Message, true
+		err.Message, err.loss = "the context ended with a loss: "+loss.Message, loss
 	}
 	err.cause = ctx.Err()
 	return err

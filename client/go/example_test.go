@@ -31,7 +31,7 @@ func ExampleClient_Lock() {
 			return err // coord.ErrLockBusy after 5 s
 		}
 		defer lock.Release()
-		_, err = client.Put(lock.Context(), "report/latest", []byte("42 pages"), coord.Guard(lock))
+		_, err = client.Put(lock.Context(), "report/latest", []byte("42 pages"))
 		fmt.Println("held:", lock.Held())
 		return err
 	})
@@ -41,7 +41,7 @@ func ExampleClient_Lock() {
 func ExampleClient_RunOnce() {
 	run(func(ctx context.Context, client *coord.Client) error {
 		ran, err := client.RunOnce(ctx, "invoices", func(ctx context.Context, run *coord.Run) error {
-			_, err := client.Put(ctx, "invoices/2027-01", []byte(run.Key()), coord.Guard(run))
+			_, err := client.Put(ctx, "invoices/2027-01", []byte(run.Key()))
 			return err
 		}, coord.RunID("2027-01"), coord.Wait(4*time.Hour), coord.MaxTime(time.Hour))
 		fmt.Println("ran:", ran)
@@ -118,7 +118,7 @@ func ExampleClient_Join() {
 		err := client.Join(ctx, "indexers", "10.0.0.7:8080", 64, func(ctx context.Context, shard *coord.Shard) error {
 			for ctx.Err() == nil { // until the shard is wanted back, or lost
 				offset := poll(ctx, shard.Number())
-				saving := context.Background() // the last offset is saved after ctx has ended
+				saving := context.Background() // the last offset is saved after ctx has ended, and so needs Guard
 				if _, err := client.Put(saving, fmt.Sprint("offsets/", shard.Number()), offset, coord.Guard(shard)); err != nil {
 					return err
 				}

@@ -9,21 +9,21 @@ import (
 	"coord"
 )
 
-func TestKey_WithATTL_KeepsItOnlyOnRequest(t *testing.T) {
+// remaining returns the rest of a key's TTL, or 0 if it has none.
+func remaining(key string) time.Duration {
+	var page struct {
+		Items []struct {
+			Ms int64 `json:"remaining_ms"`
+		}
+	}
+	must(0, json.Unmarshal([]byte(ask("GET", "kv/"+key+"?prefix")), &page))
+	return time.Duration(page.Items[0].Ms) * time.Millisecond
+}
+
+func TestKey_WithATTL_KeepsItThroughAPut_OnlyOnRequest(t *testing.T) {
 	t.Parallel()
 	client := connect(t, coord.Config{})
 	const key = "expiry/counter"
-	remaining := func() time.Duration {
-		var page struct {
-			Items []struct {
-				Ms int64 `json:"remaining_ms"`
-			}
-		}
-		if err := json.Unmarshal([]byte(ask("GET", "kv/"+key+"?prefix")), &page); err != nil {
-			t.Fatal(err)
-		}
-		return time.Duration(page.Items[0].Ms) * time.Millisecond
-	}
 	lock := must(client.Lock(ctx, key))
 	if _, err := client.Increment(ctx, key, 1, coord.KeepLease()); !errors.Is(err, coord.ErrKeyNotFound) {
 		t.Fatalf("KeepLease of a missing key: %v", err)
@@ -34,12 +34,64 @@ func TestKey_WithATTL_KeepsItOnlyOnRequest(t *testing.T) {
 	must(client.Increment(ctx, key, 1, coord.WithTTL(time.Hour), coord.Guard(lock)))
 	must(client.Put(ctx, key, []byte("5"), coord.KeepLease()))
 	sum := must(client.Increment(ctx, key, 1, coord.WithTTL(24*time.Hour)))
-	if left := remaining(); sum != 6 || left < 30*time.Minute || left > time.Hour {
+	if left := remaining(key); sum != 6 || left < 30*time.Minute || left > time.Hour {
 		t.Fatalf("the counter is %d, with %v left", sum, left)
 	}
-	must(client.Increment(ctx, key, 1))
-	if left := remaining(); left != 0 {
-		t.Fatalf("%v left after a plain increment", left)
+	must(client.Put(ctx, key, nil))
+	if left := remaining(key); left != 0 {
+		t.Fatalf("%v left after a plain put", left)
 	}
 	must(client.Delete(ctx, key))
+}
+
+func TestIncrement_KeepsATTL_UnlessItIsInATransaction(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{})
+	const key = "expiry/plain"
+	equal(t, must(client.Increment(ctx, key, 2)), 2) // a missing key
+	equal(t, must(client.Increment(ctx, key, 2)), 4)
+	equal(t, remaining(key), 0)
+	for _, write := range []coord.Txn{
+		{Then: []coord.Op{coord.OpIncrement(key, 1)}},
+		{If: []coord.Condition{coord.Value(key, "=", []byte("7"))}, Then: []coord.Op{coord.OpPut(key, nil)}}, // a cas
+	} {
+		must(client.Put(ctx, key, []byte("5"), coord.WithTTL(time.Hour)))
+		equal(t, must(client.Increment(ctx, key, 1)), 6)
+		equal(t, must(client.Increment(ctx, key, 1, coord.Guard(must(client.Lock(ctx, key, coord.Shared()))))), 7)
+		equal(t, remaining(key) > 30*time.Minute, true)
+		must(client.Txn(ctx, write))
+		equal(t, remaining(key), 0)
+	}
+}
+
+func TestRateLimit_EndsItsWindow_AfterAnyIncrement(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{})
+	const key = "expiry/rate"
+	equal(t, must(client.Increment(ctx, key, 1, coord.WithTTL(time.Hour))), 1)
+	equal(t, must(client.Increment(ctx, key, 5)), 6)
+	equal(t, must(client.Increment(ctx, key, -1, coord.KeepLease())), 5)
+	equal(t, must(client.Increment(ctx, key, 1, coord.WithTTL(time.Hour))), 6)
+	equal(t, remaining(key) > 30*time.Minute, true)
+	must(client.Delete(ctx, key))
+	matches(t, failure(client.Increment(ctx, key, -1, coord.KeepLease())), coord.ErrKeyNotFound) // a late refund
+}
+
+func TestIncrement_KeepsTheLease_OfAnotherUser(t *testing.T) {
+	t.Parallel()
+	file := write(t.TempDir(), "password", "secret")
+	member := startMember(t, "--first-admin", "root", "--first-admin-password-file", file)
+	admin := func(words ...string) {
+		coordctl(t, "secret", append([]string{"--endpoints", member, "--user", "root", "--password-file", file}, words...)...)
+	}
+	admin("role", "add", "app")
+	admin("role", "allow", "app", "read,write", "app/")
+	admin("user", "add", "app", "--role", "app", "--password-stdin")
+	owner := connect(t, coord.Config{Endpoints: member, User: "root", Password: "secret"})
+	other := connect(t, coord.Config{Endpoints: member, User: "app", Password: "secret"})
+	lease := must(owner.GrantLease(ctx, time.Hour))
+	must(owner.Put(ctx, "app/n", []byte("1"), coord.WithLease(lease)))
+	equal(t, must(other.Increment(ctx, "app/n", 1)), 2)
+	matches(t, owner.RevokeLease(ctx, lease), nil)
+	matches(t, failure(other.Get(ctx, "app/n")), coord.ErrNotFound)
 }

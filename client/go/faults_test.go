@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -30,14 +29,10 @@ func counted(count *atomic.Int32, inner fault) fault {
 	}
 }
 
-// A member that does not know Coord-Cluster, behind a proxy without keep-alive.
-func olderMember(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+// The member cannot check a request whose Coord-Cluster a proxy has removed.
+func withoutCluster(w http.ResponseWriter, r *http.Request, forward http.Handler) {
 	r.Header.Del("Coord-Cluster")
-	response := httptest.NewRecorder()
-	forward.ServeHTTP(response, r)
-	w.Header().Set("Connection", "close")
-	w.WriteHeader(response.Code)
-	w.Write(response.Body.Bytes())
+	forward.ServeHTTP(w, r)
 }
 
 func TestRetry_NeedsNoTwoSuccessesInARow(t *testing.T) {
@@ -68,12 +63,11 @@ func TestAnotherCluster_BehindTheSameProxy_IsNotBelieved(t *testing.T) {
 	t.Parallel()
 	other := startMember(t)
 	must(connect(t, coord.Config{Endpoints: other}).Put(ctx, "foreign", nil))
-	for _, members := range [][2]fault{{nil, nil}, {nil, olderMember}, {olderMember, olderMember}} {
+	for _, chosen := range []fault{nil, withoutCluster} {
 		proxy := startProxy(t, shared)
-		proxy.inject("", members[0])
+		proxy.inject("", chosen)
 		client := connect(t, coord.Config{Endpoints: proxy.address})
 		matches(t, failure(client.Get(ctx, "foreign")), coord.ErrNotFound)
-		proxy.inject("", members[1])
 		proxy.target.Store(other)
 		matches(t, failure(client.Get(ctx, "foreign")), coord.ErrWrongCluster)
 	}
@@ -189,25 +183,6 @@ func TestSharedRenewal_IsTooSmallToBeQueued(t *testing.T) {
 	}
 	eventually(t, "most are renewed", func() bool { return sent.Load() > 2048 })
 	equal(t, large.Load(), int64(0))
-}
-
-func TestManySessions_RenewAlone_AtAnOlderMember(t *testing.T) {
-	t.Parallel()
-	proxy := startProxy(t, shared)
-	var renewed atomic.Pointer[string]
-	proxy.inject("", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
-		if path := r.URL.Path; strings.HasSuffix(path, "/renew") {
-			renewed.CompareAndSwap(nil, &path)
-		}
-		olderMember(w, r, forward)
-	})
-	client := connect(t, coord.Config{Endpoints: proxy.address})
-	for i := 0; i < 16; i++ {
-		must(client.Lease(ctx, time.Hour))
-	}
-	lease := must(client.Lease(ctx, 12*time.Second))
-	eventually(t, "it is renewed", func() bool { return renewed.Load() != nil })
-	equal(t, *renewed.Load(), fmt.Sprintf("/v1/sessions/%d/renew", lease.ID()))
 }
 
 func TestWait_AtAHungMember_KeepsItsLimit(t *testing.T) {

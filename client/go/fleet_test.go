@@ -391,23 +391,3 @@ func TestCancelledCalls_AtAHungMember_LeaveFewConnections(t *testing.T) {
 	}
 	eventually(t, "most are closed", func() bool { return p.opened.Load()-p.closed.Load() < 100 })
 }
-
-func TestOlderMember_ThatFailsItsGreeting_GetsNoRequest(t *testing.T) {
-	t.Parallel()
-	p := startProxy(t, shared)
-	p.inject("", olderMember)
-	client := connect(t, coord.Config{Endpoints: p.address})
-	must(client.Count(ctx, coord.Key("a")))
-	var greetings, others atomic.Int32
-	p.inject("", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
-		if r.URL.Path == "/v1/members" {
-			greetings.Add(1)
-		} else {
-			others.Add(1)
-		}
-		refuse(503, "noQuorum")(w, r, forward)
-	})
-	go client.Count(ctx, coord.Key("a"))
-	eventually(t, "it has greeted thrice", func() bool { return greetings.Load() > 2 || others.Load() > 0 })
-	equal(t, others.Load(), 0)
-}

@@ -51,7 +51,8 @@ func newHold(parent context.Context, s *session, wanted claim, token uint64) (*h
 
 // Context returns the context for the work. It ends at a loss, at the release, and with the
 // context that was used to acquire it. After a loss, Err has the cause, and a call that fails
-// because this context has ended matches ErrLockLost.
+// because this context has ended matches ErrLockLost. An exclusive lock or a leadership guards the
+// writes that get this context: see Guard.
 func (h *hold) Context() context.Context { return holdContext{h.ctx, h.session, h} }
 
 // Held reports whether Err is nil.
@@ -59,7 +60,19 @@ func (h *hold) Held() bool { return h.Err() == nil }
 
 // Err is nil until the loss or the release. After a loss, it matches ErrLockLost. It reads the clock,
 // so it is right even in the first moment after the process or the machine was suspended.
-func (h *hold) Err() error {
+// It also reports the loss of an outer hold that has ended the Context.
+func (h *hold) Err() error { return orOuterLoss(h.ctx, h.ownErr()) }
+
+func orOuterLoss(ctx context.Context, own error) error {
+	if own != nil {
+		return own
+	} else if loss, _ := ctx.Value(lossKey{}).(*Error); loss != nil && ctx.Err() != nil {
+		return loss
+	}
+	return nil
+}
+
+func (h *hold) ownErr() error {
 	s := h.session
 	s.check()
 	s.mu.Lock()
@@ -75,11 +88,20 @@ func (h *hold) Err() error {
 	return newError(ErrLockNotHeld, "%s was released", h.claim)
 }
 
-// A holdContext checks the deadline whenever it is asked.
+func (h *hold) implies() (guard Guardian, lasts bool) {
+	h.session.mu.Lock()
+	defer h.session.mu.Unlock()
+	if h.claim.isExclusive() {
+		guard = &Lock{h}
+	}
+	return guard, !h.released
+}
+
+// A holdContext checks the deadline whenever it is asked, and carries the hold to the work's writes.
 type holdContext struct {
 	context.Context
 	session *session
-	hold    interface{ Err() error } // or a Shard
+	scope   scope
 }
 
 func (c holdContext) Done() <-chan struct{} {
@@ -96,8 +118,11 @@ func (c holdContext) Err() error {
 type lossKey struct{}
 
 func (c holdContext) Value(key any) any {
+	if key == (scopeKey{c.session.client}) {
+		return c
+	}
 	if key == (lossKey{}) {
-		if err := c.hold.Err(); errors.Is(err, ErrLockLost) {
+		if err := c.scope.ownErr(); errors.Is(err, ErrLockLost) {
 			return err
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 const runsPerPageMax = 256
 
-// A Run is one attempt at a run of a job. Pass it to Guard.
+// A Run is one attempt at a run of a job. It guards the writes that get the work's context.
 type Run struct {
 	lock *Lock
 	info RunInfo

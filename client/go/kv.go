@@ -133,18 +133,19 @@ func (c *Client) DeleteRange(ctx context.Context, keys Range, options ...Option)
 	return DeleteResult{done.Revision, done.Deleted, keyValues(done.Previous)}, err
 }
 
-// write also reports to a lock that its guard was refused.
+// write sends a request with its guard, and reports a refusal of that guard to the hold.
 func (c *Client) write(ctx context.Context, r *request, options []Option, result any) error {
-	var guard Guardian
-	for _, option := range options {
-		if option.guard != nil && guard != nil {
-			return newError(ErrInvalidArgument, "a write takes one Guard: use LockAll for several names")
-		} else if option.guard != nil {
-			guard = option.guard
-		}
+	guard, others, err := splitGuard(options)
+	if err == nil && guard == nil && !r.readOnly {
+		guard, err = c.impliedGuard(ctx)
 	}
-	r.query.with(options)
-	err := c.call(ctx, r, result)
+	if err != nil {
+		return err
+	}
+	if r.query.with(others); guard != nil {
+		r.query["guard"] = guard.guard()
+	}
+	err = c.call(ctx, r, result)
 	if guard != nil && err != nil && err.Code == ErrStaleToken {
 		guard.broken()
 		err.cause, err.guard = ErrLockLost, guard.guard()

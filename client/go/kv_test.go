@@ -69,8 +69,34 @@ func TestLists_HaveAllPages_OfOneRevision(t *testing.T) {
 	}, coord.Limit(2), coord.KeysOnly()), nil)
 	equal(t, pages, [][]string{keys[:2], keys[2:4], keys[4:]})
 	equal(t, must(client.Get(ctx, "list/a", coord.AtRevision(all.Revision), coord.Stale())).Version, 1)
-	matches(t, failure(client.DeleteRange(ctx, coord.Prefix(""))), coord.ErrInvalidArgument)
 	matches(t, failure(client.Get(ctx, "list/a", coord.WithLease(1))), coord.ErrInvalidArgument)
+}
+
+func TestDelete_OfEveryKey_NeedsAll(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{Endpoints: startMember(t)})
+	for name, remove := range map[string]func(coord.Range) error{
+		"DeleteRange": func(keys coord.Range) error { return failure(client.DeleteRange(ctx, keys)) },
+		"OpDelete": func(keys coord.Range) error {
+			return failure(client.Txn(ctx, coord.Txn{Then: []coord.Op{coord.OpDelete(keys)}}))
+		},
+		"nested, in Else": func(keys coord.Range) error {
+			nested := coord.Txn{If: []coord.Condition{coord.Absent("a")}, Else: []coord.Op{coord.OpDelete(keys)}}
+			return failure(client.Txn(ctx, coord.Txn{Then: []coord.Op{coord.OpTxn(nested)}}))
+		},
+	} {
+		must(client.Put(ctx, "a", nil))
+		for _, keys := range []coord.Range{coord.Prefix(""), coord.Between("", ""), coord.Key(""), {}} {
+			var refusal *coord.Error
+			if err := remove(keys); !errors.As(err, &refusal) || refusal.Outcome != coord.NotApplied {
+				t.Fatalf("%s of %+v: %v", name, keys, err)
+			}
+			matches(t, failure(client.Get(ctx, "a")), nil)
+		}
+		matches(t, remove(coord.Prefix("")), coord.ErrInvalidArgument)
+		matches(t, remove(coord.All()), nil)
+		matches(t, failure(client.Get(ctx, "a")), coord.ErrNotFound)
+	}
 }
 
 func TestLists_AreSortedAndFiltered(t *testing.T) {
@@ -178,12 +204,12 @@ func TestWatch_ResumesWithoutAGap(t *testing.T) {
 	writer := connect(t, coord.Config{})
 	must(writer.Put(ctx, "watch/old", nil))
 	// The first stream ends within its list, and the second goes silent.
-	partOfAList := func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
-		w.Header().Set("Coord-Cluster", "1")
+	partOfAList := func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
+		poseAsMember(w, r)
 		fmt.Fprint(w, `data: {"type":"list","events":[{"key":"watch/gone"}]}`+"\n\ndata: {\"ty")
 	}
 	proxy.inject("progress=1000ms", inTurn(partOfAList, func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
-		w.Header().Set("Coord-Cluster", "1")
+		poseAsMember(w, r)
 		w.(http.Flusher).Flush()
 		silence(w, r, forward)
 	}))

@@ -28,6 +28,7 @@ type claim struct {
 
 	onError      func(error)
 	returnWithin time.Duration
+	loop         *loop          // of Lead
 	worker       *worker        // of a group
 	job          *jobCall       // of RunOnce
 	maxTime      *time.Duration // of RunOnce; nil: no limit
@@ -152,6 +153,12 @@ func (c claim) terms(s *session) arguments {
 func (c claim) request(method string, query arguments) *request {
 	query["name"] = c.names[0]
 	return &request{method: method, path: c.kind + "s/", query: query}
+}
+
+// isExclusive reports whether the claim is for a lock or a leadership that has one holder at a time.
+func (c claim) isExclusive() bool {
+	permits, _ := c.more["permits"].(int)
+	return (c.kind == "lock" || c.kind == "election") && c.more["mode"] == nil && permits <= 1
 }
 
 func (c claim) overlaps(other claim) bool {

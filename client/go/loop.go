@@ -53,12 +53,17 @@ func (c *Client) newLoop(ctx context.Context, subject string) *loop {
 func (l *loop) repeat(ctx context.Context, attempt func() error) bool {
 	succeeded, err := l.retry(ctx, nil, attempt)
 	if err != nil {
-		if l.accepted.Load() && l.ctx.Err() == nil { // its goroutine may drop the error, in a server that keeps running
-			l.logf("%v; giving up %s", err, l.subject)
-		}
-		l.fail(err)
+		l.giveUp(err)
 	}
 	return succeeded
+}
+
+// giveUp is fail for an error of the loop's own requests.
+func (l *loop) giveUp(err error) {
+	if l.accepted.Load() && l.ctx.Err() == nil { // its goroutine may drop the error, in a server that keeps running
+		l.logf("%v; giving up %s", err, l.subject)
+	}
+	l.fail(err)
 }
 
 // retry calls attempt until it succeeds, fails for good, or ctx ends. If the attempt is a work, it
@@ -84,9 +89,15 @@ func (l *loop) retry(ctx context.Context, ofWork *relapses, attempt func() error
 	return false, nil
 }
 
+// A grant is the *Leadership or the *Shard of a work.
+type grant interface {
+	Guardian
+	verify(context.Context) *Error // asks the cluster, and reports a loss to the grant
+}
+
 // runWork calls the work once, and returns its error unless that follows the signal to stop. Work
 // that is interrupted fails in ways that cannot be recognized, such as "signal: killed".
-func (l *loop) runWork(ctx context.Context, held Guardian, subject string, signalled func() bool, work func() error) error {
+func (l *loop) runWork(ctx context.Context, held grant, subject string, signalled func() bool, work func() error) error {
 	returned, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	go l.reportHang(ctx, returned, subject)
@@ -102,6 +113,8 @@ func (l *loop) runWork(ctx context.Context, held Guardian, subject string, signa
 	var refusal *Error
 	if errors.As(err, &refusal) && refusal.guard == held.guard() { // also if it was given as a token
 		held.broken()
+	} else if isInterruption(err) && !signalled() {
+		held.verify(ctx) // whatever has ended a hold inside the work may have ended this one too
 	}
 	if _, panicked := err.(workPanic); err == nil || panicked || !signalled() {
 		return err
@@ -146,6 +159,9 @@ func isInterruption(err error) bool {
 }
 
 func (l *loop) outlasts(err *Error) bool {
+	if err.loss != nil { // of a hold inside the work
+		err = err.loss
+	}
 	return isTemporaryAnswer(err) || err.transient || (l.accepted.Load() && l.client.mayPass(err))
 }
 

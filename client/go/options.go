@@ -1,9 +1,6 @@
 package coord
 
-import (
-	"fmt"
-	"time"
-)
+import "time"
 
 // A Range is a set of keys.
 type Range struct {
@@ -29,7 +26,8 @@ func Prefix(prefix string) Range { return Range{key: prefix, kind: keysWithPrefi
 // Between is the range of the keys from first up to, but without, end. An empty end sets no bound.
 func Between(first, end string) Range { return Range{first, end, keysBetween} }
 
-// All is the range of all keys. A delete refuses Prefix(""), which an unset variable can cause.
+// All is the range of all keys. A delete refuses Prefix("") and Between("", ""), which unset
+// variables can cause.
 func All() Range { return Range{kind: allKeys} }
 
 func (r Range) arguments() arguments {
@@ -60,37 +58,8 @@ type Option struct {
 	guard Guardian
 }
 
-// A Guardian is a *Lock, a *Leadership, a *Shard, or the token of another process's.
-type Guardian interface {
-	guard() string
-	broken() // the guard was refused
-}
-
-func (l *Lock) guard() string { return grantName{l.claim.kind, l.claim.names[0], l.token}.guard() }
-
-// LockToken stands for the grant of a lock to another process, which has passed on its token.
-func LockToken(name string, token uint64) Guardian { return grantName{"lock", name, token} }
-
-// ElectionToken is LockToken for a leadership.
-func ElectionToken(name string, token uint64) Guardian { return grantName{"election", name, token} }
-
-// ShardToken is LockToken for a shard.
-func ShardToken(group string, shard int, token uint64) Guardian {
-	return grantName{"shard", fmt.Sprintf("%s:%d", group, shard), token}
-}
-
-type grantName struct {
-	kind, name string
-	token      uint64
-}
-
-func (g grantName) guard() string { return fmt.Sprintf("%s:%s:%d", g.kind, g.name, g.token) }
-func (grantName) broken()         {}
-
-// Guard makes a write fail with ErrStaleToken unless the lock is held in the step that applies it.
-func Guard(lock Guardian) Option { return Option{"guard", lock.guard(), lock} }
-
-// WithLease attaches a key to a lease. A write without it, WithTTL or KeepLease ends the key's expiry.
+// WithLease attaches a key to a lease. Without it, WithTTL or KeepLease, a put or an OpIncrement ends
+// the key's expiry.
 func WithLease(id LeaseID) Option { return Option{name: "lease", value: id} }
 
 // WithTTL has the key deleted after that time. An increment sets it only if it creates the key,

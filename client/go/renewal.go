@@ -160,6 +160,8 @@ func (s *session) noteFailure(err *Error) {
 		s.end(newError(ErrSessionExpired, "session %d has expired or was closed", s.id))
 	} else if err.isDenial() {
 		s.end(newError(err.Code, "session %d could not be renewed: %s", s.id, err.Message))
+	} else if held := s.breakable(); held != nil && held.claim.loop != nil && err.Code == ErrWrongCluster && s.client.directory.isReplaced() {
+		go held.claim.loop.giveUp(err.clone()) // a leader may send nothing but renewals
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -35,6 +35,8 @@ type request struct {
 	timers *timers       // if a claim depends on it, its rivals keep this pace
 	renews bool          // a renewal or a check after it, which takes a connection to any member
 	batch  *renewalBatch // of a shared renewal
+	// A transaction that cannot write, and so has no implied guard.
+	readOnly bool
 	// If set, it gets each successful attempt, on that attempt's goroutine.
 	onSuccess func(*attempt) *Error
 
@@ -64,6 +66,9 @@ func (c *Client) send(ctx context.Context, r *request, result any) *Error {
 
 // sendUntil is send with the context that ends a stream.
 func (c *Client) sendUntil(ctx, parent context.Context, r *request, result any) *Error {
+	if r.method == http.MethodGet && r.query.hasGuard() {
+		return newError(ErrInvalidArgument, "a read takes no Guard and no empty Option: read in a Txn to guard it")
+	}
 	v := c.newContest()
 	defer v.abandonBefore(forever)
 	var last *Error

@@ -6,7 +6,6 @@ package coord
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"sync/atomic"
 	"time"
@@ -217,13 +216,16 @@ func (a *attempt) hasEnded() bool {
 // receive reads the response, unless that is a stream.
 func (a *attempt) receive(link *connection) ([]byte, *Error) {
 	link.client.directory.noteResponse(link, a.response)
-	// It may be from an older member of another cluster.
-	if isResult(a.response) && a.response.Header.Get(clusterHeader) == "" && !link.greeted {
-		link.close()
-		return nil, networkError(ErrConnectionLost, a.target.address, errors.New("the response does not name its cluster")).inDoubt()
-	}
-	if !a.request.stream || a.response.StatusCode >= 300 {
+	address, named, own := a.target.address, a.response.Header.Get(clusterHeader), link.client.directory.known()
+	switch {
+	case isFromMember(a.response) && isResult(a.response) && named != own.Cluster:
+		link.close() // a proxy has removed the request's header, so that the member could not refuse it
+		return nil, foreignError(&view{address: address}, own).inDoubt()
+	case !a.request.stream || a.response.StatusCode >= 300:
 		return link.finish(a.response)
+	case !isFromMember(a.response):
+		link.close() // the page may have no end
+		return nil, strangerError(address, a.response, nil)
 	}
 	return nil, nil
 }

@@ -16,6 +16,7 @@ type Shard struct {
 	stop  context.CancelFunc
 	done  chan struct{}         // closed when its work, and that of earlier grants, has ended
 	ended atomic.Pointer[Error] // why it is no longer held; set once
+	over  atomic.Bool           // it was released, or would have been without its loss
 
 	trouble trouble
 	shown   mark // what the cluster has; only for sendMarks
@@ -30,8 +31,11 @@ func (s *Shard) Token() uint64 { return s.token }
 // Held reports whether Err is nil. A shard that is wanted back is held until its work returns.
 func (s *Shard) Held() bool { return s.Err() == nil }
 
-// Err is nil until the loss or the release. After a loss, it matches ErrLockLost.
-func (s *Shard) Err() error {
+// Err is nil until the loss or the release. After a loss, it matches ErrLockLost. It also reports
+// the loss of an outer hold that has ended the work's context.
+func (s *Shard) Err() error { return orOuterLoss(s.ctx, s.ownErr()) }
+
+func (s *Shard) ownErr() error {
 	if err := s.ended.Load(); err != nil {
 		return err
 	}
@@ -42,8 +46,12 @@ func (s *Shard) String() string { return fmt.Sprintf("shard %d of %s", s.number,
 
 func (s *Shard) guard() string { return ShardToken(s.worker.claim.names[0], s.number, s.token).guard() }
 
+func (s *Shard) implies() (guard Guardian, lasts bool) { return s, !s.over.Load() }
+
+func (s *Shard) verify(ctx context.Context) *Error { return s.worker.verify(ctx) }
+
 func (s *Shard) broken() {
-	if s.Held() {
+	if s.ownErr() == nil {
 		loss := newError(ErrLockNotHeld, "%s was broken, or its session has ended", s)
 		loss.cause = ErrLockLost
 		s.ended.CompareAndSwap(nil, loss)
@@ -53,5 +61,6 @@ func (s *Shard) broken() {
 
 // giveUp reports whether the shard was held until now.
 func (s *Shard) giveUp() bool {
-	return s.Held() && s.ended.CompareAndSwap(nil, newError(ErrLockNotHeld, "%s was released", s))
+	s.over.Store(true)
+	return s.ownErr() == nil && s.ended.CompareAndSwap(nil, newError(ErrLockNotHeld, "%s was released", s))
 }

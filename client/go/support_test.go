@@ -254,8 +254,17 @@ func loseResponse(_ http.ResponseWriter, r *http.Request, forward http.Handler) 
 	panic(http.ErrAbortHandler)
 }
 
+// poseAsMember makes the response name the cluster that the client expects, or none yet.
+func poseAsMember(w http.ResponseWriter, r *http.Request) {
+	if w.Header().Set("Coord-Cluster", "0"); r.Header.Get("Coord-Cluster") != "" {
+		w.Header().Set("Coord-Cluster", r.Header.Get("Coord-Cluster"))
+	}
+}
+
+// refuse responds as a member would.
 func refuse(status int, code string) fault {
-	return func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+	return func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
+		poseAsMember(w, r)
 		w.WriteHeader(status)
 		fmt.Fprintf(w, `{"status":%d,"code":%q,"message":"injected","outcome":"notApplied"}`, status, code)
 	}

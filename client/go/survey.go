@@ -111,7 +111,7 @@ func (d *directory) prepare(link *connection, greets bool) {
 		err := link.open(ctx)
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		opened, isMember := err == nil, t.checks
+		opened, isMember := err == nil, t.isMember
 		if opened && isNew {
 			t.open, t.opened = t.open+1, t.opened+1
 			if took := uptime() - began; took > overlapAfter {
@@ -119,27 +119,27 @@ func (d *directory) prepare(link *connection, greets bool) {
 			}
 		}
 		// A member closes a new connection that stays silent.
-		if opened && (greets || d.olderAt != 0 || d.waiting == 0) {
+		if opened && (greets || d.waiting == 0) {
 			// A greeting that a balancer gives to a hung member must not use up a renewal's time.
 			if d.isBalanced(t) {
 				patience = overlapAfter
 			}
 			link.awaitedUntil, link.probedAt = uptime()+patience, uptime()
 			d.mu.Unlock()
-			if seen, err = link.greet(ctx, isMember); err == nil && d.greets() {
-				err = link.open(ctx) // if a proxy has closed it, the greeting vouches for the next
-			}
+			seen, err = link.greet(ctx, isMember)
 			d.mu.Lock()
-			link.greeted = err == nil && (d.olderAt != 0 || !t.checks)
 		}
 		t.preparing = without(t.preparing, link)
 		if err == nil && seen != nil && d.origin != nil && seen.Cluster != d.origin.Cluster {
 			err = foreignError(seen, d.origin)
 		}
+		if err != nil && err.stranger && err.Code == ErrConnectionLost && d.origin == nil && !t.isMember {
+			err.Code, err.transient = ErrUnsupported, false // probably a wrong address, which waiting does not mend
+		}
 		if err != nil && began >= t.servedAt { // else the failure is old news
 			d.recordFailure(t, err, uptime()-began > silentAfter)
 		}
-		if err != nil && (d.olderAt != 0 || (err.Code != ErrOverloaded && err.Code != ErrUnauthenticated && d.isBalanced(t))) {
+		if err != nil && err.Code != ErrOverloaded && err.Code != ErrUnauthenticated && d.isBalanced(t) {
 			link.close() // it may lead to another cluster, or the next one to another member
 		}
 		if isNew && len(t.idle) >= standingMax && t.err != nil {
@@ -180,9 +180,7 @@ func (d *directory) recordFailure(t *target, err *Error, timedOut bool) {
 }
 
 func (d *directory) recordView(t *target, seen *view) {
-	if t.note(nil); !t.checks {
-		d.olderAt = uptime()
-	}
+	t.note(nil)
 	if t.seen = seen; seen.Leader != "" {
 		if !seen.Draining {
 			t.failedAt = 0

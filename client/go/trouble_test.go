@@ -259,7 +259,8 @@ func TestWorkerOptions_AreRefused_WhereTheyCannotWork(t *testing.T) {
 	}
 	matches(t, client.Lead(ctx, t.Name(), "", nil, id), coord.ErrInvalidArgument)
 	matches(t, failure(client.Lock(ctx, t.Name(), coord.OnError(func(error) {}))), coord.ErrInvalidArgument)
-	proxy.inject("POST /v1/groups", func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+	proxy.inject("POST /v1/groups", func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
+		poseAsMember(w, r)
 		w.WriteHeader(400)
 		fmt.Fprint(w, `{"code":"invalidArgument","message":"\"id\" is not a field of this request","outcome":"notApplied"}`)
 	})

@@ -80,11 +80,16 @@ func CountOf(keys Range, relation string, count uint64) Condition {
 }
 
 // An Op is an operation of a Txn.
-type Op struct{ fields arguments }
+type Op struct {
+	fields arguments
+	// Of the operation, or one that is nested in it.
+	writes, hasGuard bool
+}
 
 func operation(name string, fields arguments, options []Option) Op {
 	fields["op"] = name
-	return Op{fields.with(options)}
+	fields.with(options)
+	return Op{fields, name != "get", fields.hasGuard()}
 }
 
 // OpGet reads keys. It takes Limit and KeysOnly.
@@ -112,33 +117,55 @@ func OpSequential(prefix string, value []byte, options ...Option) Op {
 }
 
 // OpTxn nests a transaction.
-func OpTxn(txn Txn) Op { return operation("txn", txn.arguments(), nil) }
+func OpTxn(txn Txn) Op {
+	nested := operation("txn", txn.arguments(), nil)
+	nested.writes, nested.hasGuard = txn.inspect()
+	return nested
+}
 
-// Txn applies a transaction. It takes Guard.
+// Txn applies a transaction. It takes Guard, which its operations do not.
 func (c *Client) Txn(ctx context.Context, txn Txn, options ...Option) (TxnResult, error) {
+	writes, hasGuard := txn.inspect()
+	if hasGuard {
+		return TxnResult{}, newError(ErrInvalidArgument, "an operation takes no Guard and no empty Option: give the Guard to Txn")
+	}
 	var done txnResponse
-	r := &request{method: http.MethodPost, path: "txn", query: arguments{}, body: jsonBody(txn.arguments())}
+	r := &request{method: http.MethodPost, path: "txn", query: arguments{}, body: jsonBody(txn.arguments()), readOnly: !writes}
 	if err := c.write(ctx, r, options, &done); err != nil {
 		return TxnResult{}, err
 	}
 	return *done.result(done.Revision), nil
 }
 
-// Increment applies one OpIncrement, and returns the new value. It takes its options, and Guard.
+// Increment adds to a decimal value, and returns the sum. It takes Guard and the options of
+// OpIncrement. Without the latter, the key keeps its lease or TTL.
 func (c *Client) Increment(ctx context.Context, key string, by int64, options ...Option) (int64, error) {
-	var guards, others []Option
-	for _, option := range options {
-		if option.guard != nil {
-			guards = append(guards, option)
-		} else {
-			others = append(others, option)
-		}
+	guard, lifetime, invalid := splitGuard(options)
+	if invalid != nil {
+		return 0, invalid
 	}
-	done, err := c.Txn(ctx, Txn{Then: []Op{OpIncrement(key, by, others...)}}, guards...)
+	txn := Txn{Then: []Op{OpIncrement(key, by, lifetime...)}}
+	if len(lifetime) == 0 { // KeepLease alone would refuse a missing key
+		txn = Txn{If: []Condition{Exists(key)}, Then: []Op{OpIncrement(key, by, KeepLease())}, Else: txn.Then}
+	}
+	if options = nil; guard != nil {
+		options = []Option{Guard(guard)}
+	}
+	done, err := c.Txn(ctx, txn, options...)
 	if err != nil {
 		return 0, err
 	}
 	return done.Results[0].Number, nil
+}
+
+// inspect reports whether any operation writes, and whether any was given a Guard.
+func (t Txn) inspect() (writes, hasGuard bool) {
+	for _, branch := range [][]Op{t.Then, t.Else} {
+		for _, each := range branch {
+			writes, hasGuard = writes || each.writes, hasGuard || each.hasGuard
+		}
+	}
+	return writes, hasGuard
 }
 
 func (t Txn) arguments() arguments {

@@ -88,7 +88,7 @@ func (w *waiter) await(ctx context.Context, s *session) (uint64, *Error) {
 	defer onDone(s.renewing, cancel)()
 	for hasPlace, mayRead := false, true; ; {
 		// A read costs the cluster no log entry. Older members refuse it.
-		reads := hasPlace && mayRead && w.left() > lockPoll && !w.client.directory.greets()
+		reads := hasPlace && mayRead && w.left() > lockPoll
 		if reads {
 			if token := w.pollLong(polling, s); token != 0 && w.job == nil {
 				return token, nil

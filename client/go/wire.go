@@ -127,17 +127,20 @@ func decode(address string, response *http.Response, body []byte, result any) *E
 	return strangerError(address, response, body)
 }
 
-// refusalIn returns nil for a success.
+// isFromMember is false for a proxy's page, which can have any status and any body.
+func isFromMember(response *http.Response) bool { return response.Header.Get(clusterHeader) != "" }
+
+// refusalIn returns nil for a member's success.
 func refusalIn(address string, response *http.Response, body []byte) *Error {
 	var refusal problem
 	switch {
-	case response.StatusCode < 300:
+	case isFromMember(response) && response.StatusCode < 300:
 		return nil
-	case json.Unmarshal(body, &refusal) == nil && refusal.Code != "" && refusal.Outcome != "":
+	case isFromMember(response) && json.Unmarshal(body, &refusal) == nil && refusal.Code != "" && refusal.Outcome != "":
 		err := refusal.toError()
 		err.unwelcome = err.Code == ErrPermissionDenied && refusedFor(response, err.Message) == "host"
 		return err
-	case refusedFor(response, string(body)) == "tls":
+	case refusedFor(response, string(body)) == "tls": // the one response of a member that names no cluster
 		return newError(ErrTLS, "%s accepts only TLS: set Config.CAFile or COORDCTL_TLS_CA", address)
 	case isTransient(response.StatusCode) || response.StatusCode >= 500:
 		page := networkError(ErrUnreachable, address, fmt.Errorf("a proxy answers %s", response.Status))
@@ -160,10 +163,11 @@ func refusedFor(response *http.Response, message string) string {
 	}
 }
 
+// strangerError is for a response that says nothing about the request, like a lost connection.
 func strangerError(address string, response *http.Response, body []byte) *Error {
-	strange := newError(ErrUnsupported, "%s answers %s with %.100q: is it a member's client port?",
+	strange := newError(ErrConnectionLost, "%s answers %s with %.100q: is it a member's client port?",
 		address, response.Status, body)
-	strange.stranger = true
+	strange.stranger, strange.transient = true, true
 	return strange.inDoubt()
 }
 

@@ -2,6 +2,7 @@ package coord
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 )
 
@@ -19,9 +20,12 @@ func TestRefusalOfAnAddress_IsKnownByItsHeader_OrByAnOlderMembersWording(t *test
 		{"", denial("ada lacks a right"), ErrPermissionDenied, true},
 		{"tls", "reworded", ErrTLS, false},
 		{"", "this port accepts only TLS", ErrTLS, false},
-		{"", "a proxy's page", ErrUnsupported, false},
+		{"", "a proxy's page", ErrConnectionLost, false},
 	} {
 		response := &http.Response{StatusCode: http.StatusForbidden, Header: http.Header{"Coord-Refusal": {each.header}}}
+		if strings.HasPrefix(each.body, "{") {
+			response.Header.Set(clusterHeader, "1")
+		}
 		if err := refusalIn("a:1", response, []byte(each.body)); err.Code != each.code || err.isDenial() != each.endsSession {
 			t.Errorf("%+v: %v", each, err)
 		}

@@ -123,9 +123,17 @@ class Stall(unittest.TestCase):
             self.expect_write_to_hang(leader)
             time.sleep(STALL_SECONDS)
             self.expect_write_to_hang(leader)
-        self.expect_return(grants=1)
         self.assertEqual([holder.poll() for holder in self.holders], [None] * 3)
+        self.expect_return(grants=1)
         self.assertEqual(self.terms(), terms)
+
+    def test_frozen_file_system_of_only_the_leader_costs_no_lock(self):
+        self.cluster.await_discoverable()
+        self.hold_locks()
+        with frozen(self.disks[self.cluster.members.index(self.cluster.leader())]):
+            time.sleep(STALL_SECONDS)
+        self.assertEqual([holder.poll() for holder in self.holders], [None] * 3)
+        self.expect_return(grants=1)
 
     def test_frozen_file_systems_cost_the_locks_but_allow_no_second_holder(self):
         self.hold_locks()

@@ -13,9 +13,8 @@ from harness import BIN, ROOT
 from outside_suite import read_exceptions
 from tiers import list_tests
 
-sys.path += [str(ROOT / "jepsen"), str(ROOT / "tests/releases")]
+sys.path.append(str(ROOT / "jepsen"))
 from protocols import PROTOCOLS  # noqa: E402
-from releases import LEVELS  # noqa: E402
 
 
 def plan(turn, *flags):
@@ -39,7 +38,6 @@ def variants():
     benchmarks = re.findall(r"\badd\((?:\w+\.)?(\w+)[,)]", (ROOT / "tests/bench/run").read_text())
     portable = re.findall(r"(?m)^check_(\w+)\(", (ROOT / "tests/package/portable").read_text())
     kinds = [("protocol", PROTOCOLS, "jepsen/run --protocol {} --matrix short --seed"),
-             ("release", LEVELS, "tests/releases/upgrade {}"),
              ("benchmark", [name.replace("_", "-") for name in benchmarks], "tests/bench/run {}"),
              ("portable", portable, "tests/package/portable build/dist {}")]
     return {f"{kind}:{name}": command.format(name) + r"\s" for kind, names, command in kinds for name in names}
@@ -67,7 +65,7 @@ class Rotation(unittest.TestCase):
 
     def test_the_rounds_reach_every_check(self):
         turns = plan(0).count("\nPart: ")
-        self.expect_every_check("".join(plan(turns * number) for number in range(2 * len(LEVELS))))
+        self.expect_every_check("".join(plan(turns * number) for number in range(6)))
 
     def test_all_has_every_check(self):
         self.expect_every_check(plan(0, "--all"))

@@ -175,10 +175,12 @@ TEST_F(CoordctlJobs, RunWithoutRetry_StaysFailed_UntilItIsForgotten) {
 }
 
 TEST_F(CoordctlJobs, CronLineOfTheHelp_KeepsTheDump_AtTheNextCall) {
-  out("cat >pg_dump; chmod +x pg_dump", "#!/bin/sh\necho rows of $1\n");
+  out("cat >dump", "echo rows of $1");
   // Cron drops the schedule and the backslash. The date is fixed, in case midnight passes.
   out(R"(coordctl job run --help | sed -n 's/\\%F/day/; s|/backup/||; s/^ *0 \* \* \* \* //p' >line)");
-  EXPECT_EQ(out("PATH=$PATH:.; sh line; sh line; cat shop-day.sql"), "rows of shop\n");
+  out("sed -i 's/pg_dump/sh dump/' line; grep -q 'sh dump' line");
+  ASSERT_FALSE(HasFailure());
+  EXPECT_EQ(out("sh line; sh line; cat shop-day.sql"), "rows of shop\n");
 }
 
 TEST_F(CoordctlJobs, RunOnce_InsideLead_StopsAtItsBreak_AndKeepsItsLockUntilItEnds) {

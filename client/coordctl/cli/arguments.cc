@@ -83,6 +83,7 @@ std::vector<std::string> ArgumentSorter::sort(std::vector<std::string> words) {
     refuse(fmt::format("{} needs a command: {}", command_->get_name(), fmt::join(below, ", ")));
   }
   check_texts();
+  if (const std::string mistake = mistaken_verb(); !mistake.empty()) refuse(mistake);
   Words sorted = std::move(global_flags_);
   sorted.insert(sorted.end(), path_.begin(), path_.end());
   sorted.insert(sorted.end(), flags_.begin(), flags_.end());
@@ -120,7 +121,7 @@ void ArgumentSorter::take_flag(const std::string& word) {
     flags.push_back(word.substr(name.size()));
   } else if (word.size() > name.size()) {
     flags.push_back(word.substr(name.size() + 1));
-  } else if (next_ < words_.size()) {
+  } else if (next_ < words_.size() && !is_guard(words_[next_])) {
     flags.push_back(words_[next_++]);
   } else {
     refuse(fmt::format("{} needs a value", name));
@@ -179,6 +180,12 @@ void ArgumentSorter::check_words_around_dashes() {
     refuse(fmt::format("NAME is required before --, because {} is a program: is a variable unset?",
                        name));
   }
+  if (const std::string& command = command_->get_name(); command == "lock" || command == "elect") {
+    refuse(fmt::format(
+        "{} would be taken as NAME, but is also a program: is a variable unset before --? If it "
+        "is the name, write {} {} -- COMMAND",
+        name, command, shell_word(words_[next_])));
+  }
   notes_.push_back(fmt::format(
       "warning: {} is taken as NAME, but is also a program: is a variable unset before --?", name));
 }
@@ -208,11 +215,15 @@ std::string ArgumentSorter::mistaken_verb() const {
       program_.empty() &&
       (name == "ls" || (command == "elect" && (name == "leader" || name == "observe")));
   if (name != "show" && name != "break" && name != "list" && !is_query) return {};
+  // `lock -- ls` is refused too, because ls is a program.
+  const bool has_short_form = program_.empty() && name != "ls";
   return fmt::format(
-      "warning: this {0} named \"{1}\"{2}: did you mean {3} --{5}? If not, put -- before {4}",
-      command == "lock" ? "acquires a lock" : "campaigns in an election", name,
-      program_.empty() ? "" : " and runs the program " + brief(program_.front()), command,
-      program_.empty() ? "the name" : "the program", name == "ls" ? "list" : name);
+      "this would {0} named \"{1}\"{2}: did you mean {3} --{4}? If not, write {3} {5}",
+      command == "lock" ? "acquire a lock" : "campaign in an election", name,
+      program_.empty() ? "" : " and run the program " + brief(program_.front()), command,
+      name == "ls" ? "list" : name,
+      fmt::format("{}{}{}{}", has_short_form ? "-- " : "", name, command == "elect" ? " VALUE" : "",
+                  has_short_form ? "" : " -- COMMAND"));
 }
 
 ArgumentSorter::Words ArgumentSorter::rest() {
@@ -237,6 +248,10 @@ CLI::Option* ArgumentSorter::find_flag(const std::string& name) const {
     if (CLI::Option* option = command->get_option_no_throw(name)) return option;
   }
   return nullptr;
+}
+
+bool ArgumentSorter::is_guard(const std::string& word) const {
+  return flag_name(word) == "--guard" && find_flag("--guard") != nullptr;
 }
 
 std::vector<const CLI::Option*> ArgumentSorter::positionals() const {

@@ -30,7 +30,7 @@ class ArgumentSorter final {
   bool was_given(const CLI::Option* flag) const { return given_.contains(flag); }
   // Warnings about input that is valid but probably not what the user meant.
   const std::vector<std::string>& notes() const { return notes_; }
-  // The warning for a line such as `lock show NAME`, which takes a lock named "show". Else empty.
+  // The refusal of a line such as `lock show NAME`, which would take the lock "show". Else empty.
   std::string mistaken_verb() const;
 
  private:
@@ -50,6 +50,8 @@ class ArgumentSorter final {
   void check_texts() const;
 
   CLI::Option* find_flag(const std::string& name) const;
+  // A guard is never a flag's value, or `--set $UNSET --guard=lock` would write without it.
+  bool is_guard(const std::string& word) const;
   // The command's positional arguments, excluding the program.
   std::vector<const CLI::Option*> positionals() const;
   bool runs_program() const;

@@ -154,9 +154,13 @@ TEST_F(CoordctlServices, FailedCommand_RunsAgain_WhileStandardErrorIsBlocked) {
   EXPECT_TRUE(reaches("runs", 3));
 }
 
-TEST_F(CoordctlServices, LockNamedLikeAProgram_Works_WithAWarning) {
-  EXPECT_THAT(out("coordctl lock -- sync sh -c 'echo $COORD_LOCK_NAME' 2>&1"),
-              ::testing::ContainsRegex("is also a program.*\nsync\n"));
+TEST_F(CoordctlServices, LockNamedLikeAProgram_NeedsItsNameBeforeTheDashes) {
+  expect_error("coordctl lock -- env touch ran", 2, "write lock env -- COMMAND");
+  expect_error("coordctl elect -- env nice touch ran", 2, "write elect env -- COMMAND");
+  out("test ! -e ran");
+  for (const std::string words : {"sync --", "-- sync --", "sync"}) {
+    EXPECT_EQ(out("coordctl lock " + words + " printenv COORD_LOCK_NAME 2>&1"), "sync\n");
+  }
   expect_error("coordctl lock -- sync", 2, "NAME is required");
 }
 

@@ -136,8 +136,8 @@ TEST_F(CoordctlLocks, StoppedHolder_HasNoCommandLeft_WhenTheNextHolderStarts) {
 
 TEST_F(CoordctlLocks, DaemonThatTheCommandStarts_DoesNotKeepTheLock) {
   const RunResult result =
-      ctl({"lock", "l", "--", "sh", "-c", "sleep 60 > /dev/null 2>&1 & echo $!; exit 3"});
-  EXPECT_EQ(result.exit_code, 3);
+      ctl({"lock", "l", "--", "sh", "-c", "sleep 60 > /dev/null 2>&1 & echo $!"});
+  EXPECT_EQ(result.exit_code, 0);
   EXPECT_THAT(result.err, HasSubstr("still running"));
   EXPECT_EQ(ctl({"lock", "l", "--try", "--", "true"}).exit_code, 0);
   EXPECT_EQ(::kill(std::stoi(result.out), SIGKILL), 0) << "the daemon has exited";
@@ -338,41 +338,41 @@ TEST_F(CoordctlLocks, InterruptedStandby_LeavesAHungMember_AtASecondSignalOrAfte
   cluster_.process(0).signal(SIGCONT);
 }
 
-TEST_F(CoordctlLocks, VerbAsAName_GetsAWarning_UnlessThereAreDashes) {
+TEST_F(CoordctlLocks, VerbAsAName_IsRefused_UnlessThereAreDashes) {
   for (const std::string verb : {"show", "break", "list"}) {
-    const RunResult warned = ctl({"lock", verb, "echo", "ran"});
-    EXPECT_EQ(warned.out, "ran\n");
-    EXPECT_THAT(warned.err, HasSubstr("did you mean lock --" + verb));
+    const RunResult refused = ctl({"lock", verb, "echo", "ran"});
+    EXPECT_EQ(refused.exit_code, 2);
+    EXPECT_EQ(refused.out, "");
+    EXPECT_THAT(refused.err, HasSubstr("did you mean lock --" + verb));
+    EXPECT_THAT(refused.err, HasSubstr("write lock " + verb + " -- COMMAND"));
+    EXPECT_EQ(ctl({"-o", "json", "lock", verb, "true"}).exit_code, 2);
     EXPECT_THAT(ctl({"elect", verb, "v", "true"}).err, HasSubstr("did you mean elect --" + verb));
-    EXPECT_EQ(ctl({"lock", verb, "--", "true"}).err, "");
-    EXPECT_THAT(ctl({"lock", "--list", verb}).err, Not(HasSubstr("did you mean")));
+    EXPECT_EQ(out({"lock", verb, "--", "echo", "ran"}), "ran\n");
+    EXPECT_EQ(out({"elect", verb, "v", "--", "echo", "ran"}), "ran\n");
+    out({"lock", "--list", verb});
   }
 }
 
-TEST_F(CoordctlLocks, QueryAsAName_NeedsConsent_UnlessThereIsAProgram) {
-  for (const auto& [words, meant] :
-       {std::pair("lock ls", "lock --list"), std::pair("elect leader billing", "elect --leader"),
-        std::pair("elect observe billing", "elect --observe")}) {
-    Terminal terminal(coordctl_ + " " + words);
-    EXPECT_TRUE(terminal.shows(std::string("did you mean ") + meant)) << terminal.screen();
+TEST_F(CoordctlLocks, QueryAsAName_IsRefused_UnlessThereIsAProgram) {
+  using Case = std::pair<std::vector<std::string>, std::string>;
+  for (const auto& [words, advice] :
+       {Case({"lock", "ls"}, "lock --list? If not, write lock ls -- COMMAND"),
+        Case({"lock", "list"}, "lock --list? If not, write lock -- list"),
+        Case({"elect", "leader", "b"}, "elect --leader? If not, write elect -- leader VALUE"),
+        Case({"elect", "observe", "b"}, "elect --observe?")}) {
+    const RunResult refused = ctl(words);
+    EXPECT_EQ(refused.exit_code, 2);
+    EXPECT_THAT(refused.err, HasSubstr("did you mean " + advice));
   }
-  EXPECT_EQ(ctl({"elect", "leader", "v", "true"}).err, "");
+  EXPECT_EQ(out({"elect", "leader", "v", "echo", "ran"}), "ran\n");
+  Process leader = start({"elect", "--", "leader", "b"}, "leader");
+  EXPECT_TRUE(eventually_printed("leader", "token"));
 }
 
 TEST_F(CoordctlLocks, DoneRun_IsReported_OnATerminal) {
   const std::string call = coordctl_ + " job run j --id a -- true";
   Terminal terminal(call + "; " + call);
   EXPECT_TRUE(terminal.shows("already done")) << terminal.screen();
-}
-
-TEST_F(CoordctlLocks, VerbAsAName_NeedsConsent_OnATerminal) {
-  for (const bool agrees : {false, true}) {
-    Terminal terminal(coordctl_ + " lock show touch " + path("ran") + "; echo code $?");
-    ASSERT_TRUE(terminal.shows("Continue?")) << terminal.screen();
-    terminal.type(agrees ? "y\n" : "\n");
-    EXPECT_TRUE(terminal.shows(agrees ? "code 0" : "code 1")) << terminal.screen();
-    EXPECT_EQ(std::filesystem::exists(path("ran")), agrees);
-  }
 }
 
 TEST_F(CoordctlLocks, Standby_Ends_WhenItsTerminalHangsUp) {

@@ -4,7 +4,7 @@ import { statSync } from "node:fs";
 import { CoordError, except, hasCode, ignore, invalid, LOCAL, TRANSIENT } from "./errors";
 import { Queue } from "./queue";
 import { readSecret, type Settings } from "./settings";
-import { bounded, inBackground, type Limit, pause, RETRY_PAUSE_MS, throwIfAborted } from "./timing";
+import { bounded, inBackground, type Limit, PATIENCE_MS, pause, RETRY_PAUSE_MS, throwIfAborted } from "./timing";
 import { type Request, type Response, Transport } from "./transport";
 import { encodeJson } from "./wire";
 
@@ -85,8 +85,10 @@ export class Cluster {
   }
 
   async #choose(): Promise<void> {
-    const limit = inBackground(this.settings.timeout, this.#closed.signal);
-    await this.transport.identity.choose(limit).catch(except("deadlineExceeded"));  // each caller has its own limit
+    const ended = new AbortController();
+    const limit = inBackground(PATIENCE_MS + this.settings.timeout, this.#closed.signal, ended.signal);
+    // Each caller has its own limit.
+    await this.transport.identity.choose(limit).catch(except("deadlineExceeded")).finally(() => ended.abort());
   }
 
   /** Drops a refused token, and returns whether another can be had. */

@@ -31,7 +31,7 @@ export class Identity {
     return this.#givenUp.size === this.transport.addresses.length;
   }
 
-  /** Chooses the cluster of a majority of the addresses, or else the only one that responds. */
+  /** Takes the cluster of a majority, or else the only one that responds. Probes last until the limit's signals. */
   async choose(limit: Limit): Promise<void> {
     const { transport } = this, ids = new Map<Address, string>();
     await this.#poll(ids, limit);
@@ -65,15 +65,15 @@ export class Identity {
   /** Asks the addresses that `ids` lacks, until a majority agrees, or each has responded, failed or stayed silent. */
   async #poll(ids: Map<Address, string>, limit: Limit): Promise<void> {
     const { transport } = this, done = new AbortController(), signals = [...limit.signals, done.signal];
-    const untilDone = inBackground(Infinity, ...signals);
+    // A slow probe outlasts this wait, and still counts if no other has succeeded by then.
+    const untilChosen = inBackground(Infinity, ...limit.signals);
     const probes = transport.addresses.filter((address) => !ids.has(address)).map(async (address) => {
-      const { body } = await transport.send<string>({ ...PROBE, onlyAt: address }, "", untilDone);
+      const { body } = await transport.send<string>({ ...PROBE, onlyAt: address }, "", untilChosen);
       if (this.#majority(ids.set(address, body))) done.abort();
     });
     void Promise.allSettled(probes).then(() => done.abort());
     const stepMs = Math.min(PATIENCE_MS, transport.settings.timeout / 2) / STEPS;
     for (let step = 0; step < STEPS && !done.signal.aborted; step++) await pause(inBackground(stepMs, ...signals));
-    done.abort();
     throwIfAborted(limit.signals);
   }
 

@@ -1,8 +1,7 @@
 // Endpoints of two clusters, and a restore. The clock runs faster during outages.
 // The argument real-time adds the tests that need the real clock.
 const assert = require("node:assert/strict");
-const http = require("node:http");
-const { api, connect, holding, listen, member, proxy, sleep, test, until } = require("./support");
+const { api, connect, holding, member, proxy, sleep, test, until } = require("./support");
 
 const FOREIGN = process.env.FOREIGN_MEMBER, REAL_TIME = process.argv[2] === "real-time";
 const WRONG = { code: "wrongCluster", outcome: "notApplied" };
@@ -19,12 +18,18 @@ async function hurryUntil(condition, stepMs = 500) {
   }
 }
 
+/** A member that stalls would count as silent, so without real-time its proxy names the cluster for it. */
+async function prompt(target) {
+  const { cluster } = await api("GET", "members", target), greeting = { status: 200, page: "{}", cluster };
+  return proxy((request) => !REAL_TIME && request.startsWith("GET /v1/members") && greeting, target);
+}
+
 function redirect(way, fault, target = way.target) {
   Object.assign(way, { fault: () => fault, target }).cut();
 }
 
 test("endpoints without a majority are refused before anything is asked of them", async (name) => {
-  const ways = [await proxy(), await proxy(undefined, FOREIGN)];
+  const ways = [await prompt(member), await prompt(FOREIGN)];
   for (const down of [[], [await proxy(() => "refuse")], [await proxy(() => "ignore")]]) {
     const client = connect({ endpoints: addresses([...ways, ...down]) });
     await Promise.all([client.lock(name, assert.fail), client.lead(name, "", assert.fail), client.put(name, ""),
@@ -35,32 +40,38 @@ test("endpoints without a majority are refused before anything is asked of them"
 });
 
 test("every client takes the cluster of the majority, although another responds first", async (key) => {
-  const ways = [await proxy(), await proxy()];
+  const ways = [await prompt(member), await prompt(member)];
   for (const way of ways) way.delay = 50;
   await several(() => connect({ endpoints: [...addresses(ways), FOREIGN] }).increment(key));
   assert.equal((await api("GET", `kv/${key}`)), 8);
 });
 
 test("a member that is dead, silent or has not joined yet does not count", async (key) => {
-  const joining = await listen(http.createServer((_, response) => response.setHeader("Coord-Cluster", "0").end("{}")));
-  for (const other of [joining, ...addresses([await proxy(() => "refuse"), await proxy(() => "ignore")])]) {
+  const joining = await proxy(() => ({ status: 200, page: "{}", cluster: "0" }));
+  for (const other of addresses([joining, await proxy(() => "refuse"), await proxy(() => "ignore")])) {
     await several(() => connect({ endpoints: [other, member] }).increment(key));
   }
   assert.equal((await connect().get(key)).value, "24");
 });
 
 test("endpoints are compared when they return after an outage", async (name) => {
-  const ways = [await proxy(() => "refuse"), await proxy(() => "refuse", FOREIGN)];
+  const ways = [await prompt(member), await prompt(FOREIGN)], faults = ways.map((way) => way.fault);
+  for (const way of ways) redirect(way, "refuse");
   const refusal = assert.rejects(connect({ endpoints: addresses(ways) }).lock(name, assert.fail), WRONG);
   await until(() => ways.every((way) => way.sent.length > 1));
-  for (const way of ways) way.fault = () => {};
+  for (const way of ways) way.fault = faults.shift();
   await refusal;
 });
 
+test("endpoints are compared even if all are slower than the wait for a silent one", async (name) => {
+  const ways = [await prompt(member), await prompt(FOREIGN)];
+  for (const way of ways) way.delay = 1500;
+  await assert.rejects(connect({ endpoints: addresses(ways) }).lock(name, assert.fail), WRONG);
+});
+
 test("a blocked event loop does not cut the comparison short", async (name) => {
-  const slow = await proxy(undefined, FOREIGN);
-  slow.delay = 300;
-  const refusal = assert.rejects(connect({ endpoints: [member, slow.endpoints] }).lock(name, assert.fail), WRONG);
+  const ways = [await prompt(member), Object.assign(await prompt(FOREIGN), { delay: 300 })];
+  const refusal = assert.rejects(connect({ endpoints: addresses(ways) }).lock(name, assert.fail), WRONG);
   await sleep(100);
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1200);
   await refusal;
@@ -105,17 +116,15 @@ for (const fault of REAL_TIME ? ["ignore"] : ["refuse", "ignore"]) {
 test("one foreign address ends no loop during short outages, or while a member lacks the quorum", async (name) => {
   const own = await proxy(), other = await proxy(), stop = new AbortController();
   const { cluster } = await api("GET", "members"), page = '{"code":"noQuorum","outcome":"notApplied","message":""}';
-  const noQuorum = await listen(http.createServer((_, response) =>
-    response.writeHead(503, { "Coord-Cluster": cluster }).end(page)));
   const client = connect({ endpoints: addresses([own, other]), timeout: "1h" });
   await client.get(name);
   await holding((work) => connect({ ttl: "1h" }).campaign(name, "", work));
   redirect(other, undefined, FOREIGN);
   const leading = client.lead(name, "", assert.fail, { signal: stop.signal });
-  for (const [outageMs, ...way] of [[20_000, "refuse"], [20_000, "refuse"], [50_000, undefined, noQuorum]]) {
-    redirect(own, ...way);
+  for (const [outageMs, fault] of [[20_000, "refuse"], [20_000, "refuse"], [50_000, { status: 503, page, cluster }]]) {
+    redirect(own, fault);
     await hurryUntil((ms) => ms > outageMs);
-    redirect(own, undefined, member);
+    redirect(own);
     await client.get(name);
   }
   stop.abort();

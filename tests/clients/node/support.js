@@ -32,8 +32,8 @@ function connect(options) {
   return client;
 }
 
-async function api(method, path) {
-  const request = http.request(`http://${member}/v1/${path}`, { method, agent: false }).end();
+async function api(method, path, address = member) {
+  const request = http.request(`http://${address}/v1/${path}`, { method, agent: false }).end();
   const [response] = await once(request, "response");
   return JSON.parse(Buffer.concat(await response.toArray()));
 }
@@ -49,8 +49,12 @@ async function listen(server) {
   return `127.0.0.1:${server.address().port}`;
 }
 
+function responseOf({ status, page, cluster }) {
+  return `HTTP/1.1 ${status} Page\r\nConnection: close\r\n${cluster ? `Coord-Cluster: ${cluster}\r\n` : ""}\r\n${page}`;
+}
+
 /**
- * `fault(request)` may return "refuse", "ignore", "lose" for the response, or the `status` and `page` to respond with.
+ * `fault(request)` may return "refuse", "ignore", "lose" for the response, or an argument for `responseOf`.
  * `sent` has the requests. New connections go to `target`.
  */
 async function proxy(fault = () => {}, target = member) {
@@ -67,7 +71,7 @@ async function proxy(fault = () => {}, target = member) {
       self.sent.push(String(data));
       action ||= self.fault(String(data));
       if (action === "refuse") near.destroy();
-      else if (action?.page) near.end(`HTTP/1.1 ${action.status} Page\r\nConnection: close\r\n\r\n${action.page}`);
+      else if (action?.page) setTimeout(() => near.end(responseOf(action)), self.delay);
       else if (action !== "ignore") far.write(data);
     });
     far.on("data", (data) => {

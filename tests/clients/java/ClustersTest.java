@@ -2,6 +2,7 @@ package coord;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assertions.fail;
 
@@ -106,7 +107,7 @@ final class ClustersTest extends Support {
       for (int outage = 0; outage < 2; outage++) {
         own.upstream = REFUSING;
         Task waiting = start(watch::next);
-        fails("unreachable", () -> relayed.get(name));
+        assertTrue(assertThrows(CoordException.class, () -> relayed.get(name)).isTemporary(false));
         Thread.sleep(13_000);
         assertFalse(waiting.end().isDone());
         own.upstream = OWN;

@@ -8,10 +8,12 @@ import static org.junit.jupiter.api.Assertions.fail;
 
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
 import java.util.logging.LogRecord;
 import java.util.logging.Logger;
 import java.util.logging.StreamHandler;
@@ -23,7 +25,7 @@ import org.junit.jupiter.api.parallel.ExecutionMode;
 @Execution(ExecutionMode.CONCURRENT)
 final class StopsTest extends Support {
   @Test
-  void aLossStaysVisibleIsRepeatedAndIsLogged() {
+  void aLossStaysVisibleIsRepeatedAndIsLogged() throws Exception {
     var lines = new CopyOnWriteArrayList<String>();
     var handler = new StreamHandler() {
       @Override
@@ -36,14 +38,14 @@ final class StopsTest extends Support {
     losing(() -> client.lock(name, lock -> {
       assertFalse(lock.isStopped());
       breakLock(lock);
-      for (int i = 0; i < 3; i++) awaitInterrupt();
+      for (int i = 0; i < 8; i++) assertThrows(InterruptedException.class, () -> Thread.sleep(20_000));
       assertTrue(lock.isStopped());
-      for (String start : List.of("lost \"" + name, "the work of \"" + name + "\" goes on")) {
-        while (lines.stream().noneMatch(each -> each.startsWith("coord-log: " + start))) awaitInterrupt();
-      }
     }));
-    log.removeHandler(handler);
     assertFalse(Thread.interrupted());
+    for (String start : List.of("lost \"" + name, "the work of \"" + name + "\" goes on")) {
+      eventually(() -> lines.stream().anyMatch(each -> each.startsWith("coord-log: " + start)));
+    }
+    log.removeHandler(handler);
   }
 
   @Test
@@ -61,13 +63,13 @@ final class StopsTest extends Support {
 
   @Test
   void anOuterLossStopsEachInnerHoldOfAnyClient() throws Exception {
-    var socket = new Semaphore(0);
+    var socket = new CompletableFuture<Void>().orTimeout(50, TimeUnit.SECONDS);
     try (var other = new Client()) {
       losing(() -> client.lock(name, outer -> other.lock(name + "/shared", TRY.shared(), shared -> {
         assertThrows(InterruptedException.class, () -> client.runOnce(name + "/job", Job.id("v1"), run -> {
-          run.onStop(socket::release);
+          run.onStop(() -> socket.complete(null));
           breakLock(outer);
-          socket.acquireUninterruptibly();
+          socket.join();  // ignores interrupts
           assertTrue(run.isStopped() && run.isHeld() && shared.isStopped());
           Thread.interrupted();
         }));

@@ -24,7 +24,7 @@ void LeaseDeadlines::renew(LeaseId lease, Instant now) {
 
 void LeaseDeadlines::extend(LeaseId lease, Instant renewed) {
   Record& record = records_.at(lease);
-  record.renewed = std::max(record.renewed, renewed);
+  record.extended = std::max(record.extended, renewed);
 }
 
 void LeaseDeadlines::remove(LeaseId lease) {
@@ -37,6 +37,7 @@ void LeaseDeadlines::begin(Instant now) {
   heap_.reserve(records_.size());
   for (auto& [lease, record] : records_) {
     record.renewed = std::min(record.renewed, now);
+    record.extended = {};
     record.queued = deadline_of(record);
     heap_.push_back({*record.queued, lease});
   }
@@ -64,8 +65,10 @@ std::optional<Instant> LeaseDeadlines::deadline(LeaseId lease) const {
 
 bool LeaseDeadlines::ends_before(LeaseId lease, Instant time) const {
   const auto found = records_.find(lease);
-  return found != records_.end() &&
-         found->second.ttl < std::chrono::ceil<milliseconds>(time - found->second.renewed);
+  if (found == records_.end()) return false;
+  const Record& record = found->second;
+  const Instant renewed = std::max(record.renewed, record.extended);
+  return record.ttl < std::chrono::ceil<milliseconds>(time - renewed);
 }
 
 Duration LeaseDeadlines::extra_wait(LeaseId lease) const {
@@ -125,8 +128,10 @@ Instant LeaseDeadlines::deadline_of(const Record& record) const {
   const milliseconds restarted =
       std::min(std::chrono::ceil<milliseconds>(restarted_.time_since_epoch()),
                LeaseTime::restart_limit(renewed, record.ttl));
+  const auto extended = std::chrono::ceil<milliseconds>(record.extended.time_since_epoch());
+  const milliseconds started = std::max(restarted, extended);
   // One more, because both clocks were rounded down.
-  return Instant(std::max(time_.deadline(renewed, record.ttl), restarted + record.ttl) +
+  return Instant(std::max(time_.deadline(renewed, record.ttl), started + record.ttl) +
                  milliseconds(1));
 }
 

@@ -67,6 +67,9 @@ class LeaseDeadlines {
   struct Record {
     milliseconds ttl{0};
     Instant renewed{};
+    // By extend(). A later leader may lack that renewal, so no restart or grace period builds on
+    // it.
+    Instant extended{};
     // Renewals that are not yet applied.
     std::uint32_t held = 0;
     // The time of the lease's one valid heap entry. Its other entries are stale.

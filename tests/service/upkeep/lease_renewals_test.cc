@@ -154,6 +154,23 @@ TEST_F(EarlyRenewal, OldLease_IsAnsweredOnceTheClockHasStoodStillForTheExcess) {
   EXPECT_TRUE(renewed(*call));
 }
 
+TEST_F(EarlyRenewal, OldLease_HasNoMoreTimeLeft_ThanTheNextLeaderGrants) {
+  grant(1, seconds(60));
+  time.advance(seconds(18));
+  member.apply(encode_compact(Revision(), member.stamp()));
+  elect_again();
+  time.advance(seconds(2));
+  member.apply(encode_compact(Revision(), member.stamp()));
+  member.stall_clock();
+  const auto call = renew({1});
+  run(seconds(11));
+  ASSERT_TRUE(renewed(*call));
+  const milliseconds reported = member.keeper->remaining(LeaseId(1)).value();
+  member.restart();
+  member.confirm();
+  EXPECT_LE(reported, member.keeper->remaining(LeaseId(1)));
+}
+
 TEST_F(EarlyRenewal, OldLease_OutwaitsItsCommitsTimeout_OnlyWhileBarriersSucceed) {
   grant(1, seconds(600));
   time.advance(seconds(200));

@@ -317,11 +317,6 @@ int run_command_line(int argc, const char* const* argv) {
   }
   warn_about_unknown_variables(app, Printer(globals.json));
   for (const std::string& note : sorter.notes()) Printer(globals.json).note(note);
-  // A question needs its warning, which JSON output would suppress.
-  if (const std::string warning = sorter.mistaken_verb();
-      !warning.empty() && !confirmed(Printer(globals.json && !is_interactive()), warning)) {
-    return static_cast<int>(not_confirmed(Printer(globals.json)));
-  }
   globals.user_is_flag = sorter.was_given(app.get_option("--user"));
   globals.password = take_secret_variable("COORDCTL_PASSWORD");
   globals.token = take_secret_variable("COORDCTL_TOKEN");

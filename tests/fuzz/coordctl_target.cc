@@ -30,7 +30,6 @@ bool accepts_arguments(std::string_view input) {
   } catch (const CLI::ParseError&) {
     return false;
   }
-  sorter.mistaken_verb();
   return true;
 }
 

@@ -180,14 +180,13 @@ void ArgumentSorter::check_words_around_dashes() {
     refuse(fmt::format("NAME is required before --, because {} is a program: is a variable unset?",
                        name));
   }
-  if (const std::string& command = command_->get_name(); command == "lock" || command == "elect") {
-    refuse(fmt::format(
-        "{} would be taken as NAME, but is also a program: is a variable unset before --? If it "
-        "is the name, write {} {} -- COMMAND",
-        name, command, shell_word(words_[next_])));
-  }
-  notes_.push_back(fmt::format(
-      "warning: {} is taken as NAME, but is also a program: is a variable unset before --?", name));
+  const std::string group = command_->get_parent()->get_parent() != nullptr
+                                ? command_->get_parent()->get_name() + " "
+                                : "";
+  refuse(fmt::format(
+      "{} would be taken as NAME, but is also a program: is a variable unset before --? If it is "
+      "the name, write {}{} {} -- COMMAND",
+      name, group, command_->get_name(), shell_word(words_[next_])));
 }
 
 // Warns about the command's own flags after a program without the --: up to 0.1.0, coordctl

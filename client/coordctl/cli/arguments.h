@@ -30,8 +30,6 @@ class ArgumentSorter final {
   bool was_given(const CLI::Option* flag) const { return given_.contains(flag); }
   // Warnings about input that is valid but probably not what the user meant.
   const std::vector<std::string>& notes() const { return notes_; }
-  // The refusal of a line such as `lock show NAME`, which would take the lock "show". Else empty.
-  std::string mistaken_verb() const;
 
  private:
   struct Text {
@@ -45,6 +43,8 @@ class ArgumentSorter final {
   void take_command(const std::string& name);
   void take_dashes();
   void check_words_around_dashes();
+  // The refusal of a line such as `lock show NAME`, which would take the lock "show". Else empty.
+  std::string mistaken_verb() const;
   void note_flags_of_program();
   Words rest();
   void check_texts() const;

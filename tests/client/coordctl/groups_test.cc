@@ -157,6 +157,8 @@ TEST_F(CoordctlServices, FailedCommand_RunsAgain_WhileStandardErrorIsBlocked) {
 TEST_F(CoordctlServices, LockNamedLikeAProgram_NeedsItsNameBeforeTheDashes) {
   expect_error("coordctl lock -- env touch ran", 2, "write lock env -- COMMAND");
   expect_error("coordctl elect -- env nice touch ran", 2, "write elect env -- COMMAND");
+  expect_error("coordctl job run --id 1 -- env touch ran", 2, "write job run env -- COMMAND");
+  expect_error("coordctl group join --shards 1 -- env touch ran", 2, "write group join env --");
   out("test ! -e ran");
   for (const std::string words : {"sync --", "-- sync --", "sync"}) {
     EXPECT_EQ(out("coordctl lock " + words + " printenv COORD_LOCK_NAME 2>&1"), "sync\n");

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import contextvars
+import gc
 import importlib.util
 import threading
 import time
@@ -340,7 +341,7 @@ class Nesting(Test):
 
         def join(work):
             with self.client.join("inner", "", shards=1, work=lambda it: work(it, it.stop), ttl=LONG) as worker:
-                worker.wait()
+                worker.wait(2 * SOON)
         return [lock, join, lambda work: self.client.lead("inner", "", lambda it: work(it, it.stop), ttl=LONG),
                 lambda work: self.client.run_once("job", lambda it: work(it, it.stop), id="1", ttl=LONG)]
 
@@ -511,6 +512,23 @@ class Threads(Test):
         async def test(client):
             await self.interrupt(self.block(client))
             self.assert_released_after_the_call("l")  # with the event loop blocked
+        self.run_async(test)
+
+    def test_release_waits_although_the_grant_is_collected(self):
+        def call():
+            self.grants.put(None)
+            self.go_on.wait(LONG)
+            self.other.increment("k")
+
+        async def block(client):
+            async with self.lock("l", client=client):
+                await asyncio.to_thread(call)
+
+        async def test(client):
+            await self.interrupt(block(client))
+            await asyncio.sleep(0)  # the loop drops the cancellation, with its frames
+            gc.collect()
+            self.assert_released_after_the_call("l")
         self.run_async(test)
 
     def test_exception_beside_a_call_of_another_task(self):

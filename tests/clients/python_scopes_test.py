@@ -468,6 +468,14 @@ class AsyncNesting(Test):
                 await asyncio.Future()
         self.check(work)
 
+    def test_inner_loop_that_fails_before_its_start_raises_its_own_error(self):
+        async def test(client):
+            async with self.lock("outer", client=client):
+                with self.assertRaisesRegex(coord.Error, "invalidArgument"):
+                    await client.lead("", "", self.fail, ttl=LONG)
+                await client.put("k", "1")
+        self.run_async(test)
+
     def test_loss_that_a_nested_block_finds_first_ends_the_outer_block(self):
         async def test(client):
             with self.assertRaisesRegex(coord.LockLost, "outer"):

@@ -184,6 +184,7 @@ class Block:
         assert task is not None
         self._task, self._lost = task, lost
         self._inside = self._cancelled = False
+        self._cancellations = 0  # of the task, from before the block
 
     def interrupt(self) -> None:
         self._lost.set()

@@ -34,11 +34,12 @@ export class Identity {
   /** Takes the cluster of a majority, or else the only one that responds. Probes last until the limit's signals. */
   async choose(limit: Limit): Promise<void> {
     const { transport } = this, ids = new Map<Address, string>();
-    await this.#poll(ids, limit);
+    const { probes } = await this.#poll(ids, limit);
     if (ids.size === 0) {
-      // An ordinary call waits for the first member, or fails with the cause.
-      const { address, body } = await transport.send<string>({ ...PROBE }, "", limit);
-      await this.#poll(ids.set(address, body), limit);
+      // An ordinary call waits for the first member, or fails with the cause. A slow probe may still be first.
+      const call = transport.send<string>({ ...PROBE }, "", limit).then(({ address, body }) => ids.set(address, body));
+      await Promise.race([call, Promise.any(probes).catch(() => call)]);
+      await this.#poll(ids, limit);
     }
     const clusters = new Set(ids.values()), id = clusters.size === 1 ? [...clusters][0] : this.#majority(ids);
     if (id === undefined) {
@@ -63,9 +64,9 @@ export class Identity {
   }
 
   /** Asks the addresses that `ids` lacks, until a majority agrees, or each has responded, failed or stayed silent. */
-  async #poll(ids: Map<Address, string>, limit: Limit): Promise<void> {
+  async #poll(ids: Map<Address, string>, limit: Limit): Promise<{ probes: Promise<void>[] }> {
     const { transport } = this, done = new AbortController(), signals = [...limit.signals, done.signal];
-    // A slow probe outlasts this wait, and still counts if no other has succeeded by then.
+    // The probes are returned, because a slow one outlasts this wait.
     const untilChosen = inBackground(Infinity, ...limit.signals);
     const probes = transport.addresses.filter((address) => !ids.has(address)).map(async (address) => {
       const { body } = await transport.send<string>({ ...PROBE, onlyAt: address }, "", untilChosen);
@@ -75,6 +76,7 @@ export class Identity {
     const stepMs = Math.min(PATIENCE_MS, transport.settings.timeout / 2) / STEPS;
     for (let step = 0; step < STEPS && !done.signal.aborted; step++) await pause(inBackground(stepMs, ...signals));
     throwIfAborted(limit.signals);
+    return { probes };
   }
 
   #majority(ids: Map<Address, string>): string | undefined {

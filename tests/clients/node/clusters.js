@@ -86,6 +86,14 @@ if (REAL_TIME) {
       assert.equal(Math.round((performance.now() - began) / 1000), seconds);
     }
   });
+
+  test("callers with a short timeout reach a slow member beside a silent one", async (key) => {
+    const ways = [Object.assign(await proxy(), { delay: 300 }), await proxy(() => "ignore")];
+    await several(() => {
+      const client = connect({ endpoints: addresses(ways), timeout: 500 }), get = () => client.get(key);
+      return get().catch(get).catch(get);
+    });
+  });
 }
 
 for (const fault of REAL_TIME ? ["ignore"] : ["refuse", "ignore"]) {

@@ -471,7 +471,7 @@ class AsyncNesting(Test):
     def test_inner_loop_that_fails_before_its_start_raises_its_own_error(self):
         async def test(client):
             async with self.lock("outer", client=client):
-                with self.assertRaisesRegex(coord.Error, "invalidArgument"):
+                with self.assertRaisesRegex(coord.Error, "emptyKey"):
                     await client.lead("", "", self.fail, ttl=LONG)
                 await client.put("k", "1")
         self.run_async(test)

@@ -5,9 +5,11 @@ import contextlib
 import contextvars
 import gc
 import importlib.util
+import inspect
 import threading
 import time
 import unittest
+import weakref
 from unittest import mock
 
 import python_lines_test
@@ -231,14 +233,14 @@ with coord.Client() as client:
 
 
 class AsyncGuards(Test):
-    def test_each_exclusive_hold_guards_the_calls_that_its_task_makes(self):
+    def test_each_exclusive_hold_guards_the_writes_of_its_task(self):
         async def test(client):
             async def work(grant):
                 guards.clear()
                 for write in WRITES:
                     await write(client)
-                await asyncio.wait_for(client.put("k", "0"), LONG)
-                await asyncio.gather(client.put("k", "0"), client.put("k", "0"))
+                async with asyncio.timeout(LONG):
+                    await client.put("k", "0")
                 self.assertEqual(set(guards), {grant.guard})
                 done.set()
             done = asyncio.Event()
@@ -249,7 +251,6 @@ class AsyncGuards(Test):
                 await client.lead("e", "", work, ttl=LONG)
                 await client.run_once("j", work, id="1", ttl=LONG)
                 await (inner := self.lock("inner", client=client))(lambda: work(inner._own()))()
-            self.assertTrue(asyncio.iscoroutinefunction(client.put))
         guards = self.sent_guards()
         self.run_async(test)
 
@@ -260,29 +261,19 @@ class AsyncGuards(Test):
                 await client.increment("k")
             async with self.lock("l", client=client):
                 await asyncio.create_task(write(asyncio.sleep(0)))
+                await asyncio.create_task(client.increment("k"))
                 tasks = [asyncio.create_task(write(ended := asyncio.Future())),
                          asyncio.create_task(client.increment("k"))]
             ended.set_result(None)
             await asyncio.gather(*tasks)
         guards = self.sent_guards()
         self.run_async(test)
-        self.assertEqual((set(guards), self.value()), ({None}, "3"))
+        self.assertEqual((set(guards), self.value()), ({None}, "4"))
 
-    def test_write_in_another_task_that_the_release_overtakes_applies(self):
-        async def late(core, *arguments):
-            began.set()
-            await coord._threads.until_set(released)
-            return await original(core, *arguments)
-
-        async def test(client):
-            async with self.lock("l", client=client):
-                task = asyncio.create_task(client.increment("k"))
-                await coord._threads.until_set(began)
-            released.set()
-            self.assertEqual(await task, 1)
-        original, began, released = coord._core.Core.write, coord._threads.Signal(), coord._threads.Signal()
-        self.enterContext(mock.patch("coord._core.Core.write", late))
-        self.run_async(test)
+    def test_writes_are_coroutine_functions(self):
+        """Wrappers for retries or tracing ask this, to decide whether they await the call."""
+        for name in "put", "delete", "cas", "increment", "txn":
+            self.assertTrue(inspect.iscoroutinefunction(getattr(coord.AsyncClient, name)), name)
 
     def test_write_in_finally_fails_after_a_loss_unless_it_opts_out(self):
         async def test(client):
@@ -396,6 +387,14 @@ class Nesting(Test):
             with self.lock("next") as following:
                 outer.release()
                 self.assertTrue(following.held and self.client.put("k", "2"))
+
+    def test_blocks_that_overlap_keep_no_ended_hold_alive(self):
+        stacks = [self.enterContext(contextlib.ExitStack()) for _ in range(2)]
+        holds = []
+        for number in range(6):
+            holds.append(weakref.ref(stacks[number % 2].enter_context(self.lock(f"l{number}"))._hold))
+            stacks[1 - number % 2].close()
+        eventually("the first is collected", lambda: (gc.collect(), holds[0]() is None)[1], SOON)
 
 
 class AsyncNesting(Test):
@@ -603,6 +602,21 @@ class Threads(Test):
             job.cancel()
             await asyncio.to_thread(self.assert_released_after_the_call, "job")
             await asyncio.wait([job])
+        self.run_async(test)
+
+    def test_block_that_starts_its_successor_keeps_no_ended_task_alive(self):
+        async def test(client):
+            async def step():
+                async with self.lock("l", client=client):
+                    tasks.append(weakref.ref(asyncio.current_task()))
+                    if len(tasks) < 150:  # the event loop keeps up to 100 cancelled timers, with their contexts
+                        latest[:] = [asyncio.create_task(step())]
+                    else:
+                        gc.collect()
+                        kept.set_result(tasks[0]())
+            tasks, kept, latest = [], asyncio.Future(), [asyncio.create_task(step())]
+            self.assertIsNone(await kept)
+            await latest[0]
         self.run_async(test)
 
     def test_thread_that_delays_a_release_is_logged(self):

@@ -33,6 +33,7 @@ class Gateway(http.server.BaseHTTPRequestHandler):
     def serve(self):
         server, body = self.server, self.rfile.read(int(self.headers["Content-Length"]))
         hidden = self.requestline.startswith(server.hides)
+        server.requests.append(self.requestline)
         response = server.member.request(self.command, self.path, body, self.headers)
         status, headers, body = response.status, dict(response.headers), response.body
         if hidden:
@@ -51,7 +52,7 @@ class Pages(Test):
         self.pool = self.enterContext(ThreadPoolExecutor())
         self.cluster = self.enterContext(Cluster(1, STEADY))
         self.gateway = gateway = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Gateway))
-        gateway.member, gateway.hides, gateway.pages = self.cluster.members[0], (), 0
+        gateway.member, gateway.hides, gateway.pages, gateway.requests = self.cluster.members[0], (), 0, []
         gateway.handle_error = lambda *_: None
         threading.Thread(target=gateway.serve_forever, args=[0.02], daemon=True).start()
         self.addCleanup(gateway.shutdown)
@@ -92,6 +93,23 @@ class Pages(Test):
         with self.hiding("PUT /v1/kv"), self.assertRaisesRegex(coord.Error, "outcome unknown"):
             self.connect(self.address, stay=True, timeout=5).put("k", "v")
 
+    def test_wait_without_a_limit_logs_a_refusing_page_once(self):
+        with self.assertLogs("coord", logging.WARNING) as logs:
+            for status in 503, 401:  # the first is an outage
+                with self.hiding("POST /v1/locks", status):
+                    lock = self.pool.submit(self.client.lock("l", ttl=LONG).acquire)
+                lock.result(SOON).release()
+            self.client.close()  # which writes the log's last lines
+            eventually("it is logged", lambda: logs.output, SOON)
+        self.assertEqual(["status 401" in line for line in logs.output], [True])
+
+    def test_page_in_place_of_the_greeting_is_logged(self):
+        with self.assertLogs("coord", logging.WARNING) as logs:
+            with self.hiding("GET /v1/members", 404):
+                read = self.pool.submit(self.client.get, "k")
+            self.assertIsNone(read.result(SOON))
+            eventually("it is logged", lambda: "status 404" in "".join(logs.output), SOON)
+
     def test_watch_skips_nothing(self):
         watch = self.client.watch("k")
         with self.hiding("GET /v1/kv"):
@@ -106,6 +124,15 @@ class Pages(Test):
             with self.hiding("POST /v1/login", status, page):
                 write = self.pool.submit(client.put, "k", "v")
             self.assertTrue(write.result(SOON))
+
+    def test_members_empty_response_to_a_logout_is_no_page(self):
+        python_connect_test.Security.secure(self, self.cluster)
+        self.enterContext(mock.patch("coord._engine._CLOSE_TIMEOUT", SOON))
+        with self.connect(self.address, stay=True, user="app", password="sécret") as client:
+            client.get("k")
+            self.gateway.requests.clear()
+        self.assertEqual([line for line in self.gateway.requests if line.startswith("POST /v1/login")], [])
+        self.assertTrue([line for line in self.gateway.requests if line.startswith("POST /v1/logout")])
 
     @slow
     def test_page_neither_ends_nor_extends_a_lock(self):

@@ -194,34 +194,21 @@ def _method(operation: Callable[Concatenate[Core, P], Coroutine[Any, Any, T]]
 
 def _write(operation: Callable[Concatenate[Core, P], Coroutine[Any, Any, T]]
            ) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, T]]:
-    """A plain function, so that it sees the caller's holds even if wait_for() or gather() run it in another task."""
-    async def send(self: "AsyncClient", args: Any, named: dict[str, Any], cancelled: asyncio.Task[Any] | None) -> T:
-        implied = named.get("guard")
-        while True:
-            holds = [each for each in implied.holds if each.in_scope] if isinstance(implied, _scopes.Implied) else []
-            try:
-                return await _wait(self._engines.submit(bind(operation, *args, **named)))
-            except LockLost:
-                lost = next((each for each in holds if each.loss), None)
-                if lost and cancelled:  # this failure replaces the cancellation, and the work may catch it
-                    cancelled.get_loop().call_later(_CANCEL_AGAIN_AFTER, _cancel_again, cancelled, lost)
-                if lost or all(each.in_scope for each in holds):
-                    raise
-                # The task has outlived the block, whose release has overtaken the write.
-
-    def method(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, T]:
-        cancelled = isinstance(sys.exception(), asyncio.CancelledError) and _scopes.current_task()
-        return send(self, args, guarded(self._engines, kwargs), cancelled or None)
+    async def method(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> T:
+        named, cancelled = guarded(self._engines, kwargs), isinstance(sys.exception(), asyncio.CancelledError)
+        try:
+            return await _wait(self._engines.submit(bind(operation, *args, **named)))
+        except LockLost:
+            # In a `finally` clause this failure replaces the loss's cancellation, and the work may catch it.
+            if cancelled and isinstance(guard := named.get("guard"), _scopes.Implied):
+                asyncio.get_running_loop().call_later(_CANCEL_AGAIN_AFTER, _cancel_again, asyncio.current_task(), guard)
+            raise
     functools.update_wrapper(method, operation)
-    send.__qualname__ = operation.__name__  # for the warning about a missing `await`
-    if sys.version_info >= (3, 12):  # mocks and frameworks ask whether to await it
-        return inspect.markcoroutinefunction(method)
-    vars(method)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
     return method
 
 
-def _cancel_again(task: asyncio.Task[Any], hold: _holds.Hold) -> None:
-    if hold.in_scope and task.cancelling() and task.cancel():
+def _cancel_again(task: asyncio.Task[Any] | None, guard: _scopes.Implied) -> None:
+    if any(hold.in_scope and hold.loss for hold in guard.holds) and task and task.cancelling() and task.cancel():
         task.uncancel()  # it still counts as one cancellation
 
 

@@ -25,6 +25,7 @@ class Error(Exception):
     retry_after = 0.0  # seconds, if a member asked for a pause
     _guard = ""  # that has refused a write
     _cluster = ""  # the id of the cluster whose member has sent it
+    _is_page = False  # a proxy has responded, and its status does not suggest an outage
     _refusal = ""  # why this address has refused the request, if another one may accept it
 
     def __init__(self, code: str, message: str, outcome: Outcome = "notApplied") -> None:

@@ -7,17 +7,19 @@ outside the work it changes nothing.
 import asyncio
 import contextlib
 import functools
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from concurrent.futures import Executor, Future
 from contextvars import ContextVar
 from typing import Any
+from weakref import WeakSet
 
 from ._tasks import now
 from ._threads import Signal, set_within
 
 _SHARED_WAIT = 10.0
 
-_records: ContextVar[tuple["Calls", ...]] = ContextVar("coord.calls", default=())  # of nested work, outermost first
+# Those of all work that the caller is within. They are weak, because a task inherits them, and may outlive that work.
+_records: ContextVar[Collection["Calls"]] = ContextVar("coord.calls", default=())
 
 
 class Calls:
@@ -27,13 +29,13 @@ class Calls:
         self._task, loop = asyncio.current_task(), asyncio.get_running_loop()
         # For each call a signal that its end sets, the task that made it, and the future that this task got.
         self._running: dict[Signal, tuple[asyncio.Task[Any] | None, asyncio.Future[Any]]] = {}
-        _records.set((*_records.get(), self))
+        _records.set(WeakSet([*_records.get(), self]))
         if not hasattr(loop, "_coord_tracks_calls"):
             vars(loop).update(run_in_executor=functools.partial(_run, loop.run_in_executor), _coord_tracks_calls=True)
 
     def close(self) -> None:
         """Later calls of this task do not count. Those of the tasks that it has created still do."""
-        _records.set(tuple(each for each in _records.get() if each is not self))
+        _records.set(WeakSet(each for each in _records.get() if each is not self))
 
     def add(self, call: Future[object], result: asyncio.Future[Any]) -> None:
         ended = Signal()

@@ -227,7 +227,7 @@ class Connection(asyncio.BufferedProtocol):
     def _decode(self, status: int, headers: _Fields, content: bytes) -> Response:
         revision, cluster = headers.get(b"coord-revision"), headers.get(b"coord-cluster")
         try:
-            body = json.loads(content)
+            body = {} if status == 204 else json.loads(content)
         except ValueError as failure:
             if is_foreign(failure):
                 raise
@@ -239,8 +239,10 @@ class Connection(asyncio.BufferedProtocol):
             raise Error("tls", f"{self.address} accepts only TLS: pass tls_ca or tls, or set COORDCTL_TLS_CA")
         # A proxy may have sent its own page after it has passed the request on.
         if not cluster or not isinstance(body, dict) or (status >= 300 and not _PROBLEM <= body.keys()):
-            raise Error("connectionLost", f"{self.address} responded with status {status}, and not as a member of "
-                                          f"Coord does: {content[:200]!r}", "unknown")
+            error = Error("connectionLost", f"{self.address} responded with status {status}, and not as a member of "
+                                            f"Coord does: {content[:200]!r}", "unknown")
+            error._is_page = status < 500 and status not in (408, 429)
+            raise error
         if status < 300 or (status == 404 and revision is not None):
             return Response(body, status < 300, int(revision or 0), b"coord-draining" in headers)
         error = make_error(body["code"], body["message"], body["outcome"], body.get("retry_after_ms", 0) / 1000)

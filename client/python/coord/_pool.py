@@ -16,12 +16,14 @@ from collections.abc import Mapping
 from ._errors import PATH_FAILURES, Error
 from ._gil import Lag
 from ._http import Connection, Request, Response
+from ._log import log
 from ._network import Network, spares_in_use
 from ._settings import Settings
 from ._tasks import now, spawn
 from ._values import Json
 
 STALL = 0.5  # a dial or greeting that takes longer may have reached a hung member
+_WARNING_INTERVAL = 60.0  # about a proxy's pages
 
 _MEMBERS = Request("GET", "members", {"progress": "false"})
 _IDLE_MAX = 60.0  # members close a connection after 120 s
@@ -91,6 +93,7 @@ class Endpoint:
         self._stall = STALL  # before a further dial to a balancer
         self._pause = self._paused_until = 0.0
         self._failure: Error | None = None  # of the latest dial that failed
+        self._next_warning_at = 0.0
         self._closes = False  # a proxy closed the connection after the latest greeting
         self._failed_at = self._responded_at = self._trusted_until = self._scarce_until = 0.0
 
@@ -209,6 +212,9 @@ class Endpoint:
             return response
         except Error as error:
             connection.failed = error.code in PATH_FAILURES
+            if error._is_page and now() >= self._next_warning_at:  # a wait without a limit would never show the cause
+                self._next_warning_at = now() + _WARNING_INTERVAL
+                log.warning("%s %s has failed: %s", request.method, request.path, error.message)
             # A balancer may have tied the connection to a member that is cut off.
             if error.code == "wrongCluster" or (connection.failed and failed_before and self.may_be_balancer):
                 connection.close()

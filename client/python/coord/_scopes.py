@@ -13,7 +13,6 @@ import weakref
 from collections.abc import Iterator, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Any
 
 from ._errors import LockLost
 from ._holds import Hold
@@ -38,7 +37,7 @@ class Implied:
 
     def choose(self) -> Hold | None:
         """The innermost exclusive hold. The write cannot carry the guards of the others, so they are checked here."""
-        holds = [hold for hold in self.holds if hold.in_scope and hold.terms.is_exclusive()]
+        holds = [hold for hold in self.holds if hold.terms.is_exclusive()]
         for hold in holds:
             if not hold.held() and hold.loss:
                 raise LockLost("staleToken", hold.loss.message)
@@ -65,6 +64,8 @@ def leave(hold: Hold) -> None:
     """Any thread may call this."""
     hold.in_scope = False
     _entered.set((_runner(), own) if (own := _own()) else (None, ()))
+    for _, inner in own:  # or blocks that overlap would keep all their predecessors alive
+        inner.outer = [each for each in inner.outer if each.in_scope]
 
 
 @contextlib.contextmanager
@@ -89,17 +90,14 @@ def keeping_cancellation(hold: Hold) -> Iterator[None]:
         raise asyncio.CancelledError from failure
 
 
-def current_task() -> asyncio.Task[Any] | None:
-    try:
-        return asyncio.current_task()
-    except RuntimeError:  # no event loop runs
-        return None
-
-
 def _own() -> list[tuple[int, Hold]]:
     runner, entries = _entered.get()
     return [each for each in entries if each[1].in_scope] if entries and runner == _runner() else []
 
 
 def _runner() -> object:
-    return os.getpid(), threading.get_ident(), (task := current_task()) and weakref.ref(task)
+    try:
+        task = asyncio.current_task()
+    except RuntimeError:  # no event loop runs
+        task = None
+    return os.getpid(), threading.get_ident(), task and weakref.ref(task)

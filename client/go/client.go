@@ -26,6 +26,7 @@ type Client struct {
 	directory *directory
 	login     *login
 	pool      sessionPool
+	pages     *loop         // only logs the proxy's pages that calls retry
 	slots     chan struct{} // one element for each read or write in progress
 	callTime  atomic.Int64  // the nanoseconds that the faster of the recent calls took
 
@@ -63,6 +64,7 @@ func New(config Config) (*Client, error) {
 		shuffle(c.directory.targets)
 		c.directory.home = c.directory.targets[0]
 	}
+	c.pages = &loop{client: c, subject: "a member's response"}
 	c.login = newLogin(c, passwordFile)
 	c.pool = sessionPool{client: c, open: map[*session]struct{}{}, withdrawn: map[*session]claim{},
 		gathering: map[batchKey]*renewalBatch{}}

@@ -131,11 +131,13 @@ func TestEndpoint_ThatIsNoMember_IsNamed(t *testing.T) {
 	web := httptest.NewServer(http.RedirectHandler("http://"+shared+"/v1/members", http.StatusFound))
 	defer web.Close()
 	address := web.Listener.Addr().String()
-	matches(t, failure(connect(t, coord.Config{Endpoints: address}).Put(ctx, "a", nil)), coord.ErrUnsupported, coord.NotApplied)
+	err := failure(connect(t, coord.Config{Endpoints: address, Timeout: 3 * time.Second}).Put(ctx, "a", nil))
+	matches(t, err, coord.ErrConnectionLost, coord.NotApplied)
+	equal(t, strings.Contains(err.Error(), address+" answers 302"), true)
 
 	hung := startProxy(t, shared)
 	hung.inject("", silence)
-	err := failure(connect(t, coord.Config{Endpoints: hung.address, Timeout: 200 * time.Millisecond}).Put(ctx, "a", nil))
+	err = failure(connect(t, coord.Config{Endpoints: hung.address, Timeout: 200 * time.Millisecond}).Put(ctx, "a", nil))
 	matches(t, err, coord.ErrUnreachable, coord.NotApplied, context.DeadlineExceeded)
 	equal(t, strings.Contains(err.Error(), hung.address), true)
 }

@@ -46,7 +46,8 @@ type Config struct {
 
 	// Gets the errors that Lead, Join and View retry, at most one in 10 s from each. It also gets a
 	// work's error after its signal to stop, and reports of work that ignores that signal. While it
-	// blocks, they go on, and lines may be dropped. The default is the standard logger.
+	// blocks, they go on, and lines may be dropped. Any call logs there, once in 10 s for the client, that
+	// it retries after a proxy's page that is no sign of an outage. The default is the standard logger.
 	ErrorLog *log.Logger
 }
 

@@ -117,6 +117,42 @@ func TestProxysPage_IsNoLogin_AndNoListOfMembers(t *testing.T) {
 	equal(t, passed.Load() > 0, true)
 }
 
+func TestProxysPage_AtTheFirstContact_EndsNoLoop(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, shared)
+	var passed atomic.Int32
+	proxy.inject("/v1/members", pages(&passed))
+	client := connect(t, coord.Config{Endpoints: proxy.address, ErrorLog: quiet})
+	matches(t, client.Lead(ctx, t.Name(), "", func(context.Context, *coord.Leadership) error { return nil }), nil)
+}
+
+func TestProxysPage_ThatKeepsACallWaiting_IsLogged(t *testing.T) {
+	for name, pattern := range map[string]string{"candidate": "/v1/elections", "waiter": "/v1/locks", "watch": "/v1/kv"} {
+		name, pattern := name, pattern
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			proxy, lines := startProxy(t, shared), make(journal, 10)
+			client := connect(t, coord.Config{Endpoints: proxy.address, ErrorLog: lines.logger()})
+			block := func() { proxy.inject(pattern, page(401, "<html>")); proxy.CloseClientConnections() }
+			if name != "watch" { // which fails by itself if it cannot start
+				block()
+			}
+			go waits[name](ctx, client, t.Name(), block)
+			lines.await(t, "401 Unauthorized")
+		})
+	}
+}
+
+func TestCandidate_ThatWaitsThroughAnOutage_LogsTheCause(t *testing.T) {
+	slow(t)
+	t.Parallel()
+	proxy, lines := startProxy(t, shared), make(journal, 10)
+	proxy.inject("/v1/elections", page(502, "<html>"))
+	client := connect(t, coord.Config{Endpoints: proxy.address, Timeout: 3 * time.Second, ErrorLog: lines.logger()})
+	go client.Lead(ctx, t.Name(), "", nil)
+	lines.await(t, "502 Bad Gateway", t.Name())
+}
+
 func TestProxysPage_NeitherEndsNorRenewsALock(t *testing.T) {
 	slow(t)
 	t.Parallel()

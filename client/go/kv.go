@@ -125,6 +125,9 @@ func (c *Client) Delete(ctx context.Context, key string, options ...Option) (Del
 
 // DeleteRange is Delete for a range.
 func (c *Client) DeleteRange(ctx context.Context, keys Range, options ...Option) (DeleteResult, error) {
+	if err := keys.checkDeletion(); err != nil {
+		return DeleteResult{}, err
+	}
 	var done struct {
 		Revision, Deleted uint64
 		Previous          []item

@@ -72,7 +72,7 @@ func TestLists_HaveAllPages_OfOneRevision(t *testing.T) {
 	matches(t, failure(client.Get(ctx, "list/a", coord.WithLease(1))), coord.ErrInvalidArgument)
 }
 
-func TestDelete_OfEveryKey_NeedsAll(t *testing.T) {
+func TestDelete_WithoutABound_NeedsItsOwnWord(t *testing.T) {
 	t.Parallel()
 	client := connect(t, coord.Config{Endpoints: startMember(t)})
 	for name, remove := range map[string]func(coord.Range) error{
@@ -81,12 +81,13 @@ func TestDelete_OfEveryKey_NeedsAll(t *testing.T) {
 			return failure(client.Txn(ctx, coord.Txn{Then: []coord.Op{coord.OpDelete(keys)}}))
 		},
 		"nested, in Else": func(keys coord.Range) error {
-			nested := coord.Txn{If: []coord.Condition{coord.Absent("a")}, Else: []coord.Op{coord.OpDelete(keys)}}
+			nested := coord.Txn{If: []coord.Condition{coord.Exists("never")}, Else: []coord.Op{coord.OpDelete(keys)}}
 			return failure(client.Txn(ctx, coord.Txn{Then: []coord.Op{coord.OpTxn(nested)}}))
 		},
 	} {
 		must(client.Put(ctx, "a", nil))
-		for _, keys := range []coord.Range{coord.Prefix(""), coord.Between("", ""), coord.Key(""), {}} {
+		for _, keys := range []coord.Range{coord.Prefix(""), coord.Between("", ""), coord.Between("a", ""), coord.Between("", "z"),
+			coord.From(""), coord.Before(""), coord.Key(""), {}} {
 			var refusal *coord.Error
 			if err := remove(keys); !errors.As(err, &refusal) || refusal.Outcome != coord.NotApplied {
 				t.Fatalf("%s of %+v: %v", name, keys, err)
@@ -94,8 +95,15 @@ func TestDelete_OfEveryKey_NeedsAll(t *testing.T) {
 			matches(t, failure(client.Get(ctx, "a")), nil)
 		}
 		matches(t, remove(coord.Prefix("")), coord.ErrInvalidArgument)
+		must(client.Put(ctx, "m", nil))
+		must(client.Put(ctx, "z", nil))
+		equal(t, must(client.Count(ctx, coord.Between("m", ""))), 2)
+		matches(t, remove(coord.From("z")), nil)
+		matches(t, remove(coord.Before("m")), nil)
+		equal(t, must(client.List(ctx, coord.All())).Items[0].Key, "m")
+		equal(t, must(client.Count(ctx, coord.All())), 1)
 		matches(t, remove(coord.All()), nil)
-		matches(t, failure(client.Get(ctx, "a")), coord.ErrNotFound)
+		matches(t, failure(client.Get(ctx, "m")), coord.ErrNotFound)
 	}
 }
 

@@ -2,7 +2,8 @@ package coord
 
 import "time"
 
-// A Range is a set of keys.
+// A Range is a set of keys. A delete refuses an empty prefix or bound with ErrInvalidArgument, because
+// it may come from an unset variable: use All, From or Before instead.
 type Range struct {
 	key, end string
 	kind     rangeKind
@@ -14,6 +15,8 @@ const (
 	singleKey rangeKind = iota
 	keysWithPrefix
 	keysBetween
+	keysFrom
+	keysBefore
 	allKeys
 )
 
@@ -23,18 +26,24 @@ func Key(key string) Range { return Range{key: key} }
 // Prefix is the range of the keys that begin with prefix.
 func Prefix(prefix string) Range { return Range{key: prefix, kind: keysWithPrefix} }
 
-// Between is the range of the keys from first up to, but without, end. An empty end sets no bound.
+// Between is the range of the keys from first up to, but without, end. Except in a delete, an empty end
+// sets no bound.
 func Between(first, end string) Range { return Range{first, end, keysBetween} }
 
-// All is the range of all keys. A delete refuses Prefix("") and Between("", ""), which unset
-// variables can cause.
+// From is the range of the keys from first to the last key.
+func From(first string) Range { return Range{key: first, kind: keysFrom} }
+
+// Before is the range of the keys up to, but without, end.
+func Before(end string) Range { return Range{end: end, kind: keysBefore} }
+
+// All is the range of all keys.
 func All() Range { return Range{kind: allKeys} }
 
 func (r Range) arguments() arguments {
 	switch {
 	case r.kind == singleKey:
 		return arguments{"key": blob(r.key)}
-	case r.kind != keysBetween:
+	case r.kind == keysWithPrefix || r.kind == allKeys:
 		return arguments{"key": blob(r.key), "prefix": true}
 	case r.end == "":
 		return arguments{"from": blob(r.key)}
@@ -48,6 +57,16 @@ func (r Range) deleteArguments() arguments {
 		all["all"] = true
 	}
 	return all
+}
+
+// checkDeletion refuses a range that an empty string would extend to the first or the last key.
+func (r Range) checkDeletion() *Error {
+	needsKey := r.kind == keysWithPrefix || r.kind == keysBetween || r.kind == keysFrom
+	needsEnd := r.kind == keysBetween || r.kind == keysBefore
+	if (needsKey && r.key == "") || (needsEnd && r.end == "") {
+		return newError(ErrInvalidArgument, "a delete's prefix or bound is empty: if that is meant, use All, From or Before")
+	}
+	return nil
 }
 
 // An Option modifies a read, a write or a watch. A call fails with ErrInvalidArgument if it does

@@ -113,6 +113,9 @@ func (c *Client) sendUntil(ctx, parent context.Context, r *request, result any) 
 			}
 			return err
 		}
+		if err.stranger && err.Code == ErrConnectionLost { // unlike an outage, it may last until somebody reads this
+			c.pages.note(err)
+		}
 		r.repeated = r.repeated || err.Outcome != NotApplied
 		if last == nil || ctx.Err() == nil || (err.Code == ErrUnreachable && last.Code == ErrUnreachable) {
 			last = err

@@ -133,9 +133,6 @@ func (d *directory) prepare(link *connection, greets bool) {
 		if err == nil && seen != nil && d.origin != nil && seen.Cluster != d.origin.Cluster {
 			err = foreignError(seen, d.origin)
 		}
-		if err != nil && err.stranger && err.Code == ErrConnectionLost && d.origin == nil && !t.isMember {
-			err.Code, err.transient = ErrUnsupported, false // probably a wrong address, which waiting does not mend
-		}
 		if err != nil && began >= t.servedAt { // else the failure is old news
 			d.recordFailure(t, err, uptime()-began > silentAfter)
 		}

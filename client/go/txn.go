@@ -83,13 +83,17 @@ func CountOf(keys Range, relation string, count uint64) Condition {
 type Op struct {
 	fields arguments
 	// Of the operation, or one that is nested in it.
-	writes, hasGuard bool
+	writes  bool
+	invalid *Error
 }
 
 func operation(name string, fields arguments, options []Option) Op {
 	fields["op"] = name
-	fields.with(options)
-	return Op{fields, name != "get", fields.hasGuard()}
+	op := Op{fields: fields.with(options), writes: name != "get"}
+	if fields.hasGuard() {
+		op.invalid = newError(ErrInvalidArgument, "an operation takes no Guard and no empty Option: give the Guard to Txn")
+	}
+	return op
 }
 
 // OpGet reads keys. It takes Limit and KeysOnly.
@@ -102,7 +106,11 @@ func OpPut(key string, value []byte, options ...Option) Op {
 
 // OpDelete deletes keys. It takes WithPrevious.
 func OpDelete(keys Range, options ...Option) Op {
-	return operation("del", keys.deleteArguments(), options)
+	op := operation("del", keys.deleteArguments(), options)
+	if op.invalid == nil {
+		op.invalid = keys.checkDeletion()
+	}
+	return op
 }
 
 // OpIncrement adds to a decimal value. A key that does not exist counts as 0. It takes WithLease,
@@ -119,15 +127,15 @@ func OpSequential(prefix string, value []byte, options ...Option) Op {
 // OpTxn nests a transaction.
 func OpTxn(txn Txn) Op {
 	nested := operation("txn", txn.arguments(), nil)
-	nested.writes, nested.hasGuard = txn.inspect()
+	nested.writes, nested.invalid = txn.inspect()
 	return nested
 }
 
 // Txn applies a transaction. It takes Guard, which its operations do not.
 func (c *Client) Txn(ctx context.Context, txn Txn, options ...Option) (TxnResult, error) {
-	writes, hasGuard := txn.inspect()
-	if hasGuard {
-		return TxnResult{}, newError(ErrInvalidArgument, "an operation takes no Guard and no empty Option: give the Guard to Txn")
+	writes, invalid := txn.inspect()
+	if invalid != nil {
+		return TxnResult{}, invalid.clone()
 	}
 	var done txnResponse
 	r := &request{method: http.MethodPost, path: "txn", query: arguments{}, body: jsonBody(txn.arguments()), readOnly: !writes}
@@ -158,14 +166,17 @@ func (c *Client) Increment(ctx context.Context, key string, by int64, options ..
 	return done.Results[0].Number, nil
 }
 
-// inspect reports whether any operation writes, and whether any was given a Guard.
-func (t Txn) inspect() (writes, hasGuard bool) {
+// inspect reports whether any operation writes, or returns the error of an invalid one.
+func (t Txn) inspect() (writes bool, invalid *Error) {
 	for _, branch := range [][]Op{t.Then, t.Else} {
 		for _, each := range branch {
-			writes, hasGuard = writes || each.writes, hasGuard || each.hasGuard
+			if each.invalid != nil {
+				return false, each.invalid
+			}
+			writes = writes || each.writes
 		}
 	}
-	return writes, hasGuard
+	return writes, nil
 }
 
 func (t Txn) arguments() arguments {

@@ -198,6 +198,9 @@ func (w *waiter) outlasts(ctx context.Context, err *Error) bool {
 	if !(hasEnded(err) || w.client.mayPass(err)) || !w.reached || w.left() <= 0 || ctx.Err() != nil {
 		return false
 	}
+	if w.loop != nil {
+		w.loop.note(err)
+	}
 	sleep(ctx, repeatPause) // if the context ends, the next call reports that
 	return true
 }

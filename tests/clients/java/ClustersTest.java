@@ -121,7 +121,8 @@ final class ClustersTest extends Support {
     try (var restored = new Relay(); var down = new Relay();
         var relayed = clientOf(restored.address(), down.address())) {
       var leading = new CountDownLatch(1);
-      Task leader = start(() -> relayed.lead(name, "", leadership -> {
+      Lead lasting = new Lead().ttl(Duration.ofMinutes(1));  // its deadline would end it too late
+      Task leader = start(() -> relayed.lead(name, "", lasting, leadership -> {
         leading.countDown();
         untilInterrupted();
       }));

@@ -128,6 +128,29 @@ final class GuardsTest extends Support {
   }
 
   @Test
+  void aKnownLossOfAnOuterPermitFailsOnlyAGuardedWrite() {
+    losing(() -> client.lock(name, TRY.permits(2), permit -> {
+      client.lock(name + "/inner", inner -> {
+        breakLock(permit);
+        awaitInterrupt();
+        fails("staleToken", () -> client.put(name, "inner"));
+      });
+      Thread.interrupted();
+      client.put(name, "outer");
+    }));
+    assertEquals("outer", value());
+  }
+
+  @Test
+  void aTransactionTakesTheSameGuardAgain() throws Exception {
+    Txn step = new Txn().then(Op.increment(name, 1));
+    client.lock(name, lock -> {
+      for (int i = 0; i < 2; i++) client.txn(step.guard(lock));
+    });
+    assertEquals("2", value());
+  }
+
+  @Test
   void afterALossAWriteInFinallyFailsUnlessItOptsOut() {
     losing(() -> client.lock(name, lock -> {
       try {

@@ -49,7 +49,7 @@ final class KeysTest extends Support {
   void aDeleteFromTheFirstKeyNeedsItsOwnWord() {
     try (var alone = new Client(new Settings().endpoints(System.getenv("OTHER_CLUSTER")))) {
       for (String key : List.of("a", "b", "c")) alone.put(key, "");
-      for (Keys unset : List.of(Keys.prefix(""), Keys.range("", "z"), Keys.range("", ""))) {
+      for (Keys unset : List.of(Keys.prefix(""), Keys.range("", "z"), Keys.range("", ""), Keys.before(""))) {
         fails("invalidArgument", () -> alone.delete(unset));
         fails("invalidArgument", () -> alone.deleteUnguarded(unset));
         fails("invalidArgument", () -> alone.txn(new Txn().then(Op.delete(unset))));

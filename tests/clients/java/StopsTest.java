@@ -10,9 +10,6 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.concurrent.Semaphore;
-import java.util.concurrent.ThreadFactory;
-import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.logging.LogRecord;
 import java.util.logging.Logger;
@@ -70,7 +67,9 @@ final class StopsTest extends Support {
           run.onStop(() -> socket.complete(null));
           breakLock(outer);
           socket.join();  // ignores interrupts
-          assertTrue(run.isStopped() && run.isHeld() && shared.isStopped());
+          assertTrue(run.isStopped() && shared.isStopped());
+          assertFalse(run.isHeld());
+          assertTrue(shared.isHeld());  // of another client
           Thread.interrupted();
         }));
       })));
@@ -100,6 +99,19 @@ final class StopsTest extends Support {
   }
 
   @Test
+  void aLossThatANestedCallNoticesFirstLeavesNoInterruptBehind() {
+    for (int i = 0; i < 30; i++) {  // the client's own interrupt races with the call
+      losing(() -> client.lock(name, lock -> {
+        for (Session each : lock.keeper.sessions.live) {
+          if (each.hold() == lock) each.lose(new CoordException("sessionExpired", "as after a pause"));
+        }
+        client.lock(name + "/inner", inner -> fail());
+      }));
+      assertFalse(Thread.interrupted());
+    }
+  }
+
+  @Test
   void aSwallowedStopReturnsAtTheEndOfAnInnerHoldAndStillAllowsALastSave() {
     fails("cancelled", () -> client.lock(name, outer -> {
       client.lock(name + "/inner", inner -> {
@@ -122,37 +134,8 @@ final class StopsTest extends Support {
         breakLock(lock);
         awaitInterrupt();
         relayed.put(name, "report", Put.unguarded());
-        assertTrue(Thread.interrupted());
+        awaitInterrupt();
       }));
     }
-  }
-
-  @Test
-  void theKeeperRunsNoCallbackWhenNoThreadCanStart() {
-    var threads = new CopyOnWriteArrayList<String>();
-    var blocker = new Semaphore(0);
-    int count = 50;  // more than there are idle workers
-    fails("deadlineExceeded", () -> client.runOnce(name, Job.id("v1"), run -> {
-      for (int i = 0; i < count; i++) {
-        run.onStop(() -> {
-          threads.add(Thread.currentThread().getName());
-          blocker.acquire();
-        });
-      }
-      var field = Threads.class.getDeclaredField("workers");
-      field.setAccessible(true);
-      var workers = (ThreadPoolExecutor) field.get(run.keeper.cluster.threads);
-      ThreadFactory working = workers.getThreadFactory();
-      workers.setThreadFactory(task -> {
-        throw new OutOfMemoryError("unable to create native thread");
-      });
-      run.stopAt = 0;
-      awaitInterrupt();
-      Thread.sleep(500);
-      workers.setThreadFactory(working);
-      blocker.release(count);
-    }));
-    assertEquals(count, threads.size());
-    assertFalse(threads.contains("coord-keeper"));
   }
 }

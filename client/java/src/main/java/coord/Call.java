@@ -1,6 +1,7 @@
 package coord;
 
 import coord.CoordException.Outcome;
+import java.io.IOException;
 import java.util.HashSet;
 import java.util.Set;
 import java.util.concurrent.BlockingQueue;
@@ -114,9 +115,9 @@ final class Call {
         && refusing.size() == count) {
       throw isClusterGone() ? foreign : error;
     }
-    // A member's own error says more than another cluster, and that more than an address that is down.
+    // A member's own error says more than another cluster or a page, and those more than an address that is down.
     if (lastError == null || !error.is("unreachable", "wrongCluster") || lastError.is("connectionLost")
-        || error == foreign && lastError.is("unreachable")) {
+        || lastError.is("unreachable") && lastError.getCause() instanceof IOException) {
       // The addresses that are down may be the client's own cluster, in an outage.
       lastError = error == foreign ? new CoordException("unreachable", error.getMessage()) : error;
     }

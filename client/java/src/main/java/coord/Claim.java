@@ -52,8 +52,7 @@ final class Claim implements AutoCloseable {
 
   /** Returns the final response. It has a token, unless a job's run needs no attempt. */
   Json acquire() throws InterruptedException {
-    // The caller has swallowed the interrupt of a loss, and must start no further work.
-    if (Nesting.current().hasLostHold(keeper)) throw new InterruptedException("an enclosing hold is lost");
+    Nesting.current().throwIfLost(keeper);
     long waitEnd = began + terms.maxWait;
     long firstEnd = began + (cluster.identity.id() != null && terms.maxWait > 0
         ? FIRST_RESPONSE : cluster.timeout);

@@ -3,8 +3,6 @@ package coord;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
-import java.util.Queue;
-import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.Semaphore;
 
 /**
@@ -27,8 +25,9 @@ public class Hold {
 
   final Keeper keeper;
   final Claim.Kind kind;
-  /** False for a shared lock and for permits, which imply no guard. */
-  final boolean exclusive;
+  final Terms<?> terms;
+  /** The enclosing hold of the same client, or null. */
+  final Hold outer;
   /** The revision at which it was last seen held. */
   volatile long confirmed;
   volatile long stopAt = Clock.NEVER;
@@ -37,15 +36,12 @@ public class Hold {
   private final Session session;
   private final Threads threads;
   private final Nesting nesting = Nesting.current();
-  /** The callbacks that are due, until a thread could be started for them. */
-  private final Queue<Runnable> unstarted = new ConcurrentLinkedQueue<>();
   private final Semaphore callbacksDone = new Semaphore(0);
   private volatile long interruptAt = Clock.NEVER;
   private volatile long warnAt = Clock.NEVER;
   /** Guards the rest. It is not the public monitor, which the application could keep. */
   private final List<AutoCloseable> callbacks = new ArrayList<>();
-  private int callbacksDue;
-  private boolean lost;
+  private int callbacksStarted;
   private volatile CoordException stop;
   private volatile boolean stoppedFromOutside;
   private volatile boolean ended;
@@ -54,7 +50,8 @@ public class Hold {
   Hold(Claim claim, Json grant) {
     keeper = claim.keeper;
     kind = claim.kind;
-    exclusive = claim.terms.isExclusive();
+    terms = claim.terms;
+    outer = nesting.innermost(keeper);
     name = claim.name;
     session = claim.session;
     threads = keeper.cluster.threads;
@@ -77,9 +74,12 @@ public class Hold {
     return (kind == Claim.Kind.ELECTION ? "election:" : "lock:") + name + ":" + token;
   }
 
-  /** {@return whether it is still held, by the clock, so also just after a pause} */
+  /**
+   * {@return whether it is still held, by the clock, so also just after a pause} It is also false
+   * after the loss of an enclosing hold of the same client.
+   */
   public boolean isHeld() {
-    return session.loss() == null && !ended;
+    return session.loss() == null && !ended && (outer == null || outer.isHeld());
   }
 
   /**
@@ -88,7 +88,7 @@ public class Hold {
    */
   public boolean isStopped() {
     noticeLoss();
-    if (stop == null && !stoppedFromOutside) return ended;
+    if (!hasStop()) return ended;
     nesting.raiseOnce(this);
     return true;
   }
@@ -102,7 +102,7 @@ public class Hold {
   public Registration onStop(AutoCloseable callback) {
     Objects.requireNonNull(callback);
     synchronized (callbacks) {
-      if (stop == null && !stoppedFromOutside) {
+      if (!hasStop()) {
         callbacks.add(callback);
         return () -> {
           synchronized (callbacks) {
@@ -131,42 +131,36 @@ public class Hold {
 
   /** Work that is winding down after an earlier stop is interrupted once more. */
   void lose(CoordException cause) {
-    boolean first;
-    synchronized (callbacks) {
-      if (ended || lost) return;
-      lost = true;
-      first = noteStop(cause);
-    }
+    if (ended) return;
+    stop(cause);
+    if (stop != cause) start(() -> nesting.raise(this));
     interruptAt = Clock.now() + INTERRUPT_INTERVAL;
-    interrupt(first ? () -> nesting.raiseOnce(this) : () -> nesting.raise(this));
-    startCallbacks();
     threads.warn("lost \"" + name + "\": " + cause.getMessage(), null);
   }
 
-  /** Interrupts only once, so that the work can save its progress. */
+  /** Interrupts only once, so that the work can save its progress. Never blocks while threads can be started. */
   void stop(CoordException cause) {
-    if (!noteStop(cause)) return;
-    interrupt(() -> nesting.raiseOnce(this));
+    synchronized (callbacks) {
+      if (ended || stop != null) return;
+      stop = cause;
+    }
+    warnAt = Clock.now() + FIRST_WARNING;
+    start(() -> nesting.raiseOnce(this));
     startCallbacks();
   }
 
   /** Passes on the stop of an enclosing hold, which raises the interrupt. */
   void stopFromOutside() {
-    synchronized (callbacks) {
-      if (ended) return;
-      stoppedFromOutside = true;
-      queueCallbacks();
-    }
+    stoppedFromOutside = true;
     startCallbacks();
   }
 
   /** Pursues work that goes on after its stop. The keeper calls it at each tick. */
   void remind(long now) {
-    startCallbacks();
-    if (now >= interruptAt) {
+    if (now >= interruptAt && !nesting.writing) {  // the write may be the report of this very loss
       interruptAt = Clock.NEVER;  // an interrupt that blocks must not cost a thread each second
-      interrupt(() -> {
-        nesting.repeat(this);
+      start(() -> {
+        nesting.raise(this);
         interruptAt = Clock.now() + INTERRUPT_INTERVAL;
       });
     }
@@ -180,67 +174,50 @@ public class Hold {
   /** No interrupt and no callback follows. Returns whether the work was interrupted for this hold. */
   boolean end() {
     noticeLoss();
-    int due;
+    if (hasStop()) startCallbacks();  // the work may have noticed the stop first
+    int started;
     synchronized (callbacks) {
       ended = true;
-      due = callbacksDue;
+      started = callbacksStarted;
       callbacks.clear();
     }
     boolean interrupted = nesting.exit(this);
-    startCallbacks();  // the keeper of a closed client no longer does
-    callbacksDone.acquireUninterruptibly(due);
+    callbacksDone.acquireUninterruptibly(started);
     session.hold(null);
     return interrupted;
+  }
+
+  private boolean hasStop() {
+    return stop != null || stoppedFromOutside;
   }
 
   /** The thread that has noticed the loss first may not have stopped the work yet. */
   private void noticeLoss() {
     CoordException loss = session.loss();
-    if (loss != null) lose(loss);
-  }
-
-  /** Returns whether this is the first stop. */
-  private boolean noteStop(CoordException cause) {
-    synchronized (callbacks) {
-      if (ended || stop != null) return false;
-      stop = cause;
-      warnAt = Clock.now() + FIRST_WARNING;
-      queueCallbacks();
-      return true;
-    }
-  }
-
-  /** Without a thread for it, the caller raises the interrupt, because it must not be late. */
-  private void interrupt(Runnable raise) {
-    try {
-      threads.run(raise);
-    } catch (OutOfMemoryError e) {
-      raise.run();
-    }
-  }
-
-  private void queueCallbacks() {
-    for (AutoCloseable each : callbacks) {
-      unstarted.add(() -> {
-        try {
-          invoke(each);
-        } finally {
-          callbacksDone.release();
-        }
-      });
-    }
-    callbacksDue += callbacks.size();
-    callbacks.clear();
+    if (loss != null) stop(loss);
   }
 
   private void startCallbacks() {
-    for (Runnable next = unstarted.poll(); next != null; next = unstarted.poll()) {
+    List<AutoCloseable> due;
+    synchronized (callbacks) {
+      due = List.copyOf(callbacks);
+      callbacks.clear();
+      callbacksStarted += due.size();
+    }
+    due.forEach(callback -> start(() -> {
       try {
-        threads.run(next);
-      } catch (OutOfMemoryError e) {
-        unstarted.add(next);  // for the next tick, because the caller may be the keeper
-        return;
+        invoke(callback);
+      } finally {
+        callbacksDone.release();
       }
+    }));
+  }
+
+  private void start(Runnable task) {
+    try {
+      threads.run(task);
+    } catch (OutOfMemoryError e) {
+      task.run();
     }
   }
 

@@ -25,7 +25,7 @@ final class Holder {
     hold.begin();
     try {
       if (claim.keeper.isClosing()) hold.stop(CoordException.closed());
-      if (hold.isHeld() && hold.stopped() == null) work.run(hold);
+      if (claim.session.loss() == null && hold.stopped() == null) work.run(hold);
     } catch (Throwable e) {
       failure = e;
     }

@@ -39,7 +39,7 @@ public final class Keys {
   /** Selects every key before this one. */
   public static Keys before(String end) {
     Map<String, Object> arguments = range("", end).arguments;
-    return new Keys(arguments, arguments);
+    return new Keys(arguments, end.isEmpty() ? null : arguments);
   }
 
   /** Selects every key. */
@@ -50,6 +50,6 @@ public final class Keys {
   Map<String, Object> toDelete() {
     if (deletion != null) return deletion;
     throw new CoordException("invalidArgument",
-        "the prefix or the start of the range is empty: to delete from the first key, use Keys.all or Keys.before");
+        "the prefix or a bound is empty: to delete from the first key, use Keys.all or Keys.before");
   }
 }

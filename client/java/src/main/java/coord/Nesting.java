@@ -16,15 +16,14 @@ final class Nesting {
   static final String UNGUARDED = "";
   private static final ThreadLocal<Nesting> OF_THREAD = new ThreadLocal<>();
 
+  /** Whether the thread is in a write, whose end a repeated interrupt awaits. */
+  volatile boolean writing;
   private final Thread thread = Thread.currentThread();
   /** Outermost first. Only the work's thread changes it, and so reads it without the monitor. */
   private final List<Hold> working = new ArrayList<>();
   private final Set<Hold> raised = new HashSet<>();
   /** Whether somebody else had interrupted the thread first. That interrupt stays. */
   private boolean foreign;
-  private boolean writing;
-  /** The hold whose repeated interrupt waits for the end of a write, or null. */
-  private Hold deferred;
 
   private Nesting() {}
 
@@ -73,27 +72,17 @@ final class Nesting {
     if (hold.stopped() != null && !raised.contains(hold)) raise(hold);
   }
 
-  /** Like raise, but lets a write finish, which may be the report of this very loss. */
-  synchronized void repeat(Hold hold) {
-    if (writing) {
-      deferred = hold;
-    } else {
-      raise(hold);
-    }
+  /** Returns that client's innermost hold, or null. */
+  Hold innermost(Keeper keeper) {
+    return working.stream().filter(each -> each.keeper == keeper).reduce((outer, inner) -> inner).orElse(null);
   }
 
-  synchronized void beginWrite() {
-    writing = true;
-  }
-
-  synchronized void endWrite() {
-    writing = false;
-    if (deferred != null) raise(deferred);
-    deferred = null;
-  }
-
-  boolean hasLostHold(Keeper keeper) {
-    return working.stream().anyMatch(each -> each.keeper == keeper && !each.isHeld());
+  /** Work that has swallowed the interrupt of a loss must start no further work. */
+  void throwIfLost(Keeper keeper) throws InterruptedException {
+    Hold enclosing = innermost(keeper);
+    if (enclosing == null || !isLost(enclosing)) return;
+    Thread.interrupted();
+    throw new InterruptedException("an enclosing hold is lost");
   }
 
   /**
@@ -101,14 +90,17 @@ final class Nesting {
    * guard, so the cluster cannot check the outer holds, and their loss fails the write here.
    */
   String impliedGuard(Keeper keeper) {
-    String guard = UNGUARDED;
-    for (Hold each : working) {
-      if (each.keeper != keeper || !each.exclusive) continue;
-      if (!each.isHeld()) {
-        throw new CoordException("staleToken", "the write is inside \"" + each.name() + "\", which is lost");
-      }
-      guard = each.guard();
-    }
-    return guard;
+    Hold hold = innermost(keeper);
+    while (hold != null && !hold.terms.isExclusive()) hold = hold.outer;
+    if (hold == null) return UNGUARDED;
+    if (!isLost(hold)) return hold.guard();
+    throw new CoordException("staleToken", "\"" + hold.name() + "\", or a hold around it, is lost");
+  }
+
+  /** If so, the interrupt has arrived. One that came later would pass for somebody else's. */
+  private boolean isLost(Hold hold) {
+    if (hold.isHeld()) return false;
+    working.forEach(Hold::isStopped);
+    return true;
   }
 }

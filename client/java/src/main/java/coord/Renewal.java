@@ -33,6 +33,13 @@ final class Renewal implements Runnable {
     } catch (RuntimeException e) {
       long pause = Session.Timers.retryPause();  // one for all, so that they stay in one request
       sessions.forEach(each -> each.renewalFailed(flight, e.getMessage(), pause));
+      if (e instanceof CoordException error && error.is("wrongCluster") && cluster.identity.isGone()) {
+        // A loop must end after a restore, and its leader may send nothing but renewals.
+        for (Session each : sessions) {
+          Hold hold = each.hold();
+          if (hold != null && hold.terms instanceof Lead) each.lose(error);
+        }
+      }
     }
   }
 

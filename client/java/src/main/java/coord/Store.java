@@ -53,12 +53,12 @@ final class Store {
   /** A null guard means the implied one. */
   Json write(Request request, String guard) {
     Nesting nesting = Nesting.current();
-    nesting.beginWrite();
+    nesting.writing = true;
     try {
       String chosen = guard != null ? guard : nesting.impliedGuard(keeper);
       return writeOnce(chosen.equals(Nesting.UNGUARDED) ? request : request.with("guard", chosen));
     } finally {
-      nesting.endWrite();
+      nesting.writing = false;
     }
   }
 

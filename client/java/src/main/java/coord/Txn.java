@@ -80,7 +80,9 @@ public final class Txn {
   }
 
   private Txn withGuard(String text) {
-    if (guard != null) throw new IllegalArgumentException("a transaction takes only one guard");
+    if (guard != null && !guard.equals(text)) {
+      throw new IllegalArgumentException("a transaction takes only one guard");
+    }
     guard = text;
     return this;
   }

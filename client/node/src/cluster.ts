@@ -4,7 +4,7 @@ import { statSync } from "node:fs";
 import { CoordError, except, hasCode, ignore, invalid, LOCAL, TRANSIENT } from "./errors";
 import { Queue } from "./queue";
 import { readSecret, type Settings } from "./settings";
-import { bounded, inBackground, type Limit, PATIENCE_MS, pause, RETRY_PAUSE_MS, throwIfAborted } from "./timing";
+import { bounded, inBackground, type Limit, pause, RETRY_PAUSE_MS, throwIfAborted } from "./timing";
 import { type Request, type Response, Transport } from "./transport";
 import { encodeJson } from "./wire";
 
@@ -22,7 +22,6 @@ export class Cluster {
   #secret: Buffer;
   /** Undefined while a login is needed. It is empty without credentials or without access control. */
   #token?: string;
-  #choice?: Promise<void>;
   #login?: Promise<void>;
   /** A wrong password is tried again only after a growing pause, to stay below the limit on failed logins. */
   #refusal?: { error: CoordError; since: number; until: number };
@@ -65,10 +64,7 @@ export class Cluster {
   }
 
   async #send<T>(request: Request, limit: Limit): Promise<Response<T>> {
-    while (this.transport.identity.needsChoice) {
-      throwIfAborted(limit.signals);
-      await bounded(this.#choice ??= this.#choose().finally(() => this.#choice = undefined), limit);
-    }
+    while (this.transport.identity.needsChoice) await this.transport.identity.awaitChoice(limit);
     for (let refusals = 0; ; refusals++) {
       while (this.#token === undefined) {
         throwIfAborted(limit.signals);
@@ -82,13 +78,6 @@ export class Cluster {
         if (!hasCode(error, "unauthenticated") || refusals === 2 || !this.#replace(token)) throw error;
       }
     }
-  }
-
-  async #choose(): Promise<void> {
-    const ended = new AbortController();
-    const limit = inBackground(PATIENCE_MS + this.settings.timeout, this.#closed.signal, ended.signal);
-    // Each caller has its own limit.
-    await this.transport.identity.choose(limit).catch(except("deadlineExceeded")).finally(() => ended.abort());
   }
 
   /** Drops a refused token, and returns whether another can be had. */

@@ -1,8 +1,8 @@
 // The client's cluster: which one that is, and whether it is gone. Two clusters would each grant the same lock.
 
-import { CoordError } from "./errors";
+import { CoordError, except } from "./errors";
 import type { Address } from "./settings";
-import { inBackground, type Limit, PATIENCE_MS, pause, throwIfAborted } from "./timing";
+import { bounded, inBackground, type Limit, PATIENCE_MS, pause, throwIfAborted } from "./timing";
 import type { Request, Transport } from "./transport";
 
 /** For how long only other clusters may respond before the addresses that are down no longer count. */
@@ -18,6 +18,11 @@ export class Identity {
   #foreignSince = Infinity;
   /** The addresses that have failed after that had lasted for FOREIGN_MS_MAX. */
   readonly #givenUp = new Set<Address>();
+  /** The choice in progress, which all calls share. */
+  #choice?: Promise<void>;
+  #stop?: AbortController;
+  #callers = 0;
+  #idleTimer?: NodeJS.Timeout;
 
   constructor(private readonly transport: Transport) {}
 
@@ -31,9 +36,40 @@ export class Identity {
     return this.#givenUp.size === this.transport.addresses.length;
   }
 
-  /** Takes the cluster of a majority, or else the only one that responds. Probes last until the limit's signals. */
-  async choose(limit: Limit): Promise<void> {
-    const { transport } = this, ids = new Map<Address, string>();
+  /** The choice outlasts its last caller, whose timeout may be short. But not for long: a dial delays the exit. */
+  async awaitChoice(limit: Limit): Promise<void> {
+    throwIfAborted(limit.signals);
+    clearTimeout(this.#idleTimer);
+    this.#choice ??= this.#choose().catch(except("cancelled")).finally(() => {
+      this.stopChoice();
+      this.#choice = undefined;
+    });
+    this.#callers++;
+    await bounded(this.#choice, limit).finally(() => {
+      if (--this.#callers === 0) this.#idleTimer = setTimeout(() => this.stopChoice(), PATIENCE_MS).unref();
+    });
+  }
+
+  stopChoice(): void {
+    this.#stop?.abort();
+  }
+
+  /** Notes the cluster of a member that has responded, and returns whether it is the client's. */
+  recognizes(id: string): boolean {
+    this.id ??= id;
+    if (id === this.id) this.#givenUp.clear();
+    this.#foreignSince = id === this.id ? Infinity : Math.min(this.#foreignSince, performance.now());
+    return id === this.id;
+  }
+
+  noteFailure(address: Address): void {
+    if (performance.now() >= this.#foreignSince + FOREIGN_MS_MAX) this.#givenUp.add(address);
+  }
+
+  /** Takes the cluster of a majority, or else the only one that responds. */
+  async #choose(): Promise<void> {
+    this.#stop = new AbortController();
+    const { transport } = this, ids = new Map<Address, string>(), limit = inBackground(Infinity, this.#stop.signal);
     const { probes } = await this.#poll(ids, limit);
     if (ids.size === 0) {
       // An ordinary call waits for the first member, or fails with the cause. A slow probe may still be first.
@@ -51,25 +87,12 @@ export class Identity {
     transport.moveTo(transport.addresses.find((address) => ids.get(address) === id)!);
   }
 
-  /** Notes the cluster of a member that has responded, and returns whether it is the client's. */
-  recognizes(id: string): boolean {
-    this.id ??= id;
-    if (id === this.id) this.#givenUp.clear();
-    this.#foreignSince = id === this.id ? Infinity : Math.min(this.#foreignSince, performance.now());
-    return id === this.id;
-  }
-
-  noteFailure(address: Address): void {
-    if (performance.now() >= this.#foreignSince + FOREIGN_MS_MAX) this.#givenUp.add(address);
-  }
-
   /** Asks the addresses that `ids` lacks, until a majority agrees, or each has responded, failed or stayed silent. */
   async #poll(ids: Map<Address, string>, limit: Limit): Promise<{ probes: Promise<void>[] }> {
     const { transport } = this, done = new AbortController(), signals = [...limit.signals, done.signal];
     // The probes are returned, because a slow one outlasts this wait.
-    const untilChosen = inBackground(Infinity, ...limit.signals);
     const probes = transport.addresses.filter((address) => !ids.has(address)).map(async (address) => {
-      const { body } = await transport.send<string>({ ...PROBE, onlyAt: address }, "", untilChosen);
+      const { body } = await transport.send<string>({ ...PROBE, onlyAt: address }, "", limit);
       if (this.#majority(ids.set(address, body))) done.abort();
     });
     void Promise.allSettled(probes).then(() => done.abort());

@@ -111,6 +111,7 @@ export class Transport {
   }
 
   close(): void {
+    this.identity.stopChoice();
     for (const pool of this.#pools.values()) pool.close();
   }
 }

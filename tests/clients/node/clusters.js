@@ -77,6 +77,18 @@ test("a blocked event loop does not cut the comparison short", async (name) => {
   await refusal;
 });
 
+test("a comparison ends when nobody waits for it, and the next call starts another", async (key) => {
+  const ways = [await proxy(() => "ignore"), await proxy(() => "ignore")], stop = new AbortController();
+  const client = connect({ endpoints: addresses(ways), timeout: "1h" });
+  const call = client.get(key, { signal: stop.signal });
+  await until(() => ways.every((way) => way.sent.length > 0));
+  stop.abort();
+  await assert.rejects(call, { code: "cancelled" });
+  await until(() => ways.every((way) => way.sockets.every((socket) => socket.destroyed)));
+  for (const way of ways) redirect(way);
+  assert.equal(await client.get(key), undefined);
+});
+
 if (REAL_TIME) {
   test("a silent address costs a second unless the others are a majority, and a dead one nothing", async (key) => {
     const [silent, dead, live] = addresses([await proxy(() => "ignore"), await proxy(() => "refuse"), await proxy()]);

@@ -33,7 +33,9 @@ export function refuseGuard<T extends object>(fields: T): T {
 /** An empty bound, as from an unset variable, would extend a delete to the first or the last key. */
 export function checkDeletion(range: Fields): void {
   const isEmpty = (bound: unknown) => !bound || (ArrayBuffer.isView(bound) && bound.byteLength === 0);
-  const empty = ["prefix", "from", "end"].find((name) => name in range && isEmpty(range[name]));
+  // Beside an end, a member takes `key` for the start.
+  const bounds = "end" in range ? ["prefix", "from", "key", "end"] : ["prefix", "from"];
+  const empty = bounds.find((name) => name in range && isEmpty(range[name]));
   if (empty && range.all !== true) throw invalid(`"${empty}" is empty: a delete then needs the option all`);
 }
 

@@ -146,7 +146,7 @@ export class Client {
   async increment(key: Bytes, by: number | bigint = 1, ...rest: [options?: WriteOptions & Expiry]): Promise<bigint> {
     const [options, expiry] = splitExpiry(writeOptions(rest)), add = { op: "increment", key, by, ...expiry } as const;
     // By itself, keepLease would refuse a missing key.
-    const txn: Txn = Object.values(expiry).some(Boolean) ? { then: [add] }
+    const txn: Txn = Object.values(expiry).some((option) => option !== undefined) ? { then: [add] }
       : { if: [{ key, exists: true }], then: [{ ...add, keepLease: true }], else: [add] };
     return (await this.txn(txn, options)).results[0]!.number!;
   }

@@ -63,7 +63,7 @@ export interface WriteOptions extends CallOptions {
   guard?: Lock | string;
 }
 
-/** Without one of these options, a write removes the key's expiry. Only the method `increment` keeps it. */
+/** Without one of these options, a write removes the key's expiry. Only the method `increment` then keeps it. */
 export interface Expiry {
   ttl?: Duration;
   keepLease?: boolean;

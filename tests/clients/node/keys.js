@@ -51,7 +51,7 @@ test("an increment keeps a TTL or a lease, and starts a missing key without one"
   assert.deepEqual([await client.increment(key), await client.increment(key, 2)], [1n, 3n]);
   assert.equal((await client.get(key)).remainingMs, undefined);
   await client.put(key, "5", { ttl: "1h" });
-  for (const options of [undefined, { ttl: undefined }, { keepLease: false }]) {
+  for (const options of [undefined, { ttl: undefined }, { keepLease: undefined }]) {
     await client.increment(key, 1, options);
     assert.ok((await client.get(key)).remainingMs > 3e6);
   }
@@ -70,9 +70,10 @@ test("a rate limit keeps its window, and a late refund creates no key", async (k
   assert.equal(Math.round((await client.get(key)).remainingMs / 3.6e6), 1);
 });
 
-test("cas, and an increment in a transaction, make a key permanent", async (key) => {
+test("cas, and an increment in a transaction or with keepLease false, make a key permanent", async (key) => {
   const client = connect();
-  for (const write of [() => client.cas(key, "1", "2"), () => client.txn({ then: [{ op: "increment", key }] })]) {
+  for (const write of [() => client.cas(key, "1", "2"), () => client.txn({ then: [{ op: "increment", key }] }),
+    () => client.increment(key, 1, { keepLease: false })]) {
     await client.put(key, "1", { ttl: "1h" });
     await write();
     const { value, remainingMs } = await client.get(key);
@@ -83,7 +84,7 @@ test("cas, and an increment in a transaction, make a key permanent", async (key)
 test("a delete with an empty prefix or bound is refused unsent, unless it has the option all", async (key) => {
   const way = await proxy(), client = connect({ endpoints: way.endpoints });
   const ranges = ["", undefined, null, new Uint8Array()].flatMap((empty) => [{ prefix: empty }, { from: empty },
-    { from: empty, end: key }, { from: key, end: empty }, { prefix: empty, from: key }]);
+    { from: empty, end: key }, { from: key, end: empty }, { prefix: empty, from: key }, { key: empty, end: key }]);
   for (const range of ranges) {
     const op = { op: "delete", ...range };
     for (const call of [() => client.delete(range), () => client.delete(range, { all: false }),
@@ -92,6 +93,7 @@ test("a delete with an empty prefix or bound is refused unsent, unless it has th
     }
   }
   assert.deepEqual(way.sent, []);
+  await assert.rejects(client.delete(""), { code: "emptyKey" });
   for (const call of [() => client.delete({ prefix: "" }, { all: true }), () => client.delete({ from: key }),
     () => client.txn({ then: [{ op: "delete", from: "", end: `${key}z`, all: true }] })]) {
     await client.put(key, "");

@@ -199,17 +199,21 @@ class Restores(Test):
         def idle(grant):
             started.append(grant)
             grant.stop.wait()
-        started, holder = [], self.connect(self.cluster.endpoints)
+
+        def follow(feed):
+            feeds.append(feed)
+            list(feed)
+        started, feeds, holder = [], [], self.connect(self.cluster.endpoints)
         holder.lock("l", ttl=LONG).acquire()
         waits = [lambda client: client.join("g", "", shards=1, work=idle, ttl=LONG).wait(),
                  lambda client: client.lead("e", "", idle, ttl=LONG),
                  lambda client: client.lead("e", "", idle, ttl=LONG),
                  lambda client: client.lock("l", ttl=LONG).acquire(),
                  lambda client: client.run_once("l", idle, id="1", ttl=LONG),
-                 lambda client: list(client.view("v/")),
-                 lambda client: list(client.watch("k"))]
+                 lambda client: follow(client.view("v/")),
+                 lambda client: follow(client.watch("k"))]
         calls = [self.pool.submit(wait, self.connect(self.cluster.endpoints, timeout=5)) for wait in waits]
-        eventually("all wait", lambda: len(started) == len(holder.claims("l").waiters) == 2)
+        eventually("all wait", lambda: len(started) == len(feeds) == len(holder.claims("l").waiters) == 2)
         return calls
 
     def replace(self, member):

@@ -22,14 +22,6 @@ HoldState::~HoldState() {
       make_lambda_job([live = live](Core& core) { core.spawn(core.release_quietly(live)); }));
 }
 
-void HoldState::forward_stop(const std::stop_token& stop) {
-  on_stop_.emplace(stop, [hold = live] {
-    // A copy, because the holder's callbacks may destroy the handle, and this closure with it.
-    std::stop_source source = hold->stop;
-    if (!hold->gone.load()) source.request_stop();
-  });
-}
-
 WatchState::~WatchState() {
   // A forked child would wait forever for a callback that was running in its parent.
   if (engine != nullptr && !engine->forked()) live->disable_callbacks();

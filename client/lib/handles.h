@@ -7,7 +7,6 @@
 #include <memory>
 #include <mutex>
 #include <optional>
-#include <stop_token>
 #include <utility>
 
 #include "client/lib/engine.h"
@@ -39,15 +38,9 @@ class HoldState final {
       : engine(std::move(engine)), live(std::move(live)), session(std::move(session)) {}
   ~HoldState();
 
-  // Makes `stop` trigger the hold's stop token. The hold stays held, because its work still runs.
-  void forward_stop(const std::stop_token& stop);
-
   const EnginePtr engine;
   const std::shared_ptr<LiveLock> live;
   const Session session;
-
- private:
-  std::optional<std::stop_callback<std::function<void()>>> on_stop_;
 };
 
 class ShardState final {

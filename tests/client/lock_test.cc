@@ -322,34 +322,15 @@ TEST_F(HeldLockTest, ClosedClient_LeavesOnlySessionsWithALiveHoldToExpire) {
   EXPECT_TRUE(pass_until([&] { return claims() == 0; }, seconds(3)));
 }
 
-TEST_F(HeldLockTest, NestedHolds_AreStoppedButKept_WhenTheOuterLockIsBroken) {
+TEST_F(HeldLockTest, OuterBreak_StaysVisible_WhileANestedLockIsKept) {
   const std::stop_token outer = held->stop_token();
-  Lock released = lock("released", {.stop = outer}).value();
-  std::optional<Status> answer;
-  released.async_release(into(answer));
-  ASSERT_TRUE(wait(answer).ok());
-  const Lock inner = lock("inner", {.stop = outer}).value();
-  const Leadership innermost =
-      perform(op::Campaign{"e", "me", {.stop = inner.stop_token()}}).value();
-  EXPECT_FALSE(innermost.stop_token().stop_requested());
+  Lock inner = lock("inner", {.stop = outer}).value();
   break_lock(kL);
   ASSERT_TRUE(pass_until([&] { return outer.stop_requested(); }));
-  EXPECT_TRUE(inner.stop_token().stop_requested());
-  EXPECT_TRUE(innermost.stop_token().stop_requested());
-  EXPECT_FALSE(released.stop_token().stop_requested());
   pass(seconds(10));
-  EXPECT_TRUE(inner.held() && innermost.held());
-  EXPECT_TRUE(put("a", "1", {.guard = inner.guard()}).ok());
-}
-
-TEST_F(LockTest, NestedLock_IsStopped_BeforeAnOuterOneInAnotherSessionPassesOn) {
-  const Session own = perform(op::OpenSession{{.ttl = seconds(60)}}).value();
-  const Lock outer = lock("l").value();
-  const Lock inner = lock("inner", {.session = own, .stop = outer.stop_token()}).value();
-  renewals.always = kStall;
-  ASSERT_TRUE(pass_until([&] { return inner.stop_token().stop_requested(); }, seconds(3)));
-  EXPECT_EQ(claims(), 1u);
   EXPECT_TRUE(inner.held());
+  EXPECT_FALSE(inner.stop_token().stop_requested()) << "that would report a loss";
+  EXPECT_EQ(lock("inner", {.stop = outer}).error().code, ErrorCode::kCancelled) << "a wait";
 }
 
 TEST_F(LockTest, Session_CanCampaignAgain_WhenProclaimNoticedTheBreak) {

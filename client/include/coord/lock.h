@@ -42,8 +42,6 @@ struct LockOptions {
   // Applies to each request to a server, not to the wait.
   milliseconds timeout{0};
   // Cancels the wait. The result is kCancelled, unless the lock was granted at the same moment.
-  // After the grant it triggers the lock's stop token, while held() stays true. Inside another
-  // hold, pass that hold's stop token.
   OptionValue<std::stop_token> stop = {};
   // The next three fail with kUnsupported until all members support them (feature level 4).
   // The lock admits holders while they take at most `permits` together. All requests for it must

@@ -97,6 +97,7 @@ Result<bool> lead_once(Leadership leadership, const std::function<Status(Leaders
                        const LeadOptions& options) {
   const std::shared_ptr<HoldState> state = Access::state(leadership);
   LiveLock& hold = *state->live;
+  const std::stop_callback forward(options.stop.get(), [&hold] { hold.stop.request_stop(); });
   const auto resign = [&state] { return call(state->engine, op::Release{state}); };
   Status status;
   try {

@@ -151,7 +151,6 @@ rpc::Task<Status> perform(Core& core, op::AcquireLock& op, Lock& result) {
   auto hold =
       co_await acquire(core, std::move(wanted), op.options.session.get(), op.options.stop.get());
   if (!hold.ok()) co_return hold.error();
-  hold.value()->forward_stop(op.options.stop.get());
   result = Access::lock(std::move(hold).value());
   co_return Status();
 }
@@ -167,7 +166,6 @@ rpc::Task<Status> perform(Core& core, op::Campaign& op, Leadership& result) {
   auto hold =
       co_await acquire(core, std::move(wanted), op.options.session.get(), op.options.stop.get());
   if (!hold.ok()) co_return hold.error();
-  hold.value()->forward_stop(op.options.stop.get());
   result = Access::leadership(std::move(hold).value());
   co_return Status();
 }

@@ -191,7 +191,7 @@ TEST_F(CoordctlJobs, RunOnce_InsideLead_StopsAtItsBreak_AndKeepsItsLockUntilItEn
     if (++attempts > 1) return Status();
     const Lock inner = client.lock("inner", {.stop = attempt.stop_token()}).value();
     out("coordctl elect --break e");
-    EXPECT_TRUE(eventually([&] { return inner.stop_token().stop_requested(); }));
+    EXPECT_TRUE(eventually([&] { return attempt.stop_token().stop_requested(); }));
     expect_error("coordctl lock j --try -- true", 5, "held by");
     expect_error("coordctl lock inner --try -- true", 5, "held by");
     return Status();

@@ -81,25 +81,15 @@ void work(Claim& claim, const Hold& hold, const std::stop_token& end) {
   claim.report("stopped", "", held_at);
 }
 
-// The end must cancel only the wait. Afterwards it would trigger the stop token, like a loss.
-auto acquire(const Claim& claim, const std::stop_token& end, const auto& call) {
-  std::stop_source waiting;
-  const std::stop_callback cancel(end, [&] { waiting.request_stop(); });
-  return call({.wait = claim.wait, .stop = waiting.get_token(), .delay = claim.delay});
-}
-
 void lock(coord::Client& client, Claim& claim, const std::stop_token& end) {
-  auto hold = acquire(claim, end, [&](const coord::LockOptions& options) {
-    return client.lock(claim.name, options);
-  });
+  auto hold = client.lock(claim.name, {.wait = claim.wait, .stop = end, .delay = claim.delay});
   if (hold) work(claim, *hold, end);
   claim.report("ended", hold ? error_of(hold->release()) : error_of(hold));
 }
 
 void elect(coord::Client& client, Claim& claim, const std::stop_token& end) {
-  auto hold = acquire(claim, end, [&](const coord::CampaignOptions& options) {
-    return client.campaign(claim.name, "value", options);
-  });
+  auto hold =
+      client.campaign(claim.name, "value", {.wait = claim.wait, .stop = end, .delay = claim.delay});
   if (hold) work(claim, *hold, end);
   claim.report("ended", hold ? error_of(hold->resign()) : error_of(hold));
 }
@@ -222,13 +212,13 @@ struct Loop {
     claim.report("stopped", grant);
   }
 
-  // The inner work has only the inner stop token.
+  // A job forwards the outer stop token to its work. Under a lock, the work checks both tokens.
   void nest(std::uint64_t token, const std::stop_token& stop) const {
     const std::string grant = fmt::format("0 {}", token);
     const std::string name = fmt::format("{}.{}", claim.name, token);
     const auto step = [&](const std::stop_token& until) {
       std::this_thread::sleep_for(milliseconds(200));  // stands for a step of the work
-      if (until.stop_requested()) return false;
+      if (until.stop_requested() || (!code.ends_with("job") && stop.stop_requested())) return false;
       claim.report("worked", grant);
       return true;
     };

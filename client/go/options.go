@@ -47,6 +47,8 @@ func (r Range) arguments() arguments {
 		return arguments{"key": blob(r.key), "prefix": true}
 	case r.end == "":
 		return arguments{"from": blob(r.key)}
+	case r.kind == keysBefore:
+		return arguments{"end": blob(r.end)}
 	}
 	return arguments{"from": blob(r.key), "end": blob(r.end)}
 }

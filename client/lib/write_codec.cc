@@ -262,9 +262,7 @@ void encode_job_call(schema::JobWrite::Builder target, const AcquireWrite& op) {
 }
 
 Status check_deleted(const KeyRange& range) {
-  const bool is_open =
-      range.kind() == KeyRange::Kind::kPrefix || range.kind() == KeyRange::Kind::kFrom;
-  if (!is_open || !range.begin().empty() || range.is_all()) return {};
+  if (range.kind() == KeyRange::Kind::kKey || !range.begin().empty() || range.is_all()) return {};
   return make_error(ErrorCode::kInvalidArgument,
                     "the prefix or the start of the range is empty: to delete every key, pass "
                     "KeyRange::all()");

@@ -90,7 +90,8 @@ struct GroupWrite {
   What what;
 };
 
-// Refuses a delete of every key, unless its range is KeyRange::all(). A server cannot check this.
+// Refuses a delete from an empty prefix or start, except KeyRange::all(). A server cannot check
+// this.
 Status check_deletes(const op::Delete& op);
 Status check_deletes(const op::Transact& op);
 

@@ -415,7 +415,8 @@ TEST_F(WriteTest, DeleteOfEveryKey_IsRefusedUnsent_UnlessTheRangeIsAll) {
   EXPECT_EQ(write_calls(), before);
 
   EXPECT_EQ(perform(op::Range{KeyRange::prefix(""), {}})->items.size(), 1u);
-  EXPECT_EQ(perform(op::Delete{KeyRange::between("", "a"), {}})->deleted, 0u);
+  EXPECT_TRUE(refused(perform(op::Delete{KeyRange::between("", "z"), {}})));
+  EXPECT_EQ(perform(op::Delete{KeyRange::between(std::string(1, '\0'), "a"), {}})->deleted, 0u);
   EXPECT_EQ(perform(op::Delete{KeyRange::all(), {}})->deleted, 1u);
   ASSERT_TRUE(put("a", "2").ok());
   ASSERT_TRUE(perform(op::Transact{Txn().then(txn::del_range(KeyRange::all())), {}}).ok());

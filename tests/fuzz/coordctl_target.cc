@@ -101,7 +101,7 @@ std::vector<Parser> coordctl_parsers() {
   using namespace std::string_literals;
   return {
       {accepts_arguments,
-       {"-ojson put --lease=7 k -Xmx512m", "lock show ./job --list", "user add -- ann"}},
+       {"-ojson put --lease=7 k -Xmx512m", "lock night ./job --list", "user add -- ann"}},
       {accepts_rights, {kRightsFile}},
       {accepts_password_file, {"\xef\xbb\xbf\r\nword\r", "\xff\xfew\0\x3d\xd8\0\xde\r\0\n\0"s}},
       {accepts_escapes, {"\\x00\\n\\\\\xc3\xa9\xe2\x80\xa8"}},

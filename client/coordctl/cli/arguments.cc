@@ -121,7 +121,8 @@ void ArgumentSorter::take_flag(const std::string& word) {
     flags.push_back(word.substr(name.size()));
   } else if (word.size() > name.size()) {
     flags.push_back(word.substr(name.size() + 1));
-  } else if (next_ < words_.size() && !is_guard(words_[next_])) {
+  } else if (next_ < words_.size() && find_flag(flag_name(words_[next_])) == nullptr) {
+    // A flag is no value, or `--add-prefix $UNSET --dry-run` would write.
     flags.push_back(words_[next_++]);
   } else {
     refuse(fmt::format("{} needs a value", name));
@@ -247,10 +248,6 @@ CLI::Option* ArgumentSorter::find_flag(const std::string& name) const {
     if (CLI::Option* option = command->get_option_no_throw(name)) return option;
   }
   return nullptr;
-}
-
-bool ArgumentSorter::is_guard(const std::string& word) const {
-  return flag_name(word) == "--guard" && find_flag("--guard") != nullptr;
 }
 
 std::vector<const CLI::Option*> ArgumentSorter::positionals() const {

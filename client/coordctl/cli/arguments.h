@@ -50,8 +50,6 @@ class ArgumentSorter final {
   void check_texts() const;
 
   CLI::Option* find_flag(const std::string& name) const;
-  // A guard is never a flag's value, or `--set $UNSET --guard=lock` would write without it.
-  bool is_guard(const std::string& word) const;
   // The command's positional arguments, excluding the program.
   std::vector<const CLI::Option*> positionals() const;
   bool runs_program() const;

@@ -158,7 +158,7 @@ void add_lock(CLI::App& app, Action& action, const Globals& globals) {
       "it gets a token that ends with the command, never the password.\n\n"
       "If the command exits with 0, the lock is released, and its descendants keep running.\n"
       "After another code they first get SIGTERM, and SIGKILL after --grace, except for daemons\n"
-      "that were started with setsid or nohup. If the command dies of a signal, or exits after\n"
+      "that were started with setsid. If the command dies of a signal, or exits after\n"
       "Ctrl-C or a signal to terminate, the daemons end too. If the lock cannot be renewed, or\n"
       "coordctl is killed, the command and all its descendants get SIGTERM, and SIGKILL before\n"
       "anyone else can acquire the lock.\n\n"

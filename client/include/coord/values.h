@@ -94,7 +94,7 @@ class KeyRange {
   }
   // begin <= key
   static KeyRange from(std::string begin) { return {Kind::kFrom, std::move(begin), {}}; }
-  // Equal to an empty prefix, but only this one can be deleted: an empty prefix() or from() may
+  // Equal to an empty prefix, but only this one can be deleted: an empty prefix or start may
   // come from an unset variable, so a delete refuses it with kInvalidArgument.
   static KeyRange all() {
     KeyRange range = prefix({});

@@ -102,8 +102,11 @@ Range read_range(Arguments& arguments, std::string key) {
 
 Range read_deleted_range(Arguments& arguments, std::string key) {
   Range range = read_range(arguments, std::move(key));
-  if (!arguments.flag("all") && range.is_everything()) {
+  if (arguments.flag("all")) return range;
+  if (range.is_everything()) {
     arguments.reject("all", "is required to delete every key");
+  } else if (range.begin.empty() && (arguments.flag("prefix") || arguments.bytes("from"))) {
+    arguments.reject("all", "is required to delete from an empty prefix or start");
   }
   return range;
 }

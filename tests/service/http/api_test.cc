@@ -45,7 +45,8 @@ TEST_F(HttpApi, Preconditions_CompareAndSwap) {
 
 TEST_F(HttpApi, Delete_IsRefused_WhenItCouldBeAMistake) {
   put("a", "1");
-  for (const char* query : {"?prefix", "?from=", "a?prefx", "a?prefix=maybe", "a?prefix&limit=1"}) {
+  for (const char* query : {"?prefix", "?from=", "?from=&end=z", "?prefix&end=z", "a?prefx",
+                            "a?prefix=maybe", "a?prefix&limit=1"}) {
     EXPECT_EQ(ask("DELETE /v1/kv/" + std::string(query)).status, 400u) << query;
   }
   EXPECT_EQ(ask("DELETE /v1/kv/?prefix&all").field("deleted"), "1");

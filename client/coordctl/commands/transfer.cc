@@ -51,7 +51,9 @@ struct ExportTotals {
 
 Status print_exported(const Printer& out, const KeyValue& record) {
   JsonWriter fields = json_object().bytes("key", record.key).bytes("value", record.value);
-  if (!record.lease.is_zero()) fields.number("lease", record.lease);
+  // A lease of zero shows `import` that the line is not etcd's.
+  if (!record.lease.is_zero() || looks_like_base64(record.key))
+    fields.number("lease", record.lease);
   if (record.remaining.count() != 0) fields.integer("remaining_ms", record.remaining.count());
   out.object(std::move(fields));
   if (out.finish()) return {};

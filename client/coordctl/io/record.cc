@@ -191,7 +191,8 @@ Result<Record> to_record(Parsed& object, std::optional<Base64> known,
       .has_value = !object["value"].is_null(),
       .has_revisions = object.contains("mod_revision") || object.contains("create_revision"),
       .has_flags = is_set(object["flags"]),
-      .assumed_text = !known && object["key"].is_string() && object["value"].is_string()};
+      .assumed_text = !known && object["key"].is_string() && object["value"].is_string() &&
+                      object["lease"] != 0};  // etcd omits a lease of zero
   if (!record.has_value && base64 == Base64::kNone && !options.empty_values) {
     return make_error(ErrorCode::kInvalidArgument, "the field \"value\" is missing: {}",
                       kNoValuesRemedy);
@@ -215,6 +216,11 @@ Result<Record> to_record(Parsed& object, std::optional<Base64> known,
 }
 
 }  // namespace
+
+bool looks_like_base64(const std::string& key) {
+  const std::optional<std::string> decoded = decode_padded(key);
+  return decoded && is_printable(*decoded);
+}
 
 Result<std::deque<Record>> parse_records(std::string_view text, const RecordOptions& options) {
   // The first pass finds the format, which any of the keys may show.
@@ -271,9 +277,8 @@ void RecordSurvey::add(const Record& record) {
   values_decode_ = decode_padded(record.value).has_value();
   has_bytes_ = has_bytes_ || !record.value.empty();
   lacks_revisions_ = lacks_revisions_ || !record.has_revisions;
-  const std::optional<std::string> key = decode_padded(record.key);
-  keys_decode_ = keys_decode_ && key.has_value();
-  readable_keys_ += key && is_printable(*key) ? 1 : 0;
+  keys_decode_ = keys_decode_ && decode_padded(record.key).has_value();
+  readable_keys_ += looks_like_base64(record.key) ? 1 : 0;
 }
 
 Status RecordSurvey::check_encoding(Shape shape) const {

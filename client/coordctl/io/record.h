@@ -21,6 +21,9 @@ struct RecordOptions {
   bool leased = false;                // keys with a lease or TTL may become permanent
 };
 
+// Whether the key is also the base64 of a text, as "file" is.
+bool looks_like_base64(const std::string& key);
+
 struct Record {
   std::string key = {};
   std::string value = {};

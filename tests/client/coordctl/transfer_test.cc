@@ -20,6 +20,10 @@ std::string record(const std::string& key, const std::string& value = "v") {
   return R"({"key":")" + key + R"(","value":")" + value + "\"}\n";
 }
 
+// As export prints a key that is also the base64 of a text.
+const std::string kMarkedRecord = R"({"key":"YQ==","value":"MQ==","lease":0})"
+                                  "\n";
+
 // Sorted by key, as export prints them.
 std::string records(const std::string& prefix, int count, const std::string& value = "v") {
   std::string text;
@@ -49,6 +53,13 @@ TEST_F(Transfer, Export_ShowsOneRevision_WhenKeysChangeMeanwhile) {
   // The full pipe holds the export in its first page while the keys are deleted.
   EXPECT_EQ(out("coordctl export a/ | { read -r _; coordctl del a/ --prefix >&2; wc -l; }"),
             "299\n");
+}
+
+TEST_F(Transfer, Export_OfAKeyThatLooksLikeBase64_IsImportedAsText) {
+  serve();
+  out("coordctl put file true && coordctl export file > saved && coordctl del file");
+  out("coordctl import saved");
+  EXPECT_EQ(out("coordctl get file"), "true\n");
 }
 
 TEST_F(Transfer, Export_LeavesOutLocksAndLeasedKeys) {
@@ -108,7 +119,7 @@ TEST_F(Transfer, Import_WritesNothing_UntilToldWhatDoubtfulInputMeans) {
            {record("YQ==", "MQ=="), "--base64 all", record("a", "1")},
            {record("YQ==", "MQ==") + record("w6k=", "") + record("AQ==", ""), "--base64 all",
             record("\\u0001", "") + record("a", "1") + record("\u00e9", "")},
-           {record("YQ==", "MQ=="), "--base64 none", record("YQ==", "MQ==") + record("a", "old")},
+           {record("YQ==", "MQ=="), "--base64 none", kMarkedRecord + record("a", "old")},
            {array, "--base64 values", record("a", "1") + record("b", "")},
            {array, "--base64 none", record("a", "MQ==") + record("b", "")},
            {record("a", "MQ==") + consul, "--base64 values", record("a", "1") + record("b", "2")},
@@ -131,9 +142,8 @@ TEST_F(Transfer, Import_WritesNothing_UntilToldWhatDoubtfulInputMeans) {
 
 TEST_F(Transfer, Import_NeedsNoFlag_ForAnExportOfEmptyOrBase64Values) {
   serve();
-  for (const std::string& data :
-       {records("set/", 3, ""), records("key/", 3, "MQ=="), record("mode", "blue"),
-        record("YQ==", "MQ==") + record("b", "")}) {
+  for (const std::string& data : {records("set/", 3, ""), records("key/", 3, "MQ=="),
+                                  record("mode", "blue"), kMarkedRecord + record("b", "")}) {
     out("coordctl del --all; coordctl import", data);
     out("coordctl export '' | coordctl import; coordctl -o json get '' --prefix | coordctl import");
     EXPECT_EQ(out("coordctl export ''"), data);
@@ -194,6 +204,7 @@ TEST_F(Transfer, Guard_IsCheckedOrRefused_ByEveryCommandThatTakesOne) {
     expect_error(line + stale + " --guard lock:m:7", 2, "given twice");
   }
   expect_error("coordctl cas a --expect 1 --set $UNSET " + stale, 2, "--set needs a value");
+  expect_error("coordctl import --dir in --add-prefix $UNSET --dry-run", 2, "needs a value");
   expect_error("coordctl lease grant 1h " + stale, 2, "has no flag");
   EXPECT_EQ(out("coordctl export ''"), record("a", "1"));
   EXPECT_EQ(out("coordctl lock l -- coordctl del a --dry-run --guard lock"), "would delete 1\n");

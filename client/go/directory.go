@@ -307,6 +307,11 @@ func (d *directory) signal() {
 
 // explain says why take has found no connection in time.
 func (d *directory) explain(loggedIn bool) *Error {
+	for _, t := range d.targets { // the call may have spent all its time at an address that is silent
+		if t.err != nil && t.err.Code == ErrWrongCluster && d.onlyForeign() {
+			return t.err.clone()
+		}
+	}
 	if loggedIn && d.origin != nil && d.chosen.err == nil {
 		return &Error{Code: ErrDeadlineExceeded, Outcome: NotApplied, Message: "the call timed out", transient: true}
 	}

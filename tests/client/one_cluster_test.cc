@@ -263,6 +263,20 @@ TEST_P(RestoreTest, Wait_Continues_WhenItsClusterReturnsBesideAForeignAddress) {
   EXPECT_TRUE(!ended.has_value() || ended->ok()) << ended->error().message;
 }
 
+TEST_F(OneClusterTest, LongLock_OutlastsALongOutage_BesideOneForeignAddress) {
+  options.session_ttl = seconds(180);
+  const Lock held = lock("l").value();
+  cluster.restart_alone(2);
+  for (const std::size_t index : {0u, 1u}) {
+    member(index).up = false;
+    member(index).cut();
+  }
+  pass(seconds(45));
+  for (const std::size_t index : {0u, 1u}) member(index).up = true;
+  pass(seconds(200));
+  EXPECT_TRUE(held.held());
+}
+
 INSTANTIATE_TEST_SUITE_P(Each, RestoreTest,
                          ::testing::Combine(::testing::Values(Wait::kLock, Wait::kCampaign,
                                                               Wait::kJob, Wait::kJoin, Wait::kView,

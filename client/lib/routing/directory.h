@@ -64,7 +64,8 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   // (kWrongCluster), none is usable, or none accepts the client (kUnauthenticated, kTls). The last
   // kind ends after a while, so that the caller's request makes another attempt.
   const std::optional<Error>& refusal();
-  // True once only other clusters have responded for a long time, as after a restore.
+  // True once only other clusters have responded for a long time, and at half of the endpoints, as
+  // after a restore. Fewer may be members with a lost disk, during an outage of the others.
   bool is_replaced() const;
   // Returns a logged-in connection that the Directory does not manage: a new one, unless one is
   // given. For `pending_step`, see Dialer::dial().

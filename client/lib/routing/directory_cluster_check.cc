@@ -139,7 +139,10 @@ void Directory::check_endpoints() {
 }
 
 bool Directory::is_replaced() const {
-  return foreign_since_ <= environment_.clock() - kForeignTimeMax;
+  const auto foreign = std::ranges::count_if(
+      endpoints_, [](const auto& endpoint) { return static_cast<bool>(endpoint->foreign); });
+  return foreign_since_ <= environment_.clock() - kForeignTimeMax &&
+         2 * static_cast<std::size_t>(foreign) >= endpoints_.size();
 }
 
 // Recomputes refusal_.
@@ -164,7 +167,7 @@ void Directory::update_refusal() {
     refusal_ = make_error(ErrorCode::kUnreachable, "{}", connect_error());
   } else if (all([](const Endpoint& endpoint) { return endpoint.foreign; })) {
     refusal_ = make_error(ErrorCode::kWrongCluster, "{}", connect_error());
-  } else if (is_replaced()) {
+  } else if (foreign_since_ <= now - kForeignTimeMax) {
     refusal_ = make_error(ErrorCode::kWrongCluster, "{}", connect_error());
     rejected_until_ = now + kForeignRefusalTime;
   } else {

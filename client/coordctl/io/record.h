@@ -14,7 +14,7 @@ namespace coord::ctl {
 // The strings of a record that are in base64: Coord encodes none, Consul the values, etcd all.
 enum class Base64 : std::uint8_t { kNone, kValues, kAll };
 
-// What the user has said about the input. The defaults refuse whatever may be misread.
+// The flags that describe the input. The defaults refuse input that may be misread.
 struct RecordOptions {
   std::optional<Base64> base64 = {};  // unset: as the format shows
   bool empty_values = false;          // a missing value is an empty one

@@ -1,6 +1,7 @@
 package coord;
 
 import coord.CoordException.Outcome;
+import coord.Endpoint.Connection;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.net.ProtocolException;

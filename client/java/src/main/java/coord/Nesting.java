@@ -67,7 +67,7 @@ final class Nesting {
     thread.interrupt();
   }
 
-  /** Afterwards the first interrupt of a stopped hold has arrived, whichever thread has raised it. */
+  /** Afterwards the first interrupt of a stopped hold has arrived, even if another thread has raised it. */
   synchronized void raiseOnce(Hold hold) {
     if (hold.stopped() != null && !raised.contains(hold)) raise(hold);
   }

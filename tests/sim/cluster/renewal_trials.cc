@@ -128,8 +128,10 @@ class RenewalTrial {
   // logs. The stall's time counts for no lease, so the last answer is the one at risk.
   void lose_late_answers() {
     const seconds ttl(rng_.chance(1, 3) ? rng_.between(4, 120) : rng_.between(35, 60));
-    const Duration age = between(rng_, ttl / 3, ttl / 2);
     const auto protocol = static_cast<Protocol>(simulation_.plan.seed / kTrialCount % 3);
+    // A pong promises only two thirds of the TTL, so a ping must be later to put it at risk.
+    const bool is_overdue = protocol == Protocol::kZooKeeper && rng_.chance(1, 2);
+    const Duration age = between(rng_, ttl / 3, ttl / 2) + (is_overdue ? ttl / 3 : seconds(0));
     const ForeignLease lease{.protocol = protocol,
                              .member = any_member(),
                              .members = static_cast<Host>(stage_.members.size()),

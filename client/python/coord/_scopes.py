@@ -20,6 +20,8 @@ from ._log import log
 
 
 class Unguarded(enum.Enum):
+    """Pass `guard=coord.UNGUARDED` for a write that must apply even if the hold around it is lost."""
+
     UNGUARDED = enum.auto()
 
 

@@ -169,8 +169,12 @@ def python(root: Path) -> Iterator[str]:
             if name.startswith("_") or inspect.ismodule(value):
                 continue
             yield f"### `{name}` {{#{module.__name__}.{name}}}"
-            yield from python_class(name, value) if inspect.isclass(value) else \
-                python_function(name, value, is_method=False)
+            if inspect.isclass(value):
+                yield from python_class(name, value)
+            elif callable(value):
+                yield from python_function(name, value, is_method=False)
+            else:  # a constant, which its type describes
+                yield prose(inspect.getdoc(type(value)) or "")
 
 
 def command_line(root: Path, coordctl: Path) -> Iterator[str]:

@@ -6,7 +6,7 @@ import subprocess
 import unittest
 from pathlib import Path
 
-from harness import BIN, ENVIRONMENT, SANITIZED, STEADY, Cluster, eventually, skip
+from harness import BIN, ENVIRONMENT, STEADY, Cluster, eventually
 
 PAGE = Path(__file__).resolve().parents[2] / "client/docs/keys.md"
 
@@ -41,8 +41,6 @@ class Keys(unittest.TestCase):
         self.assertTrue(restored == {**menu, "menu/soup": "tomato"})
 
     def test_import_takes_memory_in_proportion(self):
-        if SANITIZED:
-            skip("a sanitizer needs more memory than the limit")
         item = '{"key":"YS8x","create_revision":2,"mod_revision":2,"version":1,"value":"MQ=="}'
         size = 16 << 20
         for text, answer in [("[" * size, "levels deep"), ('{"header":[' + "0," * (size // 2), "too many fields"),

@@ -13,7 +13,7 @@ import subprocess
 from dataclasses import replace
 from pathlib import Path
 
-from harness import ROOT, Group, Member, eventually
+from harness import FOUNDING, ROOT, Group, Member, eventually
 from load.busy import WIRES, fill, fill_cold
 from load.plan import Plan
 from load.quiet import Outage
@@ -53,13 +53,13 @@ class Stage:
         flags = ["--initial-cluster", self.cluster.member_list]
         if self.learners:
             flags = ["--cluster-file", str(file := folder / "cluster.conf")]
-            file.write_text(f"members = {Group(self.voters).member_list}\n"
+            file.write_text(f"{FOUNDING}members = {Group(self.voters).member_list}\n"
                             f"learners = {Group(self.learners).member_list}\n")
         for number, member in enumerate(self.members):
             member.data = self.data / member.name
             member.binaries = options.old if options.old and number <= seed % 2 else options.bin
             member.wrapper, member.environment = self.network.on(member.name), {}
-            member.flags = flags
+            member.flags, member.insecure = flags, True
         self.cold_lease = 0
         self.outage = Outage()
         self.killed: Member | None = None

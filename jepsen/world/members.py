@@ -23,6 +23,7 @@ class Member(harness.Member):
         self.binaries = binaries
         self.wrapper = network.on(name)
         self.environment = {}  # with busy polling, as in production
+        self.insecure = True
         self.may_exit = False  # the current fault allows it to exit by itself
         self.unexpected_exits: list[str] = []
 

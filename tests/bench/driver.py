@@ -12,7 +12,7 @@ from argparse import Namespace
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from harness import BIN, ENVIRONMENT, ROOT, Cluster, Member
+from harness import BIN, ENVIRONMENT, FOUNDING, ROOT, Cluster, Member
 from reference import Etcd, EtcdMember
 from results import Figures, Results
 from security import Security
@@ -77,7 +77,7 @@ def configure(options: Namespace, system: str, flags: tuple[str, ...], binaries:
     cluster = Cluster(3 + options.learners, [*flags, *options.coord_flag], options.dir)
     if options.learners:
         listed, file = cluster.member_list.split(","), cluster.directory / "cluster.conf"
-        file.write_text(f"members = {','.join(listed[:3])}\nlearners = {','.join(listed[3:])}\n")
+        file.write_text(f"{FOUNDING}members = {','.join(listed[:3])}\nlearners = {','.join(listed[3:])}\n")
         for member in cluster.members:
             member.flags[:2] = "--cluster-file", str(file)
     binaries = binaries or (options.against if system == "other" else options.coord)

@@ -10,7 +10,7 @@ import time
 import unittest
 from pathlib import Path
 
-from harness import BIN, ENVIRONMENT, ROOT, STEADY, Group, Member, eventually, skip
+from harness import BIN, ENVIRONMENT, FOUNDING, ROOT, STEADY, Group, Member, eventually, skip
 
 sys.path.append(str(ROOT / "jepsen"))
 
@@ -35,7 +35,7 @@ class Regions(Group):
         (directory / "hosts").write_text("127.0.1.2 near.test\n127.0.1.3 near.test\n")
         sh("mount", "--bind", str(directory / "hosts"), "/etc/hosts")
         (directory / "cluster").write_text(
-            "members = n1=127.0.3.1:4702\nlearners = n2=127.0.3.2:4702, n3=127.0.3.3:4702\n")
+            f"{FOUNDING}members = n1=127.0.3.1:4702\nlearners = n2=127.0.3.2:4702, n3=127.0.3.3:4702\n")
         pki = directory / "pki"
         self.coordctl("cert", "init", str(pki))
         hosts = ",".join(f"127.0.{way}.{number}" for way in (1, 3) for number in (1, 2, 3))

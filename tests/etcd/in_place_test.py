@@ -30,9 +30,9 @@ class InPlace(unittest.TestCase):
         Path("etcd").symlink_to(BIN / "coordd")
         self.ctl_flags = []
 
-    def start(self, name, flags="", program="./etcd", **variables):
+    def start(self, name, flags="", program="./etcd", insecure=False, **variables):
         member = Member(name, self.cluster.directory)
-        member.command = lambda: [program, *flags.split()]
+        member.command, member.insecure = lambda: [program, *flags.split()], insecure
         member.environment |= {"NOTIFY_SOCKET": "@notify", **{f"ETCD_{key}": text for key, text in variables.items()}}
         self.cluster.members.append(member)
         member.start()
@@ -84,7 +84,7 @@ class InPlace(unittest.TestCase):
             ip = f"10.9.0.{number}"
             self.start(f"etcd{number}", f"--name etcd{number} --initial-advertise-peer-urls http://{ip}:2380",
                        LISTEN_PEER_URLS=f"http://{ip}:2380", LISTEN_CLIENT_URLS=f"http://{ip}:2379",
-                       INITIAL_CLUSTER_TOKEN="tutorial", UNSUPPORTED_ARCH="arm64", **variables)
+                       INITIAL_CLUSTER_TOKEN="tutorial", UNSUPPORTED_ARCH="arm64", insecure=True, **variables)
         for number in (1, 2, 3):
             node(number, INITIAL_CLUSTER=",".join(f"etcd{n}=http://10.9.0.{n}:2380" for n in (1, 2, 3)),
                  INITIAL_CLUSTER_STATE="new")
@@ -97,7 +97,7 @@ class InPlace(unittest.TestCase):
             systemd.bind("\0notify")
             systemd.settimeout(30)
             member = self.start("etcd", ENABLE_V2="true", ADVERTISE_CLIENT_URLS="http://0.0.0.0:2379",
-                                LISTEN_CLIENT_URLS="http://0.0.0.0:2379")
+                                LISTEN_CLIENT_URLS="http://0.0.0.0:2379", insecure=True)
             self.assertEqual(systemd.recv(100), b"READY=1")
         self.etcdctl("put a b", at="10.9.0.1:2379")
         member.address = "10.9.0.1:2379"
@@ -107,7 +107,7 @@ class InPlace(unittest.TestCase):
 
     def test_milvus_after_the_entry_point_of_the_image(self):
         self.start("etcd", "etcd -advertise-client-urls=http://127.0.0.1:2379 -listen-client-urls http://0.0.0.0:2379 "
-                   "--data-dir data", BIN / "coordd", AUTO_COMPACTION_MODE="revision",
+                   "--data-dir data", BIN / "coordd", insecure=True, AUTO_COMPACTION_MODE="revision",
                    AUTO_COMPACTION_RETENTION="1000", QUOTA_BACKEND_BYTES="4294967296", SNAPSHOT_COUNT="50000")
         self.assertIn("is healthy", self.etcdctl("endpoint health"))
 

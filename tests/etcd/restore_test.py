@@ -7,7 +7,7 @@ import subprocess
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import BIN, Cluster, eventually
+from harness import BIN, FOUNDING, Cluster, eventually
 from reference import Etcd, require
 from transcript import Transcript
 
@@ -108,14 +108,14 @@ def main():
             check_watches_outlast_the_start(coord)
 
         coord = Cluster(1, parent=folder)
-        (folder / "conf").write_text(f"members = {coord.member_list}\nrestore-from = {member.data}\n")
+        (folder / "conf").write_text(f"{FOUNDING}members = {coord.member_list}\nrestore-from = {member.data}\n")
         coord.members[0].start("--cluster-file", f"{folder}/conf")
         try:
             eventually("it refuses to drop anything", lambda: "--drop-unsupported" in coord.members[0].log())
             with Etcd(1) as plain:
                 call(plain.members[0], "kv/put", key=b"k", value=b"v")
                 Transcript(plain.members[0].address).quietly(f"snapshot save {folder}/saved")
-            (folder / "conf").write_text(f"members = {coord.member_list}\nrestore-from = {folder}/saved\n")
+            (folder / "conf").write_text(f"{FOUNDING}members = {coord.member_list}\nrestore-from = {folder}/saved\n")
             coord.start()
             assert json.loads(coord.coordctl("-o", "json", "put", "k", "w").stdout)["revision"] == 3
         finally:

@@ -31,6 +31,7 @@ SEED = int(os.environ.get("COORD_TEST_SEED", 1))
 SANITIZED = "COORD_TEST_SANITIZED" in os.environ  # by .ci/sanitized: members are several times as slow and large
 STEADY = ("--election-ms", "3000")  # flags with which a stall of 2 s deposes no leader
 AS_UPGRADED = ("--initial-feature-level", "4")  # flags with which the level rises only on request
+FOUNDING = "found-before = 2200-01-01T00:00:00Z\n"  # the line with which a cluster file may found a cluster
 T = TypeVar("T")
 C = TypeVar("C", bound="Cluster")
 
@@ -144,6 +145,7 @@ class Member:
         self.wrapper: list[str] = []  # a command that runs coordd, for example in a namespace
         self.flags: list[str] = []
         self.environment = {"COORD_BUSY_POLL_US": "0"}  # tests run side by side
+        self.insecure = False  # open on purpose, in a network of the test's own
         self.tls: ssl.SSLContext | None = None  # for request()
         self.process: subprocess.Popen[bytes] | None = None
 
@@ -153,9 +155,11 @@ class Member:
 
     def start(self, *flags: str) -> None:
         """With these flags instead of its usual ones, if there are any."""
+        # Not a flag, which the previous release would refuse.
+        environment = ENVIRONMENT | self.environment | ({"COORD_INSECURE": "true"} if self.insecure else {})
         with self.log_file.open("ab") as log:
             self.process = subprocess.Popen([*self.wrapper, *self.command(), *(flags or self.flags)], stdout=log,
-                                            stderr=log, stdin=subprocess.DEVNULL, env=ENVIRONMENT | self.environment)
+                                            stderr=log, stdin=subprocess.DEVNULL, env=environment)
 
     def running(self) -> bool:
         return self.process is not None and self.process.poll() is None

@@ -84,7 +84,7 @@ class Side(ExitStack):
             member.address, member.peer_address, member.url = (
                 each.replace("127.0.0.1", network.address[member.name])
                 for each in (member.address, member.peer_address, member.url))
-            member.wrapper = network.on(member.name)
+            member.wrapper, member.insecure = network.on(member.name), not security
             member.environment = {"COORD_BUSY_POLL_US": "0"}  # up to eleven members share the processors
         for member in voters:
             member.flags[1] = cluster.member_list

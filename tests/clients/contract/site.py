@@ -106,7 +106,7 @@ class Site(Group):
         member.wrapper = ["setsid", "unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', hosts]
         member.peer_address = f"127.0.1.{number}:{4710 + number}" if relayed else f"0.0.0.0:{4710 + number}"
         member.flags = ["--initial-cluster", ",".join(f"n{each}=peer{each}:{4710 + each}" for each in NUMBERS),
-                        "--listen-plain", self.plain[number - 1].address,
+                        "--listen-plain", self.plain[number - 1].address, "--peer-tls-mode", "off",
                         "--heartbeat-ms", "100", "--election-ms", str(max(500, round(self.ttl * 50))),
                         "--advertise-client", f"{self.host(self.advertised[number - 1])}:{PORT}",
                         "--http-hosts", ",".join(map(name_of, FRONTS.values()))]
@@ -126,7 +126,7 @@ class Site(Group):
             self.variables |= {"COORDCTL_TLS_CERT": f"{used}/app.crt", "COORDCTL_TLS_KEY": f"{used}/app.key"}
         for member in self.members:
             member.flags += ["--tls-ca", f"{used}/ca.crt", "--tls-cert", f"{used}/{member.name}.crt",
-                             "--tls-key", f"{used}/{member.name}.key", "--peer-tls-mode", "off"]
+                             "--tls-key", f"{used}/{member.name}.key"]
 
     def set_up_users(self):
         for user in "root", "app":

@@ -9,7 +9,7 @@ import time
 import unittest
 from pathlib import Path
 
-from harness import Cluster, Member, eventually, free_port, wait_until
+from harness import FOUNDING, Cluster, Member, eventually, free_port, wait_until
 
 VALUE = b"precious" * 1000  # large enough for a value file
 
@@ -58,8 +58,8 @@ class Directory(unittest.TestCase):
         self.stop()
         return self.cluster.members
 
-    def edit(self, rest="\n"):
-        self.file.write_text(f"members = {self.cluster.member_list}{rest}")
+    def edit(self, rest="\n", deadline=FOUNDING):
+        self.file.write_text(f"{deadline}members = {self.cluster.member_list}{rest}")
 
     def stop(self):
         for member in self.cluster.members:
@@ -84,7 +84,7 @@ class Directory(unittest.TestCase):
 
     def test_Late_Volumes_AreTakenUpByWaitingMembers(self):
         members = self.found(3, True)
-        self.edit("\nfound-before = 2020-01-01T00:00:00Z\n")
+        self.edit(deadline="found-before = 2020-01-01T00:00:00Z\n")
         for member in members:
             member.data.rename(aside(member.data))
             member.start()
@@ -201,7 +201,7 @@ class Directory(unittest.TestCase):
             member.log_file.write_text("")
             member.start()
             member.expect_log("waiting on")
-            self.file.write_text(f"members = {member.name}=127.0.0.1:{free_port()}\n")
+            self.file.write_text(f"{FOUNDING}members = {member.name}=127.0.0.1:{free_port()}\n")
             time.sleep(0.6)  # nothing shows that the member has seen the edit; it looks every 250 ms
             pause(member)
             return "the cluster file has changed" not in member.log()
@@ -214,7 +214,7 @@ class Directory(unittest.TestCase):
 
     def test_Late_Volume_IsNotCondemnedByAnEarlierRebuild(self):
         member, = self.found(1, True)
-        self.edit("\nfound-before = 2020-01-01T00:00:00Z\n")
+        self.edit(deadline="found-before = 2020-01-01T00:00:00Z\n")
         member.data.rename(aside(member.data))
         member.start(*member.flags, "--rebuild")
         member.expect_log("waiting on")

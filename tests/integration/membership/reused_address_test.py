@@ -20,7 +20,7 @@ class ReusedAddress(unittest.TestCase):
         directory = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="coord-test-")))
         members = [Member(node, directory, self.network.address[node]) for node in nodes]
         for member in members:
-            member.wrapper = self.network.on(member.name)
+            member.wrapper, member.insecure = self.network.on(member.name), True
             member.flags = ["--initial-cluster", ",".join(f"{node}={host_of(node)}:4702" for node in nodes)]
             self.addCleanup(member.kill)
         return Group(members)

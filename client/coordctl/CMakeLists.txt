@@ -16,7 +16,7 @@ coord_library(coordctl_child
 add_executable(coordctl
   main.cc cli/cli.cc cli/cli_kv.cc cli/cli_locks.cc cli/cli_members.cc cli/cli_security.cc
   cli/cli_snapshot.cc cli/cli_activity.cc cli/cli_jobs.cc cli/completion.cc
-  commands/cert.cc commands/certificate.cc
+  certificates/cert.cc certificates/certificate.cc
   io/folder.cc io/backup_folder.cc io/backup_io.cc io/input_file.cc io/output_file.cc
   io/partial_file.cc io/temporary_folder.cc context.cc
   commands/cluster.cc commands/config.cc commands/kv.cc commands/lease.cc commands/listing.cc

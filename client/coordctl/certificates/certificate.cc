@@ -1,4 +1,4 @@
-#include "client/coordctl/commands/certificate.h"
+#include "client/coordctl/certificates/certificate.h"
 
 #include <arpa/inet.h>
 #include <fcntl.h>

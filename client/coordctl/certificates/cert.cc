@@ -11,7 +11,7 @@
 #include <system_error>
 #include <utility>
 
-#include "client/coordctl/commands/certificate.h"
+#include "client/coordctl/certificates/certificate.h"
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/io/partial_file.h"
 #include "client/coordctl/io/text.h"

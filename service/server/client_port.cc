@@ -254,8 +254,7 @@ ClientPeer ClientPort::describe(const rpc::Remote& remote) const {
     if (tls_.certificates_log_in()) {
       peer.certificate_name = remote.certificate->common_name;
       peer.certificate_uris = remote.certificate->uris;
-      if (tls_.is_strict_with_spiffe() && std::ranges::any_of(peer.certificate_uris, is_spiffe_id))
-        peer.certificate_name.clear();
+      if (std::ranges::any_of(peer.certificate_uris, is_spiffe_id)) peer.certificate_name.clear();
     }
     peer.certificate_subject = remote.certificate->subject;
     peer.member_certificate = tls_.is_of_a_member(*remote.certificate);

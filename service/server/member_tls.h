@@ -76,7 +76,6 @@ class MemberTls final {
     return remote.encrypted || !config_.metrics_require_tls;
   }
   bool certificates_log_in() const { return config_.certificates_log_in; }
-  bool is_strict_with_spiffe() const { return config_.tls_strict_spiffe; }
   bool closes_expired() const { return config_.tls_close_expired; }
   bool has_peer_files() const { return peers_ != nullptr && peers_ != clients_; }
   // Whether a certificate that the client port has verified is a member's.

@@ -539,12 +539,6 @@ std::vector<std::string> Monitoring::warnings() const {
     if (!std::ranges::includes(deps_.api.issuers->names_of_file_keys(), report.signing_keys))
       all.push_back(deps_.api.name_of(member) + " has keys in jwt-issuers that this member lacks");
   }
-  if (deps_.tls.certificates_log_in() && !deps_.tls.is_strict_with_spiffe() &&
-      deps_.state.access().has_identity_under(kSpiffeScheme)) {
-    all.emplace_back(
-        "a certificate with an unbound SPIFFE id can log in by its common name, as a user without "
-        "identities: set tls-strict-spiffe = true");
-  }
   all.push_back(deps_.scrubber.warning());
   all.push_back(deps_.tls_trial.failure());
   if (const std::string why = deps_.api.deps.disk.why_no_snapshot(); !why.empty()) {

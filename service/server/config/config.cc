@@ -539,10 +539,12 @@ std::string sample(const Values& values) {
 
 // ---- The command line
 
-// Without this, CLI11 would take the next argument as the value of "--join=".
-std::vector<std::string> with_empty_values(std::vector<std::string> arguments,
-                                           const CLI::App& flags) {
+// Without this, CLI11 would take the next argument as the value of "--join=" or of "--insecure".
+std::vector<std::string> with_implied_values(std::vector<std::string> arguments,
+                                             const CLI::App& flags) {
   for (auto it = arguments.begin(); it != arguments.end(); ++it) {
+    const bool ends_here = it + 1 == arguments.end() || it[1].starts_with('-');
+    if (*it == "--insecure" && ends_here) *it += "=true";
     if (!it->ends_with('=')) continue;
     if (flags.get_option_no_throw(it->substr(0, it->size() - 1)) == nullptr) continue;
     it->pop_back();
@@ -643,10 +645,11 @@ MemberId ServerConfig::member_id(const std::string& member) const {
 }
 
 ParsedConfig parse_config(std::vector<std::string> arguments, Environment environment,
-                          const std::vector<std::string>& variables) {
+                          const std::vector<std::string>& variables,
+                          const std::set<std::string>&) {
   const auto flags = command_line();
   const std::string last = arguments.empty() ? "" : arguments.back();
-  arguments = with_empty_values(std::move(arguments), *flags);
+  arguments = with_implied_values(std::move(arguments), *flags);
   std::reverse(arguments.begin(), arguments.end());  // CLI11 expects reverse order
   try {
     flags->parse(std::move(arguments));

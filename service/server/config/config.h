@@ -6,6 +6,7 @@
 #include <filesystem>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <variant>
 #include <vector>
@@ -63,9 +64,13 @@ struct ServerConfig {
   std::string etcd_version;
   PortTls client_tls;
   PortTls peer_tls;
+  // Ports beyond loopback may lack TLS, and serve anybody while access control is off.
+  bool insecure = false;
+  // The listen addresses that would serve plain text without the operator's consent, and so must be
+  // on loopback. Each with the name of its setting.
+  std::map<std::string, std::string> loopback_only;
   bool client_certificates_required = false;
   bool certificates_log_in = true;
-  bool tls_strict_spiffe = false;
   bool tls_close_expired = false;
   bool metrics_require_tls = false;
   std::vector<std::string> tls_ciphers;  // empty: all
@@ -142,14 +147,18 @@ std::uint64_t default_client_memory(std::uint64_t allowed_bytes);
 struct PrintAndExit {
   std::string text;
   int exit_code = 0;  // 0: print to standard output; otherwise to standard error
+  // For --check-config: what the caller must still check on this machine. See preflight.h.
+  std::optional<ServerConfig> to_check = {};
 };
 using ParsedConfig = std::variant<ServerConfig, PrintAndExit>;
 
 // `environment` returns a variable's value, or null if it is unset. `variables` lists the names of
-// all set variables, to warn about those that look like misspelled settings.
+// all set variables, to warn about those that look like misspelled settings. `translated` names
+// the settings whose flags come from etcd's flags, and not from the operator.
 using Environment = const char* (*)(const char* variable);
 ParsedConfig parse_config(std::vector<std::string> arguments, Environment environment,
-                          const std::vector<std::string>& variables = {});
+                          const std::vector<std::string>& variables = {},
+                          const std::set<std::string>& translated = {});
 
 std::string version_text();
 

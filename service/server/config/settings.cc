@@ -118,6 +118,13 @@ std::vector<Setting> table() {
        .field = [](auto& c) -> Field { return &c.listen_plain; },
        .help = "Additional client addresses that serve plain text even if TLS and client "
                "certificates are required elsewhere"});
+  add({.name = "insecure",
+       .kind = Kind::kChoice,
+       .field = [](auto& c) -> Field { return &c.insecure; },
+       .help = "Whether ports beyond loopback may lack TLS, and serve anybody while access control "
+               "is off. The flag alone means true",
+       .default_value = "false",
+       .choices = {"true", "false"}});
   add({.name = "advertise-etcd",
        .kind = Kind::kUrl,
        .field = [](auto& c) -> Field { return &c.advertise_etcd; },
@@ -435,16 +442,14 @@ std::vector<Setting> table() {
        .choices = {"true", "false"}});
   add({.name = "tls-strict-spiffe",
        .kind = Kind::kChoice,
-       .field = [](auto& c) -> Field { return &c.tls_strict_spiffe; },
-       .help = "Whether a certificate with a SPIFFE id logs in only by that id, and never by its "
-               "common name",
-       .default_value = "false",
+       .help = "No effect: a certificate with a SPIFFE id never logs in by its common name",
+       .default_value = "true",
        .choices = {"true", "false"}});
   add({.name = "tls-close-expired",
        .kind = Kind::kChoice,
        .field = [](auto& c) -> Field { return &c.tls_close_expired; },
        .help = "Whether any client's connection closes when its certificate expires. One that has "
-               "logged in by a URI name always does",
+               "logged in by its certificate always does",
        .default_value = "false",
        .choices = {"true", "false"}});
   add({.name = "tls-ciphers",
@@ -612,6 +617,9 @@ Result<std::string> read_number(const Setting& setting, std::string_view text) {
 Result<std::string> read_choice(const Setting& setting, std::string_view text) {
   std::string choice = lower_case(text);
   if (choice == "warning") choice = "warn";
+  if (setting.choices.front() == "true" && (choice == "1" || choice == "0")) {
+    choice = choice == "1" ? "true" : "false";
+  }
   std::string all;
   for (const std::string& known : setting.choices) {
     if (choice == known) return choice;

@@ -218,7 +218,7 @@ class Job(Recipe):
 
 def read_crontab(world, name="crontab"):
     """The hours and the command, as cron reads it, to which % is special. The host has its own endpoints."""
-    field, line = re.fullmatch(r"#.*\nCOORDCTL_ENDPOINTS=\S+\n0 (\S+) \* \* \* +((?:\\%|[^%\n])+)\n",
+    field, line = re.fullmatch(r"#.*\nCOORDCTL_LOGIN=\S+\n0 (\S+) \* \* \* +((?:\\%|[^%\n])+)\n",
                                world.files[name]).groups()
     bounds = field.replace("*", "0-23").split("-")
     return range(int(bounds[0]), int(bounds[-1]) + 1), line.replace(r"\%", "%")

@@ -6,7 +6,7 @@
 # It is one holder with one session. A concurrent task needs its own session, or both would get the same lock.
 # It keeps going while a member with a quorum is reachable. It kills itself and its child processes before its session
 # can expire, and as soon as it sees that its leadership or lock was broken: see client/docs/holders.md.
-# With access control, set COORDCTL_TOKEN.
+# With access control, set COORDCTL_LOGIN to a login file, or set COORDCTL_TOKEN.
 
 # `timeout 0` sets no limit. It creates a process group, so that `kill 0` spares the caller, and passes signals on to it.
 [ "${SERVICE_GROUP-}" = $PPID ] || SERVICE_GROUP=$$ exec timeout 0 sh "$0" "$@"
@@ -27,7 +27,8 @@ now() {  # hundredths of a second, including suspend
 
 send() {  # send METHOD PATH SECONDS: one attempt; sets $answer
   # The token goes through a pipe, because other users can see arguments.
-  answer=$(echo "$login" | curl -s -m "$3" -H @- -X "$1" -w ' %{http_code}' "${urls%% *}/v1/$2")
+  answer=$(echo "$login" | curl -s -m "$3" -H @- -X "$1" -w ' %{http_code}' \
+    ${COORDCTL_LOGIN:+--cacert "$COORDCTL_LOGIN" --cert "$COORDCTL_LOGIN"} "${urls%% *}/v1/$2")
 }
 
 call() {  # like send, but repeats the request until a member answers; sets $sent to the time of the last attempt

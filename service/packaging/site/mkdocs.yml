@@ -68,12 +68,11 @@ nav:
       - Setting up:
           - service/docs/install.md
           - service/docs/any-linux.md
-          - service/docs/first-cluster.md
+          - service/docs/production.md
           - service/docs/containers.md
           - service/docs/sizing.md
           - service/docs/regions.md
       - Security:
-          - service/docs/secured-cluster.md
           - service/docs/tls.md
           - service/docs/access-control.md
           - service/docs/rights-file.md

@@ -18,8 +18,12 @@ import (
 
 // A Config has the settings of a Client. What it leaves unset comes from coordctl's variables.
 type Config struct {
-	// "HOST:PORT,..." of the members. The port defaults to 4701. COORDCTL_ENDPOINTS, or else
-	// 127.0.0.1:4701.
+	// The path of a login file, which has the endpoints, the CA, and a user's key and certificate.
+	// Endpoints and a CA in this Config replace the file's. With Login, the variables for endpoints,
+	// TLS and credentials are ignored. Without it: COORDCTL_LOGIN.
+	Login string
+	// "HOST:PORT,..." of the members. The port defaults to 4701. COORDCTL_ENDPOINTS, or else those
+	// of the login file. Without such a file, 127.0.0.1:4701.
 	Endpoints string
 	// Keeps the client at Endpoints, where it prefers one that it draws at random. It then discovers
 	// no other member, and does not move to the leader. If false: COORDCTL_STAY.
@@ -38,7 +42,8 @@ type Config struct {
 	CAFile, CertFile, KeyFile string
 
 	// COORDCTL_USER with _PASSWORD_FILE or _PASSWORD, or else COORDCTL_TOKEN. The file is read
-	// again when its password is refused.
+	// again when its password is refused. Without TLS, an address gets a password or token only
+	// after a member has answered there.
 	User, Password, Token string
 
 	// Makes New read no variable.
@@ -65,6 +70,11 @@ func (c *Config) complete() ([]string, error) {
 		if err := c.readEnvironment(); err != nil {
 			return nil, err
 		}
+	}
+	if c.Login != "" && c.hasCertificate() {
+		return nil, newError(ErrInvalidArgument, "set Config.Login or a client certificate, not both")
+	} else if err := c.useLoginFile(c.Login); err != nil {
+		return nil, err
 	}
 	if c.Endpoints == "" {
 		c.Endpoints = "127.0.0.1"
@@ -106,12 +116,6 @@ func (c *Config) complete() ([]string, error) {
 }
 
 func (c *Config) readEnvironment() error {
-	if c.Endpoints == "" {
-		c.Endpoints = os.Getenv("COORDCTL_ENDPOINTS")
-		if _, err := parseEndpoints(c.Endpoints); err != nil && c.Endpoints != "" {
-			return newError(ErrInvalidArgument, "COORDCTL_ENDPOINTS: %s", err.(*Error).Message)
-		}
-	}
 	if text := os.Getenv("COORDCTL_TIMEOUT"); c.Timeout == 0 && text != "" {
 		var err error
 		if c.Timeout, err = time.ParseDuration(days.ReplaceAllStringFunc(text, inHours)); err != nil || c.Timeout < 0 {
@@ -124,6 +128,16 @@ func (c *Config) readEnvironment() error {
 			return err
 		}
 	}
+	if c.Login != "" {
+		return nil
+	}
+	if c.Endpoints == "" {
+		c.Endpoints = os.Getenv("COORDCTL_ENDPOINTS")
+		if _, err := parseEndpoints(c.Endpoints); err != nil && c.Endpoints != "" {
+			return newError(ErrInvalidArgument, "COORDCTL_ENDPOINTS: %s", err.(*Error).Message)
+		}
+	}
+	loginFile := trimLine(os.Getenv("COORDCTL_LOGIN"))
 	if c.TLS == nil {
 		if on, err := readSwitch("COORDCTL_TLS"); err != nil {
 			return err
@@ -135,10 +149,13 @@ func (c *Config) readEnvironment() error {
 		}
 		if c.CertFile == "" && c.KeyFile == "" {
 			c.CertFile, c.KeyFile = os.Getenv("COORDCTL_TLS_CERT"), os.Getenv("COORDCTL_TLS_KEY")
+			if loginFile != "" && c.hasCertificate() {
+				return newError(ErrInvalidArgument, "set COORDCTL_LOGIN or COORDCTL_TLS_CERT and _TLS_KEY, not both")
+			}
 		}
 	}
-	if c.Password != "" || c.Token != "" {
-		return nil
+	if err := c.useLoginFile(loginFile); err != nil || c.Password != "" || c.Token != "" {
+		return err
 	}
 	return c.readCredentials()
 }
@@ -181,7 +198,7 @@ func (c *Config) readCredentials() (err error) {
 // passwordFile returns the file that complete takes a password from, unless it is a pipe or the
 // like, which cannot be read again.
 func (c *Config) passwordFile() string {
-	if c.IgnoreEnvironment || c.Password != "" || c.Token != "" {
+	if c.IgnoreEnvironment || c.Login != "" || c.Password != "" || c.Token != "" {
 		return ""
 	}
 	path := os.Getenv("COORDCTL_PASSWORD_FILE")
@@ -253,9 +270,11 @@ func parseEndpoints(list string) ([]string, error) {
 	return endpoints, nil
 }
 
+func (c *Config) usesTLS() bool { return c.TLS != nil || c.CAFile != "" || c.CertFile != "" }
+
 // loadTLS returns the settings for new connections, or nil without TLS.
 func (c *Config) loadTLS() (*tls.Config, *Error) {
-	if c.TLS == nil && c.CAFile == "" && c.CertFile == "" {
+	if !c.usesTLS() {
 		return nil, nil
 	}
 	settings := &tls.Config{}
@@ -274,7 +293,7 @@ func (c *Config) loadTLS() (*tls.Config, *Error) {
 		}
 	}
 	if c.CertFile != "" {
-		pair, err := tls.LoadX509KeyPair(c.CertFile, c.KeyFile)
+		pair, err := loadKeyPair(c.CertFile, c.KeyFile)
 		if err != nil {
 			return nil, newError(ErrTLS, "the certificate %s with the key %s: %v", c.CertFile, c.KeyFile, err)
 		}
@@ -282,6 +301,20 @@ func (c *Config) loadTLS() (*tls.Config, *Error) {
 		settings.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
 	return settings, nil
+}
+
+func loadKeyPair(certFile, keyFile string) (pair tls.Certificate, err error) {
+	var contents [2][]byte
+	for i, file := range [...]string{certFile, keyFile} {
+		if contents[i], err = os.ReadFile(file); err != nil {
+			return pair, err
+		}
+		contents[i] = []byte(decodeText(contents[i]))
+	}
+	if pair, err = tls.X509KeyPair(contents[0], contents[1]); err != nil && certFile == keyFile {
+		err = fmt.Errorf("%w (the key must be unencrypted, and its certificate must come first)", err)
+	}
+	return pair, err
 }
 
 // without removes an element in place. It looks from the end.

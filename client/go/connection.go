@@ -121,14 +121,22 @@ func (link *connection) finish(response *http.Response) ([]byte, *Error) {
 }
 
 // greet asks for the member list, which shows that the member is alive, accepts this client, and
-// belongs to the right cluster. It also logs in if the client must. The password goes only to where
-// a member has responded, which isMember says of earlier connections.
+// belongs to the right cluster. It also logs in if the client must. The password, and without TLS
+// the token, go only to where a member has responded, which isMember says of earlier connections.
 func (link *connection) greet(ctx context.Context, isMember bool) (seen *view, err *Error) {
 	login, address, known := link.client.login, link.target.address, link.client.directory.known()
 	seen = &view{address: address}
 	members := &request{method: http.MethodGet, path: "members", query: arguments{"progress": false}}
 	token, ready := login.current()
-	if ready || !isMember {
+	if !isMember && (!ready || (token != "" && !link.client.config.usesTLS())) {
+		// Unlike an anonymous greeting, this counts as no refusal. Unlike /livez, it passes a proxy that
+		// forwards only the API.
+		err = link.exchange(ctx, &request{method: http.MethodGet, path: "login"}, "", nil)
+		if err != nil && err.Code == errBadMethod {
+			err = nil
+		}
+	}
+	if ready && err == nil {
 		err = link.exchange(ctx, members, token, seen)
 	}
 	refused := err != nil && err.Code == ErrUnauthenticated && login.forget(token)

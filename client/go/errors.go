@@ -91,6 +91,7 @@ const (
 	ErrValueTooLarge    Code = "valueTooLarge"
 	ErrWrongCluster     Code = "wrongCluster"
 
+	errBadMethod     Code = "methodNotAllowed"
 	errLockCancelled Code = "lockCancelled"
 	errShuttingDown  Code = "shuttingDown"
 )

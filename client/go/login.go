@@ -41,7 +41,7 @@ type loginResponse struct {
 func newLogin(c *Client, file string) *login {
 	l := &login{client: c, file: file, password: c.config.Password, token: c.config.Token, ended: make(chan struct{}),
 		ready: c.config.Token != "" || c.config.Password == ""}
-	if !c.config.IgnoreEnvironment {
+	if !c.config.IgnoreEnvironment && c.config.Login == "" {
 		l.tokenUpdates = os.Getenv("COORDCTL_TOKEN_UPDATES")
 	}
 	return l

@@ -141,7 +141,8 @@ func refusalIn(address string, response *http.Response, body []byte) *Error {
 		err.unwelcome = err.Code == ErrPermissionDenied && refusedFor(response, err.Message) == "host"
 		return err
 	case refusedFor(response, string(body)) == "tls": // the one response of a member that names no cluster
-		return newError(ErrTLS, "%s accepts only TLS: set Config.CAFile or COORDCTL_TLS_CA", address)
+		return newError(ErrTLS, "%s accepts only TLS: give a login file (Config.Login, COORDCTL_LOGIN), "+
+			"or a CA (Config.CAFile, COORDCTL_TLS_CA)", address)
 	case isTransient(response.StatusCode) || response.StatusCode >= 500:
 		page := networkError(ErrUnreachable, address, fmt.Errorf("a proxy answers %s", response.Status))
 		page.stranger = true

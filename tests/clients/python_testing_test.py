@@ -56,7 +56,8 @@ class Testing(unittest.TestCase):
         self.enterContext(mock.patch.object(tempfile, "tempdir", str(self.directory)))
 
     def test_returns_with_its_data_and_leaves_nothing(self):
-        with mock.patch.dict(os.environ, COORDCTL_USER="ada", COORD_ELECTION_MS="wrong"), Server() as server:
+        variables = {"COORDCTL_USER": "ada", "COORDCTL_LOGIN": "missing.pem", "COORD_ELECTION_MS": "wrong"}
+        with mock.patch.dict(os.environ, variables), Server() as server:
             client = server.client(timeout=30)
             client.put("k", "v")
             with server.outage():
@@ -108,7 +109,8 @@ class Testing(unittest.TestCase):
         page = (ROOT / "client/docs/python-services.md").read_text()
         (self.directory / "test_it.py").write_text(re.findall(r"```python\n(.*?)```", page, re.S)[-1] + OWN_CLIENT)
         with Server() as other:
-            variables = {"PYTHONPATH": PACKAGE, "COORDCTL_ENDPOINTS": other.endpoint, "COORDCTL_USER": "ada"}
+            variables = {"PYTHONPATH": PACKAGE, "COORDCTL_ENDPOINTS": other.endpoint, "COORDCTL_USER": "ada",
+                         "COORDCTL_LOGIN": "missing.pem"}
             run = subprocess.run([sys.executable, "-B", "-m", "pytest", "-p", "coord.testing"], cwd=self.directory,
                                  env=os.environ | variables, capture_output=True, text=True)
         self.assertIn("2 passed", run.stdout, run.stderr)

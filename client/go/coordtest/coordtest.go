@@ -23,7 +23,7 @@ const timeout = 30 * time.Second
 // A Server is a member on free loopback ports. Its methods fail the test if they fail, so call them
 // from the test's goroutine.
 type Server struct {
-	Endpoint string // for coord.Config
+	Endpoint string // for coord.Config, with IgnoreEnvironment: the variables may name a real cluster
 
 	t       testing.TB
 	flags   []string

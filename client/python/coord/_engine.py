@@ -194,14 +194,17 @@ class BaseClient:
     def __init__(self, endpoints: str | Sequence[str] | None = None, *, timeout: float | None = None,
                  name: str | None = None, tls: bool | None = None, tls_ca: File | None = None,
                  tls_cert: File | None = None, tls_key: File | None = None, user: str | None = None,
-                 password: str | None = None, token: str | None = None, stay: bool | None = None) -> None:
+                 password: str | None = None, token: str | None = None, stay: bool | None = None,
+                 login: File | None = None) -> None:
         """Connects at the first operation. An argument that is left out comes from its COORDCTL_ variable.
 
         `endpoints` are HOST:PORT of members, as a list or separated by commas. `timeout` limits one operation,
         including its retries (default: 5 s). `name` is shown with the client's locks (default: the program's).
         With `stay`, the client uses only `endpoints`, and prefers a random one of them instead of the leader.
+        `login` is the path of a login file. With it, the variables for endpoints, TLS and credentials are ignored.
         """
+        file = _settings.read_login(login, tls)
         self._engines = Engines(Settings(
-            _settings.read_endpoints(endpoints), _settings.read_timeout(timeout), _settings.read_name(name),
-            _settings.read_tls(tls, tls_ca, tls_cert, tls_key), _settings.read_credentials(user, password, token),
-            _settings.read_switch(stay, "STAY")))
+            _settings.read_endpoints(endpoints, file), _settings.read_timeout(timeout), _settings.read_name(name),
+            _settings.read_tls(tls, tls_ca, tls_cert, tls_key, file),
+            _settings.read_credentials(user, password, token, file), _settings.read_switch(stay, "STAY")))

@@ -236,7 +236,8 @@ class Connection(asyncio.BufferedProtocol):
         # The port refuses this before any member sees it, so only a connection without a greeting can get it.
         if status == 400 and body is None and not self.cluster and (
                 refusal or old_cause(content.decode(errors="replace"))) == "tls":
-            raise Error("tls", f"{self.address} accepts only TLS: pass tls_ca or tls, or set COORDCTL_TLS_CA")
+            raise Error("tls", f"{self.address} accepts only TLS: give a login file (login, COORDCTL_LOGIN), or a CA "
+                               "(tls_ca, COORDCTL_TLS_CA), or pass tls")
         # A proxy may have sent its own page after it has passed the request on.
         if not cluster or not isinstance(body, dict) or (status >= 300 and not _PROBLEM <= body.keys()):
             error = Error("connectionLost", f"{self.address} responded with status {status}, and not as a member of "

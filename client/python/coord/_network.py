@@ -230,6 +230,8 @@ class _TlsFiles:
             context.load_verify_locations(tls.ca) if tls.ca else context.load_default_certs()
             if tls.cert:
                 files = f"the certificate {tls.cert} with the unencrypted key {tls.key}"
+                if tls.cert == tls.key:
+                    files = f"{tls.cert}, where the key must be unencrypted and its certificate must come first"
                 context.load_cert_chain(tls.cert, tls.key, password=lambda: b"")  # never prompt
         except OSError as error:
             raise Error("tls", f"cannot use {files}: {error}") from None

@@ -3,6 +3,9 @@
 No request may reach another cluster that has appeared at a known address. So each names its cluster, and because a
 proxy may drop that header, a new connection begins with a greeting, which asks for the member list.
 
+Without TLS, an endpoint gets no password or token until a member has answered there: the port may demand TLS, and the
+client's settings may only lack it.
+
 A request without a connection takes the first that becomes free or is opened. An endpoint has one dial at a time, which
 outlives the request that began it: otherwise the TLS handshakes of retries would keep a slow member slow.
 """
@@ -26,6 +29,10 @@ STALL = 0.5  # a dial or greeting that takes longer may have reached a hung memb
 _WARNING_INTERVAL = 60.0  # about a proxy's pages
 
 _MEMBERS = Request("GET", "members", {"progress": "false"})
+# Members answer it with 405. Unlike an anonymous greeting, it counts as no refusal, and unlike /livez, a proxy that
+# forwards only the API passes it on.
+_ANONYMOUS = Request("GET", "login", {})
+_HEADERS = {"Accept": "application/json", "User-Agent": "coord-python"}
 _IDLE_MAX = 60.0  # members close a connection after 120 s
 _DIAL_SILENCE, _GREETING_SILENCE = 20.0, 5.0  # a crowd waits longer for handshakes than on open connections
 _PAUSE_MIN, _PAUSE_MAX = 0.02, 1.0  # after a failed dial, doubling
@@ -60,7 +67,7 @@ class Pool:
 
     def headers(self) -> dict[str, str]:
         cluster = {"Coord-Cluster": self.cluster} if self.cluster else {}
-        return {"Accept": "application/json", "User-Agent": "coord-python", **cluster, **self.credentials}
+        return {**_HEADERS, **cluster, **self.credentials}
 
     def reserve_for_renewals(self) -> None:
         self.reserved = 1
@@ -86,6 +93,8 @@ class Endpoint:
         self.may_be_balancer = address in pool.settings.endpoints and len(pool.settings.endpoints) <= 2
         self.members: set[str] = set()  # the ids that have responded there
         self._pool = pool
+        credentials = pool.settings.credentials
+        self._must_answer_first = not pool.settings.tls and bool(credentials.password or credentials.token)
         self._idle: list[Connection] = []  # the next to be used is last
         self._busy: dict[Connection, Use] = {}
         self._waiting: dict[asyncio.Event, Use] = {}  # for a connection; the oldest is first
@@ -212,9 +221,7 @@ class Endpoint:
             return response
         except Error as error:
             connection.failed = error.code in PATH_FAILURES
-            if error._is_page and now() >= self._next_warning_at:  # a wait without a limit would never show the cause
-                self._next_warning_at = now() + _WARNING_INTERVAL
-                log.warning("%s %s has failed: %s", request.method, request.path, error.message)
+            self._warn_of_page(request, error)
             # A balancer may have tied the connection to a member that is cut off.
             if error.code == "wrongCluster" or (connection.failed and failed_before and self.may_be_balancer):
                 connection.close()
@@ -241,6 +248,11 @@ class Endpoint:
         for connection, use in self._busy.items():
             if use is Use.POLL and max(connection.used_at, self._responded_at) < since:
                 connection.close()
+
+    def _warn_of_page(self, request: Request, error: Error) -> None:
+        if error._is_page and now() >= self._next_warning_at:  # a wait without a limit would never show the cause
+            self._next_warning_at = now() + _WARNING_INTERVAL
+            log.warning("%s %s has failed: %s", request.method, request.path, error.message)
 
     def _has_dialed_for(self, seconds: float) -> bool:
         return any(now() > start + seconds + self._pool.lag.of_dial for start in self._dials.values())
@@ -283,6 +295,9 @@ class Endpoint:
         if now() < self._paused_until:
             await asyncio.sleep(self._paused_until - now())
         connection = self._take_unverified() or await connect()
+        if self._must_answer_first:
+            await self._ask_anonymously(connection)
+            connection = connection if connection.is_open() else await connect()
         if use is not Use.LOGIN:
             if now() >= self._trusted_until:
                 await self.verify(connection, _DIAL_SILENCE)
@@ -291,6 +306,17 @@ class Endpoint:
                 connection = await connect()
             connection.cluster = self.view["cluster"]
         self._put_back(connection)
+
+    async def _ask_anonymously(self, connection: Connection) -> None:
+        """Fails unless a member answers. Not through send(), which adds the token and pools the connection."""
+        try:
+            await connection.send(_ANONYMOUS, _HEADERS, _DIAL_SILENCE)
+        except Error as error:
+            if not error._cluster:
+                connection.close()
+                self._warn_of_page(_ANONYMOUS, error)
+                raise
+        self._must_answer_first = False
 
     def _check(self, view: Json) -> str:
         if "cluster" not in view:

@@ -15,6 +15,8 @@ File = str | os.PathLike[str]
 
 _UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 _DURATION_PART = r"(\d+\.?\d*|\.\d+)(ms|[smhd])"
+_PEM_BLOCK = re.compile(r"^-----BEGIN (.*?)-----.*?^-----END ", re.MULTILINE | re.DOTALL)
+_ENDPOINTS_LINE = re.compile(r"^[ \t]*endpoints[ \t]*[=:](.*)", re.MULTILINE | re.IGNORECASE)
 
 
 @dataclass(frozen=True)
@@ -45,23 +47,55 @@ class Settings:
     stay: bool = False
 
 
+@dataclass(frozen=True)
+class LoginFile:
+    """One PEM file with a line of endpoints, a user's key and certificate, and the CA."""
+
+    path: str = ""  # empty without one
+    endpoints: str = ""
+    is_argument: bool = False
+
+    def variable(self, name: str) -> str:
+        """One for the endpoints, TLS or credentials. The argument `login` hides these."""
+        return "" if self.is_argument else _variable(name)
+
+
 def _variable(name: str) -> str:
     return os.environ.get(f"COORDCTL_{name}", "").rstrip("\r\n")
 
 
-def read_endpoints(given: str | Sequence[str] | None) -> list[str]:
-    if given is None:
-        given = _variable("ENDPOINTS") or "127.0.0.1"
+def read_login(given: File | None, tls: bool | None) -> LoginFile:
+    if given == "":
+        raise invalid("login is empty: pass the path of a login file")
+    if not (path := os.fspath(given or ("" if tls is False else _variable("LOGIN")))):
+        return LoginFile()
+    try:
+        text = Path(path).read_text("utf-8-sig", "replace")
+    except OSError as error:
+        raise Error("tls", f"cannot read the login file {path}: {error.strerror}") from None
+    for kind in "private key", "certificate":
+        if not any(label.endswith(kind.upper()) for label in _PEM_BLOCK.findall(text)):
+            raise Error("tls", f"the login file {path} has no {kind} in PEM format, or is not in UTF-8")
+    line = _ENDPOINTS_LINE.search(_PEM_BLOCK.sub("", text))
+    return LoginFile(path, line[1].strip(" \t\"'") if line else "", given is not None)
+
+
+def read_endpoints(given: str | Sequence[str] | None, login: LoginFile) -> list[str]:
+    source = ""
+    if given is None and not (given := login.variable("ENDPOINTS")):
+        given, source = (login.endpoints, f" in {login.path}") if login.path else ("127.0.0.1", "")
+        if not given:
+            raise invalid(f"the login file {login.path} names no endpoints: add a line 'endpoints = HOST:PORT,...'")
     endpoints = []
     for word in re.findall(r"[^,;\s]+", given if isinstance(given, str) else ",".join(given)):
         if "://" in word:
-            raise invalid(f"the endpoint {word} is a URL: write HOST:PORT, and pass tls_ca or tls for https")
+            raise invalid(f"the endpoint {word}{source} is a URL: write HOST:PORT, and pass login or tls_ca for https")
         match = re.fullmatch(r"([\w.-]+|\[[0-9a-fA-F:.]+\])(?::(\d{1,5}))?", word, re.ASCII)
         if not match or not 0 < int(match[2] or 1) < 65536:
-            raise invalid(f"the endpoint {word!r} is not HOST:PORT")
+            raise invalid(f"the endpoint {word!r}{source} is not HOST:PORT")
         endpoints.append(f"{match[1]}:{match[2] or 4701}")
     if not endpoints:
-        raise invalid("no endpoint is given")
+        raise invalid(f"no endpoint is given{source}")
     return list(dict.fromkeys(endpoints))
 
 
@@ -90,27 +124,34 @@ def read_switch(given: bool | None, name: str) -> bool:
     return given
 
 
-def read_tls(enable: bool | None, ca: File | None, cert: File | None, key: File | None) -> Tls | None:
+def read_tls(enable: bool | None, ca: File | None, cert: File | None, key: File | None, login: LoginFile) -> Tls | None:
+    are_arguments = bool(cert or key)
     if enable is not False:
-        ca = ca or _variable("TLS_CA")
+        ca = ca or login.variable("TLS_CA")
+        if not are_arguments:
+            cert, key = login.variable("TLS_CERT"), login.variable("TLS_KEY")
+    if login.path:
         if not cert and not key:
-            cert, key = _variable("TLS_CERT"), _variable("TLS_KEY")
-    enable = read_switch(enable, "TLS")
+            cert = key = login.path
+        elif are_arguments == login.is_argument:
+            raise invalid("give a login file (COORDCTL_LOGIN) or a certificate (COORDCTL_TLS_CERT), not both")
+        ca = ca or login.path
+    enable = login.is_argument or read_switch(enable, "TLS")
     if bool(cert) != bool(key):
         raise invalid("tls_cert and tls_key (COORDCTL_TLS_CERT and COORDCTL_TLS_KEY) go together")
     # Absolute, because the files are read again after the program may have changed its directory.
     return Tls(*(os.path.abspath(file) if file else None for file in (ca, cert, key))) if enable or ca or cert else None
 
 
-def read_credentials(user: str | None, password: str | None, token: str | None) -> Credentials:
+def read_credentials(user: str | None, password: str | None, token: str | None, login: LoginFile) -> Credentials:
     if token and (user or password):
         raise invalid("pass either a token, or a user and a password")
     if not token:
         # The variable's token may be another user's, left over in the shell.
-        token = "" if user or password else _variable("TOKEN")
-        user = user or _variable("USER")
-        password_file = "" if password else _variable("PASSWORD_FILE")
-        password = password or _variable("PASSWORD")
+        token = "" if user or password else login.variable("TOKEN")
+        user = user or login.variable("USER")
+        password_file = "" if password else login.variable("PASSWORD_FILE")
+        password = password or login.variable("PASSWORD")
         if user and password_file:
             return Credentials(user, read_password(password_file), password_file=os.path.abspath(password_file))
         if user and password:
@@ -123,7 +164,7 @@ def read_credentials(user: str | None, password: str | None, token: str | None) 
     token = token.removeprefix("\ufeff").rstrip("\r\n")
     if not re.fullmatch("[!-~]*", token):
         raise invalid("the token has spaces or other characters that no token has: get one from coordctl login")
-    return Credentials(token=token, token_updates=token and _variable("TOKEN_UPDATES"))
+    return Credentials(token=token, token_updates=token and login.variable("TOKEN_UPDATES"))
 
 
 def read_token_update(credentials: Credentials) -> str | None:

@@ -27,6 +27,7 @@ coord_library(coord SOURCES
   writes.cc
   COLD
   deadline_watchdog.cc
+  login_file.cc
   routing/directory_cluster_check.cc
   routing/directory_discovery.cc
   routing/directory_redial.cc

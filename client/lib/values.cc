@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <cstdlib>
 
+#include "client/lib/login_file.h"
 #include "coord/auth.h"
 #include "coord/client.h"
 #include "raft/base/ascii.h"
@@ -39,11 +40,45 @@ std::optional<bool> parse_switch(std::string_view text) {
   return std::nullopt;
 }
 
+// Unless `wants_endpoints`, the file's line may be malformed, because the caller has other ones.
+Status use_login(ClientOptions& options, const std::string& path, bool wants_endpoints) {
+  const Result<std::string> line = internal::read_login_file(path);
+  if (!line.ok()) return line.error();
+  options.tls = {.ca_file = path, .cert_file = path, .key_file = path};
+  options.endpoints.clear();
+  if (line->empty() || !wants_endpoints) return {};
+  auto endpoints = parse_endpoints(*line);
+  if (!endpoints.ok()) {
+    return make_error(ErrorCode::kInvalidArgument, "the endpoints in the login file {:?}: {}", path,
+                      endpoints.error().message);
+  }
+  options.endpoints = std::move(endpoints).value();
+  return {};
+}
+
 }  // namespace
+
+Result<ClientOptions> ClientOptions::from_login(const std::string& path) {
+  ClientOptions options;
+  if (const Status used = use_login(options, path, true); !used.ok()) return used.error();
+  return options;
+}
 
 Result<ClientOptions> ClientOptions::from_environment() {
   ClientOptions options;
-  if (const std::string_view list = variable("COORDCTL_ENDPOINTS"); !list.empty()) {
+  const std::string_view list = variable("COORDCTL_ENDPOINTS");
+  options.tls.cert_file = variable("COORDCTL_TLS_CERT");
+  options.tls.key_file = variable("COORDCTL_TLS_KEY");
+  if (const std::string login(variable("COORDCTL_LOGIN")); !login.empty()) {
+    if (options.tls.enabled()) {
+      return make_error(ErrorCode::kInvalidArgument,
+                        "COORDCTL_LOGIN has a certificate already: unset it, or COORDCTL_TLS_CERT "
+                        "and COORDCTL_TLS_KEY");
+    }
+    if (const Status used = use_login(options, login, list.empty()); !used.ok())
+      return used.error();
+  }
+  if (!list.empty()) {
     auto endpoints = parse_endpoints(list);
     if (!endpoints.ok()) {
       return make_error(ErrorCode::kInvalidArgument, "COORDCTL_ENDPOINTS: {}",
@@ -60,9 +95,8 @@ Result<ClientOptions> ClientOptions::from_environment() {
     }
     *option = *value;
   }
-  options.tls.ca_file = variable("COORDCTL_TLS_CA");
-  options.tls.cert_file = variable("COORDCTL_TLS_CERT");
-  options.tls.key_file = variable("COORDCTL_TLS_KEY");
+  if (const std::string_view ca = variable("COORDCTL_TLS_CA"); !ca.empty())
+    options.tls.ca_file = ca;
   options.user = variable("COORDCTL_USER");
   options.password = variable("COORDCTL_PASSWORD");
   options.token = variable("COORDCTL_TOKEN");

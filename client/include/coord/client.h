@@ -92,10 +92,15 @@ struct ClientOptions {
   std::string session_name = {};
 
   // Returns the defaults, overridden by coordctl's variables where they are set and not empty:
-  // COORDCTL_ENDPOINTS, _TLS (true or false), _TLS_CA, _TLS_CERT, _TLS_KEY, _USER, _PASSWORD,
-  // _PASSWORD_FILE, _TOKEN, _TOKEN_UPDATES and _STAY (true or false). The library reads them
-  // nowhere else. kInvalidArgument names a malformed variable.
+  // COORDCTL_LOGIN, _ENDPOINTS, _TLS (true or false), _TLS_CA, _TLS_CERT, _TLS_KEY, _USER,
+  // _PASSWORD, _PASSWORD_FILE, _TOKEN, _TOKEN_UPDATES and _STAY (true or false). _ENDPOINTS and
+  // _TLS_CA override those of the login file. The library reads the variables nowhere else.
+  // kInvalidArgument names a malformed one.
   static Result<ClientOptions> from_environment();
+  // Returns the defaults, with `endpoints` and `tls` from a login file, such as one that coordctl
+  // user add --login has written. `endpoints` is empty if the file has no such line.
+  // kInvalidArgument names the file and what is wrong with it.
+  static Result<ClientOptions> from_login(const std::string& path);
 };
 
 class Client {

@@ -74,9 +74,8 @@ kj::Promise<void> Connection::ping() {
   return rpc_->bootstrap().whenResolved();
 }
 
-rpc::Task<Connection::LoginReply> Connection::log_in(Environment& environment,
-                                                     const std::string& client_name,
-                                                     const Credentials& credentials) {
+capnp::Request<schema::Coord::LoginParams, schema::Coord::LoginResults> Connection::login_request(
+    Environment& environment, const std::string& client_name) {
   require_open();
   auto request = rpc_->bootstrap().castAs<schema::Coord>().loginRequest();
   auto client = request.initClient();
@@ -85,6 +84,19 @@ rpc::Task<Connection::LoginReply> Connection::log_in(Environment& environment,
   client.setPid(environment.pid);
   client.setAdministrative(environment.administrative);
   client.setRenewing(renewing);
+  return request;
+}
+
+rpc::Task<Status> Connection::greet(Environment& environment, const std::string& client_name) {
+  auto login = login_request(environment, client_name).send();
+  auto answer = co_await kj::Promise<capnp::Response<schema::Coord::LoginResults>>(kj::mv(login));
+  co_return answer.hasFailure() ? Status(to_error(answer.getFailure())) : Status();
+}
+
+rpc::Task<Connection::LoginReply> Connection::log_in(Environment& environment,
+                                                     const std::string& client_name,
+                                                     const Credentials& credentials) {
+  auto request = login_request(environment, client_name);
   encode_credentials(request.initCredentials(), credentials);
   auto login = request.send();
   // Pipelined with the login, in the same round trip.

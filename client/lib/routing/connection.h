@@ -69,6 +69,8 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   void require_open() const;
   // Resolves when the member has responded at all.
   kj::Promise<void> ping();
+  // Sends an anonymous login, only for the member's answer. Throws if the connection fails.
+  rpc::Task<Status> greet(Environment& environment, const std::string& client_name);
   // May be repeated. The credentials are read before it returns. Throws if the connection fails.
   rpc::Task<LoginReply> log_in(Environment& environment, const std::string& client_name,
                                const Credentials& credentials);
@@ -118,6 +120,8 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   schema::Group::Client& group() { return *group_; }
 
  private:
+  capnp::Request<schema::Coord::LoginParams, schema::Coord::LoginResults> login_request(
+      Environment& environment, const std::string& client_name);
   void adopt(schema::Services::Reader services);
 
   std::string address_;

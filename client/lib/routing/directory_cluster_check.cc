@@ -159,7 +159,8 @@ void Directory::update_refusal() {
   foreign_since_ = only_foreign ? std::min(foreign_since_, now) : Instant::max();
   if (endpoints_.empty()) {
     refusal_ = make_error(ErrorCode::kInvalidArgument,
-                          "no endpoint is given: ClientOptions::endpoints is empty");
+                          "no endpoint is given: ClientOptions::endpoints is empty, and no login "
+                          "file has a line endpoints = HOST:PORT,...");
   } else if (logins_.options_error().has_value()) {
     refusal_ = logins_.options_error();
   } else if (cluster_.is_zero() &&

@@ -34,6 +34,10 @@ bool is_unauthenticated(const Status& status) {
   return !status.ok() && status.error().code == ErrorCode::kUnauthenticated;
 }
 
+bool requires_tls(const Status& status) {
+  return !status.ok() && status.error().code == ErrorCode::kTls;
+}
+
 // Secrets often come from a file, with its byte order mark and line end.
 std::string_view trimmed_line(std::string_view text) {
   constexpr std::string_view kByteOrderMark = "\xef\xbb\xbf";
@@ -63,6 +67,7 @@ Logins::Logins(Environment& environment, ClientOptions& options)
     : environment_(environment),
       client_name_(options.name),
       has_certificate_(!options.tls.cert_file.empty()),
+      has_tls_(options.tls.enabled()),
       limited_token_(options.limited_token),
       password_file_(options.password_file),
       token_updates_file_(options.token_updates_file),
@@ -92,6 +97,12 @@ Logins::Logins(Environment& environment, ClientOptions& options)
 
 rpc::Task<Status> Logins::log_in(Connection& connection) {
   if (options_error_.has_value()) co_return *options_error_;
+  const bool has_secret = !token_.empty() || !password_.empty();
+  if (has_secret && !has_tls_ && !serves_plain_text_.contains(connection.address())) {
+    const Status answer = co_await connection.greet(environment_, client_name_);
+    if (requires_tls(answer)) co_return answer;
+    serves_plain_text_.insert(connection.address());
+  }
   while (true) {
     std::optional<Status> status;
     if (!token_.empty()) {
@@ -102,6 +113,7 @@ rpc::Task<Status> Logins::log_in(Connection& connection) {
       status = co_await try_without_secret(connection);
     }
     if (!status.has_value()) continue;
+    if (requires_tls(*status)) serves_plain_text_.erase(connection.address());
     if (is_unauthenticated(*status)) note_refusal();
     if (status->ok()) refusal_backoff_.reset();
     co_return *status;

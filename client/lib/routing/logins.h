@@ -5,6 +5,9 @@
 //
 // A password login gives no token without a quorum, or while access control is off and the user
 // does not exist. The next connection then sends the password again.
+//
+// Without TLS, a member gets no password or token before it has answered an anonymous login. So a
+// client that lacks the CA of a cluster with TLS reveals nothing. This does not stop an impostor.
 #pragma once
 
 #include <kj/async.h>
@@ -12,6 +15,7 @@
 #include <cstdint>
 #include <functional>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "client/lib/routing/connection.h"
@@ -84,6 +88,8 @@ class Logins final {
   Environment& environment_;
   const std::string client_name_;
   const bool has_certificate_;
+  const bool has_tls_;
+  std::set<std::string> serves_plain_text_;  // the addresses whose members have shown that
   const bool limited_token_;
   const std::string password_file_;
   const std::string token_updates_file_;

@@ -16,7 +16,8 @@ coord_library(coordctl_child
 add_executable(coordctl
   main.cc cli/cli.cc cli/cli_kv.cc cli/cli_locks.cc cli/cli_members.cc cli/cli_security.cc
   cli/cli_snapshot.cc cli/cli_activity.cc cli/cli_jobs.cc cli/completion.cc
-  certificates/cert.cc certificates/certificate.cc
+  certificates/authority.cc certificates/cert.cc certificates/certificate.cc certificates/init.cc
+  certificates/user_login.cc io/new_files.cc
   io/folder.cc io/backup_folder.cc io/backup_io.cc io/input_file.cc io/output_file.cc
   io/partial_file.cc io/temporary_folder.cc context.cc
   commands/cluster.cc commands/config.cc commands/kv.cc commands/lease.cc commands/listing.cc
@@ -25,7 +26,7 @@ add_executable(coordctl
   commands/snapshot.cc commands/transfer.cc commands/tree.cc commands/txn.cc commands/users.cc
   commands/activity.cc commands/events.cc commands/watch.cc
   commands/archive.cc commands/follow.cc
-  commands/zookeeper_files.cc rights/auth_file.cc)
+  commands/etcd_password.cc commands/zookeeper_files.cc rights/auth_file.cc)
 target_link_libraries(coordctl PRIVATE coord coordctl_text coordctl_child service_archive service_etcd_snapshot
                       coordctl_rights service_zookeeper_import OpenSSL::Crypto)
 target_link_options(coordctl PRIVATE LINKER:--gc-sections)

@@ -4,7 +4,6 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include <algorithm>
 #include <cstdlib>
 #include <filesystem>
 #include <string>
@@ -12,16 +11,12 @@
 
 #include "client/coordctl/io/password.h"
 #include "client/coordctl/io/text.h"
+#include "client/lib/login_file.h"
 #include "raft/base/encoding.h"
 
 namespace coord::ctl {
 
 namespace {
-
-bool is_loopback(const std::string& endpoint) {
-  return endpoint.starts_with("127.") || endpoint.starts_with("localhost:") ||
-         endpoint.starts_with("[::1]");
-}
 
 // Never with arguments, which may hold secrets: not even if wrong quotes have put them, or an
 // assignment, into the first word.
@@ -41,13 +36,47 @@ void write_token_update(int file, std::size_t offset, std::string_view text) {
 
 }  // namespace
 
+Status Context::load_login_file() {
+  Globals& given = globals_;
+  if (given.login.empty()) return {};
+  const bool has_certificate = !given.tls.cert_file.empty() || !given.tls.key_file.empty();
+  if (has_certificate && (given.login_is_flag || !given.certificate_is_flag)) {
+    return make_error(ErrorCode::kInvalidArgument, "{}",
+                      given.login_is_flag
+                          ? "--login has a certificate already: omit --tls-cert and --tls-key"
+                          : "COORDCTL_LOGIN has a certificate already: unset it, or "
+                            "COORDCTL_TLS_CERT and COORDCTL_TLS_KEY");
+  }
+  const Result<std::string> line = internal::read_login_file(given.login);
+  if (!line) return line.error();
+  given.login_endpoints = *line;
+  const char* const variable = std::getenv("COORDCTL_ENDPOINTS");
+  if (!given.endpoints_is_flag && (variable == nullptr || *variable == '\0')) {
+    const Result<std::vector<std::string>> endpoints = read_endpoints(*line);
+    if (!endpoints) {
+      return make_error(ErrorCode::kInvalidArgument,
+                        "the login file {:?} needs a line endpoints = HOST:PORT,... unless "
+                        "--endpoints is given: {}",
+                        given.login, endpoints.error().message);
+    }
+    given.endpoints = *endpoints;
+    uses_login_endpoints_ = !has_certificate;
+  }
+  if (given.tls.ca_file.empty()) given.tls.ca_file = given.login;
+  if (!has_certificate) given.tls.cert_file = given.tls.key_file = given.login;
+  if (has_certificate) given.login.clear();
+  return {};
+}
+
 Status Context::load_credentials(Credentials wanted) {
   Globals& given = globals_;
+  if (Status loaded = load_login_file(); !loaded) return loaded;
   if (given.tls.cert_file.empty() != given.tls.key_file.empty()) {
     return make_error(ErrorCode::kInvalidArgument, "--tls-cert and --tls-key go together");
   }
   // A nested coordctl gets only what child_environment() returns.
-  for (const char* name : {"COORDCTL_USER", "COORDCTL_PASSWORD_FILE"}) ::unsetenv(name);
+  for (const char* name : {"COORDCTL_LOGIN", "COORDCTL_USER", "COORDCTL_PASSWORD_FILE"})
+    ::unsetenv(name);
   const bool password_given = !given.password.empty() || !given.password_file.empty();
   if (wanted == Credentials::kToken) given.user.clear();
   if (given.user.empty()) {
@@ -61,10 +90,6 @@ Status Context::load_credentials(Credentials wanted) {
   if (!given.token.empty()) {
     given.user.clear();
     return {};
-  }
-  if (!given.tls.enabled() &&
-      !std::all_of(given.endpoints.begin(), given.endpoints.end(), is_loopback)) {
-    out_.note("the password is sent unencrypted; --tls-ca or --tls encrypts it");
   }
   if (given.password_file.empty() && !given.password.empty()) return {};
   if (given.password_file.empty() && !can_prompt()) {
@@ -126,8 +151,11 @@ void Context::close_client() {
 }
 
 Context::Variables Context::child_environment(Variables variables) {
-  variables.emplace_back("COORDCTL_ENDPOINTS",
-                         fmt::format("{}", fmt::join(globals_.endpoints, ",")));
+  // What the login file says gets no variable, so that the command can choose another login file.
+  if (!uses_login_endpoints_) {
+    variables.emplace_back("COORDCTL_ENDPOINTS",
+                           fmt::format("{}", fmt::join(globals_.endpoints, ",")));
+  }
   const auto add_file = [&](const char* name, const std::string& file) {
     std::error_code ignored;
     if (!file.empty()) variables.emplace_back(name, std::filesystem::absolute(file, ignored));
@@ -135,9 +163,13 @@ Context::Variables Context::child_environment(Variables variables) {
   if (globals_.stay || std::getenv("COORDCTL_STAY") != nullptr)
     variables.emplace_back("COORDCTL_STAY", globals_.stay ? "true" : "false");
   if (globals_.tls.enable) variables.emplace_back("COORDCTL_TLS", "true");
-  add_file("COORDCTL_TLS_CA", globals_.tls.ca_file);
-  add_file("COORDCTL_TLS_CERT", globals_.tls.cert_file);
-  add_file("COORDCTL_TLS_KEY", globals_.tls.key_file);
+  add_file("COORDCTL_LOGIN", globals_.login);
+  if (globals_.tls.ca_file != globals_.login || std::getenv("COORDCTL_TLS_CA") != nullptr)
+    add_file("COORDCTL_TLS_CA", globals_.tls.ca_file);
+  if (globals_.login.empty()) {
+    add_file("COORDCTL_TLS_CERT", globals_.tls.cert_file);
+    add_file("COORDCTL_TLS_KEY", globals_.tls.key_file);
+  }
   if (has_password()) {
     Result<LoginResult> login = client().login();
     if (login) lent_token_ = std::move(login->token);

@@ -16,10 +16,15 @@ namespace coord::ctl {
 
 struct Globals {
   std::vector<std::string> endpoints = {"127.0.0.1:4701"};
+  bool endpoints_is_flag = false;
+  std::string login;            // the login file whose certificate is in use
+  std::string login_endpoints;  // its line, unparsed
   bool stay = false;
   milliseconds timeout{5000};
   bool json = false;
   TlsOptions tls;
+  bool certificate_is_flag = false;
+  bool login_is_flag = false;
   std::string user;
   bool user_is_flag = false;  // from --user, not from the environment
   std::string password_file;
@@ -39,8 +44,8 @@ class Context final {
 
   const Globals& globals() const { return globals_; }
   const Printer& out() const { return out_; }
-  // Chooses between the password and the token, and reads or asks for the password. Call it before
-  // client(), and before signals are blocked.
+  // Applies the login file, chooses between the password and the token, and reads or asks for the
+  // password. Call it before client(), and before signals are blocked.
   Status load_credentials(Credentials wanted);
   bool has_password() const { return !globals_.password.empty(); }
   // Creates the client on first use; later calls ignore `session_ttl`.
@@ -51,12 +56,15 @@ class Context final {
   // Adds the variables with which a nested coordctl reaches the same cluster as the same user, from
   // any directory. They hold a token, never the password.
   Variables child_environment(Variables variables);
+  // Without a password or token.
+  ClientOptions anonymous_options() const;
 
  private:
-  ClientOptions anonymous_options() const;
+  Status load_login_file();
 
   Globals globals_;
   Printer out_;
+  bool uses_login_endpoints_ = false;
   // An anonymous file for the command's ClientOptions::token_updates_file; open until the exit.
   int token_updates_ = -1;
   std::optional<Client> client_;

@@ -16,6 +16,7 @@
 #include <utility>
 #include <vector>
 
+#include "client/coordctl/certificates/user_login.h"
 #include "client/coordctl/cli/arguments.h"
 #include "client/coordctl/cli/cli.h"
 #include "client/coordctl/commands/commands.h"
@@ -101,7 +102,7 @@ void add_globals(CLI::App& app, Globals& globals) {
            if (!endpoints) throw CLI::ValidationError("--endpoints", endpoints.error().message);
            globals.endpoints = std::move(*endpoints);
          },
-         "Client addresses of members; default: 127.0.0.1:4701")
+         "Client addresses of members; default: those of --login, or 127.0.0.1:4701")
       ->type_name("HOST:PORT,...")
       ->envname("COORDCTL_ENDPOINTS");
   app.add_flag("--stay", globals.stay, "Use only --endpoints, and do not move to the leader")
@@ -128,6 +129,8 @@ void add_credentials(CLI::App& app, Globals& globals) {
                             const char* help) {
     app.add_option(name, path, help)->type_name("FILE")->envname(variable)->check(not_empty);
   };
+  add_path("--login", "COORDCTL_LOGIN", globals.login,
+           "A login file, with the endpoints, a user's key and certificate, and the CA");
   add_path("--tls-ca", "COORDCTL_TLS_CA", globals.tls.ca_file,
            "Use TLS, and verify the members with this CA certificate");
   app.add_flag("--tls", globals.tls.enable, "Use TLS; without --tls-ca, trust the system's CAs")
@@ -145,13 +148,26 @@ void add_credentials(CLI::App& app, Globals& globals) {
            "A file with the password of --user");
 }
 
+// Flags beat variables, and the variables may be those of another cluster. --user has no flag for
+// its password, and logout none for its token.
+void drop_variables_for_login(CLI::App& app, const ArgumentSorter& sorter) {
+  for (const char* name : {"COORDCTL_ENDPOINTS", "COORDCTL_TLS", "COORDCTL_TLS_CA",
+                           "COORDCTL_TLS_CERT", "COORDCTL_TLS_KEY", "COORDCTL_USER"}) {
+    ::unsetenv(name);
+  }
+  if (path_of(sorter.command()) != "coordctl logout") (void)take_secret_variable("COORDCTL_TOKEN");
+  if (sorter.was_given(app.get_option("--user"))) return;
+  (void)take_secret_variable("COORDCTL_PASSWORD");
+  ::unsetenv("COORDCTL_PASSWORD_FILE");
+}
+
 // A command that needs no cluster must not ask for a password.
 Status load_credentials(Context& context, const CLI::App& command) {
   const std::string path = path_of(command);
   const auto is = [&](const char* name) {
     return path.starts_with(std::string("coordctl ") + name);
   };
-  if (is("cert") || is("completion") || is("version")) return {};
+  if (is("init") || is("cert") || is("completion") || is("version")) return {};
   if (is("snapshot") && !is("snapshot save") && !is("snapshot follow")) return {};
   if (is("export") && !command.get_option("--from")->empty()) return {};
   const Globals& given = context.globals();
@@ -249,6 +265,7 @@ void add_commands(CLI::App& app, Action& action, const Globals& globals) {
   add_locks(app, action, globals);
   add_job(app, action, globals);
   list_under("Coordination");
+  add_init(app, action);
   add_cluster(app, action);
   add_activity(app, action);
   add_member(app, action);
@@ -294,6 +311,7 @@ int run_command_line(int argc, const char* const* argv) {
       std::string(
           "Durations need a unit: 500ms, 10s, 2m. For details, see coordctl COMMAND --help.\n"
           "Put -- before an argument that begins with a dash.\n\n"
+          "COORDCTL_LOGIN names a login file, which is all that a secured cluster needs.\n"
           "The password of --user comes from --password-file, COORDCTL_PASSWORD or a prompt.\n"
           "COORDCTL_TOKEN takes a token from coordctl login instead of both.\n\n") +
       kExitCodeHelp);
@@ -309,6 +327,8 @@ int run_command_line(int argc, const char* const* argv) {
     words = sorter.sort(typed);
     if (sorter.wants_help()) return print_help(sorter.command());
     globals.program = sorter.program();
+    globals.login_is_flag = sorter.was_given(app.get_option("--login"));
+    if (globals.login_is_flag) drop_variables_for_login(app, sorter);
     app.parse(std::vector<std::string>(words.rbegin(), words.rend()));
     reject_ignored_variables(app);
   } catch (const CLI::ParseError& error) {
@@ -318,6 +338,8 @@ int run_command_line(int argc, const char* const* argv) {
   warn_about_unknown_variables(app, Printer(globals.json));
   for (const std::string& note : sorter.notes()) Printer(globals.json).note(note);
   globals.user_is_flag = sorter.was_given(app.get_option("--user"));
+  globals.endpoints_is_flag = sorter.was_given(app.get_option("--endpoints"));
+  globals.certificate_is_flag = sorter.was_given(app.get_option("--tls-cert"));
   globals.password = take_secret_variable("COORDCTL_PASSWORD");
   globals.token = take_secret_variable("COORDCTL_TOKEN");
   for (const char* name : {"config", "events", "connections", "watches", "top"}) {
@@ -326,6 +348,8 @@ int run_command_line(int argc, const char* const* argv) {
   }
   Context context(std::move(globals));
   const Status loaded = load_credentials(context, sorter.command());
+  if (loaded && (app.got_subcommand("status") || app.got_subcommand("health")))
+    note_own_expiry(context);
   ExitCode code = loaded ? action(context) : context.out().usage(loaded.error().message);
   context.close_client();
   if (!context.out().finish()) {

@@ -1,23 +1,18 @@
 // The commands cert init and cert issue, which keep a CA and its certificates in a directory.
 #include <fmt/format.h>
 
-#include <algorithm>
-#include <cctype>
-#include <cstddef>
-#include <ctime>
 #include <filesystem>
-#include <random>
 #include <set>
 #include <system_error>
 #include <utility>
 
-#include "client/coordctl/certificates/certificate.h"
+#include "client/coordctl/certificates/authority.h"
 #include "client/coordctl/commands/commands.h"
-#include "client/coordctl/io/partial_file.h"
+#include "client/coordctl/io/new_files.h"
 #include "client/coordctl/io/text.h"
+#include "client/lib/login_file.h"
 #include "raft/base/date_time.h"
 #include "raft/storage/files.h"
-#include "schema/rpc/net/socket_address.h"
 
 namespace coord::ctl {
 
@@ -26,20 +21,19 @@ namespace {
 namespace fs = std::filesystem;
 using SubjectKind = CertificateSubject::Kind;
 
-// DIR/NAME.crt and DIR/NAME.key.
+// Apple's systems reject a server certificate that is valid for more than 825 days.
+constexpr milliseconds kPairLifetime = std::chrono::days(730);
+
 struct PemPaths {
   PemPaths(const fs::path& directory, const std::string& name)
       : certificate(directory / (name + ".crt")), key(directory / (name + ".key")) {}
+  explicit PemPaths(const fs::path& login_file) : certificate(login_file), key(login_file) {}
+
+  bool is_login_file() const { return certificate == key; }
 
   fs::path certificate;
   fs::path key;
 };
-
-// True for a dangling symbolic link too.
-bool is_taken(const fs::path& path) {
-  std::error_code ignored;
-  return fs::exists(fs::symlink_status(path, ignored));
-}
 
 template <class Pem>
 Status save_pem(const fs::path& path, const Pem& pem, mode_t mode,
@@ -53,15 +47,7 @@ Status save_pem(const fs::path& path, const Pem& pem, mode_t mode,
   if (done) done = file.set_mode(mode);
   if (done) done = file.sync();
   if (done) done = file.publish(if_exists);
-  return done ? sync_directory(target->parent_path()) : done;
-}
-
-Status save_key(const fs::path& path, const PrivateKey& key, PartialFile::IfExists if_exists) {
-  return save_pem(path, key, 0600, if_exists);
-}
-
-std::string_view kind_name(SubjectKind kind) {
-  return kind == SubjectKind::kAuthority ? "CA" : kind == SubjectKind::kMember ? "member" : "user";
+  return done ? sync_directory(target->parent_path() / ".") : done;
 }
 
 void print_certificate(const Printer& out, const PemPaths& paths, const Certificate& certificate) {
@@ -80,135 +66,96 @@ void print_certificate(const Printer& out, const PemPaths& paths, const Certific
                        subject.hosts.empty() ? "" : "\t", fmt::join(subject.hosts, ",")));
 }
 
-bool has_only(std::string_view text, std::string_view punctuation) {
-  return std::all_of(text.begin(), text.end(), [&](char c) {
-    return std::isalnum(static_cast<unsigned char>(c)) != 0 || punctuation.find(c) != text.npos;
-  });
-}
-
-// The name becomes a file name and a common name, and for a member also a DNS name.
-Status check_subject_name(const std::string& name, SubjectKind kind) {
-  constexpr std::size_t kCommonNameBytesMax = 64;  // RFC 5280, ub-common-name
-  const std::string_view punctuation = kind == SubjectKind::kMember ? "-_." : "-_.@+";
-  if (name == "ca") {
-    return make_error(ErrorCode::kInvalidArgument, "the name ca is taken by the CA's own files");
-  }
-  if (name.empty() || name.size() > kCommonNameBytesMax || name.front() == '.' ||
-      !has_only(name, punctuation)) {
-    return make_error(ErrorCode::kInvalidArgument,
-                      "a {}'s name is 1 to {} letters, digits or {} without a leading dot, not {}",
-                      kind_name(kind), kCommonNameBytesMax, punctuation, brief(name));
-  }
-  return {};
-}
-
-// Drops a port, so that the list of --initial-cluster can be pasted.
-Result<std::string> host_for_certificate(const std::string& typed) {
-  std::string host(is_ip_address(typed) ? typed : rpc::split_port(typed).host);
-  if (host.size() > 2 && host.front() == '[' && host.back() == ']') {
-    host = host.substr(1, host.size() - 2);
-  }
-  if (host == "0.0.0.0" || host == "::") {
-    return make_error(ErrorCode::kInvalidArgument,
-                      "{} is an address to listen on: name the address that clients connect to",
-                      host);
-  }
-  if (is_ip_address(host)) return host;
-  if (host.ends_with('.')) host.pop_back();
-  const std::string labels = host.substr(host.starts_with("*.") ? 2 : 0);
-  if (labels.find_first_not_of("0123456789.") == labels.npos || !has_only(labels, "-_.") ||
-      ('.' + labels + '.').find("..") != labels.npos) {
-    return make_error(ErrorCode::kInvalidArgument, "{} is neither a host name nor an IP address",
-                      brief(typed));
-  }
-  return host;
-}
-
 // One certificate to write. All are prepared before the first is written.
 struct Issuance {
   PemPaths paths;
-  CertifiedKey made = {};
+  LoginFile made = {};
   bool new_key = true;
 };
 
-Result<CertificateSubject> subject_to_issue(const CertIssueArguments& arguments,
-                                            const CertIssueArguments::Subject& wanted) {
-  CertificateSubject subject{.kind = wanted.member ? SubjectKind::kMember : SubjectKind::kUser,
-                             .name = wanted.name};
-  if (Status valid = check_subject_name(subject.name, subject.kind); !valid) return valid.error();
-  if (!wanted.member) return subject;
-  subject.hosts.push_back(subject.name);
-  for (const auto* list : {&wanted.hosts, &arguments.common_hosts}) {
-    for (const std::string& typed : *list) {
-      const Result<std::string> host = host_for_certificate(typed);
-      if (!host) return host.error();
-      if (std::count(subject.hosts.begin(), subject.hosts.end(), *host) == 0) {
-        subject.hosts.push_back(*host);
-      }
-    }
-  }
-  return subject;
+PemPaths paths_to_issue(const CertIssueArguments& arguments, const std::string& name) {
+  if (!arguments.login.empty()) return PemPaths(arguments.login);
+  const PemPaths pair(arguments.directory, name);
+  const fs::path single = fs::path(arguments.directory) / (name + ".pem");
+  return arguments.renew && !is_taken(pair.certificate) && is_taken(single) ? PemPaths(single)
+                                                                            : pair;
 }
 
-Result<Issuance> prepare_issuance(const CertIssueArguments& arguments, CertificateSubject subject,
-                                  const CertifiedKey& authority) {
-  Issuance issuance{.paths = PemPaths(arguments.directory, subject.name)};
-  const PemPaths& paths = issuance.paths;
+// Checks that the existing certificate is the one to renew, and keeps its hosts unless `subject`
+// has others.
+Status continue_subject(const PemPaths& paths, const Authority& authority,
+                        CertificateSubject& subject) {
+  const std::string file = paths.certificate;
+  const Result<std::vector<Certificate>> old = read_certificates(file);
+  if (!old) return old.error();
+  CertificateSubject before = subject_of(old->front());
+  if (before.kind != subject.kind) {
+    return make_error(ErrorCode::kInUse, "{} belongs to a {}, not a {}: choose another name", file,
+                      kind_name(before.kind), kind_name(subject.kind));
+  }
+  if (paths.is_login_file() && before.name != subject.name) {
+    return make_error(ErrorCode::kInUse, "{} belongs to {}, not to {}", file, brief(before.name),
+                      subject.name);
+  }
+  if (paths.is_login_file() && !have_one_in_common(*old, authority.trusted)) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "{} belongs to another CA: to change the CA, first keep both in ca.crt",
+                      file);
+  }
+  if (subject.hosts.size() == 1 && !before.hosts.empty()) subject.hosts = std::move(before.hosts);
+  return {};
+}
+
+// A user's login file keeps its line, and a new one gets that of root.pem.
+Result<std::string> endpoints_to_issue(const Globals& globals, const fs::path& file,
+                                       const fs::path& directory) {
+  if (globals.endpoints_is_flag) return fmt::format("{}", fmt::join(globals.endpoints, ","));
+  const fs::path model = is_taken(file) ? file : directory / "root.pem";
+  if (is_taken(model)) return internal::read_login_file(model);
+  return make_error(ErrorCode::kInvalidArgument,
+                    "a new login file needs --endpoints HOST:PORT,...");
+}
+
+Result<Issuance> prepare_issuance(const Globals& globals, const CertIssueArguments& arguments,
+                                  CertificateSubject subject, const Authority& authority) {
+  const PemPaths paths = paths_to_issue(arguments, subject.name);
   if (!arguments.renew && (is_taken(paths.certificate) || is_taken(paths.key))) {
     return make_error(ErrorCode::kInUse, "{} exists; --renew issues a new certificate for its key",
                       (is_taken(paths.key) ? paths.key : paths.certificate).string());
   }
   if (is_taken(paths.certificate)) {
-    const Result<Certificate> old = read_certificate(paths.certificate);
-    if (!old) return old.error();
-    CertificateSubject before = subject_of(*old);
-    if (before.kind != subject.kind) {
-      return make_error(ErrorCode::kInUse, "{} belongs to a {}, not a {}: choose another name",
-                        paths.certificate.string(), kind_name(before.kind),
-                        kind_name(subject.kind));
-    }
-    if (subject.hosts.size() == 1 && !before.hosts.empty()) subject.hosts = std::move(before.hosts);
+    if (Status same = continue_subject(paths, authority, subject); !same) return same.error();
     if (!arguments.new_key && !is_taken(paths.key)) {
       return make_error(ErrorCode::kInvalidArgument,
                         "{} is missing: copy it back, or replace it with --new-key",
                         paths.key.string());
     }
   }
-  issuance.new_key = arguments.new_key || !is_taken(paths.key);
-  const Result<PrivateKey> key = issuance.new_key ? generate_key() : read_key(paths.key);
+  const bool new_key = arguments.new_key || !is_taken(paths.key);
+  const Result<PrivateKey> key = new_key ? generate_key() : read_key(paths.key);
   if (!key) return key.error();
-  const Result<Certificate> signed_now =
-      sign_certificate(subject, *key, arguments.lifetime, &authority);
-  if (!signed_now) return signed_now.error();
-  issuance.made = {.certificate = *signed_now, .key = *key};
-  return issuance;
+  const Result<std::string> endpoints =
+      paths.is_login_file() && subject.kind == SubjectKind::kUser
+          ? endpoints_to_issue(globals, paths.key, arguments.directory)
+          : std::string();
+  if (!endpoints) return endpoints.error();
+  const milliseconds lifetime =
+      arguments.lifetime.value_or(paths.is_login_file() ? kLoginLifetime : kPairLifetime);
+  const Result<LoginFile> made = authority.issue(subject, lifetime, *endpoints, *key);
+  if (!made) return made.error();
+  return Issuance{.paths = paths, .made = *made, .new_key = new_key};
 }
 
-Result<CertifiedKey> read_authority(const std::string& directory) {
-  const PemPaths paths(directory, "ca");
-  if (!is_taken(paths.certificate)) {
-    return make_error(ErrorCode::kInvalidArgument,
-                      "there is no {}: first run coordctl cert init {}", paths.certificate.string(),
-                      shell_word(directory));
-  }
-  const Result<Certificate> certificate = read_certificate(paths.certificate);
-  if (!certificate) return certificate.error();
-  const Result<PrivateKey> key = read_key(paths.key);
-  if (!key) return key.error();
-  if (subject_of(*certificate).kind != SubjectKind::kAuthority) {
-    return make_error(ErrorCode::kInvalidArgument, "{} is not the certificate of a CA",
-                      paths.certificate.string());
-  }
-  if (!is_key_of(*key, *certificate)) {
-    return make_error(ErrorCode::kInvalidArgument, "{} is not the key of {}", paths.key.string(),
-                      paths.certificate.string());
-  }
-  if (expiry_of(*certificate) / 1000 <= static_cast<std::uint64_t>(std::time(nullptr))) {
-    return make_error(ErrorCode::kInvalidArgument,
-                      "{} expired at {}: create a new CA in another directory",
-                      paths.certificate.string(), format_time(expiry_of(*certificate)));
-  }
-  return CertifiedKey{.certificate = *certificate, .key = *key};
+Status save_issuance(const CertIssueArguments& arguments, const Issuance& issuance) {
+  const auto replace_if = [](bool allowed) {
+    return allowed ? PartialFile::IfExists::kReplace : PartialFile::IfExists::kFail;
+  };
+  const auto& [paths, made, new_key] = issuance;
+  if (paths.is_login_file()) return save_pem(paths.key, made, 0600, replace_if(arguments.renew));
+  const Status saved =
+      new_key ? save_pem(paths.key, made.own.key, 0600, replace_if(arguments.new_key)) : Status();
+  if (!saved) return saved;
+  return save_pem(paths.certificate, made.own.certificate, 0644, replace_if(arguments.renew));
 }
 
 void note_how_to_use(const Printer& out, const CertIssueArguments& arguments,
@@ -216,7 +163,7 @@ void note_how_to_use(const Printer& out, const CertIssueArguments& arguments,
   const fs::path ca = PemPaths(arguments.directory, "ca").certificate;
   std::set<SubjectKind> explained;
   for (const Issuance& each : issued) {
-    const CertificateSubject subject = subject_of(each.made.certificate);
+    const CertificateSubject subject = subject_of(each.made.own.certificate);
     const bool member = subject.kind == SubjectKind::kMember;
     if (member && subject.hosts.size() == 1) {
       out.note(
@@ -224,7 +171,8 @@ void note_how_to_use(const Printer& out, const CertIssueArguments& arguments,
                       "--renew --member {0}=HOST",
                       subject.name));
     }
-    if (arguments.renew || !explained.insert(subject.kind).second) continue;
+    if (arguments.renew || each.paths.is_login_file() || !explained.insert(subject.kind).second)
+      continue;
     out.note(fmt::format("{}: {} --tls-ca {} --tls-cert {} --tls-key {} ...",
                          member ? "copy ca.crt and a member's own two files to its machine, then"
                                 : "to connect as this user",
@@ -233,7 +181,7 @@ void note_how_to_use(const Printer& out, const CertIssueArguments& arguments,
                          shell_word(each.paths.key.string())));
   }
   if (arguments.renew) out.note("copy the new files over the old ones; coordd needs no restart");
-  if (expiry_of(issued.front().made.certificate) == expiry_of(authority.certificate)) {
+  if (expiry_of(issued.front().made.own.certificate) == expiry_of(authority.certificate)) {
     out.note(fmt::format("the lifetime is limited by that of {}", ca.string()));
   }
 }
@@ -255,17 +203,15 @@ ExitCode cert_init(Context& context, const CertInitArguments& arguments) {
     return out.fail(make_error(ErrorCode::kIo, "cannot create the directory {}: {}",
                                arguments.directory, failure.message()));
   }
-  const Result<PrivateKey> key = generate_key();
-  if (!key) return out.fail(key.error());
-  // A unique name, so that messages can tell the CAs of two clusters apart.
-  const std::string name = fmt::format("Coord CA {:08x}", std::random_device()());
-  const Result<Certificate> certificate = sign_certificate(
-      {.kind = SubjectKind::kAuthority, .name = name}, *key, arguments.lifetime, nullptr);
-  if (!certificate) return out.fail(certificate.error());
-  Status saved = save_key(paths.key, *key, PartialFile::IfExists::kFail);
-  if (saved) saved = save_pem(paths.certificate, *certificate, 0644, PartialFile::IfExists::kFail);
+  const Result<Authority> authority = create_authority(arguments.lifetime);
+  if (!authority) return out.fail(authority.error());
+  NewFiles files;
+  Status saved = write_pem(files.add(paths.key, 0600), authority->signer.key);
+  if (saved) saved = write_pem(files.add(paths.certificate, 0644), authority->signer.certificate);
+  if (saved) saved = files.publish();
   if (!saved) return out.fail(saved.error());
-  print_certificate(out, paths, *certificate);
+  files.keep();
+  print_certificate(out, paths, authority->signer.certificate);
   out.note(fmt::format("keep {} private and off the members: it can impersonate anyone",
                        paths.key.string()));
   out.note(fmt::format("next: coordctl cert issue {} --member n1=HOST,n2=HOST,n3=HOST --user root",
@@ -276,31 +222,28 @@ ExitCode cert_init(Context& context, const CertInitArguments& arguments) {
 ExitCode cert_issue(Context& context, const CertIssueArguments& arguments) {
   const Printer& out = context.out();
   if (arguments.subjects.empty()) return out.usage("--member or --user is required");
-  const Result<CertifiedKey> authority = read_authority(arguments.directory);
+  if (!arguments.login.empty() && arguments.subjects.size() > 1)
+    return out.usage("--login is for one user or member");
+  const Result<Authority> authority = read_authority(arguments.directory);
   if (!authority) return out.fail(authority.error());
   std::vector<Issuance> issued;
   std::set<std::string> names;
-  for (const CertIssueArguments::Subject& wanted : arguments.subjects) {
-    if (!names.insert(wanted.name).second) return out.usage(brief(wanted.name) + " is given twice");
-    Result<CertificateSubject> subject = subject_to_issue(arguments, wanted);
+  for (auto [name, member, hosts] : arguments.subjects) {
+    if (!names.insert(name).second) return out.usage(brief(name) + " is given twice");
+    hosts.insert(hosts.end(), arguments.common_hosts.begin(), arguments.common_hosts.end());
+    const auto subject =
+        make_subject(member ? SubjectKind::kMember : SubjectKind::kUser, name, hosts);
     if (!subject) return out.usage(subject.error().message);
-    Result<Issuance> issuance = prepare_issuance(arguments, *std::move(subject), *authority);
+    Result<Issuance> issuance =
+        prepare_issuance(context.globals(), arguments, *subject, *authority);
     if (!issuance) return out.fail(issuance.error());
     issued.push_back(*std::move(issuance));
   }
-  const auto replace_if = [](bool allowed) {
-    return allowed ? PartialFile::IfExists::kReplace : PartialFile::IfExists::kFail;
-  };
-  for (const auto& [paths, made, new_key] : issued) {
-    Status saved =
-        new_key ? save_key(paths.key, made.key, replace_if(arguments.new_key)) : Status();
-    if (saved) {
-      saved = save_pem(paths.certificate, made.certificate, 0644, replace_if(arguments.renew));
-    }
-    if (!saved) return out.fail(saved.error());
-    print_certificate(out, paths, made.certificate);
+  for (const Issuance& each : issued) {
+    if (const Status saved = save_issuance(arguments, each); !saved) return out.fail(saved.error());
+    print_certificate(out, each.paths, each.made.own.certificate);
   }
-  note_how_to_use(out, arguments, issued, *authority);
+  note_how_to_use(out, arguments, issued, authority->signer);
   return ExitCode::kOk;
 }
 

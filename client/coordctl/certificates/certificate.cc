@@ -121,6 +121,11 @@ std::vector<std::string> hosts_of(const X509* certificate) {
   return hosts;
 }
 
+std::time_t time_of(const ASN1_TIME* time) {
+  std::tm parts{};
+  return ASN1_TIME_to_tm(time, &parts) == 1 ? std::max<std::time_t>(::timegm(&parts), 0) : 0;
+}
+
 // Without stdio, whose buffer would keep a copy of a key.
 Result<Bio> open_pem(const std::filesystem::path& path) {
   const int file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
@@ -178,13 +183,24 @@ CertificateSubject subject_of(const Certificate& certificate) {
 }
 
 std::uint64_t expiry_of(const Certificate& certificate) {
-  std::tm parts{};
-  if (ASN1_TIME_to_tm(X509_get0_notAfter(certificate.get()), &parts) != 1) return 0;
-  return static_cast<std::uint64_t>(std::max<std::time_t>(::timegm(&parts), 0)) * 1000;
+  return static_cast<std::uint64_t>(time_of(X509_get0_notAfter(certificate.get()))) * 1000;
+}
+
+bool expires_soon(const Certificate& certificate) {
+  constexpr std::time_t kNoticeSeconds = std::time_t{30} * 24 * 3600;
+  const std::time_t end = time_of(X509_get0_notAfter(certificate.get()));
+  const std::time_t life = end - time_of(X509_get0_notBefore(certificate.get()));
+  return end - std::time(nullptr) < std::min(kNoticeSeconds, life / 5);
 }
 
 bool is_key_of(const PrivateKey& key, const Certificate& certificate) {
   return X509_check_private_key(certificate.get(), key.get()) == 1;
+}
+
+bool have_one_in_common(const std::vector<Certificate>& some,
+                        const std::vector<Certificate>& others) {
+  const auto same = [](const auto& a, const auto& b) { return X509_cmp(a.get(), b.get()) == 0; };
+  return std::ranges::find_first_of(some, others, same) != some.end();
 }
 
 bool is_ip_address(const std::string& host) {
@@ -203,12 +219,18 @@ Result<PrivateKey> read_key(const std::filesystem::path& path) {
                     path.string());
 }
 
-Result<Certificate> read_certificate(const std::filesystem::path& path) {
+Result<std::vector<Certificate>> read_certificates(const std::filesystem::path& path) {
   const Result<Bio> file = open_pem(path);
   if (!file) return file.error();
-  Certificate certificate(PEM_read_bio_X509(file->get(), nullptr, no_passphrase, nullptr),
-                          X509_free);
-  if (certificate) return certificate;
+  std::vector<Certificate> all;
+  while (X509* const next = PEM_read_bio_X509(file->get(), nullptr, no_passphrase, nullptr)) {
+    all.emplace_back(next, X509_free);
+  }
+  const bool is_complete = ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
+  ERR_clear_error();
+  std::ranges::stable_partition(all,
+                                [](const auto& each) { return X509_check_ca(each.get()) == 0; });
+  if (is_complete && !all.empty()) return all;
   return make_error(ErrorCode::kInvalidArgument, "{} is not a certificate in PEM", path.string());
 }
 
@@ -227,6 +249,16 @@ Status write_pem(PartialFile& file, const Certificate& certificate) {
     return openssl_error("encode a certificate");
   }
   return append_memory(file, memory);
+}
+
+Status write_pem(PartialFile& file, const LoginFile& login) {
+  Status done = file.append(login.endpoints.empty() ? "" : "endpoints = " + login.endpoints + '\n');
+  if (done) done = write_pem(file, login.own.key);
+  if (done) done = write_pem(file, login.own.certificate);
+  for (const Certificate& authority : login.authorities) {
+    if (done) done = write_pem(file, authority);
+  }
+  return done;
 }
 
 }  // namespace coord::ctl

@@ -42,13 +42,26 @@ Result<Certificate> sign_certificate(const CertificateSubject& subject, const Pr
 CertificateSubject subject_of(const Certificate& certificate);
 // In milliseconds since 1970.
 std::uint64_t expiry_of(const Certificate& certificate);
+// Whether it ends within 30 days, and is in the last fifth of its life.
+bool expires_soon(const Certificate& certificate);
 bool is_key_of(const PrivateKey& key, const Certificate& certificate);
+bool have_one_in_common(const std::vector<Certificate>& some,
+                        const std::vector<Certificate>& others);
 bool is_ip_address(const std::string& host);
+
+// A login file. A member's file is the same without the endpoints.
+struct LoginFile {
+  std::string endpoints = {};  // the value of that line; empty: no such line
+  CertifiedKey own = {};
+  std::vector<Certificate> authorities = {};
+};
 
 // PEM files.
 Result<PrivateKey> read_key(const std::filesystem::path& path);
-Result<Certificate> read_certificate(const std::filesystem::path& path);
+// At least one. Those of CAs come last.
+Result<std::vector<Certificate>> read_certificates(const std::filesystem::path& path);
 Status write_pem(PartialFile& file, const PrivateKey& key);
 Status write_pem(PartialFile& file, const Certificate& certificate);
+Status write_pem(PartialFile& file, const LoginFile& login);
 
 }  // namespace coord::ctl

@@ -98,7 +98,8 @@ void add_events(CLI::App& app, Action& action);
 void add_config(CLI::App& app, Action& action);
 // cli_activity.cc: connections, watches, top.
 void add_activity(CLI::App& app, Action& action);
-// cli_security.cc: cert, user, role, auth, login, logout, whoami.
+// cli_security.cc: init; cert, user, role, auth, login, logout, whoami.
+void add_init(CLI::App& app, Action& action);
 void add_security(CLI::App& app, Action& action);
 // cli_snapshot.cc
 void add_snapshot(CLI::App& app, Action& action);

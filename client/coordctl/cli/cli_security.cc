@@ -1,4 +1,4 @@
-// Flags and help of cert, user, role, auth, login, logout and whoami.
+// Flags and help of init, cert, user, role, auth, login, logout and whoami.
 #include <cstddef>
 #include <memory>
 #include <string>
@@ -14,10 +14,6 @@ namespace {
 
 void add_cert_directory(CLI::App& command, std::string& directory, const std::string& help) {
   command.add_option("DIR", directory, help)->required()->check(not_empty);
-}
-
-void add_lifetime(CLI::App& command, milliseconds& lifetime, const std::string& help) {
-  add_duration(command, "--valid-for", lifetime, help);
 }
 
 // "n1", "n1,n2", "n1=10.0.0.1,n2=10.0.0.2", or "n1=10.0.0.1,n1.example.org" for two hosts.
@@ -70,7 +66,13 @@ void add_cert_issue(CLI::App& cert, Action& action) {
           arguments->subjects.push_back({.name = name});
       },
       "A user; the certificate logs in as the user of that name");
-  add_lifetime(command, arguments->lifetime, "Lifetime of the certificates; default: 730d");
+  command
+      .add_option("--login", arguments->login,
+                  "Write this login file instead, for one user or member")
+      ->type_name("FILE")
+      ->check(not_empty);
+  add_duration(command, "--valid-for", arguments->lifetime,
+               "Lifetime of the certificates; default: 730d, or 3650d in a login file or NAME.pem");
   auto* renew = command.add_flag("--renew", arguments->renew,
                                  "Replace existing certificates, and keep their keys");
   command.add_flag("--new-key", arguments->new_key, "With --renew: replace the keys too")
@@ -79,10 +81,13 @@ void add_cert_issue(CLI::App& cert, Action& action) {
       "Writes DIR/NAME.crt and DIR/NAME.key. List every host name and address that clients use\n"
       "for a member, including 127.0.0.1 for clients on its own machine. Ports are ignored, so\n"
       "the value of --initial-cluster works as it is. --renew replaces each file atomically,\n"
-      "and keeps a member's hosts unless new ones are given.\n\n"
+      "and keeps a member's hosts unless new ones are given. In a folder of coordctl init, it\n"
+      "renews NAME.pem, and puts all CAs of ca.crt into it. A login file keeps its endpoints, and\n"
+      "a new one gets those of root.pem, unless --endpoints is given.\n\n"
       "  coordctl cert issue pki --member n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --user root\n"
       "  coordctl cert issue pki --member n4 --host 10.0.0.4 --host n4.example.org\n"
-      "  coordctl cert issue pki --renew --member n1,n2,n3");
+      "  coordctl cert issue . --renew --member n1,n2,n3 --user root\n"
+      "  coordctl cert issue . --user billing --login billing-2.pem");
 }
 
 void add_cert(CLI::App& app, Action& action) {
@@ -91,7 +96,7 @@ void add_cert(CLI::App& app, Action& action) {
   CLI::App& init = *cert.add_subcommand("init", "Create a certificate authority (CA)");
   auto arguments = bind_arguments<CertInitArguments>(init, action, cert_init);
   add_cert_directory(init, arguments->directory, "Where to write ca.crt and ca.key");
-  add_lifetime(init, arguments->lifetime, "Lifetime of the CA; default: 3650d");
+  add_duration(init, "--valid-for", arguments->lifetime, "Lifetime of the CA; default: 3650d");
   init.footer(
       "Members and clients need ca.crt. Only cert issue needs ca.key: keep it private. An\n"
       "existing CA is never overwritten.\n\n"
@@ -159,10 +164,18 @@ void add_user(CLI::App& app, Action& action) {
       [account](const std::string& identity) { account->identities.push_back(identity); },
       "A certificate's URI name, ISSUER#SUBJECT or sasl:PRINCIPAL; a password is then optional");
   add_password_flags(add, *account);
+  auto* login = add.add_option("--login", account->login,
+                               "Write a login file for the user; a password is then optional")
+                    ->type_name("FILE")
+                    ->check(not_empty);
   add.add_flag(
-      "--ensure", account->ensure,
-      "If the user exists, give it this password, and exactly the roles or identities given");
+         "--ensure", account->ensure,
+         "If the user exists, give it this password, and exactly the roles or identities given")
+      ->excludes(login);
   add.footer(
+      "--login signs with the ca.key beside the login file in use, or in the current folder. It\n"
+      "also creates a missing role that has the user's name, without rights.\n\n"
+      "  coordctl user add billing --role billing --login billing.pem\n"
       "  coordctl user add root --role admin --no-password\n"
       "  coordctl user add api --identity spiffe://example.org/ns/billing/sa/api\n"
       "  coordctl user add billing --role billing --password-stdin < billing.password");
@@ -342,6 +355,41 @@ void add_logins(CLI::App& app, Action& action) {
 }
 
 }  // namespace
+
+void add_init(CLI::App& app, Action& action) {
+  CLI::App& command =
+      *app.add_subcommand("init", "Write the files of a new, secured cluster, offline");
+  auto arguments = bind_arguments<InitArguments>(command, action, init);
+  command
+      .add_option(
+          "MEMBERS", arguments->members,
+          "NAME=HOST[:PORT],...; clients use PORT (default: 4701), and members the next one")
+      ->required()
+      ->check(not_empty);
+  add_repeatable(
+      command, "--host", "HOST,...",
+      [arguments](const std::string& list) {
+        for (const std::string& host : split_list(list)) arguments->hosts.push_back(host);
+      },
+      "A further name or address of every member, such as a load balancer's");
+  add_duration(command, "--valid-for", arguments->lifetime,
+               "Lifetime of the certificates, but not of the CA; default: 3650d");
+  auto* add = command.add_flag("--add", arguments->add,
+                               "Prepare further members, and list them in cluster.conf");
+  command
+      .add_flag("--if-missing", arguments->if_missing,
+                "Succeed without a change if cluster.conf exists")
+      ->excludes(add);
+  command.footer(
+      "Writes into the current folder, and overwrites nothing: cluster.conf, NAME.conf and "
+      "NAME.pem\n"
+      "for each member, the CA as ca.crt and ca.key, and root.pem, the administrator's login "
+      "file.\n"
+      "--endpoints sets other addresses in root.pem than those of the members.\n\n"
+      "  coordctl init n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --host coord.example.org\n"
+      "  coordctl init n1=localhost:4701,n2=localhost:4711,n3=localhost:4721\n"
+      "  coordctl init --add n4=10.0.0.4");
+}
 
 void add_security(CLI::App& app, Action& action) {
   add_cert(app, action);

@@ -341,12 +341,20 @@ struct CertIssueArguments {
   std::string directory;
   std::vector<Subject> subjects;
   std::vector<std::string> common_hosts;  // of every member
-  // Apple's systems reject a server certificate that is valid for more than 825 days.
-  milliseconds lifetime = std::chrono::days(730);
+  std::optional<milliseconds> lifetime;
+  std::string login;  // one file, instead of NAME.crt and NAME.key
   bool renew = false;
   bool new_key = false;
 };
 ExitCode cert_issue(Context& context, const CertIssueArguments& arguments);
+struct InitArguments {
+  std::string members;
+  std::vector<std::string> hosts;  // of every member
+  std::optional<milliseconds> lifetime;
+  bool add = false;
+  bool if_missing = false;
+};
+ExitCode init(Context& context, const InitArguments& arguments);
 
 struct AccountArguments {
   std::string name;  // for user_passwd, empty: the user who is logged in
@@ -356,6 +364,7 @@ struct AccountArguments {
   std::string password_file;
   bool ensure = false;
   std::vector<std::string> identities = {};
+  std::string login = {};  // the login file to write
 };
 struct NameArguments {
   std::string name;

@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "client/coordctl/certificates/user_login.h"
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/io/password.h"
 #include "client/coordctl/io/text.h"
@@ -26,7 +27,8 @@ Result<Secret> read_new_password(const Printer& out, const AccountArguments& arg
                                  const std::string& user) {
   if (arguments.no_password) return Secret();
   if (!arguments.password_file.empty()) return read_password_file(out, arguments.password_file);
-  if (!arguments.identities.empty() && !arguments.password_stdin) return Secret();
+  const bool has_other_login = !arguments.identities.empty() || !arguments.login.empty();
+  if (has_other_login && !arguments.password_stdin) return Secret();
   // On a terminal, reading standard input would echo the password.
   if (arguments.password_stdin && ::isatty(STDIN_FILENO) == 0) {
     return read_password(out, STDIN_FILENO, "standard input");
@@ -41,17 +43,6 @@ Result<Secret> read_new_password(const Printer& out, const AccountArguments& arg
   const Result<Secret> again = prompt_for_password("Repeat it: ");
   if (again && again->reveal() == password->reveal()) return password;
   return make_error(ErrorCode::kInvalidArgument, "the two passwords differ; nothing was changed");
-}
-
-Result<Secret> new_password(const Printer& out, const AccountArguments& arguments,
-                            const std::string& user) {
-  constexpr std::size_t kAdvisedBytesMin = 8;
-  Result<Secret> password = read_new_password(out, arguments, user);
-  if (password && !password->empty() && password->reveal().size() < kAdvisedBytesMin) {
-    out.note(
-        fmt::format("a password of fewer than {} characters is easy to guess", kAdvisedBytesMin));
-  }
-  return password;
 }
 
 ExitCode print_auth_status(const Printer& out, const AuthStatus& status, const std::string& text) {
@@ -100,6 +91,43 @@ Result<AuthChanged> bind_identities(Client& client, const AccountArguments& argu
   return changed;
 }
 
+// Returns whether the user's own role is to be created. Any other missing role is a typing error.
+Result<bool> check_roles(Client& client, const AccountArguments& arguments) {
+  bool lacks_own = false;
+  for (const std::string& role : arguments.roles) {
+    const Result<RoleInfo> found = find_role(client, role);
+    if (found) continue;
+    lacks_own = found.error().code == ErrorCode::kRoleNotFound && role == arguments.name &&
+                !arguments.login.empty();
+    if (!lacks_own) return found.error();
+  }
+  return lacks_own;
+}
+
+// The steps after the user was added. If one fails, removes the user again.
+Result<AuthChanged> complete_user(Context& context, const AccountArguments& arguments,
+                                  Result<AuthChanged> changed, bool needs_own_role) {
+  Client& client = context.client();
+  const std::string& user = arguments.name;
+  if (!arguments.identities.empty()) changed = bind_identities(client, arguments);
+  if (changed && needs_own_role) changed = client.add_role(user);
+  const bool added_role = changed && needs_own_role;
+  for (const std::string& role : arguments.roles) {
+    if (changed) changed = client.grant_role(user, role);
+  }
+  if (changed && !arguments.login.empty()) {
+    if (Status works = try_login_file(context, arguments.login); !works) changed = works.error();
+  }
+  if (changed) return changed;
+  Error error = changed.error();
+  if (added_role) (void)client.remove_role(user);
+  if (!client.remove_user(user)) {
+    error.message += arguments.login.empty() ? "; the user was added: repeat this with --ensure"
+                                             : "; the user was added: remove it, and repeat this";
+  }
+  return error;
+}
+
 // For user add --ensure. Grants before it revokes, so that a right that both roles have never
 // lapses.
 ExitCode update_user(Context& context, const AccountArguments& arguments,
@@ -146,6 +174,17 @@ ExitCode update_user(Context& context, const AccountArguments& arguments,
 
 }  // namespace
 
+Result<Secret> new_password(const Printer& out, const AccountArguments& arguments,
+                            const std::string& user) {
+  constexpr std::size_t kAdvisedBytesMin = 8;
+  Result<Secret> password = read_new_password(out, arguments, user);
+  if (password && !password->empty() && password->reveal().size() < kAdvisedBytesMin) {
+    out.note(
+        fmt::format("a password of fewer than {} characters is easy to guess", kAdvisedBytesMin));
+  }
+  return password;
+}
+
 ExitCode report_unchanged(const Printer& out, JsonWriter fields, const std::string& why) {
   return report_auth_change(out, AuthChanged(), std::move(fields), "unchanged: " + why);
 }
@@ -175,31 +214,35 @@ ExitCode user_add(Context& context, const AccountArguments& arguments) {
   if (Status valid = check_identities(arguments); !valid) return out.usage(valid.error().message);
   if (Status valid = check_new_identities(context.client(), arguments); !valid)
     return out.usage(valid.error().message);
-  // A mistyped role must not leave half a user behind.
-  for (const std::string& role : arguments.roles) {
-    const Result<RoleInfo> found = find_role(context.client(), role);
-    if (!found) return out.fail(found.error());
-  }
+  const Result<bool> needs_own_role = check_roles(context.client(), arguments);
+  if (!needs_own_role) return out.fail(needs_own_role.error());
   Result<Secret> password = new_password(out, arguments, user);
   if (!password) return out.usage(password.error().message);
+  NewFiles files;
+  if (!arguments.login.empty()) {
+    const Status written =
+        write_login_file(context.globals(), {.user = user, .file = arguments.login}, files);
+    if (!written) return out.fail(written.error());
+  }
   Result<AuthChanged> changed = arguments.ensure
                                     ? context.client().ensure_user(user, *std::move(password))
                                     : context.client().add_user(user, *std::move(password));
+  if (!changed && !arguments.login.empty() && changed.error().code == ErrorCode::kUserExists) {
+    return out.fail(make_error(ErrorCode::kUserExists,
+                               "the user {0} exists: coordctl cert issue . --user {0} --login {1} "
+                               "writes a further login file",
+                               user, shell_word(arguments.login)));
+  }
   if (!changed) return out.fail(changed.error());
   if (changed->existed) return update_user(context, arguments, std::move(changed));
-  if (const auto bound = bind_identities(context.client(), arguments); !bound) {
-    Error error = bound.error();
-    if (!context.client().remove_user(user))
-      error.message += "; the user was added: repeat this with --ensure";
-    return out.fail(error);
-  }
-  for (const std::string& role : arguments.roles) {
-    changed = context.client().grant_role(user, role);
-    if (changed) continue;
-    Error error = changed.error();
-    error.message += fmt::format("; the user was added, but still needs coordctl user grant {} {}",
-                                 shell_word(user), shell_word(role));
-    return out.fail(error);
+  changed = complete_user(context, arguments, std::move(changed), *needs_own_role);
+  if (!changed) return out.fail(changed.error());
+  files.keep();
+  if (*needs_own_role) {
+    out.note(
+        fmt::format("created the role {0}, which has no rights yet: coordctl role allow {0} "
+                    "read,write,lock {0}/",
+                    user));
   }
   const ExitCode code = report_auth_change(
       out, changed, json_done("added").bytes("user", user).texts("roles", arguments.roles),
@@ -338,7 +381,8 @@ ExitCode auth_enable(Context& context) {
                                            json_object().boolean("enabled", true),
                                            "access control is on", "to anyone until caught up");
   if (code == ExitCode::kOk) {
-    context.out().note("clients now need --user, COORDCTL_TOKEN or a user's certificate");
+    context.out().note(
+        "clients now need a login file, --user, COORDCTL_TOKEN or a user's certificate");
   }
   return code;
 }

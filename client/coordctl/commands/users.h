@@ -3,6 +3,7 @@
 
 #include <string>
 
+#include "client/coordctl/commands/commands.h"
 #include "client/coordctl/context.h"
 
 namespace coord::ctl {
@@ -21,6 +22,10 @@ ExitCode report_auth_change(const Printer& out, const Result<AuthChanged>& chang
 // Fails with the error. With `ensure`, a missing user or role is success, and is printed as such.
 ExitCode fail_unless_gone(const Printer& out, const Error& error, bool ensure, JsonWriter fields);
 ExitCode report_unchanged(const Printer& out, JsonWriter fields, const std::string& why);
+
+// Reads or asks for the password that the flags select. Empty: none.
+Result<Secret> new_password(const Printer& out, const AccountArguments& arguments,
+                            const std::string& user);
 
 // Fails with kRoleNotFound, and suggests a similar name.
 Result<RoleInfo> find_role(Client& client, const std::string& name);

@@ -180,7 +180,8 @@ constexpr auto kNextSteps = std::to_array<NextStep>({
      "replace COORDCTL_TOKEN with one from coordctl login, or unset it", ErrorCause::kInvalidToken,
      "the token is "},
     {ErrorCode::kUnauthenticated,
-     "log in with --user, a token in COORDCTL_TOKEN, or --tls-cert and --tls-key"},
+     "set COORDCTL_LOGIN to a login file, or log in with --user, a token in COORDCTL_TOKEN, or "
+     "--tls-cert and --tls-key"},
     {ErrorCode::kPermissionDenied,
      "a denial beats every allow: ask for less, or have it removed with coordctl role unset",
      ErrorCause::kDeniedByRule, "\" denies it on "},

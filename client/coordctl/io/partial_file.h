@@ -36,6 +36,7 @@ class PartialFile final {
   PartialFile(const PartialFile&) = delete;
   PartialFile& operator=(const PartialFile&) = delete;
 
+  const std::filesystem::path& path() const { return path_; }
   Status status() const { return failure_ ? Status(*failure_) : Status::success(); }
   Status append(std::string_view data);
   Status set_mode(mode_t mode);

@@ -1,0 +1,35 @@
+// NewFiles: creates several files, or none of them. It never replaces a file.
+#pragma once
+
+#include <filesystem>
+#include <list>
+#include <vector>
+
+#include "client/coordctl/io/partial_file.h"
+
+namespace coord::ctl {
+
+// True for a dangling symbolic link too.
+bool is_taken(const std::filesystem::path& path);
+
+class NewFiles final {
+ public:
+  NewFiles() = default;
+  // Deletes the published files again, unless keep() was called.
+  ~NewFiles();
+  NewFiles(const NewFiles&) = delete;
+  NewFiles& operator=(const NewFiles&) = delete;
+
+  // Returns the file to write to. It gets exactly this mode, whatever the umask is.
+  PartialFile& add(const std::filesystem::path& path, mode_t mode);
+  // Gives the files their names, durably and in the order of add(). Fails with kInUse if one is
+  // taken.
+  Status publish();
+  void keep() { published_.clear(); }
+
+ private:
+  std::list<PartialFile> files_;
+  std::vector<std::filesystem::path> published_;
+};
+
+}  // namespace coord::ctl

@@ -25,9 +25,6 @@ class JavaClient(PackageTest):
         programs = list(Path(__file__).with_name("java").glob("*.java"))
         cls.java = java_package.install(cls.folder / "classes", programs, jars=JARS)
 
-    def openssl(self, *arguments):
-        subprocess.run(["openssl", *arguments], cwd=self.folder, check=True, capture_output=True)
-
     def junit(self, *classes, options=()):
         subprocess.run([*self.java, "org.junit.platform.console.ConsoleLauncher", "--disable-banner",
                         "--disable-ansi-colors", "--fail-if-no-tests", *options,
@@ -47,6 +44,11 @@ class JavaClient(PackageTest):
             self.openssl("req", "-x509", "-subj", "/CN=app", "-key", f"{kind}.key", "-out", f"{kind}.crt")
         self.start_secured(Cluster(1, STEADY))
         self.junit("SecuredTest")
+
+    @slow
+    def test_login_files_and_plain_text(self):
+        self.start_for_logins()
+        self.junit("LoginFilesTest", "PlainTextTest")
 
     @slow
     def test_many_locks_leave_nothing_behind(self):

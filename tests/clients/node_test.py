@@ -60,6 +60,11 @@ class NodeClient(PackageTest):
         self.start_secured(Cluster(1, STEADY))
         self.node("secured.js")
 
+    def test_login_files_and_plain_text(self):
+        self.start_for_logins()
+        self.node("login_files.js")
+        self.node("plain_text.js")
+
     @slow
     def test_keys_with_more_writers_than_sessions(self):
         self.start(Cluster(1, STEADY))

@@ -20,10 +20,11 @@ export class Attempt<T> {
   progressedAt = -Infinity;
   /** The pause that a failed attempt's member has asked for. */
   retryAfterMs = 0;
-  #mayHaveLeft = false;
+  mayHaveLeft = false;
   #withdrawn = false;
   /** Until it goes back to the pool. */
   #connection?: Connection;
+  #probe?: Attempt<string>;
 
   constructor(private readonly transport: Transport, readonly address: Address, private readonly request: Request,
     token: string, wait?: number) {
@@ -33,23 +34,28 @@ export class Attempt<T> {
   /** Keeps the request from leaving, and returns whether it may have left already. The connection stays usable. */
   withdraw(): boolean {
     this.#withdrawn = true;
-    return this.#mayHaveLeft;
+    return this.mayHaveLeft;
   }
 
   cancel(): void {
+    this.#withdrawn = true;
+    this.#probe?.cancel();
     this.#connection?.close();
   }
 
   async #run(token: string, wait?: number): Promise<Response<T>> {
     const { transport, address, request } = this, pool = transport.poolOf(address);
+    if (!transport.settings.tls && (token || request.path === "login")) await this.#requireMember();
     const lines = this.#linesOf(token, wait), sent = request.lane ? now() : 0;
     const forRenewal = request.lane === "renewal", connection = this.#connection = pool.take(forRenewal);
     let isStreaming = false;
     try {
       await connection.established();
       if (this.#withdrawn) throw new CoordError("cancelled", "the attempt was withdrawn");
-      this.#mayHaveLeft = true;
+      this.mayHaveLeft = true;
       const head = await connection.request(lines, request.body ?? "");
+      const cluster = head.headers.get("coord-cluster");
+      if (cluster) transport.clusterAt.set(address, cluster);
       const revision = BigInt(/^\d+$/.exec(head.headers.get("coord-revision") ?? "")?.[0] ?? 0);
       isStreaming = !!request.stream && head.status < 300 && this.#isOwn(head);
       const body = isStreaming ? { text: connection.body(head), close: () => connection.close() } as Stream
@@ -63,6 +69,20 @@ export class Attempt<T> {
         pool.put(connection, forRenewal);
       }
     }
+  }
+
+  /** Without TLS, credentials wait for a member's response at this address. The client may only lack its CA. */
+  async #requireMember(): Promise<void> {
+    const { transport, address, request: { lane } } = this, { identity, clusterAt } = transport;
+    if (identity.id && clusterAt.get(address) === identity.id) return;
+    const ask = (path: string) =>
+      (this.#probe = new Attempt<string>(transport, address, { method: "GET", path, lane, probe: true }, "")).result;
+    // A proxy may pass on only the API. That route comes second, because its refusal goes into the audit log.
+    const { body: id } = await ask("/livez").catch((error: unknown) => {
+      if (this.#withdrawn) throw error;
+      return ask("members");
+    });
+    if (!identity.recognizes(id)) throw outsiderError(address, id, "notApplied");
   }
 
   #linesOf(token: string, wait?: number): string[] {
@@ -100,7 +120,8 @@ export class Attempt<T> {
     if (head.status === 503 && this.transport.addresses.length <= BALANCERS_MAX) connection.close();
     const refusal = head.headers.get("coord-refusal") ?? refusalOfOldMember(head.status, text, problem);
     if (refusal === "tls") {
-      throw new CoordError("tls", `${this.address.text} accepts only TLS: set caFile or COORDCTL_TLS_CA`);
+      throw new CoordError("tls", `${this.address.text} accepts only TLS: give a login file in login or ` +
+        "COORDCTL_LOGIN, or the CA in caFile or COORDCTL_TLS_CA");
     }
     if (id && !isOwn && !refusal) throw outsiderError(this.address, id, problem?.outcome);
     // A proxy's page may look like a member's error.
@@ -111,9 +132,9 @@ export class Attempt<T> {
 
   #networkError({ socket }: Connection, error: NodeJS.ErrnoException): CoordError {
     const isTls = /^(ERR_SSL|ERR_TLS|EPROTO)/.test(error.code ?? "") || (socket as TLSSocket).authorizationError;
-    const code = isTls ? "tls" : this.#mayHaveLeft ? "connectionLost" : "unreachable";
+    const code = isTls ? "tls" : this.mayHaveLeft ? "connectionLost" : "unreachable";
     const message = `${this.address.text}: ${describe(error).trim()}`;
-    return new CoordError(code, message, this.#mayHaveLeft ? "unknown" : "notApplied", error);
+    return new CoordError(code, message, this.mayHaveLeft ? "unknown" : "notApplied", error);
   }
 }
 

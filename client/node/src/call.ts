@@ -64,7 +64,7 @@ export class Call<T> {
     if (identity.id && isStrangers(error)) error = new CoordError("unreachable", error.message, error.outcome);
     const transient = hasCode(error, ...TRANSIENT);
     // Without its session this attempt had no effect. The member only cannot know of earlier ones.
-    request.inDoubt ||= error.outcome === "unknown" && error.code !== "sessionExpired";
+    request.inDoubt ||= attempt.mayHaveLeft && error.outcome === "unknown" && error.code !== "sessionExpired";
     if (hasCode(error, ...VERDICTS)) {
       for (const other of this.#open) this.#abandon(other);
       request.inDoubt = false;

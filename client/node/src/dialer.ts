@@ -1,6 +1,6 @@
 // New connections. While DNS fails or TLS files are half replaced, the last good ones stay in use.
 
-import { X509Certificate } from "node:crypto";
+import { createPrivateKey, X509Certificate } from "node:crypto";
 import dns from "node:dns";
 import net from "node:net";
 import tls from "node:tls";
@@ -55,17 +55,32 @@ export class Dialer {
     if (!this.settings.tls) return;
     const files = [this.settings.tls.ca, this.settings.tls.cert, this.settings.tls.key];
     try {
-      const texts = files.map((file) => file && readText(file).toString()), [ca, cert, key] = texts;
+      const texts = files.map((file) => file && readText(file).toString().replace(/^[ \t]+/gm, ""));
       if (texts.join() === this.#loaded) return;
-      // Node accepts an empty file, and a CA that is cut short.
-      if (texts.some((text) => text?.includes("-----END") === false)) throw new Error("a file is not in PEM format");
-      for (const pem of ca?.match(/-----BEGIN CERTIFICATE-----[^-]*.*/g) ?? []) new X509Certificate(pem);
-      const options = { ca, cert, key, allowPartialTrustChain: true };
+      const [ca, cert, key] = texts;
+      if (ca !== undefined) certificates(ca);
+      const chain = cert === undefined ? undefined : ownFirst(cert, key ?? "");
+      const options = { ca, cert: chain, key, allowPartialTrustChain: true };
       this.#context = tls.createSecureContext(options);
       this.#loaded = texts.join();
     } catch (error) {
-      const names = files.filter(Boolean).join(", ");
+      const names = [...new Set(files)].filter(Boolean).join(", ");
       if (!this.#context) throw new CoordError("tls", `cannot use ${names}: ${describe(error)}`);
     }
   }
+}
+
+/** Node by itself accepts an empty file, and a CA that is cut short. */
+function certificates(pem: string): X509Certificate[] {
+  const blocks = pem.match(/-----BEGIN (TRUSTED |X509 )?CERTIFICATE-----[^-]*.*/g);
+  if (!blocks) throw new Error("no certificate in PEM format");
+  return blocks.map((block) => new X509Certificate(block));
+}
+
+/** OpenSSL takes the first certificate for the key's, but a login file may have a CA before it. */
+function ownFirst(pem: string, keyPem: string): string {
+  if (!/-----BEGIN (?!ENCRYPTED).*PRIVATE KEY-----/.test(keyPem)) throw new Error("no unencrypted key in PEM format");
+  const all = certificates(pem), key = createPrivateKey(keyPem), own = all.find((each) => each.checkPrivateKey(key));
+  if (!own) throw new Error("no certificate belongs to the key");
+  return [...new Set([own, ...all])].join("");
 }

@@ -2,7 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import { basename, resolve } from "node:path";
-import { describe, invalid } from "./errors";
+import { CoordError, describe, invalid } from "./errors";
 import type { ClientOptions, Duration } from "./types";
 
 export interface Address { host: string; port: number; text: string }
@@ -14,7 +14,7 @@ export const TTL_MS_MIN = 1000;
 const UNIT_MS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 const OPTIONS: Record<keyof ClientOptions, true> = {
   endpoints: true, timeout: true, ttl: true, name: true, tls: true, caFile: true, certFile: true, keyFile: true,
-  user: true, password: true, passwordFile: true, token: true, tokenFile: true, env: true, log: true,
+  login: true, user: true, password: true, passwordFile: true, token: true, tokenFile: true, env: true, log: true,
 };
 
 export function unknownOptions(options: ClientOptions): string[] {
@@ -22,7 +22,10 @@ export function unknownOptions(options: ClientOptions): string[] {
 }
 
 export function readSettings(options: ClientOptions) {
-  const env = options.env ?? process.env, endpoints = options.endpoints ?? (env.COORDCTL_ENDPOINTS || "127.0.0.1");
+  if (options.login === "") throw invalid("the path of the login file is empty");
+  let env = options.env ?? process.env;
+  if (options.login) env = { COORDCTL_LOGIN: options.login, COORDCTL_TIMEOUT: env.COORDCTL_TIMEOUT };
+  const endpoints = options.endpoints ?? (env.COORDCTL_ENDPOINTS || defaultEndpoints(env.COORDCTL_LOGIN));
   return {
     addresses: parseEndpoints(typeof endpoints === "string" ? endpoints : endpoints.join()),
     timeout: milliseconds("timeout or COORDCTL_TIMEOUT", options.timeout ?? (env.COORDCTL_TIMEOUT || 5000), 1),
@@ -33,11 +36,27 @@ export function readSettings(options: ClientOptions) {
   };
 }
 
+function defaultEndpoints(login?: string): string {
+  if (!login) return "127.0.0.1";
+  let list;
+  try {
+    list = /^[ \t]*endpoints[ \t]*[=:](.*)/im.exec(readText(login).toString())?.[1]?.trim();
+  } catch (error) {
+    throw new CoordError("tls", `cannot read the login file ${login}: ${describe(error)}`);
+  }
+  if (!list) throw invalid(`the login file ${login} has no endpoints: add the line "endpoints = HOST:PORT,..."`);
+  return list;
+}
+
 function readTls(options: ClientOptions, env: Variables) {
-  if (options.tls === false) env = {};
-  const pair = options.certFile || options.keyFile ? [options.certFile, options.keyFile]
-    : [env.COORDCTL_TLS_CERT, env.COORDCTL_TLS_KEY];
-  const [ca, cert, key] = [options.caFile || env.COORDCTL_TLS_CA, ...pair].map(absolute);
+  if (options.tls === false && !options.login) env = {};
+  const login = env.COORDCTL_LOGIN, inCode = options.certFile || options.keyFile;
+  if (inCode ? options.login : login && (env.COORDCTL_TLS_CERT || env.COORDCTL_TLS_KEY)) {
+    throw invalid(`both the login file ${login} and a client certificate are given: remove one`);
+  }
+  const pair = inCode ? [options.certFile, options.keyFile]
+    : [env.COORDCTL_TLS_CERT || login, env.COORDCTL_TLS_KEY || login];
+  const [ca, cert, key] = [options.caFile || env.COORDCTL_TLS_CA || login, ...pair].map(absolute);
   if (!cert !== !key) throw invalid("a client certificate and its key go together");
   const word = (env.COORDCTL_TLS ?? "").trim(), on = options.tls || /^(true|1|yes|on)$/i.test(word);
   if (!on && !/^(false|0|no|off|)$/i.test(word)) throw invalid(`COORDCTL_TLS must be true or false, not "${word}"`);

@@ -56,6 +56,8 @@ export class Transport {
   lastFailure?: CoordError;
   /** How many calls in progress have met a silence. */
   overdue = 0;
+  /** The cluster of the member that has last responded at each address. */
+  readonly clusterAt = new Map<Address, string>();
   readonly #pools: Map<Address, Pool>;
 
   constructor(readonly settings: Settings) {

@@ -11,7 +11,12 @@ export type Range = { key: Bytes } | { prefix: Bytes } | { from: Bytes; end?: By
 
 /** The settings of a client. What they leave unset comes from the variables of `coordctl`. */
 export interface ClientOptions {
-  /** `HOST:PORT` of each member to use. `COORDCTL_ENDPOINTS`, or else `127.0.0.1:4701`. */
+  /**
+   * The path of a login file, which has the endpoints, the CA and the user's certificate. `COORDCTL_LOGIN`.
+   * With this option, the client ignores all variables but `COORDCTL_TIMEOUT`.
+   */
+  login?: string;
+  /** `HOST:PORT` of each member to use. `COORDCTL_ENDPOINTS`, or else the login file's, or else `127.0.0.1:4701`. */
   endpoints?: string | readonly string[];
   /** The limit for one call, including its retries. `COORDCTL_TIMEOUT`, or else 5 s. */
   timeout?: Duration;
@@ -19,7 +24,7 @@ export interface ClientOptions {
   ttl?: Duration;
   /** Shown with the client's sessions and locks. The default is the script's name. */
   name?: string;
-  /** Turns TLS on, as each of the three files does. `COORDCTL_TLS`, `_TLS_CA`, `_TLS_CERT` and `_TLS_KEY`. */
+  /** Turns TLS on, as a login file and these three do. `COORDCTL_TLS`, `_TLS_CA`, `_TLS_CERT` and `_TLS_KEY`. */
   tls?: boolean;
   caFile?: string;
   certFile?: string;

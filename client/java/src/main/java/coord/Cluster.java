@@ -33,6 +33,7 @@ final class Cluster {
   final long timeout;
   final Login login;
   final Identity identity = new Identity(this);
+  /** Null without TLS. */
   private final Supplier<SSLContext> tls;
   private final Set<Connection> open = ConcurrentHashMap.newKeySet();
   private final AtomicReference<Endpoint> current;
@@ -101,6 +102,7 @@ final class Cluster {
       while (Clock.now() < route.expiry && (connection = idle.poll()) != null) connection.close();
       throw failure(endpoint, e, "connectionLost", Outcome.UNKNOWN);
     }
+    if (response.isFromMember()) endpoint.cluster = response.cluster();
     // A balancer may have tied this connection to a member without a quorum. A young one stays, so
     // that an outage costs at most one handshake a second.
     boolean suspect = (response.status() >= 500 || !response.isFromMember())
@@ -130,6 +132,8 @@ final class Cluster {
 
   /** Like send, with the given token or none. */
   private Response exchange(Route route, Request request, String token) {
+    // Without TLS, credentials wait for a member's response at this address. The client may only lack its CA.
+    if (tls == null && (!token.isEmpty() || request.path.equals("/v1/login"))) identity.requireMember(route);
     Response response = transfer(route, request, token);
     identity.check(route.flight, response);
     if (!response.isSuccess()) throw response.error(route.flight.endpoint().address);
@@ -165,7 +169,7 @@ final class Cluster {
 
   private Connection dial(Endpoint endpoint, long expiry) {
     try {
-      SSLContext context = tls.get();
+      SSLContext context = tls == null ? null : tls.get();
       for (Iterator<InetSocketAddress> next = endpoint.addresses(threads).iterator();;) {
         var connection = new Connection(open, expiry);
         try {

@@ -32,6 +32,8 @@ final class Endpoint {
   final String address;
   /** The name that the certificate must have. */
   final String host;
+  /** The cluster of the member that has last responded here, or null. */
+  volatile String cluster;
   private final String dnsName;
   private final int port;
   private final AtomicBoolean resolving = new AtomicBoolean();

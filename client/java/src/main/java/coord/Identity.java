@@ -41,7 +41,7 @@ final class Identity {
   void choose(Cluster.Route route) {
     if (id() != null || cluster.endpoints.size() == 1) return;
     Race.Flight flight = route.flight();
-    var first = new Vote(flight.endpoint(), ask(flight, false, route.expiry()));
+    var first = new Vote(flight.endpoint(), ask(flight, false, route.expiry()).cluster());
     synchronized (this) {
       if (id() != null) return;
       if (flight.startedAt() <= disagreedAt) throw disagreement;
@@ -51,6 +51,13 @@ final class Identity {
         throw CoordException.closed();
       }
     }
+  }
+
+  /** Throws unless a member of this cluster has responded at the route's address, which it asks if necessary. */
+  void requireMember(Cluster.Route route) {
+    Race.Flight flight = route.flight();
+    if (id() != null && id().equals(flight.endpoint().cluster)) return;
+    check(flight, ask(flight, route.forRenewals(), route.expiry()));
   }
 
   /** Throws if a member of another cluster has sent the response. */
@@ -100,20 +107,20 @@ final class Identity {
   /** Its connection stays open as the spare for renewals. */
   private Vote vote(Race.Flight flight) {
     try {
-      return new Vote(flight.endpoint(), ask(flight, true, flight.startedAt() + cluster.timeout));
+      return new Vote(flight.endpoint(), ask(flight, true, flight.startedAt() + cluster.timeout).cluster());
     } catch (CoordException e) {
       return new Vote(flight.endpoint(), null);
     }
   }
 
-  /** Returns the id of the address's cluster. It needs no login, because a refusal has the id too. */
-  private String ask(Race.Flight flight, boolean forRenewals, long expiry) {
+  /** Returns a response with the id of the address's cluster. It needs no login, because a refusal has the id too. */
+  private Response ask(Race.Flight flight, boolean forRenewals, long expiry) {
     var route = new Cluster.Route(flight, forRenewals, expiry, () -> true);
     Response response = cluster.transfer(route, new Request("GET", "/livez"), "");
     if (!response.isFromMember()) {  // a proxy may pass on only the API
       response = cluster.transfer(route, new Request("GET", "/v1/members"), "");
     }
-    if (response.cluster() != null) return response.cluster();
+    if (response.cluster() != null) return response;
     String address = flight.endpoint().address;
     throw response.isFromMember()
         ? new CoordException("noQuorum", address + " has not joined a cluster yet") : response.error(address);

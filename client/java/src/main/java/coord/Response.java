@@ -44,7 +44,8 @@ record Response(int status, Map<String, String> headers, byte[] body, long sentA
   /** Interprets any other response. Only a member's own problem can end a call. */
   CoordException error(String address) {
     if (header("coord-refusal").equals("tls")) {
-      return new CoordException("tls", address + " accepts only TLS: set COORDCTL_TLS_CA")
+      return new CoordException("tls", address
+          + " accepts only TLS: give a login file in COORDCTL_LOGIN, or the CA in COORDCTL_TLS_CA")
           .retry(CoordException.Retry.ELSEWHERE);
     }
     Json problem = isFromMember() && header("content-type").startsWith("application/problem+json") ? json() : null;

@@ -18,8 +18,9 @@ public final class Settings {
   private static final Map<String, Integer> UNITS =
       Map.of("ms", 1, "s", 1000, "m", 60_000, "h", 3_600_000, "d", 86_400_000);
 
-  /** By the variables' names, without COORDCTL_. */
+  /** Both are by the variables' names, without COORDCTL_. The values were set in code, and come first. */
   private final Map<String, String> values = new HashMap<>();
+  private final Map<String, String> variables = new HashMap<>();
   private SSLContext sslContext;
   Path tokenFile;
   long ttl = 10_000;
@@ -29,14 +30,24 @@ public final class Settings {
     this(System.getenv());
   }
 
-  /** Starts from these variables, such as {@code COORDCTL_ENDPOINTS}. */
+  /** Starts from these variables, such as {@code COORDCTL_LOGIN}. */
   public Settings(Map<String, String> environment) {
     environment.forEach((name, value) -> {
-      if (name.startsWith("COORDCTL_")) values.put(name.substring("COORDCTL_".length()), value);
+      if (name.startsWith("COORDCTL_")) variables.put(name.substring("COORDCTL_".length()), value);
     });
   }
 
-  /** Sets the addresses, as {@code HOST:PORT,HOST:PORT}. The default is 127.0.0.1:4701. */
+  /**
+   * Takes the endpoints, the CA and the user's certificate from a login file, and ignores all variables
+   * but {@code COORDCTL_TIMEOUT}. Each new connection reads the file's key and certificates.
+   */
+  public Settings login(Path file) {
+    if (file.toString().isEmpty()) throw new CoordException("invalidArgument", "the path of the login file is empty");
+    variables.keySet().removeIf(name -> !name.equals("TIMEOUT"));
+    return set("LOGIN", file.toString());
+  }
+
+  /** Sets the addresses, as {@code HOST:PORT,HOST:PORT}. The default is the login file's, or else 127.0.0.1:4701. */
   public Settings endpoints(String addresses) {
     return set("ENDPOINTS", addresses);
   }
@@ -75,32 +86,33 @@ public final class Settings {
 
   /** Logs in with a password. */
   public Settings password(String user, String password) {
-    return withoutLogin().set("USER", user).set("PASSWORD", password);
+    return withoutCredentials().set("USER", user).set("PASSWORD", password);
   }
 
   /** Logs in with the password, or the issuer's token, in a file. Each login reads it. */
   public Settings passwordFile(String user, Path file) {
-    return withoutLogin().set("USER", user).set("PASSWORD_FILE", file.toString());
+    return withoutCredentials().set("USER", user).set("PASSWORD_FILE", file.toString());
   }
 
   /** Uses a token of {@code coordctl login}, which the client keeps from expiring. */
   public Settings token(String token) {
-    return withoutLogin().set("TOKEN", token);
+    return withoutCredentials().set("TOKEN", token);
   }
 
   /** Uses such a token from a file, which is read again after a refusal. */
   public Settings tokenFile(Path file) {
-    withoutLogin().tokenFile = Objects.requireNonNull(file);
+    withoutCredentials().tokenFile = Objects.requireNonNull(file);
     return this;
   }
 
   /** Returns "" if the setting is absent. */
   String get(String name) {
-    return values.getOrDefault(name, "");
+    return values.getOrDefault(name, variables.getOrDefault(name, ""));
   }
 
   List<Endpoint> parseEndpoints() {
-    String text = get("ENDPOINTS").isEmpty() ? "127.0.0.1" : get("ENDPOINTS");
+    String text = get("ENDPOINTS");
+    if (text.isEmpty()) text = get("LOGIN").isEmpty() ? "127.0.0.1" : Tls.endpointsOf(get("LOGIN"));
     return List.of(text.split(",", -1)).stream().map(Endpoint::new).toList();
   }
 
@@ -115,7 +127,7 @@ public final class Settings {
     return Math.min((long) millis, Clock.NEVER);
   }
 
-  /** The supplier returns null without TLS. */
+  /** Returns null without TLS. */
   Supplier<SSLContext> parseTls(Threads threads) {
     boolean wanted = switch (get("TLS").toLowerCase(Locale.ROOT)) {
       case "true", "yes", "on", "1" -> true;
@@ -123,9 +135,19 @@ public final class Settings {
       default -> throw new CoordException("invalidArgument", "COORDCTL_TLS must be true or false");
     };
     SSLContext given = sslContext;
-    boolean hasFiles = !(get("TLS_CA") + get("TLS_CERT") + get("TLS_KEY")).isEmpty();
-    if (given != null || !wanted && !hasFiles) return () -> given;
-    return new Tls(get("TLS_CA"), get("TLS_CERT"), get("TLS_KEY"), threads)::context;
+    boolean hasCertificate = given != null || !(get("TLS_CERT") + get("TLS_KEY")).isEmpty();
+    boolean replacesVariable = !values.containsKey("LOGIN") && (given != null || values.containsKey("TLS_CERT"));
+    if (!get("LOGIN").isEmpty() && hasCertificate && !replacesVariable) {
+      throw new CoordException("invalidArgument",
+          "both the login file " + get("LOGIN") + " and a client certificate or SSLContext are given: remove one");
+    }
+    if (given != null) return () -> given;
+    if (!wanted && !hasCertificate && tlsFile("TLS_CA").isEmpty()) return null;
+    return new Tls(tlsFile("TLS_CA"), tlsFile("TLS_CERT"), tlsFile("TLS_KEY"), threads)::context;
+  }
+
+  private String tlsFile(String name) {
+    return get(name).isEmpty() ? get("LOGIN") : get(name);
   }
 
   private Settings set(String name, String value) {
@@ -133,8 +155,8 @@ public final class Settings {
     return this;
   }
 
-  private Settings withoutLogin() {
-    List.of("USER", "PASSWORD", "PASSWORD_FILE", "TOKEN", "TOKEN_UPDATES").forEach(values::remove);
+  private Settings withoutCredentials() {
+    List.of("USER", "PASSWORD", "PASSWORD_FILE", "TOKEN", "TOKEN_UPDATES").forEach(name -> set(name, ""));
     tokenFile = null;
     return this;
   }

@@ -1,6 +1,6 @@
 package coord;
 
-import static java.nio.charset.StandardCharsets.ISO_8859_1;
+import static java.nio.charset.StandardCharsets.UTF_8;
 
 import coord.CoordException.Outcome;
 import java.io.ByteArrayInputStream;
@@ -16,9 +16,12 @@ import java.security.PublicKey;
 import java.security.Signature;
 import java.security.cert.Certificate;
 import java.security.cert.CertificateFactory;
+import java.security.cert.X509Certificate;
 import java.security.spec.PKCS8EncodedKeySpec;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Base64;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
@@ -27,10 +30,10 @@ import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManagerFactory;
 
-/** The TLS context from PEM files that may change. The last good one outlasts a replacement. */
+/** The TLS context from PEM files that may change, such as a login file. The last good one outlasts a replacement. */
 final class Tls {
-  private static final Pattern CERTIFICATE =
-      Pattern.compile("-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----");
+  private static final Pattern ENDPOINTS = Pattern.compile("(?im)^[\\uFEFF \\t]*endpoints[ \\t]*[=:](.*)");
+  private static final Pattern CERTIFICATE = Pattern.compile("-----BEGIN CERTIFICATE-----([^-]*)");
   private static final Pattern KEY =
       Pattern.compile("-----BEGIN (RSA |EC )?PRIVATE KEY-----([A-Za-z0-9+/=\\s]*)-----END");
 
@@ -54,15 +57,27 @@ final class Tls {
         context = build(now.get(0), now.get(1), now.get(2));
       }
     } catch (IOException | GeneralSecurityException | IllegalArgumentException e) {
-      String message = "cannot use the TLS files " + String.join(" ", files).strip() + ": " + e;
+      String message = "cannot use the TLS files " + String.join(" ", new LinkedHashSet<>(files)).strip() + ": " + e;
       if (context == null) throw new CoordException("tls", Outcome.NOT_APPLIED, message, e);
       threads.warn(message + "; the last good ones stay in use", null);
     }
     return context;
   }
 
+  /** Returns the value of a login file's line of endpoints. */
+  static String endpointsOf(String login) {
+    try {
+      Matcher line = ENDPOINTS.matcher(read(login));
+      if (line.find() && !line.group(1).isBlank()) return line.group(1);
+    } catch (IOException e) {
+      throw new CoordException("tls", Outcome.NOT_APPLIED, "cannot read the login file " + login + ": " + e, e);
+    }
+    throw new CoordException("invalidArgument",
+        "the login file " + login + " has no endpoints: add the line \"endpoints = HOST:PORT,...\"");
+  }
+
   private static String read(String file) throws IOException {
-    return file.isEmpty() ? "" : Files.readString(Path.of(file), ISO_8859_1);
+    return file.isEmpty() ? "" : new String(Files.readAllBytes(Path.of(file)), UTF_8);
   }
 
   private SSLContext build(String ca, String certificate, String key)
@@ -78,10 +93,9 @@ final class Tls {
     trust.init(trusted);
     KeyManager[] identity = null;
     if (!files.get(1).isEmpty() || !files.get(2).isEmpty()) {
-      Certificate[] chain = certificates(certificate);
       char[] password = "in memory only".toCharArray();
       KeyStore store = emptyStore();
-      store.setKeyEntry("client", privateKey(key, chain[0].getPublicKey()), password, chain);
+      store.setEntry("client", keyWithChain(key, certificates(certificate)), new KeyStore.PasswordProtection(password));
       var keys = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
       keys.init(store, password);
       identity = keys.getKeyManagers();
@@ -97,18 +111,44 @@ final class Tls {
     return store;
   }
 
-  private static Certificate[] certificates(String pem) throws GeneralSecurityException {
-    var blocks = new StringBuilder();  // the file may have the key too
-    CERTIFICATE.matcher(pem).results().forEach(each -> blocks.append(each.group()).append('\n'));
-    if (blocks.isEmpty()) throw new GeneralSecurityException("no certificate in PEM format");
-    var input = new ByteArrayInputStream(blocks.toString().getBytes(ISO_8859_1));
-    return CertificateFactory.getInstance("X.509").generateCertificates(input)
-        .toArray(Certificate[]::new);
+  private static List<X509Certificate> certificates(String pem) throws GeneralSecurityException {
+    var all = new ArrayList<X509Certificate>();
+    for (Matcher block = CERTIFICATE.matcher(pem); block.find();) {
+      var der = new ByteArrayInputStream(Base64.getMimeDecoder().decode(block.group(1)));
+      all.add((X509Certificate) CertificateFactory.getInstance("X.509").generateCertificate(der));
+    }
+    if (all.isEmpty()) throw new GeneralSecurityException("no certificate in PEM format");
+    return all;
   }
 
-  private static PrivateKey privateKey(String pem, PublicKey owner) throws GeneralSecurityException {
+  /** A login file has the key's certificate among CAs, in any order. */
+  private static KeyStore.PrivateKeyEntry keyWithChain(String pem, List<X509Certificate> all)
+      throws GeneralSecurityException {
     Matcher block = KEY.matcher(pem);
     if (!block.find()) throw new GeneralSecurityException("no unencrypted key in PEM format");
+    var failure = new GeneralSecurityException("no certificate belongs to the key");
+    for (X509Certificate each : all) {
+      try {
+        return new KeyStore.PrivateKeyEntry(privateKey(block, each.getPublicKey()), chainOf(each, all));
+      } catch (GeneralSecurityException e) {
+        failure.addSuppressed(e);
+      }
+    }
+    throw failure;
+  }
+
+  /** A key store refuses a chain in which a certificate is not followed by its issuer. */
+  private static Certificate[] chainOf(X509Certificate own, List<X509Certificate> all) {
+    var chain = new ArrayList<>(List.of(own));
+    for (int i = 0; i < chain.size(); i++) {
+      var issuer = chain.get(i).getIssuerX500Principal();
+      all.stream().filter(each -> each.getSubjectX500Principal().equals(issuer) && !chain.contains(each))
+          .findFirst().ifPresent(chain::add);
+    }
+    return chain.toArray(Certificate[]::new);
+  }
+
+  private static PrivateKey privateKey(Matcher block, PublicKey owner) throws GeneralSecurityException {
     byte[] der = Base64.getMimeDecoder().decode(block.group(2));
     if (block.group(1) != null) der = toPkcs8(der, owner.getEncoded());
     String algorithm = owner.getAlgorithm();

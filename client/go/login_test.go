@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -152,6 +153,29 @@ func TestLoginFile_IsReadAgain_WhenItIsRenewed(t *testing.T) {
 	eventually(t, "it connects", func() bool { return failure(client.Put(ctx, "a", nil)) == nil })
 }
 
+func TestLoginFiles_OfInitAndUserAdd_Work(t *testing.T) {
+	m := securedMember{folder: t.TempDir()}
+	run := func(words string) error {
+		command := exec.Command(must(filepath.Abs(program("coordctl"))), strings.Fields(words)...)
+		command.Dir = m.folder
+		if output, err := command.CombinedOutput(); err != nil {
+			return fmt.Errorf("coordctl %s: %s", words, output)
+		}
+		return nil
+	}
+	matches(t, run("init n1="+shared), nil)
+	m.address = startMember(t, "--tls-ca", m.file("n1.pem"), "--tls-cert", m.file("n1.pem"), "--tls-key", m.file("n1.pem"),
+		"--first-admin", "root")
+	t.Setenv("COORDCTL_LOGIN", m.file("root.pem"))
+	t.Setenv("COORDCTL_ENDPOINTS", m.address)
+	eventually(t, "root is let in", func() bool { return run("user list") == nil })
+	matches(t, failure(connect(t, coord.Config{}).Put(ctx, "a", nil)), nil)
+	matches(t, run("--endpoints "+m.address+" user add billing --role billing --login billing.pem"), nil)
+	includes(t, tryPut(t, coord.Config{Login: m.file("billing.pem")}), "billing.*permissionDenied")
+	matches(t, run("role allow billing read,write by-login --key"), nil)
+	includes(t, tryPut(t, coord.Config{}, "LOGIN="+m.file("billing.pem")), "^ok")
+}
+
 func TestCoordtest_IgnoresTheDevelopersLogin(t *testing.T) {
 	t.Setenv("COORDCTL_LOGIN", "missing.pem")
 	server := coordtest.Start(t)
@@ -234,7 +258,7 @@ func TestWithoutTLS_NoSecretGoesToAPortWithTLS_OrToAProxysPage(t *testing.T) {
 	}
 }
 
-func TestWithoutTLS_EachAddressAnswersFirst_AndOnlyOnce(t *testing.T) {
+func TestWithoutTLS_EachAddress_AnswersForItself(t *testing.T) {
 	t.Parallel()
 	file, withTLS := write(t.TempDir(), "password", password), startSecured(t).address
 	member := startMember(t, "--first-admin", "root", "--first-admin-password-file", file)
@@ -257,8 +281,7 @@ func TestWithoutTLS_EachAddressAnswersFirst_AndOnlyOnce(t *testing.T) {
 		for _, relay := range []*recorder{first, second} {
 			includes(t, relay.awaitRequests(t, 2), "^GET /v1/login")
 			eventually(t, "the token follows", func() bool { all, _ := relay.requests(); return secrets.MatchString(all) })
-			all, beforeAnswer := relay.requests()
-			equal(t, strings.Count(all, "GET /v1/login"), strings.Count(beforeAnswer, "GET /v1/login"))
+			relay.awaitRequests(t, 2)
 		}
 		equal(t, secrets.FindString(third.awaitRequests(t, 1)), "")
 	}

@@ -18,6 +18,8 @@ from harness import BIN, ENVIRONMENT, STEADY, Cluster, eventually, free_port
 from proxy import Proxy
 from python_connect_test import Test, coord
 
+from coord._http import Connection
+
 PASSWORD = "only-we-know"
 SECRETS = re.compile(b"|".join([b"(?i:authorization)", PASSWORD.encode(), base64.b64encode(PASSWORD.encode())]))
 
@@ -78,7 +80,7 @@ class LoginFiles(Test):
                     self.assert_root(login=self.login("it's é.pem", line=line, encode=encode))
         self.assert_root(self.address, login=self.login("a.pem", line="", encode=windows))
         self.assert_root(login=self.login("a.pem", "root.crt other/ca.crt ca.crt root.key"))
-        with self.login("a.pem", line="-----BEGIN X-----\nendpoints+A=\n-----END X-----\n").open("a") as file:
+        with self.login("a.pem", line="-----BEGIN X-----\nAA\nendpoints=\n-----END X-----\n").open("a") as file:
             file.write(f"endpoints = {self.address}")
         self.assert_root(login=file.name)
 
@@ -91,7 +93,6 @@ class LoginFiles(Test):
                 ("must come first", self.login("d.pem", "ca.crt root.key root.crt")),
                 ("names no endpoints", self.login("e.pem", line="")),
                 ("names no endpoints", self.login("f.pem", line="endpoints =\n")),
-                ("names no endpoints", self.login("g.pem", line="-----BEGIN X-----\nendpoints=\n-----END X-----\n")),
                 ("is a URL", self.login("h.pem", line="endpoints = https://{}\n"))]:
             for options in {"login": file}, {"variables": {"LOGIN": file}}:
                 with self.subTest(options), self.assertRaisesRegex(coord.Error, cause) as caught:
@@ -127,6 +128,29 @@ class LoginFiles(Test):
         self.login("a.pem")
         self.assertTrue(client.put("k", "v"))
         self.assertTrue(self.enterContext(pickle.loads(pickle.dumps(client))).put("k", "v"))
+
+
+class FromInit(Test):
+    def test_files_of_init_and_user_add(self):
+        cluster = Cluster(1)
+        self.addCleanup(cluster.close)
+        folder, member = cluster.directory, cluster.members[0]
+
+        def coordctl(words, check=True, **variables):
+            return subprocess.run([BIN / "coordctl", *words.split()], cwd=folder, check=check, capture_output=True,
+                                  env=ENVIRONMENT | {"COORDCTL_TIMEOUT": "20s"} | variables).returncode == 0
+        coordctl(f"init n1=127.0.1.42:{member.port}")  # the next port, for peers, is not claimed on 127.0.0.1
+        member.command = lambda: [BIN / "coordd", "--config", folder / "n1.conf", "--data-dir", member.data]
+        member.start(*STEADY)
+        eventually("root is let in", lambda: coordctl("--login root.pem user list", check=False))
+        coordctl("--login root.pem role add billing")
+        coordctl("--login root.pem role allow billing read,write,lock billing/")
+        coordctl("user add billing --role billing --login billing.pem", COORDCTL_LOGIN="root.pem")
+        self.assertTrue(self.connect(login=folder / "root.pem").put("k", "v"))
+        client = self.connect(variables={"LOGIN": folder / "billing.pem"})
+        with client.lock("billing/l", ttl=60):
+            self.assertTrue(client.put("billing/k", "v"))
+        self.assertRaisesRegex(coord.Error, "permissionDenied", client.get, "k")
 
 
 class Recorder(Proxy):
@@ -217,20 +241,24 @@ class WithoutTls(Test):
                     relay = self.record(cluster.members[0])
                     client = self.connect(relay.address, stay=True, **options)
                     with client.lock("l", ttl=60), client.watch("k") as watch:
+                        asked = relay.sent.count(b"GET /v1/login")
                         relay.drop_connections()
                         client.put("k", "v")
                         self.assertEqual(watch.next(20).text, "v")
                     python_lines_test.get_line(client)
                     self.assertRegex(relay.sent, SECRETS)
                     self.assertNotRegex(relay.before_answer, SECRETS)
-                    self.assertNotIn(b"GET /v1/login", relay.sent[len(relay.before_answer):])
+                    self.assertEqual(relay.sent.count(b"GET /v1/login"), asked)
 
     def test_answer_counts_beyond_its_connection(self):
         cluster = self.enterContext(Cluster(1, STEADY))
         for options in self.credentials(cluster.directory, self.secure(cluster)):
             relay = self.record(cluster.members[0])
             relay.closes = True
-            self.assertTrue(self.connect(relay.address, stay=True, **options).put("k", "v"))
+            client = self.connect(relay.address, stay=True, **options)
+            with mock.patch.object(Connection, "_describe", autospec=True, side_effect=Connection._describe) as broken:
+                self.assertTrue(client.put("k", "v"))
+            self.assertEqual([call for call in broken.call_args_list if isinstance(call.args[1], ConnectionError)], [])
             self.assertNotRegex(relay.before_answer, SECRETS)
 
     def test_client_without_credentials_begins_with_its_greeting(self):

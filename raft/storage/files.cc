@@ -33,7 +33,7 @@ FileDescriptor::~FileDescriptor() {
 }
 
 Status write_and_sync(const std::filesystem::path& path, std::string_view bytes) {
-  const FileDescriptor file(::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644));
+  const FileDescriptor file(::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600));
   if (!file.valid()) return file_error("create", path);
   if (Status written = write_fully(file.get(), bytes, path); !written) return written;
   if (::fsync(file.get()) != 0) return file_error("sync", path);

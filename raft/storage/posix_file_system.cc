@@ -145,7 +145,7 @@ Result<std::unique_ptr<BlockFile>> PosixFileSystem::open_blocks(const std::files
 Result<std::unique_ptr<File>> PosixFileSystem::open(const std::filesystem::path& path, Mode mode) {
   const int access = mode == Mode::kReadExisting ? O_RDONLY : O_RDWR;
   const int create = mode == Mode::kCreateNew ? O_CREAT | O_EXCL : 0;
-  const int descriptor = ::open(path.c_str(), access | O_CLOEXEC | create, 0640);
+  const int descriptor = ::open(path.c_str(), access | O_CLOEXEC | create, 0600);
   if (descriptor < 0) return file_error("open", path);
   return std::unique_ptr<File>(std::make_unique<PosixFile>(descriptor));
 }
@@ -168,12 +168,12 @@ Status PosixFileSystem::create_directories(const std::filesystem::path& director
   std::filesystem::path made;
   for (const auto& part : directory) {
     made /= part;
-    if (std::filesystem::create_directory(made, error)) {
+    if (::mkdir(made.c_str(), 0700) == 0) {
       const auto parent = made.parent_path();
       const Status synced = sync_directory(parent.empty() ? "." : parent);
       if (!synced.ok()) return synced;
-    } else if (error) {
-      return file_error("create", made, error.value());
+    } else if (const int number = errno; !std::filesystem::is_directory(made, error)) {
+      return file_error("create", made, number);
     }
   }
   return {};

@@ -16,6 +16,7 @@
 #include "service/backup/built_tables.h"
 #include "service/directory/anchor.h"
 #include "service/directory/data_directory.h"
+#include "service/directory/member_files.h"
 #include "service/directory/random.h"
 #include "service/state/access/accounts.h"
 #include "service/state/access/tokens.h"
@@ -287,6 +288,7 @@ Result<RestoreResult> restore_member(const BackupSource& backup, const RestoreOp
     return make_error(ErrorCode::kInUse, "another restore is writing {}",
                       options.data_directory.string());
   }
+  make_private(created ? anchor->path() : state);  // a failure leaves an existing one as it was
   auto summary = restore_state(backup, options.attempt, state, open_state);
   if (!anchor->is_in_place()) {
     summary = make_error(ErrorCode::kIo,
@@ -303,6 +305,7 @@ Result<RestoreResult> restore_member(const BackupSource& backup, const RestoreOp
   const Identity identity = identity_of(summary->label, options);
   const Status begun = begin_log(anchor->path() / "log", identity, summary->position);
   if (!begun.ok()) return undo(begun.error());
+  make_private(anchor->path());
   for (const fs::path& directory : {anchor->path(), options.data_directory.parent_path()}) {
     if (Status synced = sync_directory(directory); !synced.ok()) return shown(synced.error());
   }

@@ -42,7 +42,7 @@ Result<FileDescriptor> take_lock(const Anchor& root) {
                  root.given().string());
   if (::flock(root.descriptor(), LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) return in_use;
   const fs::path path = root.given() / "lock";
-  FileDescriptor file(::openat(root.descriptor(), "lock", O_RDWR | O_CREAT | O_CLOEXEC, 0644));
+  FileDescriptor file(::openat(root.descriptor(), "lock", O_RDWR | O_CREAT | O_CLOEXEC, 0600));
   // Disaster recovery reads disks that are mounted read-only.
   if (!file.valid() && errno == EROFS) {
     file = FileDescriptor(::openat(root.descriptor(), "lock", O_RDONLY | O_CLOEXEC));
@@ -186,7 +186,7 @@ Status DataDirectory::set_founding(const FoundingRecord& record) {
 Result<DataDirectory> DataDirectory::lock(const fs::path& given) {
   std::error_code error;
   const fs::path path = fs::absolute(given, error);
-  fs::create_directories(path, error);
+  if (fs::create_directories(path, error)) make_private(path);
   if (error) {
     return make_error(ErrorCode::kIo, "cannot create the data directory {}: {}", path.string(),
                       error.message());
@@ -469,7 +469,7 @@ void DataDirectory::anchor_subdirectories() {
 
 Status DataDirectory::create_subdirectories() {
   for (const char* name : kAnchored) {
-    if (::mkdirat(root_.descriptor(), name, 0777) == 0) created_.push_back(root_.path() / name);
+    if (::mkdirat(root_.descriptor(), name, 0700) == 0) created_.push_back(root_.path() / name);
   }
   anchor_subdirectories();
   return created_.empty() ? Status() : sync_directory(root_.path());

@@ -84,6 +84,22 @@ Status add_tree(const fs::path& path, MemberFiles::Paths& paths) {
   return Status::success();
 }
 
+fs::perms mode_of(const fs::path& path) {
+  std::error_code error;
+  return fs::status(path, error).permissions();
+}
+
+constexpr fs::perms kNotOwner = fs::perms::group_all | fs::perms::others_all;
+
+void restrict_to_owner(const fs::path& path) {
+  const fs::perms mode = mode_of(path);
+  if ((mode & kNotOwner) == fs::perms::none || (mode & fs::perms::sticky_bit) != fs::perms::none) {
+    return;
+  }
+  std::error_code ignored;
+  fs::permissions(path, mode & ~kNotOwner, ignored);
+}
+
 }  // namespace
 
 Result<MemberFiles> find_member_files(const fs::path& directory) {
@@ -143,6 +159,29 @@ Status check_removable(const fs::path& directory, const MemberFiles& files) {
     }
   }
   return Status::success();
+}
+
+void make_private(const fs::path& directory) {
+  const auto files = find_member_files(directory);
+  const auto top = entries_of(directory);
+  if (!files || !top) return;
+  std::ranges::for_each(files->data, restrict_to_owner);
+  std::set<fs::path> shared;
+  for (const fs::path& path : files->foreign) shared.insert(path.parent_path());
+  Patterns own = record_names();
+  own.insert(own.end(), {"lock", "rebuild", "kerberos.replays"});
+  for (const Subdirectory& subdirectory : subdirectories()) own.emplace_back(subdirectory.name);
+  bool is_shared = false;
+  for (const fs::path& entry : *top) {
+    if (matches(own, entry)) {
+      if (!shared.contains(entry)) restrict_to_owner(entry);
+    } else if (matches({"audit.log*"}, entry)) {
+      is_shared = is_shared || (mode_of(entry) & kNotOwner) != fs::perms::none;
+    } else {
+      is_shared = is_shared || entry.filename() != "lost+found";
+    }
+  }
+  if (!is_shared) restrict_to_owner(directory);
 }
 
 Status remove_durably(const MemberFiles::Paths& paths) {

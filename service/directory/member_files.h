@@ -33,6 +33,12 @@ std::string stamp_member_files(const std::filesystem::path& directory);
 [[nodiscard]] Status check_removable(const std::filesystem::path& directory,
                                      const MemberFiles& files);
 
+// Takes all access to the member's files and directories from the group and from other users. A
+// directory keeps its mode if it has other uses: it holds other files, is sticky like /tmp, or has
+// an audit log that the operator has opened to a log shipper. So does whatever this process may not
+// change, such as the root of a volume. The files in them are private all the same.
+void make_private(const std::filesystem::path& directory);
+
 // Deletes those of the files that exist, in order, and syncs their directories. Errors: kIo.
 [[nodiscard]] Status remove_durably(const MemberFiles::Paths& paths);
 

@@ -41,3 +41,9 @@ def restore(folder: Path, cluster: Cluster, flags: str = "") -> None:
             peer_url=f"http://{member.peer_address}")
     with ThreadPoolExecutor() as machines:
         list(machines.map(restore_member, cluster.members))
+
+
+def set_password(folder: Path, password: str) -> None:
+    """Sets root's password in `folder`/move.db."""
+    (folder / "root.password").write_text(password + "\n")
+    run("coordctl snapshot etcd-password ", folder)

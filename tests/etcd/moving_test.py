@@ -150,6 +150,8 @@ def round_trip(seed, writes, stack):
     def move(old, cluster, flags=""):
         stack.push(cluster)
         moving.save(old.member, cluster.directory, "root:root's" if old.headers else "")
+        if old.headers and isinstance(cluster, Etcd):
+            moving.set_password(cluster.directory, "root's")
         moving.restore(cluster.directory, cluster, flags)
         cluster.members[0].start()
         eventually("it serves", lambda: cluster.members[0].request("GET", "/health").status == 200)
@@ -183,11 +185,19 @@ def round_trip(seed, writes, stack):
     history.write(writes // 2, coord)
     back, again = move(coord, Etcd(1, QUICK)), move(coord, Cluster(1), "--revisions continue")
     check("Coord to etcd", back, coord, history.read)
+    if coord.headers:
+        for name in set(history.users) - {hidden}:  # that user has not logged in, and so still has etcd's hash
+            back("auth/user/changepw", name=name, password=f"{name}'s")
+        check("Coord to etcd", back, coord, history.read_users)
+    else:
+        assert not back("auth/status").get("enabled") and "users" not in back("auth/user/list")
     check("Coord to Coord", again, coord, history.read, history.read_users)
-    assert not back("auth/status").get("enabled") and "users" not in back("auth/user/list")
     last = move(back, Cluster(1))
     check("that etcd to Coord", last, coord, history.read)
-    assert not last("auth/status").get("enabled") and "users" not in last("auth/user/list")
+    if coord.headers:
+        check("that etcd to Coord", last, coord, history.read_users)
+    else:
+        assert not last("auth/status").get("enabled") and "users" not in last("auth/user/list")
     history.write(writes // 4, coord, back, again, last)
     for stage, client in {"etcd": back, "Coord": again, "etcd and Coord": last}.items():
         check(f"writes after the move to {stage}", client, coord, history.read)

@@ -49,7 +49,6 @@ class SnapshotTest(unittest.TestCase):
         moving.save(coord.member, self.cluster.directory, "saver:saver's")
         self.assertGreater(last_backup(coord.member, coord.headers["Authorization"]), 0)
         eventually("it is audited", lambda: re.search(r"saver.*Maintenance\.snapshot", audit.read_text()))
-        self.assertRegex(coord.member.log(), "saver .* ACCESS CONTROL OFF")
 
     def test_ClientsThatDoNotRead_BlockOnlyOtherSnapshots_UntilTheyLeave(self):
         coord = self.start()

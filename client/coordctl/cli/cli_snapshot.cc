@@ -3,6 +3,7 @@
 
 #include "client/coordctl/cli/cli.h"
 #include "client/coordctl/commands/commands.h"
+#include "client/coordctl/commands/snapshot.h"
 
 namespace coord::ctl {
 
@@ -148,6 +149,23 @@ void add_recover(CLI::App& snapshot, Action& action) {
       "  coordctl snapshot recover FILE --data-dir /var/lib/coord");
 }
 
+void add_etcd_password(CLI::App& snapshot, Action& action) {
+  CLI::App& command = *snapshot.add_subcommand(
+      "etcd-password", "Set root's password in a snapshot that etcd is to be restored from");
+  auto arguments = bind_arguments<AccountArguments>(command, action, snapshot_etcd_password);
+  add_file(command, arguments->name, "What etcdctl snapshot save got from Coord; it is replaced");
+  auto* input = command.add_flag("--password-stdin", arguments->password_stdin,
+                                 "Read the new password from standard input instead of a prompt");
+  command.add_option("--new-password-file", arguments->password_file, "Read it from this file")
+      ->type_name("FILE")
+      ->check(not_empty)
+      ->excludes(input);
+  command.footer(
+      "etcd cannot check Coord's password hashes. This makes root an administrator in the file,\n"
+      "who can then set the other users' passwords in etcd. It needs no cluster.\n\n"
+      "  coordctl snapshot etcd-password move.db --password-stdin < root.password");
+}
+
 void add_import_zookeeper(CLI::App& snapshot, Action& action) {
   CLI::App& command = *snapshot.add_subcommand(
       "import-zookeeper", "Write a backup from the files of a stopped ZooKeeper");
@@ -209,6 +227,7 @@ void add_snapshot(CLI::App& app, Action& action) {
   add_replay(snapshot, action);
   add_restore(snapshot, action);
   add_recover(snapshot, action);
+  add_etcd_password(snapshot, action);
   add_import_zookeeper(snapshot, action);
   add_export_zookeeper(snapshot, action);
 }

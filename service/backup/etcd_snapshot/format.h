@@ -18,11 +18,11 @@
 //              advances the revision.
 //   meta       "finishedCompactRev", "scheduledCompactRev" -> REV
 //   lease      id u64 -> {LeaseField}
-//   auth       "authEnabled" -> u8
+//   auth       "authEnabled" -> u8; "authRevision" -> u64, which etcd adds at its first start
 //   authUsers  name -> {UserField}
 //   authRoles  name -> {RoleField}
 //   coord      table u8, key -> a record of Coord's state that etcd has no place for. etcd keeps
-//              this bucket, so it is outdated in a file that has `authUsers` too.
+//              this bucket, so it is outdated in a file that has "authRevision" too.
 //
 //   REV is     revision u64, '_', position in the revision u64
 #pragma once
@@ -58,10 +58,12 @@ inline constexpr std::string_view kCoordBucket = "coord";
 inline constexpr std::string_view kFinishedCompaction = "finishedCompactRev";
 inline constexpr std::string_view kScheduledCompaction = "scheduledCompactRev";
 inline constexpr std::string_view kAuthEnabled = "authEnabled";
+inline constexpr std::string_view kAuthRevision = "authRevision";
 
 enum class KeyField : std::uint8_t { kKey = 1, kCreated, kModified, kVersion, kValue, kLease };
 enum class LeaseField : std::uint8_t { kId = 1, kTtlSeconds };
-enum class UserField : std::uint8_t { kName = 1, kBcryptHash, kRole };
+enum class UserField : std::uint8_t { kName = 1, kBcryptHash, kRole, kOptions };
+enum class OptionField : std::uint8_t { kNoPassword = 1 };
 enum class RoleField : std::uint8_t { kName = 1, kPermission };
 enum class PermissionField : std::uint8_t { kType = 1, kKey, kRangeEnd };
 enum class PermissionType : std::uint8_t { kRead, kWrite, kReadWrite };

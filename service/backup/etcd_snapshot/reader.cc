@@ -92,12 +92,11 @@ class BucketReader {
 
   Status run() {
     Status status = read(format::kMetaBucket, &BucketReader::take_meta);
-    if (status) status = read(format::kRolesBucket, &BucketReader::take_role);
-    if (status) status = read(format::kUsersBucket, &BucketReader::take_user);
-    const bool etcd_has_run = found_;
     if (status) status = read(format::kAuthBucket, &BucketReader::take_auth);
-    if (status && !etcd_has_run) status = read(format::kCoordBucket, &BucketReader::take_own);
-    const bool is_own = !etcd_has_run && found_;
+    if (status && !etcd_has_run_) status = read(format::kCoordBucket, &BucketReader::take_own);
+    const bool is_own = !etcd_has_run_ && found_;
+    if (status && !is_own) status = read(format::kRolesBucket, &BucketReader::take_role);
+    if (status && !is_own) status = read(format::kUsersBucket, &BucketReader::take_user);
     if (status) status = state_.end_accounts(auth_enabled_);
     if (status) status = read(format::kLeaseBucket, &BucketReader::take_lease);
     if (status) status = state_.begin_history(compacted_);
@@ -138,6 +137,7 @@ class BucketReader {
   }
 
   Result<bool> take_auth(const Stored& stored) {
+    if (stored.key == format::kAuthRevision) etcd_has_run_ = true;
     if (stored.key != format::kAuthEnabled) return true;
     auth_enabled_ = stored.value == "\1";
     return auth_enabled_ || stored.value == std::string_view("\0", 1);
@@ -167,14 +167,20 @@ class BucketReader {
   Result<bool> take_user(const Stored& stored) {
     using Field = format::UserField;
     UserRecord user;
+    std::string_view options;
     const bool complete = read_fields<Field>(stored.value, [&](Field field, auto, auto bytes) {
       if (field == Field::kName) user.name = bytes;
       if (field == Field::kBcryptHash) user.password_hash = bytes;
+      if (field == Field::kOptions) options = bytes;
       if (field == Field::kRole && bytes != kStoredAdminRole) {
         user.roles.push_back(role_of_members(bytes));
       }
     });
     if (!complete || user.name != stored.key || stored.is_truncated) return false;
+    // etcd may store a hash for a user whose login by password it refuses.
+    read_fields<format::OptionField>(options, [&](auto field, auto is_set, auto) {
+      if (field == format::OptionField::kNoPassword && is_set) user.password_hash.clear();
+    });
     // Cost 14 takes about a second, on the one thread that checks all passwords.
     static const std::regex usable(R"((\$2[aby]\$(0[4-9]|1[0-4])\$[./A-Za-z0-9]{53})?)");
     if (!std::regex_match(user.password_hash, usable)) {
@@ -226,7 +232,7 @@ class BucketReader {
     summary.format = is_own              ? "etcd snapshot written by Coord"
                      : pages_.has_hash() ? "etcd snapshot"
                                          : "etcd database";
-    if (is_own && summary.access_control) {
+    if (is_own && summary.access_control && !auth_enabled_) {  // by Coord 0.8 or older
       summary.notes.emplace_back(
           "restored into Coord, this file has its users and roles, and access control is on; "
           "restored into etcd, it has none, and access control is OFF");
@@ -248,6 +254,7 @@ class BucketReader {
   StateImport& state_;
   bool found_ = false;  // the bucket of the last read()
   bool auth_enabled_ = false;
+  bool etcd_has_run_ = false;
   Revision compacted_;
 };
 
@@ -264,6 +271,19 @@ bool is_snapshot(const FileDescriptor& file) {
          Decoder({magic.data(), magic.size()}).u32() == format::kMagic;
 }
 
+ReadAt read_at(FileDescriptor file, const std::string& name) {
+  return [shared = std::make_shared<FileDescriptor>(std::move(file)), name](
+             std::uint64_t offset, std::span<char> buffer) -> Status {
+    if (::lseek(shared->get(), static_cast<off_t>(offset), SEEK_SET) < 0) {
+      return file_error("seek in", name);
+    }
+    const auto got = read_fully(shared->get(), buffer, name);
+    if (!got) return got.error();
+    if (*got == buffer.size()) return {};
+    return make_error(ErrorCode::kCorrupt, "it was cut short while it was read");
+  };
+}
+
 Result<BackupSource> open_snapshot(FileDescriptor file, const std::string& name) {
   // bbolt holds an exclusive lock. Where the file system has no locks, etcd cannot run either.
   if (::flock(file.get(), LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
@@ -273,16 +293,7 @@ Result<BackupSource> open_snapshot(FileDescriptor file, const std::string& name)
   }
   const off_t size = ::lseek(file.get(), 0, SEEK_END);
   if (size < 0) return file_error("seek in", name);
-  const ReadAt read = [shared = std::make_shared<FileDescriptor>(std::move(file)), name](
-                          std::uint64_t offset, std::span<char> buffer) -> Status {
-    if (::lseek(shared->get(), static_cast<off_t>(offset), SEEK_SET) < 0) {
-      return file_error("seek in", name);
-    }
-    const auto got = read_fully(shared->get(), buffer, name);
-    if (!got) return got.error();
-    if (*got == buffer.size()) return {};
-    return make_error(ErrorCode::kCorrupt, "it was cut short while it was read");
-  };
+  const ReadAt read = read_at(std::move(file), name);
   const auto bytes = static_cast<std::uint64_t>(size);
   return BackupSource{
       .read = {},

@@ -20,6 +20,9 @@ std::filesystem::path find_database(const std::filesystem::path& path);
 // Whether the file starts like etcd's. False for a pipe. Does not move the file's position.
 bool is_snapshot(const FileDescriptor& file);
 
+// The file must be seekable. `name` is for errors.
+ReadAt read_at(FileDescriptor file, const std::string& name);
+
 // The file must be seekable. etcd cannot open it while the source exists. Errors: kInUse, kIo.
 Result<BackupSource> open_snapshot(FileDescriptor file, const std::string& name);
 

@@ -11,6 +11,8 @@
 #include <utility>
 
 #include "raft/base/check.h"
+#include "service/backup/etcd_snapshot/accounts.h"
+#include "service/backup/etcd_snapshot/field_writer.h"
 #include "service/backup/etcd_snapshot/format.h"
 #include "service/state/access/accounts.h"
 #include "service/state/access/tokens.h"
@@ -28,31 +30,6 @@ using format::LeaseField;
 
 // The id of a lease that stands in for the TTLs of keys is this plus its TTL in seconds.
 constexpr std::uint64_t kStandInLeaseBase = std::uint64_t{0x74746c} << 40;
-
-// Encodes a protobuf message. Like etcd, it omits the fields that are zero or empty.
-template <class Field>
-class FieldWriter {
- public:
-  FieldWriter& number(Field field, std::uint64_t value) {
-    if (value != 0) varint(static_cast<std::uint64_t>(field) << 3).varint(value);
-    return *this;
-  }
-  FieldWriter& bytes(Field field, std::string_view value) {
-    if (!value.empty())
-      varint(static_cast<std::uint64_t>(field) << 3 | 2).varint(value.size()).out_.append(value);
-    return *this;
-  }
-  std::string take() { return std::move(out_); }
-
- private:
-  FieldWriter& varint(std::uint64_t value) {
-    for (; value >= 0x80; value >>= 7) out_ += static_cast<char>(value | 0x80);
-    out_ += static_cast<char>(value);
-    return *this;
-  }
-
-  std::string out_;
-};
 
 std::string revision_bytes(Revision revision, std::uint64_t position) {
   std::string bytes;
@@ -117,6 +94,7 @@ class StatePass {
         pages_(layout.value_or(PageWriter::Layout())),
         meta_(read_record<Meta>(Table::kMeta, kMetaKey, stored(Table::kMeta, kMetaKey))),
         cursor_(tables_.seek(Table::kLeases, {})) {
+    write_accounts(tables_, pages_);
     add_own(Table::kMeta, kMetaKey, stored(Table::kMeta, kMetaKey));
   }
 
@@ -322,7 +300,7 @@ class StatePass {
     return revision_bytes(at, position_++);
   }
 
-  const StoredTables tables_;
+  StoredTables tables_;
   const bool measures_;
   PageWriter pages_;
   const Meta meta_;

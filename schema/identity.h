@@ -31,6 +31,11 @@ inline constexpr std::string_view kIssuerSettingPrefix = "issuer:";
 inline constexpr std::string_view kSpiffeScheme = "spiffe:";
 inline constexpr std::string_view kSaslIdentityPrefix = "sasl:";
 
+// Ends the refusals of Gate::shuts_out(). A front end with fixed texts for errors passes it on.
+inline constexpr std::string_view kShutOutText =
+    "while access control is off, a port beyond loopback serves only clients with a certificate: "
+    "use one, turn access control on (first-admin), or set insecure = true on the members";
+
 // PRIMARY[/HOST][@REALM]. The last two parts include their separators.
 struct PrincipalParts {
   std::string_view primary;

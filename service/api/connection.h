@@ -29,7 +29,7 @@ struct ApiConnection final : DirectCalls {
 
   // Whether access control refuses this connection, if it is logged in as `user`.
   bool is_stranger(std::string_view user) const {
-    return api.gate.enabled() && user.empty() && !peer.member_certificate;
+    return (api.gate.enabled() || peer.is_exposed) && user.empty() && !peer.member_certificate;
   }
 
   Context& api;

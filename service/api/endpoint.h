@@ -32,7 +32,7 @@ namespace coord::service {
 struct ClientLink {
   std::string_view protocol = {};  // a literal
   // The connection closes once both hold. Its client then connects again with its current files.
-  bool ends_with_certificate = false;
+  std::function<bool()> ends_with_certificate = [] { return false; };
   bool certificate_expired = false;
 };
 
@@ -50,6 +50,9 @@ struct ClientPeer {
   std::vector<std::string> certificate_uris = {};  // as in rpc::Certificate
   // That certificate is a member's. It allows what --join and --rebuild need, without a user.
   bool member_certificate = false;
+  // It has no verified certificate, its port is bound beyond loopback, and the member is not
+  // `insecure`. The gate serves it only while access control is on.
+  bool is_exposed = false;
   // The user of this client of the tree while it has no login, unless that is an administrator.
   std::string default_user = {};
   ProtocolProfile profile = {};

@@ -1,9 +1,11 @@
 #include "service/auth/gate.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "raft/base/printable.h"
 #include "raft/base/text.h"
+#include "schema/identity.h"
 #include "schema/tree.h"
 #include "service/auth/issuers.h"
 #include "service/replica/applier.h"
@@ -39,13 +41,20 @@ Error default_is_admin(std::string_view user) {
                     printable(user));
 }
 
-// A platform may copy a name that any team can choose into the common name.
-Status check_common_name(const UserRecord& user, const std::string& spiffe_id) {
-  if (user.identities.empty() || user.identities.contains(spiffe_id)) return Status::success();
-  return make_error(ErrorCode::kUnauthenticated,
-                    "the client certificate's SPIFFE id {:?} is none of the identities of user {}",
-                    spiffe_id, printable(user.name))
-      .because(ErrorCause::kCertificateOfNoUser);
+bool has_nodes(const KeyRange& keys) {
+  const std::string root = node_key(kRootPath);
+  const auto first = std::max<std::string_view>(keys.begin, root);
+  return is_node_key(first) && keys.contains(first);
+}
+
+bool reads_nodes_as_keys(const Access& access) {
+  return access.action == Access::Action::kReadKeys && !access.nodes && !access.skips_reserved &&
+         has_nodes(access.range);
+}
+
+Error rights_may_change() {
+  return make_overload(ErrorCause::kEarlierWrites, milliseconds(5),
+                       "the rights of users may be changing");
 }
 
 Error with_retry_delay(Error error) {
@@ -54,6 +63,13 @@ Error with_retry_delay(Error error) {
 }
 
 }  // namespace
+
+Error nodes_are_hidden(std::string_view user) {
+  return make_error(ErrorCode::kPermissionDenied,
+                    "user {} may write under {}/, and so reads there only by ZooKeeper's protocol, "
+                    "which applies the nodes' ACLs: name other keys, or use a role that only reads",
+                    printable(user), kNodeKeyPrefix);
+}
 
 Gate::Gate(Dependencies dependencies) : deps_(std::move(dependencies)) {}
 
@@ -92,7 +108,7 @@ rpc::Task<Status> Gate::admit_after_barrier(CallerPtr caller, CallRule rule, Ins
   const bool undecided =
       decided.ok() ? required
                    : !caller->user.empty() && rule.barrier != CallRule::Barrier::kIfPossible;
-  if (!current.ok() && undecided) co_return current;
+  if (!current.ok() && (undecided || shuts_out(*caller))) co_return current;
   co_return record(*caller, rule.method, decided);
 }
 
@@ -130,8 +146,6 @@ Status Gate::check_login(const Caller& caller) const {
   const std::uint64_t now_ms = deps_.clock.wall_ms();
   Status status = access.authenticate(principal_of(caller, now_ms));
   if (status.ok() && !caller.proof.added_at.is_zero()) return check_proof(caller, now_ms);
-  if (status.ok() && !caller.proof.unbound_spiffe_id.empty())
-    return check_common_name(*access.user(caller.user), caller.proof.unbound_spiffe_id);
   if (!status.ok() || caller.password_hash.empty()) return status;
   if (access.user(caller.user)->password_hash == caller.password_hash) return status;
   return make_error(ErrorCode::kUnauthenticated, "the password has changed: log in again");
@@ -154,6 +168,7 @@ Status Gate::check_proof(const Caller& caller, std::uint64_t now_ms) const {
 }
 
 Status Gate::authenticate(const Caller& caller) const {
+  if (shuts_out(caller)) return make_error(ErrorCode::kPermissionDenied, "{}", kShutOutText);
   return applies_to(caller) || caller.by_default ? check_login(caller) : Status::success();
 }
 
@@ -173,8 +188,17 @@ Status Gate::check(const Caller& caller, const Access& access) const {
   return deps_.state.access().check({.user = caller.user}, access);
 }
 
-Status Gate::may_read(const Caller& caller, const KeyRange& keys) const {
+Status Gate::has_read_right(const Caller& caller, const KeyRange& keys) const {
   return check(caller, {.action = Access::Action::kReadKeys, .range = keys});
+}
+
+Status Gate::may_read(const Caller& caller, const KeyRange& keys) const {
+  if (is_reserved(keys) && hides_nodes(caller, keys)) return nodes_are_hidden(caller.user);
+  return has_read_right(caller, keys);
+}
+
+bool Gate::hides_nodes(const Caller& caller, const KeyRange& keys) const {
+  return applies_to(caller) && has_nodes(keys) && deps_.state.access().writes_nodes(caller.user);
 }
 
 Status Gate::may_read_node(const Caller& caller, std::string_view path, NodeScope scope) const {
@@ -209,6 +233,10 @@ Status Gate::may_renew(const Caller& caller, LeaseId lease) const {
 
 Status Gate::may_change(const Caller& caller, schema::AuthChange::Reader change) const {
   Status status = deps_.state.access().check_change({.user = caller.user}, change);
+  if (status.ok() && change.isDisable() && caller.is_exposed) {
+    return make_error(ErrorCode::kPermissionDenied, "that would shut this client out, because {}",
+                      kShutOutText);
+  }
   if (!status.ok() || !restricts(caller) || caller.knows_password) return status;
   return password_needed(*deps_.state.access().user(caller.user));
 }
@@ -228,17 +256,21 @@ Status Gate::may_commit(schema::Origin::Reader origin, schema::AuthChange::Reade
 
 Status Gate::may_write(schema::Origin::Reader origin, schema::Write::Reader write) const {
   const std::string_view user = origin_field(origin.getUser().asBytes());
+  const bool is_settled = changes_.use_count() == 1 && leads_and_is_current();
   if (origin.getTree() && !user.empty() && origin.getAuthor() != origin.getUser()) {
     if (deps_.state.access().is_admin(user)) return default_is_admin(user);
     // State::apply cannot tell a default user, and an entry ahead may make it an administrator.
-    if (write.isTree() && (changes_.use_count() > 1 || !leads_and_is_current())) {
-      return make_overload(ErrorCause::kEarlierWrites, milliseconds(5),
-                           "the rights of users may be changing");
-    }
+    if (write.isTree() && !is_settled) return rights_may_change();
   }
-  if (!enabled() || !leads_and_is_current()) return Status::success();
+  if (!enabled() && is_settled) return Status::success();
   accesses_.clear();
   list_accesses(write, accesses_);
+  // Nor does State::apply hide nodes, and an entry ahead may let the user read and write them.
+  if (!user.empty() && std::ranges::any_of(accesses_, reads_nodes_as_keys)) {
+    if (enabled() && deps_.state.access().writes_nodes(user)) return nodes_are_hidden(user);
+    if (!is_settled && !deps_.state.access().is_admin(user)) return rights_may_change();
+  }
+  if (!leads_and_is_current()) return Status::success();
   return deps_.state.access().check({.user = user,
                                      .token_hash = origin_field(origin.getTokenHash()),
                                      .now_ms = deps_.clock.wall_ms()},
@@ -288,7 +320,8 @@ kj::Promise<Status> Gate::catch_up() {
 }
 
 void Gate::keep_rules_current() {
-  if (!enabled() || running_barriers_ || deps_.node.leader().is_zero()) return;
+  if (!enabled() && !is_catching_up()) return;
+  if (running_barriers_ || deps_.node.leader().is_zero()) return;
   const auto age = deps_.barrier.staleness();
   if (!age || 2 * *age >= kRulesAgeMax) (void)catch_up();
 }

@@ -45,7 +45,6 @@ struct IdentityProof {
   // Of a signed token, as in JwtVerdict. A certificate's login ends with its connection.
   std::uint64_t signer = 0;
   std::uint64_t ends_ms = 0;
-  std::string unbound_spiffe_id = {};  // of a certificate that logged in by its common name
 };
 
 // The identity behind a call. A login creates a new one, so a call or a watch keeps the one it
@@ -61,6 +60,7 @@ struct Caller {
   std::string token_hash = {};      // empty: a certificate, or a login that made no token
   std::string password_hash = {};   // the one that a login without a token matched
   bool member_certificate = false;  // see ClientPeer
+  bool is_exposed = false;          // likewise
   bool knows_password = false;      // a password or token login that is not limited
   bool by_default = false;          // `user` is ClientPeer::default_user
   // The same, as it is sent with a write. With `by_default`, its author is not its user.
@@ -118,6 +118,8 @@ class Gate final {
   // fail with kNoQuorum and this message, so that clients try again, or try another member.
   void close_until_secured(std::string why) { why_closed_ = std::move(why); }
   Status check_open() const;
+  // Whether the caller is refused because access control is off: see ClientPeer::is_exposed.
+  bool shuts_out(const Caller& caller) const { return caller.is_exposed && !enabled(); }
 
   // --- Where a call enters. These record their refusals. ---
 
@@ -125,13 +127,19 @@ class Gate final {
   std::optional<Status> admit(const Caller& caller, const CallRule& rule);
   rpc::Task<Status> admit_after_barrier(CallerPtr caller, CallRule rule, Instant deadline);
 
-  // --- By this member's rules, as they are now. All succeed while access control is off. ---
+  // --- By this member's rules, as they are now ---
+  // While access control is off, all succeed for a caller who is not shut out.
 
   Status authenticate(const Caller& caller) const;
   Status may_administer(const Caller& caller) const;
   Status may_back_up(const Caller& caller) const;
   // These assume that authenticate() has succeeded.
+  Status has_read_right(const Caller& caller, const KeyRange& keys) const;
+  // Also refuses a reserved range if hides_nodes(). A wider one must then skip the reserved keys.
   Status may_read(const Caller& caller, const KeyRange& keys) const;
+  // Whether the range has keys of nodes, which the caller gets only by ZooKeeper's protocol,
+  // because no other applies their ACLs. Only that protocol's clients need the right to write them.
+  bool hides_nodes(const Caller& caller, const KeyRange& keys) const;
   Status may_read_node(const Caller& caller, std::string_view path, NodeScope scope = {}) const;
   Status may_lock(const Caller& caller, const KeyRange& names, bool elections) const;
   Status may_join(const Caller& caller, const KeyRange& groups) const;
@@ -145,7 +153,8 @@ class Gate final {
   // admitted.
   Status may_commit(schema::Origin::Reader origin, schema::AuthChange::Reader change) const;
   // What State::apply would decide. Succeeds if this member may be missing an earlier change.
-  // Also keeps a default user from writing as an administrator, even while access control is off.
+  // Also keeps a default user from writing as an administrator, even while access control is off,
+  // and refuses a transaction that would read hidden nodes.
   Status may_write(schema::Origin::Reader origin, schema::Write::Reader write) const;
   // Hold the result while this leader commits a change of users or roles.
   [[nodiscard]] std::shared_ptr<const void> track_change() const { return changes_; }
@@ -159,6 +168,10 @@ class Gate final {
 
   // --- The age of this member's rules ---
 
+  // For a member whose state may end anywhere in the cluster's past, even before `auth enable`.
+  void distrust_state() { distrusts_state_ = true; }
+  // Whether such a member has yet to pass its first barrier. It serves no key and no backup.
+  bool is_catching_up() const { return distrusts_state_ && !deps_.barrier.staleness(); }
   // Fails with kNoQuorum if the last barrier is older than kRulesAgeMax.
   Status check_rules_age() const;
   // Whether this member leads, and has applied all entries of earlier leaders.
@@ -203,6 +216,7 @@ class Gate final {
   mutable std::vector<Access> accesses_;  // of the last write; kept to save an allocation
   std::vector<kj::Own<kj::PromiseFulfiller<Status>>> catching_up_;  // wait for the next barrier
   bool running_barriers_ = false;
+  bool distrusts_state_ = false;
   std::optional<rpc::Task<void>> barriers_;
 };
 
@@ -222,6 +236,9 @@ class AuditedCall final {
   CallerPtr caller_;  // null once it is written
   const std::string what_;
 };
+
+// For a caller to whom Gate::hides_nodes() applies.
+Error nodes_are_hidden(std::string_view user);
 
 inline bool is_refusal(const Error& error) {
   return error.code == ErrorCode::kUnauthenticated || error.code == ErrorCode::kPermissionDenied;

@@ -3,6 +3,7 @@
 #include <array>
 
 #include "schema/codec.h"
+#include "schema/identity.h"
 
 namespace coord::service::etcd {
 
@@ -41,6 +42,7 @@ CallStatus to_status(const Error& error) {
       return kTooManyOperations;
     case ErrorCode::kReservedKey:
     case ErrorCode::kPermissionDenied:
+      if (error.message.ends_with(kShutOutText)) return {Code::kPermissionDenied, error.message};
       return kPermissionDenied;
     case ErrorCode::kUnauthenticated:
       return kInvalidToken;

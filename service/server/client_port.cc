@@ -11,7 +11,9 @@
 #include "schema/codec.h"
 #include "schema/identity.h"
 #include "schema/limits.h"
+#include "schema/rpc/net/socket_address.h"
 #include "service/etcd/grpc/server.h"
+#include "service/server/membership/peer_health.h"
 #include "service/zookeeper/server.h"
 
 namespace coord::service {
@@ -106,7 +108,13 @@ kj::Promise<void> ClientPort::listen(kj::Own<kj::ConnectionReceiver> receiver, E
   if (use == ExtraPort::Use::kMonitoring) return monitoring_.listen(kj::mv(receiver));
   auto listed = kj::defer(
       [this, place = receivers_.insert(receiver.get()).first] { receivers_.erase(place); });
+  // Not by a client's address, which a proxy makes local.
+  const bool is_exposed =
+      guards_exposed_ports_ && rpc::reach_of(bound_address(*receiver)) != rpc::Reach::kThisMachine;
+  const auto certificates = tls_.for_client_port().client_certificates;
+  if (is_exposed && certificates != rpc::ClientCertificates::kRequired) has_exposed_clients_ = true;
   const rpc::Remote preset{.may_be_plain = use == ExtraPort::Use::kPlainClients,
+                           .is_exposed = is_exposed,
                            .single_protocol = use == ExtraPort::Use::kZooKeeper};
   return clients_.listen(kj::mv(receiver), preset).attach(kj::mv(listed));
 }
@@ -161,11 +169,8 @@ rpc::Task<void> ClientPort::serve(rpc::Arrival arrival) {
   auto closed = endpoint_.list_connection(peer);
   peer.set_protocol(protocol->shown);
   if (const auto& certificate = arrival.remote.certificate; certificate && peer.link != nullptr) {
-    peer.link->ends_with_certificate = tls_.closes_expired();
-    if (tls_.closes_expired() || !peer.certificate_uris.empty()) {
-      closed = closed.exclusiveJoin(await_expiry(certificate->not_after, peer.link).promise());
-    }
-    if (peer.member_certificate && tls_.has_peer_files()) {
+    closed = closed.exclusiveJoin(await_expiry(certificate->not_after, peer.link).promise());
+    if (peer.member_certificate) {
       closed = closed.exclusiveJoin(await_end_as_member(*certificate).promise());
     }
   }
@@ -183,10 +188,12 @@ rpc::Task<void> ClientPort::await_expiry(rpc::Certificate::Time end,
     co_await timer_.afterDelay(to_kj(std::min<milliseconds>(left, seconds(30))));
   }
   link->certificate_expired = true;
-  if (!link->ends_with_certificate) co_await kj::Promise<void>(kj::NEVER_DONE);
+  while (!tls_.closes_expired() && !link->ends_with_certificate()) {
+    co_await timer_.afterDelay(1 * kj::SECONDS);
+  }
 }
 
-// The members' CA file may lose an authority that the clients' keeps. One check could meet a file
+// A member may be removed, or the members' CA file lose an authority. One check could meet a file
 // that is half written.
 rpc::Task<void> ClientPort::await_end_as_member(rpc::Certificate certificate) {
   for (int failed = 0; failed < 2; failed = tls_.is_of_a_member(certificate) ? 0 : failed + 1) {
@@ -245,6 +252,7 @@ capnp::Capability::Client ClientPort::bootstrap(const rpc::Server::Peer& connect
 
 ClientPeer ClientPort::describe(const rpc::Remote& remote) const {
   ClientPeer peer{.address = remote.address, .encrypted = remote.encrypted};
+  peer.is_exposed = remote.is_exposed && !remote.certificate;
   // A socket for both families reports an IPv4 client in IPv6's notation.
   constexpr std::string_view kMapped = "[::ffff:";
   if (peer.address.starts_with(kMapped) && peer.address.find('.') != std::string::npos) {

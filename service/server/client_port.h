@@ -61,6 +61,11 @@ class ClientPort final {
   kj::Promise<void> listen(kj::Own<kj::ConnectionReceiver> receiver,
                            ExtraPort::Use use = ExtraPort::Use::kClients);
 
+  // Call it before listen(). See ClientPeer::is_exposed.
+  void guard_exposed_ports() { guards_exposed_ports_ = true; }
+  // Whether a port accepts clients that it refuses while access control is off.
+  bool has_exposed_clients() const { return has_exposed_clients_; }
+
   // For the connections of ExtraPort::Use::kZooKeeper: see ClientPeer::default_user.
   void set_default_user(std::string user) { default_user_ = std::move(user); }
 
@@ -104,6 +109,8 @@ class ClientPort final {
   ClientPeer describe(const rpc::Remote& remote) const;
 
   std::string default_user_;
+  bool guards_exposed_ports_ = false;
+  bool has_exposed_clients_ = false;
   kj::Timer& timer_;
   MemberTls& tls_;
   http::Server& http_;

@@ -6,12 +6,11 @@
 #include <filesystem>
 
 #include "raft/storage/files.h"
+#include "schema/identity.h"
 #include "schema/rpc/line_reader.h"
 #include "service/api/calls.h"
 
 namespace coord::service {
-
-namespace {
 
 Result<Secret> read_admin_password(const std::filesystem::path& path) {
   if (path.empty()) return Secret();
@@ -23,8 +22,6 @@ Result<Secret> read_admin_password(const std::filesystem::path& path) {
   return make_error(ErrorCode::kInvalidArgument, "{}: a password may have at most {} bytes",
                     path.string(), Passwords::kPasswordBytesMax);
 }
-
-}  // namespace
 
 kj::Promise<void> start_first_admin(Context& api, const ServerConfig& config) {
   if (config.first_admin.empty()) return kj::READY_NOW;
@@ -38,6 +35,18 @@ kj::Promise<void> start_first_admin(Context& api, const ServerConfig& config) {
       .eagerlyEvaluate([](kj::Exception&& error) {
         spdlog::error("cannot create the first administrator: {}", error.getDescription().cStr());
       });
+}
+
+// The Debian package looks for this line after an upgrade.
+rpc::Task<void> warn_if_clients_are_shut_out(Context& api) {
+  for (bool is_current = false; !is_current;) {
+    co_await api.deps.clock.timer.afterDelay(200 * kj::MILLISECONDS);
+    if (api.deps.node.leader().is_zero() || !api.gate.check_open().ok()) continue;
+    auto catching_up = api.gate.catch_up();
+    const Status current = co_await kj::mv(catching_up);
+    is_current = current.ok();
+  }
+  if (!api.gate.enabled()) spdlog::warn("clients are shut out: {}", kShutOutText);
 }
 
 }  // namespace coord::service

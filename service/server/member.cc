@@ -282,6 +282,13 @@ void Member::build_front_ends() {
 }
 
 void Member::listen(MemberParts& parts) {
+  // A member publishes its record once it has joined. A restored state is whole, but has none yet.
+  const std::vector<MemberRecord> members = state_->members();
+  const bool is_restored = members.empty() && !state_->revision().is_zero();
+  if (!is_restored && std::ranges::count(members, api_->options.self, &MemberRecord::id) == 0) {
+    api_->gate.distrust_state();
+  }
+  if (!config_.insecure) clients_->guard_exposed_ports();
   for (ExtraPort& port : parts.extra_ports) {
     const bool monitors = port.use == ExtraPort::Use::kMonitoring;
     auto listening = clients_->listen(kj::mv(port.receiver), port.use);
@@ -289,6 +296,9 @@ void Member::listen(MemberParts& parts) {
         .push_back(keep_listening(kj::mv(listening), monitors ? "metrics" : "clients"));
   }
   client_listeners_.push_back(keep_listening(clients_->listen(kj::mv(parts.clients)), "clients"));
+  if (clients_->has_exposed_clients()) {
+    tasks_.push_back(warn_if_clients_are_shut_out(*api_).promise().eagerlyEvaluate(nullptr));
+  }
 }
 
 void Member::follow_settings() {

@@ -474,6 +474,8 @@ rpc::Task<std::vector<http::Check>> Monitoring::readiness() {
       {.name = "read", .status = read.ok() ? Status::success() : Status(read.error())});
   if (const Status open = deps_.api.gate.check_open(); !open.ok()) {
     checks.push_back({.name = "first-admin", .status = open});
+  } else if (deps_.clients.has_exposed_clients() && !deps_.api.gate.enabled()) {
+    add("access-control", std::string(kShutOutText));
   }
   // A long stall counts even if no other member is better off.
   const FitnessMonitor& fitness = deps_.api.fitness;

@@ -384,6 +384,7 @@ Result<WatchId> WatchHub::Impl::add(WatchSpec spec, WatchOutletPtr outlet, std::
   if (shut_down_) return make_error(ErrorCode::kShuttingDown, "this member is shutting down");
   if (outlet->closed) return make_error(ErrorCode::kCancelled, "the sink's handle was dropped");
   if (spec.permit != nullptr) {
+    spec.permit->narrow(spec.keys);
     if (Status status = spec.permit->check(spec.keys); !status.ok()) return status.error();
   }
   const Revision newest = source_.revision();

@@ -79,6 +79,8 @@ struct WatchServiceOptions {
 class WatchPermit {
  public:
   virtual ~WatchPermit() = default;
+  // Called once, before the first check(). Removes keys that the watch must not see.
+  virtual void narrow(KeyIntervals& /*keys*/) const {}
   virtual Status check(const KeyIntervals& keys) = 0;
   // Reports each batch that the watch sends.
   virtual void count(std::size_t /*events*/, std::size_t /*bytes*/) {}

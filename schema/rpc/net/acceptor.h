@@ -41,6 +41,7 @@ struct Remote {
   bool encrypted = false;
   std::optional<Certificate> certificate = {};  // verified
   bool may_be_plain = false;                    // its port is exempt from a demand for TLS
+  bool is_exposed = false;                      // its port must not serve just anybody
   bool single_protocol = false;                 // its port does not detect the protocol
 };
 

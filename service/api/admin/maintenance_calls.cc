@@ -238,24 +238,18 @@ rpc::Task<void> serve_compact(Context& api, Flow&, CompactCall call, CallerPtr c
 
 rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller,
                                SnapshotFormat format) {
-  if (!call.getParams().getLocal()) {
+  const bool is_local = call.getParams().getLocal();
+  Status status = is_local ? check_joined(api) : Status::success();
+  if (status.ok() && (!is_local || api.gate.is_catching_up())) {
     auto barrier = api.barrier.wait(api.deadline(call.getParams().getDeadlineMs()));
-    const Status status = co_await std::move(barrier);
-    if (!status.ok()) co_return refuse(api, call, status.error());
-  } else if (const Status joined = check_joined(api); !joined.ok()) {
-    co_return refuse(api, call, joined.error());
+    status = co_await std::move(barrier);
   }
+  if (!status.ok()) co_return refuse(api, call, status.error());
   if (api.snapshots >= kReadersMax) {
     co_return refuse(api, call,
                      make_overload(ErrorCause::kAdministration, kRetryAfter,
                                    "{} snapshots are being read from {} already", api.snapshots,
                                    api.name_of(api.options.self)));
-  }
-  if (format == SnapshotFormat::kEtcd && api.gate.enabled()) {
-    api.deps.process.warn(fmt::format(
-        "{} is saving a snapshot by etcd's protocol. Only Coord restores its users and roles: "
-        "any other server starts from it with ACCESS CONTROL OFF",
-        caller->user));
   }
   auto out = respond(api, call);
   out.setSnapshot(kj::heap<SnapshotDownload>(api, caller, format));

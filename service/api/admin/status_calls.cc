@@ -121,7 +121,7 @@ void hide_quotas(const Context& api, const Caller& caller, schema::MemberStatus:
     const KeyRange keys{.kind = KeyRange::Kind::kPrefix, .begin = view(quota.getPrefix())};
     const std::string_view name = view(quota.getName());
     const bool may_see = name.starts_with("max-prefix-")
-                             ? api.gate.may_read(caller, keys).ok() ||
+                             ? api.gate.has_read_right(caller, keys).ok() ||
                                    api.gate.may_lock(caller, keys, /*elections=*/false).ok()
                              : name.starts_with("max-user-") && keys.begin == caller.user;
     if (keys.begin.empty() || may_see) shown.push_back(quota);

@@ -66,7 +66,8 @@ class Listing {
 
   Status resume(std::string_view cursor);
   // Returns the cost in records. Errors: as State::range.
-  Result<std::size_t> advance(const State& state, std::size_t records_max, const SliceTimer& timer);
+  Result<std::size_t> advance(const State& state, std::size_t records_max, const SliceTimer& timer,
+                              bool skip_reserved);
   bool done() const { return done_; }
   std::size_t bytes_held() const { return page_bytes_; }
   // Returns the number of entries.
@@ -138,7 +139,7 @@ Status Listing::resume(std::string_view cursor) {
 }
 
 Result<std::size_t> Listing::advance(const State& state, std::size_t records_max,
-                                     const SliceTimer& timer) {
+                                     const SliceTimer& timer, bool skip_reserved) {
   if (revision_.is_zero()) revision_ = state.revision();
   std::size_t name_bytes = 0;
   const KeyVisitor visit = [&](std::string_view key, const KeyRecord& record) {
@@ -149,6 +150,7 @@ Result<std::size_t> Listing::advance(const State& state, std::size_t records_max
   auto slice = state.range({.range = {.kind = KeyRange::Kind::kPrefix, .begin = prefix_},
                             .revision = revision_,
                             .cursor = scan_cursor_,
+                            .skip_reserved = skip_reserved,
                             .scan_max = records_max,
                             .resume = scan_resume_,
                             .visit = &visit,
@@ -263,8 +265,9 @@ rpc::Task<void> serve_list(Context& api, Flow& flow, ListKeysCall call, CallerPt
       api.fill(call.getResults().initHeader());
       return answered(call, listing.answer(api.deps.state, call.getResults()));
     }
-    const auto records = listing.advance(api.deps.state, api.options.limits.scan_keys_per_slice,
-                                         api.scheduler.timer());
+    const auto records =
+        listing.advance(api.deps.state, api.options.limits.scan_keys_per_slice,
+                        api.scheduler.timer(), api.gate.hides_nodes(*caller, keys));
     if (!records) refuse(api, call, records.error());
     return Scheduler::Slice{
         .done = !records, .records = records ? *records : 1, .bytes_held = listing.bytes_held()};

@@ -214,7 +214,7 @@ class ReadBatch {
     query.cursor = cursor_;
     query.keys_only = read.getKeysOnly();
     query.count_only = read.getCountOnly();
-    query.skip_reserved = read.getSkipReserved();
+    query.skip_reserved = read.getSkipReserved() || api_.gate.hides_nodes(caller_, query.range);
     // A large value would be read in vain, and delay the small reads behind it.
     query.at_least_one = !small_;
     query.timer = &api_.scheduler.timer();
@@ -421,7 +421,7 @@ rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr ca
   Status status = co_await std::move(barrier);
   const bool is_weak = got.which != schema::Consistency::LINEARIZABLE;
   if (status.ok() && is_weak) status = check_joined(api);
-  if (status.ok() && is_weak && api.gate.enabled()) {
+  if (status.ok() && is_weak && (api.gate.enabled() || api.gate.is_catching_up())) {
     auto refreshing = refresh_rules(api, *caller, reads);
     status = co_await std::move(refreshing);
   }

@@ -182,7 +182,7 @@ void TreeConnection::follow_session(LeaseId session, Sequence first) {
 bool TreeConnection::offer(const TreeEvent& event, std::string_view acl) {
   const CallerPtr who = caller();
   if (who == nullptr || !status_.ok()) return false;
-  if (const Gate& gate = api_.gate; gate.enabled()) {
+  if (const Gate& gate = api_.gate; gate.enabled() || gate.shuts_out(*who)) {
     if (const Status login = gate.authenticate(*who); !login.ok()) {
       end(login.error());
       return false;

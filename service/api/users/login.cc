@@ -101,6 +101,7 @@ CallerPtr make_caller(const ApiConnection& connection, const LoginIdentity& iden
   caller->password_hash = identity.password_hash;
   caller->knows_password = identity.knows_password;
   caller->member_certificate = connection.peer.member_certificate;
+  caller->is_exposed = connection.peer.is_exposed;
   caller->program = connection.program;
   caller->pid = connection.pid;
   caller->link = std::static_pointer_cast<MeteredLink>(connection.peer.link);
@@ -136,46 +137,42 @@ LoginCredentials take_credentials(schema::Credentials::Reader given) {
   return credentials;
 }
 
-Status by_uri(const ApiConnection& connection, const UserRecord& user, LoginIdentity& identity) {
+Status end_with_certificate(const ApiConnection& connection, const LoginIdentity& identity) {
   MeteredLink& link = *connection.caller->link;
-  if (link.certificate_expired) {
-    if (link.is_listed()) link.close->fulfill();
-    return make_error(ErrorCode::kUnauthenticated, "the client certificate has expired");
-  }
-  link.ends_with_certificate = true;
-  identity.user = user.name;
-  identity.proof.added_at = user.identities.at(connection.peer.certificate_uris[0]);
-  return Status::success();
+  // A name that awaits its user becomes a login without another call.
+  link.ends_with_certificate = [&state = connection.api.deps.state, user = identity.user,
+                                exists = !identity.awaits_user] {
+    return exists || state.access().user(user) != nullptr;
+  };
+  if (!link.certificate_expired || identity.awaits_user) return Status::success();
+  if (link.is_listed()) link.close->fulfill();
+  return make_error(ErrorCode::kUnauthenticated, "the client certificate has expired");
 }
 
 rpc::Task<Status> by_certificate(Context& api, const ApiConnection& connection,
                                  LoginIdentity& identity) {
   const ClientPeer& peer = connection.peer;
   const std::string& name = peer.certificate_name;
-  IdentityProof by_name;
-  if (const auto id = std::ranges::find_if(peer.certificate_uris, is_spiffe_id);
-      id != peer.certificate_uris.end()) {
-    by_name.unbound_spiffe_id = *id;
-  }
-  const auto check_name = [&] { return api.gate.check_login({.user = name, .proof = by_name}); };
-  if (user_of_uri(api, peer) == nullptr && !check_name().ok() && !api.gate.is_certainly_off()) {
+  const auto exists = [&] { return api.deps.state.access().user(name) != nullptr; };
+  if (user_of_uri(api, peer) == nullptr && !exists() && !api.gate.is_certainly_off()) {
     auto catching_up = api.gate.catch_up();
     const Status current = co_await kj::mv(catching_up);
     if (!current.ok() && api.gate.enabled() && !peer.member_certificate) co_return current;
   }
-  if (const UserRecord* user = user_of_uri(api, peer))
-    co_return by_uri(connection, *user, identity);
+  if (const UserRecord* user = user_of_uri(api, peer)) {
+    identity.user = user->name;
+    identity.proof.added_at = user->identities.at(peer.certificate_uris[0]);
+    co_return end_with_certificate(connection, identity);
+  }
   // Such a certificate may only secure the connection, for health checks or for a password.
   if (name.empty()) co_return Status::success();
-  const bool exists = api.deps.state.access().user(name) != nullptr;
-  if (exists && !check_name().ok())
-    co_return api.gate.enabled() && !peer.member_certificate ? check_name() : Status::success();
-  identity.proof = by_name;
-  identity.awaits_user = !exists && peer.profile.keeps_certificate_name && !api.gate.enabled() &&
+  identity.awaits_user = !exists() && peer.profile.keeps_certificate_name && !api.gate.enabled() &&
                          name.size() <= limits::kAccountNameBytesMax;
-  if (exists || identity.awaits_user) identity.user = name;
-  if (!identity.user.empty() || !api.gate.enabled() || peer.member_certificate)
-    co_return Status::success();
+  if (exists() || identity.awaits_user) {
+    identity.user = name;
+    co_return end_with_certificate(connection, identity);
+  }
+  if (!api.gate.enabled() || peer.member_certificate) co_return Status::success();
   co_return make_error(ErrorCode::kUnauthenticated,
                        "the client certificate is for {}, but there is no such user{}{}",
                        printable(name), peer.certificate_uris.empty() ? "" : "; ",
@@ -491,6 +488,13 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
     if (Status open = api.gate.check_open(); !open.ok()) co_return open;
   }
   const std::uint64_t number = ++connection.logins_begun;
+  if (credentials.kind != schema::Credentials::NONE && api.gate.shuts_out(*connection.caller)) {
+    // This member may only be behind. Otherwise the client stays anonymous, for health checks.
+    auto catching_up = api.gate.catch_up();
+    const Status current = co_await kj::mv(catching_up);
+    if (!current.ok()) co_return current;
+    if (!api.gate.enabled()) credentials = {};
+  }
   LoginIdentity identity;
   std::string_view how;
   auto identifying = identify_client(connection, credentials, identity, how);

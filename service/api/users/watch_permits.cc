@@ -3,6 +3,7 @@
 #include <memory>
 #include <optional>
 #include <utility>
+#include <vector>
 
 #include "service/api/activity/client_activity.h"
 #include "service/api/connection.h"
@@ -32,8 +33,26 @@ class CallerPermit final : public MeteredPermit {
         claim_(caller->holder, Pool::kWatches, 1,
                [this, &api] { api.watches.close(watch, watch_evicted()); }) {}
 
+  // Cuts the reserved keys out of each wider range that has hidden nodes.
+  void narrow(KeyIntervals& keys) const override {
+    if (!gate_.restricts(*caller)) return;
+    std::vector<KeyInterval> parts;
+    for (std::size_t i = 0; i < keys.size(); ++i) {
+      const KeyRange range = keys[i];
+      KeyInterval part{std::string(range.begin), std::string(range.end)};
+      if (range.kind == KeyRange::Kind::kSingle) part.end = part.begin + '\0';
+      if (range.kind == KeyRange::Kind::kToEnd) part.end.reset();
+      if (!is_reserved(range) && gate_.hides_nodes(*caller, range)) {
+        parts.push_back({std::exchange(part.begin, kReservedEnd), std::string(kReservedPrefix)});
+      }
+      parts.push_back(std::move(part));
+    }
+    keys = KeyIntervals(std::move(parts));
+  }
+
   Status check(const KeyIntervals& keys) override {
     if (claim_.amount() == 0) return watch_evicted();
+    if (gate_.shuts_out(*caller)) return gate_.authenticate(*caller);
     if (!gate_.enabled()) return Status::success();
     return gate_.record(*caller, kWatchRule.method, decide(keys));
   }
@@ -44,6 +63,7 @@ class CallerPermit final : public MeteredPermit {
     if (Status status = gate_.authenticate(*caller); !status.ok()) return status;
     if (allowed_by_ == gate_.rules_version()) return Status::success();
     for (std::size_t i = 0; i < keys.size(); ++i) {
+      if (gate_.hides_nodes(*caller, keys[i])) return nodes_are_hidden(caller->user);
       if (Status status = gate_.may_read(*caller, keys[i]); !status.ok()) return status;
     }
     allowed_by_ = gate_.rules_version();

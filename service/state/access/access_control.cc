@@ -316,6 +316,13 @@ bool AccessControl::may_read_below(std::string_view name, std::string_view path)
                     *to_interval({.kind = KeyRange::Kind::kPrefix, .begin = below}));
 }
 
+bool AccessControl::writes_nodes(std::string_view name) const {
+  const User* found = accounts_.find_user(name);
+  return found != nullptr && !has_admin(found->roles) &&
+         allows_any(found->roles, Right::kWrite,
+                    *to_interval({.kind = KeyRange::Kind::kPrefix, .begin = node_key(kRootPath)}));
+}
+
 const UserRecord* AccessControl::user(std::string_view name) const {
   const User* found = accounts_.find_user(name);
   return found == nullptr ? nullptr : &found->record;

@@ -89,15 +89,14 @@ class AccessControl final {
   bool takes_over(const Principal& who, const LeaseRecord& session) const;
   // Whether the user may read something below that node, and no rule denies the node itself.
   bool may_read_below(std::string_view user, std::string_view path) const;
+  // Whether the user is no administrator, and may write at least one node.
+  bool writes_nodes(std::string_view user) const;
 
   // Null if there is none. Valid until the next entry is applied.
   const UserRecord* user(std::string_view name) const;
   const UserRecord* user_added_at(Index at) const;  // visits all users
   const UserRecord* user_with(std::string_view identity) const {
     return accounts_.user_with(identity);
-  }
-  bool has_identity_under(std::string_view prefix) const {
-    return accounts_.has_identity_under(prefix);
   }
   const RoleRecord* role(std::string_view name) const;
   // Null if there is none or it has ended. It may have expired. Valid as above.

@@ -99,7 +99,7 @@ class WriteAccesses {
       if (compare.isCount()) {
         add_keys(Action::kReadKeys, compare.getCount().getRange());
       } else if (compare.hasEach()) {
-        add_keys(Action::kReadKeys, compare.getEach());
+        add_scan(compare.getEach(), compare.getSkipReserved());
       } else {
         add_keys(Action::kReadKeys, single(compare.getKey()));
       }
@@ -111,7 +111,7 @@ class WriteAccesses {
   void add(schema::Operation::Reader operation) {
     switch (operation.which()) {
       case schema::Operation::GET:
-        return add_keys(Action::kReadKeys, operation.getGet().getRange());
+        return add_scan(operation.getGet().getRange(), operation.getGet().getSkipReserved());
       case schema::Operation::PUT:
         return add(operation.getPut());
       case schema::Operation::DELETE:
@@ -139,7 +139,7 @@ class WriteAccesses {
   }
 
   void add(schema::Delete::Reader erase) {
-    if (erase.getWantPrevious()) add_keys(Action::kReadKeys, erase.getRange());
+    if (erase.getWantPrevious()) add_scan(erase.getRange(), /*skips_reserved=*/true);
     add_keys(Action::kWriteKeys, erase.getRange());
   }
 
@@ -158,6 +158,11 @@ class WriteAccesses {
   void add_keys(Action action, schema::KeyRange::Reader range) {
     const auto known = to_unchecked_range(range);
     return known ? add_keys(action, *known) : add_unknown();
+  }
+
+  void add_scan(schema::KeyRange::Reader range, bool skips_reserved) {
+    add_keys(Action::kReadKeys, range);
+    accesses_.back().skips_reserved = skips_reserved;
   }
 
   void add_lock(Action action, schema::LockName::Reader lock) {

@@ -23,12 +23,13 @@ struct Access {
     kAdminister,
   };
   Action action = Action::kInspect;
-  KeyRange range{};        // of keys, or of the names of locks
-  bool elections = false;  // `range` names elections, not locks
-  bool groups = false;     // or groups
-  bool in_write = false;   // `range` has keys that a write names
-  bool nodes = false;      // `range` is one path or a prefix of paths, and means their keys
-  LeaseId lease{};         // zero: all leases, or one whose id the server chooses
+  KeyRange range{};             // of keys, or of the names of locks
+  bool elections = false;       // `range` names elections, not locks
+  bool groups = false;          // or groups
+  bool in_write = false;        // `range` has keys that a write names
+  bool nodes = false;           // `range` is one path or a prefix of paths, and means their keys
+  bool skips_reserved = false;  // a read that passes over the keys under kReservedPrefix
+  LeaseId lease{};              // zero: all leases, or one whose id the server chooses
 
   bool writes_one_key() const {
     return action == Action::kWriteKeys && !nodes && range.kind == KeyRange::Kind::kSingle;

@@ -93,10 +93,6 @@ class Accounts final {
   const Users& users() const { return users_; }
   const User* find_user(std::string_view name) const;
   const UserRecord* user_with(std::string_view identity) const;
-  bool has_identity_under(std::string_view prefix) const {
-    const auto first = by_identity_.lower_bound(prefix);
-    return first != by_identity_.end() && first->first.starts_with(prefix);
-  }
 
   // `at` is the index of the current entry. An error means that nothing changed. Errors: those of
   // validate(), kUserNotFound, kUserExists, kRoleNotFound, kRoleExists, kQuotaExceeded (a limit on

@@ -227,6 +227,7 @@ service::ServerConfig Member::config() const {
   config.advertise_client = client_address(host());
   config.advertise_peer = config.listen_peer = peer_address(host());
   config.storage_reserve = 0;
+  config.insecure = true;  // the simulated network has no TLS
   return config;
 }
 

@@ -125,10 +125,9 @@ const std::vector<Row>& table() {
        {"client", "raft/base", "coord", "schema/identity.h", "schema/limits.h",
         "schema/records_json.h", "schema/rpc/net/socket_address.h", "service/backup",
         "service/directory/member_list.h", "service/backup/etcd_snapshot/reader.h",
-        "service/backup/etcd_snapshot/accounts.h",
-        "raft/storage/files.h", "schema/rpc/line_reader.h",
-        "service/backup/zookeeper_import/export.h", "service/backup/zookeeper_import/import.h",
-        "service/backup/archive"},
+        "service/backup/etcd_snapshot/accounts.h", "raft/storage/files.h",
+        "schema/rpc/line_reader.h", "service/backup/zookeeper_import/export.h",
+        "service/backup/zookeeper_import/import.h", "service/backup/archive"},
        {"capnp", "kj", "asio", "cli11", "fmt", "json", "openssl", "posix"}},
       // Checks a file by the state's own rules for names and limits.
       {"client/coordctl/rights",

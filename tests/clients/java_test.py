@@ -51,6 +51,11 @@ class JavaClient(PackageTest):
         self.junit("LoginFilesTest", "PlainTextTest")
 
     @slow
+    def test_a_login_file_of_coordctl(self):
+        self.start_from_init()
+        self.junit("BillingTest")
+
+    @slow
     def test_many_locks_leave_nothing_behind(self):
         self.start(Cluster(1, STEADY))
         self.junit("ChurnTest")

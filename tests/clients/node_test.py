@@ -65,6 +65,10 @@ class NodeClient(PackageTest):
         self.node("login_files.js")
         self.node("plain_text.js")
 
+    def test_a_login_file_of_coordctl(self):
+        self.start_from_init()
+        self.node("billing.js")
+
     @slow
     def test_keys_with_more_writers_than_sessions(self):
         self.start(Cluster(1, STEADY))

@@ -48,6 +48,25 @@ class PackageTest(unittest.TestCase):
                              "COORDCTL_PASSWORD_FILE": str(password)}
         return cluster
 
+    def start_from_init(self):
+        """The only variable of coordctl that the client gets names the login file of billing, who owns billing/."""
+        cluster = Cluster(1)
+        member, folder = cluster.members[0], cluster.directory
+
+        def coordctl(*arguments):
+            subprocess.run([BIN / "coordctl", "--timeout", "20s", *arguments], cwd=folder, env=ENVIRONMENT, check=True)
+
+        coordctl("init", f"n1={member.address}")
+        listing = folder / "cluster.conf"  # its peer port follows the client port, and may be taken
+        listing.write_text(listing.read_text().replace(f"127.0.0.1:{member.port + 1}", member.peer_address))
+        member.flags = ["--config", str(folder / "n1.conf"), *STEADY]
+        cluster.ctl_flags = root = ["--login", str(folder / "root.pem")]
+        self.enterContext(cluster)
+        coordctl(*root, "role", "add", "billing")
+        coordctl(*root, "role", "allow", "billing", "read,write,lock", "billing/", "--prefix")
+        coordctl(*root, "user", "add", "billing", "--role", "billing", "--login", "billing.pem")
+        self.environment = ENVIRONMENT | {"SEED": str(SEED), "COORDCTL_LOGIN": str(folder / "billing.pem")}
+
     def start_for_logins(self):
         """Starts a secured member, and two in plain text. Root's password is "secret" where there are users."""
         guarded = self.enterContext(Cluster(1, STEADY))

@@ -26,12 +26,22 @@ test("a client that lacks the CA reveals nothing, and names the remedy", async (
   }
 });
 
-test("a proxy's page is no member's response, and the write is not in doubt", async (key) => {
+test("a proxy's page is no member's response", async (key) => {
   for (const login of LOGINS) {
     const way = await relay(PLAIN_MEMBER, () => PAGE);
     await assert.rejects(through([way], login).put(key, ""), { code: "unsupported", outcome: "notApplied" });
     assert.doesNotMatch(way.sent.join(), CREDENTIALS);
   }
+});
+
+test("a write that waits for a member's response is not in doubt", async (key) => {
+  const way = await relay(PLAIN_MEMBER), client = through([way], LOGINS[0]), stop = new AbortController();
+  await client.put(key, "");
+  const rebuilt = { status: 503, page: '{"code":"noQuorum","outcome":"notApplied"}', cluster: "0" };
+  let probes = 0;
+  way.fault = (request) => request.startsWith("PUT") ? rebuilt : (++probes === 5 && stop.abort(), PAGE);
+  await assert.rejects(client.put(key, "", { signal: stop.signal }), { code: "cancelled", outcome: "notApplied" });
+  way.fault = () => {};
 });
 
 test("an address is asked once, with or without access control", async (key) => {

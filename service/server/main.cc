@@ -28,6 +28,7 @@
 #include "service/directory/anchor.h"
 #include "service/etcd/command/command.h"
 #include "service/server/config/config.h"
+#include "service/server/config/preflight.h"
 #include "service/server/disk/ballast.h"
 #include "service/server/lifecycle.h"
 #include "service/server/log/logging.h"
@@ -45,6 +46,8 @@ namespace {
 
 using namespace coord;
 using namespace coord::service;
+
+constexpr int kWrongSettings = 2;
 
 // The delay between the shutdown and stopping the loop, so that the last responses are sent.
 constexpr auto kFlushTime = 50 * kj::MILLISECONDS;
@@ -100,9 +103,11 @@ ParsedConfig parse_command(const std::filesystem::path& program,
   if (!as_etcd) return parse_config(std::move(arguments), environment, names);
   const auto translated = etcd::translate_command(arguments, variables, version_text());
   if (!translated)
-    return PrintAndExit{"etcd: " + translated.error().message + " (see etcd --help)\n", 2};
+    return PrintAndExit{"etcd: " + translated.error().message + " (see etcd --help)\n",
+                        kWrongSettings};
   if (!translated->answer.empty()) return PrintAndExit{translated->answer};
-  ParsedConfig parsed = parse_config(translated->arguments, environment, names);
+  ParsedConfig parsed =
+      parse_config(translated->arguments, environment, names, translated->settings);
   if (auto* config = std::get_if<ServerConfig>(&parsed)) {
     config->as_etcd = true;
     config->warnings.insert(config->warnings.end(), translated->notes.begin(),
@@ -111,6 +116,7 @@ ParsedConfig parse_command(const std::filesystem::path& program,
     exit.text += fmt::format("etcd's settings were translated to: {}\n",
                              fmt::join(translated->arguments, " "));
   } else {
+    if (exit.to_check) exit.to_check->as_etcd = true;
     for (const std::string& note : translated->notes) exit.text += "# Warning: " + note + "\n";
   }
   return parsed;
@@ -136,6 +142,15 @@ void notify_supervisor() {
 int print(const PrintAndExit& exit) {
   std::fputs(exit.text.c_str(), exit.exit_code == 0 ? stdout : stderr);
   return exit.exit_code;
+}
+
+// Completes --check-config.
+PrintAndExit checked(const PrintAndExit& exit) {
+  set_up_logging(*exit.to_check);
+  const auto warnings = check_start(*exit.to_check);
+  flush_log();
+  if (!warnings) return {"coordd: " + warnings.error().message + "\n", kWrongSettings};
+  return {exit.text + *warnings};
 }
 
 // ioctl() fails with EIO on a closed terminal, and with ENOTTY on a file that is not a terminal.
@@ -256,7 +271,8 @@ std::optional<int> run(const ServerConfig& config, bool ignores_hangup, SpaceReb
     if (started.error().code == ErrorCode::kStorageFull && Ballast::remove(config.data_dir)) {
       return std::nullopt;
     }
-    exit_code = exit_code_of(started.error().code);
+    const bool lacks_tls = started.error().message.starts_with(kLacksTls);
+    exit_code = lacks_tls ? kWrongSettings : exit_code_of(started.error().code);
     arm_shutdown_timeout();  // standard error may be full
     if (flush_log()) {
       std::fprintf(stderr, "coordd: %s\n", with_given_paths(explain(started.error())).c_str());
@@ -298,7 +314,9 @@ int main(int argc, char** argv) {
   raise_descriptor_limit();
   keep_memory_out_of_core_dumps();
   const auto parsed = parse_command(argv[0], std::vector<std::string>(argv + 1, argv + argc));
-  if (const auto* exit = std::get_if<PrintAndExit>(&parsed)) return print(*exit);
+  if (const auto* exit = std::get_if<PrintAndExit>(&parsed)) {
+    return print(exit->to_check ? checked(*exit) : *exit);
+  }
   const auto& config = std::get<ServerConfig>(parsed);
   set_up_logging(config);
   if (!config.cluster_file.empty()) enable_restart(argv, Applicant::can_replace);

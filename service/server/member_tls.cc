@@ -42,6 +42,10 @@ bool serves_plain_text_to_network(const PortTls& tls, const std::string& listen)
   return tls.mode != TlsMode::kRequired && rpc::reach_of(listen) != rpc::Reach::kThisMachine;
 }
 
+bool has_name(const rpc::Certificate& certificate, const std::string& member) {
+  return certificate.common_name == member || certificate.covers(member);
+}
+
 Status check_fits_a_member(const rpc::Certificate& certificate) {
   if (certificate.fits_a_member()) return {};
   return make_error(ErrorCode::kTls,
@@ -83,9 +87,7 @@ std::string refused_by_members(const rpc::TlsFiles& files, const Status& status)
 Status check_member_certificate(const rpc::Certificate& certificate, const ClaimedMember& claimed) {
   if (Status status = check_fits_a_member(certificate); !status.ok()) return status;
   const bool named = !claimed.name.empty();
-  if (named && (certificate.common_name == claimed.name || certificate.covers(claimed.name))) {
-    return {};
-  }
+  if (named && has_name(certificate, claimed.name)) return {};
   if (named && claimed.other_names.contains(certificate.common_name)) {
     return make_error(ErrorCode::kTls, "the certificate {} belongs to another member, not to {}",
                       certificate.label(), claimed.name);
@@ -270,8 +272,19 @@ bool MemberTls::admits_client(const rpc::Remote& remote) {
 
 // The client port may also trust authorities that have no say over who is a member.
 bool MemberTls::is_of_a_member(const rpc::Certificate& certificate) const {
-  return certificate.fits_a_member() &&
+  return certificate.fits_a_member() && is_listed(certificate) &&
          (peers_ == nullptr || has_authority(*peers_, certificate.authority));
+}
+
+// A removed member may have shared its host with a listed one, so the host counts only where
+// certificates are not named after their members.
+bool MemberTls::is_listed(const rpc::Certificate& certificate) const {
+  const bool by_host = peers_ == nullptr || peers_->certificate()->common_name != config_.name;
+  return listed_.empty() || std::ranges::any_of(listed_, [&](const auto& member) {
+           const auto& [name, address] = member;
+           return has_name(certificate, name) ||
+                  (by_host && certificate.covers(rpc::host_of(address)));
+         });
 }
 
 Status MemberTls::admit_peer(const rpc::Remote& remote,

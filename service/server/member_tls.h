@@ -78,6 +78,8 @@ class MemberTls final {
   bool certificates_log_in() const { return config_.certificates_log_in; }
   bool closes_expired() const { return config_.tls_close_expired; }
   bool has_peer_files() const { return peers_ != nullptr && peers_ != clients_; }
+  // Limits is_of_a_member() to these members. Empty: no limit.
+  void set_listed(MemberList listed) { listed_ = std::move(listed); }
   // Whether a certificate that the client port has verified is a member's.
   bool is_of_a_member(const rpc::Certificate& certificate) const;
   // For a peer connection in either direction. Without a claim, any member passes. Logs a refusal.
@@ -106,6 +108,7 @@ class MemberTls final {
   Status load_client_network();
   void guard_client_files();
   void guard_peer_files();
+  bool is_listed(const rpc::Certificate& certificate) const;
   std::optional<std::string> plain_text_warning() const;
   std::vector<std::string> expiry_warnings() const;
   void log_refusal(const char* port, const std::string& address, const std::string& reason);
@@ -119,6 +122,7 @@ class MemberTls final {
   kj::Own<kj::Network> client_network_;
   kj::Own<kj::Network> peer_network_;
   ClaimedMember self_;  // as of the last refresh()
+  MemberList listed_;
   std::vector<std::string> expiry_logged_;
   // The refusals that were logged since `refusals_since_`, without the clients' ports.
   std::set<std::string> refusals_logged_;

@@ -17,6 +17,7 @@
 #include "service/etcd/command/command.h"
 #include "service/server/config/cluster_settings.h"
 #include "service/server/config/initial_cluster.h"
+#include "service/server/config/preflight.h"
 #include "service/server/lifecycle.h"
 #include "service/server/member.h"
 #include "service/server/member_tls.h"
@@ -397,6 +398,8 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
   ServerConfig config = given;
   if (Status status = etcd::check_no_data_of_etcd(config.data_dir); !status.ok())
     return status.error();
+  if (Status ports = check_plain_ports(loop, config, Unresolved::kLoopback); !ports.ok())
+    return ports.error();
   auto clients = listen_on(loop, "clients", config.listen_client);
   if (!clients) return clients.error();
   auto peers = listen_on(loop, "members", config.listen_peer);
@@ -407,6 +410,9 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
   config.advertise_peer = with_port(config.advertise_peer, peers->port);
   auto extra_ports = listen_on_extra_ports(loop, config);
   if (!extra_ports) return extra_ports.error();
+  // Again, for the names that listen_on() has waited for.
+  if (Status ports = check_plain_ports(loop, config, Unresolved::kNetwork); !ports.ok())
+    return ports.error();
   if (Status keys = Issuers::check_files(config.jwt_issuers); !keys.ok()) return keys.error();
   if (Status sasl = Sasl::check_files(config.sasl); !sasl.ok()) return sasl.error();
   auto loaded = MemberTls::load(
@@ -434,6 +440,7 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
                                                              .tls = tls});
   if (!opened) return opened.error();
   auto& [identity, data, parts] = *opened;
+  make_private(data.anchored(data.path()));  // only now: a refused start changes nothing
   parts->has_new_peer_address = config.advertise_peer != given.advertise_peer;
   const bool awaits_id = identity.initial.size() > 1 && data.founding().cluster.is_zero() &&
                          needs_first_start(identity, parts->restored, data.has_participated());

@@ -68,6 +68,7 @@ class Translator {
     Translation translation{.notes = std::move(given_.notes)};
     for (const auto& [setting, value] : settings_) {
       translation.arguments.push_back("--" + setting + (value ? "=" + *value : ""));
+      if (!given_.own.contains(setting)) translation.settings.insert(setting);
     }
     return translation;
   }

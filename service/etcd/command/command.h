@@ -4,6 +4,7 @@
 
 #include <filesystem>
 #include <map>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -16,6 +17,7 @@ using Variables = std::map<std::string, std::string>;
 
 struct Translation {
   std::vector<std::string> arguments = {};  // for coordd
+  std::set<std::string> settings = {};      // those in `arguments` that the operator did not write
   std::vector<std::string> notes = {};      // to be logged: what has no effect, or another one
   std::string answer = {};                  // to --help or --version; then nothing is to be started
 };

@@ -48,6 +48,7 @@ struct Value {
   std::string text;
   std::string source = "default";  // or "--name", "COORD_NAME", "coord.conf:3"
   bool in_file = false;
+  bool is_translated = false;  // from etcd's flags, and not written by the operator
 };
 
 // The value of every setting, by name.
@@ -62,6 +63,9 @@ class Values {
   }
   const std::string& text(const std::string& name) const { return (*this)[name].text; }
   bool has(const std::string& name) const { return !text(name).empty(); }
+  bool is_written(const std::string& name) const {
+    return has(name) && !(*this)[name].is_translated;
+  }
   std::uint64_t number(const std::string& name) const {
     const std::string& digits = text(name);
     std::uint64_t number = 0;
@@ -95,6 +99,21 @@ std::string unknown(std::string_view what, std::string_view prefix, std::string_
   const std::string advice =
       meant.empty() || meant == written ? "" : fmt::format("; did you mean {}{}?", prefix, meant);
   return fmt::format("there is no {} {}{}", what, printable(written), advice);
+}
+
+// Applies find_input() to the files that a value in `settings_file` names to be read.
+std::string with_inputs_found(const Setting& setting, const std::string& value,
+                              const std::string& settings_file) {
+  if (setting.kind == Setting::Kind::kFile && setting.name != "audit-log") {
+    return find_input(value, settings_file);
+  }
+  if (setting.kind != Setting::Kind::kIssuers || value.empty()) return value;
+  std::vector<std::string> items = *split_list(value);
+  for (std::string& item : items) {
+    const std::size_t path = item.find('=') + 1;
+    item = item.substr(0, path) + find_input(item.substr(path), settings_file).string();
+  }
+  return fmt::format("{}", fmt::join(items, ","));
 }
 
 // Returns the settings in a file, keyed by their canonical names.
@@ -149,6 +168,7 @@ Result<std::optional<Value>> find_outside_file(const std::string& name, const CL
 }
 
 Result<Values> read_all(const CLI::App& flags, Environment environment,
+                        const std::set<std::string>& translated,
                         std::vector<std::string>& warnings) {
   std::map<std::string, Value> in_file;
   const auto file = find_outside_file("config", flags, environment);
@@ -170,12 +190,17 @@ Result<Values> read_all(const CLI::App& flags, Environment environment,
     Value value{setting.default_value};
     if (*outside) {
       value = std::move(**outside);
+      // A translated flag may only repeat what the operator wrote in a variable or in the file.
+      const char* variable = environment(setting.variable().c_str());
+      value.is_translated =
+          translated.contains(setting.name) &&
+          value.text != (variable != nullptr ? variable : in_file[setting.name].text);
     } else if (const auto found = in_file.find(setting.name); found != in_file.end()) {
       value = std::move(found->second);
     }
     auto text = read_value(setting, value.text);
     if (!text) return invalid("{}: {}", location_of(setting.name, value), text.error().message);
-    value.text = std::move(*text);
+    value.text = value.in_file ? with_inputs_found(setting, *text, (*file)->text) : *text;
     values.set(setting.name, std::move(value));
   }
   return values;
@@ -196,7 +221,8 @@ Status derive_from_cluster_file(const Values& values, ServerConfig& config) {
   const ClusterFile& file = current ? *current : *last;
   config.cluster_text = file.text;
   config.first_admin = file.first_admin;
-  config.first_admin_password_file = file.first_admin_password_file;
+  config.first_admin_password_file =
+      find_input(file.first_admin_password_file, config.cluster_file);
   // An unlisted member may still be a voter. Without an address it needs no particular port.
   config.listen_peer = values.has("advertise-peer") ? values.text("advertise-peer") : "127.0.0.1:0";
   if (file.members.contains(config.name)) {
@@ -335,6 +361,11 @@ Status derive_tls_policy(const Values& values, ServerConfig& config) {
     return invalid("{}: that port uses the TLS of the client port: add tls-cert and tls-key",
                    location_of(values, {"metrics-tls-mode"}));
   }
+  if (values.text("tls-strict-spiffe") == "false") {
+    config.warnings.push_back(
+        fmt::format("{} has no effect: a SPIFFE id never logs in by its common name",
+                    location_of(values, {"tls-strict-spiffe"})));
+  }
   for (const std::string& suite : config.tls_ciphers) {
     if (std::ranges::count(rpc::kTls12Suites, suite) +
             std::ranges::count(rpc::kTls13Suites, suite) ==
@@ -385,6 +416,24 @@ Status derive_tls(const Values& values, ServerConfig& config) {
                                           location_of(values, {"tls-ca"})));
   }
   return derive_tls_policy(values, config);
+}
+
+// Plain text beyond loopback needs the operator's consent: insecure, or the port's own setting.
+Status derive_loopback_only(const Values& values, ServerConfig& config) {
+  if (config.insecure) return {};
+  const auto add = [&config](const char* setting, const std::vector<std::string>& addresses) {
+    for (const std::string& address : addresses) config.loopback_only.emplace(address, setting);
+  };
+  if (config.client_tls.mode != TlsMode::kRequired && !values.is_written("tls-mode")) {
+    add("listen-client", {config.listen_client});
+    add("listen-etcd", config.listen_etcd);
+    add("listen-zookeeper", config.listen_zookeeper);
+  }
+  if (config.peer_tls.mode != TlsMode::kRequired && !values.is_written("peer-tls-mode")) {
+    add("listen-peer", {config.listen_peer});
+  }
+  if (!values.is_written("listen-plain")) add("listen-plain", config.listen_plain);
+  return {};
 }
 
 Status derive_cluster_settings(const Values& values, ServerConfig& config) {
@@ -460,9 +509,9 @@ Result<ServerConfig> derive_config(const Values& values, bool rebuild) {
   for (const Setting& setting : settings())
     assign_setting(setting, values.text(setting.name), config);
   config.data_dir = values.has("data-dir") ? values.text("data-dir") : "coord-data/" + config.name;
-  for (const auto part :
-       {derive_cluster, derive_addresses, derive_tls, derive_timing, derive_cluster_settings,
-        derive_memory, derive_first_admin, check_default_user, check_audience}) {
+  for (const auto part : {derive_cluster, derive_addresses, derive_tls, derive_loopback_only,
+                          derive_timing, derive_cluster_settings, derive_memory, derive_first_admin,
+                          check_default_user, check_audience}) {
     if (Status status = part(values, config); !status.ok()) return status.error();
   }
   if (!config.initial_cluster_given && !config.joins() && config.cluster_file.empty()) {
@@ -646,7 +695,7 @@ MemberId ServerConfig::member_id(const std::string& member) const {
 
 ParsedConfig parse_config(std::vector<std::string> arguments, Environment environment,
                           const std::vector<std::string>& variables,
-                          const std::set<std::string>&) {
+                          const std::set<std::string>& translated) {
   const auto flags = command_line();
   const std::string last = arguments.empty() ? "" : arguments.back();
   arguments = with_implied_values(std::move(arguments), *flags);
@@ -660,7 +709,7 @@ ParsedConfig parse_config(std::vector<std::string> arguments, Environment enviro
   }
   if (flags->count("--version") > 0) return PrintAndExit{"coordd " + version_text() + "\n", 0};
   std::vector<std::string> warnings = misspelled_variables(variables);
-  const auto values = read_all(*flags, environment, warnings);
+  const auto values = read_all(*flags, environment, translated, warnings);
   if (!values) return usage_error(values.error());
   auto config = derive_config(*values, flags->count("--rebuild") > 0);
   if (!config) return usage_error(config.error());
@@ -670,7 +719,7 @@ ParsedConfig parse_config(std::vector<std::string> arguments, Environment enviro
       const auto file = read_cluster_file(config->cluster_file);
       if (!file) return usage_error(file.error());
     }
-    return PrintAndExit{format_effective_settings(*values, *config), 0};
+    return PrintAndExit{format_effective_settings(*values, *config), 0, *config};
   }
   if (flags->count("--sample-config") > 0) return PrintAndExit{sample(*values), 0};
   return std::move(*config);

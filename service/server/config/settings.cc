@@ -178,7 +178,8 @@ std::vector<Setting> table() {
        .kind = Kind::kFile,
        .help = "File with the line `members = NAME=HOST:PORT,...`, the same on each member. By it, "
                "members found, join and leave the cluster, and replace lost data. A line "
-               "`learners` lists members that do not vote. Read again when it changes"});
+               "`learners` lists members that do not vote, and founding needs a line "
+               "`found-before = TIME`. Read again when it changes"});
   add({.name = "initial-cluster",
        .kind = Kind::kMembers,
        .help = "Peer addresses of all members of a new cluster, including this one; must be the "
@@ -1042,7 +1043,9 @@ std::shared_ptr<CLI::App> command_line() {
           "was damaged, lost, or put back to an older copy")
       ->group(kOther);
   app->add_flag("--check-config")
-      ->description("Print the effective settings and the source of each, and exit")
+      ->description(
+          "Check the settings and the files that they name, print each setting with its source, "
+          "and exit")
       ->group(kOther);
   app->add_flag("--sample-config")
       ->description("Print a settings file with the given values and all defaults, and exit")

@@ -289,4 +289,12 @@ std::string strip_quotes_and_space(std::string_view text) {
   return std::string(quoted ? text.substr(1, text.size() - 2) : text);
 }
 
+std::filesystem::path find_input(const std::filesystem::path& path,
+                                 const std::filesystem::path& named_in) {
+  std::error_code error;
+  if (path.empty() || std::filesystem::exists(path, error)) return path;
+  const std::filesystem::path beside = named_in.parent_path() / path;
+  return std::filesystem::exists(beside, error) ? beside : path;
+}
+
 }  // namespace coord::service

@@ -9,9 +9,11 @@
 //   join = ["10.0.0.1:4701",          a list in brackets, as in TOML
 //           "10.0.0.2:4701"]
 //
-// settings.h defines which settings exist and what their values mean. Pure functions.
+// settings.h defines which settings exist and what their values mean. Pure functions, except for
+// find_input().
 #pragma once
 
+#include <filesystem>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -40,5 +42,10 @@ std::string to_file_value(const std::string& value);
 // Strips quotes that no shell has removed (`docker run --env-file` keeps them) and surrounding
 // whitespace, such as the trailing newline of a secret read from a file.
 std::string strip_quotes_and_space(std::string_view text);
+
+// Locates a file to read, whose path is written in the file `named_in`. A relative path that is
+// missing in the current directory refers to that file's folder, if it exists there.
+std::filesystem::path find_input(const std::filesystem::path& path,
+                                 const std::filesystem::path& named_in);
 
 }  // namespace coord::service

@@ -16,6 +16,7 @@
 #include "service/etcd/grpc/server.h"
 #include "service/metrics/exposition.h"
 #include "service/server/config/initial_cluster.h"
+#include "service/server/config/settings_file.h"
 #include "service/server/membership/applicant_step.h"
 #include "service/server/membership/first_start.h"
 #include "service/server/membership/problem_log.h"
@@ -214,7 +215,7 @@ class Applicant::Impl {
     std::uint64_t origin = config_.cluster_id().value();
     if (!file.restore_from.empty()) {
       auto verifying = in_background([this] {
-        const auto id = parts_.storage.verify_backup(facts_.file.restore_from);
+        const auto id = parts_.storage.verify_backup(backup_file());
         if (id.ok()) backup_ = *id;
         return id.ok() ? Status() : Status(id.error());
       });
@@ -269,9 +270,13 @@ class Applicant::Impl {
     co_return co_await kj::mv(writing);
   }
 
+  std::filesystem::path backup_file() const {
+    return find_input(facts_.file.restore_from, config_.cluster_file);
+  }
+
   // On the worker thread.
   Status restore() const {
-    const auto id = parts_.storage.restore(facts_.file.restore_from, facts_.file.restore_attempt,
+    const auto id = parts_.storage.restore(backup_file(), facts_.file.restore_attempt,
                                            data_->anchored(data_->state()));
     if (id.ok() && *id == backup_) return {};
     return make_error(ErrorCode::kIo, "cannot restore {}: {}", facts_.file.restore_from.string(),

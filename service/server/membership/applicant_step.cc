@@ -116,7 +116,16 @@ ApplicantStep step_to_found(const ApplicantFacts& facts) {
         "no cluster answers, and one is founded only when all listed members are blank: {}",
         obstacles);
   }
-  if (facts.file.found_before_ms && facts.wall_ms >= *facts.file.found_before_ms) {
+  if (!facts.file.found_before_ms) {
+    // A full hour, because a reason that keeps changing is never logged.
+    constexpr std::uint64_t kHourMs = 3'600'000;
+    return wait_step(
+        "all listed members are blank, but the file has no found-before. If there was a cluster, "
+        "all its data directories are missing: bring them back. To found a cluster, add this line "
+        "to the file of every member: found-before = {}",
+        format_time_rounded_up((facts.wall_ms / kHourMs + 2) * kHourMs));
+  }
+  if (facts.wall_ms >= *facts.file.found_before_ms) {
     return wait_step(
         "all listed members are blank, but found-before ({}) has passed. If there was a cluster, "
         "all its data directories are missing: bring them back, or set restore-from to a backup. "

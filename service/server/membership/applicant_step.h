@@ -2,8 +2,8 @@
 //
 // It joins a cluster whose leader reports its name as vacant, so an earlier member of that name is
 // removed before anything is erased. It founds a cluster only if every listed member answers and
-// is blank, and all voters are ready to found the same one. Silence never counts as blank, because
-// even a learner may have the last copy of the data.
+// is blank, all voters are ready to found the same one, and the file's found-before is in the
+// future. Silence never counts as blank, because even a learner may have the last copy of the data.
 #pragma once
 
 #include <cstdint>
@@ -54,7 +54,7 @@ inline constexpr const char* kRecoveryAdvice =
     "If the lost data directories can be brought back, do that. Otherwise acknowledged writes may "
     "be lost, so nothing happens by itself. To continue: 1. stop all members; 2. run `coordctl "
     "snapshot recover FILE --data-dir DIR` on the member with the most data, or take a backup; 3. "
-    "copy FILE to every member; 4. in the cluster file, set restore-from = FILE, and renew "
-    "found-before if it is set; 5. empty all data directories and start the members";
+    "copy FILE to every member; 4. in the cluster file, set restore-from = FILE, and "
+    "found-before to a time in the future; 5. empty all data directories and start the members";
 
 }  // namespace coord::service

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "schema/coord.capnp.h"
+#include "schema/identity.h"
 #include "schema/rpc/connection.h"
 #include "schema/rpc/task.h"
 #include "service/directory/random.h"
@@ -77,13 +78,14 @@ Error to_error(schema::Failure::Reader failure) {
     error.message =
         "it accepts only TLS: start this member with --tls-cert, --tls-key and --tls-ca";
   } else if (error.code == ErrorCode::kUnauthenticated ||
-             error.code == ErrorCode::kPermissionDenied) {
+             (error.code == ErrorCode::kPermissionDenied &&
+              !error.message.ends_with(kShutOutText))) {
     error.message =
         "access control is on, so --join and --rebuild need TLS on the client ports and a member's "
-        "certificate from a CA in their --tls-ca. --rebuild also needs an administrator named like "
-        "that certificate, until it is complete: coordctl user add NAME --role admin "
-        "--no-password. "
-        "Without TLS, disable access control meanwhile";
+        "certificate from a CA in their --tls-ca. If they have a cluster file, it must list this "
+        "member. --rebuild also needs an administrator named like that certificate, until it is "
+        "complete: coordctl user add NAME --role admin --no-password. Without TLS, "
+        "use a cluster file, or set insecure and disable access control meanwhile";
   }
   return error;
 }

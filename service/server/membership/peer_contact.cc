@@ -102,6 +102,15 @@ void PeerContact::refresh_tls() {
   for (const auto& [member, address] : addresses) {
     if (member != self) peers.emplace(deps_.api.name_of(member), address);
   }
+  // The configuration counts too, so that a bad edit of the file shuts out no member. Without a
+  // leader, both may be outdated.
+  MemberList listed;
+  if (deps_.roster != nullptr && !deps_.node.leader().is_zero()) {
+    listed = deps_.roster->listed();
+    listed.insert(peers.begin(), peers.end());
+    listed.emplace(deps_.config.name, deps_.config.advertise_peer);
+  }
+  deps_.tls.set_listed(std::move(listed));
   tls_trial_.poll(deps_.tls.peer_reloads(), std::move(peers));
 }
 

@@ -2,6 +2,7 @@
 
 import os
 import random
+import re
 import shutil
 import threading
 import time
@@ -9,7 +10,7 @@ import unittest
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException
 
-from harness import Cluster, Group, eventually, free_port
+from harness import FOUNDING, Cluster, Group, eventually, free_port
 
 ELECTION_SECONDS = 0.2
 SILENCE_SECONDS = 20 * ELECTION_SECONDS  # before a member is replaced
@@ -60,7 +61,8 @@ class ClusterFile(unittest.TestCase):
         os.replace(draft, self.file)
 
     def found(self):
-        self.edit()
+        """Later edits have no found-before, which only founding needs."""
+        self.edit(FOUNDING)
         self.start_load()
         return self.settle()
 
@@ -156,7 +158,7 @@ class ClusterFile(unittest.TestCase):
         leader = self.cluster.leader()
         links[leader].unlink()  # the edit does not reach the leader
         self.cluster.members = self.all[3:]
-        self.edit()
+        self.edit(FOUNDING)
         eventually("the edit is in force", lambda: all("n4=" in each.log() for each in links if each is not leader))
         monitoring = f"127.0.0.1:{free_port()}"
         self.all[3].flags += ["--listen-metrics", monitoring]
@@ -204,6 +206,22 @@ class ClusterFile(unittest.TestCase):
         self.acknowledged += saved
         self.empty(self.all[0])  # it must not go back to the backup
         self.expect_replaced(self.all[0], ids)
+
+    def test_NoDeadline_FoundsNothing_UntilTheLoggedLineIsAdded(self):
+        self.edit()
+        for member in self.cluster.members:
+            member.start()
+        for member in self.cluster.members:
+            line = eventually("the line is logged", lambda: re.search(r"found-before = \S+$", member.log(), re.M))[0]
+            self.assertFalse((member.data / "identity").exists())
+        self.assertIn("found-before = ", self.cluster.coordctl("health", check=False).stderr)
+        self.edit(line)
+        self.start_load()
+        ids = self.settle()
+        self.edit()
+        for member in self.cluster.members:
+            member.stop()
+        self.assertEqual(self.settle(), ids)
 
     def test_Learners_JoinHealAndLeave(self):
         self.found()

@@ -327,10 +327,10 @@ TEST_F(Membership, MemberListeningOnAWildcard_AdvertisesItsPeerHostToClients) {
   start(1);
   const Cluster other({.members = 1});  // only for its ports and its directory
   const std::string port = ":" + std::to_string(other.client_port(0));
-  const Process joining(
-      {program("coordd"), "--name", "n2", "--data-dir", other.data_directory(0), "--listen-client",
-       "0.0.0.0" + port, "--listen-peer", other.peer(0), "--join", cluster_->endpoint(0)},
-      {});
+  const Process joining({program("coordd"), "--name", "n2", "--data-dir", other.data_directory(0),
+                         "--listen-client", "0.0.0.0" + port, "--listen-peer", other.peer(0),
+                         "--join", cluster_->endpoint(0), "--tls-mode=off"},
+                        {});
   EXPECT_TRUE(eventually([&] {
     return ctl({"member", "add", "n2", "--peer", other.peer(0)}).exit_code == 0;
   }));

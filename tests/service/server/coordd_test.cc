@@ -228,7 +228,7 @@ TEST_F(Coordd, CheckConfig_PrintsSettingsWithoutSideEffects) {
 }
 
 TEST_F(Coordd, WarnsAboutAdvertising_WhenListeningOnAWildcard) {
-  auto all = arguments();
+  auto all = arguments({"--insecure"});
   all[3] = "0.0.0.0:0";
   Process process(all);
   const std::string output = process.until("serving clients");

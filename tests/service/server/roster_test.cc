@@ -58,8 +58,11 @@ class Applying : public testing::Test {
   raft::Identification& peer(char name) { return *facts_.found.at(address_of(name)); }
   ApplicantStep::Kind kind() const { return next_step(facts_).kind; }
 
-  ApplicantFacts facts_{
-      .name = "a", .file = {.members = list_of("abc")}, .founds = kOurs, .was_asked = true};
+  static constexpr std::uint64_t kDeadline = 1;
+  ApplicantFacts facts_{.name = "a",
+                        .file = {.members = list_of("abc"), .found_before_ms = kDeadline},
+                        .founds = kOurs,
+                        .was_asked = true};
 };
 
 TEST_F(Applying, AllBlank_FoundsOnceAllOfferTheSame) {
@@ -75,6 +78,17 @@ TEST_F(Applying, AllDisksLostAfterTheDeadline_Waits) {
   EXPECT_TRUE(waits(facts_, "found-before"));
   --facts_.wall_ms;
   EXPECT_EQ(kind(), ApplicantStep::Kind::kFound);
+}
+
+TEST_F(Applying, NoDeadline_FoundsNothing_ButJoins) {
+  facts_.file.found_before_ms.reset();
+  for (const std::uint64_t now_ms : {0, 3'599'999}) {
+    facts_.wall_ms = now_ms;
+    EXPECT_TRUE(waits(facts_, "found-before = 1970-01-01T02:00:00"));
+  }
+  answers(facts_, server_named('c', kOurs)).enrolment = {.leader_address = "c:1",
+                                                         .vacancies = "a=a:1"};
+  EXPECT_EQ(kind(), ApplicantStep::Kind::kJoin);
 }
 
 TEST_F(Applying, SilentOrDifferentMember_PreventsFounding_AndReadingTheBackup) {
@@ -101,11 +115,12 @@ TEST_F(Applying, FileThatMayBeCutOff_FoundsOnlyIfOthersConfirmIt) {
   facts_.file.may_be_cut_off = true;
   EXPECT_EQ(kind(), ApplicantStep::Kind::kFound);
   facts_.found.clear();
+  const std::string deadline = "found-before = 2200-01-01T00:00:00Z\n";
   for (const char* cut :
        {"members = a=a:1", "members:\n- a=a:1\n", "members = a=a:1\nrestore-from = "}) {
-    facts_.file = parse_cluster_file(cut, "f").value();
+    facts_.file = parse_cluster_file(deadline + cut, "f").value();
     EXPECT_TRUE(waits(facts_, "# end")) << cut;
-    facts_.file = parse_cluster_file(std::string(cut) + "\n# end", "f").value();
+    facts_.file = parse_cluster_file(deadline + cut + "\n# end", "f").value();
     EXPECT_EQ(kind(), ApplicantStep::Kind::kFound) << cut;
   }
   facts_.file_is_changing = true;
@@ -143,7 +158,7 @@ TEST_F(Applying, Vacancy_IsTakenOnlyAtItsAddress_AndWithoutAnotherClustersData) 
 }
 
 TEST_F(Applying, Learner_IsNoFounder_ButMustBeKnownToBeBlank) {
-  facts_.file = {.members = list_of("abcd"), .learners = {"d"}};
+  facts_.file = {.members = list_of("abcd"), .learners = {"d"}, .found_before_ms = kDeadline};
   facts_.found.emplace("d:1", make_error(ErrorCode::kUnreachable, "d:1 is down"));
   EXPECT_TRUE(waits(facts_, "d:1 is down"));
   answers(facts_, server_named('d', {})).initial_cluster = encode_list(facts_.file);

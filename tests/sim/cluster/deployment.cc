@@ -89,9 +89,8 @@ void Deployment::deliver(Host host) {
   }
   std::string text = fmt::format("members = {}\n", fmt::join(voters, ", "));
   if (!learners.empty()) text += fmt::format("learners = {}\n", fmt::join(learners, ", "));
-  if (file.found_before) {
-    text += "found-before = " + format_time_rounded_up(Member::wall_ms(*file.found_before)) + "\n";
-  }
+  const Instant deadline = file.found_before.value_or(Instant() + std::chrono::days(365));
+  text += "found-before = " + format_time_rounded_up(Member::wall_ms(deadline)) + "\n";
   if (file.restores) text += "restore-from = " + (directory_ / "backup").string() + "\n";
   std::ofstream(directory_ / (Member::name(host) + ".conf")) << text;
   simulation.log_event("{} has a file with {} voters and {} learners", Member::name(host),

@@ -23,11 +23,11 @@ class Deployment {
   static constexpr Host kHosts = 7;
 
   struct File {
-    Host members = 3;              // it lists hosts 1 to this
-    std::set<Host> moved = {};     // to a second port
-    std::set<Host> learners = {};  // if they are listed
-    std::optional<Instant> found_before = {};
-    bool restores = false;  // from the backup
+    Host members = 3;                          // it lists hosts 1 to this
+    std::set<Host> moved = {};                 // to a second port
+    std::set<Host> learners = {};              // if they are listed
+    std::optional<Instant> found_before = {};  // unset: later than any run
+    bool restores = false;                     // from the backup
   };
 
   Deployment(Simulation& simulation, std::filesystem::path directory);

@@ -56,7 +56,7 @@ void all_volumes_lost(Deployment& d) {
   if (d.file.restores) d.expect_backup_restored();
 }
 
-// With a backup at hand, and no deadline.
+// With a backup at hand, and before the deadline.
 void majority_lost(Deployment& d) {
   const ClusterId cluster = run_with(d, d.rng.chance(1, 2) ? 3 : 5);
   d.save_backup(d.leader());

@@ -84,6 +84,7 @@ class Console(unittest.TestCase):
             browser.driver.get(url)
             browser.find("body", "ERR_CERT_AUTHORITY_INVALID")
         shell(trust)
+        os.environ["HOME"] += "/browser"
         with browser.start():
             browser.driver.get(url)
             browser.fill("input[name=user]", "alice")

@@ -1,4 +1,4 @@
-"""The data directory is private, whoever has made it, and its other uses keep working."""
+"""The data directory is private, however it was made, and its other uses keep working."""
 
 import os
 import shutil

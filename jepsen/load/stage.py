@@ -43,6 +43,7 @@ class Stage:
         self.network = Network([f"n{number + 1}" for number in range(plan.voters)]
                                + ["learner"] * bool(plan.learner_mbit))
         self.quiet, self.busy = Tenant("quiet", "10.0.0.250"), Tenant("busy", "10.0.0.251")
+        self.root = Tenant("root", self.quiet.host)  # the tenants may not read their nodes over HTTP
         sh("ip", "address", "add", f"{self.busy.host}/24", "dev", "hub")
         self.members = [Member(name, folder, host) for name, host in self.network.address.items()]
         self.voters, self.learners = self.members[:plan.voters], self.members[plan.voters:]
@@ -101,7 +102,7 @@ class Stage:
             ctl("role", "allow", name, "read,write", f"_coord/zk/{name}/")
             ctl("user", "add", name, "--role", name, "--new-password-file", "/dev/stdin", stdin=PASSWORD)
         ctl("auth", "enable")
-        for tenant in self.quiet, self.busy:
+        for tenant in self.quiet, self.busy, self.root:
             login = self.members[0].served("POST", "/v1/login", {"user": tenant.name, "password": PASSWORD})
             tenant.token = login.json()["token"]
 
@@ -189,4 +190,4 @@ class Stage:
     def lacks_node(self, path: bytes) -> bool:
         """Whether the leader has deleted that node of ZooKeeper's."""
         target = f"/v1/kv/_coord/zk/{path.decode()}?consistency=local"
-        return self.leader.request("GET", target, headers=self.login).status == 404
+        return self.leader.request("GET", target, headers={"Authorization": f"Bearer {self.root.token}"}).status == 404

@@ -5,6 +5,7 @@
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
+#include <openssl/x509v3.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -184,9 +185,18 @@ Status use_certificate(const TlsFiles& files, TlsMaterial& material) {
                         take_openssl_reason());
 }
 
-Status use_authorities(const std::filesystem::path& path, TlsMaterial& material) {
-  const auto authorities = read_certificates(path, "CA file");
+Status use_authorities(const TlsFiles& files, TlsMaterial& material) {
+  const std::filesystem::path& path = files.ca;
+  auto authorities = read_certificates(path, "CA file");
   if (!authorities) return authorities.error();
+  // In one file with its CA, the own certificate must not vouch for itself, or a wrong CA would
+  // pass.
+  const auto is_leaf = [](const OwnX509& each) {
+    return X509_check_ca(each.get()) == 0 && X509_self_signed(each.get(), 0) != 1;
+  };
+  if (path == files.certificate && !std::ranges::all_of(*authorities, is_leaf)) {
+    std::erase_if(*authorities, is_leaf);
+  }
   SSL_CTX* context = material.context.get();
   for (const OwnX509& authority : *authorities) {
     if (X509_STORE_add_cert(SSL_CTX_get_cert_store(context), authority.get()) != 1) {
@@ -256,7 +266,7 @@ Result<TlsMaterial> read_material(const TlsFiles& files, const std::vector<std::
   }
   SSL_CTX_set_alpn_select_cb(material.context.get(), select_protocol, nullptr);
   if (!files.ca.empty()) {
-    if (Status status = use_authorities(files.ca, material); !status.ok()) return status.error();
+    if (Status status = use_authorities(files, material); !status.ok()) return status.error();
   }
   if (files.certificate.empty()) return material;
   if (Status status = use_certificate(files, material); !status.ok()) return status.error();

@@ -79,10 +79,13 @@ inline std::string parse(int argc, char** argv, const char* argument, const char
   return other;
 }
 
-// COORDCTL_ENDPOINTS, or the endpoint of a member on this machine.
+// Those of COORDCTL_ENDPOINTS or COORDCTL_LOGIN, or the endpoint of a member on this machine.
 inline std::string default_endpoints() {
-  const char* given = std::getenv("COORDCTL_ENDPOINTS");
-  return given != nullptr && *given != '\0' ? given : "127.0.0.1:4701";
+  const auto options = ClientOptions::from_environment();
+  if (!options.ok()) return {};  // client_options() reports it
+  std::string list;
+  for (const std::string& each : options->endpoints) list += (list.empty() ? "" : ",") + each;
+  return list;
 }
 
 // Options for those endpoints, with TLS and credentials from the environment. Exits with 2 if
@@ -91,7 +94,7 @@ inline ClientOptions client_options(const std::string& endpoints) {
   auto parsed = parse_endpoints(endpoints);
   auto options = ClientOptions::from_environment();
   if (!parsed.ok() || !options.ok()) {
-    std::fprintf(stderr, "%s\n", (parsed.ok() ? options.error() : parsed.error()).message.c_str());
+    std::fprintf(stderr, "%s\n", (options.ok() ? parsed.error() : options.error()).message.c_str());
     std::exit(2);
   }
   options->endpoints = std::move(parsed).value();

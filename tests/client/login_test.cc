@@ -109,6 +109,17 @@ class LoginTest : public OpenClusterTest {
   LoginTest() { enable(); }
 };
 
+TEST_F(LoginTest, Password_IsNotSent_UntilAMemberServesPlainText) {
+  cluster.on(kLogin).always = refuse(ErrorCode::kTls);
+  expect_error(put("k", "v"), ErrorCode::kTls);
+  EXPECT_GT(failed_logins, 0u);
+  EXPECT_EQ(password_logins, 0u);
+  cluster.on(kLogin).always.reset();
+  pass(seconds(2));
+  EXPECT_TRUE(put("k", "v").ok());
+  EXPECT_EQ(password_logins, 1u);
+}
+
 // ---- Passwords and tokens
 
 TEST_F(LoginTest, Password_IsSentOnce_AcrossConnectionsRestartsAndManyTtls) {

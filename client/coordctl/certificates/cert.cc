@@ -75,10 +75,12 @@ struct Issuance {
 
 PemPaths paths_to_issue(const CertIssueArguments& arguments, const std::string& name) {
   if (!arguments.login.empty()) return PemPaths(arguments.login);
-  const PemPaths pair(arguments.directory, name);
-  const fs::path single = fs::path(arguments.directory) / (name + ".pem");
-  return arguments.renew && !is_taken(pair.certificate) && is_taken(single) ? PemPaths(single)
-                                                                            : pair;
+  const fs::path directory = arguments.directory;
+  const PemPaths pair(directory, name);
+  if (!arguments.renew || is_taken(pair.certificate)) return pair;
+  // In a folder of init, a user's file may have been moved to its service.
+  const PemPaths single(directory / (name + ".pem"));
+  return is_taken(single.key) || is_taken(directory / "root.pem") ? single : pair;
 }
 
 // Checks that the existing certificate is the one to renew, and keeps its hosts unless `subject`

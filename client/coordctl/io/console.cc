@@ -190,7 +190,9 @@ constexpr auto kNextSteps = std::to_array<NextStep>({
      ErrorCause::kLacksAdminRight, "\" lacks the admin right"},
     {ErrorCode::kPermissionDenied, "an administrator can grant rights with coordctl role allow",
      ErrorCause::kLacksRight, "\" lacks the "},
-    {ErrorCode::kTls, "check --tls-ca, --tls-cert and --tls-key"},
+    {ErrorCode::kTls, "coordctl cert issue --renew renews a certificate, without a login",
+     ErrorCause::kUnstated, " expired on "},
+    {ErrorCode::kTls, "check --tls-ca, --tls-cert and --tls-key, or the login file"},
 });
 
 }  // namespace

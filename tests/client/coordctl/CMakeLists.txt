@@ -22,5 +22,8 @@ coord_test(coordctl_integration_test
                   PeerPortAsEndpoint HandOver_ CommandPastItsMaxTime_ Jobs.Grace_ LongGrace_)
 add_dependencies(coordctl_integration_test coordctl coordd)
 
+coord_python_test(Init.WritesAndRenewsItsFiles init_test.py FIRST_TIER)
+coord_python_test(LoginFiles.AreAllThatCoordctlNeeds login_file_test.py FIRST_TIER)
+coord_python_test(LoginFiles.ServeAGrowingClusterAndANewCa login_file_test.py)
 coord_python_test(AuthApply.MakesTheClusterMatch apply_test.py FIRST_TIER)
 coord_python_test(AuthApply.TakesAThousandTeamsAndAKill apply_test.py)

@@ -4,10 +4,13 @@
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
+#include <cstdlib>
 #include <ctime>
 #include <memory>
 #include <string>
+#include <vector>
 
+#include "coord/client.h"
 #include "tests/client/coordctl/shell.h"
 #include "tests/client/coordctl/terminal.h"
 
@@ -58,6 +61,39 @@ TEST_F(Cert, Certificates_PassStrictVerification_OnlyForTheirPurposeAndHosts) {
   EXPECT_EQ(verify("root", X509_PURPOSE_SSL_CLIENT), "ok");
   EXPECT_THAT(verify("root", X509_PURPOSE_SSL_SERVER), HasSubstr("purpose"));
   EXPECT_EQ(out("stat -c %a pki/*.key | sort -u"), "600\n");
+}
+
+TEST_F(Cert, LoginFile_GivesTheLibraryItsOptions_UnlessVariablesOverrideThem) {
+  using Endpoints = std::vector<std::string>;
+  out("coordctl init n1=10.0.0.1,n2=10.0.0.2; sed 1s/:4701//g root.pem > portless.pem");
+  const std::string root = path("root.pem");
+  const auto from_code = ClientOptions::from_login(root);
+  ASSERT_TRUE(from_code.ok());
+  EXPECT_EQ(from_code->endpoints, (Endpoints{"10.0.0.1:4701", "10.0.0.2:4701"}));
+  const TlsOptions& tls = from_code->tls;
+  EXPECT_EQ((Endpoints{tls.ca_file, tls.cert_file, tls.key_file}), Endpoints(3, root));
+  EXPECT_THAT(Client(*ClientOptions::from_login(path("n1.pem"))).get("a").error().message,
+              HasSubstr("a line endpoints"));
+  for (const char* name : {"missing.pem", "ca.crt", "ca.key", "portless.pem"})
+    EXPECT_THAT(ClientOptions::from_login(path(name)).error().message, HasSubstr(name));
+  EXPECT_FALSE(ClientOptions::from_login("").ok());
+
+  const auto with = [](const std::vector<std::pair<const char*, std::string>>& variables) {
+    for (const auto& [name, value] : variables) ::setenv(name, value.c_str(), 1);
+    auto options = ClientOptions::from_environment();
+    for (const auto& [name, value] : variables) ::unsetenv(name);
+    return options;
+  };
+  EXPECT_EQ(with({{"COORDCTL_LOGIN", root}})->endpoints, from_code->endpoints);
+  EXPECT_FALSE(with({{"COORDCTL_LOGIN", ""}})->tls.enabled());
+  const auto overridden = with({{"COORDCTL_LOGIN", path("portless.pem")},
+                                {"COORDCTL_ENDPOINTS", "a:1"},
+                                {"COORDCTL_TLS_CA", "other.crt"}});
+  ASSERT_TRUE(overridden.ok());
+  EXPECT_EQ(overridden->endpoints, Endpoints{"a:1"});
+  EXPECT_EQ(overridden->tls.ca_file, "other.crt");
+  EXPECT_EQ(overridden->tls.key_file, path("portless.pem"));
+  EXPECT_FALSE(with({{"COORDCTL_LOGIN", root}, {"COORDCTL_TLS_CERT", "other.crt"}}).ok());
 }
 
 TEST_F(Cert, Keys_AreNeverOverwrittenUnasked) {

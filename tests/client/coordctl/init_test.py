@@ -1,0 +1,146 @@
+"""`coordctl init`, and `cert issue` on its files. No member runs: login_file_test.py has those cases."""
+
+import json
+import random
+import re
+import ssl
+import time
+import unittest
+
+from harness import SEED
+from operator_folder import OperatorFolder
+
+BLOCK = re.compile(r"-----BEGIN.*?-----END[^\n]*\n", re.DOTALL)
+
+
+class Init(OperatorFolder):
+    def text(self, name):
+        return (self.folder / name).read_bytes().decode()
+
+    def days_left(self, name):
+        end = self.out(f"openssl x509 -noout -enddate -in {name}").removeprefix("notAfter=")
+        return round((ssl.cert_time_to_seconds(end) - time.time()) / 86400)
+
+    def hosts(self, name):
+        return re.findall(r"(?:DNS|Address):([^,\s]+)", self.out(f"openssl x509 -noout -ext subjectAltName -in {name}"))
+
+    def settings(self, name):
+        printed = self.out(f"coordd --config {name}.conf --check-config")
+        return dict(re.findall(r'^([a-z-]+) = "?(.*?)"? +#', printed, re.MULTILINE))
+
+    def test_keys_are_private_whatever_the_umask(self):
+        for umask in "0", "777":
+            self.out(f"mkdir {umask}; cd {umask}; umask {umask}; coordctl init n1=10.0.0.1")
+            modes = {path.name: path.stat().st_mode & 0o777 for path in (self.folder / umask).iterdir()}
+            self.assertEqual(modes, dict.fromkeys(["ca.key", "n1.pem", "root.pem"], 0o600)
+                             | dict.fromkeys(["ca.crt", "cluster.conf", "n1.conf"], 0o644))
+
+    def test_every_kind_of_address_gives_settings_that_coordd_takes(self):
+        self.out("COORDCTL_ENDPOINTS=other:1 COORDCTL_LOGIN=root.pem coordctl init --host lb.example.org,10.0.0.9"
+                 " 'a=10.0.0.1, b=fd00::1,c=[fd00::1]:4711,d=DB.example.org:5000'")
+        self.assertEqual(self.text("root.pem").splitlines()[0],
+                         "endpoints = 10.0.0.1:4701,[fd00::1]:4701,[fd00::1]:4711,db.example.org:5000")
+        for name, addresses in {"a": "10.0.0.1:4701 10.0.0.1:4702 10.0.0.1:4701 10.0.0.1:4702",
+                                "c": "[fd00::1]:4711 [fd00::1]:4712 [fd00::1]:4711 [fd00::1]:4712",
+                                "d": "*:5000 *:5001 db.example.org:5000 db.example.org:5001"}.items():
+            settings = self.settings(name)
+            found = [settings[f"{use}-{port}"] for use in ("listen", "advertise") for port in ("client", "peer")]
+            self.assertEqual(found, addresses.split())
+            self.assertEqual(settings["http-hosts"], f"{name},lb.example.org")
+        self.assertEqual(self.hosts("d.pem"), ["d", "db.example.org", "lb.example.org", "10.0.0.9"])
+
+    def test_bad_lists_write_nothing(self):
+        many = ",".join(f"n{n}=10.0.0.{n}" for n in range(1, 33))
+        for members, words in {
+                "''": "empty", "n1=a,,n2=b": "empty item", "10.0.0.1": "NAME=HOST", "n1=": "neither", "=a": "name is",
+                "n1=a,n1=b": "two members", "n1=a,n1=a": "two members", "n1=a,n2=A": "share a port",
+                "n1=a:4701,n2=a:4702": "share a port", "n1=a,root=b": "another name", "cluster=a": "another name",
+                "n1=a,ca=b": "name ca", "../n1=a": "name is", "n1=0.0.0.0": "listen on", "n1=[::]:1": "listen on",
+                "'n1=*.example.org'": "wildcard", "n1=a:0": "port", "n1=a:65535": "port", "n1=a:70000": "neither",
+                "n1=https://a": "neither", "$'n1=a\\nname=b'": "neither", "n1=a --host 'b#'": "neither",
+                many: "at most 31"}.items():
+            self.refused(f"coordctl init {members}", words)
+
+    def test_no_file_is_overwritten(self):
+        for name in "ca.key", "ca.crt", "root.pem", "n1.pem", "n2.conf", "cluster.conf":
+            self.out(f"rm -f ./*; echo mine > {name}")
+            self.refused("coordctl init n1=a,n2=b", f"{name} exists")
+        self.out("rm ./*; ln -s ../elsewhere n2.pem")
+        self.refused("coordctl init n1=a,n2=b", "n2.pem exists")
+
+    def test_failed_write_leaves_nothing(self):
+        self.refused("trap '' XFSZ; ulimit -f 1; coordctl init n1=a", "too large")
+
+    def test_if_missing_keeps_a_finished_folder_and_refuses_a_partial_one(self):
+        self.out("coordctl init --if-missing n1=a --endpoints lb:1")
+        before = self.files()
+        self.assertTrue(before["root.pem"].startswith(b"endpoints = lb:1\n"))
+        self.out("coordctl init --if-missing n1=b")
+        self.assertEqual(self.files(), before)
+        self.out("rm cluster.conf")
+        self.refused("coordctl init --if-missing n1=a", "ca.key exists")
+
+    def test_add_changes_only_the_list_of_members(self):
+        self.refused("coordctl init --add n4=d", "cluster.conf")
+        self.out("coordctl init n1=a --host lb")
+        edited = "found-before = 2001-01-01T00:00:00Z\r\nMembers: n1=a:4702{}  # ours\r\nlearners = n3=c:4702\r\n"
+        (self.folder / "cluster.conf").write_bytes(edited.format("").encode())
+        printed = self.out("coordctl -o json init --add n2=b,n3=c,n4=a:4711").splitlines()
+        self.assertEqual(json.loads(printed[0]),
+                         {"name": "n2", "endpoint": "b:4701", "files": ["cluster.conf", "n2.conf", "n2.pem"]})
+        self.assertEqual(self.text("cluster.conf"), edited.format(", n2=b:4702, n4=a:4712"))
+        self.assertEqual(self.hosts("n2.pem"), ["n2", "b", "lb"])
+        self.out("openssl verify -CAfile n1.pem n2.pem")
+        self.refused("coordctl init --add n2=b", "n2.pem exists")
+        self.refused("coordctl init --add n3=e", "two members")
+        self.refused("coordctl init --add n5=c", "share a port")
+        self.out("printf 'members = n1=a:4702,\\n n2=b:4702\\n' > cluster.conf")
+        self.refused("coordctl init --add n5=e", "on one line")
+
+    def test_renewal_gives_ten_years_and_keeps_keys_hosts_and_endpoints(self):
+        self.out("coordctl init n1=a --host lb --valid-for 1d; coordctl cert issue . --user pair")
+        before = {name: self.text(name).split("-----BEGIN CERTIFICATE")[0] for name in ("n1.pem", "root.pem")}
+        self.assertEqual(self.days_left("root.pem"), 1)
+        self.out("COORDCTL_ENDPOINTS=other:1 coordctl cert issue . --renew --member n1 --user root,pair,moved")
+        for name, start in before.items():
+            self.assertTrue(self.text(name).startswith(start))
+            self.assertEqual((self.folder / name).stat().st_mode & 0o777, 0o600)
+        self.assertEqual([self.days_left(name) for name in ("n1.pem", "root.pem", "moved.pem", "pair.crt", "ca.crt")],
+                         [3650, 3650, 3650, 730, 10950])
+        self.assertEqual(self.hosts("n1.pem"), ["n1", "a", "lb"])
+        self.out("coordctl cert issue . --renew --user root --endpoints b:1 --valid-for 20000d")
+        self.assertEqual(self.text("root.pem").splitlines()[0], "endpoints = b:1")
+        self.assertEqual(self.days_left("root.pem"), 10950)
+
+    def test_issue_refuses_the_file_of_another_user_or_cluster(self):
+        self.out("coordctl init n1=a; mkdir other; cd other; coordctl init n1=b")
+        self.refused("coordctl cert issue . --user root --login root.pem", "root.pem exists")
+        self.refused("coordctl cert issue . --renew --user ann --login root.pem", "not to ann")
+        self.refused("coordctl cert issue . --renew --user n1", "belongs to a member")
+        self.refused("coordctl cert issue other --renew --user root --login root.pem", "another CA")
+        self.refused("coordctl cert issue . --user a,b --login a.pem", "one user")
+        self.out("rm root.pem")
+        self.refused("coordctl cert issue . --user root --login root.pem", "--endpoints")
+
+    def test_endpoints_line_is_found_however_the_file_was_saved(self):
+        self.out("coordctl init n1=a")
+        blocks, chance = BLOCK.findall(self.text("root.pem")), random.Random(SEED)
+
+        def gap():
+            return chance.choice(["", " ", "  ", "\t"])
+        for _ in range(60):
+            wanted = ",".join(chance.sample(["a:1", "10.0.0.1:4701", "[::1]:2", "endpoints:3"], chance.randint(1, 3)))
+            name = "".join(chance.choice([letter, letter.upper()]) for letter in "endpoints")
+            quote = chance.choice(["", '"', "'"])
+            line = f"{gap()}{name}{gap()}{chance.choice('=:')}{gap()}{quote}{wanted}{quote}{gap()}\n"
+            parts = [*blocks, line, "# endpoints = old:1\n", "old-endpoints = old:1\n", "endpoints\n", "\n"]
+            chance.shuffle(parts)
+            parts.insert(chance.randint(parts.index(line) + 1, len(parts)), "endpoints = second:1\n")
+            saved = chance.choice(["", "\ufeff"]) + "".join(parts).replace("\n", chance.choice(["\n", "\r\n"]))
+            (self.folder / "root.pem").write_bytes(saved.encode().rstrip(chance.choice([b"", b"\r\n"])))
+            self.out("coordctl cert issue . --renew --user root")
+            self.assertEqual(self.text("root.pem").split("\n")[0], f"endpoints = {wanted}", f"seed {SEED}: {line!r}")
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -237,7 +237,8 @@ void MemberTls::refresh(ClaimedMember self) {
 kj::Promise<void> MemberTls::close_untrusted(kj::Timer& timer) {
   kj::Promise<void> closing = kj::NEVER_DONE;
   if (clients_ != nullptr) closing = clients_->close_untrusted(timer);
-  return has_peer_files() ? closing.exclusiveJoin(peers_->close_untrusted(timer)) : kj::mv(closing);
+  if (peers_ == nullptr || peers_ == clients_) return closing;
+  return closing.exclusiveJoin(peers_->close_untrusted(timer));
 }
 
 // ---- Accepting
@@ -276,15 +277,18 @@ bool MemberTls::is_of_a_member(const rpc::Certificate& certificate) const {
          (peers_ == nullptr || has_authority(*peers_, certificate.authority));
 }
 
-// A removed member may have shared its host with a listed one, so the host counts only where
-// certificates are not named after their members.
+// A removed member may have shared its host with a listed one. So where certificates are named
+// after their members, one that has a short name of its own passes only by that name.
 bool MemberTls::is_listed(const rpc::Certificate& certificate) const {
-  const bool by_host = peers_ == nullptr || peers_->certificate()->common_name != config_.name;
-  return listed_.empty() || std::ranges::any_of(listed_, [&](const auto& member) {
-           const auto& [name, address] = member;
-           return has_name(certificate, name) ||
-                  (by_host && certificate.covers(rpc::host_of(address)));
-         });
+  const std::string& label = certificate.common_name;
+  const bool is_named = peers_ != nullptr && peers_->certificate()->common_name == config_.name &&
+                        certificate.covers(label) && label.find('.') == std::string::npos;
+  const auto matches = [&](const auto& member) {
+    const std::string host = rpc::host_of(member.second);
+    return has_name(certificate, member.first) ||
+           (is_named ? label == host : certificate.covers(host));
+  };
+  return listed_.empty() || std::ranges::any_of(listed_, matches);
 }
 
 Status MemberTls::admit_peer(const rpc::Remote& remote,
@@ -293,6 +297,12 @@ Status MemberTls::admit_peer(const rpc::Remote& remote,
   if (remote.certificate) {
     status = claimed ? check_member_certificate(*remote.certificate, *claimed)
                      : check_fits_a_member(*remote.certificate);
+    // Without a name, it only asks for this member's identity, or is notified of its removal.
+    if (status.ok() && claimed && !claimed->name.empty() && !is_listed(*remote.certificate)) {
+      status = make_error(ErrorCode::kTls,
+                          "the certificate {} is for no member that the cluster file of {} lists",
+                          remote.certificate->label(), config_.name);
+    }
   } else if (config_.peer_tls.mode == TlsMode::kRequired) {
     status = make_error(ErrorCode::kTls,
                         "the peer port of {} {}, and the other side has no "

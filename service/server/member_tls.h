@@ -77,9 +77,9 @@ class MemberTls final {
   }
   bool certificates_log_in() const { return config_.certificates_log_in; }
   bool closes_expired() const { return config_.tls_close_expired; }
-  bool has_peer_files() const { return peers_ != nullptr && peers_ != clients_; }
-  // Limits is_of_a_member() to these members. Empty: no limit.
-  void set_listed(MemberList listed) { listed_ = std::move(listed); }
+  // Limits is_of_a_member() and admit_peer() to these names and peer addresses. Empty: no limit.
+  using Listed = std::multimap<std::string, std::string>;
+  void set_listed(Listed listed) { listed_ = std::move(listed); }
   // Whether a certificate that the client port has verified is a member's.
   bool is_of_a_member(const rpc::Certificate& certificate) const;
   // For a peer connection in either direction. Without a claim, any member passes. Logs a refusal.
@@ -122,7 +122,7 @@ class MemberTls final {
   kj::Own<kj::Network> client_network_;
   kj::Own<kj::Network> peer_network_;
   ClaimedMember self_;  // as of the last refresh()
-  MemberList listed_;
+  Listed listed_;
   std::vector<std::string> expiry_logged_;
   // The refusals that were logged since `refusals_since_`, without the clients' ports.
   std::set<std::string> refusals_logged_;

@@ -104,9 +104,9 @@ void PeerContact::refresh_tls() {
   }
   // The configuration counts too, so that a bad edit of the file shuts out no member. Without a
   // leader, both may be outdated.
-  MemberList listed;
+  MemberTls::Listed listed;
   if (deps_.roster != nullptr && !deps_.node.leader().is_zero()) {
-    listed = deps_.roster->listed();
+    listed.insert(deps_.roster->listed().begin(), deps_.roster->listed().end());
     listed.insert(peers.begin(), peers.end());
     listed.emplace(deps_.config.name, deps_.config.advertise_peer);
   }

@@ -15,7 +15,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from harness import BIN, ENVIRONMENT, ROOT, Cluster, Member, Response, eventually, skip
+from harness import BIN, FOUNDING, ENVIRONMENT, ROOT, Cluster, Member, Response, eventually, skip
 
 sys.path.append(str(ROOT / "jepsen"))
 from world.sandbox import CLONE_NEWNS, CannotTest, unshare  # noqa: E402
@@ -150,7 +150,7 @@ class SpaceTest(unittest.TestCase):
     def test_ClusterFile_rebuilds_too(self) -> None:
         members = self.create(3)
         file = self.cluster.directory / "cluster"
-        file.write_text(f"members = {self.cluster.member_list}\n")
+        file.write_text(f"{FOUNDING}members = {self.cluster.member_list}\n")
         for member in members:
             member.flags[:2] = ["--cluster-file", str(file)]
         follower = self.overfill_follower(30)

@@ -329,7 +329,7 @@ TEST_F(Membership, MemberListeningOnAWildcard_AdvertisesItsPeerHostToClients) {
   const std::string port = ":" + std::to_string(other.client_port(0));
   const Process joining({program("coordd"), "--name", "n2", "--data-dir", other.data_directory(0),
                          "--listen-client", "0.0.0.0" + port, "--listen-peer", other.peer(0),
-                         "--join", cluster_->endpoint(0), "--tls-mode=off"},
+                         "--join", cluster_->endpoint(0), "--insecure"},
                         {});
   EXPECT_TRUE(eventually([&] {
     return ctl({"member", "add", "n2", "--peer", other.peer(0)}).exit_code == 0;

@@ -16,7 +16,8 @@ class Listed(unittest.TestCase):
         self.pki = self.cluster.directory / "pki"
         self.cluster.coordctl("cert", "init", str(self.pki))
         self.cluster.coordctl("cert", "issue", str(self.pki), "--user", "root", "--member", ",".join(
-            [f"{name}=127.0.0.1" for name in ("n1", "n2", "n3", "n4", "n5", "shared")] + ["far=127.0.0.9"]))
+            [f"{name}=127.0.0.1" for name in ("n1", "n2", "n3", "n4", "n5", "shared", "host.test")]
+            + ["far=127.0.0.9"]))
         self.cluster.ctl_flags = self.files("root")
         self.group = Group(self.all[:3])
         self.group.ctl_flags = self.files("root")
@@ -69,6 +70,20 @@ class Listed(unittest.TestCase):
         for member in n2, n3:
             member.kill()
         self.expect_counts({"n4": True}, n1)  # without a leader, n1 may have missed a change
+
+    def test_UnlistedName_CannotTakeAPlaceOnItsHost_ButACertificateForThatHostCan(self):
+        n1, _, n3, _, _ = self.all
+        self.edit(self.all[:3])
+        self.group.start()
+        n3.stop()
+        self.group.coordctl("put", "k", "v")
+        self.expect_counts({"n4": False}, n1)
+        n3.start(*n3.flags[:4], *self.files("n4"))
+        n1.expect_log("the certificate 'n4' is for no member that the cluster file of n1 lists")
+        self.assertFalse(self.group.healthy())
+        n3.stop()
+        n3.flags[4:] = self.files("host.test")
+        self.group.start()
 
     def test_CertificateForHosts_CountsAtAListedHost(self):
         self.edit(self.all[:3])

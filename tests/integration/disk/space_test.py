@@ -15,7 +15,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from harness import BIN, FOUNDING, ENVIRONMENT, ROOT, Cluster, Member, Response, eventually, skip
+from harness import BIN, ENVIRONMENT, FOUNDING, ROOT, Cluster, Member, Response, eventually, skip
 
 sys.path.append(str(ROOT / "jepsen"))
 from world.sandbox import CLONE_NEWNS, CannotTest, unshare  # noqa: E402

@@ -237,7 +237,7 @@ class AuditedCall final {
   const std::string what_;
 };
 
-// For a caller to whom Gate::hides_nodes() applies.
+// The refusal that follows from Gate::hides_nodes().
 Error nodes_are_hidden(std::string_view user);
 
 inline bool is_refusal(const Error& error) {

@@ -36,11 +36,13 @@ def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
 class Client:
     """Writes frames as it is asked to, and so ignores the rules that a library would keep."""
 
-    def __init__(self, port: int, tls: ssl.SSLContext | None = None) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port), 60)
+    def __init__(self, address: int | str, tls: ssl.SSLContext | None = None, timeout: float = 60) -> None:
+        """At HOST:PORT, or at a port of loopback."""
+        host, _, port = str(address).rpartition(":")
+        self.socket = socket.create_connection((host or "127.0.0.1", int(port)), timeout)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls is not None:
-            self.socket = tls.wrap_socket(self.socket, server_hostname="127.0.0.1")
+            self.socket = tls.wrap_socket(self.socket, server_hostname=host or "127.0.0.1")
         self.input = self.socket.makefile("rb")
         self.encoder, self.decoder = hpack.Encoder(), hpack.Decoder()
         self.stream = -1

@@ -6,7 +6,7 @@ import json
 import shutil
 import unittest
 
-from harness import ENVIRONMENT, STEADY, Cluster, eventually, slow
+from harness import ENVIRONMENT, FOUNDING, STEADY, Cluster, eventually, slow
 
 ENVIRONMENT["COORDCTL_TIMEOUT"] = "60s"  # a starved member takes seconds to hash a password
 
@@ -96,7 +96,7 @@ class FirstAdmin(unittest.TestCase):
         (member,) = self.prepare(1)
         self.file.write_text("first secret")
         listed = self.cluster.directory / "cluster"
-        listed.write_text(f"members = {self.cluster.member_list}\nfirst-admin = root\n"
+        listed.write_text(f"{FOUNDING}members = {self.cluster.member_list}\nfirst-admin = root\n"
                           f"first-admin-password-file = {self.file}\n")
         member.start("--cluster-file", str(listed))
         ready(member)
@@ -108,7 +108,7 @@ class FirstAdmin(unittest.TestCase):
         self.file.write_text("first secret")
         listed = self.cluster.directory / "cluster"
         for member, members in ((first, f"n1={first.peer_address}"), (second, self.cluster.member_list)):
-            listed.write_text(f"members = {members}\n")
+            listed.write_text(f"{FOUNDING}members = {members}\n")
             member.start("--cluster-file", str(listed), *self.settings)
             ready(member)
         for step in ("adding n2", "promoting n2"):

@@ -192,8 +192,8 @@ class Platform(unittest.TestCase):
 class Logins(Platform):
     def test_Certificate_LogsInByItsOnlyUri_ElseByItsCommonName(self):
         self.start()
-        for uris, common_name, user in [([URI], None, "app"), ([URI], "root", "app"), ([URI + "x"], "root", "root"),
-                                        ([URI, "a:b"], "root", "root")]:
+        for uris, common_name, user in [([URI], None, "app"), ([URI], "root", "app"), (["a:b"], "root", "root"),
+                                        (["a:b", "a:c"], "root", "root")]:
             self.assertEqual(self.run_as(self.pod(*uris, common_name=common_name), "whoami"), user)
         for uris, reason in [([URI, "a:b"], "several URI names"), ([URI + "/"], "no user's identity"),
                              ([SUBJECT], SUBJECT)]:
@@ -204,18 +204,13 @@ class Logins(Platform):
             self.assertEqual(put(self.link(pem), basic(self.signer.token())), 200)
         self.assertIn(f"identity {URI}", self.audit())
 
-    def test_UnboundSpiffeId_IsNoUserWithIdentities_AndNoUserAtAllIfStrict(self):
-        for strict in False, True:
-            self.start(1, f"--tls-strict-spiffe={strict}")
-            self.assertEqual("tls-strict-spiffe" in self.ctl("status"), not strict)
-            self.ctl("user add backup --role app --no-password")
-            for uris in [URI + "x"], [URI.upper()], ["a:b", URI + "x"]:
-                self.assertEqual(put(self.link(self.pod(*uris, common_name="app"))), 401)
+    def test_UnboundSpiffeId_IsNoUser_WhateverTheSetting(self):
+        for flags in [], ["--tls-strict-spiffe=false"], ["--tls-strict-spiffe=true"]:
+            self.start(1, *flags)
+            for uris in [URI + "x"], [URI.upper()], ["a:b", URI + "x"], [URI, "a:b"]:
+                for common_name in "app", "root":
+                    self.assertEqual(put(self.link(self.pod(*uris, common_name=common_name))), 401)
             self.assertEqual(put(self.link(self.pod(URI, common_name="app"))), 200)
-            stranger = self.link(self.pod(URI + "x", common_name="backup"))
-            self.assertEqual(put(stranger), 401 if strict else 200)
-            self.ctl("user bind backup a:c")
-            self.assertEqual(put(stranger), 401)
 
     def test_Token_IsRefusedWithItsReason_WhichNeverQuotesIt(self):
         self.start()
@@ -351,14 +346,37 @@ class TokenEnds(Platform):
 
 
 class CertificateEnds(Platform):
-    def test_Expiry_EndsALoginByUri_AndByCommonNameOnlyOnRequest(self):
+    def test_Expiry_EndsTheLoginsByTheCertificate_AndOtherConnectionsOnlyOnRequest(self):
         self.start()
-        named = self.link(self.pod("a:b", name="named", common_name="app", seconds=LIFE))
-        self.assertEqual(put(named), 200)
-        self.open_all(self.pod(URI, seconds=LIFE))()
-        self.assertEqual(put(named), 200)
+        password = basic(self.signer.token())
+        for uris, common_name in ([URI], None), ([], "app"):
+            pem = self.pod(*uris, common_name=common_name, seconds=LIFE)
+            other = self.link(pem)
+            self.assertEqual(put(other, password), 200)
+            self.open_all(pem)()
+            self.assertEqual(put(other, password), 200)
+            self.assertIn(put(other), (401, None))
         self.start(1, "--tls-close-expired", "true")
-        self.open_all(self.pod(common_name="app", seconds=LIFE))()
+        other, password = self.link(self.pod(common_name="app", seconds=LIFE)), basic(self.signer.token())
+        self.assertEqual(put(other, password), 200)
+        eventually("it closes", lambda: put(other, password) is None or time.sleep(0.2), 60)
+
+    def test_ExpiredCertificateOfNoUser_KeepsItsConnection_UntilThatUserExists(self):
+        self.start()
+        self.ctl("auth disable --yes")
+        link = self.link(self.pod(common_name="apiserver", seconds=5))
+
+        def is_served():
+            try:
+                link.request("POST", "/v3/kv/range", json.dumps({"key": "eA=="}))
+                return b"header" in link.getresponse().read()
+            except (OSError, http.client.HTTPException):
+                return False
+        for _ in range(9):
+            self.assertTrue(is_served())
+            time.sleep(1)  # together, beyond the expiry
+        self.ctl("user add apiserver --role app --no-password")
+        eventually("it closes", lambda: not is_served() or time.sleep(0.2))
 
     def test_RemovedCa_EndsItsConnections_ButAnEquivalentFileDoesNot(self):
         self.start()

@@ -243,7 +243,7 @@ class Move(Site):
 
 
 class SecuredMove(Site):
-    """Types the commands of the manual's page into one shell, for three members on loopback."""
+    """Types the commands of the manual's page into one shell, for three members in the private network."""
 
     PAGE = (ROOT / "service/docs/zookeeper-secured-move.md").read_text()
 
@@ -264,11 +264,12 @@ class SecuredMove(Site):
         return output
 
     def test_ClusterIsNeverOpen_AndNoSessionEnds(self):
-        settings = re.search(r"(?s)```text\n(.*?)```", self.PAGE)[1]
+        settings = "".join(re.findall(r"(?s)```text\n(.*?)```", self.PAGE))
         (self.folder / "sasl.conf").write_text(settings.replace("/etc/coord/zookeeper.keytab", str(self.kerberos.file)))
         self.kerberos.jvm_flags.append("-Dzookeeper.security.auth_to_local=" + re.search("local = (.*)", settings)[1])
         *prepare, merge, restore_one, start, check = re.findall(r"(?s)```sh\n(.*?)```", self.PAGE)
-        hosts = [f"127.0.1.{number}" for number in (1, 2, 3)]
+        subprocess.run("ip address replace 10.9.0.250/24 dev lo".split(), check=True)
+        hosts = [f"10.9.0.{number}" for number in (1, 2, 3)]
         members = ",".join(f"n{host[-1]}={host}:4702" for host in hosts)
         machines = [dict(data=host, name=f"n{host[-1]}", members=members, coord=f"{host}:4701",
                          zk_address=f"127.0.0.1:218{host[-1]}") for host in hosts]  # the host of the keytab

@@ -28,6 +28,19 @@ go='mount -t proc proc "$1/proc" && root=$1 && shift && exec chroot "$root" '"$c
 enter() { unshare "${own[@]}" sh -c "$go" - "$@"; }
 enter_alone() { unshare "${own[@]}" --net sh -c "ip link set lo up && ip address add 10.0.0.1/24 dev lo && $go" - "$@"; }
 
+# Boots a copy of ROOT, runs /test/SCRIPT there, and fails if that does. ROOT needs systemd and user-mode-linux.
+# That kernel is an ordinary process, so systemd gets cgroups and mounts without touching the machine's.
+boot() {  # boot ROOT SCRIPT
+  printf '%s\n' '[Unit]' SuccessAction=poweroff-force FailureAction=poweroff-force '[Service]' Type=oneshot \
+    StandardOutput=tty "ExecStart=sh -c 'bash /test/$2 && echo script passed || journalctl -n 30 --no-pager'" \
+    >"$1/etc/systemd/system/test.service"
+  rm -f "$1.disk"
+  mke2fs -q -t ext4 -d "$1" "$1.disk" 8G >/dev/null
+  timeout 900 unshare "${own[@]}" --net "$1/usr/bin/linux.uml" mem=2G ubd0="$1.disk" root=/dev/ubda rw uml_dir="$1" quiet \
+    con=null con0=null,fd:1 init=/lib/systemd/systemd systemd.unit=test.service </dev/null 2>&1 | cat >"$1.console" || true
+  grep -q '^script passed' "$1.console" || fail "$2 failed: $(tail -n 60 "$1.console")"
+}
+
 # The Debian repositories that apt is configured for, changed to SUITE: URI, suite and component, one per line.
 # shellcheck disable=SC2016  # apt-get's own variables
 repositories() {  # repositories SUITE

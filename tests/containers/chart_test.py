@@ -1,8 +1,10 @@
 """What the chart renders and refuses, and the Compose file's configuration. Nothing here needs a cluster."""
 
+import base64
 import datetime
 import json
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -15,8 +17,10 @@ from harness import BIN, ROOT, skip
 os.environ.update(PATH=f"{ROOT}/build/tools/bin:{os.environ['PATH']}", KUBECONFIG=os.devnull)
 PACKAGING = ROOT / "service/packaging"
 DEADLINE = {"foundBefore": "2027-01-05T10:00:00Z"}
-EVERYTHING = DEADLINE | {
-    "tls": {"secret": "tls"}, "auth": {"secret": "admin"}, "spread": "required", "zookeeper": True,
+OPEN = {"settings": {"insecure": True}}
+NAMED = {"tls": {"secret": "tls"}, "auth": {"secret": "admin"}}
+EVERYTHING = DEADLINE | NAMED | {
+    "spread": "required", "zookeeper": True,
     "backup": {"schedule": "@daily", "secret": "backup", "upload": {"image": "uploader"}},
     "restore": {"file": "a.backup", "volume": {"nfs": {"server": "files", "path": "/"}}},
     "monitoring": {"serviceMonitor": True, "alerts": True, "labels": {"release": "prometheus"}}}
@@ -26,15 +30,18 @@ class Refused(Exception):
     pass
 
 
-def render(values, found=None, flags=(), release="prod"):
-    """The objects by kind, and under "all". `found` stands for the ConfigMaps that an API server would list."""
+def render(values, found=(), flags=(), release="prod"):
+    """The objects by kind, and under "all". `found` stands for an API server's objects, and None for no server."""
     with tempfile.TemporaryDirectory() as folder:
         chart = shutil.copytree(PACKAGING / "chart", Path(folder) / "chart")
         if found is not None:
-            (chart / "found.json").write_text(json.dumps({"items": found}))
-            file = chart / "templates/cluster-file.yaml"
-            file.write_text(file.read_text().replace('lookup "v1" "ConfigMap" .Release.Namespace ""',
-                                                     '.Files.Get "found.json" | fromJson'))
+            answers = {"ConfigMap": {"items": [each for each in found if each["kind"] == "ConfigMap"]},
+                       "Secret": next((each for each in found if each["kind"] == "Secret"), {})}
+            for kind, answer in answers.items():
+                (chart / f"{kind}.json").write_text(json.dumps(answer))
+            for file in (chart / "templates").iterdir():
+                file.write_text(re.sub(r'lookup "v1" "(\w+)" .Release.Namespace (""|\$name)',
+                                       r'.Files.Get "\1.json" | fromJson', file.read_text()))
         done = subprocess.run(["helm", "template", release, chart, "--namespace=apps", "--values=-", *flags],
                               input=json.dumps(values), capture_output=True, text=True)
     if done.returncode != 0:
@@ -44,7 +51,17 @@ def render(values, found=None, flags=(), release="prod"):
 
 
 def upgrade(before, values):
-    return render(values, [before["ConfigMap"]], ["--is-upgrade"])
+    return render(values, before["all"], ["--is-upgrade"])
+
+
+def settings(objects):
+    variables = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]["env"]
+    return {each["name"]: each.get("value", "$(COORD_NAME)").replace("$(COORD_NAME)", "prod-coord-0")
+            for each in variables}
+
+
+def generated_files(objects):
+    return {name: base64.b64decode(data).decode() for name, data in objects["Secret"]["data"].items()}
 
 
 def cluster_file(objects):
@@ -53,19 +70,66 @@ def cluster_file(objects):
 
 class Chart(unittest.TestCase):
     def test_lint_passes(self):
-        for values in (DEADLINE, EVERYTHING):
+        for values in (DEADLINE | OPEN, EVERYTHING):
             subprocess.run(["helm", "lint", "--strict", "--quiet", PACKAGING / "chart", "--values=-"],
                            input=json.dumps(values), text=True, check=True)
 
     def test_deadline_is_set_at_install_and_never_renewed(self):
-        installed = render({}, found=[{"metadata": {"name": "another"}}])
+        installed = render({}, found=[{"kind": "ConfigMap", "metadata": {"name": "another"}}])
         ahead = (datetime.datetime.fromisoformat(cluster_file(installed)["found-before"])
                  - datetime.datetime.now(datetime.UTC))
         self.assertAlmostEqual(ahead.total_seconds(), 3600, delta=300)
         self.assertEqual(cluster_file(upgrade(installed, DEADLINE))["found-before"], DEADLINE["foundBefore"])
         self.assertEqual(cluster_file(upgrade(render(DEADLINE), {}))["found-before"], DEADLINE["foundBefore"])
-        self.assertRaisesRegex(Refused, "set foundBefore", render, {})
-        self.assertRaisesRegex(Refused, "set foundBefore", render, {}, [], ["--is-upgrade"])
+        self.assertRaisesRegex(Refused, "set foundBefore", render, NAMED, None)
+        self.assertRaisesRegex(Refused, "set foundBefore", render, NAMED, [], ["--is-upgrade"])
+
+    def test_credentials_are_generated_once_and_kept(self):
+        installed = render({})
+        self.assertEqual(installed["Secret"]["metadata"]["annotations"], {"helm.sh/resource-policy": "keep"})
+        for later in upgrade(installed, {"members": 5}), render({}, [installed["Secret"]]):
+            self.assertEqual(later["Secret"], installed["Secret"])
+        self.assertNotEqual(render({})["Secret"]["data"]["ca.key"], installed["Secret"]["data"]["ca.key"])
+        self.assertRaisesRegex(Refused, "restore that Secret", upgrade, {"all": [installed["ConfigMap"]]}, {})
+
+    def test_generated_login_file_has_the_usual_form(self):
+        login = generated_files(render({"auth": {"admin": "ada"}}))["root.pem"]
+        self.assertEqual(login.splitlines()[0], "endpoints = prod-coord.apps.svc.cluster.local:4701")
+        self.assertEqual(re.findall("-BEGIN (.*?)-", login), ["PRIVATE KEY", "CERTIFICATE", "CERTIFICATE"])
+        key, certificate = (subprocess.check_output(["openssl", *command.split()], input=login, text=True)
+                            for command in ("pkey -pubout", "x509 -noout -pubkey -subject -nameopt=RFC2253"))
+        self.assertEqual(certificate, key + "subject=CN=ada\n")
+
+    def test_no_pod_gets_the_cas_key_and_only_jobs_get_the_login_file(self):
+        objects = render({"auth": {"rights": "{}"},
+                          "backup": EVERYTHING["backup"] | {"archive": {"volume": {"nfs": {}}}}})
+
+        def mounted(value):
+            if isinstance(value, dict) and "prod-coord-credentials" in value.values():
+                return {item["key"] for item in value["items"]}
+            parts = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+            return set().union(*map(mounted, parts))
+        self.assertEqual({each["kind"]: keys for each in objects["all"] if (keys := mounted(each.get("spec")))},
+                         {"StatefulSet": {"tls.crt", "tls.key", "ca.crt"}, "Job": {"root.pem", "ca.crt"},
+                          "CronJob": {"ca.crt"}, "Deployment": {"ca.crt"}})
+
+    def test_without_an_api_server_nothing_is_generated(self):
+        for values in {}, {"auth": {"secret": "a"}}, {"settings": {"insecure": "false"}}:
+            self.assertRaisesRegex(Refused, "set tls.secret and auth.secret", render, DEADLINE | values, None)
+        for values in NAMED, OPEN, {"settings": {"insecure": 1}}, {"settings": {"insecure": "True"}}:
+            self.assertNotIn("Secret", render(DEADLINE | values, None))
+
+    def test_upgrade_that_would_lock_clients_out_fails_with_its_step(self):
+        before, plain = render(OPEN), {"tls-mode": "off", "peer-tls-mode": "off"}
+        for values in {}, {"tls": {"secret": "a"}}, {"settings": plain}:
+            self.assertRaisesRegex(Refused, "--set settings.insecure=true", upgrade, before, values)
+        self.assertEqual([name for name in settings(upgrade(before, OPEN)) if re.search("TLS|ADMIN|INSECURE", name)],
+                         ["COORD_INSECURE"])
+        self.assertRaisesRegex(Refused, "settings.peer-tls-mode=off", upgrade, before, {"auth": {"secret": "a"}})
+        for values in (NAMED, {"auth": {"secret": "a"}, "settings": plain},
+                       {"tls": {"secret": "a"}, "settings": {"tls-client-certs": "required"}},
+                       {"tls": {"secret": "a"}, "settings": {"first-admin": "root"}}):
+            self.assertNotIn("credentials", json.dumps(upgrade(before, values)))
 
     def test_scaling_changes_no_pod_and_keeps_a_quorum(self):
         six = render(DEADLINE | {"members": 6})
@@ -114,7 +178,7 @@ class Chart(unittest.TestCase):
                 ({"backup": {"archive": {"upload": {"image": "a"}}}}, "backup.archive.volume"),
                 ({"backup": {"archive": {"keepFor": "a week"}}}, "keepFor"),
                 ({"auth": {"secret": "a"}, "backup": {"archive": {"volume": {"emptyDir": {}}}}}, "backup.secret"),
-                ({"auth": {"rights": "users: {}"}}, "auth.secret"),
+                (OPEN | {"auth": {"rights": "users: {}"}}, "auth.secret"),
                 ({"auth": {"secret": "a", "rights": "rights.yaml"}}, "--set-file"),
                 ({"auth": {"secret": "a", "rights": {"users": {}}}}, "rights"),
                 ({"auth": {"secret": "a", "rights": "roles: {}", "prune": True}}, "the user root"),
@@ -134,13 +198,12 @@ class Chart(unittest.TestCase):
         objects = render(DEADLINE | {"zookeeper": True, "learners": 1,
                                      "settings": {"max-watches": 2000000, "etcd-metrics": False,
                                                   "max-prefix-keys": 'a: "b"#=5'}})
-        variables = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]["env"]
-        environment = {each["name"]: each.get("value", "$(COORD_NAME)").replace("$(COORD_NAME)", "prod-coord-0")
-                       for each in variables}
-        with tempfile.NamedTemporaryFile("w", buffering=1) as file:
-            file.write(objects["ConfigMap"]["data"]["cluster.conf"])
-            shown = subprocess.check_output([BIN / "coordd", "--check-config", "--cluster-file", file.name],
-                                            env=environment, text=True)
+        with tempfile.TemporaryDirectory() as folder:
+            environment = {name: re.sub("^/etc/coord/[a-z]+|^/var/lib", folder, value)
+                           for name, value in settings(objects).items()}
+            for name, text in (generated_files(objects) | objects["ConfigMap"]["data"]).items():
+                Path(folder, name).write_text(text)
+            shown = subprocess.check_output([BIN / "coordd", "--check-config"], env=environment, text=True)
         self.assertIn("max-watches = 2000000", shown)
         self.assertIn("learners = prod-coord-3=", shown)
         self.assertIn("etcd-metrics = false", shown)
@@ -208,10 +271,12 @@ class Compose(unittest.TestCase):
     def test_each_listed_member_is_a_service_with_its_own_volume_and_port(self):
         services = json.loads(subprocess.check_output(
             ["docker-compose", "-f", PACKAGING / "compose/compose.yaml", "config", "--format=json"]))["services"]
-        self.assertEqual((PACKAGING / "compose/cluster.conf").read_text(),
-                         f"members = {', '.join(f'{name}={name}:4702' for name in services)}\n")
+        init = services.pop("init")["command"]
+        self.assertIn(",".join(f"{name}={name}" for name in services), init)
+        self.assertIn(",".join(f"127.0.0.1:{each['ports'][0]['published']}" for each in services.values()), init)
         for name, service in services.items():
-            self.assertEqual((service["command"], service["volumes"][0]["source"]), (["--name", name], name))
+            self.assertEqual((service["command"], service["volumes"][0]["source"]),
+                             (["--config", f"/etc/coord/{name}.conf"], name))
             self.assertEqual(service["ports"][0]["host_ip"], "127.0.0.1")
         self.assertEqual(len({service["ports"][0]["published"] for service in services.values()}), 3)
 

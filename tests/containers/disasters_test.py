@@ -14,7 +14,8 @@ from chart_test import DEADLINE, cluster_file, render
 from harness import BIN, ENVIRONMENT, ROOT, STEADY, Cluster, eventually, skip
 
 PAGE = (ROOT / "service/docs/container-disasters.md").read_text()
-VALUES = DEADLINE | {"backup": {"archive": {"volume": {"persistentVolumeClaim": {"claimName": "archive"}}}}}
+VALUES = DEADLINE | {"backup": {"secret": "backup",
+                                "archive": {"volume": {"persistentVolumeClaim": {"claimName": "archive"}}}}}
 UNSHARE = ["unshare", "--map-root-user", "--mount"]
 
 

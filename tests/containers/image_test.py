@@ -61,6 +61,17 @@ class Image(unittest.TestCase):
             subprocess.run([*inside, "/usr/bin/coordctl", f"--endpoints=member.test:{member.port}", "put", "a", "b"],
                            check=True)
 
+    def test_member_without_files_exits_unless_it_is_open_on_purpose(self):
+        if subprocess.run(["unshare", "--map-root-user", "--net", "--root=/", "true"]).returncode != 0:
+            skip("there are no user namespaces")
+        run = ["timeout", "60", "unshare", "--map-root-user", "--net", f"--root={self.files}", "/usr/bin/coordd"]
+        environment = dict(each.split("=") for each in self.config["config"]["Env"])
+        done = subprocess.run(run, env=environment, capture_output=True, text=True)
+        self.assertEqual(done.returncode, 2)
+        self.assertRegex(done.stderr, "(?s)coordctl init.*(?i:insecure)")
+        subprocess.run([*run, "--check-config"], env=environment | {"COORD_INSECURE": "1"}, check=True,
+                       stdout=subprocess.DEVNULL)
+
     def test_containerfile_has_the_same_configuration(self):
         last = (BUILD.parent / "Containerfile").read_text().split("FROM scratch\n")[1]
         lines = dict(line.split(" ", 1) for line in last.splitlines())

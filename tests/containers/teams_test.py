@@ -8,8 +8,8 @@ import subprocess
 import unittest
 
 import yaml
-from chart_test import DEADLINE, render
-from harness import BIN, ENVIRONMENT, ROOT, STEADY, Cluster, eventually, skip
+from chart_test import DEADLINE, generated_files, render
+from harness import BIN, ENVIRONMENT, FOUNDING, ROOT, STEADY, Cluster, eventually, skip
 
 EXAMPLE = re.search(r"## Teams.*?```yaml\n(.*?)```", (ROOT / "service/docs/containers.md").read_text(), re.DOTALL)[1]
 
@@ -31,7 +31,7 @@ class Teams(unittest.TestCase):
             "spire-bundle": {"bundle.crt": (self.folder / "theirs/ca.crt").read_text()},
             "issuer-keys": {"jwks.json": json.dumps({"keys": [{"kty": "RSA", "e": "AQAB", "n": modulus}]})}}
         self.values = DEADLINE | yaml.safe_load(EXAMPLE)
-        self.values["settings"]["tls-client-certs"] = "required"
+        self.values["settings"] = {"tls-client-certs": "required"}
         issuer, = self.values["auth"]["issuers"]  # service_accounts_test.py has the refresh
         self.values["auth"]["issuers"] = [{"name": issuer["name"],
                                            "keys": {"configMap": "issuer-keys", "key": "jwks.json"}}]
@@ -44,7 +44,7 @@ class Teams(unittest.TestCase):
     def mount(self, kind):
         """Writes the volumes of that object's pod to a folder. Returns its arguments and variables."""
         objects = render(self.values)
-        stored = self.stored | {each["metadata"]["name"]: each["data"] for each in objects["all"] if "data" in each}
+        stored = {each["metadata"]["name"]: each["data"] for each in objects["all"] if "data" in each} | self.stored
         pod = objects[kind]["spec"]["template"]["spec"]
         container = json.loads(json.dumps(pod["containers"][0]).replace("/etc/coord", f"{self.folder}/{kind}"))
         folders = {each["name"]: self.folder / each["mountPath"] for each in container["volumeMounts"]}
@@ -63,29 +63,42 @@ class Teams(unittest.TestCase):
              f"--tls-cert={ca}/reports.crt", f"--tls-key={ca}/reports.key", "put", "reports/a", "b"],
             cwd=self.folder, env=ENVIRONMENT, capture_output=True).returncode == 0
 
-    def test_rights_follow_the_values_and_only_the_clients_ca_logs_in(self):
+    def start(self):
         settings = {name: value for name, value in self.mount("StatefulSet")[1].items()
                     if re.search("TLS|JWT|ADMIN", name)}
-        (self.folder / "cluster.conf").write_text(f"members = {self.cluster.member_list}\n")
+        (self.folder / "cluster.conf").write_text(f"{FOUNDING}members = {self.cluster.member_list}\n")
         for member in self.cluster.members:
             member.flags = [*STEADY, f"--cluster-file={self.folder}/cluster.conf"]
             member.environment |= settings
             member.start()
 
-        def as_job(*command):
-            arguments, variables = self.mount("Job")
-            eventually("it succeeds", lambda: self.cluster.coordctl(
-                *(command or arguments), environment=variables, check=False).returncode == 0, 90)
-        as_job()
+    def as_job(self, *command):
+        arguments, variables = self.mount("Job")
+        eventually("it succeeds", lambda: self.cluster.coordctl(
+            *(command or arguments), environment=variables, check=False).returncode == 0, 90)
+
+    def test_generated_credentials_serve_the_members_and_the_job(self):
+        self.values = DEADLINE | {"auth": {"rights": self.values["auth"]["rights"]}}
+        self.stored["prod-coord-credentials"] = generated_files(render(self.values))
+        self.start()
+        self.as_job()
+        self.assertIn("reports", self.cluster.coordctl(f"--login={self.folder}/Job/root.pem", "user", "list").stdout)
+        anonymous = self.cluster.coordctl(f"--tls-ca={self.folder}/Job/ca.crt", "get", "a", check=False)
+        self.assertIn("not logged in", anonymous.stderr)
+
+    def test_rights_follow_the_values_and_only_the_clients_ca_logs_in(self):
+        self.start()
+        self.as_job()
         self.assertEqual((self.put("theirs"), self.put("ours")), (True, False))
         self.values["auth"]["rights"] = "{quotas: [], roles: {}, users: {root: {roles: admin}}}"
-        as_job()
+        self.as_job()
         self.assertFalse(self.put("theirs"))
 
+        member = self.cluster.members[-1]
         member.kill()  # its replacement must join without the clients' CA
         shutil.rmtree(member.data)
         member.start()
-        as_job("health", "--strict")
+        self.as_job("health", "--strict")
 
     def test_files_given_as_text_are_mounted_and_restart_no_member(self):
         rendered = []

@@ -23,13 +23,15 @@ resources:
   requests: {cpu: 250m, memory: 1Gi}
   limits: {memory: 1Gi}
 
+# The first `helm install` generates a CA, certificates and a login file. To bring your own, name both Secrets below.
+# For a cluster that is open on purpose, set `settings.insecure: true` instead.
 tls:
-  secret: ""  # has tls.crt, tls.key and ca.crt; turns TLS on
+  secret: ""  # has tls.crt, tls.key and ca.crt
   # The CAs of the clients' certificates, instead of ca.crt, which then admits only members.
   # PEM text, {configMap: NAME, key: KEY} or {secret: NAME, key: KEY}.
   clientCa: null
 auth:
-  secret: ""  # has the first administrator's `password`; turns access control on
+  secret: ""  # has the first administrator's `password`
   admin: root
   rights: ""  # the text of a file for `coordctl auth apply`, which a Job applies at each install and upgrade
   prune: false  # whether that removes the users, roles and quotas that the file does not list
@@ -43,7 +45,7 @@ auth:
 backup:
   schedule: ""  # such as "0 * * * *"; turns backups on. The alert expects one a day
   keep: 24
-  secret: ""  # has a `password` for the user `backup`; needed with access control
+  secret: ""  # has a `password` for the user `backup`; needed unless the cluster is open
   certificate: ""  # a Secret with tls.crt and tls.key of the user `backup`; needed with `tls-client-certs: required`
   volume: {}  # a pod's volume source, mounted at /backups; default with `upload`: an emptyDir
   upload: {}  # a container that runs after each backup

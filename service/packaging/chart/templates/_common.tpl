@@ -11,6 +11,12 @@
 {{- define "coord.host" }}{{ include "coord.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}{{ end -}}
 {{- define "coord.domain" }}{{ include "coord.name" . }}-members.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}{{ end -}}
 
+{{/* Every name of the clients' Service, with commas. */}}
+{{- define "coord.hosts" -}}
+{{- $short := printf "%s.%s" (include "coord.name" .) .Release.Namespace -}}
+{{ include "coord.name" . }},{{ $short }},{{ $short }}.svc,{{ include "coord.host" . }}
+{{- end -}}
+
 {{/* The ports of a member, which `settings` may move. Takes the context, a setting and its default port. */}}
 {{- define "coord.port" -}}
 {{- $key := index . 1 -}}

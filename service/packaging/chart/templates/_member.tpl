@@ -20,13 +20,15 @@
 
 {{/* The settings of a member, by name. */}}
 {{- define "coord.settings" -}}
-{{- $name := include "coord.name" . -}}
 {{- $own := dict "name" "$(COORD_NAME)" "data-dir" "/var/lib/coord" "cluster-file" "/etc/coord/cluster/cluster.conf" -}}
-{{- if .Values.tls.secret -}}
+{{- if include "coord.tlsSecret" . -}}
   {{- $own = merge $own (dict "tls-cert" "/etc/coord/tls/tls.crt" "tls-key" "/etc/coord/tls/tls.key" "tls-ca" "/etc/coord/tls/ca.crt") -}}
 {{- end -}}
+{{- if include "coord.authSecret" . -}}
+  {{- $own = set $own "first-admin" .Values.auth.admin -}}
+{{- end -}}
 {{- if .Values.auth.secret -}}
-  {{- $own = merge $own (dict "first-admin" .Values.auth.admin "first-admin-password-file" "/etc/coord/admin/password") -}}
+  {{- $own = set $own "first-admin-password-file" "/etc/coord/admin/password" -}}
 {{- end -}}
 {{- $list := list -}}
 {{- range .Values.auth.issuers -}}
@@ -41,8 +43,6 @@
 {{- if ne (include "coord.port" (list . "listen-peer" 4702)) "4702" -}}
   {{- fail "settings.listen-peer must keep the port 4702, which the list of members names" -}}
 {{- end -}}
-{{- $service := printf "%s.%s" $name .Release.Namespace -}}
-{{- $hosts := list $name $service (print $service ".svc") (include "coord.host" .) -}}
 {{- $all := dict "listen-metrics" "0.0.0.0:4703" "advertise-client" (printf "$(COORD_NAME).%s:%s" (include "coord.domain" .) (include "coord.clientPort" .)) -}}
 {{- if .Values.tls.clientCa -}}
   {{- $all = set $all "peer-tls-ca" (get $own "tls-ca") -}}
@@ -55,7 +55,7 @@
   {{- /* Helm reads numbers as floats, and would print 1e+06. */ -}}
   {{- $all = set $all $key (ternary $value (toJson $value) (kindIs "string" $value)) -}}
 {{- end -}}
-{{- $all = set $all "http-hosts" (append $hosts (get $all "http-hosts") | compact | join ",") -}}
+{{- $all = set $all "http-hosts" (list (include "coord.hosts" .) (get $all "http-hosts") | compact | join ",") -}}
 {{- omit (merge $all $own) "name" | toJson -}}
 {{- end -}}
 
@@ -114,7 +114,7 @@ spec:
         - {name: data, mountPath: /var/lib/coord}
         {{- /* Whole folders: the kubelet does not update a file that is mounted by subPath. */}}
         - {name: cluster, mountPath: /etc/coord/cluster}
-        {{- if .Values.tls.secret }}
+        {{- if include "coord.tlsSecret" . }}
         - {name: tls, mountPath: /etc/coord/tls}
         {{- end }}
         {{- if .Values.auth.secret }}
@@ -128,6 +128,11 @@ spec:
         {{- end }}
   volumes:
     - {name: cluster, configMap: {name: {{ include "coord.name" . }}}}
+    {{- with include "coord.generated" . }}
+    - name: tls {{- /* without the CA's key and the administrator's login file */}}
+      secret: {secretName: {{ . }}, defaultMode: 0440,
+               items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}, {key: ca.crt, path: ca.crt}]}
+    {{- end }}
     {{- with .Values.tls.secret }}
     - {name: tls, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
     {{- end }}

@@ -1,26 +1,33 @@
 {{- /* The fields of a container that runs coordctl as the administrator, with coord.adminFiles at /etc/coord. */ -}}
 {{- define "coord.asAdmin" -}}
 {{- $auth := .Values.auth -}}
-{{- if not $auth.secret -}}
+{{- if not (include "coord.authSecret" .) -}}
   {{- fail "an issuer's url or auth.rights needs auth.secret: without access control, neither has an effect" -}}
 {{- end -}}
-{{- if and (not $auth.certificate) (get (include "coord.settings" . | fromJson) "tls-client-certs" | lower | eq "required") -}}
+{{- if and $auth.secret (not $auth.certificate) (get (include "coord.settings" . | fromJson) "tls-client-certs" | lower | eq "required") -}}
   {{- fail "with settings.tls-client-certs: required, an issuer's url or auth.rights needs auth.certificate: a Secret with a client's tls.crt and tls.key" -}}
 {{- end -}}
 {{ include "coord.container" . }}
 resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 256Mi}}
 command: [coordctl, --endpoints, "{{ include "coord.host" . }}:4701", --timeout, 1m]
 env:
+{{- if not $auth.secret }}
+  - {name: COORDCTL_LOGIN, value: /etc/coord/root.pem}
+{{- else }}
   - {name: COORDCTL_USER, value: {{ quote $auth.admin }}}
   - {name: COORDCTL_PASSWORD_FILE, value: /etc/coord/password}
-  {{- if .Values.tls.secret }}
+  {{- if include "coord.tlsSecret" . }}
   - {name: COORDCTL_TLS_CA, value: /etc/coord/ca.crt}
   {{- end }}
   {{- if $auth.certificate }}
   - {name: COORDCTL_TLS_CERT, value: /etc/coord/tls.crt}
   - {name: COORDCTL_TLS_KEY, value: /etc/coord/tls.key}
   {{- end }}
+{{- end }}
 {{- end -}}
+
+{{- /* The item of coord.authSecret with which Jobs log in as the administrator. */ -}}
+{{- define "coord.adminItem" }}{{ ternary "{key: root.pem, path: root.pem}" "{key: password, path: password}" (empty .Values.auth.secret) }}{{ end -}}
 
 {{- /* A volume. Further sources may follow. */ -}}
 {{- define "coord.adminFiles" -}}
@@ -28,8 +35,8 @@ env:
   projected:
     defaultMode: 0440
     sources:
-      - secret: {name: {{ quote .Values.auth.secret }}, items: [{key: password, path: password}]}
-      {{- with .Values.tls.secret }}
+      - secret: {name: {{ include "coord.authSecret" . | quote }}, items: [{{ include "coord.adminItem" . }}]}
+      {{- with include "coord.tlsSecret" . }}
       - secret: {name: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}
       {{- end }}
       {{- with .Values.auth.certificate }}

@@ -1,34 +1,40 @@
 {{- /* A container that runs coordctl. Takes the context, its name, a user, its arguments and its volumes. */ -}}
 {{- define "coord.coordctl" -}}
 {{- $values := .top.Values -}}
+{{- $tls := include "coord.tlsSecret" .top -}}
+{{- $auth := include "coord.authSecret" .top -}}
 - name: {{ .name }}
   {{- include "coord.container" .top | nindent 2 }}
   resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: {{ .memory | default "256Mi" }}}}
   command: [coordctl, --endpoints, "{{ include "coord.host" .top }}:4701", --timeout, {{ .timeout | default "1m" }}]
   args: {{ toJson .args }}
   env:
-    {{- if $values.tls.secret }}
+  {{- if and .admin (not $values.auth.secret) }}
+    - {name: COORDCTL_LOGIN, value: /etc/coord/admin/root.pem}
+  {{- else }}
+    {{- if $tls }}
     - {name: COORDCTL_TLS_CA, value: /etc/coord/tls/ca.crt}
     {{- end }}
     {{- if $values.backup.certificate }}
     - {name: COORDCTL_TLS_CERT, value: /etc/coord/certificate/tls.crt}
     - {name: COORDCTL_TLS_KEY, value: /etc/coord/certificate/tls.key}
     {{- end }}
-    {{- if $values.auth.secret }}
+    {{- if $auth }}
     - {name: COORDCTL_USER, value: {{ ternary $values.auth.admin "backup" .admin | quote }}}
     - {name: COORDCTL_PASSWORD_FILE, value: /etc/coord/{{ ternary "admin" "backup" .admin }}/password}
     {{- end }}
+  {{- end }}
   volumeMounts:
     {{- if eq .name "follow" }}
     - {name: scratch, mountPath: /tmp}
     {{- end }}
-    {{- if $values.tls.secret }}
+    {{- if $tls }}
     - {name: tls, mountPath: /etc/coord/tls}
     {{- end }}
     {{- if $values.backup.certificate }}
     - {name: certificate, mountPath: /etc/coord/certificate}
     {{- end }}
-    {{- if $values.auth.secret }}
+    {{- if $auth }}
     - {name: backup, mountPath: /etc/coord/backup}
     {{- end }}
     - {{ ternary "{name: admin, mountPath: /etc/coord/admin}" "{name: backups, mountPath: /backups}" .admin }}
@@ -36,13 +42,13 @@
 
 {{- /* Of the TLS Secret only the CA: the members' key is as powerful as an administrator's password. */ -}}
 {{- define "coord.clientVolumes" -}}
-{{- with .Values.tls.secret }}
+{{- with include "coord.tlsSecret" . }}
 - {name: tls, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}
 {{- end }}
 {{- with .Values.backup.certificate }}
 - {name: certificate, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
 {{- end }}
-{{- if .Values.auth.secret }}
+{{- if include "coord.authSecret" . }}
 - {name: backup, secret: {secretName: {{ quote .Values.backup.secret }}, defaultMode: 0440}}
 {{- end }}
 {{- end -}}
@@ -61,7 +67,7 @@ spec:
     {{- $add := list "user" "add" "backup" "--role" "backup" "--ensure" "--new-password-file" "/etc/coord/backup/password" }}
     {{- include "coord.coordctl" (merge (dict "name" "user" "args" $add) $step) | nindent 4 }}
   volumes:
-    - {name: admin, secret: {secretName: {{ quote .Values.auth.secret }}, defaultMode: 0440}}
+    - {name: admin, secret: {secretName: {{ include "coord.authSecret" . | quote }}, defaultMode: 0440, items: [{{ include "coord.adminItem" . }}]}}
     {{- include "coord.clientVolumes" . | indent 4 }}
 {{- end -}}
 
@@ -78,7 +84,7 @@ spec:
 {{- if and (not $backup.certificate) (get (include "coord.settings" . | fromJson) "tls-client-certs" | lower | eq "required") -}}
   {{- fail "with settings.tls-client-certs: required, backups need backup.certificate: a Secret with tls.crt and tls.key of the user `backup`" -}}
 {{- end -}}
-{{- if and $backup.certificate (has (.Values.tls.secret | default "") (list "" $backup.certificate)) -}}
+{{- if and $backup.certificate (has (include "coord.tlsSecret" .) (list "" $backup.certificate)) -}}
   {{- fail "backup.certificate needs tls.secret, and must be another Secret than that" -}}
 {{- end -}}
 {{- if $archive.volume }}
@@ -143,8 +149,8 @@ spec:
             - {{ include "coord.backupsVolume" $backup.volume }}
             {{- include "coord.clientVolumes" . | indent 12 }}
 {{- end }}
-{{- if .Values.auth.secret }}
-{{- if or (not $backup.secret) (eq $backup.secret .Values.auth.secret) }}
+{{- if include "coord.authSecret" . }}
+{{- if or (not $backup.secret) (eq $backup.secret (include "coord.authSecret" .)) }}
   {{- fail "with access control, backups need backup.secret: a Secret of its own with a `password` for the user `backup`" }}
 {{- end }}
 ---

@@ -11,7 +11,7 @@
 
 #include "client/coordctl/io/password.h"
 #include "client/coordctl/io/text.h"
-#include "client/lib/login_file.h"
+#include "client/lib/routing/login_file.h"
 #include "raft/base/encoding.h"
 
 namespace coord::ctl {

@@ -27,12 +27,12 @@ coord_library(coord SOURCES
   writes.cc
   COLD
   deadline_watchdog.cc
-  login_file.cc
   routing/directory_cluster_check.cc
   routing/directory_discovery.cc
   routing/directory_redial.cc
   routing/directory_spares.cc
   routing/directory_stay.cc
+  routing/login_file.cc
   routing/logins.cc
   routing/rivals.cc
   perform/auth.cc

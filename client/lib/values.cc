@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <cstdlib>
 
-#include "client/lib/login_file.h"
+#include "client/lib/routing/login_file.h"
 #include "coord/auth.h"
 #include "coord/client.h"
 #include "raft/base/ascii.h"

@@ -10,7 +10,7 @@
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/io/new_files.h"
 #include "client/coordctl/io/text.h"
-#include "client/lib/login_file.h"
+#include "client/lib/routing/login_file.h"
 #include "raft/base/date_time.h"
 #include "raft/storage/files.h"
 

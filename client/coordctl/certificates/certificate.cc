@@ -228,8 +228,8 @@ Result<std::vector<Certificate>> read_certificates(const std::filesystem::path& 
   }
   const bool is_complete = ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
   ERR_clear_error();
-  std::ranges::stable_partition(all,
-                                [](const auto& each) { return X509_check_ca(each.get()) == 0; });
+  std::stable_partition(all.begin(), all.end(),
+                        [](const auto& each) { return X509_check_ca(each.get()) == 0; });
   if (is_complete && !all.empty()) return all;
   return make_error(ErrorCode::kInvalidArgument, "{} is not a certificate in PEM", path.string());
 }

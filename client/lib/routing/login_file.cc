@@ -1,4 +1,4 @@
-#include "client/lib/login_file.h"
+#include "client/lib/routing/login_file.h"
 
 #include <kj/common.h>
 #include <string.h>

@@ -5,8 +5,10 @@
 #include <utility>
 #include <vector>
 
+#include "schema/tree.h"
 #include "service/api/activity/client_activity.h"
 #include "service/api/connection.h"
+#include "service/state/access/access_control.h"
 #include "service/upkeep/compactor.h"
 #include "service/watch/watch_hub.h"
 
@@ -29,20 +31,22 @@ class CallerPermit final : public MeteredPermit {
   CallerPermit(Context& api, CallerPtr client, ClientQuotas::UniqueSlot slot)
       : MeteredPermit(std::move(client)),
         gate_(api.gate),
+        state_(api.deps.state),
         slot_(std::move(slot)),
         claim_(caller->holder, Pool::kWatches, 1,
                [this, &api] { api.watches.close(watch, watch_evicted()); }) {}
 
-  // Cuts the reserved keys out of each wider range that has hidden nodes.
+  // Cuts the reserved keys out of each wider range that has nodes. Also while access control is
+  // off, so that the watch goes on when it is enabled.
   void narrow(KeyIntervals& keys) const override {
-    if (!gate_.restricts(*caller)) return;
+    if (!state_.access().writes_nodes(caller->user)) return;
     std::vector<KeyInterval> parts;
     for (std::size_t i = 0; i < keys.size(); ++i) {
       const KeyRange range = keys[i];
       KeyInterval part{std::string(range.begin), std::string(range.end)};
       if (range.kind == KeyRange::Kind::kSingle) part.end = part.begin + '\0';
       if (range.kind == KeyRange::Kind::kToEnd) part.end.reset();
-      if (!is_reserved(range) && gate_.hides_nodes(*caller, range)) {
+      if (!is_reserved(range) && (is_node_key(range.begin) || range.contains(node_key("/")))) {
         parts.push_back({std::exchange(part.begin, kReservedEnd), std::string(kReservedPrefix)});
       }
       parts.push_back(std::move(part));
@@ -71,6 +75,7 @@ class CallerPermit final : public MeteredPermit {
   }
 
   Gate& gate_;
+  const State& state_;
   const ClientQuotas::UniqueSlot slot_;
   PoolClaim claim_;
   std::uint64_t allowed_by_ = UINT64_MAX;  // the version of the rules, if any

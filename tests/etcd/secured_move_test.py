@@ -3,6 +3,7 @@
 import base64
 import itertools
 import random
+import re
 import ssl
 import subprocess
 import unittest
@@ -164,6 +165,12 @@ class WayBack(unittest.TestCase):
 
 class WayIn(unittest.TestCase):
     def test_PagesCommand_DemandsACertificateOfEtcdsCa(self):
+        self.check_command_of_page(has_peer_tls=True)
+
+    def test_PagesCommandForPlainPeers_DemandsItToo(self):
+        self.check_command_of_page(has_peer_tls=False)
+
+    def check_command_of_page(self, has_peer_tls):
         coord = self.enterContext(closing(Cluster(1)))
         [member], folder, address = coord.members, coord.directory, f"127.0.0.1:{free_port()}"
         with Etcd(1, QUICK) as etcd:
@@ -179,6 +186,9 @@ class WayIn(unittest.TestCase):
         (folder / "peers/ca.crt").rename(folder / "peer-ca.crt")
         page = (ROOT / "service/docs/etcd-move.md").read_text().replace("\\\n", "").splitlines()
         [command] = [line.strip() for line in page if line.strip().startswith("coordd ")]
+        if not has_peer_tls:
+            [flags] = re.findall(r"not between its members \| Replace the last line with `(.*?)`", "\n".join(page))
+            command = command.partition("--peer-tls-cert")[0] + flags
         member.environment.update(data=str(member.data), name=member.name, members=coord.member_list,
                                   etcd_address=address, PATH=f"{BIN}:{ENVIRONMENT['PATH']}")
         member.command = lambda: ["bash", "-c", f"cd {folder} && exec {command}"]

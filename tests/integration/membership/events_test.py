@@ -55,6 +55,17 @@ class Case(unittest.TestCase):
         self.assertNotIn(old.name, self.await_cause(term, "disk")["seen_by"])
         self.assertRegex(self.cluster.coordctl("events").stdout, rf"leader +disk +n\d,n\d +{new.name} leads: {text}")
 
+    def test_lost_member_whose_port_refuses_is_explained(self):
+        # It dies last, because a dial that meets a dying process gets another error than a refusal.
+        *others, last = self.cluster.members
+        for member in self.cluster.members:
+            member.kill()
+        for member in others:
+            member.start()
+        lost = eventually("it is lost", lambda: [each for each in self.events("lost") if each["member"] == last.name])
+        self.assertEqual({event["text"] for event in lost},
+                         {f"{last.name} is out of reach: its process is not running (Connection refused)"})
+
     def test_killed_leader_is_shown_as_down_by_later_leaders_and_without_one(self):
         old, new, term = self.depose(Member.kill)
         self.await_cause(term, "exit")

@@ -33,6 +33,8 @@ def main() -> None:
             files = {"cert-file": "auto.crt", "key-file": "auto.key", "trusted-ca-file": "ca.crt"}
             flags += [f"{prefix}{flag}={os.environ['E2E_PKI']}/{name}" for flag, name in files.items()]
             flags += ["--coord-tls-client-certs=optional"] if prefix == "--" else []
+    if any("http://0.0.0.0:" in flag for flag in flags):  # open on purpose, in the test's own network
+        flags.append("--coord-insecure")
     if "--listen-metrics-urls" in flags:
         flags.append("--coord-metrics-tls-mode=optional")  # for is_ready()
         monitoring = flags[flags.index("--listen-metrics-urls") + 1].partition("://")[2]

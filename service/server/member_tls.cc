@@ -278,15 +278,17 @@ bool MemberTls::is_of_a_member(const rpc::Certificate& certificate) const {
 }
 
 // A removed member may have shared its host with a listed one. So where certificates are named
-// after their members, one that has a short name of its own passes only by that name.
+// after their members, one that has another short name passes only if a member is known to use it.
 bool MemberTls::is_listed(const rpc::Certificate& certificate) const {
   const std::string& label = certificate.common_name;
   const bool is_named = peers_ != nullptr && peers_->certificate()->common_name == config_.name &&
                         certificate.covers(label) && label.find('.') == std::string::npos;
   const auto matches = [&](const auto& member) {
     const std::string host = rpc::host_of(member.second);
+    const auto used = common_names_.find(member.first);
+    const bool is_used = used != common_names_.end() && used->second == label;
     return has_name(certificate, member.first) ||
-           (is_named ? label == host : certificate.covers(host));
+           (certificate.covers(host) && (!is_named || is_used || label == host));
   };
   return listed_.empty() || std::ranges::any_of(listed_, matches);
 }
@@ -298,10 +300,15 @@ Status MemberTls::admit_peer(const rpc::Remote& remote,
     status = claimed ? check_member_certificate(*remote.certificate, *claimed)
                      : check_fits_a_member(*remote.certificate);
     // Without a name, it only asks for this member's identity, or is notified of its removal.
-    if (status.ok() && claimed && !claimed->name.empty() && !is_listed(*remote.certificate)) {
-      status = make_error(ErrorCode::kTls,
-                          "the certificate {} is for no member that the cluster file of {} lists",
-                          remote.certificate->label(), config_.name);
+    if (status.ok() && claimed && !claimed->name.empty()) {
+      std::string& used = common_names_[claimed->name];
+      if (used != claimed->name) used = remote.certificate->common_name;
+      if (!is_listed(*remote.certificate)) {
+        status = make_error(ErrorCode::kTls,
+                            "the certificate {} is for no member that the cluster file of {} "
+                            "lists, and {} has had one in its own name",
+                            remote.certificate->label(), config_.name, claimed->name);
+      }
     }
   } else if (config_.peer_tls.mode == TlsMode::kRequired) {
     status = make_error(ErrorCode::kTls,

@@ -123,6 +123,8 @@ class MemberTls final {
   kj::Own<kj::Network> peer_network_;
   ClaimedMember self_;  // as of the last refresh()
   Listed listed_;
+  // Of the certificate that each peer has shown last. Once that is the peer's own name, it stays.
+  std::map<std::string, std::string> common_names_;
   std::vector<std::string> expiry_logged_;
   // The refusals that were logged since `refusals_since_`, without the clients' ports.
   std::set<std::string> refusals_logged_;

@@ -56,7 +56,7 @@ Status check_audit_log(const ServerConfig& config) {
   std::error_code error;
   const std::filesystem::path& log = config.audit_log;
   const auto target = std::filesystem::exists(log, error) ? log : "." / log.parent_path();
-  if (log.parent_path() == config.data_dir || ::access(target.c_str(), W_OK) == 0) return {};
+  if (log == config.data_dir / log.filename() || ::access(target.c_str(), W_OK) == 0) return {};
   return file_error("write the audit log", log);
 }
 

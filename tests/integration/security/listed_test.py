@@ -92,6 +92,23 @@ class Listed(unittest.TestCase):
         self.group.start()
         self.expect_counts({"shared": True, "far": False}, self.all[0])
 
+    def test_MembersWithOtherKindsOfCertificates_Reconnect(self):
+        n1, n2, n3, _, _ = self.all
+        self.edit(self.all[:3])
+        n2.flags[4:] = self.files("shared")
+        n3.flags[4:] = self.files("n5")
+        self.group.start()
+        self.expect_counts({"shared": True, "n5": True, "n4": False}, n1)
+        for member in n2, n3:
+            member.stop()
+            self.group.start()
+        self.assertNotIn("is for no member", n1.log())
+
+        n3.stop()
+        n3.flags[4:] = self.files("n3")
+        self.group.start()
+        self.expect_counts({"shared": True, "n5": False}, n1)
+
     def test_MemberWithoutTheFile_JoinsOnceListed_IsRebuilt_AndLearnsOfItsRemoval(self):
         n4 = self.all[3]
         n4.flags = ["--join", self.group.endpoints, *self.files("n4")]

@@ -53,7 +53,8 @@ class NamedFiles(unittest.TestCase):
                     self.expect(2, name, settings)
         self.expect(2, "n2.key", TLS.replace("n1.key", "n2.key"))
         self.expect(0, "# Warning: cannot write the audit log missing/audit", "audit-log = missing/audit")
-        self.assertNotIn("Warning", self.check(TLS + ADMIN + "audit-log = audit")[1])
+        for settings in "audit-log = audit", "data-dir = new/":
+            self.assertNotIn("Warning", self.check(TLS + ADMIN + settings)[1])
 
     def test_FoundingFiles_AreNeededOnlyToFound(self):
         (self.etc / "password").unlink()

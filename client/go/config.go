@@ -20,7 +20,8 @@ import (
 type Config struct {
 	// The path of a login file, which has the endpoints, the CA, and a user's key and certificate.
 	// Endpoints and a CA in this Config replace the file's. With Login, the variables for endpoints,
-	// TLS and credentials are ignored. Without it: COORDCTL_LOGIN.
+	// TLS and credentials are ignored. Without it: COORDCTL_LOGIN, which with TLS set
+	// gives only the endpoints.
 	Login string
 	// "HOST:PORT,..." of the members. The port defaults to 4701. COORDCTL_ENDPOINTS, or else those
 	// of the login file. Without such a file, 127.0.0.1:4701.
@@ -73,7 +74,7 @@ func (c *Config) complete() ([]string, error) {
 	}
 	if c.Login != "" && c.hasCertificate() {
 		return nil, newError(ErrInvalidArgument, "set Config.Login or a client certificate, not both")
-	} else if err := c.useLoginFile(c.Login); err != nil {
+	} else if err := c.useLoginFile(c.Login, true); err != nil {
 		return nil, err
 	}
 	if c.Endpoints == "" {
@@ -137,8 +138,8 @@ func (c *Config) readEnvironment() error {
 			return newError(ErrInvalidArgument, "COORDCTL_ENDPOINTS: %s", err.(*Error).Message)
 		}
 	}
-	loginFile := trimLine(os.Getenv("COORDCTL_LOGIN"))
-	if c.TLS == nil {
+	loginFile, takesTLS := trimLine(os.Getenv("COORDCTL_LOGIN")), c.TLS == nil
+	if takesTLS {
 		if on, err := readSwitch("COORDCTL_TLS"); err != nil {
 			return err
 		} else if on {
@@ -154,7 +155,7 @@ func (c *Config) readEnvironment() error {
 			}
 		}
 	}
-	if err := c.useLoginFile(loginFile); err != nil || c.Password != "" || c.Token != "" {
+	if err := c.useLoginFile(loginFile, takesTLS); err != nil || c.Password != "" || c.Token != "" {
 		return err
 	}
 	return c.readCredentials()

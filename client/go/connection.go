@@ -132,7 +132,10 @@ func (link *connection) greet(ctx context.Context, isMember bool) (seen *view, e
 		// Unlike an anonymous greeting, this counts as no refusal. Unlike /livez, it passes a proxy that
 		// forwards only the API.
 		err = link.exchange(ctx, &request{method: http.MethodGet, path: "login"}, "", nil)
-		if err != nil && err.Code == errBadMethod {
+		if err != nil && err.stranger { // it may pass on only the routes that clients use
+			err = link.exchange(ctx, members, "", nil)
+		}
+		if err != nil && (err.Code == errBadMethod || err.Code == ErrUnauthenticated) {
 			err = nil
 		}
 	}

@@ -8,43 +8,50 @@ import (
 	"strings"
 )
 
-var (
-	pemBlock      = regexp.MustCompile(`(?ms)^-----BEGIN .*?^-----END `)
-	endpointsLine = regexp.MustCompile(`(?im)^[ \t]*endpoints[ \t]*[=:](.*)`)
-)
+var endpointsLine = regexp.MustCompile(`(?im)^[ \t]*endpoints[ \t]*[=:](.*)`)
 
-// useLoginFile fills in the endpoints, the CA and the certificate where they are unset. The path may be empty.
-func (c *Config) useLoginFile(path string) error {
+// useLoginFile fills in the endpoints where they are unset, and withTLS also the CA and the
+// certificate. The path may be empty.
+func (c *Config) useLoginFile(path string, withTLS bool) (err error) {
 	if path == "" {
 		return nil
+	} else if strings.Contains(path, "-----BEGIN") {
+		return newError(ErrInvalidArgument, "Config.Login or COORDCTL_LOGIN must be the path of a login file, and not its content")
 	}
-	content, err := os.ReadFile(path)
-	if err != nil {
-		return newError(ErrTLS, "the login file: %v", err)
-	}
-	text := decodeText(content)
-	for _, kind := range []string{"private key", "certificate"} {
-		if !strings.Contains(text, strings.ToUpper(kind)+"-----") {
-			return newError(ErrTLS, "the login file %s has no %s in PEM format", path, kind)
-		}
-	}
-	if c.Endpoints == "" {
-		if line := endpointsLine.FindStringSubmatch(pemBlock.ReplaceAllString(text, "")); line != nil {
-			c.Endpoints = strings.Trim(line[1], " \t\r\"'")
-		}
-		if c.Endpoints == "" {
-			return newError(ErrInvalidArgument, "the login file %s names no endpoints: add a line 'endpoints = HOST:PORT,...'", path)
-		} else if _, err := parseEndpoints(c.Endpoints); err != nil {
-			return newError(ErrInvalidArgument, "the login file %s: %s", path, err.(*Error).Message)
-		}
-	}
-	if c.CAFile == "" && (c.TLS == nil || c.TLS.RootCAs == nil) {
+	if withTLS && c.CAFile == "" && (c.TLS == nil || c.TLS.RootCAs == nil) {
 		c.CAFile = path
 	}
-	if !c.hasCertificate() {
+	if withTLS && !c.hasCertificate() {
 		c.CertFile, c.KeyFile = path, path
 	}
-	return nil
+	if c.Endpoints == "" {
+		c.Endpoints, err = readEndpointsLine(path)
+	}
+	return err
+}
+
+func readEndpointsLine(path string) (string, error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return "", newError(ErrTLS, "the login file: %v", err)
+	}
+	text, list := decodeText(content), ""
+	for _, kind := range []string{"private key", "certificate"} {
+		if !strings.Contains(text, strings.ToUpper(kind)+"-----") {
+			return "", newError(ErrTLS, "the login file %s has no %s in PEM format", path, kind)
+		}
+	}
+	if line := endpointsLine.FindStringSubmatch(text); line != nil {
+		list = strings.Trim(line[1], " \t\r\"'")
+	}
+	// In a file that has lost its line breaks, the key follows, and an error must not show it.
+	if list == "" || strings.Contains(list, "-----") {
+		return "", newError(ErrInvalidArgument,
+			"the login file %s names no endpoints: put 'endpoints = HOST:PORT,...' on a line of its own", path)
+	} else if _, err := parseEndpoints(list); err != nil {
+		return "", newError(ErrInvalidArgument, "the login file %s: %s", path, err.(*Error).Message)
+	}
+	return list, nil
 }
 
 func (c *Config) hasCertificate() bool {

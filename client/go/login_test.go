@@ -87,7 +87,7 @@ func includes(t *testing.T, got string, pattern string) {
 
 func TestLoginFile_IsReadAsPeopleSaveIt_OrNamedWithTheCause(t *testing.T) {
 	m := startSecured(t)
-	const line, root, block = "endpoints = @\n", "root.key root.crt ca.crt", "-----BEGIN X-----\nendpoints=\n-----END X-----\n"
+	const line, root = "endpoints = @\n", "root.key root.crt ca.crt"
 	windows := func(text string) string { return "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n") }
 	for _, test := range []struct{ text, want string }{
 		{m.text(line, root), "^ok"},
@@ -95,13 +95,14 @@ func TestLoginFile_IsReadAsPeopleSaveIt_OrNamedWithTheCause(t *testing.T) {
 		{"\xff\xfe" + strings.Join(strings.Split(m.text(line, root), ""), "\x00") + "\x00", "^ok"},
 		{m.text("# endpoints = a/b\n\n\t Endpoints :  @ ,\t\n\nendpoints = a/b\n", root), "^ok"},
 		{windows(m.text("ENDPOINTS=\"@\" \n", root)), "^ok"},
-		{windows(m.text("", root) + block + "endpoints: '" + m.address + "'"), "^ok"},
+		{windows(m.text("", root) + "endpoints: '" + m.address + "'"), "^ok"},
 		{m.text(line, "root.crt other/ca.crt ca.crt root.key"), "^ok"},
 		{m.text(line, "ca.crt root.key root.crt"), "a.pem.* must come first"},
 		{m.text(line, "root.crt ca.crt"), "a.pem has no private key"},
 		{m.text(line, "root.key"), "a.pem has no certificate"},
 		{m.text("", root), "a.pem names no endpoints"},
 		{m.text("endpoints =\n", root), "a.pem names no endpoints"},
+		{strings.ReplaceAll(m.text(line, root), "\n", " "), "a.pem names no endpoints.* line of its own"}, // and not the key
 		{m.text("endpoints = https://@\n", root), "a.pem.* is a URL"},
 	} {
 		file := write(m.folder, "it's a.pem", test.text)
@@ -109,6 +110,7 @@ func TestLoginFile_IsReadAsPeopleSaveIt_OrNamedWithTheCause(t *testing.T) {
 		includes(t, tryPut(t, coord.Config{}, "LOGIN="+file+"\r\n"), test.want)
 	}
 	includes(t, tryPut(t, coord.Config{Endpoints: shared}, "LOGIN="+m.file("missing.pem")), "missing.pem: no such file")
+	includes(t, tryPut(t, coord.Config{}, "LOGIN="+m.text(line, root)), "^[^-]*not its content[^-]*$")
 }
 
 func TestLoginFile_YieldsToCode_AndToSettingsBesideIt(t *testing.T) {
@@ -130,8 +132,11 @@ func TestLoginFile_YieldsToCode_AndToSettingsBesideIt(t *testing.T) {
 		{coord.Config{Login: app}, "TOKEN=" + token, asApp},
 		{coord.Config{Login: root, IgnoreEnvironment: true, Timeout: 20 * time.Second}, "LOGIN=" + app, asRoot},
 		{coord.Config{CertFile: cert, KeyFile: key}, "LOGIN=" + root, asApp},
-		{coord.Config{TLS: own}, "LOGIN=" + root, asApp},
-		{coord.Config{TLS: &tls.Config{MinVersion: tls.VersionTLS13}}, "LOGIN=" + root, asRoot},
+		{coord.Config{Endpoints: m.address, CAFile: ca, CertFile: cert, KeyFile: key}, "LOGIN=missing", asApp},
+		{coord.Config{TLS: own, CAFile: ca}, "LOGIN=" + root, asApp},
+		{coord.Config{TLS: trusted}, "LOGIN=" + root, "unauthenticated"},
+		{coord.Config{TLS: &tls.Config{}}, "LOGIN=" + root, "unknown authority"},
+		{coord.Config{Login: root, TLS: &tls.Config{MinVersion: tls.VersionTLS13}}, "TLS=", asRoot},
 		{coord.Config{Endpoints: shared}, "LOGIN=", asRoot},
 		{coord.Config{Login: elsewhere, Endpoints: m.address, CAFile: ca, User: "root", Password: password}, "TLS=", asRoot},
 		{coord.Config{Login: elsewhere, Endpoints: m.address, TLS: trusted}, "TLS=", asApp},
@@ -285,7 +290,24 @@ func TestWithoutTLS_EachAddress_AnswersForItself(t *testing.T) {
 		}
 		equal(t, secrets.FindString(third.awaitRequests(t, 1)), "")
 	}
+	for _, config := range []coord.Config{{User: "root", Password: password}, {Token: token}} {
+		proxy := startProxy(t, member)
+		proxy.inject("GET /v1/login", page(403, "<html>"))
+		config.Endpoints, config.Stay = proxy.address, true
+		matches(t, failure(connect(t, config).Put(ctx, "through-a-filter", nil)), nil)
+	}
 	relay := startRecorder(t, shared)
 	must(connect(t, coord.Config{Endpoints: relay.address}).Put(ctx, t.Name(), nil))
 	includes(t, relay.awaitRequests(t, 1), "^GET /v1/members") // without credentials
+}
+
+func TestClose_LogsOutOnce(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, startMember(t, "--first-admin", "root", "--first-admin-password-file", write(t.TempDir(), "password", password)))
+	var logouts atomic.Int32
+	proxy.inject("POST /v1/logout", counted(&logouts, forwardIt))
+	client := connect(t, coord.Config{Endpoints: proxy.address, Stay: true, User: "root", Password: password})
+	must(client.Put(ctx, "a", nil))
+	client.Close()
+	equal(t, logouts.Load(), 1)
 }

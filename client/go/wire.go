@@ -121,7 +121,8 @@ func isResult(response *http.Response) bool {
 
 // decode reads the body of a success into result, which may be nil.
 func decode(address string, response *http.Response, body []byte, result any) *Error {
-	if (result == nil && json.Valid(body)) || json.Unmarshal(body, result) == nil {
+	isEmpty := response.StatusCode == http.StatusNoContent
+	if (result == nil && (isEmpty || json.Valid(body))) || json.Unmarshal(body, result) == nil {
 		return nil
 	}
 	return strangerError(address, response, body)

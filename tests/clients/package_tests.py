@@ -117,6 +117,8 @@ class PackageTest(unittest.TestCase):
             "good/windows": "\ufeff" + clean.replace("\n", "\r\n"),
             "good/indented": "".join(f"  {each} \n" for each in clean.splitlines()),
             "good/edited": f"# endpoints = old\nENDPOINTS:{endpoints}\nendpoints = later\n{key}{own}{ca}".strip(),
+            "good/quoted": f'endpoints = "{endpoints} {endpoints},"\n{key}{own}{ca}',
+            "bad/lines": clean.replace("\n", " "),
             "bad/endpoints": key + own + ca,
             "bad/key": line + own + ca,
             "bad/certificate": line + key,

@@ -80,7 +80,7 @@ class LoginFiles(Test):
                     self.assert_root(login=self.login("it's é.pem", line=line, encode=encode))
         self.assert_root(self.address, login=self.login("a.pem", line="", encode=windows))
         self.assert_root(login=self.login("a.pem", "root.crt other/ca.crt ca.crt root.key"))
-        with self.login("a.pem", line="-----BEGIN X-----\nAA\nendpoints=\n-----END X-----\n").open("a") as file:
+        with self.login("a.pem", line="").open("a") as file:
             file.write(f"endpoints = {self.address}")
         self.assert_root(login=file.name)
 
@@ -100,12 +100,25 @@ class LoginFiles(Test):
                 self.assertIn(str(file), caught.exception.message)
         self.assertRaisesRegex(coord.Error, "login is empty", self.connect, login="", variables={"LOGIN": self.root})
 
+    def test_no_error_shows_the_key(self):
+        text = self.root.read_text()
+        joined = self.login("a.pem", encode=lambda text: text.replace("\n", " ").encode())
+        for cause, login in ("not its content", text), ("line of its own", joined):
+            for options in {"login": login}, {"variables": {"LOGIN": login}}:
+                with self.assertRaisesRegex(coord.Error, cause) as caught:
+                    self.connect(**options)
+                self.assertNotIn(text.splitlines()[3], str(caught.exception))
+
     def test_argument_beats_variables(self):
         stale = {"ENDPOINTS": self.nobody, "LOGIN": "missing", "TLS": "wrong", "TLS_CA": "missing", "TLS_CERT": "a",
                  "TLS_KEY": "b", "USER": "root", "PASSWORD": PASSWORD, "PASSWORD_FILE": "missing", "TOKEN": "stale"}
         self.assert_app(login=self.app, variables=stale)
         self.assert_app(tls_cert=self.folder / "app.crt", tls_key=self.folder / "app.key",
                         variables={"LOGIN": self.root})
+        self.assert_app(self.address, tls_ca=self.folder / "ca.crt", tls_cert=self.folder / "app.crt",
+                        tls_key=self.folder / "app.key", variables={"LOGIN": "missing"})
+        self.assertRaisesRegex(coord.Error, "missing.*No such file", self.connect, self.address, login="missing")
+        self.assertRaisesRegex(coord.Error, "needs TLS", self.connect, tls=False, variables={"LOGIN": self.app})
         plain = self.enterContext(Cluster(1, STEADY))
         self.assert_root(plain.endpoints, tls=False, variables={"LOGIN": self.app})
         self.assert_root(plain.endpoints, variables={"LOGIN": ""})
@@ -159,12 +172,16 @@ class Recorder(Proxy):
     def __init__(self, member):
         self.sent, self.before_answer, self.answered = bytearray(), bytearray(), False
         self.closes = False  # each connection after one response, as some proxies do
+        self.refuses = None  # the start of the requests that get a proxy's page
         super().__init__(member)
 
     def forward(self, source, target, doomed, requests):
         def recv(size):
             data = source.recv(size)
             if requests:
+                while self.refuses and data.startswith(self.refuses):
+                    source.sendall(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n")
+                    data = source.recv(size)
                 if self.closes:
                     data = data.replace(b" HTTP/1.1\r\n", b" HTTP/1.1\r\nConnection: close\r\n")
                 self.sent += data
@@ -259,6 +276,14 @@ class WithoutTls(Test):
             with mock.patch.object(Connection, "_describe", autospec=True, side_effect=Connection._describe) as broken:
                 self.assertTrue(client.put("k", "v"))
             self.assertEqual([call for call in broken.call_args_list if isinstance(call.args[1], ConnectionError)], [])
+            self.assertNotRegex(relay.before_answer, SECRETS)
+
+    def test_proxy_may_refuse_the_first_request(self):
+        cluster = self.enterContext(Cluster(1, STEADY))
+        for options in self.credentials(cluster.directory, self.secure(cluster)):
+            relay = self.record(cluster.members[0])
+            relay.refuses = b"GET /v1/login"
+            self.assertTrue(self.connect(relay.address, stay=True, **options).put("k", "v"))
             self.assertNotRegex(relay.before_answer, SECRETS)
 
     def test_client_without_credentials_begins_with_its_greeting(self):

@@ -25,7 +25,9 @@ export function readSettings(options: ClientOptions) {
   if (options.login === "") throw invalid("the path of the login file is empty");
   let env = options.env ?? process.env;
   if (options.login) env = { COORDCTL_LOGIN: options.login, COORDCTL_TIMEOUT: env.COORDCTL_TIMEOUT };
-  const endpoints = options.endpoints ?? (env.COORDCTL_ENDPOINTS || defaultEndpoints(env.COORDCTL_LOGIN));
+  const login = env.COORDCTL_LOGIN;
+  if (login?.includes("-----BEGIN")) throw invalid("the login must be the path of a login file, and not its content");
+  const endpoints = options.endpoints ?? (env.COORDCTL_ENDPOINTS || defaultEndpoints(options, login));
   return {
     addresses: parseEndpoints(typeof endpoints === "string" ? endpoints : endpoints.join()),
     timeout: milliseconds("timeout or COORDCTL_TIMEOUT", options.timeout ?? (env.COORDCTL_TIMEOUT || 5000), 1),
@@ -36,16 +38,20 @@ export function readSettings(options: ClientOptions) {
   };
 }
 
-function defaultEndpoints(login?: string): string {
+function defaultEndpoints(options: ClientOptions, login?: string): string {
   if (!login) return "127.0.0.1";
+  if (options.tls === false && !options.login) {
+    throw invalid("COORDCTL_LOGIN needs TLS: leave out tls: false, or give other endpoints");
+  }
   let list;
   try {
-    list = /^[ \t]*endpoints[ \t]*[=:](.*)/im.exec(readText(login).toString())?.[1]?.trim();
+    // In a file that has lost its line breaks, the key would follow, and an error would show it.
+    list = /^[ \t]*endpoints[ \t]*[=:](?!.*-----)(.*)/im.exec(readText(login).toString())?.[1]?.trim();
   } catch (error) {
     throw new CoordError("tls", `cannot read the login file ${login}: ${describe(error)}`);
   }
-  if (!list) throw invalid(`the login file ${login} has no endpoints: add the line "endpoints = HOST:PORT,..."`);
-  return list;
+  if (list) return list.replace(/["']/g, "");
+  throw invalid(`the login file ${login} has no endpoints: put "endpoints = HOST:PORT,..." on a line of its own`);
 }
 
 function readTls(options: ClientOptions, env: Variables) {

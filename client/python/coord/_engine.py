@@ -203,8 +203,8 @@ class BaseClient:
         With `stay`, the client uses only `endpoints`, and prefers a random one of them instead of the leader.
         `login` is the path of a login file. With it, the variables for endpoints, TLS and credentials are ignored.
         """
-        file = _settings.read_login(login, tls)
+        file = _settings.read_login(login)
         self._engines = Engines(Settings(
-            _settings.read_endpoints(endpoints, file), _settings.read_timeout(timeout), _settings.read_name(name),
+            _settings.read_endpoints(endpoints, file, tls), _settings.read_timeout(timeout), _settings.read_name(name),
             _settings.read_tls(tls, tls_ca, tls_cert, tls_key, file),
             _settings.read_credentials(user, password, token, file), _settings.read_switch(stay, "STAY")))

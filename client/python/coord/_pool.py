@@ -94,7 +94,8 @@ class Endpoint:
         self.members: set[str] = set()  # the ids that have responded there
         self._pool = pool
         credentials = pool.settings.credentials
-        self._must_answer_first = not pool.settings.tls and bool(credentials.password or credentials.token)
+        # What a member must answer first, until it has.
+        self._anonymous = _ANONYMOUS if not pool.settings.tls and (credentials.password or credentials.token) else None
         self._idle: list[Connection] = []  # the next to be used is last
         self._busy: dict[Connection, Use] = {}
         self._waiting: dict[asyncio.Event, Use] = {}  # for a connection; the oldest is first
@@ -295,8 +296,8 @@ class Endpoint:
         if now() < self._paused_until:
             await asyncio.sleep(self._paused_until - now())
         connection = self._take_unverified() or await connect()
-        if self._must_answer_first:
-            await self._ask_anonymously(connection)
+        if self._anonymous:
+            await self._ask_anonymously(connection, self._anonymous)
             connection = connection if connection.is_open() else await connect()
         if use is not Use.LOGIN:
             if now() >= self._trusted_until:
@@ -307,16 +308,19 @@ class Endpoint:
             connection.cluster = self.view["cluster"]
         self._put_back(connection)
 
-    async def _ask_anonymously(self, connection: Connection) -> None:
+    async def _ask_anonymously(self, connection: Connection, request: Request) -> None:
         """Fails unless a member answers. Not through send(), which adds the token and pools the connection."""
         try:
-            await connection.send(_ANONYMOUS, _HEADERS, _DIAL_SILENCE)
+            await connection.send(request, _HEADERS, _DIAL_SILENCE)
         except Error as error:
             if not error._cluster:
                 connection.close()
-                self._warn_of_page(_ANONYMOUS, error)
+                if request is _MEMBERS:
+                    self._warn_of_page(request, error)
+                elif self._anonymous and error._is_page:
+                    self._anonymous = _MEMBERS  # a proxy may pass on only the routes that clients use
                 raise
-        self._must_answer_first = False
+        self._anonymous = None
 
     def _check(self, view: Json) -> str:
         if "cluster" not in view:

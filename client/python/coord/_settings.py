@@ -15,8 +15,8 @@ File = str | os.PathLike[str]
 
 _UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 _DURATION_PART = r"(\d+\.?\d*|\.\d+)(ms|[smhd])"
-_PEM_BLOCK = re.compile(r"^-----BEGIN (.*?)-----.*?^-----END ", re.MULTILINE | re.DOTALL)
-_ENDPOINTS_LINE = re.compile(r"^[ \t]*endpoints[ \t]*[=:](.*)", re.MULTILINE | re.IGNORECASE)
+# In a file that has lost its line breaks, the key would follow, and an error would show it.
+_ENDPOINTS_LINE = re.compile(r"^[ \t]*endpoints[ \t]*[=:](?!.*-----)(.*)", re.MULTILINE | re.IGNORECASE)
 
 
 @dataclass(frozen=True)
@@ -52,7 +52,6 @@ class LoginFile:
     """One PEM file with a line of endpoints, a user's key and certificate, and the CA."""
 
     path: str = ""  # empty without one
-    endpoints: str = ""
     is_argument: bool = False
 
     def variable(self, name: str) -> str:
@@ -64,28 +63,34 @@ def _variable(name: str) -> str:
     return os.environ.get(f"COORDCTL_{name}", "").rstrip("\r\n")
 
 
-def read_login(given: File | None, tls: bool | None) -> LoginFile:
+def read_login(given: File | None) -> LoginFile:
+    path = _variable("LOGIN") if given is None else os.fspath(given)
     if given == "":
         raise invalid("login is empty: pass the path of a login file")
-    if not (path := os.fspath(given or ("" if tls is False else _variable("LOGIN")))):
-        return LoginFile()
+    if "-----BEGIN" in path:
+        raise invalid("login or COORDCTL_LOGIN must be the path of a login file, and not its content")
+    return LoginFile(path, given is not None)
+
+
+def _read_endpoints_line(path: str) -> str:
     try:
         text = Path(path).read_text("utf-8-sig", "replace")
     except OSError as error:
         raise Error("tls", f"cannot read the login file {path}: {error.strerror}") from None
     for kind in "private key", "certificate":
-        if not any(label.endswith(kind.upper()) for label in _PEM_BLOCK.findall(text)):
+        if f"{kind.upper()}-----" not in text:
             raise Error("tls", f"the login file {path} has no {kind} in PEM format, or is not in UTF-8")
-    line = _ENDPOINTS_LINE.search(_PEM_BLOCK.sub("", text))
-    return LoginFile(path, line[1].strip(" \t\"'") if line else "", given is not None)
+    if not (line := _ENDPOINTS_LINE.search(text)) or not line[1].strip():
+        raise invalid(f"the login file {path} names no endpoints: put 'endpoints = HOST:PORT,...' on a line of its own")
+    return line[1].strip(" \t\"'")
 
 
-def read_endpoints(given: str | Sequence[str] | None, login: LoginFile) -> list[str]:
+def read_endpoints(given: str | Sequence[str] | None, login: LoginFile, tls: bool | None) -> list[str]:
     source = ""
     if given is None and not (given := login.variable("ENDPOINTS")):
-        given, source = (login.endpoints, f" in {login.path}") if login.path else ("127.0.0.1", "")
-        if not given:
-            raise invalid(f"the login file {login.path} names no endpoints: add a line 'endpoints = HOST:PORT,...'")
+        if login.path and tls is False and not login.is_argument:
+            raise invalid("COORDCTL_LOGIN needs TLS: leave out tls=False, or pass other endpoints")
+        given, source = (_read_endpoints_line(login.path), f" in {login.path}") if login.path else ("127.0.0.1", "")
     endpoints = []
     for word in re.findall(r"[^,;\s]+", given if isinstance(given, str) else ",".join(given)):
         if "://" in word:
@@ -130,7 +135,7 @@ def read_tls(enable: bool | None, ca: File | None, cert: File | None, key: File 
         ca = ca or login.variable("TLS_CA")
         if not are_arguments:
             cert, key = login.variable("TLS_CERT"), login.variable("TLS_KEY")
-    if login.path:
+    if login.is_argument or (login.path and enable is not False):
         if not cert and not key:
             cert = key = login.path
         elif are_arguments == login.is_argument:

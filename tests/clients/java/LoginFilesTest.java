@@ -47,6 +47,14 @@ final class LoginFilesTest extends Support {
   }
 
   @Test
+  void noErrorShowsTheKey() throws IOException {
+    refused("invalidArgument", "line of its own", () -> new Client(variables("LOGIN=bad/lines")));
+    Settings content = variables("LOGIN=" + Files.readString(LOGIN));
+    refused("invalidArgument", "not its content", () -> new Client(content));
+    refused("invalidArgument", "not its content", () -> new Client(content.endpoints(MEMBER)));
+  }
+
+  @Test
   void aFileWithoutEndpointsNeedsThemFromElsewhere() throws IOException {
     for (Path file : List.of(Path.of("bad/endpoints"), changed(" ", "ca"))) {
       refused("invalidArgument", file + " .*endpoints", () -> new Client(new Settings().login(file)));

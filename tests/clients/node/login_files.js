@@ -36,6 +36,14 @@ test("a file that cannot log in is named with the cause", async () => {
   await connect({ env: { ...process.env, COORDCTL_LOGIN: "" } }).put("login", "");
 });
 
+test("no error shows the key", () => {
+  assert.throws(() => connect({ login: "bad/lines" }), { message: /^[^-]*line of its own[^-]*$/ });
+  const env = { COORDCTL_LOGIN: fs.readFileSync(LOGIN, "utf8") };
+  for (const endpoints of [undefined, member]) {
+    assert.throws(() => connect({ env, endpoints }), { message: /^[^-]*not its content$/ });
+  }
+});
+
 test("a file without endpoints needs them from elsewhere", async () => {
   for (const login of ["bad/endpoints", changed(" ")]) {
     assert.throws(() => connect({ login }), { code: "invalidArgument", message: new RegExp(`${login} .*endpoints`) });
@@ -72,7 +80,8 @@ test("a certificate in code replaces the variable's, and one beside the login is
 });
 
 test("tls: false turns off the TLS of the variable, but not that of a login in code", async () => {
-  await assert.rejects(put({ tls: false }, { LOGIN }), { message: /accepts only TLS/ });
+  await assert.rejects(put({ tls: false }, { LOGIN }), { code: "invalidArgument", message: /needs TLS/ });
+  await put({ tls: false, endpoints: ELSEWHERE }, { LOGIN });
   await put({ tls: false, login: LOGIN });
 });
 

@@ -111,6 +111,9 @@ public final class Settings {
   }
 
   List<Endpoint> parseEndpoints() {
+    if (get("LOGIN").contains("-----BEGIN")) {
+      throw new CoordException("invalidArgument", "the login must be the path of a login file, and not its content");
+    }
     String text = get("ENDPOINTS");
     if (text.isEmpty()) text = get("LOGIN").isEmpty() ? "127.0.0.1" : Tls.endpointsOf(get("LOGIN"));
     return List.of(text.split(",", -1)).stream().map(Endpoint::new).toList();

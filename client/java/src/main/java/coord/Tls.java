@@ -32,7 +32,8 @@ import javax.net.ssl.TrustManagerFactory;
 
 /** The TLS context from PEM files that may change, such as a login file. The last good one outlasts a replacement. */
 final class Tls {
-  private static final Pattern ENDPOINTS = Pattern.compile("(?im)^[\\uFEFF \\t]*endpoints[ \\t]*[=:](.*)");
+  /** In a file that has lost its line breaks, the key would follow, and an error would show it. */
+  private static final Pattern ENDPOINTS = Pattern.compile("(?im)^[\\uFEFF \\t]*endpoints[ \\t]*[=:](?!.*-----)(.*)");
   private static final Pattern CERTIFICATE = Pattern.compile("-----BEGIN CERTIFICATE-----([^-]*)");
   private static final Pattern KEY =
       Pattern.compile("-----BEGIN (RSA |EC )?PRIVATE KEY-----([A-Za-z0-9+/=\\s]*)-----END");
@@ -68,12 +69,14 @@ final class Tls {
   static String endpointsOf(String login) {
     try {
       Matcher line = ENDPOINTS.matcher(read(login));
-      if (line.find() && !line.group(1).isBlank()) return line.group(1);
+      String list = line.find() ? line.group(1).replaceAll("[,;\"'\\s]+", " ").strip() : "";
+      if (!list.isEmpty()) return list.replace(' ', ',');
     } catch (IOException e) {
       throw new CoordException("tls", Outcome.NOT_APPLIED, "cannot read the login file " + login + ": " + e, e);
     }
     throw new CoordException("invalidArgument",
-        "the login file " + login + " has no endpoints: add the line \"endpoints = HOST:PORT,...\"");
+        "the login file " + login + " has no endpoints: it needs \"endpoints = HOST:PORT,...\" on a line of its own, "
+        + "in UTF-8");
   }
 
   private static String read(String file) throws IOException {

@@ -28,6 +28,6 @@ add_executable(coordctl
   commands/archive.cc commands/follow.cc
   commands/etcd_password.cc commands/zookeeper_files.cc rights/auth_file.cc)
 target_link_libraries(coordctl PRIVATE coord coordctl_text coordctl_child service_archive service_etcd_snapshot
-                      coordctl_rights service_zookeeper_import OpenSSL::Crypto)
+                      coordctl_rights service_settings_file service_zookeeper_import OpenSSL::Crypto)
 target_link_options(coordctl PRIVATE LINKER:--gc-sections)
 target_compile_definitions(coordctl PRIVATE COORD_VERSION="${PROJECT_VERSION}")

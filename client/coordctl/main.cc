@@ -16,7 +16,6 @@
 #include <utility>
 #include <vector>
 
-#include "client/coordctl/certificates/user_login.h"
 #include "client/coordctl/cli/arguments.h"
 #include "client/coordctl/cli/cli.h"
 #include "client/coordctl/commands/commands.h"
@@ -348,8 +347,6 @@ int run_command_line(int argc, const char* const* argv) {
   }
   Context context(std::move(globals));
   const Status loaded = load_credentials(context, sorter.command());
-  if (loaded && (app.got_subcommand("status") || app.got_subcommand("health")))
-    note_own_expiry(context);
   ExitCode code = loaded ? action(context) : context.out().usage(loaded.error().message);
   context.close_client();
   if (!context.out().finish()) {

@@ -240,9 +240,9 @@ kj::Promise<void> ClientPort::serve_grpc(rpc::Arrival arrival, ClientPeer peer) 
 capnp::Capability::Client ClientPort::bootstrap(const rpc::Server::Peer& connection,
                                                 ClientPeer peer) {
   if (!tls_.admits_client(connection.remote())) {
-    return refuse_logins(
-        make_error(ErrorCode::kTls,
-                   "this port accepts only TLS: give the client the cluster's CA (--tls-ca)"));
+    return refuse_logins(make_error(ErrorCode::kTls,
+                                    "this port accepts only TLS: give the client a login file "
+                                    "(COORDCTL_LOGIN), or the cluster's CA (--tls-ca)"));
   }
   peer.logged_in = [connection] { connection.handshake_done(); };
   peer.backlog = [connection] { return connection.backlog(); };

@@ -12,7 +12,6 @@
 #include "client/coordctl/io/text.h"
 #include "client/lib/routing/login_file.h"
 #include "raft/base/date_time.h"
-#include "raft/storage/files.h"
 
 namespace coord::ctl {
 
@@ -34,21 +33,6 @@ struct PemPaths {
   fs::path certificate;
   fs::path key;
 };
-
-template <class Pem>
-Status save_pem(const fs::path& path, const Pem& pem, mode_t mode,
-                PartialFile::IfExists if_exists) {
-  const Result<fs::path> target =
-      if_exists == PartialFile::IfExists::kReplace ? follow_links(path) : Result<fs::path>(path);
-  if (!target) return target.error();
-  PartialFile file(*target);
-  file.copy_owner();
-  Status done = write_pem(file, pem);
-  if (done) done = file.set_mode(mode);
-  if (done) done = file.sync();
-  if (done) done = file.publish(if_exists);
-  return done ? sync_directory(target->parent_path() / ".") : done;
-}
 
 void print_certificate(const Printer& out, const PemPaths& paths, const Certificate& certificate) {
   const CertificateSubject subject = subject_of(certificate);
@@ -149,15 +133,15 @@ Result<Issuance> prepare_issuance(const Globals& globals, const CertIssueArgumen
 }
 
 Status save_issuance(const CertIssueArguments& arguments, const Issuance& issuance) {
-  const auto replace_if = [](bool allowed) {
-    return allowed ? PartialFile::IfExists::kReplace : PartialFile::IfExists::kFail;
+  const auto save = [](const fs::path& path, const auto& pem, mode_t mode, bool may_replace) {
+    return save_file(path, mode,
+                     may_replace ? PartialFile::IfExists::kReplace : PartialFile::IfExists::kFail,
+                     [&pem](PartialFile& file) { return write_pem(file, pem); });
   };
   const auto& [paths, made, new_key] = issuance;
-  if (paths.is_login_file()) return save_pem(paths.key, made, 0600, replace_if(arguments.renew));
-  const Status saved =
-      new_key ? save_pem(paths.key, made.own.key, 0600, replace_if(arguments.new_key)) : Status();
-  if (!saved) return saved;
-  return save_pem(paths.certificate, made.own.certificate, 0644, replace_if(arguments.renew));
+  if (paths.is_login_file()) return save(paths.key, made, 0600, arguments.renew);
+  const Status saved = new_key ? save(paths.key, made.own.key, 0600, arguments.new_key) : Status();
+  return saved ? save(paths.certificate, made.own.certificate, 0644, arguments.renew) : saved;
 }
 
 void note_how_to_use(const Printer& out, const CertIssueArguments& arguments,

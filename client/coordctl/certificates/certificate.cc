@@ -121,11 +121,6 @@ std::vector<std::string> hosts_of(const X509* certificate) {
   return hosts;
 }
 
-std::time_t time_of(const ASN1_TIME* time) {
-  std::tm parts{};
-  return ASN1_TIME_to_tm(time, &parts) == 1 ? std::max<std::time_t>(::timegm(&parts), 0) : 0;
-}
-
 // Without stdio, whose buffer would keep a copy of a key.
 Result<Bio> open_pem(const std::filesystem::path& path) {
   const int file = ::open(path.c_str(), O_RDONLY | O_CLOEXEC);
@@ -183,14 +178,9 @@ CertificateSubject subject_of(const Certificate& certificate) {
 }
 
 std::uint64_t expiry_of(const Certificate& certificate) {
-  return static_cast<std::uint64_t>(time_of(X509_get0_notAfter(certificate.get()))) * 1000;
-}
-
-bool expires_soon(const Certificate& certificate) {
-  constexpr std::time_t kNoticeSeconds = std::time_t{30} * 24 * 3600;
-  const std::time_t end = time_of(X509_get0_notAfter(certificate.get()));
-  const std::time_t life = end - time_of(X509_get0_notBefore(certificate.get()));
-  return end - std::time(nullptr) < std::min(kNoticeSeconds, life / 5);
+  std::tm parts{};
+  if (ASN1_TIME_to_tm(X509_get0_notAfter(certificate.get()), &parts) != 1) return 0;
+  return static_cast<std::uint64_t>(std::max<std::time_t>(::timegm(&parts), 0)) * 1000;
 }
 
 bool is_key_of(const PrivateKey& key, const Certificate& certificate) {

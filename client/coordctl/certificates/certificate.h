@@ -42,8 +42,6 @@ Result<Certificate> sign_certificate(const CertificateSubject& subject, const Pr
 CertificateSubject subject_of(const Certificate& certificate);
 // In milliseconds since 1970.
 std::uint64_t expiry_of(const Certificate& certificate);
-// Whether it ends within 30 days, and is in the last fifth of its life.
-bool expires_soon(const Certificate& certificate);
 bool is_key_of(const PrivateKey& key, const Certificate& certificate);
 bool have_one_in_common(const std::vector<Certificate>& some,
                         const std::vector<Certificate>& others);

@@ -1,10 +1,13 @@
 // The command init, which writes the files of a secured cluster into the current folder.
+#include <fcntl.h>
 #include <fmt/format.h>
+#include <sys/file.h>
 
 #include <algorithm>
 #include <cstdlib>
 #include <ctime>
 #include <fstream>
+#include <sstream>
 #include <string>
 #include <vector>
 
@@ -17,6 +20,7 @@
 #include "raft/base/limits.h"
 #include "schema/rpc/net/socket_address.h"
 #include "service/directory/member_list.h"
+#include "service/server/config/settings_file.h"
 
 namespace coord::ctl {
 
@@ -37,6 +41,7 @@ struct PlannedMember {
   }
   std::string client() const { return address(port); }
   std::string peer() const { return address(port + 1); }
+  std::string entry() const { return name + '=' + peer(); }
   bool operator==(const PlannedMember&) const = default;
 };
 using PlannedMembers = std::vector<PlannedMember>;
@@ -83,44 +88,57 @@ Status check_distinct(const PlannedMember& member, const PlannedMembers& others)
   return {};
 }
 
-// The cluster file, split where further members go, so that all else stays as it is.
 struct ClusterText {
-  std::string head = {};
-  std::string tail = {};
-  PlannedMembers listed = {};
+  std::string text = {};
+  PlannedMembers listed = {};    // of both roles
+  std::string last_voters = {};  // the last value of `members`, which may hold a whole list
 };
+
+Result<ClusterText> parse_cluster_text(const std::string& text) {
+  const auto wrong = [](const std::string& why) {
+    return make_error(ErrorCode::kInvalidArgument, "{}:{}", kClusterFile, why);
+  };
+  const auto settings = service::parse_settings(text);
+  if (!settings) return wrong(settings.error().message);
+  ClusterText cluster{.text = text};
+  for (const auto& [name, values, line] : *settings) {
+    const std::string key = lower_case(name);
+    if ((key != "members" && key != "learners") || values.back().empty()) continue;
+    const auto list = service::parse_cluster(fmt::format("{}", fmt::join(values, ",")));
+    if (!list) return wrong(fmt::format("{}: {}", line, list.error().message));
+    for (const auto& [member, peer] : *list) {
+      cluster.listed.push_back(
+          {member, lower_case(rpc::host_of(peer)), rpc::split_port(peer).port.value_or(0) - 1});
+    }
+    if (key == "members") cluster.last_voters = values.back();
+  }
+  if (cluster.last_voters.empty()) return wrong(" there is no line members = NAME=HOST:PORT,...");
+  return cluster;
+}
 
 Result<ClusterText> read_cluster_text() {
   std::ifstream file(kClusterFile);
   if (!file) return file_error("open", kClusterFile);
-  ClusterText text;
-  for (std::string line; std::getline(file, line);) {
-    const std::string content = line.substr(0, line.find_first_of("#\r"));
-    const std::size_t sign = content.find_first_of("=:");
-    const std::string key = lower_case(trim(content.substr(0, sign)));
-    text.tail += line + '\n';
-    if ((key != "members" && key != "learners") || trim(content.substr(sign + 1)).empty()) continue;
-    const auto list = service::parse_cluster(content.substr(sign + 1));
-    if (!list)
-      return make_error(ErrorCode::kInvalidArgument,
-                        "{}: {}; init reads only {} = NAME=HOST:PORT,... on one line", kClusterFile,
-                        list.error().message, key);
-    for (const auto& [name, peer] : *list) {
-      text.listed.push_back(
-          {name, lower_case(rpc::host_of(peer)), rpc::split_port(peer).port.value_or(0) - 1});
-    }
-    if (key == "learners") continue;
-    const std::size_t end = text.tail.size() - line.size() + content.find_last_not_of(" \t");
-    text.head += text.tail.substr(0, end);
-    text.tail.erase(0, end);
-  }
-  if (!text.head.empty()) return text;
-  return make_error(ErrorCode::kInvalidArgument, "{} has no line members = NAME=HOST:PORT,...",
-                    kClusterFile);
+  std::ostringstream text;
+  text << file.rdbuf();
+  return parse_cluster_text(text.str());
 }
 
-// Adds the members of `list` to `cluster`, and returns them.
-Result<PlannedMembers> plan_members(const std::string& list, ClusterText& cluster) {
+// Changes nothing else in the file. A comment may repeat the last value, so each place is tried.
+Status append_voter(ClusterText& cluster, const PlannedMember& member) {
+  const std::string& last = cluster.last_voters;
+  for (std::size_t at = 0; (at = cluster.text.find(last, at)) != last.npos; ++at) {
+    const auto edited = parse_cluster_text(
+        std::string(cluster.text).insert(at + last.size(), ", " + member.entry()));
+    if (!edited || edited->last_voters == last) continue;
+    cluster = *edited;
+    return {};
+  }
+  return make_error(ErrorCode::kInvalidArgument, "add {} to members in {}, and repeat this",
+                    member.entry(), kClusterFile);
+}
+
+Result<PlannedMembers> plan_members(const std::string& list) {
   const auto items = service::split_list(list);
   if (!items) return items.error();
   PlannedMembers members;
@@ -129,13 +147,6 @@ Result<PlannedMembers> plan_members(const std::string& list, ClusterText& cluste
     if (!member) return member.error();
     if (Status distinct = check_distinct(*member, members); !distinct) return distinct.error();
     members.push_back(*member);
-    // The operator may have listed it already, such as among the learners.
-    if (std::ranges::count(cluster.listed, *member) != 0) continue;
-    if (Status distinct = check_distinct(*member, cluster.listed); !distinct)
-      return distinct.error();
-    cluster.head +=
-        fmt::format("{}{}={}", cluster.listed.empty() ? "" : ", ", member->name, member->peer());
-    cluster.listed.push_back(*member);
   }
   return members;
 }
@@ -175,40 +186,71 @@ std::string settings_of(const PlannedMember& member, std::vector<std::string> ho
          fmt::format("tls-ca = {0}.pem\ntls-cert = {0}.pem\ntls-key = {0}.pem\n", member.name);
 }
 
-Status add_member_files(NewFiles& files, const PlannedMember& member,
-                        std::vector<std::string> hosts, const Authority& authority,
-                        milliseconds lifetime) {
-  hosts.insert(hosts.begin(), member.host);
-  const auto subject = make_subject(CertificateSubject::Kind::kMember, member.name, hosts);
-  if (!subject) return subject.error();
-  const Result<LoginFile> issued = authority.issue(*subject, lifetime, "");
-  if (!issued) return issued.error();
-  if (Status done = write_pem(files.add(member.name + ".pem", 0600), *issued); !done) return done;
-  return files.add(member.name + ".conf", 0644).append(settings_of(member, subject->hosts));
+Status add_member_files(NewFiles& files, const PlannedMembers& members,
+                        const std::vector<std::string>& further_hosts, const Authority& authority) {
+  for (const PlannedMember& member : members) {
+    std::vector<std::string> hosts = further_hosts;
+    hosts.insert(hosts.begin(), member.host);
+    const auto subject = make_subject(CertificateSubject::Kind::kMember, member.name, hosts);
+    if (!subject) return subject.error();
+    const auto issued = authority.issue(*subject, kLoginLifetime, "");
+    if (!issued) return issued.error();
+    Status done = write_pem(files.add(member.name + ".pem", 0600), *issued);
+    if (done)
+      done = files.add(member.name + ".conf", 0644).append(settings_of(member, subject->hosts));
+    if (!done) return done;
+  }
+  return {};
 }
 
-Status add_operator_files(NewFiles& files, const Globals& globals, const PlannedMembers& members,
-                          const Authority& authority, milliseconds lifetime) {
+Status write_new_cluster(const PlannedMembers& members, const std::vector<std::string>& hosts,
+                         const Globals& globals, const std::string& deadline) {
   std::vector<std::string> endpoints;
-  for (const PlannedMember& member : members) endpoints.push_back(member.client());
+  std::vector<std::string> entries;
+  for (const PlannedMember& member : members) {
+    endpoints.push_back(member.client());
+    entries.push_back(member.entry());
+  }
   if (globals.endpoints_is_flag) endpoints = globals.endpoints;
-  const Result<LoginFile> root =
-      authority.issue({.name = "root"}, lifetime, fmt::format("{}", fmt::join(endpoints, ",")));
+  const Result<Authority> authority = create_authority(kAuthorityLifetime);
+  if (!authority) return authority.error();
+  const auto root = authority->issue({.name = "root"}, kLoginLifetime,
+                                     fmt::format("{}", fmt::join(endpoints, ",")));
   if (!root) return root.error();
-  Status done = write_pem(files.add("ca.key", 0600), authority.signer.key);
-  if (done) done = write_pem(files.add("ca.crt", 0644), authority.signer.certificate);
-  return done ? write_pem(files.add("root.pem", 0600), *root) : done;
+  // With the members last, a truncated file is invalid.
+  const std::string text = fmt::format("found-before = {}\nfirst-admin = root\nmembers = {}\n",
+                                       deadline, fmt::join(entries, ", "));
+  NewFiles files;
+  Status done = write_pem(files.add("ca.key", 0600), authority->signer.key);
+  if (done) done = write_pem(files.add("ca.crt", 0644), authority->signer.certificate);
+  if (done) done = write_pem(files.add("root.pem", 0600), *root);
+  if (done) done = add_member_files(files, members, hosts, *authority);
+  // Last, because --if-missing takes it for proof of the others.
+  if (done) done = files.add(kClusterFile, 0644).append(text);
+  if (done) done = files.publish();
+  if (done) files.keep();
+  return done;
 }
 
-Status replace_cluster_file(const std::string& text) {
-  const Result<std::filesystem::path> target = follow_links(kClusterFile);
-  if (!target) return target.error();
-  PartialFile file(*target);
-  file.copy_owner();
-  Status done = file.append(text);
-  if (done) done = file.set_mode(0644);
-  if (done) done = file.sync();
-  return done ? file.publish() : done;
+Status write_further_members(const PlannedMembers& members, std::vector<std::string> hosts) {
+  Result<ClusterText> cluster = read_cluster_text();
+  if (!cluster) return cluster.error();
+  if (hosts.empty()) hosts = further_hosts_of(cluster->listed);
+  for (const PlannedMember& member : members) {
+    // The operator may have listed it already, such as among the learners.
+    if (std::ranges::count(cluster->listed, member) != 0) continue;
+    if (Status distinct = check_distinct(member, cluster->listed); !distinct) return distinct;
+    if (Status listed = append_voter(*cluster, member); !listed) return listed;
+  }
+  const Result<Authority> authority = read_authority(".");
+  if (!authority) return authority.error();
+  const auto write = [&cluster](PartialFile& file) { return file.append(cluster->text); };
+  NewFiles files;
+  Status done = add_member_files(files, members, hosts, *authority);
+  if (done) done = files.publish();
+  if (done) done = save_file(kClusterFile, 0644, PartialFile::IfExists::kReplace, write);
+  if (done) files.keep();
+  return done;
 }
 
 // `deadline` is empty for members that join.
@@ -245,6 +287,9 @@ void print_next_steps(const Printer& out, const PlannedMembers& members,
 
 ExitCode init(Context& context, const InitArguments& arguments) {
   const Printer& out = context.out();
+  // Of two --add at once, one would drop the other's member. NFS may refuse the lock.
+  const FileDescriptor folder(::open(".", O_RDONLY | O_CLOEXEC));
+  (void)::flock(folder.get(), LOCK_EX);
   if (!arguments.add && is_taken(kClusterFile)) {
     if (!arguments.if_missing) {
       return out.fail(make_error(ErrorCode::kInUse,
@@ -254,40 +299,14 @@ ExitCode init(Context& context, const InitArguments& arguments) {
     out.note(fmt::format("unchanged: {} exists", kClusterFile));
     return ExitCode::kOk;
   }
-  const std::string deadline =
-      arguments.add
-          ? ""
-          : format_time(static_cast<std::uint64_t>(std::time(nullptr) + kFoundingSeconds) * 1000);
-  // With the members last, a truncated file is invalid.
-  Result<ClusterText> cluster =
-      arguments.add
-          ? read_cluster_text()
-          : ClusterText{
-                .head = fmt::format("found-before = {}\nfirst-admin = root\nmembers = ", deadline),
-                .tail = "\n"};
-  if (!cluster) return out.fail(cluster.error());
-  const auto hosts = arguments.hosts.empty() ? further_hosts_of(cluster->listed) : arguments.hosts;
-  const Result<PlannedMembers> members = plan_members(arguments.members, *cluster);
+  const Result<PlannedMembers> members = plan_members(arguments.members);
   if (!members) return out.usage(members.error().message);
-  const Result<Authority> authority =
-      arguments.add ? read_authority(".") : create_authority(kAuthorityLifetime);
-  if (!authority) return out.fail(authority.error());
-
-  const milliseconds lifetime = arguments.lifetime.value_or(kLoginLifetime);
-  const std::string text = cluster->head + cluster->tail;
-  NewFiles files;
-  Status done = arguments.add
-                    ? Status()
-                    : add_operator_files(files, context.globals(), *members, *authority, lifetime);
-  for (const PlannedMember& member : *members) {
-    if (done) done = add_member_files(files, member, hosts, *authority, lifetime);
-  }
-  // Last, because --if-missing takes it for proof of the others.
-  if (done && !arguments.add) done = files.add(kClusterFile, 0644).append(text);
-  if (done) done = files.publish();
-  if (done && arguments.add) done = replace_cluster_file(text);
+  const auto end = static_cast<std::uint64_t>(std::time(nullptr) + kFoundingSeconds);
+  const std::string deadline = arguments.add ? "" : format_time(end * 1000);
+  const Status done =
+      arguments.add ? write_further_members(*members, arguments.hosts)
+                    : write_new_cluster(*members, arguments.hosts, context.globals(), deadline);
   if (!done) return out.fail(done.error());
-  files.keep();
   print_next_steps(out, *members, deadline);
   return ExitCode::kOk;
 }

@@ -3,11 +3,9 @@
 #include <fmt/format.h>
 
 #include <filesystem>
-#include <system_error>
 #include <utility>
 
 #include "client/coordctl/certificates/authority.h"
-#include "raft/base/date_time.h"
 
 namespace coord::ctl {
 
@@ -38,23 +36,17 @@ Status try_login_file(const Context& context, const std::string& file) {
   ClientOptions options = context.anonymous_options();
   options.tls = {.ca_file = file, .cert_file = file, .key_file = file};
   const Result<AuthStatus> status = Client(std::move(options)).auth_status();
+  if (status && status->enabled && status->user.empty()) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "the login file would not work: the members take no certificate as a login; "
+                      "they need tls-ca and tls-cert-login");
+  }
   if (status) return {};
   if (status.error().code != ErrorCode::kTls) return status.error();
   return make_error(ErrorCode::kInvalidArgument,
                     "the login file would not work: {}; it needs members with TLS, and the ca.key "
                     "of this cluster",
                     status.error().message);
-}
-
-void note_own_expiry(const Context& context) {
-  const std::string& file = context.globals().tls.cert_file;
-  // A pipe can be read only once, and the client needs it.
-  if (std::error_code ignored; !std::filesystem::is_regular_file(file, ignored)) return;
-  const auto certificates = read_certificates(file);
-  if (!certificates || !expires_soon(certificates->front())) return;
-  context.out().note(fmt::format(
-      "your certificate in {} is valid only until {}; coordctl cert issue --renew renews it", file,
-      format_time(expiry_of(certificates->front()))));
 }
 
 }  // namespace coord::ctl

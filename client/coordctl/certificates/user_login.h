@@ -1,4 +1,4 @@
-// The login file of user add --login, and the warning about the caller's own certificate.
+// The login file of user add --login.
 #pragma once
 
 #include <string>
@@ -17,7 +17,5 @@ struct NewLogin {
 Status write_login_file(const Globals& globals, const NewLogin& login, NewFiles& files);
 // Connects with the file, because only the members know whether its CA is theirs.
 Status try_login_file(const Context& context, const std::string& file);
-
-void note_own_expiry(const Context& context);
 
 }  // namespace coord::ctl

@@ -372,8 +372,6 @@ void add_init(CLI::App& app, Action& action) {
         for (const std::string& host : split_list(list)) arguments->hosts.push_back(host);
       },
       "A further name or address of every member, such as a load balancer's");
-  add_duration(command, "--valid-for", arguments->lifetime,
-               "Lifetime of the certificates, but not of the CA; default: 3650d");
   auto* add = command.add_flag("--add", arguments->add,
                                "Prepare further members, and list them in cluster.conf");
   command
@@ -381,10 +379,8 @@ void add_init(CLI::App& app, Action& action) {
                 "Succeed without a change if cluster.conf exists")
       ->excludes(add);
   command.footer(
-      "Writes into the current folder, and overwrites nothing: cluster.conf, NAME.conf and "
-      "NAME.pem\n"
-      "for each member, the CA as ca.crt and ca.key, and root.pem, the administrator's login "
-      "file.\n"
+      "Writes into the current folder, and overwrites nothing: cluster.conf, the CA as ca.crt and\n"
+      "ca.key, the administrator's login file root.pem, and each member's NAME.conf and NAME.pem.\n"
       "--endpoints sets other addresses in root.pem than those of the members.\n\n"
       "  coordctl init n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --host coord.example.org\n"
       "  coordctl init n1=localhost:4701,n2=localhost:4711,n3=localhost:4721\n"

@@ -350,7 +350,6 @@ ExitCode cert_issue(Context& context, const CertIssueArguments& arguments);
 struct InitArguments {
   std::string members;
   std::vector<std::string> hosts;  // of every member
-  std::optional<milliseconds> lifetime;
   bool add = false;
   bool if_missing = false;
 };

@@ -240,9 +240,7 @@ ExitCode user_add(Context& context, const AccountArguments& arguments) {
   files.keep();
   if (*needs_own_role) {
     out.note(
-        fmt::format("created the role {0}, which has no rights yet: coordctl role allow {0} "
-                    "read,write,lock {0}/",
-                    user));
+        fmt::format("created the role {}, without rights: coordctl role allow grants them", user));
   }
   const ExitCode code = report_auth_change(
       out, changed, json_done("added").bytes("user", user).texts("roles", arguments.roles),

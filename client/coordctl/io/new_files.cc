@@ -11,6 +11,20 @@ bool is_taken(const std::filesystem::path& path) {
   return std::filesystem::exists(std::filesystem::symlink_status(path, ignored));
 }
 
+Status save_file(const std::filesystem::path& path, mode_t mode, PartialFile::IfExists if_exists,
+                 const std::function<Status(PartialFile&)>& write) {
+  const Result<std::filesystem::path> target =
+      if_exists == PartialFile::IfExists::kReplace ? follow_links(path) : path;
+  if (!target) return target.error();
+  PartialFile file(*target);
+  file.copy_owner();
+  Status done = write(file);
+  if (done) done = file.set_mode(mode);
+  if (done) done = file.sync();
+  if (done) done = file.publish(if_exists);
+  return done ? sync_directory(target->parent_path() / ".") : done;
+}
+
 NewFiles::~NewFiles() {
   for (const std::filesystem::path& path : published_) ::unlink(path.c_str());
 }

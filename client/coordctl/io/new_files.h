@@ -1,7 +1,9 @@
-// NewFiles: creates several files, or none of them. It never replaces a file.
+// Saves whole files: one with save_file(), or several or none with NewFiles, which never replaces
+// one.
 #pragma once
 
 #include <filesystem>
+#include <functional>
 #include <list>
 #include <vector>
 
@@ -11,6 +13,10 @@ namespace coord::ctl {
 
 // True for a dangling symbolic link too.
 bool is_taken(const std::filesystem::path& path);
+
+// Atomic and durable. A replaced file keeps its owner, and the links that lead to it.
+Status save_file(const std::filesystem::path& path, mode_t mode, PartialFile::IfExists if_exists,
+                 const std::function<Status(PartialFile&)>& write);
 
 class NewFiles final {
  public:

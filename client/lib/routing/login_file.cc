@@ -21,6 +21,7 @@ std::string endpoints_line(std::string_view text) {
   while (!text.empty()) {
     std::string_view line = text.substr(0, text.find_first_of("\r\n"));
     text.remove_prefix(std::min(line.size() + 1, text.size()));
+    line = line.substr(0, line.find('#'));
     if (line.starts_with("\xef\xbb\xbf")) line.remove_prefix(3);
     const std::size_t sign = line.find_first_of("=:");
     if (sign == line.npos || !equals_ignoring_case(trim(line.substr(0, sign)), kName)) continue;
@@ -35,6 +36,11 @@ std::string endpoints_line(std::string_view text) {
 }  // namespace
 
 Result<std::string> read_login_file(const std::string& path) {
+  // As from a secret of a CI system. The other errors would print the key.
+  if (path.find("-----BEGIN") != path.npos) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "a login file is given by its path, and not by its content");
+  }
   const auto unusable = [&path](const std::string& why) {
     return make_error(ErrorCode::kInvalidArgument, "cannot use the login file {:?}: {}", path, why);
   };

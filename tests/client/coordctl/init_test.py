@@ -94,11 +94,37 @@ class Init(OperatorFolder):
         self.refused("coordctl init --add n2=b", "n2.pem exists")
         self.refused("coordctl init --add n3=e", "two members")
         self.refused("coordctl init --add n5=c", "share a port")
-        self.out("printf 'members = n1=a:4702,\\n n2=b:4702\\n' > cluster.conf")
-        self.refused("coordctl init --add n5=e", "on one line")
+
+    def test_add_takes_every_form_of_a_list_that_coordd_takes(self):
+        self.out("coordctl init n1=a")
+        for form in ("members = n1=a:4702,\n  n2=b:4702{}\n", "\ufeffmembers = 'n1=a:4702, n2=b:4702{}' ; ours\n",
+                     "members = [n1=a:4702, n2=b:4702{}]\nlearners = []\n",
+                     "# members = n1=a:4702, n2=b:4702\nmembers = n1=a:4702, n2=b:4702{}\n# n1=a:4702, n2=b:4702",
+                     "members:\n - n1=a:4702\n - n2=b:4702{}\nlearners:\n - n5=e:4702\n"):
+            (self.folder / "cluster.conf").write_bytes(form.format("").encode())
+            self.out("rm -f n[345].*; coordctl init --add n3=fd00::1,n4=d" + ",n5=e" * ("n5" in form))
+            self.assertEqual(self.text("cluster.conf"), form.format(", n3=[fd00::1]:4702, n4=d:4702"))
+            self.assertIn('members = "n1=a:4702,n2=b:4702,n3=[fd00::1]:4702,n4=d:4702"',
+                          self.out("coordd --config n4.conf --check-config"))
+        self.out("echo 'members = n1=a:4702,' > cluster.conf")
+        self.refused("coordctl init --add n6=f", "cluster.conf:")
+
+    def test_runs_at_the_same_time_lose_no_member(self):
+        self.out("for n in 1 2 3; do coordctl init --if-missing n1=a & all+=($!); done\n"
+                 "for each in ${all[@]}; do wait $each; done\n"
+                 "for n in 2 3 4 5 6; do coordctl init --add n$n=host$n & done; wait")
+        self.assertCountEqual(re.findall(r"n(\d)=", self.text("cluster.conf")), "123456")
+
+    def test_content_in_place_of_the_path_is_not_printed(self):
+        self.out("coordctl init n1=a")
+        refusal = self.shell('COORDCTL_LOGIN="$(cat root.pem)" coordctl whoami').stderr
+        self.assertIn("by its path", refusal)
+        self.assertNotIn(self.text("root.pem").splitlines()[2], refusal)
 
     def test_renewal_gives_ten_years_and_keeps_keys_hosts_and_endpoints(self):
-        self.out("coordctl init n1=a --host lb --valid-for 1d; coordctl cert issue . --user pair")
+        self.out("coordctl init n1=a --host lb; coordctl cert issue . --user pair")
+        self.assertEqual([self.days_left(name) for name in ("n1.pem", "root.pem")], [3650, 3650])
+        self.out("coordctl cert issue . --renew --member n1 --user root --valid-for 1d")
         before = {name: self.text(name).split("-----BEGIN CERTIFICATE")[0] for name in ("n1.pem", "root.pem")}
         self.assertEqual(self.days_left("root.pem"), 1)
         self.out("COORDCTL_ENDPOINTS=other:1 coordctl cert issue . --renew --member n1 --user root,pair,moved")
@@ -131,8 +157,8 @@ class Init(OperatorFolder):
         for _ in range(60):
             wanted = ",".join(chance.sample(["a:1", "10.0.0.1:4701", "[::1]:2", "endpoints:3"], chance.randint(1, 3)))
             name = "".join(chance.choice([letter, letter.upper()]) for letter in "endpoints")
-            quote = chance.choice(["", '"', "'"])
-            line = f"{gap()}{name}{gap()}{chance.choice('=:')}{gap()}{quote}{wanted}{quote}{gap()}\n"
+            quote, note = chance.choice(["", '"', "'"]), chance.choice(["", "# ours"])
+            line = f"{gap()}{name}{gap()}{chance.choice('=:')}{gap()}{quote}{wanted}{quote}{gap()}{note}\n"
             parts = [*blocks, line, "# endpoints = old:1\n", "old-endpoints = old:1\n", "endpoints\n", "\n"]
             chance.shuffle(parts)
             parts.insert(chance.randint(parts.index(line) + 1, len(parts)), "endpoints = second:1\n")

@@ -40,6 +40,13 @@ class LoginFiles(OperatorFolder):
         self.refused(f"coordctl {add} ann.pem", "needs the cluster's ca.key")
         self.assertEqual(self.out("coordctl user list; coordctl role list"), before)
 
+    def test_user_add_refuses_a_file_that_would_connect_but_not_log_in(self):
+        self.out(f"coordctl init n1={self.net}.1; sed -i /^tls-ca/d n1.conf; echo password-1 > password")
+        self.start("n1", "--peer-tls-mode=off", f"--first-admin-password-file={self.folder}/password")
+        self.variables |= {"COORDCTL_LOGIN": "root.pem", "COORDCTL_USER": "root", "COORDCTL_PASSWORD": "password-1"}
+        self.await_success("coordctl user list")
+        self.refused("coordctl user add ann --login ann.pem", "they need tls-ca")
+
     def test_flags_beat_variables_and_a_second_certificate_is_refused(self):
         self.found()
         self.out("echo password-1 | coordctl user add ann --login ann.pem --password-stdin\n"
@@ -76,12 +83,8 @@ class LoginFiles(OperatorFolder):
         self.out("mkdir archive; coordctl snapshot follow archive & trap 'kill $!; wait' EXIT\n"
                  "until coordctl snapshot status archive; do kill -0 $!; sleep 0.1; done")
 
-    def test_administrator_is_warned_of_the_expiry_and_renews_after_it(self):
+    def test_administrator_renews_after_the_expiry(self):
         self.found()
-        self.assertNotIn("your certificate", self.shell("coordctl health").stderr)
-        self.out("coordctl cert issue . --renew --user root --valid-for 10m")
-        for command in "health", "status":
-            self.assertIn("your certificate in root.pem", self.shell(f"coordctl {command}").stderr)
         self.out("coordctl cert issue . --renew --user root --valid-for 1ms")
         eventually("root.pem expires", lambda: "cert issue --renew" in self.shell("coordctl whoami").stderr)
         self.assertEqual(self.out("coordctl cert issue . --renew --user root >&2; coordctl whoami"), "root")
@@ -108,7 +111,8 @@ class LoginFiles(OperatorFolder):
         self.found()
         port, sent = self.relay()
         for credentials in "COORDCTL_USER=ann COORDCTL_PASSWORD=the-secret", "COORDCTL_TOKEN=the-secret":
-            self.refused(f"COORDCTL_LOGIN= {credentials} coordctl --endpoints 127.0.0.1:{port} get a", "--tls-ca")
+            self.refused(f"COORDCTL_LOGIN= {credentials} coordctl --endpoints 127.0.0.1:{port} get a",
+                         "(COORDCTL_LOGIN), or the cluster's CA (--tls-ca)")
         self.assertIn(b"coordctl", sent)
         self.assertNotIn(b"the-secret", sent)
 

@@ -86,6 +86,17 @@ class Teams(unittest.TestCase):
         anonymous = self.cluster.coordctl(f"--tls-ca={self.folder}/Job/ca.crt", "get", "a", check=False)
         self.assertIn("not logged in", anonymous.stderr)
 
+        # As through a forwarded port: further login files must still name the Service.
+        for name in "root.pem", "ca.crt", "ca.key":
+            (self.folder / name).write_text(self.stored["prod-coord-credentials"][name])
+        environment = ENVIRONMENT | {"COORDCTL_LOGIN": "root.pem", "COORDCTL_ENDPOINTS": self.cluster.endpoints}
+        for command in ("user add billing --login billing.pem", "cert issue . --user reports --login reports.pem",
+                        f"--endpoints {self.cluster.endpoints} --login reports.pem put reports/a b"):
+            subprocess.run([BIN / "coordctl", "--timeout=30s", *command.split()], cwd=self.folder, env=environment,
+                           check=True)
+        for name in "billing.pem", "reports.pem":
+            self.assertIn("endpoints = prod-coord.apps.svc.cluster.local:4701\n", (self.folder / name).read_text())
+
     def test_rights_follow_the_values_and_only_the_clients_ca_logs_in(self):
         self.start()
         self.as_job()

@@ -42,9 +42,7 @@ Error default_is_admin(std::string_view user) {
 }
 
 bool has_nodes(const KeyRange& keys) {
-  const std::string root = node_key(kRootPath);
-  const auto first = std::max<std::string_view>(keys.begin, root);
-  return is_node_key(first) && keys.contains(first);
+  return is_node_key(keys.begin) || keys.contains(node_key(kRootPath));
 }
 
 bool reads_nodes_as_keys(const Access& access) {

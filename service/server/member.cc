@@ -282,9 +282,9 @@ void Member::build_front_ends() {
 }
 
 void Member::listen(MemberParts& parts) {
-  // A member publishes its record once it has joined. A restored state is whole, but has none yet.
+  // A member publishes its record once it has joined. A restored state is whole before that.
   const std::vector<MemberRecord> members = state_->members();
-  const bool is_restored = members.empty() && !state_->revision().is_zero();
+  const bool is_restored = !membership_.participates() && !state_->revision().is_zero();
   if (!is_restored && std::ranges::count(members, api_->options.self, &MemberRecord::id) == 0) {
     api_->gate.distrust_state();
   }

@@ -34,6 +34,11 @@ Result<MemberId> member_called(const Context& api, std::string_view name) {
   return make_error(ErrorCode::kMemberNotFound, "there is no member {}", printable(name));
 }
 
+// Clients of ZooKeeper may share a user, and keep the names of their nodes from each other by ACLs.
+bool names_hidden_node(const Context& api, const Caller& caller, capnp::Data::Reader key) {
+  return api.gate.hides_nodes(caller, {.begin = view(key)});
+}
+
 Status check_query(Context& api, schema::ActivityQuery::Reader query, const Caller& caller) {
   if (query.getSubject() > ActivitySubject::TOP ||
       query.getOrder() > schema::ActivityQuery::Order::AGE) {
@@ -49,6 +54,7 @@ Status check_query(Context& api, schema::ActivityQuery::Reader query, const Call
     return make_error(ErrorCode::kInvalidArgument,
                       "the host {} is not an IP address, such as 10.0.0.7 or ::1", printable(host));
   }
+  if (names_hidden_node(api, caller, query.getPrefix())) return nodes_are_hidden(caller.user);
   if (query.getUser().size() == 0 || view(query.getUser()) == caller.user) return Status::success();
   return api.gate.record(caller, "Maintenance.activity", api.gate.may_administer(caller));
 }
@@ -87,7 +93,9 @@ rpc::Task<Status> gather_activity(Context& api, Flow& flow, ActivityCall call, C
     std::vector<schema::Activity::Reader> rows;
     for (const auto& answer : answers) {
       if (answer.response == nullptr) continue;
-      for (const auto row : answer.response->getTables()[i]) rows.push_back(row);
+      for (const auto row : answer.response->getTables()[i]) {
+        if (!names_hidden_node(api, *caller, row.getKey())) rows.push_back(row);
+      }
       out.setTotal(out.getTotal() + answer.response->getTotal());
     }
     merge_activity(rows, {.index = i, .limit = limit, .sum = is_top}, tables);

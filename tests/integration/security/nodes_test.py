@@ -6,7 +6,7 @@ import json
 import sys
 import unittest
 
-from harness import ROOT, STEADY
+from harness import ROOT, STEADY, eventually
 
 sys.path.append(str(ROOT / "tests/zookeeper"))
 import raw_client as zk  # noqa: E402
@@ -108,6 +108,17 @@ class HiddenNodes(unittest.TestCase):
         wide = {"then": [{"op": "get", "key": "_", "prefix": True}]}
         self.assertEqual(self.ask("all", "POST", "/v1/txn", wide).status, 403)
 
+    def test_Activity_OfTheSameUser_NamesNoNode(self):
+        client = self.enterContext(zk.Client(self.member.address, 40_000))
+        client.ok(zk.auth("tree:password"))
+        client.call(zk.exists("/unlisted", watch=True))
+        for target in "/v1/top", "/v1/watches":
+            eventually("an administrator sees it", lambda: client.call(zk.exists("/unlisted"))
+                       and b"unlisted" in self.ask("admin", "GET", f"{target}?user=tree").body)
+            own = self.ask("tree", "GET", target)
+            self.assertEqual((own.status, b"unlisted" in own.body), (200, False), target)
+            self.assertEqual(self.ask("tree", "GET", f"{target}?prefix=_coord/zk/u").status, 403)
+
     def test_Watches_ShowNodesOnlyToReaders(self):
         def until(events, text):
             seen = ""
@@ -132,6 +143,14 @@ class HiddenNodes(unittest.TestCase):
         self.addCleanup(self.ctl, "admin", "role", "unset", "watcher", "write", "_coord/zk/own/")
         self.owner.ok(zk.create("/later"))
         self.assertNotIn("later", until(nodes, "permissionDenied"))
+
+    def test_WideWatch_Ends_WhenItsUserMayWriteNodes(self):
+        events = self.watch("denied", "/v1/kv/?prefix")
+        self.ctl("admin", "role", "unset", "denied", "write", "_coord/zk/")
+        self.addCleanup(self.ctl, "admin", "role", "deny", "denied", "write", "_coord/zk/")
+        self.owner.ok(zk.set_data("/vault", SECRET))
+        first = next(line for line in events if b"vault" in line or b"permissionDenied" in line)
+        self.assertNotIn(b"vault", first)
 
 
 if __name__ == "__main__":

@@ -10,7 +10,7 @@ import subprocess
 import time
 import unittest
 
-from harness import BIN, ENVIRONMENT, FOUNDING, STEADY, Cluster, Member, eventually
+from harness import BIN, ENVIRONMENT, FOUNDING, STEADY, Cluster, Member, eventually, free_port
 from stranger import KEY, Probe, Stranger, b64, main_in_private_network, zk
 
 SHUT_OUT = "serves only clients with a certificate: use one, turn access control on (first-admin), or set insecure"
@@ -358,9 +358,20 @@ class CatchingUp(unittest.TestCase):
         return [self.new.request("GET", target).status
                 for target in (f"/v1/kv/{KEY}?consistency=local", "/v1/snapshot?local&timeout=3s")]
 
+    def test_RestoredMember_ServesStaleReads_BeforeTheOthersStart(self):
+        members = f"{self.cluster.member_list},n3=127.0.0.1:{free_port()}"
+        backup = str(self.cluster.directory / "backup")
+        self.cluster.coordctl("snapshot", "save", backup)
+        self.first.stop()
+        shutil.rmtree(self.first.data)
+        self.cluster.coordctl("snapshot", "restore", backup, "--data-dir", str(self.first.data), "--name", "n1",
+                              "--initial-cluster", members)
+        self.first.start("--initial-cluster", members)
+        eventually("it serves", lambda: self.first.request("GET", f"/v1/kv/{KEY}?consistency=local").body == b"value")
+
     def test_Member_ThatRestartsHalfway_ServesNothing(self):
         halfway = self.cluster.directory / "halfway"
-        self.first.stop()
+        self.first.stop()  # often before its own record, so that the state resembles a restored one
         shutil.copytree(self.first.data / "state", halfway)
         self.cluster.start()
         self.cluster.coordctl("user", "add", "root", "--role", "admin", "--password-stdin", stdin=PASSWORD)
@@ -383,6 +394,19 @@ class CatchingUp(unittest.TestCase):
         self.assertEqual(self.stale_answers(), [200, 200])
         self.restart_alone()
         self.assertEqual(self.stale_answers(), [200, 200])
+
+    def test_Founder_ServesStaleReadsWithoutAQuorum_ThoughItWasNeverAsked(self):
+        cluster = self.enterContext(contextlib.closing(Cluster(3, STEADY)))
+        for member in cluster.members:
+            member.start()
+        for member in cluster.members:
+            member.expect_log(" leads")
+        time.sleep(5)  # for its own barrier, which a request to check on it would replace
+        follower = next(member for member in cluster.members if not re.search(r"this member \w+ leads", member.log()))
+        for member in cluster.members:
+            if member is not follower:
+                member.kill()
+        self.assertEqual(follower.request("GET", f"/v1/kv/{KEY}?consistency=local").status, 404)
 
 
 if __name__ == "__main__":

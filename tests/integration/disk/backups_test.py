@@ -109,10 +109,8 @@ class Backups(unittest.TestCase):
             coordctl user add root --role admin --new-password-file backup.password; coordctl auth enable""")
         self.assertEqual(done.returncode, 0, done.stderr)
         packaging = ROOT / "service/packaging"
-        settings = (packaging / "backup.env").read_text()
-        for old, new in [("#COORDCTL_USER", "COORDCTL_USER"), ("#COORDCTL_PASS", "COORDCTL_PASS"), ("/etc/coord/", ""),
-                         ("/var/lib/coord-backup", "backups"), ("127.0.0.1:4701", follower.address)]:
-            settings = settings.replace(old, new)
+        settings = (packaging / "backup.env").read_text().replace("/var/lib/coord-backup", "backups")
+        settings += f"COORDCTL_ENDPOINTS={follower.address} COORDCTL_USER=backup COORDCTL_PASSWORD_FILE=backup.password"
         command = re.search("ExecStart=@bindir@/(.*)", (packaging / "coord-backup.service.in").read_text())[1]
         began = int(time.time())
         done = self.shell(f"set -a\n{settings}\n{command}; coordctl get k")

@@ -86,11 +86,17 @@ class Chart(unittest.TestCase):
 
     def test_credentials_are_generated_once_and_kept(self):
         installed = render({})
-        self.assertEqual(installed["Secret"]["metadata"]["annotations"], {"helm.sh/resource-policy": "keep"})
+        self.assertEqual(installed["Secret"]["metadata"]["annotations"]["helm.sh/resource-policy"], "keep")
         for later in upgrade(installed, {"members": 5}), render({}, [installed["Secret"]]):
             self.assertEqual(later["Secret"], installed["Secret"])
         self.assertNotEqual(render({})["Secret"]["data"]["ca.key"], installed["Secret"]["data"]["ca.key"])
-        self.assertRaisesRegex(Refused, "restore that Secret", upgrade, {"all": [installed["ConfigMap"]]}, {})
+        self.assertRaisesRegex(Refused, "helm rollback", upgrade, {"all": [installed["ConfigMap"]]}, {})
+
+    def test_kept_credentials_for_other_names_are_refused(self):
+        installed, message = render({}), "certificates for root at prod-coord.apps.svc.cluster.local"
+        for values in {"clusterDomain": "corp.example"}, {"auth": {"admin": "ada"}}:
+            self.assertRaisesRegex(Refused, message, upgrade, installed, values)
+            self.assertRaisesRegex(Refused, message, render, values, [installed["Secret"]])
 
     def test_generated_login_file_has_the_usual_form(self):
         login = generated_files(render({"auth": {"admin": "ada"}}))["root.pem"]

@@ -24,14 +24,19 @@
 {{- $open := "To leave the cluster open to every pod, pass --set settings.insecure=true" -}}
 {{- $name := include "coord.generated" . -}}
 {{- if $name -}}
-{{- $data := (lookup "v1" "Secret" .Release.Namespace $name).data -}}
-{{- if not $data -}}
+{{- $kept := lookup "v1" "Secret" .Release.Namespace $name -}}
+{{- $data := $kept.data -}}
+{{- $for := printf "%s at %s" .Values.auth.admin (include "coord.host" .) -}}
+{{- $issued := dig "metadata" "annotations" "coord/issued-for" $for $kept -}}
+{{- if ne $issued $for -}}
+  {{- fail (printf "the Secret %s has certificates for %s: keep that auth.admin and clusterDomain. For new credentials, uninstall the release, and delete the Secret" $name $issued) -}}
+{{- else if not $data -}}
   {{- if not (lookup "v1" "ConfigMap" .Release.Namespace "") -}}
     {{- fail (print "set tls.secret and auth.secret: without an API server the chart cannot keep a generated CA, and each rendering would replace it. " $open) -}}
   {{- else if and .Release.IsUpgrade .Values.auth.secret -}}
     {{- fail "this release has no certificates: name them in tls.secret, or keep plain text with --set settings.tls-mode=off,settings.peer-tls-mode=off" -}}
   {{- else if .Release.IsUpgrade -}}
-    {{- fail (printf "this release has no Secret %s, and new credentials would lock its clients out. %s. If the cluster is secured, restore that Secret, or repeat tls.secret and auth.secret" $name $open) -}}
+    {{- fail (printf "this release has no Secret %s, and new credentials would lock its clients out. If it has Secrets of your own, repeat tls.secret and auth.secret. If that Secret was deleted, `helm rollback` to the present revision restores it. %s" $name $open) -}}
   {{- end -}}
   {{- $days := 3650 -}}
   {{- $ca := genCAWithKey (printf "Coord CA %s" (randAlphaNum 8)) (mul 3 $days | int) (genPrivateKey "ecdsa") -}}
@@ -46,11 +51,12 @@ apiVersion: v1
 kind: Secret
 metadata:
   {{- include "coord.metadata" (list . "-credentials") | nindent 2 }}
-  annotations: {helm.sh/resource-policy: keep} {{- /* like the volumes, it outlasts `helm uninstall` */}}
+  {{- /* Like the volumes, it outlasts `helm uninstall`. */}}
+  annotations: {helm.sh/resource-policy: keep, coord/issued-for: {{ quote $for }}}
 data: {{ toJson $data }}
 {{- else if not (include "coord.insecure" .) -}}
   {{- $settings := include "coord.settings" . | fromJson -}}
   {{- if not (or (get $settings "first-admin") (get $settings "tls-client-certs" | lower | eq "required")) -}}
-    {{- fail (print "tls.secret needs auth.secret, or the members refuse clients without a certificate. If access control is on already, that changes no user. " $open) -}}
+    {{- fail (print "tls.secret needs auth.secret, or the members refuse clients without a certificate. If access control is on already, that changes no user, and must have the administrator's present password. " $open) -}}
   {{- end -}}
 {{- end }}

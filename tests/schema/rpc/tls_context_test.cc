@@ -66,7 +66,8 @@ TEST_F(TlsContextTest, Load_AcceptsCrlfAndByteOrderMarks_InOneJoinedFile) {
   std::ofstream(files.key) << joined;
   const auto context = load({files.key, files.key, files.key});
   EXPECT_EQ(context->certificate()->common_name, "n1");
-  EXPECT_EQ(context->authorities().size(), 2u);
+  ASSERT_EQ(context->authorities().size(), 1u);
+  EXPECT_NE(context->authorities()[0].common_name, "n1");  // it must not vouch for itself
 }
 
 TEST_F(TlsContextTest, Load_AcceptsIndentedAndTrustedCertificates) {

@@ -106,6 +106,16 @@ class Chart(unittest.TestCase):
                             for command in ("pkey -pubout", "x509 -noout -pubkey -subject -nameopt=RFC2253"))
         self.assertEqual(certificate, key + "subject=CN=ada\n")
 
+    def test_coordctl_renews_the_generated_login_file(self):
+        files = generated_files(render({}))
+        with tempfile.TemporaryDirectory() as folder:
+            for name, text in files.items():
+                Path(folder, name).write_text(text)
+            subprocess.run([BIN / "coordctl", "cert", "issue", folder, "--renew", "--user", "root"], check=True)
+            renewed = Path(folder, "root.pem").read_text()
+        self.assertNotEqual(renewed, files["root.pem"])
+        self.assertEqual(renewed.splitlines()[0], files["root.pem"].splitlines()[0])
+
     def test_no_pod_gets_the_cas_key_and_only_jobs_get_the_login_file(self):
         objects = render({"auth": {"rights": "{}"},
                           "backup": EVERYTHING["backup"] | {"archive": {"volume": {"nfs": {}}}}})

@@ -167,8 +167,8 @@ CertificateSubject subject_of(const Certificate& certificate) {
   CertificateSubject subject{.hosts = hosts_of(raw)};
   if (X509_check_ca(raw) != 0) {
     subject.kind = CertificateSubject::Kind::kAuthority;
-  } else if ((X509_get_extended_key_usage(raw) & XKU_SSL_SERVER) != 0) {
-    subject.kind = CertificateSubject::Kind::kMember;
+  } else if ((X509_get_extended_key_usage(raw) & XKU_SSL_SERVER) != 0 && !subject.hosts.empty()) {
+    subject.kind = CertificateSubject::Kind::kMember;  // Helm gives that usage to users too
   }
   const X509_NAME* const name = X509_get_subject_name(raw);
   if (const int index = X509_NAME_get_index_by_NID(name, NID_commonName, -1); index >= 0) {

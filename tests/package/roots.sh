@@ -36,8 +36,9 @@ boot() {  # boot ROOT SCRIPT
     >"$1/etc/systemd/system/test.service"
   rm -f "$1.disk"
   mke2fs -q -t ext4 -d "$1" "$1.disk" 8G >/dev/null
-  timeout 900 unshare "${own[@]}" --net "$1/usr/bin/linux.uml" mem=2G ubd0="$1.disk" root=/dev/ubda rw uml_dir="$1" quiet \
-    con=null con0=null,fd:1 init=/lib/systemd/systemd systemd.unit=test.service </dev/null 2>&1 | cat >"$1.console" || true
+  timeout -k 10 900 unshare "${own[@]}" --net "$1/usr/bin/linux.uml" mem=2G ubd0="$1.disk" root=/dev/ubda rw \
+    uml_dir="$1" quiet con=null con0=null,fd:1 init=/lib/systemd/systemd systemd.unit=test.service \
+    </dev/null 2>&1 | cat >"$1.console" || true
   grep -q '^script passed' "$1.console" || fail "$2 failed: $(tail -n 60 "$1.console")"
 }
 

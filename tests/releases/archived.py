@@ -5,13 +5,13 @@ import shutil
 import subprocess
 import tempfile
 import time
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from datetime import datetime, timezone
 from pathlib import Path
 
 from harness import ENVIRONMENT, eventually
 from printed import await_level, differences
-from stored import Single, digest, fill, pack
+from stored import Single, digest, fill, pack, restore
 
 
 def make(binaries, level, target):
@@ -49,6 +49,24 @@ def compare(binaries, source):
         return differences(pinned, actual, "archive")
 
 
+def compare_restored(binaries, level, source):
+    """Starts a member on the replay of each revision, and compares its keys with those that the release replayed."""
+    with tempfile.TemporaryDirectory(prefix="coord-test-") as directory:
+        made = Path(directory)
+        shutil.unpack_archive(source / "archive.tar.xz", made)
+        pinned = {moment: keys for moment, keys in json.loads((made / "answers.json").read_text())["keys"].items()
+                  if keys and moment.startswith("--rev")}
+        assert pinned
+        actual = {}
+        for moment in pinned:
+            with closing(Single(binaries, level)) as single:
+                coordctl(binaries, made, "snapshot", "replay", "archive", single.directory / "backup", *moment.split())
+                restore(single, single.directory)
+                single.start()
+                actual[moment] = exported(binaries, made, "--endpoints", single.endpoints, "--timeout", "25s")
+        return differences(pinned, actual, "restored")
+
+
 def at_now():
     return f"--at {datetime.now(timezone.utc):%FT%TZ}"
 
@@ -72,10 +90,14 @@ def coordctl(binaries, made, *words):
 def replay(binaries, made, moment):
     report, keys = coordctl(binaries, made, "snapshot", "replay", "archive", "then", *moment.split()), None
     if (made / "then").exists():
-        items = coordctl(binaries, made, "export", "", "--from", "then")["json"]
-        keys = [f"{str(item['key'])[:40]} {digest(json.dumps(item['value']).encode())}" for item in items]
+        keys = exported(binaries, made, "--from", "then")
         (made / "then").unlink()
     return {"report": report, "keys": keys}
+
+
+def exported(binaries, made, *flags):
+    items = coordctl(binaries, made, "export", "", *flags)["json"]
+    return [f"{str(item['key'])[:40]} {digest(json.dumps(item['value']).encode())}" for item in items]
 
 
 def answers(binaries, made, moments):

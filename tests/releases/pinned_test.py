@@ -68,6 +68,11 @@ class Archives(Test):
             with self.subTest(release):
                 self.assert_none(archived.compare(BIN, HERE / release))
 
+    def test_a_member_starts_on_a_replay_and_has_its_keys(self):
+        for release in ARCHIVED:
+            with self.subTest(release):
+                self.assert_none(archived.compare_restored(BIN, LEVELS[release], HERE / release))
+
 
 class Json(Test):
     def test_no_field_has_changed_or_is_missing(self):

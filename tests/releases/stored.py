@@ -40,8 +40,6 @@ class Single(Cluster):
         self.member, self.level, self.headers = self.members[0], level, {}
         self.binaries = self.member.binaries = binaries
         self.member.flags = ["--advertise-peer", PEER]
-        # No request raises the level to 9, and `upgrade finish` would take a later version beyond it.
-        self.member.environment |= FOUND_AS_RELEASED if level < 9 else {"COORD_INITIAL_FEATURE_LEVEL": str(level)}
 
     def start(self):
         self.member.start()
@@ -50,8 +48,8 @@ class Single(Cluster):
         assert self.member.running(), self.member.log()
 
     def call(self, method, target, body=None, **headers):
-        response = self.member.request(method, f"/v1/{target}", body,
-                                       {"Accept": "application/json"} | self.headers | headers)
+        response = self.member.served(method, f"/v1/{target}", body,
+                                      {"Accept": "application/json"} | self.headers | headers)
         assert response.status < 300, f"{method} {target}: {response.body}"
         return response.json()
 
@@ -115,7 +113,9 @@ def compare(binaries, level, source, kind):
         made = Path(directory)
         shutil.unpack_archive(source / "data.tar.xz", made)
         actual = read(binaries, level, made, kind) if kind in KINDS else written(binaries, level, made)
-        return differences(json.loads((made / "answers.json").read_text())[kind], actual, kind)
+        pinned = json.loads((made / "answers.json").read_text())[kind]
+        pinned.pop("status", None)  # the feature level and the hold, which are not the users' data
+        return differences(pinned, actual, kind)
 
 
 def numbered_text(name, size):
@@ -135,12 +135,15 @@ def fill(single, name):
     call("PUT", f"kv/{name}/leased?lease={call('POST', 'leases?ttl=24h')['id']}", "x")
     holder, waiter = (call("POST", f"sessions?ttl=24h&name={role}")["id"] for role in ("holder", "waiter"))
     single.increment_once(holder)
-    call("POST", f"sessions/{holder}/renew")
+    if single.level >= 9:
+        call("POST", f"sessions/{holder}/renew")
     call("POST", f"locks/{name}?session={holder}")
     single.member.request("POST", f"/v1/locks/{name}?session={waiter}&wait=1s&keep_place")
     call("POST", f"elections/{name}?session={holder}&value=address")
     call("POST", f"roles?name={name}")
     call("POST", f"roles/{name}/rules?right=read&key={name}/&prefix")
+    if single.level < 4:
+        return
     call("POST", f"locks?session={holder}", {"names": ["m", "n"], "permits": 5, "take": 2, "delay": "1m"})
     call("PUT", "config/zookeeper-max-session-timeout-ms?value=86400000")
     with zk.Client(single.member.address, timeout_ms=86_400_000) as client:
@@ -154,15 +157,20 @@ def fill(single, name):
                         zk.create(f"/{name}/timed/child"),  # keeps its parent from expiring
                         zk.create(f"/{name}/gone"), zk.delete(f"/{name}/gone")):
             client.ok(request)
-        client.ok(zk.create(f"/{name}/users", "x", acl=[*private, zk.Acl(zk.READ, "sasl", "root")]))
-    fill_worker_ids(call, f"{name}-ids")
-    fill_jobs(single, f"{name}-job")
-    call("PUT", f"kv/{name}/expiring?ttl=24h", numbered_text(name, 600))
-    call("POST", "txn", {"then": [{"op": "increment", "key": "expiring", "ttl": "24h"}]})
-    single.coordctl("user", "add", name, "--identity", f"spiffe://example.org/{name}",
-                    "--identity", f"https://issuer.example#{name}", "--identity", f"sasl:*@{name.upper()}.EXAMPLE")
-    single.trust(f"https://{name}.example")
-    fill_groups(call, name, holder, waiter)  # last, because it holds the upgrade
+        if single.level >= 6:
+            fill_worker_ids(call, f"{name}-ids")
+            client.ok(zk.create(f"/{name}/users", "x", acl=[*private, zk.Acl(zk.READ, "sasl", "root")]))
+    if single.level >= 7:
+        fill_jobs(single, f"{name}-job")
+        call("PUT", f"kv/{name}/expiring?ttl=24h", numbered_text(name, 600))
+        call("POST", "txn", {"then": [{"op": "increment", "key": "expiring", "ttl": "24h"}]})
+        realm = ["--identity", f"sasl:*@{name.upper()}.EXAMPLE"] if single.level >= 9 else []
+        single.coordctl("user", "add", name, "--identity", f"spiffe://example.org/{name}",
+                        "--identity", f"https://issuer.example#{name}", *realm)
+    if single.level >= 8:
+        single.trust(f"https://{name}.example")
+    if single.level >= 5:
+        fill_groups(call, name, holder, waiter)
 
 
 def fill_groups(call, name, first, second):
@@ -174,7 +182,6 @@ def fill_groups(call, name, first, second):
     call("DELETE", f"groups/{name}?break&shard={broken['number']}&token={broken['token']}")
     call("DELETE", f"groups/{name}?session={second}")
     call("POST", f"groups/registry?session={first}&shards=0&value={name}")
-    call("POST", "upgrade/hold")
 
 
 def fill_worker_ids(call, name):
@@ -230,37 +237,41 @@ def read(binaries, level, made, kind):
         access_status = single.member.request("GET", "/v1/kv/often").status
         single.log_in()
         single.call("PUT", "auth?enabled=false")
-        answers = {target: single.call("GET", target)
-                   for target in ("kv/?prefix", "leases", "sessions", "locks", "elections", "users", "roles")}
-        if level >= 5:
-            answers.update(groups(single.call))
-            status = single.call("GET", "status")
-            answers["status"] = {name: status[name] for name in ("feature_level", "oldest_version", "upgrade_held")}
-        if level >= 7:
-            for target in "jobs", "jobs/checkpointed-job", "jobs/logged-job":
-                answers[target] = single.call("GET", target)
-        if level >= 8:
-            answers["issuers"] = {each["name"]: each for each in single.call("GET", "config")["settings"]
-                                  if each["name"].startswith("issuer:")}
-        if kind == "backup":
-            for answer in answers.values():
-                answer.pop("revision", None)  # a restored cluster takes it from the clock
-        else:
-            for target in "history/often", "history/checkpointed/5000", "kv/?prefix&revision=12":
-                answers[target] = single.call("GET", target)
-            answers["retries"] = [single.increment_once(each["id"]) for each in answers["sessions"]["sessions"]
-                                  if each["name"] == "holder"]
-        if level >= 4:
-            with zk.Client(single.member.address, timeout_ms=100_000_000) as client:
-                client.ok(zk.auth("ann:secret"))
-                answers["tree"] = dict(nodes(client, "/"), timeout_ms=client.timeout_ms)
-
+        answers = everything(single, restored=kind == "backup")
         single.call("PUT", "kv/new", numbered_text("new", 2000))
         before = masked(single.call("GET", "kv/?prefix"), VARYING)
         single.member.stop()
         single.start()
         assert masked(single.call("GET", "kv/?prefix"), VARYING) == before, "a restart has changed the keys"
-        return json.loads(json.dumps(answers | {"without a login": access_status}, default=bytes.decode))
+        return answers | {"without a login": access_status}
+
+
+def everything(single, restored=False):
+    """What the member answers about each kind of data that the release had."""
+    answers = {target: single.call("GET", target)
+               for target in ("kv/?prefix", "leases", "sessions", "locks", "elections", "users", "roles")}
+    if single.level >= 5:
+        answers.update(groups(single.call))
+    if single.level >= 7:
+        for target in "jobs", "jobs/checkpointed-job", "jobs/logged-job":
+            answers[target] = single.call("GET", target)
+    if single.level >= 8:
+        answers["issuers"] = {each["name"]: each for each in single.call("GET", "config")["settings"]
+                              if each["name"].startswith("issuer:")}
+    if restored:
+        for answer in answers.values():
+            answer.pop("revision", None)  # a restored cluster takes it from the clock
+    else:
+        for target in "history/often", "history/checkpointed/5000", "kv/?prefix&revision=12":
+            answers[target] = single.call("GET", target)
+        answers["retries"] = [single.increment_once(each["id"]) for each in answers["sessions"]["sessions"]
+                              if each["name"] == "holder"]
+    if single.level >= 4:
+        with zk.Client(single.member.address, timeout_ms=100_000_000) as client:
+            client.ok(zk.auth("ann:secret"))
+            answers["tree"] = dict(nodes(client, "/"), timeout_ms=client.timeout_ms)
+            client.call(zk.CLOSE_SESSION)
+    return json.loads(json.dumps(answers, default=bytes.decode))
 
 
 def groups(call):
@@ -298,7 +309,10 @@ def written(binaries, level, made):
                  "values": [[path.name, digest(path.read_bytes())] for path in sorted(data.glob("state/*.values"))],
                  "records": {f"{table} {key[:40]!r} {digest(key)}": digest(value)
                              for table, key, value in lmdb_records(data / "state")}}
-    with Single(binaries, level) as single:  # a first start writes the remaining files
+    single = Single(binaries, level)
+    if level < 9:
+        single.member.environment |= FOUND_AS_RELEASED
+    with single:  # a first start writes the remaining files
         data = single.member.data
         if level >= 5:  # a join, a job or an issuer raises the level, and with it the directory's format
             session = single.call("POST", "sessions?ttl=24h")["id"]

@@ -88,8 +88,9 @@ class Members(Test):
         client.put("k", "v")
         for member in cluster.members:
             member.kill()
-        first.start()  # without a leader, it does not apply its log
-        client.get("k", consistency="local")
+        first.start()  # without a leader, it does not apply its log, and so has no state to serve
+        with self.assertRaisesRegex(coord.Error, "has not caught up"):
+            client.get("k", consistency="local")
         first.kill()
         for member in others:
             member.start()

@@ -113,9 +113,7 @@ def compare(binaries, level, source, kind):
         made = Path(directory)
         shutil.unpack_archive(source / "data.tar.xz", made)
         actual = read(binaries, level, made, kind) if kind in KINDS else written(binaries, level, made)
-        pinned = json.loads((made / "answers.json").read_text())[kind]
-        pinned.pop("status", None)  # the feature level and the hold, which are not the users' data
-        return differences(pinned, actual, kind)
+        return differences(json.loads((made / "answers.json").read_text())[kind], actual, kind)
 
 
 def numbered_text(name, size):
@@ -238,6 +236,9 @@ def read(binaries, level, made, kind):
         single.log_in()
         single.call("PUT", "auth?enabled=false")
         answers = everything(single, restored=kind == "backup")
+        if level >= 5:
+            status = single.call("GET", "status")
+            answers["status"] = {name: status[name] for name in ("feature_level", "oldest_version", "upgrade_held")}
         single.call("PUT", "kv/new", numbered_text("new", 2000))
         before = masked(single.call("GET", "kv/?prefix"), VARYING)
         single.member.stop()

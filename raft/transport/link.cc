@@ -253,7 +253,9 @@ rpc::Task<std::optional<Identification>> Link::identify_responder(rpc::Connectio
 rpc::Task<void> Link::until_silent(Session& session) {
   const auto timeout = to_kj(options_.silence_timeout);
   while (true) {
-    co_await rpc::tick(timer_, timeout / 4);
+    // Clients wait for two of these timeouts if a link loses large packets, so look more often.
+    const bool is_overdue = session.calls > 0 && timer_.now() - session.last_response > timeout / 2;
+    co_await rpc::tick(timer_, timeout / (is_overdue ? 16 : 4));
     // If this process was itself stalled, responses may be waiting: process them first.
     co_await kj::evalLast([] {});
     const kj::Duration silence = timer_.now() - session.last_response;

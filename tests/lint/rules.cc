@@ -339,8 +339,10 @@ Findings check_includes(std::string_view path, std::string_view text) {
 Findings check_folder_sizes(const std::vector<std::string>& paths) {
   constexpr std::size_t kFilesMax = 35;
   constexpr std::array kGrouped = {"raft", "schema", "service", "client", "tests/integration"};
-  // Pages have an index, and a released package keeps the names of its modules.
-  constexpr std::array kFlat = {"service/docs", "client/docs", "client/go", "client/python"};
+  // Pages have an index, and a released package keeps the names of its modules. Java's classes
+  // can hide from users only within one package.
+  constexpr std::array kFlat = {"service/docs", "client/docs", "client/go", "client/python",
+                                "client/java"};
   std::map<std::string, std::size_t> counts;
   Findings findings;
   for (const std::string& path : paths) {

@@ -118,7 +118,7 @@ export class Attempt<T> {
     if (isOwn && head.status < 300 && json) return json;
     // A balancer may have tied the connection to this member, so that every retry would reach it again.
     if (head.status === 503 && this.transport.addresses.length <= BALANCERS_MAX) connection.close();
-    const refusal = head.headers.get("coord-refusal") ?? refusalOfOldMember(head.status, text, problem);
+    const refusal = head.headers.get("coord-refusal");
     if (refusal === "tls") {
       throw new CoordError("tls", `${this.address.text} accepts only TLS: give a login file in login or ` +
         "COORDCTL_LOGIN, or the CA in caFile or COORDCTL_TLS_CA");
@@ -136,12 +136,6 @@ export class Attempt<T> {
     const message = `${this.address.text}: ${describe(error).trim()}`;
     return new CoordError(code, message, this.mayHaveLeft ? "unknown" : "notApplied", error);
   }
-}
-
-/** Members of 0.7 and older lack the header Coord-Refusal. Only here does the wording of an error decide anything. */
-function refusalOfOldMember(status: number, text: string, problem?: Problem): string | undefined {
-  if (status === 400 && text.startsWith("This port accepts only TLS")) return "tls";
-  return status === 403 && String(problem?.message).startsWith("the Host ") ? "host" : undefined;
 }
 
 /** The error for any response of a member that is not this cluster's. */

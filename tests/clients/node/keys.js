@@ -183,14 +183,12 @@ test("the first write after a long pause takes a new session, and so outlasts a 
   await client.put(key, "2");
 });
 
-test("a refusal of the host or of plain text is known by its header, or an old member's by its words", async (key) => {
+test("a refusal of the host or of plain text is known by its header", async (key) => {
   const refusing = (status, headers, body) =>
     listen(http.createServer((_, response) => response.writeHead(status, headers).end(body)));
-  const denial = (message) => JSON.stringify({ code: "permissionDenied", outcome: "notApplied", message });
+  const denial = JSON.stringify({ code: "permissionDenied", outcome: "notApplied", message: "no" });
   for (const [code, endpoints] of [["tls", await refusing(400, { "Coord-Refusal": "tls" }, "no")],
-    ["tls", await refusing(400, {}, "This port accepts only TLS: use https://.")],
-    ["permissionDenied", await refusing(403, { "Coord-Refusal": "host" }, denial("no"))],
-    ["permissionDenied", await refusing(403, {}, denial("the Host a is not a name of this member"))]]) {
+    ["permissionDenied", await refusing(403, { "Coord-Refusal": "host" }, denial)]]) {
     await assert.rejects(connect({ endpoints }).get(key), { code });
     await Promise.all(Array.from({ length: 12 }, () => connect({ endpoints: [endpoints, member] }).get(key)));
   }

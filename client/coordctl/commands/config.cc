@@ -8,6 +8,7 @@
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/commands/users.h"
 #include "client/coordctl/io/input_file.h"
+#include "raft/base/limits.h"
 #include "schema/identity.h"
 #include "schema/records_json.h"
 #include "schema/rpc/line_reader.h"

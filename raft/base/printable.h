@@ -1,27 +1,20 @@
-// Formatting of keys and names for error messages.
+// Escaping of users' bytes for messages, logs, labels and terminals.
 #pragma once
-
-#include <fmt/format.h>
 
 #include <string>
 #include <string_view>
 
 namespace coord {
 
-// Quotes the bytes and escapes unprintable ones as \xNN. Long input is truncated and ends in "...".
-inline std::string printable(std::string_view bytes) {
-  constexpr std::size_t kShownMax = 64;
-  std::string text = "\"";
-  for (const char c : bytes.substr(0, kShownMax)) {
-    if (c >= ' ' && c <= '~' && c != '"' && c != '\\') {
-      text += c;
-    } else {
-      // Not format_to(), which would compile all of fmt into each user of this header.
-      text += fmt::format("\\x{:02x}", static_cast<unsigned char>(c));
-    }
-  }
-  text += bytes.size() > kShownMax ? "\"..." : "\"";
-  return text;
-}
+// Escapes control characters and backslashes as \n, \t, \r, \\ or \xHH, so that any bytes fit in
+// one tab-separated field, and can be recovered. Unless the bytes are UTF-8, all that are not ASCII
+// are escaped too.
+std::string escape(std::string_view bytes);
+
+// Like escape(), but in double quotes, which are escaped too.
+std::string quote(std::string_view bytes);
+
+// Like quote(), but long input is truncated, and "..." follows. For keys and names in messages.
+std::string printable(std::string_view bytes);
 
 }  // namespace coord

@@ -6,33 +6,11 @@
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
-#include <iterator>
 
 #include "raft/base/check.h"
-#include "raft/base/encoding.h"
+#include "raft/base/printable.h"
 
 namespace coord::service::metrics {
-
-namespace {
-
-// The serializer escapes quotes and backslashes, but copies invalid UTF-8 unchanged.
-std::string label_text(std::string_view bytes) {
-  std::string text;
-  while (!bytes.empty()) {
-    const Utf8Character next = decode_utf8(bytes);
-    // A literal "\x" must not look like an escaped byte.
-    if (!next.valid || next.point < ' ' || next.point == 0x7f || bytes.starts_with("\\x")) {
-      fmt::format_to(std::back_inserter(text), "\\x{:02x}", static_cast<unsigned char>(bytes[0]));
-      bytes.remove_prefix(1);
-    } else {
-      text += bytes.substr(0, next.size);
-      bytes.remove_prefix(next.size);
-    }
-  }
-  return text;
-}
-
-}  // namespace
 
 void Exposition::gauge(std::string_view name, std::string_view help, Value value, Labels labels) {
   add(prometheus::MetricType::Gauge, name, help, labels).gauge.value = value.number;
@@ -70,7 +48,8 @@ prometheus::ClientMetric& Exposition::add(prometheus::MetricType type, std::stri
   CHECK(family->type == type, "the metric {} has two types", name);
   prometheus::ClientMetric& sample = family->metric.emplace_back();
   for (const Label& label : labels) {
-    sample.label.push_back({.name = std::string(label.name), .value = label_text(label.value)});
+    // The serializer would copy invalid UTF-8 unchanged.
+    sample.label.push_back({.name = std::string(label.name), .value = escape(label.value)});
   }
   return sample;
 }

@@ -61,7 +61,7 @@ bool accepts_password_file(std::string_view input) {
 }
 
 bool accepts_escapes(std::string_view input) {
-  CHECK_EQ(*ctl::unescape(ctl::escape(input)), input);
+  CHECK_EQ(*ctl::unescape(escape(input)), input);
   return ctl::unescape(input).ok();
 }
 

@@ -15,61 +15,9 @@
 
 namespace coord::ctl {
 
-namespace {
-
-// Terminals also obey the C1 controls, the line separators, and the controls of text direction.
-bool is_control(std::uint32_t point) {
-  return point < 0x20 || (point >= 0x7f && point <= 0x9f) || (point >= 0x2028 && point <= 0x202e) ||
-         (point >= 0x2066 && point <= 0x2069);
-}
-
-std::string escape_all(std::string_view bytes, bool text, char quote) {
-  std::string escaped;
-  escaped.reserve(bytes.size());
-  while (!bytes.empty()) {
-    const char c = bytes.front();
-    const auto byte = static_cast<unsigned char>(c);
-    const Utf8Character next = text && byte >= 0x80
-                                   ? decode_utf8(bytes)
-                                   : Utf8Character{.point = byte, .size = 1, .valid = byte < 0x80};
-    const std::string_view character = bytes.substr(0, next.size);
-    bytes.remove_prefix(next.size);
-    if (c == '\n') {
-      escaped += "\\n";
-    } else if (c == '\t') {
-      escaped += "\\t";
-    } else if (c == '\r') {
-      escaped += "\\r";
-    } else if (c == '\\' || (c == quote && quote != '\0')) {
-      escaped += '\\';
-      escaped += c;
-    } else if (!next.valid || is_control(next.point)) {
-      for (const char each : character)
-        escaped += fmt::format("\\x{:02x}", static_cast<unsigned char>(each));
-    } else {
-      escaped += character;
-    }
-  }
-  return escaped;
-}
-
-}  // namespace
-
-std::string escape(std::string_view bytes) {
-  return escape_all(bytes, is_utf8(bytes), '\0');
-}
-
-std::string quote(std::string_view bytes) {
-  return '"' + escape_all(bytes, is_utf8(bytes), '"') + '"';
-}
-
 std::string brief(std::string_view bytes) {
-  constexpr std::size_t kBriefBytes = 60;
-  if (bytes.size() <= kBriefBytes) return quote(bytes);
-  std::size_t size = kBriefBytes;
-  // Back up to a UTF-8 character boundary.
-  while (size > kBriefBytes - 4 && (static_cast<unsigned char>(bytes[size]) & 0xc0) == 0x80) --size;
-  return fmt::format("{}... ({} bytes)", quote(bytes.substr(0, size)), bytes.size());
+  const std::string text = printable(bytes);
+  return text.ends_with('"') ? text : fmt::format("{} ({} bytes)", text, bytes.size());
 }
 
 std::string shell_word(std::string_view text) {

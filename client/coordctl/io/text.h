@@ -6,25 +6,19 @@
 #include <string_view>
 #include <vector>
 
+#include "raft/base/printable.h"
 #include "raft/base/result.h"
 #include "raft/base/types.h"
 
 namespace coord::ctl {
 
-// Escapes control characters, backslashes and invalid UTF-8 as \n, \t, \r, \\ or \xHH, so that any
-// bytes fit in one tab-separated field. unescape() is the inverse.
-std::string escape(std::string_view bytes);
-
-// Like escape(), but in double quotes, which are escaped too. For space-separated words.
-std::string quote(std::string_view bytes);
-
-// Like quote(), but truncated to about 60 bytes. For messages.
+// Like printable(), but with the size of what is truncated.
 std::string brief(std::string_view bytes);
 
 // Quotes the text for a shell, if necessary.
 std::string shell_word(std::string_view text);
 
-// Fails with kInvalidArgument, naming the invalid escape.
+// The inverse of escape(). Fails with kInvalidArgument, naming the invalid escape.
 Result<std::string> unescape(std::string_view text);
 
 struct PointInTime {

@@ -6,6 +6,7 @@
 #include <iterator>
 #include <string_view>
 #include <utility>
+#include "raft/base/printable.h"
 #include "schema/rpc/net/socket_address.h"
 #include "service/server/config/addresses.h"
 #include "service/server/config/initial_cluster.h"
@@ -19,16 +20,7 @@ constexpr std::size_t kTextBytesMax = 1024;
 }  // namespace
 
 std::string sanitize(std::string_view text) {
-  std::string result;
-  for (const char c : text.substr(0, kTextBytesMax)) {
-    if (c >= ' ' && c <= '~') {
-      result += c;
-    } else {
-      fmt::format_to(std::back_inserter(result), "\\x{:02x}", static_cast<unsigned char>(c));
-    }
-  }
-  if (text.size() > kTextBytesMax) result += "...";
-  return result;
+  return escape(text.substr(0, kTextBytesMax)) + (text.size() > kTextBytesMax ? "..." : "");
 }
 
 std::string explain(const raft::DialFailure& failure, const Identity& self, ClusterId cluster,

@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "raft/base/limits.h"
+#include "raft/base/printable.h"
 #include "schema/codec.h"
 #include "schema/rpc/net/socket_address.h"
 
@@ -51,20 +52,6 @@ class ListBudget final {
   std::size_t bytes_ = 0;
   bool is_cut_ = false;
 };
-
-// A client can watch any bytes. They must not forge a line, or control a terminal.
-std::string shown_path(std::string_view path) {
-  std::string text;
-  for (const char c : path) {
-    if (c >= ' ' && c <= '~' && c != '\\') {
-      text += c;
-    } else {
-      const auto byte = static_cast<unsigned char>(c);
-      text += {'\\', 'x', "0123456789abcdef"[byte >> 4], "0123456789abcdef"[byte & 15]};
-    }
-  }
-  return text;
-}
 
 std::int64_t latency_ms(Duration latency) {
   return std::chrono::duration_cast<milliseconds>(latency).count();
@@ -219,9 +206,9 @@ std::string Words::configuration() const {
     fmt::format_to(std::back_inserter(text), "{}={}\n", key, value);
   };
   add("clientPort", facts.port);
-  add("dataDir", shown_path(facts.data_directory));
+  add("dataDir", escape(facts.data_directory));
   add("dataDirSize", facts.state_bytes);
-  add("dataLogDir", shown_path(facts.data_directory));
+  add("dataLogDir", escape(facts.data_directory));
   add("dataLogSize", facts.log_bytes);
   add("tickTime", shortest / 2);  // the one that gives this minimum in ZooKeeper
   add("maxClientCnxns", facts.host_connections_max);
@@ -277,7 +264,7 @@ std::string Words::watches(bool by_path) const {
   source_.visit_watches([&](std::string_view watched, std::string_view address) {
     const auto found = session_at.find(std::string(address));
     const std::string session = fmt::format("{:#x}", found == session_at.end() ? 0 : found->second);
-    const std::string path = shown_path(watched);
+    const std::string path = escape(watched);
     if (!budget.take(path.size() + session.size() + 3)) return false;
     groups[by_path ? path : session].append("\t").append(by_path ? session : path).append("\n");
     return true;
@@ -317,7 +304,7 @@ rpc::Task<std::string> Words::sessions() {
         ++owners;
       }
       for (const std::string& path : paths) {
-        const std::string shown = shown_path(path);
+        const std::string shown = escape(path);
         if (!node_budget.take(shown.size() + 2)) break;
         nodes.append("\t").append(shown).append("\n");
       }

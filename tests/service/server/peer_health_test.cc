@@ -146,7 +146,7 @@ TEST_F(PeerHealthTest, TextFromAPeer_IsEscapedAndTruncated) {
   misbehave(kSecond, "a\nb\x1b[2J" + std::string(1'000'000, 'x'));
   const Lines logged = lines();
   ASSERT_EQ(logged.size(), 1u);
-  EXPECT_THAT(logged[0], HasSubstr("a\\x0ab\\x1b[2J"));
+  EXPECT_THAT(logged[0], HasSubstr("a\\nb\\x1b[2J"));
   EXPECT_LT(logged[0].size(), 2000u);
 }
 

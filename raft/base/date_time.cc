@@ -113,20 +113,4 @@ std::optional<std::uint64_t> parse_date_time(const std::string& text, std::uint6
   return std::nullopt;
 }
 
-std::optional<std::uint64_t> parse_rfc3339(std::string_view text) {
-  constexpr std::string_view kShape = "0000-00-00T00:00:00";
-  if (text.size() <= kShape.size()) return std::nullopt;
-  std::string time(text);
-  if (time[10] == 't' || time[10] == ' ') time[10] = 'T';
-  if (time.back() == 'z') time.back() = 'Z';
-  std::ranges::replace(time, ' ', '+');
-  std::string shape = time;
-  std::ranges::replace_if(
-      shape, [](char c) { return c >= '1' && c <= '9'; }, '0');
-  if (!shape.starts_with(kShape) || time.substr(17, 2) > "60") return std::nullopt;
-  const std::string zone = shape.erase(0, shape.find_first_not_of(".0", kShape.size()));
-  const bool offset = (zone == "+00:00" || zone == "-00:00") && time.substr(time.size() - 5) < "24";
-  return zone == "Z" || offset ? parse_date_time(time, 0) : std::nullopt;
-}
-
 }  // namespace coord

@@ -17,8 +17,5 @@ std::string format_time_rounded_up(std::uint64_t ms);
 // "2024-05-01", "2024-05-01 14:30" or "2024-05-01T12:34:56.789Z". Without Z, UTC or an offset
 // (+01:00) the time is local, and is refused if it is ambiguous or the local zone is unknown.
 std::optional<std::uint64_t> parse_date_time(const std::string& text, std::uint64_t now_ms);
-// Accepts only the complete form, with seconds and a zone. The offset's plus may be a space, which
-// is how it arrives from a URL that does not escape it.
-std::optional<std::uint64_t> parse_rfc3339(std::string_view text);
 
 }  // namespace coord

@@ -1,5 +1,7 @@
 #include "raft/base/encoding.h"
 
+#include <openssl/evp.h>
+
 namespace coord {
 
 Utf8Character decode_utf8(std::string_view bytes) {
@@ -42,20 +44,11 @@ std::string encode_utf8(std::uint32_t point) {
 }
 
 std::string to_base64(std::string_view bytes) {
-  constexpr std::string_view kDigits =
-      "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-  const auto byte = [bytes](std::size_t at) -> std::uint32_t {
-    return at < bytes.size() ? static_cast<unsigned char>(bytes[at]) : 0u;
-  };
-  std::string text((bytes.size() + 2) / 3 * 4, '=');
-  char* out = text.data();
-  for (std::size_t at = 0; at < bytes.size(); at += 3, out += 4) {
-    const std::uint32_t group = byte(at) << 16 | byte(at + 1) << 8 | byte(at + 2);
-    out[0] = kDigits[group >> 18];
-    out[1] = kDigits[group >> 12 & 0x3f];
-    if (at + 1 < bytes.size()) out[2] = kDigits[group >> 6 & 0x3f];
-    if (at + 2 < bytes.size()) out[3] = kDigits[group & 0x3f];
-  }
+  std::string text((bytes.size() + 2) / 3 * 4, '\0');
+  // It also overwrites the string's terminator, with a zero.
+  EVP_EncodeBlock(reinterpret_cast<unsigned char*>(text.data()),
+                  reinterpret_cast<const unsigned char*>(bytes.data()),
+                  static_cast<int>(bytes.size()));
   return text;
 }
 

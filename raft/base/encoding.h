@@ -37,7 +37,7 @@ std::size_t skip_words(std::string_view bytes, std::size_t from, auto mark) {
   return from;
 }
 
-// With padding, without line breaks.
+// With padding, without line breaks. Takes less than 1.5 GiB.
 std::string to_base64(std::string_view bytes);
 
 }  // namespace coord

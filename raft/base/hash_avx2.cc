@@ -1,4 +1,5 @@
 // hash64() for x86 processors with AVX2, on which a long input takes half the instructions.
+// xxHash has such a dispatch of its own, but Debian's static library lacks it.
 //
 // Only this file is compiled for them. It must use no inline function that other files share, or
 // the linker could give them this version.

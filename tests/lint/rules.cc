@@ -25,8 +25,8 @@ struct Row {
 
 const std::vector<Row>& table() {
   static const std::vector<Row> rows = {
-      // fmt for CHECK and errors; only hash.cc uses xxHash.
-      {"raft/base", {}, {"fmt", "xxhash"}},
+      // fmt for CHECK and errors; only hash.cc uses xxHash, and only base64 OpenSSL.
+      {"raft/base", {}, {"fmt", "xxhash", "openssl"}},
       {"raft/core", {"raft/base"}, {"fmt"}, true},
       {"raft/storage", {"raft/base", "raft/core"}, {"posix", "aio", "fmt"}},
       {"raft/node", {"raft/base", "raft/core", "raft/storage"}, {"spdlog", "fmt"}},
@@ -89,7 +89,7 @@ const std::vector<Row>& table() {
       // The front ends reach the state only through the API's capabilities.
       {"service/frontend",
        {"raft/base", "service/api/endpoint.h", "service/admission/pools.h", "schema", "schema/rpc"},
-       {"capnp", "kj", "fmt", "openssl"}},
+       {"capnp", "kj", "fmt", "openssl", "absl"}},
       {"service/http",
        {"raft/base", "service/api/endpoint.h", "service/frontend", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt", "json", "openssl", "posix"}},

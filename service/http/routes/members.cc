@@ -6,10 +6,10 @@
 #include <utility>
 
 #include "raft/base/ascii.h"
-#include "raft/base/date_time.h"
 #include "raft/base/printable.h"
 #include "raft/base/text.h"
 #include "schema/codec.h"
+#include "service/frontend/zoned_time.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 
@@ -345,7 +345,7 @@ rpc::Task<Response> list_events(Exchange& exchange) {
   auto call = exchange.services().getCluster().eventsRequest();
   if (const auto since = arguments.text("since")) {
     const auto ago = parse_duration(*since);
-    const auto point = parse_rfc3339(*since);
+    const auto point = parse_zoned_time(*since);
     if (ago || point) {
       call.setSinceMs(point ? *point : static_cast<std::uint64_t>(ago->count()));
       call.setAgo(!point);

@@ -7,12 +7,12 @@
 #include <utility>
 
 #include "raft/base/ascii.h"
-#include "raft/base/date_time.h"
 #include "raft/base/printable.h"
 #include "raft/base/text.h"
 #include "schema/codec.h"
 #include "schema/limits.h"
 #include "schema/selection.h"
+#include "service/frontend/zoned_time.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 #include "service/http/wire/syntax.h"
@@ -114,7 +114,7 @@ Result<schema::RangeResult::Reader> range_of(schema::Kv::ReadResults::Reader rep
 
 rpc::Task<Result<std::uint64_t>> find_revision_at(const Exchange& exchange, std::string time) {
   const auto ago = parse_duration(time);
-  const auto point = parse_rfc3339(time);
+  const auto point = parse_zoned_time(time);
   if (!ago && !point) {
     co_return make_error(ErrorCode::kInvalidArgument,
                          "\"at\" must be a time such as 2026-01-31T12:00:00Z, or a duration ago "

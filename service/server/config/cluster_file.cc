@@ -14,6 +14,7 @@
 #include "raft/base/printable.h"
 #include "service/backup/restore.h"
 #include "service/directory/data_directory.h"
+#include "service/frontend/zoned_time.h"
 #include "service/server/config/initial_cluster.h"
 #include "service/server/config/settings.h"
 #include "service/server/config/settings_file.h"
@@ -62,23 +63,11 @@ MemberList listed_learners(const ClusterFile& file) {
   return list;
 }
 
-// The usual forms of ISO 8601. The zone is required, because those of the members may differ.
-std::optional<std::uint64_t> parse_deadline(std::string text) {
-  if (const auto time = parse_rfc3339(text)) return time;
-  if (text.ends_with("UTC")) text.replace(text.size() - 3, 3, "Z");
-  if (text.size() > 15 && text[8] == 'T') {  // 20270105T100000Z
-    text.insert(13, ":").insert(11, ":").insert(6, "-").insert(4, "-");
-  }
-  constexpr std::size_t kZoneAtLeast = std::string_view("2027-01-05T10:00").size();
-  if (text.find_first_of("Z+-", kZoneAtLeast) == std::string::npos) return std::nullopt;
-  return parse_date_time(text, 0);
-}
-
 // An empty value selects the default, as in the settings file.
 Status set_key(ClusterFile& file, const std::string& name, const std::string& value) {
   if (is_member_list(name)) return add_members(file, name, value);
   if (name == "found-before") {
-    file.found_before_ms = parse_deadline(value);
+    file.found_before_ms = parse_zoned_time(value);
     if (file.found_before_ms || value.empty()) return {};
     return bad_file(printable(value) +
                     " is not a time with its zone, such as 2027-01-05T10:00:00Z");

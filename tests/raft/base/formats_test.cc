@@ -1,9 +1,8 @@
-// UTF-8, times and JSON, on examples and on seeded random input.
+// UTF-8 and JSON, on examples and on seeded random input.
 #include <gtest/gtest.h>
 
 #include <nlohmann/json.hpp>
 
-#include "raft/base/date_time.h"
 #include "raft/base/encoding.h"
 #include "raft/base/json_writer.h"
 #include "raft/base/prng.h"
@@ -49,26 +48,6 @@ TEST(JsonWriter, Escapes_AreAsChosen) {
   constexpr std::string_view kText = "\t\n\x7fé\xe2\x82";
   EXPECT_EQ(json_of(kText, {}), "\"\\u0009\\n\x7fé\\ufffd\\ufffd\"");
   EXPECT_EQ(json_of(kText, {.letters = ""}), "\"\\u0009\\u000a\x7fé\\ufffd\\ufffd\"");
-}
-
-TEST(Time, IsReadAsRfc3339) {
-  EXPECT_EQ(parse_rfc3339("1970-01-02T00:00:01.5Z"), 86'401'500u);
-  EXPECT_EQ(parse_rfc3339("1970-01-01T02:00:00+01:00"), 3'600'000u);
-  EXPECT_EQ(parse_rfc3339("1970-01-01 02:00:00 01:00"), 3'600'000u);
-  EXPECT_EQ(parse_rfc3339("1970-01-01t00:00:00.000999-00:01"), 60'000u);
-  EXPECT_EQ(parse_rfc3339("1970-01-01T23:59:60z"), 86'400'000u);
-  for (const char* bad :
-       {"2026-02-30T00:00:00Z", "2026-01-01T00:00:00", "2026-01-01T00:00:00.Z",
-        "2026-01-01T00:00:00.5", "1969-12-31T00:00:00Z", "2026-01-01T24:00:00Z",
-        "2026-01-01T00:00:61Z", "2026-01-01T00:00:00+24:00", "2026-01-01T00:00+01:00"}) {
-    EXPECT_FALSE(parse_rfc3339(bad)) << bad;
-  }
-  Prng prng(47);
-  for (int i = 0; i < 1000; ++i) {
-    const std::uint64_t ms = prng.below(200'000'000'000'000);
-    ASSERT_EQ(parse_rfc3339(format_time(ms)), ms);
-    ASSERT_EQ(parse_rfc3339(format_time_rounded_up(ms)), (ms + 999) / 1000 * 1000);
-  }
 }
 
 }  // namespace

@@ -28,37 +28,12 @@ constexpr FileKind kBackupKind{FileKind::Type::kBackup, "a backup",
                                "coordctl snapshot restore creates a cluster from it"};
 constexpr FileKind kExportKind{FileKind::Type::kExport, "an export",
                                "coordctl import writes its keys to a running cluster"};
-constexpr FileKind kEncryptedKind = foreign("encrypted", "decrypt it first");
-constexpr FileKind kTarKind = foreign("a tar archive", "unpack it first");
-constexpr FileKind kZstdKind = foreign("compressed with zstd", "pipe it through zstd -dc");
 
 constexpr std::size_t kSignatureBytesMax = 512;
 constexpr auto kSignatures = std::to_array<Signature>({
     // The header of service/store/record_file.h. Kind 1 is a checkpoint's journal.
     {0, "coordrec\1\0\0\0\1\0\0\0"sv, foreign("the journal of a member's state")},
     {0, "coordrec", kBackupKind},
-    {0, "\xff\xfe\x63\0o\0o\0r\0d\0r\0e\0c\0"sv,
-     foreign("the remains of a backup that a shell converted to UTF-16 text",
-             "save it again, without PowerShell's >")},
-    {0, "\x1f\x8b", foreign("compressed with gzip", "pipe it through gzip -dc")},
-    {0, "\x1f\x9d", foreign("compressed with compress", "pipe it through gzip -dc")},
-    {0, "BZh", foreign("compressed with bzip2", "pipe it through bzip2 -dc")},
-    {0, "\xfd\x37zXZ", foreign("compressed with xz", "pipe it through xz -dc")},
-    {0, "\x5d\0\0"sv, foreign("compressed with lzma", "pipe it through xz -dc")},
-    {0, "\x28\xb5\x2f\xfd", kZstdKind},
-    {0, "\x50\x2a\x4d\x18", kZstdKind},  // a skippable frame, as pzstd writes first
-    {0, "\x04\x22\x4d\x18", foreign("compressed with lz4", "pipe it through lz4 -dc")},
-    {0, "LZIP", foreign("compressed with lzip", "pipe it through lzip -dc")},
-    {0, "\x89LZO", foreign("compressed with lzop", "pipe it through lzop -dc")},
-    {0, "PK\3\4", foreign("a compressed zip archive", "unpack it first")},
-    {0, "7z\xbc\xaf", foreign("a compressed 7-Zip archive", "unpack it first")},
-    {257, "ustar\0"sv, kTarKind},
-    {257, "ustar  \0"sv, kTarKind},
-    {0, "age-encryption.org/", kEncryptedKind},
-    {0, "Salted__", kEncryptedKind},
-    {0, "-----BEGIN AGE ENCRYPTED", kEncryptedKind},
-    {0, "-----BEGIN PGP MESSAGE", kEncryptedKind},
-    {0, "-----BEGIN ", foreign("a key or certificate in PEM format")},
     {0, "ZKSN\0"sv,
      foreign("a snapshot of ZooKeeper",
              "coordctl snapshot import-zookeeper makes a backup from its data directory")},
@@ -119,7 +94,10 @@ FileKind InputFile::kind() const {
 
 Error InputFile::wrong_kind(std::string_view wanted) const {
   const FileKind found = kind();
-  if (found.what.empty()) return make_error(ErrorCode::kCorrupt, "{} is not {}", name_, wanted);
+  if (found.what.empty()) {
+    return make_error(ErrorCode::kCorrupt, "{} is not {}, unless it is compressed or encrypted",
+                      name_, wanted);
+  }
   return make_error(ErrorCode::kCorrupt, "{} is {}, not {}{}{}", name_, found.what, wanted,
                     found.advice.empty() ? "" : ": ", found.advice);
 }

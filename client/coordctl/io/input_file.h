@@ -33,7 +33,7 @@ class InputFile final {
   bool is_terminal() const;
   bool is_block_device() const;
   FileKind kind() const;
-  // kCorrupt: "FILE is compressed with gzip, not `wanted`: ...".
+  // kCorrupt: "FILE is an export, not `wanted`: ...".
   Error wrong_kind(std::string_view wanted) const;
 
   // Fills the buffer, unless the file ends first. Returns the number of bytes.

@@ -20,7 +20,7 @@ class Words(unittest.TestCase):
                     "stat": f" /127.0.0.1:{client.socket.getsockname()[1]}[1]", "cons": f"sid={session},",
                     "mntr": "zk_watch_count\t1\nzk_ephemerals_count\t1\n", "dump": f"{session}:\n\t/e\n",
                     "conf": f"clientPort={address.partition(':')[2]}\n", "wchs": "1 connections watching 1 paths",
-                    "wchc": f"{session}\n\t/a\\x0ab\n", "wchp": f"/a\\x0ab\n\t{session}\n",
+                    "wchc": f"{session}\n\t/a\\nb\n", "wchp": f"/a\\nb\n\t{session}\n",
                     "crst": "not supported"}.items():
                 with self.subTest(letters):
                     self.assertIn(text, word(address, letters))

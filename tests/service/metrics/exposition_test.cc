@@ -4,10 +4,10 @@
 #include <gtest/gtest.h>
 #include <rapidcheck/gtest.h>
 
-#include "raft/base/printable.h"
-
 #include <string>
 #include <string_view>
+
+#include "raft/base/printable.h"
 
 namespace coord::service::metrics {
 namespace {

@@ -36,6 +36,7 @@ install(TARGETS coordd RUNTIME COMPONENT server)
 install(FILES ${installable}/coordd.8.gz DESTINATION ${CMAKE_INSTALL_MANDIR}/man8 COMPONENT server)
 install(FILES ${packaging}/monitoring/alerts.yml ${packaging}/monitoring/dashboard.json
         DESTINATION ${CMAKE_INSTALL_DATADIR}/coord/monitoring COMPONENT server)
+install(FILES CHANGELOG.md DESTINATION ${CMAKE_INSTALL_DOCDIR} COMPONENT server)
 install(DIRECTORY service/docs DESTINATION ${CMAKE_INSTALL_DOCDIR}/service COMPONENT server)
 install(DIRECTORY client/docs DESTINATION ${CMAKE_INSTALL_DOCDIR}/client COMPONENT client)
 foreach(language go java node python)

@@ -64,4 +64,4 @@ jobs:
       - name: Create the release, with its files and their checksums
         run: |
           gh release create "$GITHUB_REF_NAME" build/dist/* --repo "$GITHUB_REPOSITORY" --verify-tag \
-            --notes "[Release notes]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/service/docs/releases.md)"
+            --notes "[Release notes]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md)"

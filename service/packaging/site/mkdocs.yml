@@ -124,10 +124,7 @@ nav:
       - Node.js: reference/node.md
       - Java: reference/java.md
       - HTTP: reference/http.md
-  - Releases:
-      - CHANGELOG.md
-      - service/docs/releases.md
-      - service/docs/early-releases.md
+  - Changelog: CHANGELOG.md
   - Inside Coord:
       - Architecture: service/ARCHITECTURE.md
       - tests/bench/RESULTS.md

@@ -143,7 +143,7 @@ func TestManySessions_ShareRenewals_AndKeepTheirOwnOutcomes(t *testing.T) {
 	matches(t, broken.Err(), coord.ErrLockNotHeld)
 	equal(t, []any{kept.Held(), alone.Load()}, []any{true, int32(0)})
 
-	proxy.inject("/v1/renew", refuse(404, "unknownRoute")) // an older member
+	proxy.inject("/v1/renew", refuse(404, "unknownRoute")) // as a proxy might
 	ask("DELETE", fmt.Sprint("locks/crowd/kept?break&token=", kept.Token()))
 	eventually(t, "the break is reported", func() bool { return !kept.Held() })
 	matches(t, kept.Err(), coord.ErrLockNotHeld)

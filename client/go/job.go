@@ -65,8 +65,6 @@ func (c *Client) RunOnce(ctx context.Context, name string, work func(context.Con
 	lock, err := c.acquire(ctx, claim{kind: "lock", names: []string{name}, more: arguments{}, job: call}, options)
 	if call.run.Outcome == "done" {
 		return false, nil
-	} else if errors.Is(err, Code("unknownRoute")) {
-		return false, newError(ErrUnsupported, "jobs need version 0.6 on all members")
 	} else if err != nil {
 		return false, err
 	}

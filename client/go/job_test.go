@@ -120,14 +120,6 @@ func TestRunOnce_RefusedReportIsALoss(t *testing.T) {
 	matches(t, failure(client.RunOnce(ctx, "job-refused", succeed, coord.RunID("a"))), coord.ErrLockLost, coord.ErrLockNotHeld)
 }
 
-func TestRunOnce_IsUnsupportedAtAnOlderMember(t *testing.T) {
-	t.Parallel()
-	proxy := startProxy(t, shared)
-	proxy.inject("/v1/jobs", refuse(404, "unknownRoute"))
-	client := connect(t, coord.Config{Endpoints: proxy.address})
-	matches(t, failure(client.RunOnce(ctx, "job-old", nil, coord.RunID("a"))), coord.ErrUnsupported)
-}
-
 func TestJobs_AreListedAndForgotten(t *testing.T) {
 	t.Parallel()
 	client, name, id := connect(t, coord.Config{}), "job-listed/../\xff", "a&b\xfe"

@@ -87,22 +87,9 @@ func (w *worker) join(wanted claim) *Error {
 	}
 	if err != nil {
 		c.pool.withdraw(s, wanted)
-		if err.Code == "unknownRoute" {
-			return newError(ErrUnsupported, "a member is too old for groups: upgrade the cluster")
-		}
-		return explainOldMember(err)
+		return err
 	}
 	return nil
-}
-
-// An older member refuses the fields that it does not know, and has no code for that.
-func explainOldMember(err *Error) *Error {
-	for _, field := range []string{"id", "mark"} {
-		if err.Code == ErrInvalidArgument && strings.Contains(err.Message, `"`+field+`" is not a field`) {
-			return newError(ErrUnsupported, "a member is too old for worker ids and marks: upgrade the cluster")
-		}
-	}
-	return err
 }
 
 func (w *worker) serve() {
@@ -252,7 +239,7 @@ func (w *worker) awaitPrevious(shard, previous *Shard) {
 		if w.loop.onError != nil {
 			shard.trouble.show(mark{kind: "hung", reason: "the work of its last grant has not ended"})
 			w.noteTrouble()
-		} else { // it writes no marks, so that the cluster keeps its feature level
+		} else {
 			w.loop.logf("coord: the work for %s does not return; the worker leaves until all its work has", shard)
 			w.hold.cancel()
 		}

@@ -168,19 +168,14 @@ func TestDeadline_CountsFromTheSending_OfASlowRenewal(t *testing.T) {
 	matches(t, lock.Release(), coord.ErrLockLost)
 }
 
-func TestBreak_IsReported_AlsoByMembersThatDoNotKnowSince(t *testing.T) {
+func TestBreak_OfOneSharedHolder_IsReportedToThatOne(t *testing.T) {
 	t.Parallel()
-	for i, fault := range []fault{nil, refuse(400, "invalidArgument")} {
-		name := fmt.Sprint("broken", i)
-		proxy := startProxy(t, shared)
-		proxy.inject("since=", fault)
-		client := connect(t, coord.Config{Endpoints: proxy.address, TTL: 16 * time.Second})
-		lock, other := must(client.Lock(ctx, name, coord.Shared())), must(client.Lock(ctx, name, coord.Shared()))
-		ask("DELETE", fmt.Sprintf("locks/%s?break&token=%d", name, lock.Token()))
-		eventually(t, "the break is reported", func() bool { return !lock.Held() })
-		matches(t, lock.Err(), coord.ErrLockLost, coord.ErrLockNotHeld)
-		matches(t, other.Release(), nil)
-	}
+	client := connect(t, coord.Config{TTL: 16 * time.Second})
+	lock, other := must(client.Lock(ctx, "broken", coord.Shared())), must(client.Lock(ctx, "broken", coord.Shared()))
+	ask("DELETE", fmt.Sprint("locks/broken?break&token=", lock.Token()))
+	eventually(t, "the break is reported", func() bool { return !lock.Held() })
+	matches(t, lock.Err(), coord.ErrLockLost, coord.ErrLockNotHeld)
+	matches(t, other.Release(), nil)
 }
 
 // The rate limit applies to the look at the lock, but not to renewals.

@@ -14,20 +14,11 @@ type renewal struct {
 	LostAt       uint64 `json:"lost_at"`
 }
 
-// The forms of a renewal. After a refusal the next one follows at once, and a success restores the first.
-type form int
-
-const (
-	shared form = iota // if the client has many sessions
-	alone
-	withoutSince // for a member of version 0.2
-)
-
 // A renewer belongs to its session's goroutine. Its times are by uptime.
 type renewer struct {
 	*contest
 	session  *session
-	form     form
+	alone    bool          // a shared renewal has failed; a success resets it
 	lastSent time.Duration // of the newest renewal
 	due      time.Duration // of a rival or a retry; 0 while the next renewal is a regular one
 }
@@ -64,11 +55,11 @@ func (k *renewer) send() {
 		s.noteFailure(timeoutError(k.newest.target.address))
 	}
 	var a *attempt
-	if k.form == shared && s.client.pool.sharesRenewals() {
+	if !k.alone && s.client.pool.sharesRenewals() {
 		a = k.startShared()
 	} else {
 		r := &request{method: http.MethodPost, path: fmt.Sprintf("sessions/%d/renew", s.id), timers: s.timers(), renews: true}
-		if held := s.breakable(); held != nil && k.form != withoutSince {
+		if held := s.breakable(); held != nil {
 			r.query = arguments{"since": held.confirmed.Load()}
 		}
 		r.onSuccess = func(a *attempt) *Error {
@@ -95,22 +86,16 @@ func (k *renewer) pace(a *attempt) {
 	switch err := a.err; {
 	case r.batch != nil && !r.batch.renewed[s.id] && (err == nil || err.stranger || !err.transient):
 		// It must wait for a commit, or the cause of a refusal is needed, or a proxy refuses the route.
-		k.fallBack(alone)
+		if !k.alone {
+			k.alone, k.due = true, uptime()
+		}
 	case err == nil:
 		k.abandonBefore(a.sent) // they can no longer move the deadline on
-		k.form, k.due = shared, 0
-	case err.Code == ErrInvalidArgument && r.query != nil:
-		k.fallBack(withoutSince)
+		k.alone, k.due = false, 0
 	default:
 		if s.noteFailure(err); a == k.newest {
 			k.due = uptime() + err.retryAfter + retryPause()
 		}
-	}
-}
-
-func (k *renewer) fallBack(next form) {
-	if k.form < next {
-		k.form, k.due = next, uptime()
 	}
 }
 

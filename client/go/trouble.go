@@ -21,7 +21,7 @@ const (
 	hungAfter = 10 * time.Second
 	// Marks end without a signal.
 	markReview = 500 * time.Millisecond
-	// Long, because a cluster may stay below the level of marks for good.
+	// Long, because each failure is logged.
 	markRetry      = 5 * time.Second
 	reasonBytesMax = 256
 	// How often, and for how long, a work must return temporary errors before they are failures.
@@ -148,7 +148,7 @@ func (w *worker) sendMarks(ctx context.Context) {
 				continue
 			}
 			if err := w.sendMark(ctx, shard); err != nil && ctx.Err() == nil {
-				w.loop.logf("%v; %s cannot be marked", explainOldMember(err), shard)
+				w.loop.logf("%v; %s cannot be marked", err, shard)
 				sleep(ctx, markRetry)
 				w.noteTrouble()
 				break

@@ -250,8 +250,7 @@ func TestJoin_WithAnID_PassesItsShardToAStandby_AndThenMakesItWait(t *testing.T)
 
 func TestWorkerOptions_AreRefused_WhereTheyCannotWork(t *testing.T) {
 	t.Parallel()
-	proxy := startProxy(t, shared)
-	client, id := connect(t, coord.Config{Endpoints: proxy.address}), coord.WorkerID("pod")
+	client, id := connect(t, coord.Config{}), coord.WorkerID("pod")
 	limited, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	for _, options := range [][]coord.LockOption{{coord.ReturnWithin(time.Second)}, {id, coord.ReturnWithin(30)}, {coord.WorkerID("")}} {
@@ -259,10 +258,4 @@ func TestWorkerOptions_AreRefused_WhereTheyCannotWork(t *testing.T) {
 	}
 	matches(t, client.Lead(ctx, t.Name(), "", nil, id), coord.ErrInvalidArgument)
 	matches(t, failure(client.Lock(ctx, t.Name(), coord.OnError(func(error) {}))), coord.ErrInvalidArgument)
-	proxy.inject("POST /v1/groups", func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
-		poseAsMember(w, r)
-		w.WriteHeader(400)
-		fmt.Fprint(w, `{"code":"invalidArgument","message":"\"id\" is not a field of this request","outcome":"notApplied"}`)
-	})
-	matches(t, client.Join(ctx, t.Name(), "", 0, nil, id), coord.ErrUnsupported)
 }

@@ -86,9 +86,8 @@ func (w *waiter) await(ctx context.Context, s *session) (uint64, *Error) {
 	polling, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer onDone(s.renewing, cancel)()
-	for hasPlace, mayRead := false, true; ; {
-		// A read costs the cluster no log entry. Older members refuse it.
-		reads := hasPlace && mayRead && w.left() > lockPoll
+	for hasPlace := false; ; {
+		reads := hasPlace && w.left() > lockPoll // which costs the cluster no log entry
 		if reads {
 			if token := w.pollLong(polling, s); token != 0 && w.job == nil {
 				return token, nil
@@ -115,7 +114,7 @@ func (w *waiter) await(ctx context.Context, s *session) (uint64, *Error) {
 			// Like a holder, it keeps trying while its session lasts.
 		case err.Code == errLockCancelled:
 		case reads && ctx.Err() == nil && !w.client.mayPass(err):
-			mayRead = false // a write gets the cluster's verdict
+			// The next request is a write, which gets the cluster's verdict.
 		case hasEnded(err) || !w.outlasts(ctx, err):
 			return 0, err
 		}

@@ -134,14 +134,15 @@ func isFromMember(response *http.Response) bool { return response.Header.Get(clu
 // refusalIn returns nil for a member's success.
 func refusalIn(address string, response *http.Response, body []byte) *Error {
 	var refusal problem
+	refusedFor := response.Header.Get("Coord-Refusal") // why this address refuses any request of the client
 	switch {
 	case isFromMember(response) && response.StatusCode < 300:
 		return nil
 	case isFromMember(response) && json.Unmarshal(body, &refusal) == nil && refusal.Code != "" && refusal.Outcome != "":
 		err := refusal.toError()
-		err.unwelcome = err.Code == ErrPermissionDenied && refusedFor(response, err.Message) == "host"
+		err.unwelcome = err.Code == ErrPermissionDenied && refusedFor == "host"
 		return err
-	case refusedFor(response, string(body)) == "tls": // the one response of a member that names no cluster
+	case refusedFor == "tls": // the one response of a member that names no cluster
 		return newError(ErrTLS, "%s accepts only TLS: give a login file (Config.Login, COORDCTL_LOGIN), "+
 			"or a CA (Config.CAFile, COORDCTL_TLS_CA)", address)
 	case isTransient(response.StatusCode) || response.StatusCode >= 500:
@@ -150,19 +151,6 @@ func refusalIn(address string, response *http.Response, body []byte) *Error {
 		return page.inDoubt()
 	}
 	return strangerError(address, response, body)
-}
-
-// refusedFor returns why an address refuses this client, whatever it asks: "host", "tls" or nothing.
-// Members of version 0.7 and older lack the header, and only their wording shows it.
-func refusedFor(response *http.Response, message string) string {
-	switch reason := response.Header.Get("Coord-Refusal"); {
-	case reason == "" && strings.HasPrefix(message, "the Host "):
-		return "host"
-	case reason == "" && strings.Contains(message, "accepts only TLS"):
-		return "tls"
-	default:
-		return reason
-	}
 }
 
 // strangerError is for a response that says nothing about the request, like a lost connection.

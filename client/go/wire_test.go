@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestRefusalOfAnAddress_IsKnownByItsHeader_OrByAnOlderMembersWording(t *testing.T) {
+func TestRefusalOfAnAddress_IsKnownByItsHeader(t *testing.T) {
 	denial := func(message string) string {
 		return `{"code":"permissionDenied","outcome":"notApplied","message":"` + message + `"}`
 	}
@@ -16,10 +16,8 @@ func TestRefusalOfAnAddress_IsKnownByItsHeader_OrByAnOlderMembersWording(t *test
 		endsSession  bool
 	}{
 		{"host", denial("reworded"), ErrPermissionDenied, false},
-		{"", denial("the Host a is unknown"), ErrPermissionDenied, false},
 		{"", denial("ada lacks a right"), ErrPermissionDenied, true},
 		{"tls", "reworded", ErrTLS, false},
-		{"", "this port accepts only TLS", ErrTLS, false},
 		{"", "a proxy's page", ErrConnectionLost, false},
 	} {
 		response := &http.Response{StatusCode: http.StatusForbidden, Header: http.Header{"Coord-Refusal": {each.header}}}

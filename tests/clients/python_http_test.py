@@ -100,15 +100,13 @@ class Responses(unittest.IsolatedAsyncioTestCase):
                 await self.exchange(head + body)
             self.assertEqual((raised.exception.code, raised.exception.outcome), ("connectionLost", "unknown"), status)
 
-    async def test_refusal_of_an_address_is_known_by_its_header_or_an_old_members_words(self):
+    async def test_refusal_of_an_address_is_known_by_its_header(self):
         def denial(message):
             return json.dumps({"code": "permissionDenied", "message": message, "outcome": "notApplied"}).encode()
         for status, header, body, code, refusal in [
                 (400, b"tls", b"other words", "tls", ""),
-                (400, b"", b"this port needs TLS", "tls", ""),
                 (400, b"", b"other words", "connectionLost", ""),
                 (403, b"host", denial("other words"), "permissionDenied", "host"),
-                (403, b"", denial("the Host db is not a name of this member"), "permissionDenied", "host"),
                 (403, b"", denial("ada may not lock the Host db is not mine"), "permissionDenied", "")]:
             head = b"HTTP/1.1 %d \r\nContent-Length: %d\r\n" % (status, len(body)) + MEMBER * (status == 403)
             self.connect()

@@ -17,8 +17,6 @@ from python_application_test import SOON, Application
 from python_services_test import LONG
 from python_testing_test import coord, setUpModule  # noqa: F401
 
-OLD_REFUSAL = '"id" is not a field of this request'  # by a member of 0.4
-
 
 class Workers(Application):
     def setUp(self):
@@ -343,14 +341,9 @@ class Ids(Workers):
             self.assertGreater(self.started().token, first.token)
         self.assertEqual(self.await_trouble("waiting")["worker_id"], "pod")
 
-    def test_refusals_and_an_older_member(self):
+    def test_refusals(self):
         for options in {"return_within": 1}, {"worker_id": ""}, {"worker_id": "a", "return_within": -1}:
             self.assertRaisesRegex(coord.Error, "invalidArgument", self.join, self.idle, **options)
-        joins = self.intercept("shards")
-        self.join(self.idle, on_error=self.report)
-        self.assertEqual(joins, [{"value": "a", "shards": 1}])
-        self.intercept("id", mock.AsyncMock(side_effect=coord.Error("invalidArgument", OLD_REFUSAL)))
-        self.assertRaisesRegex(coord.Error, "too old.*unsupported", self.join, self.idle, worker_id="a")
 
 
 if __name__ == "__main__":

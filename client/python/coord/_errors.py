@@ -1,6 +1,5 @@
 """The exceptions, and the classes of error codes."""
 
-import re
 import traceback
 from typing import Literal
 
@@ -50,12 +49,6 @@ def make_error(code: str, message: str, outcome: Outcome, retry_after: float) ->
     error = kind(code, message, outcome)
     error.retry_after = retry_after
     return error
-
-
-def old_cause(message: str) -> str:
-    """For members of 0.7 and older, which give these causes only in words. Nothing else decides by a message."""
-    patterns = {"host": r"^the Host \S+ is not ", "field": "is not a field of this request", "tls": "TLS"}
-    return next((cause for cause, pattern in patterns.items() if re.search(pattern, message)), "")
 
 
 def is_foreign(error: Exception) -> bool:

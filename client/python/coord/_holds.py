@@ -180,7 +180,6 @@ def for_lock(names: Sequence[Data], *, ttl: float, wait: float | None, shared: b
              delay: float) -> Terms:
     if not names:
         raise invalid("a lock needs a name")
-    # Older members refuse the arguments that they do not know, so defaults are left out.
     arguments = {"name": to_json(names[0]) if len(names) == 1 else None,
                  "names": [to_json(name) for name in names] if len(names) > 1 else None,
                  "mode": "shared" if shared else None, "permits": permits if permits != 1 else None,
@@ -288,21 +287,12 @@ async def _ask(core: Core, hold: Hold, session: Session, until: float) -> int:
 
 async def _await_turn(core: Core, hold: Hold, session: Session, until: float) -> int:
     """Returns the token, or 0 if it is time to ask again."""
-    async def send(request: Request) -> int:
-        end = min(until, now() + _POLL)
-        return await _send(core, hold, Call(request, end + core.cluster.settings.timeout, Use.POLL, end))
-
     async def poll() -> int:
         async with core.waiting_lane:
-            try:
-                # On this route a timeout would also end the wait, as a failure of the member.
-                query: Json = {"session": session.id, "name": hold.names[0], "timeout": None}
-                return await send(Request("GET", hold.path, query))
-            except Error as error:
-                if error.code != "invalidArgument":
-                    raise
-            # An older member waits only in the request itself, which writes a log entry.
-            return await send(hold.request(session, keep_place=True))
+            # On this route a timeout would also end the wait, as a failure of the member.
+            request = Request("GET", hold.path, {"session": session.id, "name": hold.names[0], "timeout": None})
+            end = min(until, now() + _POLL)
+            return await _send(core, hold, Call(request, end + core.cluster.settings.timeout, Use.POLL, end))
     if not session.alive():
         return 0
     core.cluster.pool.reserve_for_renewals()

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import cast
 from urllib.parse import quote_from_bytes
 
-from ._errors import Error, Outcome, invalid, is_foreign, make_error, old_cause
+from ._errors import Error, Outcome, invalid, is_foreign, make_error
 from ._network import Network, refill_spares
 from ._tasks import now, wake, woken_within
 from ._values import Json, to_bytes
@@ -234,8 +234,7 @@ class Connection(asyncio.BufferedProtocol):
             body = None
         refusal = headers.get(b"coord-refusal", b"").decode(errors="replace")
         # The port refuses this before any member sees it, so only a connection without a greeting can get it.
-        if status == 400 and body is None and not self.cluster and (
-                refusal or old_cause(content.decode(errors="replace"))) == "tls":
+        if status == 400 and body is None and not self.cluster and refusal == "tls":
             raise Error("tls", f"{self.address} accepts only TLS: give a login file (login, COORDCTL_LOGIN), or a CA "
                                "(tls_ca, COORDCTL_TLS_CA), or pass tls")
         # A proxy may have sent its own page after it has passed the request on.
@@ -247,7 +246,7 @@ class Connection(asyncio.BufferedProtocol):
         if status < 300 or (status == 404 and revision is not None):
             return Response(body, status < 300, int(revision or 0), b"coord-draining" in headers)
         error = make_error(body["code"], body["message"], body["outcome"], body.get("retry_after_ms", 0) / 1000)
-        error._refusal = refusal or ("host" if status == 403 and old_cause(error.message) == "host" else "")
+        error._refusal = refusal
         error._cluster = cluster.decode(errors="replace")
         raise error
 

@@ -100,12 +100,7 @@ class JobCall(_holds.Hold):
         self.check_outer()
         if self.run and self.run.outcome == "done":
             return False
-        try:
-            acquired.result()
-        except Error as error:
-            if error.code != "unknownRoute":
-                raise
-            raise Error("unsupported", "jobs need version 0.6 on all members") from None
+        acquired.result()
         if not self.held() and self.loss:
             raise self.loss
         return True

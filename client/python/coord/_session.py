@@ -163,18 +163,11 @@ class Session:
 
     async def renew(self, attempt: Attempt, use: Use) -> bool:
         """Sends one renewal. Returns whether a claim may have been broken."""
-        async def send(since: int | None) -> Json:
-            query = {"since": since, "timeout": to_duration(self.timers.give_up_after)}
-            call = Call(Request("POST", f"sessions/{self.id}/renew", query), math.inf, use)
-            return (await self._cluster.send(call, attempt)).json
         since = min((each.since for each in self.claims if each.active and each.since), default=None)
+        query = {"since": since, "timeout": to_duration(self.timers.give_up_after)}
+        call = Call(Request("POST", f"sessions/{self.id}/renew", query), math.inf, use)
         try:
-            try:
-                renewed = await send(since)
-            except Error as error:
-                if error.code != "invalidArgument" or not since:
-                    raise
-                renewed = await send(None) | {"lost": True}  # an older member does not know "since"
+            renewed = (await self._cluster.send(call, attempt)).json
         except Error as error:
             # Only the cluster's verdict on this request ends the session before its deadline.
             if attempt.sent_at is not None and error.code in _ENDS and not error._refusal:

@@ -4,7 +4,7 @@ import asyncio
 
 from ._cluster import Call
 from ._core import Core
-from ._errors import Error, invalid, old_cause
+from ._errors import Error, invalid
 from ._holds import Terms, for_election
 from ._http import Request
 from ._log import log
@@ -18,7 +18,7 @@ from ._values import Data, Json, read_bytes, read_key, to_duration, to_json
 _POLL = 5.0  # a silent member delays a hand-over by this and the call's patience
 _HUNG_AFTER = 10.0  # for how long a grant may wait for the work of the shard's last grant, which was broken
 _MARK_REVIEW = 0.5  # marks end without a signal
-_MARK_RETRY = 5.0  # long, because a cluster may stay below the level of marks for good
+_MARK_RETRY = 5.0  # long, because each failure is logged
 
 Grant = tuple[int, int]  # a shard's number and token
 
@@ -140,7 +140,6 @@ class _Assignment:
             self._service.troubled.set()
             await until_set(ended, duty.stop, self._service.leaving)
             return duty.trouble.show(UNMARKED)
-        # Without a handler it writes no marks, so that the cluster keeps its feature level.
         log.warning("the %s leaves until its work has ended: that for the %s does not stop", self._worker, duty)
         self._hung.set()
         for each in self._worker, *self._duties.values():
@@ -175,7 +174,7 @@ class _Assignment:
                     duty.shown = mark
                 except Error as error:
                     duty.shown = duty.shown if error.outcome == "notApplied" else None
-                    log.warning("the %s cannot be marked as %s: %s", duty, mark[0], _explain(error))
+                    log.warning("the %s cannot be marked as %s: %s", duty, mark[0], error)
                     await asyncio.sleep(_MARK_RETRY)
                     self._service.troubled.set()
                     break
@@ -188,7 +187,7 @@ class _Assignment:
                 await self._core.cluster.call(call, lanes.claims if method == "POST" else lanes.releases)
             except Error as error:
                 if error.code not in ("sessionExpired", "leaseNotFound"):
-                    raise _explain(error) from None
+                    raise
                 self._session.end(Error("sessionExpired", error.message))
         body = {name: value for name, value in arguments.items() if name != "name"}
         request = Request(method, "groups/", self._query, body or None)
@@ -212,13 +211,6 @@ class _Assignment:
 def _read_grants(assignment: Json) -> dict[Grant, bool]:
     """Whether each is wanted back."""
     return {(int(shard["number"]), int(shard["token"])): shard["wanted"] for shard in assignment["shards"]}
-
-
-def _explain(error: Error) -> Error:
-    """An older member refuses the fields that it does not know."""
-    if error.code == "invalidArgument" and old_cause(error.message) == "field":
-        return Error("unsupported", "a member is too old for worker ids and marks: upgrade the cluster")
-    return error
 
 
 def _taken() -> Error:

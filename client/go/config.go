@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/binary"
 	"fmt"
 	"log"
 	"os"
@@ -13,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf16"
+	"unicode/utf8"
 )
 
 // A Config has the settings of a Client. What it leaves unset comes from coordctl's variables.
@@ -216,12 +215,14 @@ func trimLine(text string) string {
 }
 
 func readPasswordFile(path string) (string, error) {
-	content, err := os.ReadFile(path)
+	text, err := readText(path)
 	if err != nil {
 		return "", newError(ErrInvalidArgument, "COORDCTL_PASSWORD_FILE: %v", err)
+	} else if !utf8.ValidString(text) {
+		return "", newError(ErrInvalidArgument, "COORDCTL_PASSWORD_FILE: %s is not text in UTF-8", path)
 	}
 	var lines []string
-	for _, line := range strings.FieldsFunc(decodeText(content), func(r rune) bool { return r == '\r' || r == '\n' }) {
+	for _, line := range strings.FieldsFunc(text, func(r rune) bool { return r == '\r' || r == '\n' }) {
 		if strings.Trim(line, " \t") != "" {
 			lines = append(lines, line)
 		}
@@ -232,19 +233,13 @@ func readPasswordFile(path string) (string, error) {
 	return lines[0], nil
 }
 
-// decodeText drops a byte order mark, and converts UTF-16, which PowerShell writes.
-func decodeText(content []byte) string {
-	var order binary.ByteOrder = binary.LittleEndian
-	if bytes.HasPrefix(content, []byte{0xfe, 0xff}) {
-		order = binary.BigEndian
-	} else if !bytes.HasPrefix(content, []byte{0xff, 0xfe}) {
-		return strings.TrimPrefix(string(content), byteOrderMark)
+// readText returns a file's text without its byte order mark. Only UTF-16 and binary files have zero bytes.
+func readText(path string) (string, error) {
+	content, err := os.ReadFile(path)
+	if bytes.IndexByte(content, 0) >= 0 {
+		err = fmt.Errorf("%s is not text in UTF-8", path)
 	}
-	var units []uint16
-	for rest := content[2:]; len(rest) >= 2; rest = rest[2:] {
-		units = append(units, order.Uint16(rest))
-	}
-	return string(utf16.Decode(units))
+	return strings.TrimPrefix(string(content), byteOrderMark), err
 }
 
 func parseEndpoints(list string) ([]string, error) {
@@ -284,12 +279,12 @@ func (c *Config) loadTLS() (*tls.Config, *Error) {
 	}
 	settings.NextProtos = []string{"http/1.1"}
 	if c.CAFile != "" {
-		content, err := os.ReadFile(c.CAFile)
+		text, err := readText(c.CAFile)
 		if err != nil {
 			return nil, newError(ErrTLS, "the CA certificate: %v", err)
 		}
 		settings.RootCAs = x509.NewCertPool()
-		if !settings.RootCAs.AppendCertsFromPEM([]byte(decodeText(content))) {
+		if !settings.RootCAs.AppendCertsFromPEM([]byte(text)) {
 			return nil, newError(ErrTLS, "%s has no certificate in PEM format", c.CAFile)
 		}
 	}
@@ -305,14 +300,13 @@ func (c *Config) loadTLS() (*tls.Config, *Error) {
 }
 
 func loadKeyPair(certFile, keyFile string) (pair tls.Certificate, err error) {
-	var contents [2][]byte
+	var texts [2]string
 	for i, file := range [...]string{certFile, keyFile} {
-		if contents[i], err = os.ReadFile(file); err != nil {
+		if texts[i], err = readText(file); err != nil {
 			return pair, err
 		}
-		contents[i] = []byte(decodeText(contents[i]))
 	}
-	if pair, err = tls.X509KeyPair(contents[0], contents[1]); err != nil && certFile == keyFile {
+	if pair, err = tls.X509KeyPair([]byte(texts[0]), []byte(texts[1])); err != nil && certFile == keyFile {
 		err = fmt.Errorf("%w (the key must be unencrypted, and its certificate must come first)", err)
 	}
 	return pair, err

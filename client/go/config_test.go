@@ -42,7 +42,7 @@ func TestVariables_AreReadAsByCoordctl(t *testing.T) {
 		{Config{}, "PASSWORD=p", "no user"},
 		{Config{}, "TOKEN=a\nb", "not one line"},
 		{Config{}, file("\ufeff p \r\n\r\n"), " u/ p /."},
-		{Config{}, file("\xff\xfep\x00\xf6\x00\r\x00\n\x00"), " u/pö/."},
+		{Config{}, file("\xff\xfep\x00\xf6\x00\r\x00\n\x00"), "is not text in UTF-8"},
 		{Config{}, file("a\nb\n"), "must have one line"},
 		{Config{User: "u"}, "TOKEN=t", "needs a password"},
 		{Config{Endpoints: "a", Token: "t"}, "ENDPOINTS=b|USER=u|PASSWORD=p", "[a:4701] 5s tls=false //t."},

@@ -3,7 +3,6 @@ package coord
 // Login files: PEM with a line of endpoints, a user's key and certificate, and the CA.
 
 import (
-	"os"
 	"regexp"
 	"strings"
 )
@@ -31,11 +30,11 @@ func (c *Config) useLoginFile(path string, withTLS bool) (err error) {
 }
 
 func readEndpointsLine(path string) (string, error) {
-	content, err := os.ReadFile(path)
+	text, err := readText(path)
 	if err != nil {
 		return "", newError(ErrTLS, "the login file: %v", err)
 	}
-	text, list := decodeText(content), ""
+	list := ""
 	for _, kind := range []string{"private key", "certificate"} {
 		if !strings.Contains(text, strings.ToUpper(kind)+"-----") {
 			return "", newError(ErrTLS, "the login file %s has no %s in PEM format", path, kind)

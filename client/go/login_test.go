@@ -92,7 +92,7 @@ func TestLoginFile_IsReadAsPeopleSaveIt_OrNamedWithTheCause(t *testing.T) {
 	for _, test := range []struct{ text, want string }{
 		{m.text(line, root), "^ok"},
 		{windows(m.text(line, root)), "^ok"},
-		{"\xff\xfe" + strings.Join(strings.Split(m.text(line, root), ""), "\x00") + "\x00", "^ok"},
+		{"\xff\xfe" + strings.Join(strings.Split(m.text(line, root), ""), "\x00") + "\x00", "a.pem is not text in UTF-8"},
 		{m.text("# endpoints = a/b\n\n\t Endpoints :  @ ,\t\n\nendpoints = a/b\n", root), "^ok"},
 		{windows(m.text("ENDPOINTS=\"@\" \n", root)), "^ok"},
 		{windows(m.text("", root) + "endpoints: '" + m.address + "'"), "^ok"},

@@ -55,7 +55,7 @@ export class Dialer {
     if (!this.settings.tls) return;
     const files = [this.settings.tls.ca, this.settings.tls.cert, this.settings.tls.key];
     try {
-      const texts = files.map((file) => file && readText(file).toString().replace(/^[ \t]+/gm, ""));
+      const texts = files.map((file) => file && readText(file).replace(/^[ \t]+/gm, ""));
       if (texts.join() === this.#loaded) return;
       const [ca, cert, key] = texts;
       if (ca !== undefined) certificates(ca);

@@ -1,5 +1,6 @@
 // The client's settings, from its options and from the variables of coordctl.
 
+import { isUtf8 } from "node:buffer";
 import { readFileSync } from "node:fs";
 import { basename, resolve } from "node:path";
 import { CoordError, describe, invalid } from "./errors";
@@ -46,7 +47,7 @@ function defaultEndpoints(options: ClientOptions, login?: string): string {
   let list;
   try {
     // In a file that has lost its line breaks, the key would follow, and an error would show it.
-    list = /^[ \t]*endpoints[ \t]*[=:](?!.*-----)(.*)/im.exec(readText(login).toString())?.[1]?.trim();
+    list = /^[ \t]*endpoints[ \t]*[=:](?!.*-----)(.*)/im.exec(readText(login))?.[1]?.trim();
   } catch (error) {
     throw new CoordError("tls", `cannot read the login file ${login}: ${describe(error)}`);
   }
@@ -95,24 +96,23 @@ function trimLine(text = ""): string {
   return text.replace(/^\ufeff|[\r\n]+$/g, "");
 }
 
-/** Drops a byte order mark, and converts UTF-16, which PowerShell writes. */
-export function readText(file: string): Buffer {
+/** Drops a byte order mark. Only UTF-16 and binary files have zero bytes. */
+export function readText(file: string, { fatal = false } = {}): string {
   const bytes = readFileSync(file);
-  if (bytes.toString("hex", 0, 2) === "feff") bytes.swap16();
-  if (bytes.toString("hex", 0, 2) === "fffe") return Buffer.from(bytes.toString("utf16le", 2));
-  return bytes.toString("hex", 0, 3) === "efbbbf" ? bytes.subarray(3) : bytes;
+  if (bytes.includes(0) || (fatal && !isUtf8(bytes))) throw new Error("it is not text in UTF-8");
+  return new TextDecoder().decode(bytes);
 }
 
-/** Returns the file's only line, which need not be UTF-8. */
+/** Returns the file's only line. */
 export function readSecret(file: string): Buffer {
   let lines;
   try {
-    lines = readText(file).toString("latin1").split(/[\r\n]/).filter((line) => /[^ \t]/.test(line));
+    lines = readText(file, { fatal: true }).split(/[\r\n]/).filter((line) => /[^ \t]/.test(line));
   } catch (error) {
     throw invalid(`cannot read ${file}: ${describe(error)}`);
   }
   if (lines.length !== 1) throw invalid(`${file} must have one line, the password or token, but has ${lines.length}`);
-  return Buffer.from(lines.join(), "latin1");
+  return Buffer.from(lines.join());
 }
 
 export function parseEndpoints(list: string): Address[] {

@@ -1,6 +1,5 @@
 """A client's settings: its arguments, and for those left out the COORDCTL_ variables, as coordctl reads them."""
 
-import codecs
 import math
 import os
 import re
@@ -183,12 +182,12 @@ def read_token_update(credentials: Credentials) -> str | None:
 
 def read_password(file: str) -> str:
     try:
-        raw = Path(file).read_bytes()
+        text = Path(file).read_text("utf-8-sig", "surrogateescape")
     except OSError as error:
         raise Error("io", f"cannot read the password file {file}: {error.strerror}") from None
-    utf16 = raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    text = raw.decode("utf-16", "replace") if utf16 else raw.decode("utf-8-sig", "surrogateescape")
-    lines: list[str] = [line for line in re.split(r"\r?\n", text) if line.strip(" \t")]
+    if re.search("[\0\udc80-\udcff]", text):
+        raise invalid(f"the password file {file} is not text in UTF-8")
+    lines = [line for line in text.split("\n") if line.strip(" \t")]
     if len(lines) != 1:
         raise invalid(f"the password file {file} must have one line, not {len(lines)}")
     return lines[0]

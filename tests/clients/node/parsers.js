@@ -33,11 +33,10 @@ property("a duration is the sum of its parts", () => {
     Math.round(parts.reduce((sum, [count, , ms]) => sum + count * ms, 0)));
 });
 
-property("a password keeps its spaces and quotes, in any encoding and with any line ends", () => {
+property("a password keeps its spaces and quotes, with a mark and with any line ends", () => {
   const part = () => some(4, () => pick([" ", '"', "'", "à", "🔑", "#"])).join(""), password = `${part()}x${part()}`;
   const text = pick(["", "\r\n"]) + password + pick(["", "\n", "\r\n", "\r", "\n \n"]);
-  const wide = () => Buffer.from(`\ufeff${text}`, "utf16le");
-  fs.writeFileSync("secret", pick([text, `\ufeff${text}`, wide(), wide().swap16()]));
+  fs.writeFileSync("secret", pick([text, `\ufeff${text}`]));
   assert.equal(String(readSecret("secret")), password);
 });
 

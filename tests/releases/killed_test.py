@@ -5,20 +5,22 @@ from concurrent.futures import ThreadPoolExecutor
 
 import killed
 from harness import BIN, slow
-from releases import HERE, KILLED
+from releases import HERE, LEVELS
+
+RELEASES = list(LEVELS)
 
 
 class Killed(unittest.TestCase):
     def test_three_members_of_the_oldest_and_the_newest_release_have_all_their_data(self):
-        self.check([KILLED[0], KILLED[-1]], ["nothing"])
+        self.check([RELEASES[0], RELEASES[-1]], ["nothing"])
 
     @slow
     def test_three_members_of_the_releases_between_have_all_their_data(self):
-        self.check(KILLED[1:-1], ["nothing"])
+        self.check(RELEASES[1:-1], ["nothing"])
 
     @slow
     def test_any_two_members_have_all_the_data_and_rebuild_the_third(self):
-        self.check(KILLED, ["n1", "n2", "n3"])
+        self.check(RELEASES, ["n1", "n2", "n3"])
 
     def check(self, releases, losses):
         killed.require_namespaces()

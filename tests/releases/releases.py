@@ -11,8 +11,6 @@ LEVELS = {"430f445": 1, "073bbdb": 3, "e9fc1b22": 4, "5c88443d": 5, "3a0882e6": 
 NEWEST = list(LEVELS)[-1]  # the only one whose programs still run
 PINNED = list(LEVELS)[1:]  # the first one has only killed.tar.xz here
 ARCHIVED = list(LEVELS)[4:]  # they have `snapshot follow`
-WITHOUT_KILLED = {"3a0882e6", "b28c5474"}  # their killed.tar.xz is still to be pinned
-KILLED = [release for release in LEVELS if release not in WITHOUT_KILLED]
 AUTOMATIC_LEVEL = 4  # an upgraded cluster gets higher ones only on request
 # Founds a cluster at the level at which the pinned JSON began, and the pinned data up to 0.7.
 FOUND_AS_RELEASED = {"COORD_INITIAL_FEATURE_LEVEL": str(AUTOMATIC_LEVEL)}

@@ -174,7 +174,7 @@ rpc::Task<Status> Relay<Params, Results>::forward(schema::Forward::Client leader
                                                   const Outgoing& outgoing, const Fill& fill) {
   const Term term = api_.deps.node.term();
   std::shared_ptr<Batch> batch = unsent_.lock();
-  if (!outgoing.may_share || outgoing.bytes > kSharingCallBytesMax || !leader_can_share(leader)) {
+  if (!outgoing.may_share || outgoing.bytes > kSharingCallBytesMax) {
     if (batch && batch->has_call_of(outgoing.flow)) flush();
     auto request = request_for_one<Params>(leader, outgoing.bytes);
     fill(request);
@@ -194,20 +194,6 @@ void Relay<Params, Results>::flush() {
 }
 
 template <class Params, class Results>
-bool Relay<Params, Results>::leader_can_share(schema::Forward::Client& leader) {
-  if (std::exchange(probed_term_, api_.deps.node.term()) == api_.deps.node.term())
-    return can_share_;
-  can_share_ = false;
-  probe_ = request_for_many<Params>(leader, 0)
-               .send()
-               .then([this](SharedResponse&&) { can_share_ = true; })
-               .eagerlyEvaluate([this](kj::Exception&& exception) {
-                 if (exception.getType() != kj::Exception::Type::UNIMPLEMENTED) probed_term_ = {};
-               });
-  return false;
-}
-
-template <class Params, class Results>
 rpc::Task<Status> Relay<Params, Results>::await_answer(
     [[maybe_unused]] std::shared_ptr<Batch> batch, kj::Promise<Answer> answered,
     CallRef<Params, Results> call, Instant deadline) {
@@ -220,10 +206,8 @@ rpc::Task<Status> Relay<Params, Results>::await_answer(
     const auto fetched = co_await kj::mv(fetching);
     co_return deliver<Results>(fetched.getResults().template getAs<Results>(), call);
   } catch (const kj::Exception& exception) {
-    if (exception.getType() != kj::Exception::Type::UNIMPLEMENTED) co_return rpc_failure(exception);
+    co_return rpc_failure(exception);
   }
-  // That member has restarted as an older version, so its term is over.
-  co_return api_.not_leader();
 }
 
 // --- The leader ----------------------------------------------------------------------------------

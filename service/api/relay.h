@@ -57,17 +57,11 @@ class Relay final {
   class Batch;
   using Answer = schema::SharedAnswers::Answer::Reader;
 
-  bool leader_can_share(schema::Forward::Client& leader);
   rpc::Task<Status> await_answer(std::shared_ptr<Batch> batch, kj::Promise<Answer> answered,
                                  CallRef<Params, Results> call, Instant deadline);
 
   Context& api_;
   std::weak_ptr<Batch> unsent_;  // the tasks of its calls own a batch
-  // An older leader lacks shared requests, and finding that out with real calls would reorder them.
-  // So each term's leader gets an empty request first. Until it has answered, calls go alone.
-  Term probed_term_;
-  bool can_share_ = false;
-  kj::Promise<void> probe_ = nullptr;
 };
 
 using WriteRelay = Relay<schema::Kv::WriteParams, schema::Kv::WriteResults>;

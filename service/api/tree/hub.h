@@ -23,7 +23,6 @@
 #include "service/api/tree/feed.h"
 #include "service/api/tree/sweeper.h"
 #include "service/api/tree/watch_table.h"
-#include "service/api/writes/traits.h"
 #include "service/watch/quorum_monitor.h"
 #include "service/watch/source.h"
 
@@ -184,12 +183,6 @@ class TreeHub final {
 // True if the stored ACL gives the caller one of these NodePermission bits.
 bool acl_admits(const Context& api, const Caller& caller, std::string_view acl,
                 std::uint32_t permissions);
-
-// --- tree/writes.cc ------------------------------------------------------------------------------
-
-// kTreeUsersLevel if the outcome of this client's write may depend on it.
-NeededLevel level_for_users(const State& state, schema::Origin::Reader origin,
-                            schema::Write::Reader write);
 
 // --- tree/reads.cc -------------------------------------------------------------------------------
 

@@ -2,7 +2,6 @@
 #include <utility>
 
 #include "service/api/codec.h"
-#include "service/api/tree/hub.h"
 #include "service/api/writes/changed_keys.h"
 #include "service/api/writes/steps.h"
 #include "service/state/access/access_control.h"
@@ -24,26 +23,11 @@ bool may_free_nodes(schema::Write::Reader write) {
   return false;
 }
 
-bool deletes_too_much(const State& state, const SpaceStatus& space_status,
-                      schema::Write::Reader write) {
-  if (space_status.reason.empty() || state.level() >= kLargeStateLevel) return false;
-  if (!write.isDelete() || write.getDelete().getRange().isSingle()) return false;
-  const auto range = state.range(
-      {.range = decode(write.getDelete().getRange()), .bytes_max = space_status.delete_bytes_max});
-  return range.ok() && range->more;
-}
-
 // Rejects a write for which there is not enough disk space.
-Status check_space(const State& state, const SpaceStatus& space_status, schema::Write::Reader write,
-                   WriteTraits::Space space) {
+Status check_space(const SpaceStatus& space_status, WriteTraits::Space space) {
   if (space_status.amount == SpaceStatus::Amount::kNone && space == WriteTraits::kAdds) {
     return make_error(ErrorCode::kStorageFull,
                       "{}; delete or compact something, or free space there", space_status.reason);
-  }
-  if (deletes_too_much(state, space_status, write)) {
-    return make_error(ErrorCode::kStorageFull,
-                      "{}; that is too little for such a large delete: delete it in parts",
-                      space_status.reason);
   }
   return Status::success();
 }
@@ -65,7 +49,7 @@ Status check_room(Context& api, const SpaceStatus& space_status, schema::Origin:
                   schema::Write::Reader write, WriteTraits::Space space,
                   ValidatedWrites& validated) {
   if (only_asks_for_run(api, write)) return Status::success();
-  Status status = check_space(api.deps.state, space_status, write, space);
+  Status status = check_space(space_status, space);
   if (!api.deps.state.alarms().empty() && space == WriteTraits::kAdds) {
     status = make_error(ErrorCode::kStorageFull, "{}", describe_alarms(api));
   }
@@ -97,54 +81,6 @@ Status check_rights(const Context& api, const WriteRequest& request, schema::Wri
     return Status::success();
   }
   return status;
-}
-
-bool is_stray_mark(const State& state, schema::Write::Reader write) {
-  if (!write.isGroup() || !write.getGroup().isMark()) return false;
-  const GroupRecord* group = state.groups().find(view(write.getGroup().getName()));
-  return group == nullptr || !group->workers.contains(LeaseId(write.getGroup().getLease()));
-}
-
-Status check_write_level(const Context& api, const WriteRequest& request,
-                         schema::Write::Reader write, const WriteTraits& traits,
-                         const Status& raised, ValidatedWrites& validated) {
-  const std::uint16_t level = api.deps.state.level();
-  NeededLevel needed = traits.needed;
-  // If the level cannot rise, State::apply refuses such a write in the protocol's own terms.
-  if (needed.level <= level && level < kTreeUsersLevel &&
-      traits.senders == WriteTraits::kTreeClients && raised.ok()) {
-    needed = level_for_users(api.deps.state, request.origin(), write);
-  }
-  // If the level cannot rise, the mark applies, and the shard stays where it is.
-  if (level == kWorkerIdsLevel && write.isGroup() && raised.ok() &&
-      api.deps.state.groups().would_lend(write.getGroup(), api.deps.applier.stamp().clock_ms)) {
-    needed = {kShardLoansLevel, "moving a failing shard"};
-  }
-  if (needed.level <= level) return Status::success();
-  const bool has_shard_guard = write.getGuard().hasShard();
-  const bool needs_group = has_shard_guard || (write.isGroup() && !join_of(write.getGroup()));
-  if (needs_group && (level < kGroupsLevel || is_stray_mark(api.deps.state, write))) {
-    // This can have no effect, so it must not raise the level. A request for the current level only
-    // confirms that no other leader has raised it.
-    if (!validated.wanted_level) validated.wanted_level = LevelRequest{.level = level};
-    return make_error(has_shard_guard ? ErrorCode::kStaleToken : ErrorCode::kLockNotFound, "{}",
-                      level < kGroupsLevel ? "no worker has ever joined a group in this cluster"
-                                           : "the session is no worker of that group");
-  }
-  if (write.isJob() && !write.getJob().isCall()) {  // likewise
-    if (!validated.wanted_level) validated.wanted_level = LevelRequest{.level = level};
-    return make_error(write.getJob().isFinish() ? ErrorCode::kStaleToken : ErrorCode::kLockNotFound,
-                      "no job has ever been called in this cluster");
-  }
-  if (needed.level > kAutomaticLevel) {
-    if (!raised.ok()) return raised;
-    // The lowest first: a cluster may be able to rise that far, but no further.
-    const std::uint16_t wanted = validated.wanted_level.value_or(LevelRequest()).level;
-    if (wanted <= level || needed.level < wanted) {
-      validated.wanted_level = LevelRequest{.level = needed.level, .what = needed.what};
-    }
-  }
-  return api.levels.require(needed.level, needed.what);
 }
 
 Status check_origin(schema::Origin::Reader origin, WriteTraits::Senders senders) {
@@ -198,7 +134,7 @@ rpc::Task<void> fetch_for_validation(Context& api, WriteRequest& request) {
   }
 }
 
-Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request, const Status& raised) {
+Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request) {
   const SpaceStatus& space_status = api.space.status();
   const RequestValidator& validator = validator_of(api, request);
   try {
@@ -218,9 +154,6 @@ Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request, con
       if (status.ok())
         status =
             check_room(api, space_status, request.origin(), writes[i], traits.space, validated);
-      // Last, so that a write that is refused anyway does not end the way back from an upgrade.
-      if (status.ok())
-        status = check_write_level(api, request, writes[i], traits, raised, validated);
       if (!status.ok()) {
         if (writes[i].isTree() && status.error().code == ErrorCode::kOverloaded) {
           validated.postponed = status;

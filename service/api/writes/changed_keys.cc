@@ -57,7 +57,7 @@ void ChangedKeys::add_writes(schema::Command::Reader command) {
   for (const auto write : command.getWrites()) {
     list_accesses(write, named_);
     if (write.isLeaseRevoke()) ending_.emplace_back(write.getLeaseRevoke());
-    sets_ttl = sets_ttl || (write.isTxn() && traits_of(write).needed.level == kKeyTtlLevel);
+    sets_ttl = sets_ttl || (write.isTxn() && traits_of(write).sets_ttl);
   }
   keep_single_keys();
   if (sets_ttl && state_.locks_due_ms().value_or(clock_ms_) < clock_ms_)

@@ -121,9 +121,7 @@ rpc::Task<Status> propose(Context& api, Flow& flow, const WriteRequest& request,
   }
   for (std::size_t i = 0; i < entries.size(); ++i) {
     std::size_t records = 0;
-    // A first-release member relies on its forwarded writes being proposed immediately.
-    if (api.deps.state.level() >= 2 &&
-        (request.is_bulk || std::ranges::any_of(entries[i], may_be_bulk))) {
+    if (request.is_bulk || std::ranges::any_of(entries[i], may_be_bulk)) {
       auto estimating = estimate(api, request, entries[i], deadline, records);
       const Status estimated = co_await std::move(estimating);
       if (!estimated.ok()) co_return estimated;

@@ -18,24 +18,6 @@ namespace {
 constexpr std::size_t kPacedWriteBytes = 64 * limits::kKiB;
 constexpr Duration kPacingMax = seconds(1);
 
-// An older leader would ignore the new fields of a write, or not name the cause. A newer one checks
-// the level itself.
-rpc::Task<Status> check_leader_level(Context& api, NeededLevel needed,
-                                     schema::Forward::Client leader, Instant deadline) {
-  try {
-    auto sent = until<capnp::Response<schema::Forward::ConditionResults>>(
-        api, deadline, leader.conditionRequest().send());
-    const auto response = co_await kj::mv(sent);
-    if (response.getCondition().getLevel() >= needed.level) co_return Status::success();
-  } catch (const kj::Exception& exception) {
-    // The write has not been sent, so the forwarder may try again.
-    if (exception.getType() != kj::Exception::Type::UNIMPLEMENTED) co_return api.not_leader();
-  }
-  co_return make_error(ErrorCode::kUnsupported,
-                       "{} needs feature level {} on all members, and {} runs an older version",
-                       needed.what, needed.level, api.name_of(api.deps.node.leader()));
-}
-
 // The results of a forwarded call, as this member gets them by applying the call's entries. So the
 // leader need not send the large ones.
 class OwnResults {
@@ -93,10 +75,9 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
   if (!in_order) co_return in_order.error();
   WriteRelay::Outgoing outgoing{.deadline = deadline, .flow = &flow};
   capnp::List<schema::Write>::Reader writes;
-  bool may_queue = request.is_bulk;
+  // Until the cluster is open, a leader of 0.8 may delay any write while it raises the level.
+  bool may_queue = request.is_bulk || api.deps.state.level() < kFeatureLevel;
   std::optional<OwnResults> own;
-  const std::uint16_t level = api.deps.state.level();
-  NeededLevel needed;
   try {
     const auto params = request.params();
     const capnp::MessageSize size = params.totalSize() + caller->origin->totalSize();
@@ -107,22 +88,10 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
       may_queue = may_queue || may_be_bulk(write);
       if (!own && read_shape(write).reads > 0) own.emplace(api);
       // On a short disk, a delete waits for room.
-      const WriteTraits traits = traits_of(write);
-      if (traits.space == WriteTraits::kDeletes) outgoing.may_share = false;
-      // An older leader refuses a mark by itself, and the other writes of its call must go on.
-      const bool is_mark = write.isGroup() && write.getGroup().isMark();
-      may_queue = may_queue || (is_mark && level < kShardLoansLevel);
-      if (level == kFeatureLevel || is_mark) continue;
-      if (traits.needed.level > needed.level) needed = traits.needed;
+      if (only_deletes(write)) outgoing.may_share = false;
     }
   } catch (const kj::Exception& exception) {
     co_return malformed(exception);
-  }
-  if (needed.level > level) {
-    auto checking = check_leader_level(api, needed, leader, deadline);
-    const Status supported = co_await std::move(checking);
-    if (!supported.ok()) co_return supported;
-    may_queue = may_queue || needed.level > kAutomaticLevel;
   }
   if (may_queue) outgoing.may_share = false;
   const auto fill = [&](schema::Kv::WriteParams::Builder params) {

@@ -8,7 +8,6 @@
 
 #include "service/api/activity/client_activity.h"
 #include "service/api/writes/steps.h"
-#include "service/state/limits.h"
 
 namespace coord::service {
 
@@ -29,48 +28,7 @@ rpc::Task<Status> refuse_all(Context& api, WriteRequest& request,
   co_return Status::success();
 }
 
-// A malformed or oversized call is left to validation.
-bool has_lock_terms(WriteCall& call) {
-  bool found = false;
-  kj::runCatchingExceptions([&] {
-    const auto writes = call.getParams().getWrites();
-    if (writes.size() > limits::kCallOperationsMax) return;
-    for (const auto write : writes) found = found || write.isLockAcquireWith();
-  });
-  return found;
-}
-
-// A hold, or a member that blocks the level, fails only the writes that need it.
-rpc::Task<Result<ValidatedWrites>> raise_and_validate(Context& api, WriteRequest& request,
-                                                      LevelRequest wanted, Instant deadline) {
-  while (true) {
-    auto raising = request_level(api, wanted, deadline);
-    const Status raised = co_await std::move(raising);
-    if (!raised.ok() && raised.error().code != ErrorCode::kUnsupported &&
-        raised.error().code != ErrorCode::kUnreachable) {
-      Error error = raised.error();
-      error.outcome = Outcome::kNotApplied;  // of the writes, whatever becomes of the level
-      co_return error;
-    }
-    Result<ValidatedWrites> validated = validate_writes(api, request, raised);
-    if (!validated || validated->wanted_level.value_or(wanted).level <= wanted.level) {
-      co_return validated;
-    }
-    wanted = *validated->wanted_level;
-  }
-}
-
 rpc::Task<Status> write_locally(Context& api, Flow* flow, WriteRequest& request, Instant deadline) {
-  const std::uint16_t level = api.deps.state.level();
-  if ((level < kEtcdLevel && request.origin().getEtcd()) ||
-      (level < kTreeLevel && request.origin().getTree()) ||
-      (level < kLockTermsLevel && has_lock_terms(request.call()))) {
-    // The cluster may be at that level, which a new leader has not applied yet.
-    auto barrier = api.barrier.wait(deadline);
-    const Status current = co_await std::move(barrier);
-    if (!current.ok()) co_return current;
-    if (!api.leader.is_local()) co_return api.not_leader();
-  }
   if (validation_reads_keys(api) || api.validating.locked()) {
     auto ordering = api.scheduler.lock(api.validating, ErrorCause::kDisk, deadline);
     if (!ordering.done()) request.reads_little = false;
@@ -79,30 +37,12 @@ rpc::Task<Status> write_locally(Context& api, Flow* flow, WriteRequest& request,
     co_await fetch_for_validation(api, request);
   }
   Result<ValidatedWrites> validated = validate_writes(api, request);
-  std::optional<rpc::FifoMutex::Guard> in_order;
-  if (validated && validated->wanted_level) {
-    validated->reservations.clear();
-    if (flow != nullptr) {
-      // The connection's later writes must not overtake. commit_writes() must not wait again.
-      auto ordering = api.scheduler.lock(std::exchange(flow, nullptr)->writes,
-                                         ErrorCause::kEarlierWrites, deadline);
-      auto guard = co_await std::move(ordering);
-      if (!guard) co_return guard.error();
-      in_order.emplace(std::move(*guard));
-    }
-    auto raising = raise_and_validate(api, request, *validated->wanted_level, deadline);
-    validated = co_await std::move(raising);
-  }
   if (!validated) co_return validated.error();
   if (validated->valid.empty()) {
     auto refusing = refuse_all(api, request, *validated);
     co_return co_await std::move(refusing);
   }
   if (auto refusal = api.deps.disk.write_refusal()) co_return std::move(*refusal);
-  if (api.levels.undecided()) {
-    auto deciding = api.levels.decided();
-    co_await std::move(deciding);
-  }
   KJ_DEFER(request.timer().enter(Stage::kFindingLeader));
   auto committing = commit_writes(api, flow, request, *validated, deadline);
   auto applied = co_await kj::mv(committing);

@@ -67,8 +67,6 @@ struct ValidatedWrites {
   // A write to the tree must be sent again. The later ones wait too, or the state would refuse it.
   Status postponed;
   bool may_free_nodes = false;  // one of the valid writes may make room in a quota on the tree
-  // Set if a write is refused only for lack of a level that rises on request, or may have risen.
-  std::optional<LevelRequest> wanted_level;
 };
 
 // --- enter.cc ------------------------------------------------------------------------------------
@@ -99,10 +97,8 @@ rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, 
 bool validation_reads_keys(const Context& api);
 rpc::Task<void> fetch_for_validation(Context& api, WriteRequest& request);
 
-// Checks each write's form, feature level, rights, quotas and disk space. On the leader. `raised`
-// is the result of the request for an earlier validation's `wanted_level`.
-Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request,
-                                        const Status& raised = {});
+// Checks each write's form, rights, quotas and disk space. On the leader.
+Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request);
 
 // --- commit.cc -----------------------------------------------------------------------------------
 

@@ -8,17 +8,11 @@
 
 #include <cstdint>
 #include <optional>
-#include <string_view>
 
 #include "schema/coord.capnp.h"
 #include "service/admission/request_stats.h"
 
 namespace coord::service {
-
-struct NeededLevel {
-  std::uint16_t level = 1;
-  std::string_view what = {};  // the feature, for messages
-};
 
 struct WriteTraits {
   enum Space : std::uint8_t {
@@ -39,8 +33,7 @@ struct WriteTraits {
   Space space;
   Reach reach;
   Senders senders;
-  // An older member would refuse the write, or ignore a field and so apply a different one.
-  NeededLevel needed;
+  bool sets_ttl = false;
 };
 
 // Throws kj::Exception on a malformed write.

@@ -24,7 +24,6 @@ class Relayed : public ::testing::Test {
     for (const char* user : {"root", "worker", "guest"}) {
       clients_.push_back(secured_.connect(follower_, user));
     }
-    // The first calls of a term go alone.
     EXPECT_EQ(clients_[1].write(commands::grant(1, {.ttl_ms = 60'000})), "ok");
     EXPECT_EQ(clients_[0].write(commands::grant(2, {.ttl_ms = 60'000})), "ok");
     EXPECT_THAT(clients_[1].renew_all({1}), ElementsAre("ok"));
@@ -187,22 +186,6 @@ TEST_F(Relayed, LostLeader_LeavesEveryOutcomeUnknown) {
   cluster_.isolate(secured_.leader.id());
   for (Sent& each : sent) {
     EXPECT_EQ(cluster_.wait(kj::mv(each)).getFailure().getOutcome(), schema::Outcome::UNKNOWN);
-  }
-}
-
-TEST_F(Relayed, OlderLeader_GetsEachCallAlone_InOrder) {
-  cluster_.make_old(secured_.leader.id());
-  TestMember* other = &cluster_.member(1);
-  for (std::size_t i = 2; other == &follower_ || other == &secured_.leader; ++i) {
-    other = &cluster_.member(i);
-  }
-  TestClient client(cluster_, *other);
-  ASSERT_EQ(client.log_in(TestClient::token(std::string(view(clients_[0].login().getToken())))),
-            "ok");
-  for (const char* key : {"first", "later"}) {
-    auto created = send_writes(client.services().getKv(), {commands::put(key, "1")});
-    auto removal = send_writes(client.services().getKv(), {commands::erase(commands::single(key))});
-    EXPECT_EQ(cluster_.wait(kj::mv(removal)).getResults()[0].getDelete().getDeleted(), 1u);
   }
 }
 

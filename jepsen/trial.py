@@ -162,8 +162,7 @@ class Trial:
 
     def judge(self, history: History, faults: list[Fault], begin: float, healed: float) -> Result:
         findings = self.problems[:]
-        if "upgrade" not in self.plan.nemeses:  # older versions count an outage against the TTL
-            history.outages = [(fault.injected, fault.end) for fault in faults if fault.nemesis == "outage"]
+        history.outages = [(fault.injected, fault.end) for fault in faults if fault.nemesis == "outage"]
         for judge in WORKLOADS[self.plan.workload]:
             findings += judge(history)
         result = Result(self.plan, history, faults, findings, begin, time.monotonic())

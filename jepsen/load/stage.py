@@ -72,9 +72,6 @@ class Stage:
     def set_up(self) -> None:
         plan = self.plan
         self.cluster.start()
-        if not self.options.old:  # which lacks the newest level
-            eventually("features are on",
-                       lambda: not self.cluster.coordctl("upgrade", "finish", check=False).returncode)
         address = eventually("there is a leader", self.find_leader).address
         asyncio.run(self.store_keys(address))
         if plan.users:

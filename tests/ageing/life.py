@@ -15,7 +15,7 @@ from api import Client
 from leases import LONG_TTL, Leases, Saved
 from machines import Machines
 from model import PREFIX, Model, Record, folder_of
-from patience import in_background, join, require, wait_for
+from patience import in_background, join, require
 from settings import Settings
 from uses import USES
 from watch import Watch
@@ -56,7 +56,6 @@ class Life:
         """Starts a new or a restored cluster, which must have these keys."""
         self.machines.start(self.machines.members, dice)
         self.machines.wait_until_ready(self.machines.members)
-        wait_for("feature level 4", lambda: self.client.get("status")["feature_level"] >= 4)
         self.cluster_id = self.client.get("status")["cluster"]
         self.client.open_session()
         self.model = Model(keys, self.client.revision())

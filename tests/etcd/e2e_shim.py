@@ -6,21 +6,18 @@ that the tests wait for. The script `e2e` sets COORD_BIN, and E2E_PKI to the fol
 """
 
 import os
-import re
 import sys
 import time
 from urllib.request import urlopen
 
 
 def is_ready(address: str) -> bool:
-    """What etcd's lines mean: the member serves, and the cluster has agreed on its features."""
+    """What etcd's lines mean: the member serves."""
     try:
         urlopen(f"http://{address}/readyz", timeout=5).close()
-        with urlopen(f"http://{address}/metrics", timeout=5) as response:
-            levels = re.findall(rb"^coord_feature_level (\d+)", response.read(), re.MULTILINE)
     except OSError:
         return False
-    return any(int(level) >= 4 for level in levels)
+    return True
 
 
 def main() -> None:

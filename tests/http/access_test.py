@@ -82,8 +82,6 @@ ADMINISTRATION = {
     "post /v1/snapshot": ("/v1/snapshot",),
     "get /v1/log-level": ("/v1/log-level",),
     "put /v1/log-level": ("/v1/log-level?level=info",),
-    "post /v1/upgrade/hold": ("/v1/upgrade/hold",),
-    "delete /v1/upgrade/hold": ("/v1/upgrade/hold",),
     "post /v1/upgrade/finish": ("/v1/upgrade/finish",),
     "put /v1/config/{setting}": ("/v1/config/history-keep?value=2h",),
     "delete /v1/config/{setting}": ("/v1/config/history-keep",),

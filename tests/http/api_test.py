@@ -640,8 +640,6 @@ class Operations(Case):
         call("PUT", "/v1/log-level?level=info")
 
     def test_upgrade(self):
-        self.assertTrue(call("POST", "/v1/upgrade/hold")["upgrade_held"])
-        self.assertFalse(call("DELETE", "/v1/upgrade/hold")["upgrade_held"])
         self.assertEqual(call("POST", "/v1/upgrade/finish")["oldest_version"], "0.8")
 
     def test_events(self):

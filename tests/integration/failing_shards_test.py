@@ -3,15 +3,14 @@
 The row `sick-host` of tests/clients/contract has the moves for the libraries and for `coordctl group join`.
 """
 
-import time
 import unittest
 
-from harness import AS_UPGRADED, STEADY, Cluster, eventually
+from harness import STEADY, Cluster, eventually
 
 
 class Groups(unittest.TestCase):
     def start(self, members=1):
-        self.cluster = self.enterContext(Cluster(members, [*STEADY, *AS_UPGRADED]))
+        self.cluster = self.enterContext(Cluster(members, STEADY))
         self.ctl = self.cluster.coordctl
         self.ctl("--timeout", "30s", "put", "k", "v")
 
@@ -34,46 +33,26 @@ class Groups(unittest.TestCase):
                 self.call("PUT", f"{path}&mark=failing&shard={shard['number']}&token={shard['token']}")
         return len(shards)
 
-    def level(self):
-        return self.call("GET", "status")["feature_level"]
-
-    def test_shards_leave_a_sick_worker_once_the_level_can_rise(self):
+    def test_shards_leave_a_sick_worker(self):
         def fail():
             self.work(sick, fails=True)
             self.work(sick)
-            return self.work(healthy), self.level()
+            return self.work(healthy)
         self.start(3)
         sick, healthy = self.join(), self.join()
-        self.assertEqual([fail(), fail()], [(4, 6)] * 2)
-        self.ctl("upgrade", "hold")
-        time.sleep(11)  # until a failure would move its shard
-        self.assertEqual((fail(), self.call("GET", "groups/g")["failing"]), ((4, 6), 4))
-        self.ctl("upgrade", "hold", "--undo")
-        self.assertEqual(fail(), (8, 7))
+        self.assertEqual([fail(), fail()], [4, 4])
+        self.assertEqual(self.call("GET", "groups/g")["failing"], 4)
+        eventually("the shards have moved", lambda: fail() == 8)
         self.assertEqual([each["lent_by"] for each in self.call("GET", "groups/g")["shards"]].count(sick), 4)
         self.assertEqual(self.ctl("group", "show", "g").stdout.count(f"lent by session {sick}"), 4)
 
-    def test_failures_with_gaps_raise_the_level_only_if_there_is_another_worker(self):
-        def fail_and_recover():
-            self.work(sick, fails=True)
-            self.call("PUT", f"groups/g?session={sick}&mark=none&shard=0&token={token}")
-            return self.level()
-        self.start()
-        sick, token = self.join("shards=1"), self.call("GET", "groups/g")["shards"][0]["token"]
-        fail_and_recover()
-        time.sleep(11)  # until a failure would move its shard
-        self.assertEqual(fail_and_recover(), 6)
-        self.join("shards=1")
-        self.assertEqual(fail_and_recover(), 7)
-
-    def test_worker_that_keeps_dying_shows_without_a_new_level(self):
+    def test_worker_that_keeps_dying_shows(self):
         self.start()
         for ttl in "3s", "3s", "3s", "1h":
             session = self.join("shards=2&id=pod&return_within=1h", ttl)
             eventually("it has the shards", lambda: self.work(session))
             eventually("it ends", lambda: ttl == "1h" or not self.work(session))
         self.assertEqual(self.ctl("group", "show", "g").stdout.count("its workers keep dying"), 2)
-        self.assertEqual(self.level(), 6)
 
     def test_remove_ends_waits_and_on_request_delays(self):
         def refusal():

@@ -1,15 +1,15 @@
-"""Jobs through a restart, a backup, a replay and a full disk, their metrics, and the level that they need."""
+"""Jobs through a restart, a backup, a replay and a full disk, and their metrics."""
 
 import shutil
 import subprocess
 import unittest
 
-from harness import AS_UPGRADED, BIN, ENVIRONMENT, STEADY, Cluster, eventually
+from harness import BIN, ENVIRONMENT, STEADY, Cluster, eventually
 
 
 class JobMemory(unittest.TestCase):
     def setUp(self):
-        self.cluster = self.enterContext(Cluster(1, [*STEADY, *AS_UPGRADED]))
+        self.cluster = self.enterContext(Cluster(1, STEADY))
         self.ctl, self.member = self.cluster.coordctl, self.cluster.members[0]
         self.backup = str(self.cluster.directory / "backup")
         self.session = self.ask("POST", "/v1/sessions?ttl=1h")["id"]
@@ -120,20 +120,12 @@ class JobMemory(unittest.TestCase):
         self.assertIn('coord_job_undone_runs{name="j00"} 2', metrics)
         self.assertNotIn("coord_job_trouble{", metrics)
 
-    def test_only_a_call_ends_the_way_back(self):
-        def level():
-            return self.ask("GET", "/v1/status")["feature_level"]
-        eventually("level 4 is in force", lambda: level() == 4)
+    def test_requests_about_an_unknown_job_are_refused(self):
         self.assertEqual(self.ask("GET", "/v1/jobs")["jobs"], [])
         answers = [self.ask("GET", "/v1/jobs/j"), self.ask("DELETE", "/v1/jobs/j?all"), self.call("j"),
                    self.ask("PUT", "/v1/jobs/j", session=self.session, id="1", token=1, outcome="done")]
         self.assertEqual([each["code"] for each in answers],
                          ["lockNotFound", "lockNotFound", "invalidArgument", "staleToken"])
-        self.ctl("upgrade", "hold")
-        self.assertEqual((self.call("j", id="1")["code"], level()), ("unsupported", 4))
-        self.ctl("upgrade", "hold", "--undo")
-        self.finish(self.call("j", id="1"))
-        self.assertEqual(level(), 7)
 
 
 if __name__ == "__main__":

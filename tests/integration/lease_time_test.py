@@ -12,24 +12,15 @@ def grant(member, ttl):
 
 
 class LeaseTime(unittest.TestCase):
-    def remaining_after_restarts(self, *flags):
-        with Cluster(1, [*STEADY, *flags]) as cluster:
+    def test_restart_starts_the_ttl_again(self):
+        with Cluster(1, STEADY) as cluster:
             (member,) = cluster.members
             lease = grant(member, "60s")
             eventually("time passes", lambda: member.request("GET", lease).json()["remaining_ms"] < 56_000)
             member.request("PUT", "/v1/kv/k", "records the clock")
-            remaining = []
-            for end in (member.stop, member.kill):
-                end()
-                cluster.start()
-                remaining.append(member.request("GET", lease).json()["remaining_ms"])
-            return remaining
-
-    def test_restart_continues_the_ttl_below_level_9(self):
-        self.assertLess(max(self.remaining_after_restarts("--initial-feature-level=8")), 56_100)
-
-    def test_restart_starts_the_ttl_again(self):
-        self.assertGreater(self.remaining_after_restarts()[0], 56_100)
+            member.stop()
+            cluster.start()
+            self.assertGreater(member.request("GET", lease).json()["remaining_ms"], 56_100)
 
     @slow
     def test_lease_outlives_a_lost_quorum_and_then_ends(self):

@@ -10,8 +10,7 @@ from pathlib import Path
 
 import stored
 from harness import BIN, Cluster, Group, eventually
-from printed import await_level
-from releases import AUTOMATIC_LEVEL, HERE, LEVELS, REVERSIBLE
+from releases import HERE, LEVELS, SAME_FORMAT
 
 LMDB_PAGE_BYTES_MAX = 32768
 MAP_BYTES = 4 << 30  # what fitting_map_bytes() chooses with qemu's -R 32G
@@ -89,7 +88,6 @@ class Arm(unittest.TestCase):
         other, _, arm = cluster.members
         arm.binaries = emulated()
         with cluster:
-            await_level(arm, AUTOMATIC_LEVEL)
             leave_behind(cluster, arm)
             arm.start()
             arm.expect_log("installed the leader's snapshot")
@@ -108,7 +106,7 @@ class Arm(unittest.TestCase):
             self.lead_and_compare(cluster, other)
 
     def test_files_are_read_and_written_as_by_the_last_releases_on_x86_64(self):
-        for release in REVERSIBLE:
+        for release in SAME_FORMAT:
             for kind in *stored.KINDS, "written":
                 with self.subTest(kind, release=release):
                     self.assertEqual(stored.compare(emulated(), LEVELS[release], HERE / release, kind), [])

@@ -10,7 +10,7 @@ from datetime import datetime, timezone
 from pathlib import Path
 
 from harness import ENVIRONMENT, eventually
-from printed import await_level, differences
+from printed import differences
 from stored import Single, digest, fill, pack, restore
 
 
@@ -19,7 +19,6 @@ def make(binaries, level, target):
     with Single(binaries, level) as single:
         made, moments = single.directory / "made", ["", "--rev 1", "--rev 100000", "--at 2001-01-01T00:00:00Z"]
         made.mkdir()
-        await_level(single.member, level)
         single.call("PUT", "kv/early", "only in the backup")
         for name, finish_after in ("finished", "1s"), ("unfinished", "1h"):
             with following(single, made, finish_after):

@@ -10,17 +10,15 @@ import socket
 import subprocess
 import sys
 import time
-from contextlib import contextmanager
+from contextlib import suppress
 from pathlib import Path
 
 from harness import ENVIRONMENT, FOUNDING, ROOT, STEADY, Cluster, Group, Member, eventually, skip
-from printed import await_level, differences, masked
+from printed import differences, masked
 from releases import LEVELS
 from stored import PASSWORD, VARYING, Single, everything, fill, numbered_text, pack
 
-UNSHARE = ["unshare", "--map-root-user", "--net", "--uts"]
-BY_FLAGS = "430f445", "073bbdb", "e9fc1b22", "b28c5474"  # the others are founded by a cluster file
-HELD = "5c88443d", "9fd3b222"  # they get a stored hold of the upgrade
+UNSHARE = ["unshare", "--map-root-user", "--net", "--uts", "--mount"]
 
 
 def make(binaries, release, target):
@@ -30,7 +28,8 @@ def make(binaries, release, target):
 
 
 def check(binaries, release, source, lost):
-    """Starts the members of the archive in `source`, without the disk of `lost`. Returns a failure's report."""
+    """Starts the members of the archive in `source`, and returns a failure's report.
+    `lost` is "nothing", the member whose disk is gone, or "space" if all disks are full."""
     return isolated("check", binaries, release, source, lost)
 
 
@@ -54,8 +53,6 @@ class Three(Single):
         self.members = [Member(f"n{number}", self.directory, f"127.0.0.{number}") for number in (1, 2, 3)]
         self.member, self.binaries, self.level, self.headers = self.members[0], binaries, level, {}
         self.cluster_file, self.flags = self.directory / "cluster.conf", STEADY
-        if level < 4:
-            self.health = ["health"]
 
     def __enter__(self):
         return self
@@ -101,48 +98,17 @@ def read_first_release(three):
     return answers
 
 
-def fill_first_release(three, name):
-    for size in 0, 1, 512, 513, 5000, 20_000:
-        three.json("put", f"{name}/{size}", numbered_text(name, size))
-        three.json("put", "often", numbered_text("often", size))
-    three.json("put", f"{name}/{'long' * 500}", "a key beyond LMDB's limit")
-    three.json("del", f"{name}/5000")
-    three.coordctl("txn", stdin=f'then\nsequential queue/ {name}\nincrement once\nput "{name}/\\x00\\xff" "\\xff"\n')
-    three.json("put", f"{name}/leased", "x", "--lease", three.coordctl("lease", "grant", "24h").stdout.split()[-1])
-    for words, shown, places in ((["lock", name], ["lock", "--show", name], 1),
-                                 (["lock", name], ["lock", "--show", name], 2),
-                                 (["elect", name, "address"], ["elect", "--leader", name], 1)):
-        with killed_afterwards([three.binaries / "coordctl", "--endpoints", three.member.address, *words]):
-            eventually(f"{words} has its place", lambda: three.coordctl(
-                "-o", "json", *shown, check=False).stdout.count('"token"') == places)
-
-
-@contextmanager
-def killed_afterwards(command):
-    with subprocess.Popen([*command, "--ttl", "24h"], stdout=subprocess.DEVNULL, env=ENVIRONMENT) as client:
-        try:
-            yield
-        finally:
-            client.kill()
-
-
-def make_inside(three, release, target):
+def make_inside(three, target):
     socket.sethostname("host")  # coordctl leaves it in the data
     n1, n2, n3 = three.members
-    made, write = three.directory / "made", fill_first_release if three.level == 1 else fill
+    made = three.directory / "made"
     made.mkdir()
-    if release not in BY_FLAGS:
-        three.cluster_file.write_text(f"{FOUNDING}members = {three.member_list}\n")
-        shutil.copy(three.cluster_file, made)
+    three.cluster_file.write_text(f"{FOUNDING}members = {three.member_list}\n")
+    shutil.copy(three.cluster_file, made)
     three.start()
-    if three.level > 1:
-        await_level(n1, three.level)
-        three.call("POST", "users", {"name": "root", "password": PASSWORD})
-        three.call("PUT", "users/root/roles/admin")
-    write(three, "checkpointed")
-    if release in HELD:
-        three.call("POST", "upgrade/hold")
-        assert three.call("GET", "status")["upgrade_held"]
+    three.call("POST", "users", {"name": "root", "password": PASSWORD})
+    three.call("PUT", "users/root/roles/admin")
+    fill(three, "checkpointed")
     for member in three.members:
         member.stop()
 
@@ -152,7 +118,7 @@ def make_inside(three, release, target):
     three.json("put", "reached-all", "x")
     eventually("n3 has the write", lambda: has(n3, "log", b"reached-all"))
     n3.kill()
-    write(three, "logged")
+    fill(three, "logged")
     three.json("put", "reached-two", "x")
     for member in n1, n2:
         member.kill()
@@ -172,7 +138,18 @@ def has(member, folder, text):
     return any(text in path.read_bytes() for path in (member.data / folder).iterdir() if path.is_file())
 
 
+def fill_disk(folder):
+    with suppress(OSError), (folder / "filler").open("wb", buffering=0) as filler:
+        while True:
+            filler.write(bytes(1 << 20))
+    return folder / "filler"
+
+
 def check_inside(three, source, lost):
+    if lost == "space":
+        for member in three.members:
+            member.data.mkdir()
+            subprocess.run(["mount", "-t", "tmpfs", "-o", "size=96m", "tmpfs", member.data], check=True)
     shutil.unpack_archive(source / "killed.tar.xz", three.directory)
     pinned = json.loads((three.directory / "answers.json").read_text())
 
@@ -180,12 +157,16 @@ def check_inside(three, source, lost):
         for three.member in members:
             found = differences(pinned, three.read(), f"{when}, at {three.member.name}: ")
             assert not found, "\n".join(found[:30])
+            three.expect_newest_level()
 
     survivors = [member for member in three.members if member.name != lost]
-    if lost != "nothing":
+    fillers = [fill_disk(member.data) for member in three.members if lost == "space"]
+    if survivors != three.members:
         three.flags = ()  # by a cluster file, a member is replaced only after 20 election timeouts
     three.start(survivors)
     expect_all_data(survivors, "after the start")
+    for filler in fillers:
+        filler.unlink()
     for member in three.members:
         if member not in survivors:
             shutil.rmtree(member.data)
@@ -193,8 +174,7 @@ def check_inside(three, source, lost):
             member.start(*member.flags, *([] if three.cluster_file.exists() else ["--rebuild"]))
     three.health = ["health", "--strict"]
     three.start()
-    three.json("upgrade", "finish")
-    expect_all_data(three.members, "after the upgrade")
+    expect_all_data(three.members, "with all members")
 
     three.json("put", "new", numbered_text("new", 2000))
     for three.member in three.members:
@@ -204,7 +184,7 @@ def check_inside(three, source, lost):
 def main(task, binaries, release, folder, lost=None):
     with Three(Path(binaries), LEVELS[release]) as three:
         if task == "make":
-            make_inside(three, release, Path(folder))
+            make_inside(three, Path(folder))
         else:
             check_inside(three, Path(folder), lost)
 

@@ -22,6 +22,10 @@ class Killed(unittest.TestCase):
     def test_any_two_members_have_all_the_data_and_rebuild_the_third(self):
         self.check(RELEASES, ["n1", "n2", "n3"])
 
+    @slow
+    def test_the_level_rises_on_full_disks(self):
+        self.check(RELEASES[1:-1], ["space"])
+
     def check(self, releases, losses):
         killed.require_namespaces()
         with ThreadPoolExecutor(4) as pool:  # they mostly wait

@@ -9,7 +9,7 @@ import archived
 import printed
 import stored
 from harness import BIN
-from releases import ARCHIVED, HERE, LEVELS, NEWEST, PINNED, REVERSIBLE
+from releases import ARCHIVED, HERE, LEVELS, NEWEST, PINNED, SAME_FORMAT
 
 # Fields and enumerants that are newer than every release, such as "Write.put".
 UNRELEASED = set()
@@ -57,7 +57,7 @@ class Data(Test):
                     self.assert_none(stored.compare(BIN, LEVELS[release], HERE / release, kind))
 
     def test_files_are_written_as_the_release_of_their_level_wrote_them(self):
-        for release in REVERSIBLE:
+        for release in SAME_FORMAT:
             with self.subTest(release):
                 self.assert_none(stored.compare(BIN, LEVELS[release], HERE / release, "written"))
 
@@ -76,10 +76,8 @@ class Archives(Test):
 
 class Json(Test):
     def test_no_field_has_changed_or_is_missing(self):
-        for release in PINNED:
-            with self.subTest(release):
-                pinned = map(json.loads, (HERE / release / "printed.jsonl").read_text().splitlines())
-                self.assert_none(printed.compare(pinned, BIN, BIN))
+        pinned = map(json.loads, (HERE / NEWEST / "printed.jsonl").read_text().splitlines())
+        self.assert_none(printed.compare(pinned, BIN, BIN))
 
     def test_the_comparison_allows_only_added_fields_and_varying_values(self):
         was = {"id": "7", "count": 1, "items": [{"key": "a"}], "rates": [{"reads": 2}]}

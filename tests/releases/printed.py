@@ -8,8 +8,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from string import Template
 
-from harness import ENVIRONMENT, Cluster, eventually
-from releases import AUTOMATIC_LEVEL, FOUND_AS_RELEASED
+from harness import ENVIRONMENT, Cluster
 
 # The values of these fields differ between runs, or are sentences that any version may reword.
 VARYING = set("""id lease session time since granted remaining_ms author host pid message cursor endpoint peer
@@ -76,19 +75,11 @@ def compare(pinned, server, client):
         return [line for each in pinned for line in differences(each, call(each["step"]), f"{each['step']}: ")]
 
 
-def await_level(member, level):
-    """Waits for as much of `level` as a cluster reaches by itself."""
-    level = min(level, AUTOMATIC_LEVEL)
-    eventually(f"feature level {level} is in force",
-               lambda: member.request("GET", "/v1/status").json().get("feature_level", 0) >= level, 60)
-
-
 @contextmanager
 def caller(server, client):
     cluster = Cluster(1)
     member = cluster.members[0]
-    member.binaries, cluster.binaries, cluster.health = server, client, ["health"]
-    member.environment |= FOUND_AS_RELEASED
+    member.binaries, cluster.binaries = server, client
     variables = {"DIRECTORY": cluster.directory}
 
     def call(step):
@@ -117,7 +108,6 @@ def caller(server, client):
         return {"step": step, "code": code, "json": objects}
 
     with cluster, closing(member.connect()) as watch:
-        await_level(member, AUTOMATIC_LEVEL)
         cluster.await_discoverable()
         # For the listings of watches and connections.
         watch.request("GET", "/v1/kv/watched", headers={"Accept": "text/event-stream"})

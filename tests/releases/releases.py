@@ -11,10 +11,7 @@ LEVELS = {"430f445": 1, "073bbdb": 3, "e9fc1b22": 4, "5c88443d": 5, "3a0882e6": 
 NEWEST = list(LEVELS)[-1]  # the only one whose programs still run
 PINNED = list(LEVELS)[1:]  # the first one has only killed.tar.xz here
 ARCHIVED = list(LEVELS)[4:]  # they have `snapshot follow`
-AUTOMATIC_LEVEL = 4  # an upgraded cluster gets higher ones only on request
-# Founds a cluster at the level at which the pinned JSON began, and the pinned data up to 0.7.
-FOUND_AS_RELEASED = {"COORD_INITIAL_FEATURE_LEVEL": str(AUTOMATIC_LEVEL)}
-REVERSIBLE = [release for release in LEVELS if LEVELS[release] >= AUTOMATIC_LEVEL]  # their files are written alike
+SAME_FORMAT = list(LEVELS)[2:]  # their backups and records are still written byte for byte
 
 
 def in_history(release: str) -> bool:

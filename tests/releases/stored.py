@@ -16,8 +16,8 @@ from contextlib import closing
 from pathlib import Path
 
 from harness import ROOT, Cluster, eventually
-from printed import await_level, differences, masked
-from releases import FOUND_AS_RELEASED
+from printed import differences, masked
+from releases import LEVELS, NEWEST
 
 sys.path.append(str(ROOT / "tests/zookeeper"))
 
@@ -57,8 +57,10 @@ class Single(Cluster):
         token = self.call("POST", "login", {"user": "root", "password": PASSWORD})["token"]
         self.headers = {"Authorization": f"Bearer {token}"}
 
-    def trust(self, issuer):
-        self.coordctl("auth", "trust", issuer, "-", "--audience", "coord", stdin=KEY_SET)
+    def expect_newest_level(self):
+        """Old data must have risen by itself, and a stored hold must cause no warning."""
+        status = self.call("GET", "status")
+        assert status["feature_level"] == LEVELS[NEWEST] and "hold" not in str(status["warnings"]), status
 
     def increment_once(self, session):
         """A repetition is answered from the session's stored replies."""
@@ -70,7 +72,6 @@ def make(binaries, level, target):
     """Writes data.tar.xz, with all KINDS and what that version reads from each."""
     with Single(binaries, level) as single:
         member, made = single.member, single.directory / "made"
-        await_level(member, level)
         fill(single, "checkpointed")
         fill_loan(single.call)
         member.stop()
@@ -113,7 +114,11 @@ def compare(binaries, level, source, kind):
         made = Path(directory)
         shutil.unpack_archive(source / "data.tar.xz", made)
         actual = read(binaries, level, made, kind) if kind in KINDS else written(binaries, level, made)
-        return differences(json.loads((made / "answers.json").read_text())[kind], actual, kind)
+        pinned = json.loads((made / "answers.json").read_text())[kind]
+        pinned.pop("status", None)  # the release's feature level
+        if level < LEVELS[NEWEST]:
+            pinned.pop("identity", None)  # that of a new cluster, whose format number follows the level
+        return differences(pinned, actual, kind)
 
 
 def numbered_text(name, size):
@@ -133,15 +138,12 @@ def fill(single, name):
     call("PUT", f"kv/{name}/leased?lease={call('POST', 'leases?ttl=24h')['id']}", "x")
     holder, waiter = (call("POST", f"sessions?ttl=24h&name={role}")["id"] for role in ("holder", "waiter"))
     single.increment_once(holder)
-    if single.level >= 9:
-        call("POST", f"sessions/{holder}/renew")
+    call("POST", f"sessions/{holder}/renew")
     call("POST", f"locks/{name}?session={holder}")
     single.member.request("POST", f"/v1/locks/{name}?session={waiter}&wait=1s&keep_place")
     call("POST", f"elections/{name}?session={holder}&value=address")
     call("POST", f"roles?name={name}")
     call("POST", f"roles/{name}/rules?right=read&key={name}/&prefix")
-    if single.level < 4:
-        return
     call("POST", f"locks?session={holder}", {"names": ["m", "n"], "permits": 5, "take": 2, "delay": "1m"})
     call("PUT", "config/zookeeper-max-session-timeout-ms?value=86400000")
     with zk.Client(single.member.address, timeout_ms=86_400_000) as client:
@@ -155,20 +157,15 @@ def fill(single, name):
                         zk.create(f"/{name}/timed/child"),  # keeps its parent from expiring
                         zk.create(f"/{name}/gone"), zk.delete(f"/{name}/gone")):
             client.ok(request)
-        if single.level >= 6:
-            fill_worker_ids(call, f"{name}-ids")
-            client.ok(zk.create(f"/{name}/users", "x", acl=[*private, zk.Acl(zk.READ, "sasl", "root")]))
-    if single.level >= 7:
-        fill_jobs(single, f"{name}-job")
-        call("PUT", f"kv/{name}/expiring?ttl=24h", numbered_text(name, 600))
-        call("POST", "txn", {"then": [{"op": "increment", "key": "expiring", "ttl": "24h"}]})
-        realm = ["--identity", f"sasl:*@{name.upper()}.EXAMPLE"] if single.level >= 9 else []
-        single.coordctl("user", "add", name, "--identity", f"spiffe://example.org/{name}",
-                        "--identity", f"https://issuer.example#{name}", *realm)
-    if single.level >= 8:
-        single.trust(f"https://{name}.example")
-    if single.level >= 5:
-        fill_groups(call, name, holder, waiter)
+        fill_worker_ids(call, f"{name}-ids")
+        client.ok(zk.create(f"/{name}/users", "x", acl=[*private, zk.Acl(zk.READ, "sasl", "root")]))
+    fill_jobs(single, f"{name}-job")
+    call("PUT", f"kv/{name}/expiring?ttl=24h", numbered_text(name, 600))
+    call("POST", "txn", {"then": [{"op": "increment", "key": "expiring", "ttl": "24h"}]})
+    single.coordctl("user", "add", name, "--identity", f"spiffe://example.org/{name}",
+                    "--identity", f"https://issuer.example#{name}", "--identity", f"sasl:*@{name.upper()}.EXAMPLE")
+    single.coordctl("auth", "trust", f"https://{name}.example", "-", "--audience", "coord", stdin=KEY_SET)
+    fill_groups(call, name, holder, waiter)
 
 
 def fill_groups(call, name, first, second):
@@ -236,9 +233,7 @@ def read(binaries, level, made, kind):
         single.log_in()
         single.call("PUT", "auth?enabled=false")
         answers = everything(single, restored=kind == "backup")
-        if level >= 5:
-            status = single.call("GET", "status")
-            answers["status"] = {name: status[name] for name in ("feature_level", "oldest_version", "upgrade_held")}
+        single.expect_newest_level()
         single.call("PUT", "kv/new", numbered_text("new", 2000))
         before = masked(single.call("GET", "kv/?prefix"), VARYING)
         single.member.stop()
@@ -310,19 +305,9 @@ def written(binaries, level, made):
                  "values": [[path.name, digest(path.read_bytes())] for path in sorted(data.glob("state/*.values"))],
                  "records": {f"{table} {key[:40]!r} {digest(key)}": digest(value)
                              for table, key, value in lmdb_records(data / "state")}}
-    single = Single(binaries, level)
-    if level < 9:
-        single.member.environment |= FOUND_AS_RELEASED
-    with single:  # a first start writes the remaining files
+    with Single(binaries, level) as single:  # a first start writes the remaining files
         data = single.member.data
-        if level >= 5:  # a join, a job or an issuer raises the level, and with it the directory's format
-            session = single.call("POST", "sessions?ttl=24h")["id"]
-            single.call("POST", f"groups/g?shards=0&session={session}{'&id=host' if level >= 6 else ''}")
-            if level >= 7:
-                single.call("POST", f"jobs/j?session={session}&id=first")
-            if level >= 8:
-                single.trust("https://issuer.example")
-            single.member.stop()
+        single.call("PUT", "kv/first", "follows the rise of the level")
         found["log header"] = min(data.glob("log/*.log")).read_bytes()[:16].hex()
         return found | {name: without_numbers((data / name).read_text())
                         for name in ("identity", "founding") if (data / name).exists()}

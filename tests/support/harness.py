@@ -30,7 +30,6 @@ TIERS = os.environ.get("COORD_TEST_TIER", "first,slow,timing").split(",")
 SEED = int(os.environ.get("COORD_TEST_SEED", 1))
 SANITIZED = "COORD_TEST_SANITIZED" in os.environ  # by .ci/sanitized: members are several times as slow and large
 STEADY = ("--election-ms", "3000")  # flags with which a stall of 2 s deposes no leader
-AS_UPGRADED = ("--initial-feature-level", "4")  # flags with which the level rises only on request
 FOUNDING = "found-before = 2200-01-01T00:00:00Z\n"  # the line with which a cluster file may found a cluster
 T = TypeVar("T")
 C = TypeVar("C", bound="Cluster")
@@ -241,7 +240,7 @@ class Group:
         self.members = members
         self.binaries = binaries  # for coordctl
         self.ctl_flags: list[str] = []  # for every call of coordctl()
-        self.health = ["health", "--strict"]  # version 0.1 lacks the flag
+        self.health = ["health", "--strict"]
 
     @property
     def endpoints(self) -> str:

@@ -11,13 +11,13 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 import raw_client as zk
-from harness import AS_UPGRADED, BIN, eventually, free_port, slow
+from harness import BIN, eventually, free_port, slow
 from secured import Secured, errors, login
 
 
 class DefaultUser(unittest.TestCase):
     def start(self, size=1, *flags, enabled=True):
-        self.cluster = self.enterContext(Secured(size, "--zookeeper-default-user", "guest", *AS_UPGRADED, *flags))
+        self.cluster = self.enterContext(Secured(size, "--zookeeper-default-user", "guest", *flags))
         self.member = self.cluster.follower() if size > 1 else self.cluster.members[0]
         self.port = self.cluster.ports[self.member]
         self.cluster.add_tenant("guest", "/guest")
@@ -40,7 +40,7 @@ class DefaultUser(unittest.TestCase):
         guest = self.connect()
         self.assertEqual(errors(guest, zk.auth("only:for-acls"), zk.auth("ann:wrong"), zk.create("/guest", "secret"),
                                 zk.exists("/ann")), [0, 0, 0, zk.NO_AUTH])
-        self.assertEqual((self.owner(guest), self.cluster.level()), ("guest", 4))
+        self.assertEqual(self.owner(guest), "guest")
         for letters in "srvr", "mntr", "conf", "stat", "cons", "dump", "wchs", "wchc", "wchp":
             self.assertEqual("is not executed" in zk.word(self.port, letters), letters[0] in "dw" or letters == "cons")
         self.assertNotIn("127.0.0.1", zk.word(self.port, "stat"))
@@ -68,24 +68,21 @@ class DefaultUser(unittest.TestCase):
         self.start()
         ann = self.connect()
         self.assertEqual(errors(ann, zk.create("/ann"), login("ann"), zk.create("/guest")), [0, 0, zk.NO_AUTH])
-        self.assertEqual((self.owner(ann), self.cluster.level()), ("ann", 4))
+        self.assertEqual(self.owner(ann), "ann")
         self.assertEqual(errors(self.resume(ann), zk.create("/guest"), zk.CLOSE_SESSION), [zk.NO_AUTH] * 2)
         self.assertEqual(errors(self.resume(ann), zk.exists("/ann"), login("ann")), [0, 0])
 
     @slow
-    def test_LateLogin_TakesTheSessionOver_WithItsNodes_UnlessTheUpgradeIsHeld(self):
+    def test_LateLogin_TakesTheSessionOver_WithItsNodes(self):
         self.start(2)
         client = self.connect()
         client.ok(zk.multi(zk.create("/guest"), zk.create("/guest/lock", flags=zk.EPHEMERAL)))
-        self.cluster.coordctl("upgrade", "hold")
-        self.assertEqual(errors(client, login("ann")), [zk.AUTH_FAILED])
-        self.cluster.coordctl("upgrade", "hold", "--undo")
         self.cluster.add_tenant("bob", "/bob")  # after the session began
         client = self.resume(client)
         self.assertEqual(errors(client, zk.exists("/guest"), login("bob"), zk.create("/bob", flags=zk.EPHEMERAL),
                                 zk.exists("/guest")), [0, 0, 0, zk.NO_AUTH])
         client.ok(zk.PING)
-        self.assertEqual((self.owner(client), self.cluster.level()), ("bob", 6))
+        self.assertEqual(self.owner(client), "bob")
         self.assertRaises(ConnectionError, self.resume(client).call, login("ann"))
         client = self.resume(client, self.cluster.ports[self.cluster.leader()])
         self.assertEqual(client.pipeline([login("bob"), zk.exists("/bob")])[1].value.owner, client.session)

@@ -125,7 +125,6 @@ class Quotas(unittest.TestCase):
     @slow
     def test_TenThousandTeams_HaveEveryQuota_AndReportsStayBounded(self):
         self.start()
-        level = self.cluster.level()
         teams = [*(f"a-team-{number:05}" for number in range(10_000)), "ann"]
         lists = {setting: ",".join(team + rest for team in teams) for setting, rest in [
             ("max-prefix-keys", "/=1"), ("max-prefix-bytes", "/=10485760"), ("max-user-leases", "=5"),
@@ -144,7 +143,6 @@ class Quotas(unittest.TestCase):
         self.assertIn(b'coord_quota_used{quota="max-prefix-keys",prefix="ann/"} 1', metrics)
         refusal = self.call("root", "PUT", "/v1/config/max-prefix-keys", {"value": "x" * 2**20 + "=1"})
         self.assertIn(b"more than 1048576 bytes", refusal.body)
-        self.assertEqual(self.cluster.level(), level)
 
 
 if __name__ == "__main__":

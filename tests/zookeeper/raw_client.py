@@ -369,7 +369,7 @@ class Client:
 
 
 class Coord(Cluster):
-    """A cluster that has started once every member accepts sessions, which needs feature level 4."""
+    """A cluster that has started once every member accepts sessions."""
 
     def start(self) -> None:
         super().start()

@@ -1,6 +1,5 @@
 """A cluster with access control and without TLS, whose tenants have the rights that the manual gives."""
 
-import json
 import re
 import shlex
 
@@ -36,10 +35,6 @@ class Secured(zk.Coord):
             words = shlex.split(command.replace("/billing", top), comments=True)
             self.coordctl(*words[:2], name, *words[3:])
         self.add_user(name, name)
-
-    def level(self) -> int:
-        members = self.coordctl("status", "-o", "json").stdout.splitlines()
-        return max(int(json.loads(member)["feature_level"]) for member in members)
 
 
 def login(user: str) -> zk.Request:

@@ -5,7 +5,7 @@ import unittest
 
 import raw_client as zk
 from access_test import reads, silent, writes
-from harness import AS_UPGRADED, slow
+from harness import slow
 from import_test import restore, run_import
 from reference import ZooKeeper
 from secured import Secured, errors, login
@@ -131,17 +131,12 @@ class Sasl(unittest.TestCase):
         self.assertEqual(errors(ann, *requests), [0] * 6)
 
     @slow
-    def test_NewAcl_RaisesTheLevel_AndMatchesOnlyThatUser(self):
-        cluster = self.enterContext(Secured(2, *AS_UPGRADED))
+    def test_NewAcl_MatchesOnlyThatUser(self):
+        cluster = self.enterContext(Secured(2))
         ann, bob = self.secure(cluster)
-        cluster.coordctl("upgrade", "hold")
-        self.assertEqual(errors(ann, zk.create("/shared", acl=SASL)), [zk.INVALID_ACL])
-        cluster.coordctl("upgrade", "hold", "--undo")
         self.assertEqual(errors(bob, zk.create("/other", acl=SASL)), [zk.NO_AUTH])
         self.assertEqual(errors(ann, zk.create("/shared", acl=[zk.Acl(zk.ALL, "sasl", "")])), [zk.INVALID_ACL])
-        self.assertEqual(cluster.level(), 4)
         ann.ok(zk.create("/shared", acl=SASL))
-        self.assertEqual(cluster.level(), 6)
         self.check_only_ann_passes(ann, bob)
         ann.ok(zk.set_acl("/shared", [zk.Acl(zk.ALL, "auth", "")]))
         self.assertEqual([entry.scheme for entry in ann.ok(zk.get_acl("/shared"))[0]], ["digest"])
@@ -150,7 +145,7 @@ class Sasl(unittest.TestCase):
     @slow
     def test_ImportedAcl_MatchesOnlyThatUser(self):
         provider = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
-        cluster = Secured(2, *AS_UPGRADED)
+        cluster = Secured(2)
         self.addCleanup(cluster.close)
         with ZooKeeper(settings=[provider]) as source, zk.Client(source.endpoints) as client:
             client.ok(zk.create("/shared", acl=SASL))
@@ -159,7 +154,6 @@ class Sasl(unittest.TestCase):
             restore(source.directory, cluster)
         ann, bob = self.secure(cluster)
         ann.ok(zk.get_data("/shared"))
-        self.assertEqual(cluster.level(), 4)
         self.check_only_ann_passes(ann, bob)
 
 

@@ -6,7 +6,7 @@ import time
 import unittest
 
 import yaml
-from harness import AS_UPGRADED, BIN, ENVIRONMENT, STEADY, Cluster, eventually, slow
+from harness import BIN, ENVIRONMENT, STEADY, Cluster, eventually, slow
 
 TEAM = """\
 quotas:
@@ -85,12 +85,10 @@ class Apply(unittest.TestCase):
             self.assertEqual("* is no pattern" in done.stderr, identity in exact, identity)
 
     def test_refused_file_changes_nothing(self):
-        self.serve(1, *AS_UPGRADED)
+        self.serve()
         before = self.ctl("auth", "export")
         self.assertIn("standard input:11: there is no role", self.apply(TEAM + "  zoe: {roles: tema}", code=2))
         self.assertIn("empty", self.apply("", "--prune", code=2))
-        self.ctl("upgrade", "hold")
-        self.assertIn("held", self.apply(TEAM, code=1))
         self.assertEqual(self.ctl("auth", "export"), before)
 
     def test_export_restores_any_bytes_and_the_members_own_quotas(self):

@@ -53,7 +53,6 @@ class Case(unittest.TestCase):
         self.values = self.data / "state/0000000000000001.values"
         self.segment = self.data / "log/0000000000000001.log"
         self.backup = self.cluster.directory / "backup"
-        eventually("large values have their own files", lambda: metric(self.member, "feature_level") >= 4)
 
     def start_restored(self):
         """Its log does not begin with the first entry, so it cannot replace the state."""

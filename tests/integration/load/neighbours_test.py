@@ -42,8 +42,7 @@ class Case(unittest.IsolatedAsyncioTestCase):
         for member in self.cluster.members:
             member.environment |= environment(member)
         self.enterContext(self.cluster)
-        for command in ("upgrade", "finish"), ("leader", "transfer", "n1"):
-            eventually(f"{command} succeeds", lambda: self.cluster.coordctl(*command, check=False).returncode == 0)
+        eventually("n1 leads", lambda: self.cluster.coordctl("leader", "transfer", "n1", check=False).returncode == 0)
 
     def add_users(self, *names):
         """Turns access control on. Returns the tenants, which have the role `app`."""

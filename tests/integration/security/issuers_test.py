@@ -7,7 +7,7 @@ import unittest
 from contextlib import ExitStack
 
 from credentials import AUDIENCE, ISSUER, replace
-from harness import AS_UPGRADED, BIN, ROOT, eventually, skip, slow, timing
+from harness import BIN, ROOT, eventually, skip, slow, timing
 from identities_test import TTL, Platform, put
 
 sys.path += [str(ROOT / "jepsen"), str(ROOT / "tests/clients")]
@@ -49,12 +49,10 @@ class StoredKeys(Platform):
         self.assertNotIn("the-private-part", self.audit() + self.member.log())
 
     @slow
-    def test_Keys_NeedTheLevelAndAnAdministrator_AndABackupKeepsThem(self):
-        self.start(1, *AS_UPGRADED)
+    def test_Keys_NeedAnAdministrator_AndABackupKeepsThem(self):
+        self.start(1)
         self.ctl(f"user bind app {STORED}#app")
-        self.ctl("upgrade hold")
-        self.assertIn("needs feature level 8", self.trust(keys := key_set(self.other.public), 1))
-        self.ctl("upgrade hold --undo")
+        keys = key_set(self.other.public)
         token = replace(self.folder / "token", self.signer.token())
         self.assertIn("admin", self.run_as(token, "auth", "trust", STORED, "-", "--audience=own", stdin=keys))
         self.trust(keys)

@@ -17,7 +17,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 import raw_client as zk  # noqa: E402
-from harness import AS_UPGRADED, BIN, ENVIRONMENT, ROOT, eventually, skip  # noqa: E402
+from harness import BIN, ENVIRONMENT, ROOT, eventually, skip  # noqa: E402
 from import_test import imported, restore  # noqa: E402
 from reference import JARS, QUICK_JVM, require  # noqa: E402
 from secured import Secured, errors  # noqa: E402
@@ -104,7 +104,7 @@ class Clients(Site):
 
                 print(*(expected := answers(reference)), sep="\n")
                 self.assertTrue(all(mechanism.owner in answer for answer in expected))
-                self.assertEqual(answers(cluster := self.coord(*AS_UPGRADED)), expected)
+                self.assertEqual(answers(cluster := self.coord()), expected)
                 add_users(cluster)
                 cluster.enable()
                 self.assertEqual(answers(cluster), expected)
@@ -223,7 +223,6 @@ class Move(Site):
                     self.assertEqual(exchange(resumed, mechanism.client(mechanism.owner)), 0)
                     resumed.ok(zk.create("/new", "/new", acl=OWN))
                 self.check_owner(cluster, mechanism, "/old", "/new")
-                self.assertEqual(cluster.level(), 4)
 
                 cluster.coordctl("role", "add", "ROLE")
                 cluster.coordctl("role", "allow", "ROLE", "read,write", "_coord/zk/")
@@ -231,7 +230,6 @@ class Move(Site):
                     cluster.coordctl(*shlex.split(command))
                 cluster.enable()
                 self.check_owner(cluster, mechanism, "/old", "/new")
-                self.assertEqual(cluster.level(), 7)  # that of version 0.6
 
                 cluster.coordctl("snapshot", "save", backup := str(cluster.directory / "back.backup"))
                 cluster.members[0].stop()
@@ -519,7 +517,8 @@ class Logins(Site):
         self.assertEqual([send_token(self.connect(self.cluster), token).error for token in (new, old)], [0, 0])
 
     def test_ChangedJaasFile_IsFollowed(self):
-        self.digest.file.write_text(self.digest.text.replace("solr", "nifi"), encoding="utf-16", newline="\r\n")
+        self.digest.file.write_text(self.digest.text.replace("solr", "nifi"), encoding="utf-8-sig",
+                                    newline="\r\n")
         eventually("nifi logs in", lambda: exchange(self.connect(self.cluster), self.digest.client("nifi")) == 0)
         self.refused("wrong user name", self.digest.client("solr"))
 

@@ -130,11 +130,8 @@ func znodes() func(int) object {
 	all := connect(func() *zk.Conn {
 		session, _, err := zk.Connect([]string{*endpoint}, 10*time.Second, zk.WithDialer(dial), zk.WithLogInfo(false))
 		must(session, err)
-		for { // a new cluster is healthy a moment before its feature level allows sessions
-			if _, _, err = session.Exists("/bench"); err != zk.ErrNoServer {
-				return must(session, err)
-			}
-		}
+		_, _, err = session.Exists("/bench")
+		return must(session, err)
 	})
 	return func(number int) object {
 		session, path, version := all[number%*clients], fmt.Sprint("/bench", number), int32(-1)

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 func write(folder, name, content string) string {

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"coord"
-	"coord/coordtest"
+	"coord.example/coord.git/client/go"
+	"coord.example/coord.git/client/go/coordtest"
 )
 
 // run runs an example against the cluster in COORDCTL_ENDPOINTS.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 // remaining returns the rest of a key's TTL, or 0 if it has none.

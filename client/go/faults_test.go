@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 func forwardIt(w http.ResponseWriter, r *http.Request, forward http.Handler) { forward.ServeHTTP(w, r) }

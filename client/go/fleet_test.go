@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 // A facade shows the shared member as a cluster. Its first member leads at the start.

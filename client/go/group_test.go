@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"coord"
-	"coord/coordtest"
+	"coord.example/coord.git/client/go"
+	"coord.example/coord.git/client/go/coordtest"
 )
 
 // A job is one run of a work, which returns only when the test closes finish.

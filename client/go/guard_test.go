@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"coord"
-	"coord/coordtest"
+	"coord.example/coord.git/client/go"
+	"coord.example/coord.git/client/go/coordtest"
 )
 
 // uncancelled keeps only the values of a context, like context.WithoutCancel of Go 1.21.

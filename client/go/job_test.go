@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 func succeed(context.Context, *coord.Run) error { return nil }

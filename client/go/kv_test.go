@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 func keysOf(list coord.ListResult) (keys []string) {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 func awaitWaiter(t *testing.T, name string, queued bool) {

@@ -21,8 +21,8 @@ import (
 	"testing"
 	"time"
 
-	"coord"
-	"coord/coordtest"
+	"coord.example/coord.git/client/go"
+	"coord.example/coord.git/client/go/coordtest"
 )
 
 const password = "only-we-know"

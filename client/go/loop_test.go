@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"coord"
-	"coord/coordtest"
+	"coord.example/coord.git/client/go"
+	"coord.example/coord.git/client/go/coordtest"
 )
 
 // A journal is a log's writer. Without a buffer, it blocks until the test takes the line.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 // burst makes that many reads at once, and returns how many have succeeded.

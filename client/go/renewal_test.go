@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 // at applies the fault to the requests whose "METHOD PATH" contains the pattern.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 // connectMany returns a client with that many idle connections, or a few more.

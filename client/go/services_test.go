@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"coord"
-	"coord/coordtest"
+	"coord.example/coord.git/client/go"
+	"coord.example/coord.git/client/go/coordtest"
 )
 
 var (

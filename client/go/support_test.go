@@ -27,7 +27,7 @@ import (
 	"testing"
 	"time"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 var (

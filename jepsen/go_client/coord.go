@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 type client = coord.Client

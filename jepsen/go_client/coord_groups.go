@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"errors"
 	"fmt"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 // A lock or a leadership. The key of its name is what it guards.

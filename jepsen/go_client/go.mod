@@ -2,6 +2,6 @@ module jepsen
 
 go 1.19
 
-require coord v0.0.0
+require coord.example/coord.git/client/go v0.0.0
 
-replace coord => ../../client/go
+replace coord.example/coord.git/client/go => ../../client/go

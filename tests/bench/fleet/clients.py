@@ -53,7 +53,8 @@ def prepare(kind: str, source: Path, folder: Path) -> list[str]:
     for file in HERE.glob("*.go"):
         shutil.copy(file, folder)
     (folder / "go.mod").write_text(
-        f'module driver\ngo 1.19\nrequire coord v0.0.0\nreplace coord => "{source}/client/go"\n')
+        f'module driver\ngo 1.19\nrequire coord.example/coord.git/client/go v0.0.0\n'
+        f'replace coord.example/coord.git/client/go => "{source}/client/go"\n')
     modules = {"GO111MODULE": "off", "GOPATH": str(GOPATH)} if kind == "etcd" else {"GO111MODULE": "on"}
     subprocess.run(["go", "build", "-buildvcs=false", f"-tags={kind}", "-o", kind], cwd=folder, check=True,
                    env=os.environ | {"GOPROXY": "off", "GOWORK": "off"} | modules)

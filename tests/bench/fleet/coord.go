@@ -6,7 +6,7 @@ import (
 	"context"
 	"fmt"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 // claim returns why a new client has lost the lock, or has stopped campaigning.

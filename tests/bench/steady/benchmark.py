@@ -67,7 +67,7 @@ def prepare(options: Namespace) -> None:
     note_other_load()
     sandbox.enter()
     options.dir = tempfile.tempdir = str(SCRATCH)
-    shutil.copytree(ROOT / "client/go", SCRATCH / "src/coord")
+    shutil.copytree(ROOT / "client/go", SCRATCH / "src/coord.example/coord.git/client/go")
     subprocess.run(["go", "build", "-o", SCRATCH / "generator"], cwd=HERE / "generator", check=True,
                    env=os.environ | {"GO111MODULE": "off", "GOPATH": f"{SCRATCH}:{GOPATH}"})
     sandbox.sh("c++", "-std=c++20", "-o", str(SCRATCH / "slow-disk"), str(HERE / "slow_disk.cc"))

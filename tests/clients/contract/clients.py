@@ -71,7 +71,8 @@ def prepare(client, source, binaries, build):
         for file in DRIVERS.glob("*.go"):
             shutil.copy(file, build)
         (build / "go.mod").write_text(
-            f'module driver\ngo 1.19\nrequire coord v0.0.0\nreplace coord => "{source}/client/go"\n')
+            f'module driver\ngo 1.19\nrequire coord.example/coord.git/client/go v0.0.0\n'
+            f'replace coord.example/coord.git/client/go => "{source}/client/go"\n')
         subprocess.run(["go", "build", "-buildvcs=false"], cwd=build, check=True,
                        env=os.environ | {"GO111MODULE": "on", "GOPROXY": "off", "GOWORK": "off"})
         return [str(build / "driver")]

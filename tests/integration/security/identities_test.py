@@ -30,7 +30,7 @@ with coord.Client() as client, client.watch("app/end") as watch, client.lock(sys
     client.put(sys.argv[1], "1", guard=lock)
 """
 GO_HOLDER = """package main
-import ("context"; "coord"; "os"; "time")
+import ("context"; "coord.example/coord.git/client/go"; "os"; "time")
 func must[T any](value T, err error) T { if err != nil { panic(err) }; return value }
 func main() {
     ctx, client := context.Background(), must(coord.New(coord.Config{}))
@@ -434,7 +434,8 @@ class Holders(Platform):
         self.start(3, timing=())  # the change of the CA causes an election, which must be short beside the TTL
         (self.folder / "main.go").write_text(GO_HOLDER)
         (self.folder / "go.mod").write_text(
-            f'module holder\ngo 1.19\nrequire coord v0.0.0\nreplace coord => "{ROOT}/client/go"\n')
+            f'module holder\ngo 1.19\nrequire coord.example/coord.git/client/go v0.0.0\n'
+            f'replace coord.example/coord.git/client/go => "{ROOT}/client/go"\n')
         subprocess.run(["go", "build", "-buildvcs=false"], cwd=self.folder, check=True,
                        env=os.environ | {"GO111MODULE": "on", "GOPROXY": "off", "GOWORK": "off"})
         ends, ctl, holders, watchers = time.time() + 2 * LIFE, BIN / "coordctl", [], []

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 	"github.com/samuel/go-zookeeper/zk"
 	"go.etcd.io/etcd/clientv3"
 	"go.etcd.io/etcd/clientv3/concurrency"

@@ -13,7 +13,7 @@ import (
 	"time"
 	"unsafe"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 type claim struct {

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 func (c claim) reads(client *coord.Client, rate int) {

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"coord"
+	"coord.example/coord.git/client/go"
 )
 
 // One call of Lead, Join or View.

@@ -44,6 +44,12 @@ class NodeClient(PackageTest):
         self.start(Cluster(1, STEADY))
         self.node("pages.js")
 
+    @slow
+    def test_sizes_of_responses(self):
+        self.start(Cluster(1, [*STEADY, "--max-request-bytes=8MiB", "--max-value-bytes=8372224",
+                               "--max-txn-operations=4096"]))
+        self.node("--max-old-space-size=256", "sizes.js")
+
     def check_clusters(self, *arguments):
         self.start(Cluster(1, STEADY))
         self.environment["FOREIGN_MEMBER"] = self.enterContext(Cluster(1, STEADY)).endpoints

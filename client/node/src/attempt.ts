@@ -3,13 +3,16 @@
 import type { TLSSocket } from "node:tls";
 import type { Connection, Head } from "./connection";
 import { CoordError, describe, HostRefusal, type Outcome } from "./errors";
+import { Message } from "./message";
 import type { Address } from "./settings";
 import { now } from "./timing";
 import type { Request, Response, Stream, Transport } from "./transport";
-import { decodeJson, encodeQuery } from "./wire";
+import { encodeQuery } from "./wire";
 
 /** More addresses than this are taken for members, whose connections are kept through an election. */
 const BALANCERS_MAX = 2;
+/** The body of anybody but a member of this cluster only explains an error. */
+const STRANGERS_BYTES_MAX = 4096;
 
 interface Problem { code?: string; message: string; outcome?: Outcome; retry_after_ms?: number }
 
@@ -58,7 +61,7 @@ export class Attempt<T> {
       if (cluster) transport.clusterAt.set(address, cluster);
       const revision = BigInt(/^\d+$/.exec(head.headers.get("coord-revision") ?? "")?.[0] ?? 0);
       isStreaming = !!request.stream && head.status < 300 && this.#isOwn(head);
-      const body = isStreaming ? { text: connection.body(head), close: () => connection.close() } as Stream
+      const body = isStreaming ? { parts: connection.body(head), close: () => connection.close() } as Stream
         : await this.#readJson(connection, head);
       return { body: body as T, revision, address, sent };
     } catch (error) {
@@ -107,13 +110,13 @@ export class Attempt<T> {
   }
 
   async #readJson(connection: Connection, head: Head): Promise<unknown> {
-    let text = "";
+    const body = new Message(), isOwn = this.#isOwn(head), id = head.headers.get("coord-cluster");
     for await (const part of connection.body(head)) {
-      text += part;
+      body.add(part);
+      if (!isOwn && body.length > STRANGERS_BYTES_MAX) break;
       this.progressedAt = performance.now();
     }
-    const json = decodeJson(text), problem = json as Problem | undefined;
-    const isOwn = this.#isOwn(head), id = head.headers.get("coord-cluster");
+    const json = body.json(), problem = json as Problem | undefined;
     if (isOwn && this.request.probe) return id;
     if (isOwn && head.status < 300 && json) return json;
     // A balancer may have tied the connection to this member, so that every retry would reach it again.
@@ -125,7 +128,7 @@ export class Attempt<T> {
     }
     if (id && !isOwn && !refusal) throw outsiderError(this.address, id, problem?.outcome);
     // A proxy's page may look like a member's error.
-    if (!(id || refusal) || !problem?.code || !problem.outcome) throw strangerError(this.address, head.status, text);
+    if (!(id || refusal) || !problem?.code || !problem.outcome) throw strangerError(this.address, head.status, body);
     this.retryAfterMs = problem.retry_after_ms ?? 0;
     throw new (refusal ? HostRefusal : CoordError)(problem.code, problem.message, problem.outcome);
   }
@@ -145,10 +148,10 @@ function outsiderError({ text: address }: Address, id: string, outcome: Outcome 
 }
 
 /** The error for a response that is not the API's. */
-function strangerError({ text: address }: Address, status: number, body: string): CoordError {
+function strangerError({ text: address }: Address, status: number, body: Message): CoordError {
   if (status >= 500 || status === 408 || status === 429) {
     return new CoordError("unreachable", `${address}: a proxy responds with ${status}`, "unknown");
   }
-  const message = `${address} responds with ${status} ${JSON.stringify(body.slice(0, 100))}`;
+  const message = `${address} responds with ${status} ${JSON.stringify(body.start(100))}`;
   return new CoordError("unsupported", `${message}: is it a client port of this cluster?`, "unknown");
 }

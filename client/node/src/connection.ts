@@ -4,11 +4,10 @@
 // A request could then leave on a socket that lacks the client's TLS. Here it has no other socket to leave on.
 
 import type { Socket } from "node:net";
-import { StringDecoder } from "node:string_decoder";
 import { TLSSocket } from "node:tls";
 import { ignore } from "./errors";
 
-/** The limit for a line. Beyond it, the socket also waits for a slow reader. */
+/** The limit for a line, and for all headers together. Beyond it, the socket also waits for a slow reader. */
 const BUFFER_BYTES_MAX = 65_536;
 const NEWLINE = 10;
 
@@ -60,9 +59,9 @@ export class Connection {
     }
   }
 
-  /** Yields the response's text as it arrives, and fails if that is cut short. */
-  async *body({ status, headers, keepsAlive }: Head): AsyncGenerator<string, void, void> {
-    const decoder = new StringDecoder(), chunked = /chunked/i.test(headers.get("transfer-encoding") ?? "");
+  /** Yields the response's body as it arrives, and fails if that is cut short. */
+  async *body({ status, headers, keepsAlive }: Head): AsyncGenerator<Buffer, void, void> {
+    const chunked = /chunked/i.test(headers.get("transfer-encoding") ?? "");
     const length = status === 204 || status === 304 ? 0 : Number(headers.get("content-length") ?? Infinity);
     for (let more = true; more;) {
       const size = chunked ? Number(`0x${(await this.#line()).split(";")[0]}`) : length;
@@ -70,7 +69,7 @@ export class Connection {
       for (let left = size; left > 0;) {
         const bytes = this.#consume(left);
         left -= bytes.length;
-        if (bytes.length > 0) yield decoder.write(bytes);
+        if (bytes.length > 0) yield bytes;
         else if (size === Infinity && this.#ended) return;
         else await this.#nextEvent();
       }
@@ -90,7 +89,8 @@ export class Connection {
     const [, minor, status] = /^HTTP\/1\.([01]) (\d{3})/.exec(await this.#line()) ?? [];
     if (!status) throw new Error("the response is not HTTP");
     const headers = new Map<string, string>();
-    for (let line; (line = await this.#line());) {
+    for (let line, size = 0; (line = await this.#line());) {
+      if ((size += line.length) > BUFFER_BYTES_MAX) throw new Error("the response's headers are too long");
       const colon = line.indexOf(":");
       headers.set(line.slice(0, colon).toLowerCase(), line.slice(colon + 1).trim());
     }

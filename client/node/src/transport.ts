@@ -46,7 +46,7 @@ export interface Response<T> {
   sent: number;
 }
 
-export interface Stream { text: AsyncIterable<string>; close: () => void }
+export interface Stream { parts: AsyncIterable<Buffer>; close: () => void }
 
 export class Transport {
   /** The first one is in use, and the second one is the spare. */

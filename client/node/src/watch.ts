@@ -1,16 +1,21 @@
 // Watches, which resume at any member. They have no queue: a slow reader catches up from the cluster's history.
 
 import type { Cluster } from "./cluster";
-import { CoordError, hasCode, ignore } from "./errors";
+import { CoordError, except, ignore } from "./errors";
+import { Message } from "./message";
 import { bounded, type Limit, onAbort, pause, RETRY_PAUSE_MS, throwIfAborted, within } from "./timing";
 import type { Response, Stream } from "./transport";
 import type { Update, WatchOptions } from "./types";
-import { decodeJson, itemOf, type WireInteger, type WireItem } from "./wire";
+import { itemOf, type WireInteger, type WireItem } from "./wire";
 
 /** A member reports progress every second, unless it hangs or has lost the quorum. */
 const SILENCE_MS_MAX = 2500;
+const DATA = "data:";
 
-interface Message {
+/** What ends a stream, and whether it lets the process exit. */
+type Scope = Omit<Limit, "deadline">;
+
+interface WireMessage {
   type: string;
   revision: WireInteger;
   events?: (WireItem & { type: "put" | "delete"; previous?: WireItem | null })[];
@@ -21,53 +26,73 @@ export async function* watch(cluster: Cluster, closing: AbortSignal, range: obje
   { signal, after, list = false, ...options }: WatchOptions, opened = false): AsyncGenerator<Update, void, void> {
   const signals = [signal, closing];
   for (; ; await pause(within(RETRY_PAUSE_MS * Math.random(), ...signals))) {
-    let stream: Response<Stream> | undefined;
-    const unsubscribe = onAbort(signals, () => stream?.body.close());
     try {
-      const query = { ...range, ...options, after, list, progress: "1s" };
-      stream = await cluster.call<Stream>(
-        { method: "GET", path: "kv/", query, stream: true }, within(cluster.settings.timeout, ...signals));
+      const stream = await openStream(cluster, { ...range, ...options, after, list }, { signals });
       opened = true;
       if (!list) after ??= stream.revision;
-      let events: Update["events"] = [];
-      for await (const message of messages(stream.body.text, signals)) {
-        throwIfAborted(signals);
-        if (message.error) throw new CoordError(message.error.code, message.error.message);
-        for (const { type, previous, ...item } of message.events ?? []) {
-          events.push({ ...itemOf(item), type, previous: previous ? itemOf(previous) : undefined });
-        }
-        if (message.type !== "change" && message.type !== "progress") continue;  // a list ends with a progress
-        after = BigInt(message.revision);
-        if (list || events.length > 0) yield { revision: after, listed: list, events };
-        [list, events] = [false, []];
+      for await (const update of updates(cluster, stream, list, { signals })) {
+        [after, list] = [update.revision, false];
+        if (update.listed || update.events.length > 0) yield update;
       }
     } catch (error) {
       if (signal?.aborted) return;
       throwIfAborted([closing]);
-      // Opening it again logs in if that can help, and otherwise fails with the same error.
-      if (stream && hasCode(error, "unauthenticated")) continue;
       if (!opened || !cluster.mayPass(error)) throw error;
-      if (stream) cluster.transport.leave(stream.address);
-    } finally {
-      unsubscribe();
-      stream?.body.close();
     }
   }
 }
 
-/** Parses server-sent events, each of which has one line of data. It ends only with an error. */
-export async function* messages(body: AsyncIterable<string>, signals: Limit["signals"]): AsyncGenerator<Message> {
-  const chunks = body[Symbol.asyncIterator]();
-  for (let partial = ""; ;) {
-    const chunk = await bounded(chunks.next().catch(ignore), within(SILENCE_MS_MAX, ...signals));
-    if (!chunk || chunk.done) throw new CoordError("connectionLost", "the watch's connection has ended");
-    const lines = chunk.value.split("\n");
-    lines[0] = partial + lines[0];
-    partial = lines.pop()!;
-    for (const line of lines.filter((each) => each.startsWith("data:"))) {
-      const message = decodeJson(line.slice("data:".length));
-      if (!message) throw new CoordError("internal", "a member has sent a malformed event");
-      yield message as Message;
+/** The stream must go to `updates`, which closes it. */
+export function openStream(cluster: Cluster, query: object, scope: Scope): Promise<Response<Stream>> {
+  return cluster.call<Stream>({ method: "GET", path: "kv/", query: { ...query, progress: "1s" }, stream: true },
+    { ...within(cluster.settings.timeout, ...scope.signals), ...scope });
+}
+
+/**
+ * Yields the list, if the stream has one, and then each change and each report of progress. It returns when the login
+ * has ended: opening a stream again logs in if that can help, and otherwise fails with the same error.
+ */
+export async function* updates(cluster: Cluster, { body, address }: Response<Stream>, listed: boolean,
+  scope: Scope): AsyncGenerator<Update, void, void> {
+  const unsubscribe = onAbort(scope.signals, body.close);
+  try {
+    let events: Update["events"] = [];
+    for await (const message of messages(body.parts, scope)) {
+      throwIfAborted(scope.signals);
+      if (message.error?.code === "unauthenticated") return;
+      if (message.error) throw new CoordError(message.error.code, message.error.message);
+      for (const { type, previous, ...item } of message.events ?? []) {
+        events.push({ ...itemOf(item), type, previous: previous ? itemOf(previous) : undefined });
+      }
+      if (message.type !== "change" && message.type !== "progress") continue;  // a list ends with a progress
+      yield { revision: BigInt(message.revision), listed, events };
+      [listed, events] = [false, []];
     }
+  } catch (error) {
+    throwIfAborted(scope.signals);
+    if (cluster.mayPass(error)) cluster.transport.leave(address);
+    throw error;
+  } finally {
+    unsubscribe();
+    body.close();
+  }
+}
+
+/** Parses server-sent events, each of which has one line of data. It ends only with an error. */
+export async function* messages(body: AsyncIterable<Buffer>, scope: Scope): AsyncGenerator<WireMessage> {
+  const chunks = body[Symbol.asyncIterator]();
+  for (let line = new Message(); ;) {
+    const chunk = await bounded(chunks.next().catch(ignore), { ...within(SILENCE_MS_MAX), ...scope })
+      .catch(except("deadlineExceeded"));
+    if (!chunk || chunk.done) throw new CoordError("connectionLost", "the watch's connection has ended or is silent");
+    let start = 0;
+    for (let end; (end = chunk.value.indexOf("\n", start)) >= 0; [start, line] = [end + 1, new Message()]) {
+      line.add(chunk.value.subarray(start, end));
+      if (line.start(DATA.length) !== DATA) continue;
+      const message = line.json(DATA.length);
+      if (!message) throw new CoordError("internal", "a member has sent a malformed event");
+      yield message as WireMessage;
+    }
+    line.add(chunk.value.subarray(start));
   }
 }

@@ -49,9 +49,10 @@ property("integers lose no digit, and strings that look like them do not change"
 property("events survive any chunks, and one that is cut short is dropped", async () => {
   const sent = some(5, () => ({ type: tricky() })), received = [], end = pick(["\n", "\r\n"]);
   const text = `${sent.map((each) => `id: 1${end}data: ${JSON.stringify(each)}${end}${end}`).join("")}data: {}`;
-  const chunks = Readable.from(text.match(new RegExp(`.{1,${1 + random(60)}}`, "gs")));
+  const chunks = Readable.from(Buffer.from(text).toString("latin1").match(new RegExp(`.{1,${1 + random(60)}}`, "gs"))
+    .map((chunk) => Buffer.from(chunk, "latin1")));
   await assert.rejects(async () => {
-    for await (const message of messages(chunks, [])) received.push(message);
+    for await (const message of messages(chunks, { signals: [] })) received.push(message);
   }, { code: "connectionLost" });
   assert.deepEqual(received, sent);
 });
@@ -60,8 +61,7 @@ property("events survive any chunks, and one that is cut short is dropped", asyn
 async function receive(response, closes) {
   const socket = new Duplex({ read() {}, write: (_, __, done) => done() }), connection = new Connection(socket);
   const reading = connection.request(["GET / HTTP/1.1"], "").then(async (head) => {
-    let text = "";
-    for await (const part of connection.body(head)) text += part;
+    const text = String(Buffer.concat(await Readable.from(connection.body(head)).toArray()));
     return { status: head.status, revision: head.headers.get("coord-revision"), text, reusable: connection.isReusable };
   });
   for (let rest = response, size; rest.length > 0; rest = rest.subarray(size)) {

@@ -1,0 +1,57 @@
+// A response's body or a watch's line while it arrives, and the limits that keep it from exhausting the memory.
+
+import { getHeapStatistics } from "node:v8";
+import { CoordError } from "./errors";
+import { decodeJson } from "./wire";
+
+/**
+ * A member's body has at most 16 MiB of data, which escapes can make six times as long. Only a watch's previous values
+ * have no bound. The text and its parsed strings can each take twice their bytes of the heap.
+ */
+const BYTES_MAX = Math.min(256 * 2 ** 20, Math.floor(getHeapStatistics().heap_size_limit / 6));
+/** Parsed, the three bytes of "{}," take 64. A member's largest page or revision has less than half as many values. */
+const VALUES_MAX = 1_000_000;
+const [QUOTE, BACKSLASH, COMMA, BRACE, BRACKET] = Buffer.from('"\\,{[');
+
+/** The bytes lie in one buffer outside the heap, because a list of tiny parts would take many times their size. */
+export class Message {
+  #buffer: Buffer = Buffer.alloc(0);
+  length = 0;
+
+  add(part: Buffer): void {
+    const length = this.length + part.length;
+    if (length > BYTES_MAX) throw tooLarge(`${BYTES_MAX >> 20} MiB`);
+    if (this.length === 0) this.#buffer = part;
+    else {
+      if (length > this.#buffer.length) this.#buffer = Buffer.concat([this.#buffer], Math.min(2 * length, BYTES_MAX));
+      part.copy(this.#buffer, this.length);
+    }
+    this.length = length;
+  }
+
+  start(bytes: number): string {
+    return this.#buffer.toString("utf8", 0, Math.min(bytes, this.length));
+  }
+
+  /** Returns nothing unless the bytes after the offset are JSON. */
+  json(offset = 0): unknown {
+    const bytes = this.#buffer.subarray(offset, this.length);
+    if (bytes.length > VALUES_MAX && countValues(bytes) > VALUES_MAX) throw tooLarge(`${VALUES_MAX} values`);
+    return decodeJson(bytes.toString());
+  }
+}
+
+function countValues(json: Buffer): number {
+  let count = 0;
+  for (let index = 0, inString = false; index < json.length; index++) {
+    const byte = json[index];
+    if (byte === BACKSLASH) index++;
+    else if (byte === QUOTE) inString = !inString;
+    else if (!inString && (byte === COMMA || byte === BRACE || byte === BRACKET)) count++;
+  }
+  return count;
+}
+
+function tooLarge(limit: string): CoordError {
+  return new CoordError("requestTooLarge", `a response exceeds the client's limit of ${limit}`, "unknown");
+}

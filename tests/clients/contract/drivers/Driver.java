@@ -1,15 +1,20 @@
 import coord.Client;
 import coord.CoordException;
+import coord.Group;
 import coord.Hold;
 import coord.Job;
+import coord.Join;
 import coord.Keys;
 import coord.Lead;
 import coord.LockOptions;
 import coord.Put;
 import coord.Settings;
+import coord.Shard;
+import coord.View;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -30,6 +35,7 @@ final class Driver {
 
   private final Map<String, Runnable> ends = new ConcurrentHashMap<>();
   private final Map<String, Hold> holds = new ConcurrentHashMap<>();
+  private final Map<String, Group> groups = new ConcurrentHashMap<>();
   private final Client client;
   private final long ttl;
 
@@ -38,20 +44,23 @@ final class Driver {
     this.ttl = ttl;
   }
 
-  public static void main(String[] arguments) throws IOException {
-    var input = new BufferedReader(new InputStreamReader(System.in));
+  public static void main(String[] arguments) throws IOException, InterruptedException {
+    var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
     String[] first = input.readLine().split(" ");
     try (var client = new Client(new Settings().ttl(millis(first[0])).timeout(millis(first[1])))) {
       var driver = new Driver(client, Long.parseLong(first[0]));
-      input.lines().forEach(line -> driver.obey(line.split(" ")));
+      for (String line = input.readLine(); line != null; line = input.readLine()) driver.obey(line.split(" "));
     }
   }
 
-  private void obey(String[] words) {
+  private void obey(String[] words) throws InterruptedException {
     String name = words[1];
     switch (words[0]) {
       case "lock", "elect" -> hold(words[0], name, millis(words[2]), millis(words[3]));
       case "lead" -> lead(name, words[2], !words[4].equals("-"));
+      case "join" -> join(name, words[2], Integer.parseInt(words[3]), words[4], millis(words[5]));
+      case "view" -> view(name);
+      case "route" -> route(name, words[2]);
       case "job" -> job(name, words[2].equals("-") ? Job.window(millis(words[3])) : Job.id(words[2]),
           words[4].equals("1"));
       case "end" -> ends.get(name).run();
@@ -98,15 +107,24 @@ final class Driver {
   private void lead(String name, String code, boolean hasHandler) {
     var leaving = new AtomicBoolean();
     Lead plain = new Lead().until(leaving::get);
-    Lead options = !hasHandler ? plain : plain.onError(error -> {
-      say(name, "reported", "0 0");
-      while (cued(name, code, "blocks-on-error") && !leaving.get()) nap(100);
-    });
+    Lead options = !hasHandler ? plain : plain.onError(error -> handle(name, code, 0, leaving));
+    loop(name, code, leaving, () -> client.lead(name, "value", options, code.startsWith("nests")
+        ? leadership -> nest(name, code, leadership) : leadership -> work(name, code, 0, leadership)));
+  }
+
+  private void join(String name, String code, int shards, String id, Duration returnWithin) {
+    var leaving = new AtomicBoolean();
+    Join options = id.equals("-") ? new Join() : new Join().id(id).returnWithin(returnWithin)
+        .onError((shard, error) -> handle(name, code, shard.number(), leaving));
+    Client.Work<Shard, IOException> work = shard -> work(name, code, shard.number(), shard);
+    loop(name, code, leaving, () -> client.join(name, id, shards, options, work));
+  }
+
+  private void loop(String name, String code, AtomicBoolean leaving, Action call) {
     if (code.equals("sigterm")) Runtime.getRuntime().addShutdownHook(new Thread(client::close));
     Thread thread = report(name, "ended", () -> {
       try {
-        client.lead(name, "value", options, code.startsWith("nests")
-            ? leadership -> nest(name, code, leadership) : leadership -> work(name, code, leadership));
+        call.run();
       } finally {
         if (code.equals("uncaught")) System.exit(1);  // as the end of main would
       }
@@ -117,19 +135,44 @@ final class Driver {
     });
   }
 
-  private void work(String name, String code, Hold leadership) throws IOException {
-    String grant = "0 " + leadership.token();
+  private static void handle(String name, String code, int shard, AtomicBoolean leaving) {
+    say(name, "reported", shard + " 0");
+    while (cued(name + "." + shard, code, "blocks-on-error") && !leaving.get()) nap(100);
+  }
+
+  private void view(String name) {
+    ends.put(name, report(name, "ended", () -> {
+      try (View view = client.view(name + "/")) {
+        while (true) {
+          View.Update update = view.next();
+          var detail = new StringBuilder(update.snapshot().revision() + (update.current() ? " 1" : " 0"));
+          update.snapshot().items().values().forEach(item -> detail.append(" " + item.key() + "=" + item.value()));
+          say(name, "saw", detail);
+        }
+      }
+    })::interrupt);
+  }
+
+  private void route(String name, String key) throws InterruptedException {
+    if (!groups.containsKey(name)) groups.put(name, client.group(name));
+    say(name, "routed", groups.get(name).ownerOf(key)
+        .map(owner -> owner.shard() + " " + owner.token() + " " + owner.value()).orElse("-"));
+  }
+
+  private void work(String name, String code, int shard, Hold hold) throws IOException {
+    String grant = shard + " " + hold.token();
+    String cue = name + "." + shard;
     say(name, "granted", grant);
     try {
       if (code.equals("threads")) {
         Thread helper = start(() -> Thread.sleep(Long.MAX_VALUE));
-        leadership.onStop(helper::interrupt);
+        hold.onStop(helper::interrupt);
         while (helper.isAlive() && nap(20)) continue;
         helper.interrupt();
       } else {
         while (nap(200)) {
-          if (cued(name, code, "exit")) System.exit(0);
-          if (cued(name, code, "throws", "uncaught", "blocks-on-error")) {
+          if (cued(cue, code, "exit")) System.exit(0);
+          if (cued(cue, code, "throws", "uncaught", "blocks-on-error")) {
             say(name, "failed", grant);
             throw new IOException("poison");
           }
@@ -138,7 +181,7 @@ final class Driver {
       say(name, "signalled", grant);
       do {
         nap(ttl / 50);
-      } while (cued(name, code, "hangs"));
+      } while (cued(cue, code, "hangs"));
     } finally {
       say(name, "stopped", grant);
     }
@@ -264,8 +307,8 @@ final class Driver {
     return error.code() + " " + outcome + " " + error.getMessage();
   }
 
-  private static boolean cued(String name, String code, String... codes) {
-    return List.of(codes).contains(code) && Files.exists(Path.of("/run/cues/" + name + ".0"));
+  private static boolean cued(String cue, String code, String... codes) {
+    return List.of(codes).contains(code) && Files.exists(Path.of("/run/cues/" + cue));
   }
 
   /** Returns false after an interrupt. */

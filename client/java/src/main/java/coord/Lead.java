@@ -33,29 +33,19 @@ public final class Lead extends Terms<Lead> {
 
   /** The loop of Client.lead, by the rules of client/docs/services.md. */
   static final class Loop<E extends Exception> {
-    private static final long PAUSE_MIN = 250;
-    private static final long PAUSE_MAX = 30_000;
-    /** Work that has run for so long has recovered, and an error that has lasted so long persists. */
-    private static final long SETTLED = 10_000;
-    private static final long ERROR_GAP_MAX = 60_000;
-
     private final Keeper keeper;
     private final String name;
     private final Lead options;
     private final Client.Work<Hold, E> work;
-    private long pause = PAUSE_MIN;
+    private final Retries retries;
     private boolean proven;
-    private long workBeganAt;
-    // The work's current series of temporary errors.
-    private int errors;
-    private long firstErrorAt;
-    private long lastErrorAt;
 
     Loop(Keeper keeper, String name, Lead options, Client.Work<Hold, E> work) {
       this.keeper = keeper;
       this.name = name;
       this.options = options;
       this.work = work;
+      retries = new Retries(options.onError != null);
     }
 
     void run() throws E, InterruptedException {
@@ -75,7 +65,7 @@ public final class Lead extends Terms<Lead> {
         long ttl = claim.session.timers.ttl();
         var holder = new Holder(claim);
         try {
-          holder.<Hold, E>run(hold, held -> workOn(held, ttl));
+          holder.<Hold, E>run(hold, held -> retries.run(held, work, ttl));
         } catch (LockLostException e) {
           if (!holder.wasLost()) throw e;  // the work has lost a lock of its own
           log(e);
@@ -92,14 +82,12 @@ public final class Lead extends Terms<Lead> {
         }
         if (hold == null) {
           if (!(e instanceof CoordException error) || !error.isTemporary(proven)) throw e;
-          keeper.pauseAfter(error, "the campaign in \"" + name + "\"", Clock.jittered(PAUSE_MIN));
+          keeper.pauseAfter(error, "the campaign in \"" + name + "\"", Clock.jittered(Retries.PAUSE_MIN));
           return false;
         }
         if (options.onError == null) throw e;
-        if (Clock.now() > workBeganAt + SETTLED) pause = PAUSE_MIN;
         options.onError.accept(e);
-        keeper.pause(pause);
-        pause = Math.min(2 * pause, PAUSE_MAX);
+        keeper.pause(retries.nextPause());
         return false;
       }
     }
@@ -111,35 +99,6 @@ public final class Lead extends Terms<Lead> {
       if (failure instanceof InterruptedException) failure = null;
       if (byClose && failure == null) return;
       keeper.cluster.threads.warn("the leadership of \"" + name + "\" has ended: " + end.getMessage(), failure);
-    }
-
-    /** Runs the work again after a temporary error, while the leadership lasts. */
-    private void workOn(Hold hold, long ttl) throws E, InterruptedException {
-      while (true) {
-        try {
-          workBeganAt = Clock.now();
-          work.run(hold);
-          return;
-        } catch (CoordException e) {
-          boolean temporary = e.isTemporary(false) || e.is("compacted", "tls");
-          if (!temporary || hold.isStopped() || persists(e, ttl) && options.onError != null) {
-            throw e;
-          }
-          keeper.pauseAfter(e, "the work of \"" + name + "\"", PAUSE_MIN);
-        }
-      }
-    }
-
-    /** No leadership outlasts a real outage of one TTL. */
-    private boolean persists(CoordException error, long ttl) {
-      long now = Clock.now();
-      if (errors == 0 || now > lastErrorAt + ERROR_GAP_MAX) {
-        errors = 0;
-        firstErrorAt = now;
-      }
-      lastErrorAt = now;
-      long needed = error.retry == CoordException.Retry.LATER ? Math.max(SETTLED, ttl) : SETTLED;
-      return ++errors >= 3 && now >= firstErrorAt + needed;
     }
   }
 }

@@ -8,7 +8,7 @@ import java.util.Objects;
 /**
  * An option of a put, a compare-and-swap or an increment.
  *
- * <p>Without a TTL or {@link #keepLease}, the key never expires. Only {@link Client#increment} keeps
+ * <p>Without a TTL, a lease or {@link #keepLease}, the key never expires. Only {@link Client#increment} keeps
  * an existing key's expiry by itself.
  */
 public final class Put {
@@ -42,6 +42,11 @@ public final class Put {
   /** Deletes the key after this time. An increment gives the TTL only to a new key. */
   public static Put ttl(Duration ttl) {
     return new Put("ttl", Clock.millis(ttl) + "ms");
+  }
+
+  /** Deletes the key when the lease ends. */
+  public static Put lease(Lease lease) {
+    return new Put("lease", lease.id());
   }
 
   /** Keeps the key's lease or TTL. A missing key fails with {@code keyNotFound}. */

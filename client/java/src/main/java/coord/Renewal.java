@@ -102,6 +102,11 @@ final class Renewal implements Runnable {
   }
 
   private boolean isListed(Hold hold) {
+    if (hold instanceof Lease) return true;  // only the end of its session breaks it
+    if (hold instanceof Worker worker) {  // a break takes only a shard, and a silent poll may hold it back
+      worker.accept(cluster.send(later, worker.request("GET")).json());
+      return true;
+    }
     try {
       Response response = cluster.send(later, hold.kind.lock("GET", hold.name()));
       boolean listed = response.json().objects("holders").stream()

@@ -33,6 +33,10 @@ final class Session {
     return id + "/" + ++number;
   }
 
+  Request closing() {
+    return new Request("DELETE", "/v1/sessions/" + id);
+  }
+
   synchronized Hold hold() {
     return hold;
   }

@@ -1,6 +1,7 @@
 package coord;
 
 import java.util.List;
+import java.util.function.BooleanSupplier;
 
 /**
  * The changes of some keys, each once and in order. It is for one thread at a time.
@@ -32,15 +33,9 @@ public final class Watch {
 
   /** Waits for changes, and returns the events of one or more whole revisions. */
   public List<Event> next() throws InterruptedException {
-    Cluster cluster = keeper.cluster;
     while (true) {
-      Request request = Store.request("GET", keys).with("after", revision).waiting(POLL);
       try {
-        long deadline = Clock.now() + 2 * POLL + cluster.timeout;
-        Json reply = new Call(cluster, null, request).run(deadline, keeper::isClosing).json();
-        List<Event> events = reply.objects("events").stream()
-            .map(each -> new Event(each.text("type").equals("delete"), new KeyValue(each))).toList();
-        revision = Math.max(revision, reply.number("revision"));  // the next member may lag
+        List<Event> events = poll(POLL, 2 * POLL + keeper.cluster.timeout, keeper::isClosing);
         proven = true;
         if (!events.isEmpty()) return events;
       } catch (CoordException e) {
@@ -53,5 +48,15 @@ public final class Watch {
   /** {@return the revision up to which all changes were returned} */
   public long revision() {
     return revision;
+  }
+
+  /** Makes one call, which ends without events after the wait. The limit includes the wait. */
+  List<Event> poll(long wait, long limit, BooleanSupplier closing) throws InterruptedException {
+    Request request = Store.request("GET", keys).with("after", revision).waiting(wait);
+    Json reply = new Call(keeper.cluster, null, request).run(Clock.now() + limit, closing).json();
+    List<Event> events = reply.objects("events").stream()
+        .map(each -> new Event(each.text("type").equals("delete"), new KeyValue(each))).toList();
+    revision = Math.max(revision, reply.number("revision"));  // the next member may lag
+    return events;
   }
 }

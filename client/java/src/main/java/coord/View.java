@@ -1,0 +1,103 @@
+package coord;
+
+import java.util.Collections;
+import java.util.List;
+import java.util.NavigableMap;
+import java.util.Optional;
+
+/**
+ * A local copy of the keys with a prefix, which the client keeps up to date through outages.
+ *
+ * <p>Any thread may read it, and a read sends no request. It always lags the cluster, but has one
+ * whole revision, which never decreases. Once the view or its client is closed, reads fail with
+ * {@code cancelled}. After an error that waiting cannot mend, they fail with that error.
+ */
+public final class View implements AutoCloseable {
+  /**
+   * All keys of a view at one revision. It never changes.
+   *
+   * @param revision the revision up to which it has all changes
+   * @param items the keys by their whole names
+   */
+  public record Snapshot(long revision, NavigableMap<String, KeyValue> items) {}
+
+  /**
+   * The difference between two snapshots, in the order of the keys.
+   *
+   * @param snapshot the later one
+   * @param changed the keys that are new or were written
+   * @param deleted the keys that are gone, as the earlier snapshot had them
+   * @param current whether the view was current then
+   */
+  public record Update(Snapshot snapshot, List<KeyValue> changed, List<KeyValue> deleted, boolean current) {}
+
+  private final Copy copy;
+  private volatile boolean closed;
+  /** What next has last returned, or null. It is under the copy's monitor. */
+  private Copy.State reported;
+
+  View(Copy copy) {
+    this.copy = copy;
+  }
+
+  /** {@return the key with this whole name, if the copy has it} */
+  public Optional<KeyValue> get(String key) {
+    return Optional.ofNullable(snapshot().items.get(key));
+  }
+
+  /** {@return all keys} Unlike several calls of {@link #get}, it shows one revision. */
+  public Snapshot snapshot() {
+    return state().snapshot();
+  }
+
+  /**
+   * {@return false from when the view notices that it is cut off, until it has caught up} Meanwhile
+   * reads return the old copy. Noticing takes up to 2 s more than the client's timeout.
+   */
+  public boolean isCurrent() {
+    return !closed && copy.isCurrent();
+  }
+
+  /**
+   * Returns all keys at the first call, and then waits until keys or {@link #isCurrent} have changed.
+   * The changes in between are merged. Each update goes to one caller.
+   */
+  public Update next() throws InterruptedException {
+    while (true) {
+      Copy.State before;
+      Copy.State now;
+      synchronized (copy) {
+        while (isReported(now = state())) copy.wait();
+        before = reported;
+        reported = now;
+      }
+      NavigableMap<String, KeyValue> old = before == null ? Collections.emptyNavigableMap() : before.snapshot().items;
+      NavigableMap<String, KeyValue> items = now.snapshot().items;
+      List<KeyValue> changed = items.values().stream()
+          .filter(each -> !old.containsKey(each.key()) || old.get(each.key()).modRevision() != each.modRevision())
+          .toList();
+      List<KeyValue> deleted = old.values().stream().filter(each -> !items.containsKey(each.key())).toList();
+      if (before == null || before.current() != now.current() || !changed.isEmpty() || !deleted.isEmpty()) {
+        return new Update(now.snapshot(), changed, deleted, now.current());
+      }
+    }
+  }
+
+  /** Ends the view, and a call that waits in {@link #next}. */
+  @Override
+  public void close() {
+    closed = true;
+    copy.detach(this);
+  }
+
+  private Copy.State state() {
+    if (closed) throw new CoordException("cancelled", "the view is closed");
+    return copy.state();
+  }
+
+  /** Snapshots share their map while no key changes. */
+  private boolean isReported(Copy.State state) {
+    return reported != null && reported.current() == state.current()
+        && reported.snapshot().items == state.snapshot().items;
+  }
+}

@@ -74,10 +74,6 @@ SnapshotSender::SnapshotSender(MemberId peer, Index at_least, SnapshotStore& sto
   state_->at_least = at_least;
   state_->options = options;
   state_->step = std::move(step);
-  if (Status allowed = store.may_be_sent_to(peer); !allowed.ok()) {
-    state_->fail(allowed.error());
-    return;
-  }
   store.open(at_least, [state = state_](Result<std::shared_ptr<Snapshot>> opened) {
     if (state->closed) return;
     if (opened.ok()) {

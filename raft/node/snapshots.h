@@ -35,9 +35,6 @@ class SnapshotStore {
  public:
   virtual ~SnapshotStore() = default;
 
-  // Returns an error if that member cannot be sent a snapshot now.
-  virtual Status may_be_sent_to(MemberId /*peer*/) const { return Status::success(); }
-
   // Opens a snapshot that includes `at_least`, which must already be applied.
   using Opened = std::function<void(Result<std::shared_ptr<Snapshot>>)>;
   virtual void open(Index at_least, Opened done) = 0;

@@ -157,8 +157,7 @@ class Reader {
  public:
   Reader(const File& file, const PutRecord& put) : file_(file), put_(put) {}
 
-  // Returns the last entry that the state includes.
-  raft::LogId read_all() {
+  void read_all() {
     read_meta();
     read_keys();
     read_changes();
@@ -170,7 +169,6 @@ class Reader {
     }
     QueueCursor deletes(file_, static_cast<int>(Table::kDeletes), ChangeKey({compacted_, 0}));
     for (; deletes.valid(); deletes.next()) put_(Table::kDeletes, deletes.key(), deletes.value());
-    return applied_;
   }
 
  private:
@@ -192,7 +190,6 @@ class Reader {
         continue;
       }
       const Meta state = read_state(value);
-      applied_ = state.applied;
       compacted_ = state.compacted;
       encode(state, buffer_);
       put_(Table::kMeta, at.key(), buffer_);
@@ -317,7 +314,6 @@ class Reader {
 
   const File& file_;
   const PutRecord& put_;
-  raft::LogId applied_;
   Revision compacted_;
   // A bounded cache, by the lock's key.
   std::map<std::string, Claims> claims_;
@@ -336,26 +332,6 @@ Error describe(const LmdbFailure& failure, const std::filesystem::path& file) {
                     mdb_strerror(failure.code));
 }
 
-Result<Format1State> read(const std::filesystem::path& path, bool is_snapshot,
-                          const PutRecord& put) {
-  try {
-    const File file(path);
-    if (!file.is_format1()) {
-      return make_error(ErrorCode::kUnsupported, "{} is not a state file written by coordd 0.1",
-                        path.string());
-    }
-    if (is_snapshot) file.verify_checksum();
-    const raft::LogId applied = Reader(file, put).read_all();
-    return Format1State{.installed = is_snapshot ? applied : file.installed()};
-  } catch (const LmdbFailure& failure) {
-    return describe(failure, path);
-  } catch (const format1::Damage& damage) {
-    return damage_of(path, damage.where);
-  } catch (const std::filesystem::filesystem_error& error) {
-    return make_error(ErrorCode::kIo, "cannot read {}: {}", path.string(), error.code().message());
-  }
-}
-
 }  // namespace
 
 bool is_format1(const std::filesystem::path& file) {
@@ -370,13 +346,22 @@ bool is_format1(const std::filesystem::path& file) {
   }
 }
 
-Result<Format1State> read_format1(const std::filesystem::path& file, const PutRecord& put) {
-  return read(file, false, put);
-}
-
-Result<Format1State> read_format1_snapshot(const std::filesystem::path& file,
-                                           const PutRecord& put) {
-  return read(file, true, put);
+Result<Format1State> read_format1(const std::filesystem::path& path, const PutRecord& put) {
+  try {
+    const File file(path);
+    if (!file.is_format1()) {
+      return make_error(ErrorCode::kUnsupported, "{} is not a state file written by coordd 0.1",
+                        path.string());
+    }
+    Reader(file, put).read_all();
+    return Format1State{.installed = file.installed()};
+  } catch (const LmdbFailure& failure) {
+    return describe(failure, path);
+  } catch (const format1::Damage& damage) {
+    return damage_of(path, damage.where);
+  } catch (const std::filesystem::filesystem_error& error) {
+    return make_error(ErrorCode::kIo, "cannot read {}: {}", path.string(), error.code().message());
+  }
 }
 
 }  // namespace coord::service

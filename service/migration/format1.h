@@ -14,8 +14,8 @@
 
 namespace coord::service {
 
-// Whether the file holds such a state: a member's state/data.mdb, or a snapshot that an old leader
-// sent. Safe to call for any path; false for a truncated file.
+// Whether the file, a member's state/data.mdb, holds such a state. Safe to call for any path; false
+// for a truncated file.
 bool is_format1(const std::filesystem::path& file);
 
 // The views are valid during the call. Exceptions propagate; it must not throw LmdbFailure.
@@ -29,12 +29,7 @@ struct Format1State {
 // Calls `put` for every record, ordered by table number and then by key. Anonymous memory stays
 // below 100 MiB, whatever the size of the state. Errors: kCorrupt (`put` may already have been
 // called), kUnsupported, kIo.
-[[nodiscard]] Result<Format1State> read_format1(const std::filesystem::path& file,
+[[nodiscard]] Result<Format1State> read_format1(const std::filesystem::path& path,
                                                 const PutRecord& put);
-
-// As above, for a snapshot from an old leader. Its last 8 bytes are a checksum of the rest, which
-// is verified before `put` is called.
-[[nodiscard]] Result<Format1State> read_format1_snapshot(const std::filesystem::path& file,
-                                                         const PutRecord& put);
 
 }  // namespace coord::service

@@ -3,10 +3,7 @@
 #include <algorithm>
 #include <array>
 #include <cstring>
-#include <fstream>
-#include <vector>
 
-#include "raft/base/hash.h"
 #include "service/state/encoding.h"
 #include "service/store/lmdb/lmdb_free_list.h"
 
@@ -15,7 +12,6 @@ namespace coord::service::format1 {
 namespace {
 
 constexpr std::string_view kVersion = "coord store 8";
-constexpr std::size_t kChecksumBytes = sizeof(std::uint64_t);
 
 // Removes that many bytes from the front of `rest`, and returns them.
 std::string_view take(std::string_view& rest, std::uint64_t bytes, const char* what) {
@@ -63,22 +59,6 @@ void File::open() {
 
 bool File::is_format1() const {
   return property("version") == kVersion;
-}
-
-void File::verify_checksum() const {
-  if (std::filesystem::file_size(path_) != lmdb_bytes_ + kChecksumBytes) damaged("wrong file size");
-  std::ifstream in(path_, std::ios::binary);
-  std::vector<char> piece(1 << 20);
-  Hasher64 hasher;
-  for (std::uint64_t left = lmdb_bytes_; left > 0;) {
-    const std::size_t size = std::min<std::uint64_t>(left, piece.size());
-    if (!in.read(piece.data(), static_cast<std::streamsize>(size))) lmdb_failed(EIO, "read");
-    hasher.update(std::as_bytes(std::span(piece.data(), size)));
-    left -= size;
-  }
-  std::uint64_t checksum = 0;
-  if (!in.read(reinterpret_cast<char*>(&checksum), sizeof checksum)) lmdb_failed(EIO, "read");
-  if (checksum != hasher.value()) damaged("checksum mismatch");
 }
 
 raft::LogId File::installed() const {

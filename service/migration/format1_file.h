@@ -56,8 +56,6 @@ class File {
   File& operator=(const File&) = delete;
 
   bool is_format1() const;
-  // For snapshots, whose last 8 bytes are a checksum of the rest. Reads the whole file.
-  void verify_checksum() const;
   raft::LogId installed() const;
 
   MDB_txn* txn() const { return txn_; }
@@ -76,7 +74,7 @@ class File {
   const std::filesystem::path path_;
   MDB_env* env_ = nullptr;
   MDB_txn* txn_ = nullptr;
-  std::uint64_t lmdb_bytes_ = 0;  // the file's size without a trailing checksum
+  std::uint64_t lmdb_bytes_ = 0;  // of the file's pages
   // The lowest address returned so far: an upper bound for the start of the mapping, which LMDB
   // does not expose.
   mutable std::uintptr_t lowest_ = UINTPTR_MAX;

@@ -100,7 +100,7 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
              }),
       membership_(data, identity, membership_options(config, data, identity, parts), *state_,
                   environment_.timer, disk_, membership_handlers(ended)),
-      applier_(std::make_unique<Applier>(*state_, clock())),
+      applier_(std::make_unique<Applier>(*state_, clock(), static_cast<ApplierHost&>(*this))),
       links_(membership_),
       wakeup_(environment_.timer) {
   build_consensus(parts);
@@ -116,7 +116,6 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
       [this](MemberId peer) { return transport_->service_of(peer) != nullptr; }, std::move(ended)});
   build_front_ends();
   follow_settings();
-  applier_->after_apply([this] { follow_settings(); });
   tasks_.push_back(start_first_admin(*api_, config_));
   listen(parts);
   membership_.begin(node_->status().configuration);
@@ -126,22 +125,20 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
 
 void Member::build_consensus(MemberParts& parts) {
   snapshots_ = std::make_unique<StateSnapshots>(
-      *store_, *state_, *state_files_, environment_.post,
-      StateSnapshots::Options{
-          .directory = std::move(parts.snapshot_directory),
-          .initial = std::move(parts.configuration),
-          .may_be_sent_to =
-              [this](MemberId peer) { return api_->levels.may_receive_snapshot(peer); },
-          .disk =
-              [this] {
-                return StateSnapshots::Disk{.available = space_.usage().available,
-                                            .reserve = space_.reserve(),
-                                            .for_snapshot = space_.snapshot_bytes_max(),
-                                            .for_state = space_.state_bytes_max()};
-              },
-          .open = std::move(parts.open_state),
-          .random = environment_.random,
-          .run = environment_.run});
+      *store_, *state_, environment_.post,
+      StateSnapshots::Options{.directory = std::move(parts.snapshot_directory),
+                              .initial = std::move(parts.configuration),
+                              .disk =
+                                  [this] {
+                                    return StateSnapshots::Disk{
+                                        .available = space_.usage().available,
+                                        .reserve = space_.reserve(),
+                                        .for_snapshot = space_.snapshot_bytes_max(),
+                                        .for_state = space_.state_bytes_max()};
+                                  },
+                              .open = std::move(parts.open_state),
+                              .random = environment_.random,
+                              .run = environment_.run});
   log_ = std::make_unique<raft::WriterLog>(
       std::move(parts.log), environment_.post,
       [this](const Error& error) { environment_.die(error); }, std::move(parts.run_log));
@@ -164,11 +161,6 @@ void Member::build_consensus(MemberParts& parts) {
   applier_->attach(*node_);
   checkpoints_ = std::make_unique<CheckpointScheduler>(
       *state_, *store_, *node_, CheckpointOptions{.bytes = budget_.checkpoint_bytes});
-  applier_->before_raise([this](std::uint16_t level) { return membership_.mark_level(level); });
-  applier_->after_apply([this] { membership_.follow_level(); });
-  applier_->after_apply([this] { checkpoints_->poll(environment_.now()); });
-  applier_->throttle_while([this] { return !store_->has_room(); });
-  applier_->wait_while([this] { return !store_->has_reserve() || membership_.is_marking_raise(); });
 }
 
 void Member::build_service() {
@@ -196,7 +188,7 @@ void Member::build_service() {
 void Member::connect_peers(kj::Own<kj::ConnectionReceiver> receiver) {
   transport_ = std::make_unique<raft::Transport>(tls_->peer_network(), environment_.timer,
                                                  transport_options(), transport_handlers());
-  links_.attach(*transport_, api_->drain);
+  links_.attach(*transport_, *api_);
   scrubber_ = std::make_unique<Scrubber>(
       Scrubber::Dependencies{
           *store_, *log_, *node_, api_->drain,
@@ -299,6 +291,13 @@ void Member::listen(MemberParts& parts) {
   if (clients_->has_exposed_clients()) {
     tasks_.push_back(warn_if_clients_are_shut_out(*api_).promise().eagerlyEvaluate(nullptr));
   }
+}
+
+void Member::after_apply() {
+  membership_.follow_level();
+  checkpoints_->poll(environment_.now());
+  api_->after_apply();
+  follow_settings();
 }
 
 void Member::follow_settings() {
@@ -517,7 +516,6 @@ ApiOptions Member::api_options() const {
   options.version = version_text();
   options.seed = environment_.random();
   options.slow_request = config_.slow_request;
-  options.initial_level = static_cast<std::uint16_t>(config_.initial_level);
   options.token_ttl = config_.token_ttl;
   options.jwt_issuers = config_.jwt_issuers;
   options.jwt_audience = config_.jwt_audience;
@@ -646,7 +644,7 @@ kj::Promise<Result<raft::Log::Slice>> Member::read_log(Index from, Index through
 }
 
 void Member::receive(raft::Message message) {
-  if (!membership_.accepts_from(message.from)) return;
+  if (!membership_.accepts_from(message.from) || !api_->levels.may_receive(message)) return;
   disk_policy_->poll_if_written();
   if (!full_follower_->may_receive(message, environment_.now())) return;
   message.cluster = membership_.identity().cluster;  // see TransportLinks

@@ -5,10 +5,8 @@
 
 #include "raft/base/check.h"
 #include "raft/base/text.h"
-#include "raft/storage/files.h"
 #include "service/backup/etcd_snapshot/writer.h"
 #include "service/directory/anchor.h"
-#include "service/server/disk/storage.h"
 #include "service/state/state.h"
 #include "service/store/stored_tables.h"
 
@@ -84,11 +82,9 @@ class SentSnapshot final : public raft::Snapshot {
   const std::shared_ptr<Worker> worker_;
 };
 
-StateSnapshots::StateSnapshots(Store& store, State& state, raft::FileSystem& files,
-                               Worker::Post post, Options options)
+StateSnapshots::StateSnapshots(Store& store, State& state, Worker::Post post, Options options)
     : store_(store),
       state_(state),
-      files_(files),
       options_(std::move(options)),
       opener_(std::make_shared<Worker>(post, options_.run)),
       worker_(std::make_shared<Worker>(std::move(post), options_.run)) {
@@ -184,15 +180,14 @@ void StateSnapshots::close_all(const Error& error) {
 
 // --- Receiving ---------------------------------------------------------------------------------
 
-// The disk space that `bytes` of the snapshot take. The overhead is a lower bound, learned from
-// earlier attempts, so that one which ran out of space is not repeated in vain.
-std::uint64_t StateSnapshots::disk_bytes_for(const IncomingSnapshot& incoming,
-                                             std::uint64_t bytes) const {
-  return bytes + (incoming.is_format1 ? bytes : std::min(bytes, overhead_bytes_));
+// The disk space that the snapshot takes. The overhead is a lower bound, learned from earlier
+// attempts, so that one which ran out of space is not repeated in vain.
+std::uint64_t StateSnapshots::disk_bytes_for(const IncomingSnapshot& incoming) const {
+  return incoming.size + std::min(incoming.size, overhead_bytes_);
 }
 
 Error StateSnapshots::refuse(const IncomingSnapshot& incoming) {
-  refused_ = {.last = incoming.last.index, .bytes = disk_bytes_for(incoming, incoming.size)};
+  refused_ = {.last = incoming.last.index, .bytes = disk_bytes_for(incoming)};
   return make_error(ErrorCode::kStorageFull, "this member {}", describe_refusal());
 }
 
@@ -228,28 +223,11 @@ Status StateSnapshots::begin_receiving(const raft::SnapshotChunk& chunk) {
   incoming->last = chunk.last;
   incoming->size = chunk.size;
   incoming->id = chunk.id;
-  incoming->is_format1 = !chunk.data.view().starts_with(RecordFormat::kMagic);
-  const std::uint64_t needed = disk_bytes_for(*incoming, chunk.size);
+  const std::uint64_t needed = disk_bytes_for(*incoming);
   if (needed - std::min(needed, freed) > options_.disk().for_snapshot) return refuse(*incoming);
   refused_ = {};
   incoming_ = incoming;
   return Status::success();
-}
-
-// On the worker.
-Status StateSnapshots::write(IncomingSnapshot& incoming, std::uint64_t offset, const Bytes& data) {
-  if (!incoming.is_format1) {
-    if (offset == 0)
-      incoming.loader = std::make_unique<SnapshotLoader>(options_.open, in_ / "database");
-    return incoming.loader->add(data.view());
-  }
-  if (offset == 0) {
-    if (Status made = files_.create_directories(in_); !made.ok()) return made;
-    auto file = files_.open(in_ / "state", raft::FileSystem::Mode::kCreateNew);
-    if (!file.ok()) return file.error();
-    incoming.file = std::move(*file);
-  }
-  return incoming.file->write_at(offset, data.span());
 }
 
 void StateSnapshots::store(raft::SnapshotChunk chunk,
@@ -284,7 +262,9 @@ void StateSnapshots::store(raft::SnapshotChunk chunk,
   worker_->run(
       [this, incoming = incoming_, offset, data = next ? std::move(chunk.data) : Bytes()] {
         if (!incoming->failure && !data.empty()) {
-          const Status written = write(*incoming, offset, data);
+          if (offset == 0)
+            incoming->loader = std::make_unique<SnapshotLoader>(options_.open, in_ / "database");
+          const Status written = incoming->loader->add(data.view());
           if (!written.ok()) incoming->failure = written.error();
         }
         return Written{incoming->failure,
@@ -295,8 +275,7 @@ void StateSnapshots::store(raft::SnapshotChunk chunk,
         incoming->unwritten -= bytes;
         if (incoming != incoming_) return done(dropped());
         overhead_bytes_ = std::max(overhead_bytes_, written.overhead_bytes);
-        // finish() reports corruption: an older leader replaces its damaged file only after the
-        // whole of it was rejected.
+        // finish() reports corruption, because only its answer makes the leader start over.
         if (!written.failure || written.failure->code == ErrorCode::kCorrupt) return done(end);
         discard();
         if (written.failure->code != ErrorCode::kStorageFull) return done(*written.failure);
@@ -337,7 +316,6 @@ Result<std::unique_ptr<Database>> StateSnapshots::build(IncomingSnapshot& incomi
   if (incoming.failure) return *incoming.failure;
   // A late probe may make the node call finish() again.
   incoming.failure = make_error(ErrorCode::kInvalidArgument, "the snapshot was already finished");
-  if (incoming.is_format1) return load_format1_snapshot(in_ / "state", in_ / "database");
   return std::exchange(incoming.loader, nullptr)->finish();
 }
 
@@ -379,10 +357,7 @@ void StateSnapshots::discard() {
   worker_->run([this, incoming = std::exchange(incoming_, nullptr),
                 staged = std::exchange(staged_, nullptr)]() mutable {
     staged.reset();
-    if (incoming != nullptr) {
-      incoming->loader.reset();
-      incoming->file.reset();
-    }
+    if (incoming != nullptr) incoming->loader.reset();
     std::error_code ignored;
     std::filesystem::remove_all(in_, ignored);
   });

@@ -2,7 +2,6 @@
 // backups, and builds and installs the state that the leader sends.
 //
 //   snapshot/in/database/   the database being built
-//   snapshot/in/state       the received file, only for a snapshot of format 1
 //
 // Loop thread; disk I/O runs on workers.
 #pragma once
@@ -42,24 +41,18 @@ class StateSnapshots final : public raft::SnapshotStore {
     std::filesystem::path directory;  // owned by this object, which empties it
     // The member's initial configuration, for a snapshot that contains no later one.
     raft::Configuration initial;
-    // Whether a member can read this version's snapshots; null: all can.
-    std::function<Status(MemberId)> may_be_sent_to = {};
     std::function<Disk()> disk;
     OpenDatabase open;
     std::function<std::uint64_t()> random;  // for ids that distinguish snapshots of one entry
     Worker::Run run = {};
   };
 
-  StateSnapshots(Store& store, State& state, raft::FileSystem& files, Worker::Post post,
-                 Options options);
+  StateSnapshots(Store& store, State& state, Worker::Post post, Options options);
   // Open snapshots may outlive this object, but their reads never complete.
   ~StateSnapshots() override;
   StateSnapshots(const StateSnapshots&) = delete;
   StateSnapshots& operator=(const StateSnapshots&) = delete;
 
-  Status may_be_sent_to(MemberId peer) const override {
-    return options_.may_be_sent_to ? options_.may_be_sent_to(peer) : Status::success();
-  }
   void open(Index at_least, Opened done) override {
     open_as(SnapshotFormat::kNative, at_least, std::move(done));
   }
@@ -91,10 +84,8 @@ class StateSnapshots final : public raft::SnapshotStore {
     std::uint64_t id = 0;
     std::uint64_t received = 0;
     std::uint64_t unwritten = 0;  // received, but not yet written by the worker
-    bool is_format1 = false;
     // Worker thread only.
     std::unique_ptr<SnapshotLoader> loader;
-    std::unique_ptr<raft::File> file;  // format 1 is read from a file
     std::optional<Error> failure;
   };
   using IncomingPtr = std::shared_ptr<IncomingSnapshot>;
@@ -114,16 +105,14 @@ class StateSnapshots final : public raft::SnapshotStore {
   void opened(SnapshotFormat format, Result<OpenedStream> stream);
   void close_all(const Error& error);
   Status begin_receiving(const raft::SnapshotChunk& chunk);
-  std::uint64_t disk_bytes_for(const IncomingSnapshot& incoming, std::uint64_t bytes) const;
+  std::uint64_t disk_bytes_for(const IncomingSnapshot& incoming) const;
   Error refuse(const IncomingSnapshot& incoming);
   std::string describe_refusal() const;
-  Status write(IncomingSnapshot& incoming, std::uint64_t offset, const Bytes& data);
   Result<std::unique_ptr<Database>> build(IncomingSnapshot& incoming) const;
   Result<Received> verify(Database& database, raft::LogId last) const;
 
   Store& store_;
   State& state_;
-  raft::FileSystem& files_;
   const Options options_;
   const std::filesystem::path in_ = options_.directory / "in";
 

@@ -29,28 +29,24 @@ struct CannotWrite {
   Error error;
 };
 
-using ReadFormat1 = Result<Format1State> (*)(const std::filesystem::path&, const PutRecord&);
-
-// Builds a database from the records that `read` finds in a file of format 1.
+// Builds a database from the records of a file of format 1.
 Result<std::unique_ptr<Database>> build_from_format1(const std::filesystem::path& file,
-                                                     const std::filesystem::path& directory,
-                                                     ReadFormat1 read, bool is_snapshot) {
+                                                     const std::filesystem::path& directory) {
   auto builder = StateBuilder::begin(open_state, directory);
   if (!builder.ok()) return builder.error();
   Meta meta;
+  const PutRecord put = [&](Table table, std::string_view key, std::string_view value) {
+    if (table == Table::kMeta && key == kMetaKey) meta = read_record<Meta>(table, key, value);
+    try {
+      (*builder)->put(table, key, value);
+    } catch (const DatabaseFailure& failure) {
+      throw CannotWrite{failure.error};
+    }
+  };
   try {
-    const auto state = read(file, [&](Table table, std::string_view key, std::string_view value) {
-      if (table == Table::kMeta && key == kMetaKey) {
-        meta = read_record<Meta>(table, key, value);
-      }
-      try {
-        (*builder)->put(table, key, value);
-      } catch (const DatabaseFailure& failure) {
-        throw CannotWrite{failure.error};
-      }
-    });
+    const auto state = read_format1(file, put);
     if (!state.ok()) return state.error();
-    return (*builder)->finish(meta.applied, is_snapshot ? meta.applied : state->installed);
+    return (*builder)->finish(meta.applied, state->installed);
   } catch (const CannotWrite& failure) {
     return failure.error;
   }
@@ -79,7 +75,7 @@ Status migrate_state(const std::filesystem::path& directory, const MatchLog& mat
   const std::filesystem::path building = directory / kMigrating;
   std::error_code error;
   std::filesystem::remove_all(building, error);  // of a migration that was interrupted
-  const auto database = build_from_format1(directory / kDataFile, building, read_format1, false);
+  const auto database = build_from_format1(directory / kDataFile, building);
   Status status;
   if (database.ok()) {
     const StoredPosition position = position_in(*(*database)->read());
@@ -126,12 +122,6 @@ Status check_data_file_exists(const MemberParts& parts) {
 }
 
 }  // namespace
-
-Result<std::unique_ptr<Database>> load_format1_snapshot(const std::filesystem::path& file,
-                                                        const std::filesystem::path& directory) {
-  if (!is_format1(file)) return make_error(ErrorCode::kCorrupt, "the snapshot has no known format");
-  return build_from_format1(file, directory, read_format1_snapshot, true);
-}
 
 Status open_storage(rpc::Loop& loop, ClusterId cluster, MemberId self, MemberParts& parts) {
   const auto disk = read_disk_usage(parts.data_directory);

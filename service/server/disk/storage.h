@@ -4,20 +4,14 @@
 #include <asio/posix/stream_descriptor.hpp>
 #include <atomic>
 #include <cstdint>
-#include <filesystem>
 #include <memory>
 #include <optional>
 #include "raft/storage/background_write.h"
 #include "raft/storage/file_system.h"
 #include "raft/storage/posix_file_system.h"
 #include "schema/rpc/loop.h"
-#include "service/store/database.h"
 
 namespace coord::service {
-
-// Builds a database in `directory` from a snapshot of format 1.
-Result<std::unique_ptr<Database>> load_format1_snapshot(const std::filesystem::path& file,
-                                                        const std::filesystem::path& directory);
 
 // The log's file system. Delivers completions of its asynchronous writes to the event loop. Loop
 // thread, except for file_system(). Must outlive the log.

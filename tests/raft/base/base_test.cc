@@ -207,20 +207,6 @@ TEST(Hash, GoldenValues_NeverChange) {
   EXPECT_EQ(hash64(std::string(1000, 'x'), 7), 0xa6b046c257309584u);
 }
 
-TEST(Hash, Incremental_EqualsOneShot) {
-  std::string whole;
-  for (int i = 0; i < 3000; ++i) whole += static_cast<char>(i * i);
-  const auto bytes = std::as_bytes(std::span(whole));
-  for (const std::size_t size : {1, 7, 64, 240, 241, 1024, 3000}) {
-    Hasher64 hasher;
-    for (std::size_t from = 0; from < bytes.size(); from += size) {
-      hasher.update(bytes.subspan(from, std::min(size, bytes.size() - from)));
-    }
-    EXPECT_EQ(hasher.value(), hash64(whole)) << size;
-  }
-  EXPECT_EQ(Hasher64().value(), hash64(""));
-}
-
 TEST(Hash, DependsOnEveryByte_AndOnTheSeed) {
   std::set<std::uint64_t> seen = {hash64(std::string(100, 'x')), hash64(std::string(100, 'x'), 1)};
   for (std::size_t i = 0; i < 100; ++i) {

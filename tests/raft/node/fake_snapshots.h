@@ -60,10 +60,6 @@ class FakeSnapshot final : public Snapshot {
 class FakeStore final : public SnapshotStore {
  public:
   explicit FakeStore(Later& later) : later_(later) {}
-  Status may_be_sent_to(MemberId) const override {
-    return understood ? Status::success()
-                      : Status(make_error(ErrorCode::kUnsupported, "an older version"));
-  }
   void open(Index at_least, Opened done) override {
     wanted = at_least;
     later_.add([this, done = std::move(done)] {
@@ -90,7 +86,6 @@ class FakeStore final : public SnapshotStore {
   void install(LogId, std::function<void()>) override {}
   void discard() override {}
 
-  bool understood = true;  // the peer supports the snapshot's format
   std::shared_ptr<FakeSnapshot> snapshot;
   Status room;
   Index wanted;

@@ -87,14 +87,6 @@ TEST_F(SnapshotSenderTest, Chunks_FillTheWindow_AndFollowAcknowledgements) {
   EXPECT_EQ(offsets(), (Offsets{400, 500, 600}));
 }
 
-TEST_F(SnapshotSenderTest, Snapshot_IsNotOpened_WhenThePeerDoesNotSupportIt) {
-  store_.understood = false;
-  start(650);
-  EXPECT_FALSE(run());
-  EXPECT_EQ(store_.wanted, Index());
-  EXPECT_EQ(offsets(), Offsets());
-}
-
 TEST_F(SnapshotSenderTest, RateLimit_IsEnforced) {
   options_.bytes_per_second = 1000;  // one chunk per 100 ms
   start(600);

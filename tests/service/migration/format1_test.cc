@@ -290,16 +290,15 @@ TEST_P(DataDirectory, AnswersAsTheOldMemberDid) {
 INSTANTIATE_TEST_SUITE_P(Format1, DataDirectory, testing::Values("killed", "stopped", "scattered"),
                          [](const auto& info) { return std::string(info.param); });
 
-TEST(Format1Snapshot, AnswersAsItsSenderDid) {
+// A member of that version installs a snapshot as its state. This one has a journal that is no
+// longer in use.
+TEST(Format1, InstalledSnapshot_AnswersAsItsSenderDid) {
   const Archive archive("snapshot");
-  ASSERT_TRUE(is_format1(archive.data()));
   MapTables tables;
-  const auto read = read_format1_snapshot(archive.data(), Load(tables));
+  const auto read = read_format1(archive.data(), Load(tables));
   ASSERT_TRUE(read.ok()) << read.error().message;
   RecordingObserver observer;
   const State state(tables, observer);
-  EXPECT_GT(read->installed.index, Index());
-  EXPECT_EQ(read->installed, state.position().applied);
   expect_answers(state, archive.answers());
 }
 
@@ -311,22 +310,6 @@ void expect_damaged(const Result<Format1State>& read, const std::filesystem::pat
 }
 
 void discard_record(Table, std::string_view, std::string_view) {}
-
-TEST(Format1Snapshot, IsRefused_WhenAByteHasChanged) {
-  const Archive archive("snapshot");
-  std::string bytes = test::file_text(archive.data());
-  bytes[bytes.size() / 2] ^= 1;
-  write_file(archive.data(), bytes);
-  int passed = 0;
-  expect_damaged(read_format1_snapshot(archive.data(), [&](auto...) { ++passed; }), archive.data());
-  EXPECT_EQ(passed, 0);
-}
-
-TEST(Format1Snapshot, IsRefused_WithoutItsChecksum) {
-  const Archive archive("snapshot");
-  std::filesystem::resize_file(archive.data(), std::filesystem::file_size(archive.data()) - 8);
-  expect_damaged(read_format1_snapshot(archive.data(), discard_record), archive.data());
-}
 
 TEST(Format1, DoesNotModifyTheFile) {
   const Archive archive("killed");

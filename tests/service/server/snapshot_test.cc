@@ -1,7 +1,6 @@
 // A state on a real store: snapshot transfer to another store, and reuse of freed space.
 #include <gtest/gtest.h>
 #include "service/server/disk/state_snapshots.h"
-#include "service/server/disk/storage.h"
 #include "service/state/state.h"
 #include "tests/service/state/machine.h"
 #include "tests/service/store/fixture.h"
@@ -48,8 +47,7 @@ class Sender {
  public:
   explicit Sender(StoredState& stored_state)
       : stored_state_(stored_state),
-        snapshots_(*stored_state.f.store, *stored_state.state, stored_state.f.files,
-                   stored_state.f.queue.post(),
+        snapshots_(*stored_state.f.store, *stored_state.state, stored_state.f.queue.post(),
                    {.directory = stored_state.f.directory.path() / "snapshot",
                     .initial = {},
                     .disk = [this] { return disk; },

@@ -82,8 +82,7 @@ rpc::Task<Result<Survey>> ask_and_greet(kj::Network& network, kj::Timer& timer,
   Survey found;
   found.identity = std::move(*identity);
   const ClusterId cluster = found.identity.cluster;
-  // In version 0.2 the origin is the cluster id.
-  found.founding.origin = wire.getOrigin() == 0 ? cluster : ClusterId(wire.getOrigin());
+  found.founding.origin = ClusterId(wire.getOrigin());
   found.founding.vote = ClusterId(wire.getVote());
   found.founding.waits_for = wire.getWaitsFor().cStr();
   const bool is_ours = found.founding.origin == origin;
@@ -143,8 +142,7 @@ rpc::Task<Result<Place>> claim_place(kj::Network& network, kj::Timer& timer, std
     co_return make_error(static_cast<ErrorCode>(answer.getCode()), "{}",
                          answer.getFailure().cStr());
   } catch (const kj::Exception& exception) {
-    const bool unknown = exception.getType() == kj::Exception::Type::UNIMPLEMENTED;
-    reason = unknown ? "it runs an older version, or is not a peer port" : reason_of(exception);
+    reason = reason_of(exception);
   }
   co_return make_error(ErrorCode::kUnreachable, "{}", reason);
 }

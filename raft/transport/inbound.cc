@@ -43,7 +43,7 @@ void InboundPeers::remove(InboundConnection& connection) {
 }
 
 bool InboundPeers::reply(MemberId member, Channel channel, std::span<const Message> replies) {
-  // A member dials its bulk connection second, or not at all.
+  // A member dials its bulk connection second.
   const auto newest =
       std::find_if(connections_.rbegin(), connections_.rend(), [&](const InboundConnection* each) {
         return each->member() == member &&

@@ -158,7 +158,7 @@ Link::Dialled Link::run_connections(std::string address, kj::NetworkAddress& res
   Session bulk;
   auto opening = open(control, Channel::kControl, address, resolved);
   std::optional<DialFailure> failure = co_await std::move(opening);
-  if (!failure && control.accepts_bulk) {
+  if (!failure) {
     opening = open(bulk, Channel::kBulk, address, resolved);
     failure = co_await std::move(opening);
   }
@@ -176,11 +176,11 @@ Link::Dialled Link::run_connections(std::string address, kj::NetworkAddress& res
   };
   {
     control_ = &control;
-    bulk_ = control.accepts_bulk ? &bulk : &control;
+    bulk_ = &bulk;
     KJ_DEFER(down());
     if (handlers_.handshake_done) handlers_.handshake_done(peer_);
     auto over = until_over(control).exclusiveJoin(until_moved(address));
-    if (bulk_ != control_) over = over.exclusiveJoin(until_over(bulk));
+    over = over.exclusiveJoin(until_over(bulk));
     co_await kj::mv(over);
   }
   if (closed_by_peer && handlers_.closed) handlers_.closed(peer_);
@@ -229,7 +229,6 @@ rpc::Task<Status> Link::handshake(Session& session, Channel channel, std::string
   }
   session.peer = response.getSession();
   session.service = session.peer.serviceRequest().send().getService();
-  session.accepts_bulk = response.getAcceptsBulk();
   session.last_response = timer_.now();
   co_return Status::success();
 }
@@ -336,9 +335,7 @@ void Link::send_gathered() {
 void Link::send_now() {
   std::vector<Message> messages = std::exchange(gathered_, {});
   if (!connected()) return report_loss();
-  if (bulk_ == control_ || std::ranges::none_of(messages, carries_data)) {
-    return send_on(*control_, messages);
-  }
+  if (std::ranges::none_of(messages, carries_data)) return send_on(*control_, messages);
   const auto bulk = std::stable_partition(
       messages.begin(), messages.end(),
       [](const Message& message) { return !carries_data(message) && !is_commit_update(message); });

@@ -64,7 +64,6 @@ class Link final : private kj::TaskSet::ErrorHandler {
     kj::Own<rpc::Connection> connection;
     schema::PeerSession::Client peer = nullptr;
     capnp::Capability::Client service = nullptr;
-    bool accepts_bulk = false;
     std::size_t calls = 0;  // sent and not answered
     std::size_t bytes = 0;  // in those calls
     // Time of the last response, or of sending the oldest call in flight if that is later.
@@ -122,7 +121,7 @@ class Link final : private kj::TaskSet::ErrorHandler {
   kj::Promise<void> commit_update_timer_ = nullptr;
   bool commit_update_pending_ =
       false;  // for commit_update_timer_; then gathered_ holds nothing else
-  // Owned by run_connections(). They are equal if the peer accepts no bulk connection.
+  // Owned by run_connections().
   Session* control_ = nullptr;
   Session* bulk_ = nullptr;
   Backoff backoff_;           // advanced by each failed dial

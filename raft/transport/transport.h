@@ -46,7 +46,7 @@
 namespace coord::raft {
 
 // Messages with a deadline must not queue behind large ones, so they have a connection of their
-// own. With a member of version 0.5, both channels share one connection.
+// own.
 enum class Channel {
   kControl,  // heartbeats, votes, read barriers, renewals and polls
   kBulk,     // entries, snapshots, forwarded writes, and results that may be large

@@ -239,19 +239,6 @@ Status Gate::may_change(const Caller& caller, schema::AuthChange::Reader change)
   return password_needed(*deps_.state.access().user(caller.user));
 }
 
-Status Gate::may_commit(schema::Origin::Reader origin, schema::AuthChange::Reader change) const {
-  if (!enabled() || !change.isSetPassword() || origin.getTokenHash().size() != 0) {
-    return Status::success();
-  }
-  const AccessControl& access = deps_.state.access();
-  const UserRecord* user = access.user(origin_field(origin.getUser().asBytes()));
-  if (user == nullptr || !user->password_hash.empty() || access.is_admin(user->name) ||
-      !leads_and_is_current()) {
-    return Status::success();
-  }
-  return password_needed(*user);
-}
-
 Status Gate::may_write(schema::Origin::Reader origin, schema::Write::Reader write) const {
   const std::string_view user = origin_field(origin.getUser().asBytes());
   const bool is_settled = changes_.use_count() == 1 && leads_and_is_current();

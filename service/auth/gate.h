@@ -149,9 +149,6 @@ class Gate final {
   // Only administrators may set a password without knowing the current one. Otherwise a leaked
   // certificate or a lent token could be turned into access that outlasts it.
   Status may_change(const Caller& caller, schema::AuthChange::Reader change) const;
-  // The part of may_change() that the leader can repeat, for a change that an older member
-  // admitted.
-  Status may_commit(schema::Origin::Reader origin, schema::AuthChange::Reader change) const;
   // What State::apply would decide. Succeeds if this member may be missing an earlier change.
   // Also keeps a default user from writing as an administrator, even while access control is off,
   // and refuses a transaction that would read hidden nodes.

@@ -31,7 +31,7 @@ void PeerTable::poll() {
   const raft::Configuration configuration = deps_.node.status().configuration;
   for (auto next = reports_.begin(); next != reports_.end();) {
     const MemberId member = (next++)->first;
-    if (!(leads ? configuration.contains(member) : configuration.is_voter(member))) set(member, {});
+    if (!polls(member)) set(member, {});
   }
   polls_.add(refresh(leads ? Scope::kMembers : Scope::kVoters,
                      std::max(kAnswerTimeMax, deps_.election_timeout)));
@@ -39,6 +39,12 @@ void PeerTable::poll() {
   for (const auto& [member, report] : reports_) {
     if (configuration.is_voter(member)) try_link(member);
   }
+}
+
+bool PeerTable::polls(MemberId member) const {
+  const raft::CoreStatus core = deps_.node.status();
+  return core.role == raft::RoleName::kLeader ? core.configuration.contains(member)
+                                              : core.configuration.is_voter(member);
 }
 
 void PeerTable::try_link(MemberId voter) {
@@ -91,10 +97,10 @@ kj::Promise<void> PeerTable::ask(MemberId member, Duration timeout) {
 }
 
 void PeerTable::note(MemberId member, schema::MemberCondition::Reader condition, Instant asked) {
+  if (!deps_.is_new_enough(member, condition.getLevel())) return set(member, {});
   const raft::CoreStatus core = deps_.node.status();
   const Instant now = deps_.clock.now();
-  PeerReport report{.level = std::max<std::uint16_t>(1, condition.getLevel()),
-                    .room = condition.getRoom(),
+  PeerReport report{.room = condition.getRoom(),
                     .no_room = condition.getNoRoom().cStr(),
                     .member_list = condition.getMemberList().cStr(),
                     .priority = condition.getPriority(),
@@ -106,12 +112,6 @@ void PeerTable::note(MemberId member, schema::MemberCondition::Reader condition,
                     .round_trip = now - asked};
   if (condition.getUptimeMs() > 0) report.started = now - milliseconds(condition.getUptimeMs());
   for (const std::uint64_t key : condition.getSigningKeys()) report.signing_keys.push_back(key);
-  // Of the disk of version 0.4, only its leader knows something: whether it keeps up.
-  if (condition.getWallMs() == 0) {
-    report.vitals.log_write = Duration::max();
-    if (!core.peers.contains(member) || !core.peers.at(member).caught_up)
-      report.vitals.stall = Duration::max();
-  }
   set(member, std::move(report));
   if (deps_.clocks == nullptr || now - asked > PeerClocks::kTolerance / 2) return;
   deps_.clocks->note(member, {.wall_ms = condition.getWallMs(), .boot = deps_.clock.boot_clock()},

@@ -54,7 +54,7 @@ void Succession::note(MemberId member, const PeerReport* previous) {
     if (previous != nullptr && !previous->draining && previous->started > earlier.last_for_priority)
       double_settling(earlier, now);
   } else if (is_fit(core, member, *report) && report->round_trip < deps_.election_timeout) {
-    // A restart may fall between two polls. Older members report neither uptime nor priority.
+    // A restart may fall between two polls.
     const bool stays_fit = was_fit && previous != nullptr && report->priority <= previous->priority;
     fit_since_[member] =
         stays_fit ? std::max(was_fit.mapped(), report->started.value_or(now)) : now;

@@ -37,7 +37,7 @@ rpc::Task<void> DigestChecker::poll(MemberId other) {
     co_await rpc::tick(timer_, interval());
     auto service = service_(other);
     KJ_IF_MAYBE (capability, service) {
-      // A peer that is down, or too old to have digests, is ignored.
+      // A peer that is down is ignored.
       auto request = capability->castAs<schema::Forward>().digestsRequest();
       request.setFormat(kDigestFormat);
       auto compared = timer_.timeoutAfter(interval(), request.send())

@@ -166,8 +166,6 @@ class Chart(unittest.TestCase):
                          [listed[:3], listed[3:5]])
         self.assertEqual(after["ConfigMap"]["data"]["learner-endpoints"].split(","),
                          [f"prod-coord-{n}.prod-coord-members.apps.svc.cluster.local:4701" for n in (3, 4)])
-        del before["ConfigMap"]["metadata"]["annotations"]["coord/learners"]  # as installed by 0.5
-        self.assertRaisesRegex(Refused, "finish this upgrade first", upgrade, before, {"members": 7, "learners": 1})
 
     def test_rollout_waits_between_members_on_every_version(self):
         for values, seconds in ({}, 30), ({"minReadySeconds": None}, 30), ({"minReadySeconds": 0}, 0):

@@ -109,9 +109,8 @@ rpc::Task<void> add_condition(Context& api, const raft::CoreStatus& core,
       const auto response = co_await kj::mv(sent);
       add(response.getCondition());
       co_return;
-    } catch (const kj::Exception& exception) {
-      // The first release does not implement this call.
-      if (exception.getType() == kj::Exception::Type::UNIMPLEMENTED) co_return;
+    } catch (const kj::Exception&) {
+      // Reported below.
     }
   }
   if (out.getCaughtUp()) out.setObstacle("does not answer the leader");

@@ -28,35 +28,6 @@ struct Renewals {
   Instant deadline;
 };
 
-// Decides by this member's rules, and renews the allowed leases by `renew`, which answers the call.
-// A denied renewal keeps its place with id 0, which no lease has.
-// g++ 14 crashes if the frame holds a pointer to `renew`, whose type has internal linkage.
-template <auto renew>
-rpc::Task<Status> renew_allowed(Context& api, RenewCall call, Renewals renewals) {
-  const Caller& caller = *renewals.caller;
-  // P9: a leader has applied every acknowledged revocation, and the renewal proves that it led.
-  if (caller.kind == Caller::Kind::kClient && !api.gate.is_certainly_off() &&
-      !(api.gate.leads_and_is_current() && api.gate.authenticate(caller).ok())) {
-    Status status = co_await api.barrier.wait(renewals.deadline);
-    if (status.ok()) status = api.gate.authenticate(caller);
-    if (!status.ok()) co_return status;
-  }
-  std::map<unsigned, Error> denied;
-  for (unsigned i = 0; i < renewals.leases.size(); ++i) {
-    const Status status = api.gate.may_renew(caller, renewals.leases[i]);
-    if (status.ok()) continue;
-    renewals.leases[i] = LeaseId();
-    denied.emplace(i, status.error());
-  }
-  const Status status = co_await renew(api, call, renewals);
-  if (!status.ok()) co_return status;
-  auto results = call.getResults().getResults();
-  for (const auto& [position, error] : denied) {
-    if (position < results.size()) api.fail(error, results[position].initFailure());
-  }
-  co_return status;
-}
-
 rpc::Task<Status> commit_renewals(Context& api, RenewCall call, const Renewals& renewals) {
   const Term term = api.deps.node.term();
   auto renewing = api.leases.renew(renewals.leases, renewals.pace);
@@ -78,19 +49,45 @@ rpc::Task<Status> commit_renewals(Context& api, RenewCall call, const Renewals& 
   co_return Status::success();
 }
 
-enum class Rights { kDecided, kUndecided };
+// Renews the leases that this member's rules allow. A denied renewal keeps its place with id 0,
+// which no lease has.
+rpc::Task<Status> renew_allowed(Context& api, RenewCall call, Renewals renewals) {
+  const Caller& caller = *renewals.caller;
+  // P9: a leader has applied every acknowledged revocation, and the renewal proves that it led.
+  if (caller.kind == Caller::Kind::kClient && !api.gate.is_certainly_off() &&
+      !(api.gate.leads_and_is_current() && api.gate.authenticate(caller).ok())) {
+    Status status = co_await api.barrier.wait(renewals.deadline);
+    if (status.ok()) status = api.gate.authenticate(caller);
+    if (!status.ok()) co_return status;
+  }
+  std::map<unsigned, Error> denied;
+  for (unsigned i = 0; i < renewals.leases.size(); ++i) {
+    const Status status = api.gate.may_renew(caller, renewals.leases[i]);
+    if (status.ok()) continue;
+    renewals.leases[i] = LeaseId();
+    denied.emplace(i, status.error());
+  }
+  const Status status = co_await commit_renewals(api, call, renewals);
+  if (!status.ok()) co_return status;
+  auto results = call.getResults().getResults();
+  for (const auto& [position, error] : denied) {
+    if (position < results.size()) api.fail(error, results[position].initFailure());
+  }
+  co_return status;
+}
 
-template <Rights rights>
-rpc::Task<Status> relay_renewals(Context& api, RenewCall call, const Renewals& renewals) {
+rpc::Task<Status> forward_renewals(Context& api, RenewCall call, const Renewals& renewals) {
   auto leader = api.leader.service();
   if (!leader) co_return api.not_leader();
+  // Otherwise the leader checks the client's rights.
+  const bool is_allowed =
+      renewals.caller->kind == Caller::Kind::kMember || api.gate.is_certainly_off();
   const auto fill = [&](schema::Lease::RenewParams::Builder params) {
     params.setUrgent(renewals.pace == Pace::kUrgent);
     const unsigned count = list_size(renewals.leases.size());
-    auto ids =
-        rights == Rights::kDecided ? params.initIds(count) : params.initUndecided().initIds(count);
+    auto ids = is_allowed ? params.initIds(count) : params.initUndecided().initIds(count);
     for (unsigned i = 0; i < count; ++i) ids.set(i, renewals.leases[i].value());
-    if (rights == Rights::kDecided) return;
+    if (is_allowed) return;
     auto out = params.getUndecided();
     out.setUser(renewals.caller->origin->getUser());
     out.setTokenHash(renewals.caller->origin->getTokenHash());
@@ -105,19 +102,9 @@ rpc::Task<Status> relay_renewals(Context& api, RenewCall call, const Renewals& r
   co_return co_await std::move(sent);
 }
 
-rpc::Task<Status> forward_renewals(Context& api, RenewCall call, const Renewals& renewals) {
-  if (renewals.caller->kind == Caller::Kind::kMember || api.gate.is_certainly_off())
-    co_return co_await relay_renewals<Rights::kDecided>(api, call, renewals);
-  const Status status = co_await relay_renewals<Rights::kUndecided>(api, call, renewals);
-  if (!status.ok() || call.getResults().getResults().size() > 0) co_return status;
-  // The leader is too old to decide.
-  auto deciding = renew_allowed<relay_renewals<Rights::kDecided>>(api, call, renewals);
-  co_return co_await std::move(deciding);
-}
-
 rpc::Task<Status> renew_on_leader(Context& api, RenewCall call, const Renewals& renewals,
                                   Forwarding forwarding) {
-  auto local = [&] { return renew_allowed<commit_renewals>(api, call, renewals); };
+  auto local = [&] { return renew_allowed(api, call, renewals); };
   auto remote = [&](const schema::Forward::Client&) {
     return forward_renewals(api, call, renewals);
   };

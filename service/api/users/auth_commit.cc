@@ -9,7 +9,6 @@
 #include <utility>
 #include <vector>
 
-#include "raft/base/printable.h"
 #include "service/api/calls.h"
 #include "service/api/codec.h"
 #include "service/api/forward.h"
@@ -87,46 +86,16 @@ rpc::Task<Status> require_all_members(Context& api, Instant deadline) {
                        fmt::join(missing, ", "));
 }
 
-// A mistyped user must not close the way back to the previous version.
-rpc::Task<Status> raise_for_identity(Context& api, schema::AuthChange::Reader change,
-                                     Instant deadline) {
-  auto barrier = api.barrier.wait(deadline);
-  const Status current = co_await std::move(barrier);
-  if (!current.ok()) co_return current;
-  const auto binding =
-      change.isAddIdentity() ? change.getAddIdentity() : change.getRemoveIdentity();
-  if (const auto user = view(binding.getUser()); api.deps.state.access().user(user) == nullptr) {
-    co_return make_error(ErrorCode::kUserNotFound, "there is no user {}", printable(user));
-  }
-  auto raising = request_level(api, {.level = kIdentitiesLevel, .what = "an identity"}, deadline);
-  co_return co_await std::move(raising);
-}
-
 rpc::Task<Status> commit_auth_locally(Context& api, schema::AuthCommand::Reader command,
                                       schema::Origin::Reader origin, Instant deadline,
                                       AuthCommitted& committed) {
-  auto awaiting = await_level(api, kAccessControlLevel, "access control", deadline);
-  Status status = co_await std::move(awaiting);
-  if (status.ok() && command.isChange()) {
-    status = api.gate.may_commit(origin, command.getChange());
-    if (!status.ok()) {
-      api.gate.record_refusal({AuditRecord::Event::kRefusal, view(origin.getUser()),
-                               view(origin.getAddress()), "Auth.change"},
-                              status.error());
-    }
-  }
-  if (status.ok() && api.deps.state.level() < kIdentitiesLevel && command.isChange() &&
-      (command.getChange().isAddIdentity() || command.getChange().isRemoveIdentity())) {
-    auto raising = raise_for_identity(api, command.getChange(), deadline);
-    status = co_await std::move(raising);
-  }
   const bool enables =
       command.isFirstAdmin() || (command.isChange() && command.getChange().isEnable());
-  if (status.ok() && enables && !api.gate.enabled()) {
+  if (enables && !api.gate.enabled()) {
     auto requiring = require_all_members(api, deadline);
-    status = co_await std::move(requiring);
+    const Status status = co_await std::move(requiring);
+    if (!status.ok()) co_return status;
   }
-  if (!status.ok()) co_return status;
   Stamp stamp = api.deps.applier.stamp();
   stamp.origin = origin;
   auto committing = api.deps.applier.commit(encode_auth(command, stamp), deadline);

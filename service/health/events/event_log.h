@@ -51,7 +51,7 @@ class EventLog final {
   const Dependencies deps_;
   std::deque<ClusterEvent> events_;
   std::uint64_t version_ = 0;
-  IgnoreErrors ignore_errors_;  // the peer is gone, or too old
+  IgnoreErrors ignore_errors_;  // the peer is gone
   kj::TaskSet sending_{ignore_errors_};
 };
 

@@ -35,8 +35,7 @@ struct ClusterFile {
   MemberList voters() const;
 };
 
-// The members and their roles, as peers compare them. Without learners, this is the text that
-// version 0.5 sends. With them it equals none of that version, whose voters so block all changes.
+// The members and their roles, as peers compare them.
 std::string encode_list(const ClusterFile& file);
 // Sets only `members` and `learners`.
 Result<ClusterFile> decode_list(const std::string& text);

@@ -91,17 +91,13 @@ Status FirstStart::decide() {
   if (claim_ && !may_be_late()) return claimed_by(identity_.name, claim_->cluster, claim_->address);
   if (is_alone()) record_.cluster = identity_.cluster;
   for (const auto& [id, peer] : peers_) {
-    // Blank members of version 0.2 accept under the origin too. So despite a claim, this member
-    // follows only so many that they do not need it for their first start.
-    const bool needs_one_more = claim_.has_value() && peer.vote == identity_.cluster;
-    if (acceptances(peer.vote) >= quorum() + (needs_one_more ? 1U : 0U))
-      record_.cluster = peer.vote;
+    if (acceptances(peer.vote) >= quorum()) record_.cluster = peer.vote;
   }
   if (!record_.cluster.is_zero() || claim_ || count(Kind::kOtherCluster) > 0) return {};
   if (record_.vote.is_zero()) {
-    // A peer has a new id already. If that founding is under way, its voters will settle too.
-    if (count(Kind::kAccepting) > acceptances(identity_.cluster)) return {};
-    if (count(Kind::kBlank) + count(Kind::kAccepting) < quorum()) return {};
+    // A peer has an id already. If that founding is under way, its voters will settle too.
+    if (count(Kind::kAccepting) > 0) return {};
+    if (count(Kind::kBlank) < quorum()) return {};
     record_.vote = own_vote();
   }
   record_.cluster = winner();
@@ -110,13 +106,10 @@ Status FirstStart::decide() {
 
 // Whether the cluster that claims this member may have been founded without it.
 bool FirstStart::may_be_late() const {
-  if (is_alone() || (has_seen_blank_peer_ && acceptances(claim_->cluster) == 0)) return false;
-  const bool by_origin = claim_->cluster == identity_.cluster || acceptances(identity_.cluster) > 0;
-  return !by_origin || quorum() < peers_.size();
+  return !is_alone() && (!has_seen_blank_peer_ || acceptances(claim_->cluster) > 0);
 }
 
 ClusterId FirstStart::own_vote() const {
-  if (acceptances(identity_.cluster) > 0) return identity_.cluster;
   std::map<MemberId, Incarnation> founders = {{identity_.member, identity_.incarnation}};
   for (const auto& [id, peer] : peers_) {
     if (peer.kind != Kind::kAbsent) founders.emplace(id, peer.incarnation);
@@ -178,9 +171,7 @@ bool FirstStart::has_done_its_part(const Peer& peer) const {
   if (count(Kind::kOtherCluster) > 0) return peer.kind != Kind::kOtherCluster;
   if (claim_) return peer.kind == Kind::kAccepting;
   if (!record_.vote.is_zero()) return !peer.vote.is_zero();
-  if (count(Kind::kAccepting) > acceptances(identity_.cluster))
-    return peer.kind == Kind::kAccepting;
-  return peer.kind == Kind::kBlank || peer.kind == Kind::kAccepting;
+  return peer.kind == (count(Kind::kAccepting) > 0 ? Kind::kAccepting : Kind::kBlank);
 }
 
 std::vector<MemberId> FirstStart::missing() const {

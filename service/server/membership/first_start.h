@@ -13,9 +13,9 @@
 // 2. The founders agree on a new id. The id in the identity, the origin, follows from the member
 // list and the backup, so it would be the same after the loss of all disks. Each founder votes once
 // for a hash of the incarnations that it sees, and settles on the id that has the most votes
-// however the missing ones turn out. Votes differ only if a peer starts or fails meanwhile. Version
-// 0.2 knows only the origin, so next to such a peer the vote is for the origin. A cluster of one
-// has a random origin, and keeps it.
+// however the missing ones turn out. Votes differ only if a peer starts or fails meanwhile. A
+// cluster of one has a random origin, and keeps it. A cluster that version 0.1 or 0.2 founded has
+// its origin as its id too, and the rules treat that id like any other.
 //
 // 3. The first-start quorum. In a cluster of n, g peers must accept its handshake, where g is the
 // smallest number with 2 g > n - 1. A previous incarnation had to do the same. Any two sets of g

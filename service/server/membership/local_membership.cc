@@ -13,6 +13,7 @@
 #include "raft/storage/posix_file_system.h"
 #include "schema/rpc/sync.h"
 #include "service/state/access/access_control.h"
+#include "service/state/command_reader.h"
 
 namespace coord::service {
 
@@ -156,6 +157,22 @@ void LocalMembership::on_fact(const raft::Fact& fact) {
   }
 }
 
+std::span<const raft::Entry> LocalMembership::until_unmarked_raise(
+    std::span<const raft::Entry> entries) {
+  if (marked_level_ == kFeatureLevel) return entries;
+  // A malformed entry and an unknown level are left to the state.
+  const auto may_apply = [this](const raft::Entry& entry) {
+    if (entry.type != raft::EntryType::kCommand) return true;
+    std::uint16_t level = 0;
+    kj::runCatchingExceptions([&] {
+      CommandReader reader(entry.payload);
+      if (reader.get().isRaiseLevel()) level = reader.get().getRaiseLevel();
+    });
+    return level <= state_.level() || level > kFeatureLevel || mark_level(level);
+  };
+  return {entries.begin(), std::ranges::find_if_not(entries, may_apply)};
+}
+
 // A failure is not fatal: the disk may be full, and the old version stops at the level too.
 bool LocalMembership::mark_level(std::uint16_t level) {
   if (level <= marked_level_) return true;
@@ -205,7 +222,7 @@ void LocalMembership::refused(MemberId other, const Error& error) {
   if (error.code == ErrorCode::kMemberRemoved) return removed();
   if (error.code != ErrorCode::kWrongIncarnation) return;
   // After the first start, a quorum has accepted this disk. A minority that rejects it is left from
-  // an earlier cluster with the same id, which version 0.2 gives to all with the same list.
+  // an earlier cluster with the same id, which version 0.2 gave to all with the same list.
   refused_by_.insert(other);
   if (!first_start_ && 2 * refused_by_.size() <= members_) return;
   if (first_start_ && has_cluster_file_) return stop_as_claimed(error);
@@ -258,7 +275,7 @@ void LocalMembership::log_claim(ClusterId other, const std::string& address) {
   claim_logged_at_ = timer_.now();
   spdlog::error(
       "the member at {} expects this member, {}, to be in the cluster {:016x}, but it is in "
-      "{:016x}. {}{}",
+      "{:016x}. {}",
       printable(address), identity_.name, other.value(), cluster().value(),
       identity_.initial.size() == 1
           ? "This member started its own cluster. If it was restored to replace the other, stop "
@@ -267,10 +284,7 @@ void LocalMembership::log_claim(ClusterId other, const std::string& address) {
           : "One of the two has another --initial-cluster, was restored from a backup without the "
             "other, or has the data directory of an earlier cluster. If this cluster was restored "
             "to replace the other, stop the other's members. Otherwise, to make one a member of "
-            "the other's cluster, empty its data directory and start it once with --rebuild",
-      other == identity_.cluster
-          ? ". But if it runs version 0.2 and has only missed the first start, upgrade it"
-          : "");
+            "the other's cluster, empty its data directory and start it once with --rebuild");
 }
 
 // Must run before the first message, vote or entry.

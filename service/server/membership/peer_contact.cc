@@ -76,7 +76,6 @@ rpc::Task<void> PeerContact::poll_waiting_peers() {
     for (const MemberId voter : voters) {
       auto service = deps_.transport.service_of(voter);
       KJ_IF_MAYBE (capability, service) {
-        // Older versions do not implement this call.
         auto asked = deps_.clock.timer.timeoutAfter(
             to_kj(kPeerPollInterval),
             capability->castAs<schema::Forward>().waitsForRequest().send());

@@ -50,8 +50,7 @@ std::string explain(const raft::DialFailure& failure, const Identity& self, Clus
   }
   if (ours == *theirs && found.cluster.is_zero()) {
     return "it has the same --initial-cluster, but not the same backup: restore all members from "
-           "one file and with one --attempt, or none. Or its --initial-cluster-token differs: "
-           "version 0.3 ignores it, so omit it beside that";
+           "one file and with one --attempt, or none. Or its --initial-cluster-token differs";
   }
   if (ours == *theirs) {
     return "it belongs to another cluster with the same --initial-cluster: one of the two data "

@@ -49,7 +49,7 @@ std::string disagreement(const RosterFacts& facts) {
   for (const Seat& member : facts.members) {
     if (!member.is_voter || member.is_gone || agrees(member)) continue;
     if (!member.list) return member.name + " has not reported its cluster file yet";
-    if (member.list->empty()) return member.name + " has no cluster-file, or an older version";
+    if (member.list->empty()) return member.name + " has no cluster-file";
     const auto theirs = decode_list(*member.list);
     return fmt::format("{} has another cluster file than the leader ({}): update it, or stop {}",
                        member.name, theirs.ok() ? list_difference(facts.file, *theirs) : "invalid",

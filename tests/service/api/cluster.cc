@@ -27,39 +27,21 @@ std::uint64_t wall_ms_of(Instant now) {
 
 // --- The cluster -------------------------------------------------------------------------------
 
-// Simulates a peer connection that can break, or that leads to an old version.
+// Simulates a peer connection that can break.
 struct TestCluster::Cut final : public capnp::MembranePolicy, public kj::Refcounted {
-  // Knows only the ids of a renewal.
-  struct OldRenewals final : schema::Lease::Server {
-    explicit OldRenewals(schema::Lease::Client service) : inner(kj::mv(service)) {}
-    kj::Promise<void> renew(RenewContext call) override {
-      auto request = inner.renewRequest();
-      request.setIds(call.getParams().getIds());
-      return call.tailCall(kj::mv(request));
-    }
-    schema::Lease::Client inner;
-  };
-
-  Cut(std::function<bool()> old, std::size_t& count) : Cut(kj::newPromiseAndFulfiller<void>()) {
-    forwarded = &count;
-    is_old = std::move(old);
-  }
+  explicit Cut(std::size_t& count) : Cut(kj::newPromiseAndFulfiller<void>()) { forwarded = &count; }
   explicit Cut(kj::PromiseFulfillerPair<void> pair)
       : breaking(pair.promise.fork()), breaker(kj::mv(pair.fulfiller)) {}
 
   kj::Maybe<capnp::Capability::Client> inboundCall(std::uint64_t interface, std::uint16_t method,
-                                                   capnp::Capability::Client target) override {
-    constexpr std::uint16_t kWaitsFor = 2;  // the last call of Forward that the first release has
+                                                   capnp::Capability::Client) override {
     constexpr std::uint16_t kWriteEach = 9;
     const bool is_forward = interface == capnp::typeId<schema::Forward>();
     if (interface == capnp::typeId<schema::Kv>() || interface == capnp::typeId<schema::Lease>() ||
         (is_forward && method >= kWriteEach)) {
       ++*forwarded;
     }
-    if (interface == capnp::typeId<schema::Lease>() && method == 0 && is_old())
-      return capnp::Capability::Client(kj::heap<OldRenewals>(target.castAs<schema::Lease>()));
-    if (!is_forward || method <= kWaitsFor || !is_old()) return nullptr;
-    return capnp::Capability::Client(KJ_EXCEPTION(UNIMPLEMENTED, "not in the first release"));
+    return nullptr;
   }
   kj::Maybe<capnp::Capability::Client> outboundCall(std::uint64_t, std::uint16_t,
                                                     capnp::Capability::Client) override {
@@ -68,7 +50,6 @@ struct TestCluster::Cut final : public capnp::MembranePolicy, public kj::Refcoun
   kj::Own<capnp::MembranePolicy> addRef() override { return kj::addRef(*this); }
   kj::Maybe<kj::Promise<void>> onRevoked() override { return breaking.addBranch(); }
 
-  std::function<bool()> is_old;
   std::size_t* forwarded = nullptr;
   kj::ForkedPromise<void> breaking;
   kj::Own<kj::PromiseFulfiller<void>> breaker;
@@ -121,7 +102,7 @@ Result<raft::Identification> TestCluster::identify(const std::string& address) {
         .empty = member->node().status().configuration.members().empty(),
         .version = "test",
         .client_address = fmt::format("127.0.1.{}:1", member->id()),
-        .feature_level = old_.contains(member->id()) ? std::uint16_t{1} : kFeatureLevel};
+        .feature_level = level_of(member->id())};
   }
   return make_error(ErrorCode::kUnreachable, "{} cannot be reached: nobody there", address);
 }
@@ -173,19 +154,24 @@ TestMember& TestCluster::leader() {
   for (int i = 0; i < 60'000; ++i) {
     for (const auto& member : members_) {
       if (!member->node().confirmed_leader() || isolated_.contains(member->id())) continue;
-      const bool level_stays = !old_.empty() || !isolated_.empty();
-      if (level_stays || member->state().level() >= kAutomaticLevel) return *member;
+      if (member->api().leader.serves()) return *member;
     }
     step();
   }
   throw std::runtime_error("nobody leads");
 }
 
-void TestCluster::finish_upgrade() {
-  Applier& applier = leader().applier();
-  const Bytes command = encode_raise_level(kFeatureLevel, applier.stamp());
-  CHECK(wait(applier.commit(command, now() + seconds(5))).ok(), "the level has not risen");
-  run(milliseconds(200));
+TestMember& TestCluster::candidate() {
+  for (;; step()) {
+    for (const auto& member : members_) {
+      if (member->node().role() == raft::RoleName::kCandidate) return *member;
+    }
+  }
+}
+
+TestMember& TestCluster::leader_without_gate() {
+  candidate().api().leader.open();
+  return leader();
 }
 
 TestMember& TestCluster::follower() {
@@ -208,11 +194,9 @@ void TestCluster::isolate(MemberId member) {
 }
 
 kj::Maybe<capnp::Capability::Client> TestCluster::peer_service(MemberId from, MemberId to) {
-  if (!linked(from, to)) return nullptr;
+  if (calls_fail || !linked(from, to)) return nullptr;
   auto& cut = cuts_[to];
-  if (cut.get() == nullptr) {
-    cut = kj::refcounted<Cut>([this, to] { return old_.contains(to); }, forwarded_requests);
-  }
+  if (cut.get() == nullptr) cut = kj::refcounted<Cut>(forwarded_requests);
   capnp::Capability::Client service = member(to.value()).forward();
   return capnp::membrane(kj::mv(service), cut->addRef());
 }
@@ -241,7 +225,7 @@ TestMember::TestMember(TestCluster& cluster, MemberId self,
                        const raft::Configuration& configuration, RequestLimits limits)
     : cluster_(cluster), self_(self), state_(std::make_unique<State>(tables_, observer_)) {
   const Clock clock = cluster.clock();
-  applier_ = std::make_unique<Applier>(*state_, clock);
+  applier_ = std::make_unique<Applier>(*state_, clock, static_cast<ApplierHost&>(*this));
   raft::CoreOptions core;
   core.cluster = kCluster;
   core.self = self;
@@ -259,7 +243,6 @@ TestMember::TestMember(TestCluster& cluster, MemberId self,
                                                                 .logger = &silent()},
                                        cluster.now());
   applier_->attach(*node_);
-  applier_->wait_while([this] { return lags; });
   ApiOptions options;
   options.cluster = kCluster;
   options.self = self;
@@ -304,11 +287,18 @@ void TestMember::turn(Instant now) {
 }
 
 void TestMember::receive(raft::Message message) {
+  if (cluster_.level_of(self_) == kFeatureLevel && !api_->levels.may_receive(message)) return;
   node_->receive(std::move(message));
+}
+
+void TestMember::on_proposal(const Bytes& command) {
+  api_->on_proposal(command);
+  if (observes_proposals) observes_proposals(command);
 }
 
 void TestMember::send(std::vector<raft::Message> messages) {
   api_->drain.withhold_campaign(messages);
+  if (cluster_.level_of(self_) == kFeatureLevel) api_->levels.filter_outgoing(messages);
   for (raft::Message& message : messages) cluster_.messages_.push_back(std::move(message));
 }
 
@@ -329,6 +319,7 @@ kj::Promise<HostDisk::OpenSnapshot> TestMember::take_snapshot(SnapshotFormat) {
 
 void TestMember::report(schema::MemberCondition::Builder out) {
   out.setUptimeMs(uptime_ms());
+  out.setLevel(cluster_.level_of(self_));
   out.setWallMs(cluster_.clock().wall_ms());
 }
 

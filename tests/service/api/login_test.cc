@@ -227,43 +227,6 @@ TEST(Password, IsNotSetByALimitedToken_ButByAFullOne) {
   }
 }
 
-TEST(Password, OfACertificateOnlyUser_IsRefusedByTheLeader_IfAnOlderMemberForwardsIt) {
-  SecuredCluster secured(1);
-  ASSERT_EQ(secured.root.set_password("guest", ""), "ok");
-  secured.enable();
-  auto leader = secured.leader.api().peer_capability();
-  auto request = leader.commitAuthRequest();
-  request.initOrigin().setUser("guest");
-  auto account = request.initCommand().initChange().initSetPassword();
-  account.setUser("guest");
-  account.setPassword(bytes("a hash"));
-  EXPECT_EQ(secured.root.send(kj::mv(request)), "permissionDenied");
-}
-
-TEST(AuthListing, WaitsForTheLevel_ThatTheClusterIsAboutToReach) {
-  TestCluster cluster(3);
-  for (std::uint64_t id = 1; id <= 3; ++id) cluster.make_old(MemberId(id));
-  cluster.leader();
-  TestClient client(cluster, cluster.follower());
-  ASSERT_EQ(client.log_in(), "ok");
-  auto listing = client.services().getAuth().rolesRequest().send();
-  cluster.run(milliseconds(300));
-  for (std::uint64_t id = 1; id <= 3; ++id) cluster.upgrade(MemberId(id));
-  EXPECT_EQ(verdict_of_call(cluster.wait(kj::mv(listing))), "ok");
-}
-
-TEST(AuthChange, IsUnsupported_WhileAMemberIsOld) {
-  TestCluster cluster(3);
-  for (std::uint64_t id = 1; id <= 3; ++id) cluster.make_old(MemberId(id));
-  for (TestMember* member : {&cluster.leader(), &cluster.follower()}) {
-    TestClient client(cluster, *member);
-    ASSERT_EQ(client.log_in(TestClient::password("worker")), "ok");
-    EXPECT_EQ(client.add_user("worker"), "unsupported");
-    EXPECT_EQ(client.send(client.services().getAuth().usersRequest()), "unsupported");
-    EXPECT_EQ(client.write(commands::put("a", "1")), "ok");
-  }
-}
-
 TEST(Audit, NamesLoginsRefusalsAndAdministration_ButNoSecrets) {
   const auto path =
       std::filesystem::path(testing::TempDir()) / fmt::format("coord-audit-{}.log", ::getpid());

@@ -101,20 +101,6 @@ TEST_F(Revocation, LaggingMember_PassesRenewalsOn_ForTheLeaderToDecide) {
   }
 }
 
-TEST_F(Revocation, UnderAnOlderLeader_TheFollowerDecidesRenewals_AfterABarrier) {
-  ASSERT_THAT(worker_.write_all({commands::grant(7, {.ttl_ms = 60'000}),
-                                 commands::acquire(commands::lock("app/l"), 7)}),
-              ElementsAre("ok", "ok"));
-  cluster_.make_old(secured_.leader.id());
-  EXPECT_THAT(worker_.renew_all({7}), ElementsAre("ok"));
-  follower_.api().fitness.shut_down();
-  follower_.lags = true;
-  ASSERT_EQ(root_.revoke("worker", "app"), "ok");
-  EXPECT_THAT(worker_.renew_all({7}), ElementsAre("noQuorum"));
-  follower_.lags = false;
-  EXPECT_THAT(worker_.renew_all({7}), ElementsAre("permissionDenied"));
-}
-
 TEST_F(Revocation, Client_CannotRenewInTheNameOfAnother) {
   ASSERT_EQ(root_.write(commands::grant(8, {.ttl_ms = 60'000})), "ok");
   auto renew = worker_.services().getLease().renewRequest();
@@ -324,8 +310,6 @@ TEST(StatusOf, Fails_WhenTheMemberIsCutOffOldOrUnknown) {
   EXPECT_EQ(ask(other).getStatus().getInfo().getId(), other.value());
   EXPECT_EQ(ask(leader.id()).getStatus().getRole(), schema::Role::LEADER);
   EXPECT_EQ(verdict_of_call(ask(MemberId(9))), "memberNotFound");
-  cluster.make_old(other);
-  EXPECT_EQ(verdict_of_call(ask(other)), "unsupported");
   cluster.isolate(other);
   EXPECT_EQ(verdict_of_call(ask(other)), "unreachable");
 }

@@ -29,23 +29,27 @@ class Founders {
 
   FirstStart& operator[](std::uint64_t id) { return hosts_.at(id).start; }
   bool stopped(std::uint64_t id) const { return hosts_.at(id).stopped; }
-  void make_old_version(std::uint64_t id) { hosts_.at(id).is_old = true; }
 
-  void wipe(std::uint64_t id) {
+  void wipe(std::uint64_t id, FoundingRecord record = {}) {
     Identity identity = identity_of(id, size_);
     identity.incarnation = Incarnation(++incarnations_);
-    hosts_.insert_or_assign(id, Host{identity.incarnation, FirstStart(identity, {})});
+    hosts_.insert_or_assign(id, Host{identity.incarnation, FirstStart(identity, record)});
     (*this)[id].end_listening();
+  }
+  // As version 0.1 or 0.2 leaves the first `count` members.
+  void found_under_the_origin(std::uint64_t count) {
+    for (std::uint64_t id = 1; id <= count; ++id) wipe(id, {.cluster = kOrigin});
+    run_first(count);
   }
 
   void survey(std::uint64_t from, std::uint64_t to, bool in_reach) {
     Host& asker = hosts_.at(from);
     Host& peer = hosts_.at(to);
-    if (from == to || asker.stopped || asker.is_old || asker.start.is_complete()) return;
+    if (from == to || asker.stopped || asker.start.is_complete()) return;
     Result<raft::Survey> result = make_error(ErrorCode::kUnreachable, "silent");
     if (in_reach && !peer.stopped) {
       raft::Survey found;
-      found.identity.cluster = peer.is_old ? kOrigin : peer.start.cluster();
+      found.identity.cluster = peer.start.cluster();
       found.identity.member = MemberId(to);
       found.identity.incarnation = peer.incarnation;
       found.founding = {.origin = kOrigin, .vote = peer.start.record().vote};
@@ -79,7 +83,6 @@ class Founders {
     Incarnation incarnation;
     FirstStart start;
     std::map<std::uint64_t, Incarnation> met = {};
-    bool is_old = false;
     bool stopped = false;
   };
 
@@ -155,40 +158,23 @@ TEST(FirstStart, Stops_WhenBlankFoundersAreDialledByAnUnlistedMember) {
 }
 
 TEST(FirstStart, OfALateMember_Completes_AlthoughTheClusterHasGrown) {
-  Founders members(5);
-  members.run_first(4);
-  members[5].dialled(members[1].cluster(), "h:6");
-  members.run({5});
-  members.run_first(5);
-  EXPECT_TRUE(members[5].is_complete());
-}
-
-TEST(FirstStart, OfALateMember_Completes_AlthoughAnOldVersionsClusterHasGrown) {
-  Founders members(5);
-  for (std::uint64_t id = 1; id <= 4; ++id) members.make_old_version(id);
-  members[5].dialled(kOrigin, "h:6");
-  members.run({1, 2, 3, 5});  // these three may be blank, and waiting for a fourth
-  EXPECT_TRUE(members[5].cluster().is_zero());
-  members.run_first(5);
-  EXPECT_TRUE(members[5].is_complete());
-}
-
-TEST(FirstStart, Stops_WhenDialledByAnUnlistedMember_AndOldVersionsCannotStartWithoutIt) {
-  for (const ClusterId claimant : {kOrigin, ClusterId(8)}) {
-    Founders members(3);
-    for (std::uint64_t id = 1; id <= 2; ++id) members.make_old_version(id);
-    members[3].dialled(claimant, "h:4");
-    members.run_first(3);
-    EXPECT_TRUE(members.stopped(3));
+  for (const bool has_the_origin : {false, true}) {
+    Founders members(5);
+    has_the_origin ? members.found_under_the_origin(4) : members.run_first(4);
+    members[5].dialled(members[1].cluster(), "h:6");
+    members.run({5});
+    members.run({1, 2, 3, 5});
+    EXPECT_TRUE(members[5].is_complete());
+    EXPECT_EQ(members[5].cluster() == kOrigin, has_the_origin);
   }
 }
 
-TEST(FirstStart, KeepsTheOrigin_NextToAnOldVersion) {
-  Founders members(3);
-  members.make_old_version(3);
-  members.run_first(3);
-  EXPECT_TRUE(members[1].is_complete());
-  EXPECT_EQ(members[1].cluster(), kOrigin);
+TEST(FirstStart, KeepsLostDisksOut_OfAClusterWhoseIdIsItsOrigin) {
+  Founders members(5);
+  members.found_under_the_origin(4);
+  for (std::uint64_t id = 1; id <= 3; ++id) members.wipe(id);
+  members.run({1, 2, 3, 4});
+  for (std::uint64_t id = 1; id <= 3; ++id) EXPECT_TRUE(members.stopped(id));
 }
 
 TEST(FirstStart, OfAClusterOfOne_ListensFirst) {

@@ -220,7 +220,7 @@ TEST_F(DialFailureMessage, SuggestsAMissingList_WhenThePeerIsAlone) {
   EXPECT_THAT(of(found_), HasSubstr("restored to replace this cluster, keep its data"));
 }
 
-TEST_F(DialFailureMessage, IsGeneric_WhenAnOlderVersionSendsNoList) {
+TEST_F(DialFailureMessage, IsGeneric_WhenThePeerHasJoinedLater) {
   EXPECT_EQ(of(found_), "it belongs to another cluster");
 }
 

@@ -30,10 +30,6 @@
 {{- if and (lt $replicas $before) (ne $template (get $installed "coord/pod-template")) -}}
   {{- fail "this upgrade would restart members while others leave, which can lose the quorum: change `members` in an upgrade of its own" -}}
 {{- end -}}
-{{- /* Members of 0.5 admit no learner, and a rollout waits for the learners' pods before it replaces those members. */ -}}
-{{- if and .Values.learners $before (not (hasKey $installed "coord/learners")) -}}
-  {{- fail "learners need version 0.6 on all members: finish this upgrade first, and then set `learners`" -}}
-{{- end -}}
 
 {{- $list := list -}}
 {{- range until $replicas -}}
@@ -46,6 +42,7 @@ metadata:
   annotations:
     coord/found-before: {{ quote $deadline }}
     coord/members: {{ quote $members }}
+    {{- /* The chart of 0.8 refuses learners without this, on the way back. */}}
     coord/learners: {{ int .Values.learners | quote }}
     coord/pod-template: {{ quote $template }}
 data:

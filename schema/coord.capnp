@@ -187,8 +187,7 @@ struct Operation {
 }
 
 struct Expiring {
-  # A put or an increment, and when its key is deleted. It is an operation of its own, so that an
-  # older member refuses it (unsupported) instead of storing a key that never expires.
+  # A put or an increment, and when its key is deleted.
   operation @0 :Operation;    # without `lease` and `keepLease`
   ttlMs @1 :UInt64;
   # The key's own TTL, on the cluster clock; it gets no lease. An increment sets it only if the key
@@ -257,8 +256,7 @@ struct LockAcquire {
 # state; another one (mode, names, permits, take, delay) fails with lockModeMismatch.
 
 struct LockAcquireWith {
-  # An acquire with further terms. It is a write of its own, so that an older member refuses it
-  # (unsupported) instead of ignoring them. Without any of these terms, send LockAcquire.
+  # An acquire with further terms. Without any of these terms, send LockAcquire.
   acquire @0 :LockAcquire;
   others @1 :List(Data);
   # More names of locks, on the same terms; at most 64 names in all, in any order, and a repeated
@@ -305,8 +303,6 @@ struct Proclaim {
 }
 
 struct GroupWrite {
-  # The first join raises the cluster to level 5. Before that, the others fail with lockNotFound.
-  # `joinWithId` and `mark` raise it to level 6.
   name @0 :Data;              # groups have their own namespace
   lease @1 :UInt64;           # the worker, usually a session; unused by `breakShard`
   union {
@@ -316,7 +312,7 @@ struct GroupWrite {
     # All of the worker's shards are wanted back, and it is gone once it has released them. Succeeds
     # if the lease is no worker.
     breakShard @5 :Break;
-    joinWithId @6 :JoinWithId;  # not a field of `join`, which an older member would ignore
+    joinWithId @6 :JoinWithId;  # this and `mark`: from level 6 on
     mark @7 :Mark;
   }
   struct Join {
@@ -341,8 +337,7 @@ struct GroupWrite {
   }
   struct Mark {
     # Lasts until the next mark, or until the hold ends. Skipped like a release. Each `failing`
-    # reports one failure. A shard that keeps failing is wanted back for another worker, and the
-    # first such mark raises the cluster to level 7, if it can rise.
+    # reports one failure. A shard that keeps failing is wanted back for another worker.
     number @0 :UInt32;
     token @1 :UInt64;
     trouble @2 :ShardTrouble; # not `waiting`
@@ -366,7 +361,7 @@ struct Shard {
 
 struct JobWrite {
   # A job is the lock of the same name, with a memory of its runs. An attempt is a hold of that lock,
-  # so Lock.await, lockCancel, lockBreak and guards apply. The first call raises the level to 7.
+  # so Lock.await, lockCancel, lockBreak and guards apply.
   name @0 :Data;
   lease @1 :UInt64;           # of the caller; unused by the two that forget
   union {
@@ -453,8 +448,8 @@ struct WriteResult {
   blockedBy @13 :List(LockInfo);
   # For an acquire that is queued or failed with lockBusy: up to 4 of its locks that are in the way,
   # as of the response. Each list in them has its first 5 entries, `waiters` and `waiterCount` cover
-  # only those ahead, and `value` is left out. Informational: it is empty from an older member,
-  # after the first 16 such results of a call, and if the locks have become free.
+  # only those ahead, and `value` is left out. Informational: it is empty after the first 16
+  # such results of a call, and if the locks have become free.
 }
 
 struct PutResult { previous @0 :KeyValue; }       # absent: not requested, or there was none
@@ -506,10 +501,8 @@ struct Read {
   cursor @3 :Data;            # from an earlier result, to continue; absent: from the beginning
   keysOnly @4 :Bool;
   countOnly @5 :Bool;
-  skipReserved @6 :Bool;      # passes over the keys under `_coord/`; a member from before feature
-                              # level 3 ignores it
-  selection @7 :Selection;    # `count` is then of the keys that pass its filter. A member from
-                              # before feature level 4 ignores it: check RangeResult.selected
+  skipReserved @6 :Bool;      # passes over the keys under `_coord/`
+  selection @7 :Selection;    # `count` is then of the keys that pass its filter
 }
 
 struct ReadResult {
@@ -711,7 +704,7 @@ struct LeaseInfo {
   locks @8 :List(LockName);   # held
   grantedAtMs @9 :UInt64;     # wall clock of the leader that granted it, since 1970
   owner @10 :Text;            # the user who granted it; empty: none
-  waitsFor @11 :List(LockName);  # an older leader leaves it empty
+  waitsFor @11 :List(LockName);
 }
 
 interface Lease {
@@ -724,8 +717,7 @@ interface Lease {
   get @1 (id :UInt64, withoutKeys :Bool, limit :UInt32, after :Data)
       -> (header :Header, info :LeaseInfo, keys :List(Data), failure :Failure, more :Bool);
   # Lists the attached keys greater than `after`, in order: 10,000 at most, or a page of up to
-  # `limit`. With `more`, continue after the last one. A member from before feature level 3 ignores
-  # all parameters but `id`.
+  # `limit`. With `more`, continue after the last one.
   list @2 (sessionsOnly :Bool, after :UInt64)
        -> (header :Header, leases :List(LeaseInfo), failure :Failure, more :Bool);
   # Leases with ids greater than `after`, in order. With `more`, continue after the last one.
@@ -737,8 +729,7 @@ interface Lease {
   struct EvictCursor { lease @0 :UInt64; group @1 :Data; }
 }
 struct UndecidedRenewals {
-  # Between members, in place of `ids`: the leader checks the client's rights. Up to version 0.6 it
-  # ignores this, and so renews nothing and returns no results.
+  # Between members, in place of `ids`: the leader checks the client's rights.
   ids @0 :List(UInt64);
   user @1 :Text;              # these two as in Origin
   tokenHash @2 :Data;
@@ -767,7 +758,7 @@ struct LockHolder {
   name @3 :Text;              # of the lease
   host @4 :Text;
   pid @5 :UInt32;
-  take @6 :UInt32;            # permits. 0: from an older member, which sets none of the next three
+  take @6 :UInt32;            # permits
   mode @7 :LockAcquire.Mode;
   names @8 :UInt32;           # how many locks the request is for, including this one
   delayMs @9 :UInt32;         # as requested; in `delayed`, what is left of it
@@ -784,7 +775,7 @@ struct LockInfo {
   revision @5 :UInt64;        # of the last change
   permits @6 :UInt32 = 1;
   delayed @7 :List(LockHolder);  # former holders whose delay is running
-  holderCount @8 :UInt32;     # these two also count what the lists omit; 0 from an older member
+  holderCount @8 :UInt32;     # these two also count what the lists omit
   waiterCount @9 :UInt32;
 }
 
@@ -865,8 +856,8 @@ interface Group {
   show @1 (name :Data, limit :UInt32, cursor :Data)
        -> (header :Header, info :GroupInfo, failure :Failure, cursor :Data);
   # Fails with lockNotFound for a group without a worker, a delay or a waiting shard. Returns up to
-  # `limit` workers and as many shards (0: all), and a cursor if there are more. A member of 0.4
-  # returns all. Each page has its own revision.
+  # `limit` workers and as many shards (0: all), and a cursor if there are more. Each page has
+  # its own revision.
   list @2 (prefix :Data, cursor :Data)
        -> (header :Header, groups :List(GroupInfo), more :Bool, cursor :Data, failure :Failure);
 }
@@ -910,17 +901,17 @@ struct MemberStatus {
   connections @15 :UInt64;
   digest @16 :UInt64;
   loopStallMaxUs @17 :UInt64; # longest event loop turn in about the last minute
-  level @18 :UInt16;          # the feature level in effect on this member; 0 means 1
-  levelKnown @19 :UInt16;     # the highest level that this member supports; 0 means 1
-  levelWaitsFor @20 :Text;    # leader only: which members block raising the level, and why
+  level @18 :UInt16;          # the feature level in effect on this member
+  levelKnown @19 :UInt16;     # the highest level that this member supports
+  levelWaitsFor @20 :Text;    # only from version 0.8
   diskFreeBytes @21 :UInt64;  # free on the data directory's disk, plus within the state file
   diskReserveBytes @22 :UInt64;  # below this, new data is rejected; 0: no reserve, or unknown
   quotas @23 :List(QuotaStatus);  # those that are on
   warnings @24 :List(Text);   # human-readable, e.g. that plain text is served beyond loopback
   draining @25 :Bool;
-  load @26 :MemberLoad;       # not from an older member
-  oldestVersion @27 :Text;    # the oldest release that supports `level`; empty up to version 0.3
-  upgradeHeld @28 :Bool;      # see UpgradeStep
+  load @26 :MemberLoad;
+  oldestVersion @27 :Text;    # the oldest release that supports `level`
+  upgradeHeld @28 :Bool;      # only from version 0.8
 }
 
 struct MemberLoad {
@@ -992,7 +983,7 @@ interface Maintenance {
 
   alarms @3 (raise :List(Alarm), clear :List(Alarm), deadlineMs :UInt32)
          -> (header :Header, before :List(Alarm), after :List(Alarm), failure :Failure);
-  # Lists the alarms, and changes them; needs feature level 3. While any is raised, writes that add
+  # Lists the alarms, and changes them. While any is raised, writes that add
   # data fail with storageFull. A member whose disk is full is listed with noSpace until it has room.
 
   recordBackup @4 (deadlineMs :UInt32) -> (header :Header, failure :Failure);
@@ -1021,7 +1012,7 @@ interface Maintenance {
                     failure :Failure);
   # Sets a limit, a quota or the history's size for all members, or with `unset` returns it to their
   # own values. Takes a name and a value as coordd does, and returns them in normal form. Returns
-  # as Auth.change does. Needs feature level 4.
+  # as Auth.change does.
 
   settings @9 (deadlineMs :UInt32)
            -> (header :Header, settings :List(SettingStatus), missing :List(MissingMember),
@@ -1031,7 +1022,7 @@ interface Maintenance {
   upgrade @10 (step :UpgradeStep, deadlineMs :UInt32)
           -> (header :Header, level :UInt16, oldestVersion :Text, held :Bool,
               unconfirmed :List(Text), failure :Failure);
-  # Every step may be repeated. Returns as Auth.change does, with MemberStatus's values after it.
+  # May be repeated. Returns as Auth.change does, with MemberStatus's values after it.
 
   readLog @11 (cluster :UInt64, term :UInt64, index :UInt64, storedMs :UInt64, deadlineMs :UInt32)
           -> (header :Header, entries :List(LogEntry), end :LogEnd, failure :Failure);
@@ -1060,11 +1051,10 @@ struct LogEnd {
 }
 
 enum UpgradeStep {
-  # From 5 on, the feature level rises when a write first needs it.
-  hold @0;                    # such writes fail with unsupported instead
+  hold @0;                    # these two are from version 0.8, and fail with unsupported
   undoHold @1;
-  finish @2;                  # raises the level now, and ends a hold. Errors: unsupported (a member
-                              # is too old), unreachable (a member does not answer)
+  finish @2;                  # makes a leader of 0.8 raise the feature level. Errors: unsupported (a
+                              # member is too old), unreachable (a member does not answer)
 }
 
 struct SettingStatus {
@@ -1087,7 +1077,7 @@ struct MissingMember {
   # A member that a result for the whole cluster does not cover.
   id @0 :UInt64;
   name @1 :Text;
-  failure @2 :Failure;        # unreachable, unsupported (it is too old), or its own
+  failure @2 :Failure;        # unreachable, or its own
 }
 
 struct ActivityQuery {
@@ -1235,7 +1225,7 @@ interface Membership {
 }
 
 # ---------------------------------------------------------------------------------------------
-# Access control. Needs feature level 3.
+# Access control.
 
 enum Right {
   read @0;                    # keys: read, compare, watch, history
@@ -1319,8 +1309,7 @@ interface Auth {
          -> (header :Header, unconfirmed :List(Text), failure :Failure, existed :Bool,
              passwordChanged :Bool);
   # Returns when every member that responds has applied the change. `unconfirmed` names the others.
-  # With `ensure`, addUser accepts a user who `existed`, and sets the password if it differs. An
-  # older member ignores `ensure`.
+  # With `ensure`, addUser accepts a user who `existed`, and sets the password if it differs.
   users @4 (after :Text, deadlineMs :UInt32, only :Text)
         -> (header :Header, users :List(UserInfo), more :Bool, failure :Failure);
   roles @5 (after :Text, deadlineMs :UInt32, only :Text)
@@ -1357,8 +1346,7 @@ interface Coord {
   login @0 (client :ClientInfo, credentials :Credentials)
         -> (header :Header, services :Services, failure :Failure, login :Login);
   # Fails with unauthenticated for wrong credentials. Without any it succeeds, but while access
-  # control is on the services refuse. A later login changes the user of the whole connection. A
-  # member from before feature level 3 ignores `credentials`.
+  # control is on the services refuse. A later login changes the user of the whole connection.
 }
 
 struct Services {
@@ -1369,8 +1357,8 @@ struct Services {
   cluster @4 :Cluster;
   maintenance @5 :Maintenance;
   membership @6 :Membership;
-  watchesAreShared @7 :Bool;  # `watch` supports share()
-  auth @8 :Auth;              # absent on a member from before feature level 3
+  watchesAreShared @7 :Bool;  # always set: clients of 0.8 test it
+  auth @8 :Auth;
   tree @9 :Tree;              # only for the front end of ZooKeeper's protocol
-  group @10 :Group;           # absent on a member from before feature level 5
+  group @10 :Group;
 }

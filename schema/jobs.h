@@ -43,7 +43,7 @@ struct JobInfo {
   std::uint64_t done_ms = 0;  // when a run was last done
   std::uint32_t run_count = 0;
   std::vector<JobRun> runs = {};    // newest first
-  std::vector<JobRun> undone = {};  // of the latest 20 runs; a member of version 0.7 reports none
+  std::vector<JobRun> undone = {};  // of the latest 20 runs
 };
 
 }  // namespace coord

@@ -13,8 +13,8 @@ interface Peer {
             acceptsBulk :Bool);
   # The handshake. Refused if it is meant for another cluster or member, or comes from a member that
   # was removed or has lost its disk. Then there is no session, but a message and an ErrorCode of
-  # raft/base/error.h. `incarnation` is that of the answering member. Version 0.5 does not set
-  # `acceptsBulk`: it would take a second connection for the replacement of the first.
+  # raft/base/error.h. `incarnation` is that of the answering member. `acceptsBulk` is always set:
+  # members of 0.8 test it.
 
   identify @1 () -> (identity :PeerIdentity);
   # The identity of this server. Needs no handshake, so it works before the server is added.
@@ -47,7 +47,7 @@ struct PeerIdentity {
   initialCluster @7 :Text;    # the initial members as NAME=HOST:PORT,...; empty: it joined later
   level @8 :UInt16;           # the highest feature level that it supports; 0 means 1
 
-  # For first starts: see service/server/membership/first_start.h. Version 0.2 sends none of these.
+  # For first starts: see service/server/membership/first_start.h.
   origin @9 :UInt64;          # the id that follows from its member list and backup
   vote @10 :UInt64;           # the cluster id that it has voted for; 0: none
   waitsFor @11 :Text;         # human-readable: why its first start is not complete
@@ -108,7 +108,7 @@ interface Forward extends(Api.Kv, Api.Lease, Api.Maintenance, Api.Membership) {
   writeEach @9 SharedCalls -> SharedAnswers;
   renewEach @10 SharedCalls -> SharedAnswers;
   # Several calls of Kv.write or of Lease.renew. They begin in order, and each is served by
-  # itself. Returns when all have ended. Version 0.4 implements neither.
+  # itself. Returns when all have ended.
 }
 
 struct SharedCalls {
@@ -139,17 +139,16 @@ struct MemberCondition {
   noSnapshot @5 :Text;        # human-readable: why it cannot take the leader's snapshot
   memberList @6 :Text;        # the members in its cluster file; empty: it has no such file
   clusterFileProblem @7 :Text;  # as in Api.MemberProgress
-  # For the choice of a leader: see service/health/succession.h. Version 0.2 sends none of these.
+  # For the choice of a leader: see service/health/succession.h.
   priority @8 :UInt32;
   draining @9 :Bool;
   stopping @10 :Bool;
   leader @11 :UInt64;         # the one that it knows
   uptimeMs @12 :UInt64;
-  # Version 0.4 sends none of these. The first two are explained in service/health/fitness.h.
+  # These two are explained in service/health/fitness.h.
   stallMs @13 :UInt32;
   logWriteMs @14 :UInt32;
   wallMs @15 :UInt64;         # its machine's clock, since 1970
-  # Version 0.5 sends neither of these.
   expired @16 :Bool;          # a certificate that one of its ports requires has expired
   commitsNothing @17 :Bool;   # it leads: see service/health/commit_watch.h
   signingKeys @18 :List(UInt64);  # of its jwt-issuers, ascending: see key_name() in service/auth/jwt.h

@@ -4,7 +4,6 @@
 #include <cstdint>
 #include <optional>
 #include <string>
-#include <tuple>
 #include <vector>
 
 #include "raft/base/error.h"
@@ -49,23 +48,13 @@ struct UserInfo {
   std::vector<std::string> roles = {};
   bool has_password = false;  // otherwise only a certificate or an identity can log in
   std::vector<std::string> identities = {};  // sorted
-
-  // Structured bindings leave out `identities`, so that those written for version 0.5 compile.
-  template <std::size_t I>
-  auto& get() {
-    return std::get<I>(std::tie(name, roles, has_password));
-  }
-  template <std::size_t I>
-  auto& get() const {
-    return std::get<I>(std::tie(name, roles, has_password));
-  }
 };
 
 // A member that a result for the whole cluster does not cover.
 struct MissingMember {
   MemberId id = {};
   std::string name = {};
-  Error error = {};  // kUnreachable, kUnsupported (it is too old), or its own
+  Error error = {};  // kUnreachable, or its own
 };
 
 // Kinds and causes are listed in coordd's manual. Later versions may add some.
@@ -96,9 +85,3 @@ struct SettingStatus {
 };
 
 }  // namespace coord
-
-template <>
-struct std::tuple_size<coord::UserInfo> : std::integral_constant<std::size_t, 3> {};
-template <std::size_t I>
-struct std::tuple_element<I, coord::UserInfo>
-    : std::remove_reference<decltype(std::declval<coord::UserInfo>().get<I>())> {};

@@ -28,21 +28,12 @@ namespace coord::ctl {
 namespace {
 
 void add_upgrade(CLI::App& app, Action& action) {
-  CLI::App& command =
-      *app.add_subcommand("upgrade", "Keep or end the way back to the previous version");
+  CLI::App& command = *app.add_subcommand("upgrade", "End the way back to the previous version");
   command.require_subcommand(1);
   command.fallthrough();
-  command.footer(
-      "After an upgrade, the previous version can run the cluster until a request first needs a\n"
-      "new feature. The column BACK-TO of status shows the oldest version that can.");
-  CLI::App& hold = *command.add_subcommand("hold", "Refuse requests that would end the way back");
-  const auto step = bind_argument<UpgradeStep>(hold, action, upgrade);
-  *step = UpgradeStep::kHold;
-  hold.add_flag_callback(
-      "--undo", [step] { *step = UpgradeStep::kUndoHold; }, "Allow them again");
-  CLI::App& finish =
-      *command.add_subcommand("finish", "Enable all new features; this cannot be undone");
-  *bind_argument<UpgradeStep>(finish, action, upgrade) = UpgradeStep::kFinish;
+  command.footer("The column BACK-TO of status shows the oldest version that can run the cluster.");
+  command.add_subcommand("finish", "Enable all new features; this cannot be undone")
+      ->callback([&action] { action = upgrade_finish; });
 }
 
 void add_cluster(CLI::App& app, Action& action) {
@@ -335,7 +326,6 @@ int run_command_line(int argc, const char* const* argv) {
                        wants_json(typed));
   }
   warn_about_unknown_variables(app, Printer(globals.json));
-  for (const std::string& note : sorter.notes()) Printer(globals.json).note(note);
   globals.user_is_flag = sorter.was_given(app.get_option("--user"));
   globals.endpoints_is_flag = sorter.was_given(app.get_option("--endpoints"));
   globals.certificate_is_flag = sorter.was_given(app.get_option("--tls-cert"));

@@ -278,8 +278,8 @@ Result<ClusterEvents> Client::cluster_events(ClusterEventsOptions options) {
   return internal::call(engine_, op::ListClusterEvents{options});
 }
 
-Result<UpgradeResult> Client::upgrade(UpgradeStep step, milliseconds timeout) {
-  return internal::call(engine_, op::Upgrade{step, timeout});
+Result<UpgradeResult> Client::finish_upgrade(milliseconds timeout) {
+  return internal::call(engine_, op::FinishUpgrade{timeout});
 }
 
 Result<std::string> Client::log_level(std::string endpoint, std::string level,

@@ -127,7 +127,7 @@ LiveLock::LiveLock(std::shared_ptr<LiveSession> in_session, LockName first, cons
 
 void Locks::Claim::update(const Queued& place) noexcept {
   if (!place.blockers.empty()) blockers = place.blockers;
-  // An older member names nobody.
+  // A response may name nobody: see WriteResult.blockedBy.
   if (blockers.empty()) blockers = printable(wanted.lock.name) + " is held by somebody else";
   if (wanted.on_wait && !wanted.stop->requested()) wanted.on_wait(blockers);
 }
@@ -261,9 +261,6 @@ rpc::Task<Locks::Acquired> Locks::acquire_in_one_session(Claim& claim) {
     co_return hold;
   }
   Error error = status.ok() ? expired(*session) : status.error();
-  if (error.code == ErrorCode::kUnsupported && wanted.job != nullptr) {
-    error.message += "; jobs need version 0.6 on all members";
-  }
   if (is_definitive(error.code) || !claim.placed) {
     session->unreserve(names);
   } else {
@@ -448,7 +445,7 @@ rpc::Task<void> Locks::monitor(std::shared_ptr<LiveLock> hold) {
       lose_broken(*hold);
       break;
     }
-    // An older or overloaded member responds immediately; do not spin.
+    // An overloaded member responds immediately; do not spin.
     const Duration rest = sent + poll - environment_.clock();
     if (rest > Duration(0)) co_await environment_.timer.afterDelay(to_kj(rest));
   }

@@ -124,12 +124,7 @@ GetResult decode(const Answer& answer, const op::Get&) {
   return value;
 }
 
-Result<RangeResult> decode(const Answer& answer, const op::Range& op) {
-  if (selects(op.options) && !answer.result.getSelected()) {
-    return make_error(ErrorCode::kUnsupported,
-                      "member {} is too old to sort or filter a range: upgrade it",
-                      answer.header.getMemberId());
-  }
+RangeResult decode(const Answer& answer, const op::Range&) {
   RangeResult value;
   const auto items = answer.result.getItems();
   value.items.reserve(items.size());

@@ -47,6 +47,6 @@ struct Answer {
   const Consistency& got;
 };
 GetResult decode(const Answer& answer, const op::Get&);
-Result<RangeResult> decode(const Answer& answer, const op::Range& op);
+RangeResult decode(const Answer& answer, const op::Range&);
 
 }  // namespace coord::internal

@@ -15,7 +15,7 @@
 namespace coord::internal {
 namespace {
 
-// Below feature level 4 the cluster records no breaks, and only a holder's poll finds one.
+// A cluster of 0.8 may record no breaks. Then only a holder's poll finds one.
 constexpr std::uint64_t kBreaksNotRecorded = std::numeric_limits<std::uint64_t>::max();
 // Polls rely on renewals to notice a hung member, and a wait may end long before a rival starts.
 constexpr Duration kRenewalLate = milliseconds(500);

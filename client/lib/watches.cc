@@ -85,44 +85,6 @@ struct Watches::Subscription {
   }
 };
 
-// The sink of a single watch, for members without shared sinks. Lives while the member refers to
-// it.
-class Watches::OwnSink final : public schema::WatchSink::Server {
- public:
-  OwnSink(std::shared_ptr<Subscription> subscription, Environment& environment,
-          Directory& directory, std::weak_ptr<Connection> connection)
-      : subscription_(std::move(subscription)),
-        environment_(environment),
-        directory_(directory),
-        connection_(std::move(connection)) {}
-  ~OwnSink() { subscription_->over->fulfill(); }
-
-  kj::Promise<void> deliver(DeliverContext context) override {
-    const auto batch = context.getParams().getBatch();
-    note_answer(directory_, connection_, batch);
-    if (subscription_->left) return kj::READY_NOW;  // the environment may be gone too
-    subscription_->last_received = environment_.clock();
-    subscription_->take(batch);
-    if (subscription_->left || !subscription_->watch->full()) return kj::READY_NOW;
-    // Restart the idle timeout when the member is allowed to send again.
-    return subscription_->watch->wait_for_space().then(
-        [subscription = subscription_, &environment = environment_] {
-          if (!subscription->left) subscription->last_received = environment.clock();
-        });
-  }
-
-  kj::Promise<void> done(DoneContext) override {
-    subscription_->over->fulfill();
-    return kj::READY_NOW;
-  }
-
- private:
-  const std::shared_ptr<Subscription> subscription_;
-  Environment& environment_;
-  Directory& directory_;
-  const std::weak_ptr<Connection> connection_;
-};
-
 // The watches on one connection, which share a sink.
 struct Watches::Group {
   std::weak_ptr<Connection> connection;
@@ -169,7 +131,7 @@ class Watches::SharedSink final : public schema::WatchSink::Server {
     subscription->watch->wait_for_space()
         .then([subscription, &environment = environment_] {
           if (subscription->left) return;
-          if (!subscription->left) subscription->last_received = environment.clock();
+          subscription->last_received = environment.clock();
           subscription->hold(false);
         })
         .detach([](kj::Exception&&) {});
@@ -288,8 +250,7 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
   subscription->over = kj::mv(paf.fulfiller);
 
   const auto group = group_of(connection);
-  auto call =
-      group != nullptr ? group->service->watchRequest() : connection->watch().watchRequest();
+  auto call = group->service->watchRequest();
   auto request = call.initRequest();
   auto ranges = request.initRanges(static_cast<unsigned>(watch->ranges().size()));
   for (unsigned i = 0; i < ranges.size(); ++i) encode(ranges[i], watch->ranges()[i]);
@@ -300,18 +261,13 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
   request.setNoDelete(options.no_delete);
   request.setProgressMs(static_cast<std::uint32_t>(progress.count()));
   watch->begin_generation();
-  std::uint32_t number = 0;
-  if (group != nullptr) {
-    number = ++group->last_number;
-    request.setNumber(number);
-    group->subscriptions.emplace(number, subscription);
-  } else {
-    call.setSink(kj::heap<OwnSink>(subscription, environment_, directory_, connection));
-  }
+  const std::uint32_t number = ++group->last_number;
+  request.setNumber(number);
+  group->subscriptions.emplace(number, subscription);
   KJ_DEFER({
     subscription->left = true;
     subscription->handle = nullptr;
-    if (group != nullptr) group->subscriptions.erase(number);
+    group->subscriptions.erase(number);
     watch->end_generation();
   });
 
@@ -328,7 +284,7 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
       watch->set_start(Revision(answer.getStartRevision()));
       subscription->handle = answer.getHandle();
       // The buffer may have filled before this response was processed.
-      if (group != nullptr && watch->is_blocking_sender()) subscription->hold(true);
+      if (watch->is_blocking_sender()) subscription->hold(true);
       while (!watch->ended()) {
         // A member under backpressure is expected to be silent.
         if (watch->is_blocking_sender()) subscription->last_received = environment_.clock();
@@ -362,7 +318,7 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
     if (!failure.has_value() && !broken) co_return false;
   }
   if (broken) {
-    if (group != nullptr) failure = co_await refusal_of(group);
+    failure = co_await refusal_of(group);
     if (!failure.has_value()) {
       directory_.lost(connection);
       co_return false;
@@ -377,18 +333,6 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
     overload = failure;
     directory_.connect_to_others();
   }
-  if (failure.has_value() && failure->code == ErrorCode::kFutureRevision) {
-    // A position that came from a member exists, so this member is only lagging.
-    bool future = false;
-    if (!watch->position_is_known()) {
-      future = co_await is_future(connection, watch->next_revision());
-    }
-    if (!future) {
-      directory_.pass_over(*connection);
-      directory_.connect_to_others();
-      co_return false;
-    }
-  }
   // This member has lost contact with the majority. Another, perhaps unconnected, one may not have.
   if (failure.has_value() && failure->code == ErrorCode::kNoQuorum) directory_.connect_to_others();
   // Ending the watch also lifts backpressure, so that a slow consumer cannot keep the sink alive.
@@ -397,7 +341,6 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
 }
 
 std::shared_ptr<Watches::Group> Watches::group_of(const std::shared_ptr<Connection>& connection) {
-  if (!connection->login_info().watches_are_shared) return nullptr;
   std::erase_if(groups_, [](const auto& group) {
     const auto known = group->connection.lock();
     return known == nullptr || known->closed() || known->logins() != group->login;
@@ -432,23 +375,6 @@ rpc::Task<std::optional<Error>> Watches::refusal_of(std::shared_ptr<Group> group
     // The connection is broken.
   }
   co_return std::nullopt;
-}
-
-rpc::Task<bool> Watches::is_future(std::shared_ptr<Connection> connection, Revision from) {
-  if (connection->closed()) co_return false;
-  try {
-    auto request = connection->kv().readRequest();
-    request.initConsistency().setLinearizable();
-    encode(request.initReads(1)[0].initRange(), KeyRange::key("any"));
-    request.setDeadlineMs(static_cast<std::uint32_t>(kWatchOpenTimeout.count()));
-    auto answer = co_await environment_.timer.timeoutAfter(
-        to_kj(kWatchOpenTimeout),
-        kj::Promise<capnp::Response<schema::Kv::ReadResults>>(request.send()));
-    co_return !answer.hasFailure() && Revision(answer.getHeader().getRevision()).next() < from;
-  } catch (const kj::Exception&) {
-    // Not confirmed, so assume that the member is lagging.
-  }
-  co_return false;
 }
 
 void Watches::taskFailed(kj::Exception&& exception) {

@@ -136,7 +136,6 @@ class Watches final : private kj::TaskSet::ErrorHandler {
   };
   struct Subscription;
   struct Group;
-  class OwnSink;
   class SharedSink;
 
   rpc::Task<void> run(std::shared_ptr<LiveWatch> watch);
@@ -146,10 +145,7 @@ class Watches final : private kj::TaskSet::ErrorHandler {
                         std::optional<Error>& overload);
   // The error with which the member refused the group's shared sink, if it did.
   rpc::Task<std::optional<Error>> refusal_of(std::shared_ptr<Group> group);
-  // Returns null for a member of the first release, which needs one sink per watch.
   std::shared_ptr<Group> group_of(const std::shared_ptr<Connection>& connection);
-  // True if the cluster, not just this member, has not reached the revision before `from`.
-  rpc::Task<bool> is_future(std::shared_ptr<Connection> connection, Revision from);
   rpc::Task<void> time_out(std::shared_ptr<LiveWatch> watch, std::uint64_t pull,
                            milliseconds timeout);
   void taskFailed(kj::Exception&& exception) override;

@@ -231,7 +231,7 @@ TxnResult to_txn_result(schema::TxnResult::Reader result) {
   return value;
 }
 
-// A request without terms stays one that older members support.
+// The schema requires LockAcquire for a request without terms.
 schema::LockAcquire::Builder init_acquire(schema::Write::Builder target, const LockTerms& terms) {
   if (terms == LockTerms()) return target.initLockAcquire();
   auto with = target.initLockAcquireWith();

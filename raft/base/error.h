@@ -89,7 +89,7 @@ std::string_view to_string(Outcome outcome);
 // Distinguishes errors of one code that call for different steps. The values are on the wire.
 enum class ErrorCause : std::uint16_t {
   kUnstated = 0,
-  kUnknownCall = 1,          // kUnsupported: the member that was asked is too old
+  kUnknownCall = 1,          // kUnsupported: the member that was asked lacks the call
   kTooManyNames = 2,         // kTooManyOperations: in a request for locks
   kPeerUnreachable = 3,      // kUnreachable: a member's report about another
   kProbeUnanswered = 4,      // kUnreachable: no server is at the probed peer address
@@ -140,7 +140,7 @@ struct Error {
   milliseconds retry_after{0};
   // kCompacted: the oldest revision still kept. kFutureRevision: the current revision.
   Revision revision{};
-  // Unstated by members up to 0.3, and in a session's stored replies, so equality ignores it.
+  // Unstated in a session's stored replies, so equality ignores it.
   ErrorCause cause = ErrorCause::kUnstated;
 
   Error because(ErrorCause stated) && {

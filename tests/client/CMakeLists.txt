@@ -7,7 +7,7 @@ coord_test(client_test SOURCES calls_test.cc discovery_test.cc fleet_test.cc mem
                               job_test.cc renewal_test.cc stay_test.cc watch_test.cc
            DEPS client_test_support coord LABELS unit)
 
-coord_test(client_threads_test SOURCES released_test.cc threads_test.cc
+coord_test(client_threads_test SOURCES threads_test.cc
            DEPS client_test_support coord LABELS threads TIMING WhenItOutlivesTheClient)
 
 # The Go client's tests lie next to its code, where Go expects them.

@@ -366,8 +366,7 @@ TEST_F(HeldLockTest, RevokedSession_LosesItsLock_AndTheNextLockUsesANewSession) 
   EXPECT_NE(again->session().id(), held->session().id());
 }
 
-TEST_F(LockTest, BrokenLock_AtAnOlderServer_IsNoticedByPolling) {
-  // The first release ignores heldToken.
+TEST_F(LockTest, Polls_DoNotSpin_AndNoticeABreak_WhenTheyAreAnsweredAtOnce) {
   Script& polls = cluster.on(capnp::typeId<schema::Lock::AwaitParams>());
   polls.always = Fault{.edit_request = [](Builder request) { request.clear("heldToken"); }};
   auto held = lock("l");

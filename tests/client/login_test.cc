@@ -266,19 +266,6 @@ TEST_F(OpenClusterTest, Client_KeepsWorking_WhenItsUserIsCreatedAndAccessControl
   EXPECT_TRUE(put("a", "3").ok());
 }
 
-TEST_F(OpenClusterTest, Credentials_AreHarmless_WhenMembersAreTooOld) {
-  cluster.on(kLogin).always =
-      Fault{.edit_request = [](Builder request) { request.clear("credentials"); },
-            .edit_response =
-                [](Reader, Builder response) {
-                  response.clear("login");
-                  response.get("services").as<capnp::DynamicStruct>().clear("auth");
-                }};
-  EXPECT_TRUE(put("a", "1").ok());
-  expect_error(perform(op::GetAuthStatus{}), ErrorCode::kUnsupported);
-  expect_error(perform(op::Login{}), ErrorCode::kUnsupported);
-}
-
 TEST_F(LoginTest, MemberList_IsServed_WhenALoginWithoutQuorumGivesNoToken) {
   cluster.lose_quorum();
   EXPECT_TRUE(perform(op::Members{}).ok());

@@ -51,34 +51,7 @@ class WatchTest : public SimulatedClientTest {
   using Received = std::vector<std::string>;
 };
 
-// Runs against members with shared sinks and against members of the first release.
-class WatchAtAnyVersion : public WatchTest, public testing::WithParamInterface<bool> {
- protected:
-  WatchAtAnyVersion() {
-    if (GetParam()) return;
-    cluster.on(kLogin).always = Fault{.edit_response = [](Reader, Builder response) {
-      response.as<schema::Coord::LoginResults>().getServices().setWatchesAreShared(false);
-    }};
-    cluster.on(capnp::typeId<schema::Watch::ShareParams>()).observe = [](Reader, Reader) {
-      ADD_FAILURE() << "the first release has no shared sinks";
-    };
-  }
-
-  // The member applies nothing from now on. The first release then refuses a newer start at once,
-  // where later ones wait for a read barrier.
-  void lag(std::size_t index) {
-    cluster.server(index).lags = true;
-    if (!GetParam()) member(index).on(kWatch).always = refuse(ErrorCode::kFutureRevision);
-  }
-  void catch_up(std::size_t index) {
-    cluster.server(index).lags = false;
-    member(index).on(kWatch).always.reset();
-  }
-};
-INSTANTIATE_TEST_SUITE_P(Members, WatchAtAnyVersion, testing::Values(true, false),
-                         [](const auto& shares) { return shares.param ? "New" : "Released"; });
-
-TEST_P(WatchAtAnyVersion, Events_ArriveOnceAndInOrder_AcrossDisconnects) {
+TEST_F(WatchTest, Events_ArriveOnceAndInOrder_AcrossDisconnects) {
   auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(1)}, record());
   Received expected;
   for (int i = 1; i <= 30; ++i) {
@@ -94,7 +67,7 @@ TEST_P(WatchAtAnyVersion, Events_ArriveOnceAndInOrder_AcrossDisconnects) {
   EXPECT_EQ(received, expected);
 }
 
-TEST_P(WatchAtAnyVersion, FromNow_MeansTheFirstAnswer_NotTheLatestReconnection) {
+TEST_F(WatchTest, FromNow_MeansTheFirstAnswer_NotTheLatestReconnection) {
   auto watcher = client().watch({KeyRange::all()}, {}, record());
   pass(std::chrono::milliseconds(100));
   for (std::size_t i = 0; i < 3; ++i) {
@@ -109,7 +82,7 @@ TEST_P(WatchAtAnyVersion, FromNow_MeansTheFirstAnswer_NotTheLatestReconnection) 
   EXPECT_EQ(received, (Received{"x@2"}));
 }
 
-TEST_P(WatchAtAnyVersion, ListThenWatch_LeavesNoGap) {
+TEST_F(WatchTest, ListThenWatch_LeavesNoGap) {
   ASSERT_TRUE(put("k1", "").ok());
   ASSERT_TRUE(put("k2", "").ok());
   auto watcher = client().watch({KeyRange::prefix("k")}, {.list = true}, record());
@@ -119,7 +92,7 @@ TEST_P(WatchAtAnyVersion, ListThenWatch_LeavesNoGap) {
   EXPECT_EQ(received, (Received{"begin", "listed k1", "listed k2", "end 3", "k3@4"}));
 }
 
-TEST_P(WatchAtAnyVersion, Watch_Fails_WhenItsStartIsCompacted) {
+TEST_F(WatchTest, Watch_Fails_WhenItsStartIsCompacted) {
   for (int i = 0; i < 5; ++i) ASSERT_TRUE(put("k", "").ok());
   ASSERT_TRUE(perform(op::Compact{Revision(4), {}}).ok());
   auto watcher = client().watch(KeyRange::all(), {.from = Revision(2)});
@@ -134,7 +107,7 @@ TEST_P(WatchAtAnyVersion, Watch_Fails_WhenItsStartIsCompacted) {
   EXPECT_EQ(wait(update).error().code, ErrorCode::kCompacted);
 }
 
-TEST_P(WatchAtAnyVersion, Next_RejectsConcurrentCalls_AndIsCancelledWithTheWatch) {
+TEST_F(WatchTest, Next_RejectsConcurrentCalls_AndIsCancelledWithTheWatch) {
   auto watcher = client().watch(KeyRange::all(), {.from = Revision(1)});
   std::optional<Result<WatchUpdate>> first;
   std::optional<Result<WatchUpdate>> second;
@@ -150,7 +123,7 @@ TEST_P(WatchAtAnyVersion, Next_RejectsConcurrentCalls_AndIsCancelledWithTheWatch
   EXPECT_EQ(first->error().code, ErrorCode::kCancelled);
 }
 
-TEST_P(WatchAtAnyVersion, SlowConsumer_AppliesBackpressure_AndMissesNothing) {
+TEST_F(WatchTest, SlowConsumer_AppliesBackpressure_AndMissesNothing) {
   auto watcher = client().watch(KeyRange::prefix("k"), {.from = Revision(1)});
   for (int i = 1; i <= 40; ++i) ASSERT_TRUE(put("k", std::string(100'000, 'x')).ok());
   pass(std::chrono::seconds(30));
@@ -167,7 +140,7 @@ TEST_P(WatchAtAnyVersion, SlowConsumer_AppliesBackpressure_AndMissesNothing) {
 }
 
 // A slow watch must not block other watches on the same connection.
-TEST_P(WatchAtAnyVersion, SlowConsumer_DoesNotKeepOthersWaiting) {
+TEST_F(WatchTest, SlowConsumer_DoesNotKeepOthersWaiting) {
   options.endpoints = {"member1:1"};
   cluster.configure({1});
   auto slow = client().watch(KeyRange::prefix("k"), {.from = Revision(1)});
@@ -181,7 +154,7 @@ TEST_P(WatchAtAnyVersion, SlowConsumer_DoesNotKeepOthersWaiting) {
   EXPECT_EQ(received, expected);
 }
 
-TEST_P(WatchAtAnyVersion, Subscription_DoesNotTimeOut_UnderBackpressure) {
+TEST_F(WatchTest, Subscription_DoesNotTimeOut_UnderBackpressure) {
   auto watcher = client().watch(KeyRange::prefix("k"), {.from = Revision(1)});
   for (int i = 1; i <= 11; ++i) ASSERT_TRUE(put("k", std::string(100'000, 'x')).ok());
   std::uint64_t seen = 0;
@@ -205,7 +178,7 @@ TEST_P(WatchAtAnyVersion, Subscription_DoesNotTimeOut_UnderBackpressure) {
   EXPECT_EQ(watch_calls(), calls);
 }
 
-TEST_P(WatchAtAnyVersion, LateBatches_AreIgnored_AfterTheWatchHasMoved) {
+TEST_F(WatchTest, LateBatches_AreIgnored_AfterTheWatchHasMoved) {
   ASSERT_TRUE(put("k1", "").ok());
   Script& batches = cluster.on(capnp::typeId<schema::WatchSink::DeliverParams>());
   batches.always = Fault{.request_delay = seconds(8)};
@@ -220,9 +193,9 @@ TEST_P(WatchAtAnyVersion, LateBatches_AreIgnored_AfterTheWatchHasMoved) {
   EXPECT_EQ(received, (Received{"begin", "listed k1", "end 2"}));
 }
 
-TEST_P(WatchAtAnyVersion, Watch_MovesToAnotherMember_WhenItsMemberLags) {
-  lag(1);
-  lag(2);
+TEST_F(WatchTest, Watch_MovesToAnotherMember_WhenItsMemberLags) {
+  cluster.server(1).lags = true;
+  cluster.server(2).lags = true;
   member(1).up = member(2).up = false;
   auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(1)}, record());
   for (int i = 0; i < 3; ++i) ASSERT_TRUE(put("k", "").ok());
@@ -234,15 +207,15 @@ TEST_P(WatchAtAnyVersion, Watch_MovesToAnotherMember_WhenItsMemberLags) {
   member(0).cut();
   pass(std::chrono::seconds(2));
   EXPECT_LT(watch_calls(), 40u);
-  catch_up(1);
+  cluster.server(1).lags = false;
   cluster.write(service::commands::put("k", ""));
   pass(std::chrono::seconds(5));
   EXPECT_EQ(received, (Received{"k@2", "k@3", "k@4", "k@5"}));
 }
 
-TEST_P(WatchAtAnyVersion, Watch_StartsElsewhere_WhenTheFirstMemberLags) {
-  lag(1);
-  lag(2);
+TEST_F(WatchTest, Watch_StartsElsewhere_WhenTheFirstMemberLags) {
+  cluster.server(1).lags = true;
+  cluster.server(2).lags = true;
   for (int i = 0; i < 5; ++i) ASSERT_TRUE(put("k", "").ok());
   destroy_client();
   options.endpoints = {"member2:1"};
@@ -251,7 +224,7 @@ TEST_P(WatchAtAnyVersion, Watch_StartsElsewhere_WhenTheFirstMemberLags) {
   EXPECT_EQ(received, (Received{"k@6"}));
 }
 
-TEST_P(WatchAtAnyVersion, Watch_LeavesAnIsolatedMember_WhenOtherEndpointsAreDead) {
+TEST_F(WatchTest, Watch_LeavesAnIsolatedMember_WhenOtherEndpointsAreDead) {
   ASSERT_TRUE(put("k", "").ok());
   destroy_client();
   options.endpoints.insert(options.endpoints.end(), {"gone1:1", "gone2:1"});
@@ -266,14 +239,14 @@ TEST_P(WatchAtAnyVersion, Watch_LeavesAnIsolatedMember_WhenOtherEndpointsAreDead
   EXPECT_EQ(member(0).on(kWatch).calls, 1u);
 }
 
-TEST_P(WatchAtAnyVersion, Watch_Fails_WhenItsStartIsInTheFuture) {
+TEST_F(WatchTest, Watch_Fails_WhenItsStartIsInTheFuture) {
   ASSERT_TRUE(put("k", "").ok());
   auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(4)}, record());
   pass(std::chrono::seconds(1));
   EXPECT_EQ(received, (Received{"error futureRevision"}));
 }
 
-TEST_P(WatchAtAnyVersion, Learner_IsNotAsked_WhileOthersCanBeReached) {
+TEST_F(WatchTest, Learner_IsNotAsked_WhileOthersCanBeReached) {
   ASSERT_TRUE(put("k", "").ok());
   destroy_client();
   cluster.configure({1, 2}, {3});
@@ -289,7 +262,7 @@ TEST_P(WatchAtAnyVersion, Learner_IsNotAsked_WhileOthersCanBeReached) {
   EXPECT_EQ(member(2).on(kWatch).calls, 0u);
 }
 
-TEST_P(WatchAtAnyVersion, Learner_IsAsked_WhenNobodyElseCanBeReached) {
+TEST_F(WatchTest, Learner_IsAsked_WhenNobodyElseCanBeReached) {
   cluster.configure({1, 2}, {3});
   member(0).up = false;
   member(1).up = false;
@@ -298,7 +271,7 @@ TEST_P(WatchAtAnyVersion, Learner_IsAsked_WhenNobodyElseCanBeReached) {
   EXPECT_EQ(received, (Received{"begin", "end 1"}));
 }
 
-TEST_P(WatchAtAnyVersion, Callback_IsNotCalled_AfterTheWatcherIsDestroyed) {
+TEST_F(WatchTest, Callback_IsNotCalled_AfterTheWatcherIsDestroyed) {
   {
     auto watcher = client().watch(KeyRange::all(), {}, record());
     ASSERT_TRUE(put("a", "").ok());
@@ -312,7 +285,7 @@ TEST_P(WatchAtAnyVersion, Callback_IsNotCalled_AfterTheWatcherIsDestroyed) {
   EXPECT_EQ(received, Received());
 }
 
-TEST_P(WatchAtAnyVersion, Callback_IsNotCalledAgain_AfterDestroyingItsWatcher) {
+TEST_F(WatchTest, Callback_IsNotCalledAgain_AfterDestroyingItsWatcher) {
   Watcher watcher;
   int calls = 0;
   // The callback's captures are destroyed with the watch, and may own the Watcher.
@@ -327,7 +300,7 @@ TEST_P(WatchAtAnyVersion, Callback_IsNotCalledAgain_AfterDestroyingItsWatcher) {
   EXPECT_EQ(held.use_count(), 1);
 }
 
-TEST_P(WatchAtAnyVersion, CancelledWatch_ReportsCancelled_AsItsLastUpdate) {
+TEST_F(WatchTest, CancelledWatch_ReportsCancelled_AsItsLastUpdate) {
   auto watcher = client().watch(KeyRange::all(), {}, record());
   pass(milliseconds(10));
   watcher.cancel();

@@ -137,7 +137,7 @@ void ArgumentSorter::take_text(const std::string& word) {
     // All remaining words belong to the program, even those that match a flag of coordctl.
     --next_;
     program_ = rest();
-    return note_flags_of_program();
+    return;
   }
   texts_.push_back({word, false});
 }
@@ -188,20 +188,6 @@ void ArgumentSorter::check_words_around_dashes() {
       "{} would be taken as NAME, but is also a program: is a variable unset before --? If it is "
       "the name, write {}{} {} -- COMMAND",
       name, group, command_->get_name(), shell_word(words_[next_])));
-}
-
-// Warns about the command's own flags after a program without the --: up to 0.1.0, coordctl
-// interpreted them itself.
-void ArgumentSorter::note_flags_of_program() {
-  for (std::size_t i = 1; i < program_.size() && program_[i] != "--" && !texts_only_; ++i) {
-    const CLI::Option* const flag = looks_like_flag(program_[i])
-                                        ? command_->get_option_no_throw(flag_name(program_[i]))
-                                        : nullptr;
-    if (flag == nullptr || flag == command_->get_help_ptr()) continue;
-    notes_.push_back(
-        fmt::format("{} is an argument of {}; to pass it to coordctl, put it before the program",
-                    flag_name(program_[i]), brief(program_.front())));
-  }
 }
 
 // `job` and `group` have these verbs as subcommands, but `lock` and `elect` as flags.

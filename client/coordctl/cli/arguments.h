@@ -28,8 +28,6 @@ class ArgumentSorter final {
   const std::vector<std::string>& program() const { return program_; }
   // True if the flag, which takes a value, is on the command line and not just in the environment.
   bool was_given(const CLI::Option* flag) const { return given_.contains(flag); }
-  // Warnings about input that is valid but probably not what the user meant.
-  const std::vector<std::string>& notes() const { return notes_; }
 
  private:
   struct Text {
@@ -45,7 +43,6 @@ class ArgumentSorter final {
   void check_words_around_dashes();
   // The refusal of a line such as `lock show NAME`, which would take the lock "show". Else empty.
   std::string mistaken_verb() const;
-  void note_flags_of_program();
   Words rest();
   void check_texts() const;
 
@@ -73,7 +70,6 @@ class ArgumentSorter final {
   std::set<const CLI::Option*> given_;  // flags with a value seen so far
   std::vector<Text> texts_;
   Words program_;
-  Words notes_;
 };
 
 // The full name of a command, such as "coordctl lease grant".

@@ -38,8 +38,7 @@ JsonWriter json_of_member(const MemberStatus& status) {
   json.number("disk_free_bytes", status.disk_free_bytes);
   json.number("disk_reserve_bytes", status.disk_reserve_bytes);
   json.boolean("draining", status.draining);
-  json.optional_text("oldest_version", status.oldest_version);
-  json.boolean("upgrade_held", status.upgrade_held);
+  json.bytes("oldest_version", status.oldest_version);
   json.objects("quotas", status.quotas, write_quota).array("warnings");
   for (const std::string& warning : status.warnings) json.bytes(JsonWriter::kItem, warning);
   return json.end_array();
@@ -78,8 +77,7 @@ TableRow row_of(const std::vector<MemberInfo>& members, const MemberStatus& stat
           fmt::to_string(status.applied_index),
           fmt::to_string(status.revision),
           escape(status.version),
-          (status.oldest_version.empty() ? "-" : escape(status.oldest_version)) +
-              (status.upgrade_held ? ",held" : "")};
+          escape(status.oldest_version)};
 }
 
 TableRow row_of(const MemberInfo& member, const Error& error) {
@@ -201,7 +199,6 @@ std::vector<MemberStatus> low_on_disk(Context& context, const MembersResult& mem
   return low_on_disk(query_statuses(context.client(), members.header.cluster, addresses));
 }
 
-// Empty if the member that is asked is too old to know.
 std::vector<SettingStatus> differing_settings(Client& client, const FaultTolerance& tolerance) {
   // A member that is known to be missing must not delay a health check for long.
   Result<SettingsResult> all =
@@ -425,25 +422,15 @@ ExitCode log_level(Context& context, const LogLevelArguments& arguments) {
   return code;
 }
 
-ExitCode upgrade(Context& context, UpgradeStep step) {
+ExitCode upgrade_finish(Context& context) {
   const Printer& out = context.out();
-  const Result<UpgradeResult> done = context.client().upgrade(step);
-  if (!done) {
-    Error error = done.error();
-    // A member that knows the call names those that block the finish, which may only be down.
-    if (step == UpgradeStep::kFinish && error.cause == ErrorCause::kUnknownCall) {
-      error.message += "; upgrade all members first";
-    } else if (step != UpgradeStep::kFinish && error.code == ErrorCode::kUnsupported) {
-      error.message += "; an upgraded member must lead: coordctl leader transfer NAME";
-    }
-    return out.fail(error);
-  }
+  const Result<UpgradeResult> done = context.client().finish_upgrade();
+  if (!done) return out.fail(done.error());
   JsonWriter json = json_object().number("feature_level", done->feature_level);
-  json.bytes("oldest_version", done->oldest_version).boolean("upgrade_held", done->held);
-  out.result(json.texts("unconfirmed", done->unconfirmed),
-             fmt::format("{} feature level {}: the oldest version that can run this cluster is {}",
-                         done->held ? "held at" : "at", done->feature_level,
-                         escape(done->oldest_version)));
+  json.bytes("oldest_version", done->oldest_version).texts("unconfirmed", done->unconfirmed);
+  out.result(json,
+             fmt::format("at feature level {}: the oldest version that can run this cluster is {}",
+                         done->feature_level, escape(done->oldest_version)));
   for (const std::string& member : done->unconfirmed)
     out.note(escape(member) + " has not confirmed, and follows when it catches up");
   return ExitCode::kOk;

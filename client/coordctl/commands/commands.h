@@ -475,7 +475,7 @@ struct LogLevelArguments {
   std::string member;  // empty: all
 };
 ExitCode log_level(Context& context, const LogLevelArguments& arguments);
-ExitCode upgrade(Context& context, UpgradeStep step);
+ExitCode upgrade_finish(Context& context);
 struct SettingArguments {
   std::string name;
   std::optional<std::string> value;

@@ -23,11 +23,8 @@ std::string setting_text(const SettingStatus& setting, const std::string& value)
 
 ExitCode report_setting(const Printer& out, const Result<SettingChanged>& changed, bool sets) {
   if (!changed) {
-    Error error = changed.error();
-    if (error.code == ErrorCode::kInvalidArgument) return out.usage(error.message);
-    if (error.code == ErrorCode::kUnsupported)
-      error.message += "; until all members are upgraded, change their own settings";
-    return out.fail(error);
+    const Error& error = changed.error();
+    return error.code == ErrorCode::kInvalidArgument ? out.usage(error.message) : out.fail(error);
   }
   const std::vector<std::string>& late = changed->unconfirmed;
   JsonWriter json = json_object().bytes("name", changed->name);
@@ -45,8 +42,6 @@ ExitCode report_issuer(const Printer& out, const std::string& issuer,
   if (!changed) {
     const Error& error = changed.error();
     if (error.code != ErrorCode::kInvalidArgument) return out.fail(error);
-    if (error.message.starts_with("there is no setting"))  // from a leader of 0.6
-      return out.fail(make_error(ErrorCode::kUnsupported, "the leader is too old to store keys"));
     return out.usage(error.message + "; nothing was changed");
   }
   const bool trusts = !changed->value.empty();
@@ -89,11 +84,7 @@ ExitCode config_unset(Context& context, std::string name) {
 ExitCode config_list(Context& context) {
   const Printer& out = context.out();
   const Result<SettingsResult> all = context.client().settings();
-  if (!all) {
-    Error error = all.error();
-    if (error.code == ErrorCode::kUnsupported) error.message += ": upgrade that member";
-    return out.fail(error);
-  }
+  if (!all) return out.fail(all.error());
   std::vector<TableRow> rows = {{"SETTING", "MEMBER", "SOURCE", "VALUE"}};
   for (const SettingStatus& setting : all->settings) {
     JsonWriter json = json_object();

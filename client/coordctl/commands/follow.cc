@@ -162,7 +162,7 @@ class Follower {
     if (code == ErrorCode::kWrongCluster || code == ErrorCode::kInUse) return true;
     const bool passes = exit_code_of({code, {}}) == ExitCode::kUnavailable ||
                         code == ErrorCode::kStorageFull || code == ErrorCode::kOverloaded;
-    return now_ms_ == 0 && !passes && (code != ErrorCode::kUnsupported || !writer_);
+    return now_ms_ == 0 && !passes;
   }
 
   Error explain(Error error) const {

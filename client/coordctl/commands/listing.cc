@@ -82,7 +82,6 @@ Result<ListResult> print_listing(Context& context, const ListArguments& argument
     Result<ListResult> page = context.client().list_keys(prefix, options);
     if (!page) {
       Error error = page.error();
-      if (error.code == ErrorCode::kUnsupported) error.message += ": upgrade that member";
       if (error.code == ErrorCode::kDeadlineExceeded && options.largest_first) {
         error.message += "; sorting very many keys by size needs a longer --timeout";
       }
@@ -101,21 +100,6 @@ Result<ListResult> print_listing(Context& context, const ListArguments& argument
   }
 }
 
-// For a member that cannot list keys.
-Result<ListResult> sum_by_reading(Client& client, const ListArguments& arguments) {
-  ListResult total;
-  const Result<Revision> revision =
-      for_each_key(client, KeyRange::prefix(arguments.prefix), {.revision = arguments.revision},
-                   [&total](const KeyValue& record) {
-                     ++total.keys;
-                     total.bytes += record.key.size() + record.value.size();
-                     return Status();
-                   });
-  if (!revision) return revision.error();
-  total.revision = *revision;
-  return total;
-}
-
 }  // namespace
 
 ExitCode ls_with_details(Context& context, const ListArguments& arguments,
@@ -129,13 +113,10 @@ ExitCode ls_with_details(Context& context, const ListArguments& arguments,
 
 ExitCode du(Context& context, const ListArguments& arguments) {
   const Printer& out = context.out();
-  Result<ListResult> total =
+  const Result<ListResult> total =
       print_listing(context, arguments, arguments.prefix,
                     {.separator = arguments.separator, .depth = arguments.depth},
                     arguments.depth == 0 ? nullptr : print_sums);
-  if (!total && total.error().code == ErrorCode::kUnsupported && arguments.depth == 0) {
-    total = sum_by_reading(context.client(), arguments);
-  }
   if (!total) return out.fail(total.error());
   // By name, the scan ends at the limit.
   if (!total->cursor.empty() && !arguments.largest_first) return ExitCode::kOk;

@@ -20,7 +20,6 @@ void write_holder(JsonWriter& json, const LockHolder& holder) {
   json.number("session", holder.session).number("token", holder.token);
   json.text("since", format_time(holder.since_ms)).bytes("host", holder.host);
   json.number("pid", holder.pid).bytes("name", holder.name);
-  if (holder.take == 0) return;
   json.text("mode", to_string(holder.mode)).number("take", holder.take);
   json.number("name_count", holder.name_count).integer("delay_ms", holder.delay.count());
 }
@@ -47,7 +46,7 @@ std::string text_of(const LockHolder& holder, const LockInfo& lock) {
   std::string text = text_of(holder);
   if (lock.permits > 1) {
     text += fmt::format("  takes {}", holder.take);
-  } else if (holder.take != 0 && !lock.lock.election) {
+  } else if (!lock.lock.election) {
     text += fmt::format("  {}", to_string(holder.mode));
   }
   if (holder.name_count > 1) text += fmt::format("  in a set of {} locks", holder.name_count);

@@ -128,12 +128,8 @@ class MemberAddition {
 
  private:
   ExitCode report_probe_failure(const Error& error) {
-    // Any other error is about the cluster, not about the new member. Members up to 0.3 state no
-    // cause.
-    const bool is_absent = error.cause == ErrorCause::kUnstated
-                               ? error.message.starts_with(peer_ + " cannot be reached")
-                               : error.cause == ErrorCause::kProbeUnanswered;
-    if (!is_absent) return out().fail(error);
+    // Any other error is about the cluster, not about the new member.
+    if (error.cause != ErrorCause::kProbeUnanswered) return out().fail(error);
     return out().fail(exit_code_of(error), to_string(error.code),
                       fmt::format("{}; start {} there first, with --join", error.message, name_));
   }

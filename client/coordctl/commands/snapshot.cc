@@ -172,7 +172,7 @@ ExitCode snapshot_save(Context& context, const SnapshotSaveArguments& arguments)
   // A stale backup may be of any age.
   if (code != ExitCode::kOk || arguments.stale) return code;
   const Status recorded = context.client().record_backup();
-  if (!recorded && recorded.error().code != ErrorCode::kUnsupported) {
+  if (!recorded) {
     out.note("the backup is saved, but the cluster's metrics may not show it: " +
              recorded.error().message);
   }

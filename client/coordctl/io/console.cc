@@ -149,47 +149,43 @@ struct NextStep {
   ErrorCode code;
   std::string_view text;
   ErrorCause cause = ErrorCause::kUnstated;  // unstated: any
-  // How members up to 0.3, which state no cause, word it.
-  std::string_view old_wording = {};
+  std::string_view wording = {};             // that the message must contain
 
   bool applies_to(const Error& error) const {
-    if (error.code != code) return false;
-    if (error.cause == ErrorCause::kUnstated)
-      return error.message.find(old_wording) != std::string::npos;
-    return cause == error.cause || cause == ErrorCause::kUnstated;
+    return error.code == code && (cause == ErrorCause::kUnstated || cause == error.cause) &&
+           error.message.find(wording) != std::string::npos;
   }
 };
 constexpr auto kNextSteps = std::to_array<NextStep>({
     {ErrorCode::kKeyTooLarge, "coordd --max-key-bytes or coordctl config sets the limit"},
     {ErrorCode::kValueTooLarge, "coordd --max-value-bytes or coordctl config sets the limit"},
     {ErrorCode::kRequestTooLarge, "coordd --max-request-bytes or coordctl config sets the limit"},
-    {ErrorCode::kTooManyOperations, "use fewer --and", ErrorCause::kTooManyNames, " names, "},
+    {ErrorCode::kTooManyOperations, "use fewer --and", ErrorCause::kTooManyNames},
     {ErrorCode::kTooManyOperations,
      "coordd --max-txn-operations or coordctl config sets the limit"},
     // A member's report about a peer, so the endpoints work.
     {ErrorCode::kUnreachable, "coordctl member list shows which members are down",
-     ErrorCause::kPeerUnreachable, " cannot reach "},
+     ErrorCause::kPeerUnreachable},
     {ErrorCode::kUnreachable, "check --endpoints or COORDCTL_ENDPOINTS"},
     {ErrorCode::kUnauthenticated,
      "check the name and the password; an administrator can set another with coordctl user passwd",
-     ErrorCause::kWrongPassword, "wrong user name or password"},
+     ErrorCause::kWrongPassword},
     {ErrorCode::kUnauthenticated,
      "an administrator can create it with coordctl user add NAME --no-password",
-     ErrorCause::kCertificateOfNoUser, "but there is no such user"},
+     ErrorCause::kCertificateOfNoUser},
     {ErrorCode::kUnauthenticated,
-     "replace COORDCTL_TOKEN with one from coordctl login, or unset it", ErrorCause::kInvalidToken,
-     "the token is "},
+     "replace COORDCTL_TOKEN with one from coordctl login, or unset it", ErrorCause::kInvalidToken},
     {ErrorCode::kUnauthenticated,
      "set COORDCTL_LOGIN to a login file, or log in with --user, a token in COORDCTL_TOKEN, or "
      "--tls-cert and --tls-key"},
     {ErrorCode::kPermissionDenied,
      "a denial beats every allow: ask for less, or have it removed with coordctl role unset",
-     ErrorCause::kDeniedByRule, "\" denies it on "},
+     ErrorCause::kDeniedByRule},
     {ErrorCode::kPermissionDenied,
      "an administrator can grant it with coordctl user grant NAME admin",
-     ErrorCause::kLacksAdminRight, "\" lacks the admin right"},
+     ErrorCause::kLacksAdminRight},
     {ErrorCode::kPermissionDenied, "an administrator can grant rights with coordctl role allow",
-     ErrorCause::kLacksRight, "\" lacks the "},
+     ErrorCause::kLacksRight},
     {ErrorCode::kTls, "coordctl cert issue --renew renews a certificate, without a login",
      ErrorCause::kUnstated, " expired on "},
     {ErrorCode::kTls, "check --tls-ca, --tls-cert and --tls-key, or the login file"},

@@ -49,17 +49,12 @@ class ClusterRights final {
     if (!all) return all.error();
     for (const QuotaKind& kind : kQuotaKinds) {
       const auto found = std::ranges::find(all->settings, kind.setting, &SettingStatus::name);
-      // An older member lacks some settings, but has the first.
-      if (found != all->settings.end() &&
-          found->members.size() >= all->settings.front().members.size()) {
-        load_quotas(*found);
-      }
+      if (found != all->settings.end()) load_quotas(*found);
     }
     return {};
   }
 
   Result<AuthChanged> change(const Rights& wanted, const Plan& plan) {
-    if (plan.contains(Stage::kAddIdentity)) require_level(plan.at(Stage::kAddIdentity).front());
     // A team has its quota for as long as it has rights.
     auto meanwhile = wanted.quotas;
     for (auto& [setting, list] : meanwhile) {
@@ -94,28 +89,11 @@ class ClusterRights final {
     }
   }
 
-  // Identities come last, but a cluster that cannot have them must refuse before any change.
-  // Removing one that a user lacks needs the same feature level, and some user.
-  void require_level(const PlanStep& step) {
-    const auto has_identity = [](const auto& user) { return !user.second.identities.empty(); };
-    if (std::ranges::any_of(current_.users, has_identity)) return;
-    const bool is_first = current_.users.empty();
-    const std::string& user = is_first ? step.user : current_.users.begin()->first;
-    if (is_first) record(client_.add_user(user, Secret()));
-    if (!status_) return;
-    record(client_.remove_identity(user, step.identity));
-    has_changed_ = is_first && !client_.remove_user(user).ok();
-  }
-
   void set_quotas(const std::map<std::string, QuotaList>& quotas) {
-    std::vector<std::pair<std::string, std::string>> changes;
     for (const auto& [setting, list] : quotas) {
-      if (list != current_.quotas[setting]) changes.emplace_back(setting, to_setting(list));
-    }
-    // An older leader refuses long lists, and must do so before any change.
-    std::ranges::sort(changes, std::greater(), [](const auto& each) { return each.second.size(); });
-    for (const auto& [setting, value] : changes) {
       if (!status_) return;
+      if (list == current_.quotas[setting]) continue;
+      const std::string value = to_setting(list);
       const bool unset = value.empty() && !set_by_members_.contains(setting);
       record(unset ? client_.unset_setting(setting) : client_.set_setting(setting, value));
     }

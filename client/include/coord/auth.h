@@ -100,7 +100,7 @@ struct AuthStatus {
   bool admin = false;
   milliseconds token_ttl{0};  // until the token expires; zero: there is no token
   ResponseHeader header = {};
-  std::vector<RoleInfo> roles = {};  // the user's; an older member reports none
+  std::vector<RoleInfo> roles = {};  // the user's
 };
 
 struct LoginResult {

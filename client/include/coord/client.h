@@ -137,7 +137,6 @@ class Client {
   }
 
   // Returns one page of names, counts and sizes, without values. Continue with `cursor`.
-  // kUnsupported: the responding member is too old.
   Result<ListResult> list_keys(std::string prefix, ListOptions options = {});
 
   // Returns one page of the key's retained versions, newest first. Continue with `cursor`.
@@ -438,7 +437,7 @@ class Client {
   }
 
   // Reports that a snapshot is safely stored, which sets the time of the last backup in the
-  // members' metrics. kUnsupported until all members are upgraded.
+  // members' metrics.
   Status record_backup(milliseconds timeout = {});
 
   // Reads committed entries of the log, as `coordctl snapshot follow` does. Errors: kCompacted (no
@@ -455,8 +454,9 @@ class Client {
                  std::forward<Token>(token));
   }
 
-  // Keeps or ends the way back to the previous version. kUnsupported if the leader is too old.
-  Result<UpgradeResult> upgrade(UpgradeStep step, milliseconds timeout = {});
+  // Ends the way back to the previous version, if this one has features that need it. Errors:
+  // kUnsupported (a member is not upgraded), kUnreachable (a member does not answer).
+  Result<UpgradeResult> finish_upgrade(milliseconds timeout = {});
 
   // Sets the log level of the member at `endpoint` (of any member if that is empty) until it
   // restarts, and returns the level in effect. An empty `level` changes nothing.

@@ -41,7 +41,7 @@ struct JoinOptions {
   // It also gets a temporary error that the work keeps returning.
   OptionValue<std::function<void(const Shard&, const Error&)>> on_error = {};
   // Identifies the worker across restarts, as in a StatefulSet; at most 256 bytes. The
-  // workers with one id have one share, and only one of them works. Needs feature level 6.
+  // workers with one id have one share, and only one of them works.
   OptionValue<std::string> worker_id = {};
   // How long its shards wait for the next worker with its id; at most 1 h.
   milliseconds return_within{0};

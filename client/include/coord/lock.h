@@ -43,7 +43,6 @@ struct LockOptions {
   milliseconds timeout{0};
   // Cancels the wait. The result is kCancelled, unless the lock was granted at the same moment.
   OptionValue<std::stop_token> stop = {};
-  // The next three fail with kUnsupported until all members support them (feature level 4).
   // The lock admits holders while they take at most `permits` together. All requests for it must
   // give the same number (kLockModeMismatch). Not with kShared.
   std::uint32_t permits = 1;

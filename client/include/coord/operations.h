@@ -294,9 +294,8 @@ struct ListSettings {
   using Response = Result<SettingsResult>;
   milliseconds timeout;
 };
-struct Upgrade {
+struct FinishUpgrade {
   using Response = Result<UpgradeResult>;
-  UpgradeStep step;
   milliseconds timeout;
 };
 struct LogLevel {

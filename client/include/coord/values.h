@@ -14,7 +14,6 @@
 #include <optional>
 #include <string>
 #include <string_view>
-#include <tuple>
 #include <utility>
 #include <variant>
 #include <vector>
@@ -46,23 +45,10 @@ struct KeyValue {
   LeaseId lease = {};         // zero: none
   milliseconds remaining{0};  // of the key's own TTL; zero: it has none, or this is from a watch
 
- private:
-  template <class Self>
-  static auto stored(Self& self) {
-    return std::tie(self.key, self.value, self.create_revision, self.mod_revision, self.version,
-                    self.lease);
-  }
-
- public:
-  // Comparisons and structured bindings leave out `remaining`, which differs from read to read.
-  friend bool operator==(const KeyValue& a, const KeyValue& b) { return stored(a) == stored(b); }
-  template <std::size_t I>
-  auto& get() {
-    return std::get<I>(stored(*this));
-  }
-  template <std::size_t I>
-  auto& get() const {
-    return std::get<I>(stored(*this));
+  // Leaves out `remaining`, which differs from read to read.
+  friend bool operator==(const KeyValue& a, const KeyValue& b) {
+    return a.key == b.key && a.value == b.value && a.create_revision == b.create_revision &&
+           a.mod_revision == b.mod_revision && a.version == b.version && a.lease == b.lease;
   }
 };
 
@@ -144,7 +130,6 @@ struct LockName {
 struct Guard {
   // The token of a guard that always fails, such as the guard of a Lock that holds nothing.
   static constexpr LockToken kInvalidToken = LockToken::max();
-  static constexpr LockToken kNobody = kInvalidToken;  // older name
 
   // No condition. This is the default of every option `guard`.
   static Guard none() { return {.lock = {}, .may_be_empty = true}; }
@@ -320,7 +305,7 @@ struct RangeOptions {
   milliseconds timeout{0};
   // The order, and filters on create and modify revision, which apply before `limit` and to
   // `count`. Ties are in ascending key order. In any order but the default, each page scans the
-  // whole range. kUnsupported: the responding member is too old.
+  // whole range.
   SortBy sort_by = SortBy::kKey;
   bool descending = false;
   RevisionBounds created = {};
@@ -406,7 +391,7 @@ struct LockHolder {
   std::string name = {};
   std::string host = {};
   std::uint32_t pid = 0;
-  std::uint32_t take = 0;  // permits; 0: an older member, which reports none of the next three
+  std::uint32_t take = 0;  // permits
   LockMode mode = LockMode::kExclusive;
   std::uint32_t name_count = 0;  // the locks that it requested together, including this one
   milliseconds delay{0};         // as requested; in LockInfo::delayed, what is left
@@ -493,19 +478,12 @@ struct MemberStatus {
   std::vector<QuotaStatus> quotas = {};
   std::vector<std::string> warnings = {};  // e.g. that plain text is served beyond loopback
   bool draining = false;                   // see Client::drain_member()
-  std::string oldest_version = {};  // that can run the cluster; empty from a member up to 0.3
-  bool upgrade_held = false;
-};
-enum class UpgradeStep : std::uint8_t {
-  kHold,  // requests that need a new feature level fail with kUnsupported, instead of raising it
-  kUndoHold,
-  kFinish,  // raises the level now, and ends a hold; needs all members
+  std::string oldest_version = {};         // that can run the cluster
 };
 struct UpgradeResult {
   std::uint32_t feature_level = 1;
-  std::string oldest_version = {};  // that can run the cluster
-  bool held = false;
-  std::vector<std::string> unconfirmed = {};  // members that may not have applied the step yet
+  std::string oldest_version = {};            // that can run the cluster
+  std::vector<std::string> unconfirmed = {};  // members that may not have applied it yet
 };
 struct HealthResult {
   bool healthy = false;
@@ -636,9 +614,3 @@ Status check_endpoint(std::string_view endpoint);
 Result<std::vector<std::string>> parse_endpoints(std::string_view list);
 
 }  // namespace coord
-
-template <>
-struct std::tuple_size<coord::KeyValue> : std::integral_constant<std::size_t, 6> {};
-template <std::size_t I>
-struct std::tuple_element<I, coord::KeyValue>
-    : std::remove_reference<decltype(std::declval<coord::KeyValue>().get<I>())> {};

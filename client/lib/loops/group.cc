@@ -21,14 +21,11 @@ Number mirrored_number(std::string_view text) {
   return number;
 }
 
-// The counts are those of the last page. A member of version 0.4 ignores the cursor, and returns
-// the whole group.
+// The counts are those of the last page.
 void add_page(GroupInfo& group, GroupInfo page, std::uint32_t first_shard) {
-  if (first_shard != 0 || page.workers.size() != page.worker_count) {
-    group.shards.resize(first_shard);
-    page.shards.insert(page.shards.begin(), group.shards.begin(), group.shards.end());
-    page.workers.insert(page.workers.begin(), group.workers.begin(), group.workers.end());
-  }
+  group.shards.resize(first_shard);
+  page.shards.insert(page.shards.begin(), group.shards.begin(), group.shards.end());
+  page.workers.insert(page.workers.begin(), group.workers.begin(), group.workers.end());
   group = std::move(page);
 }
 

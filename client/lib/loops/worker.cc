@@ -21,7 +21,7 @@ constexpr milliseconds kAssignmentPollMax{2'000};
 constexpr Duration kWorkerRetryDelay = milliseconds(100);
 // How long a grant may wait for the work of the shard's last grant, which was broken.
 constexpr seconds kHungAfter{10};
-// A refused mark is repeated rarely, because a cluster may stay below its level for good.
+// A refused mark is repeated rarely, because the refusal may last.
 constexpr seconds kMarkRetryDelay{5};
 
 // A worker during one session.

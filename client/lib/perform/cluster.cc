@@ -17,33 +17,26 @@ rpc::Task<Status> at_chosen(Core& core, const std::string& endpoint, Call call, 
   return core.calls().at_endpoint(endpoint, call.deadline, std::move(send));
 }
 
-// As Calls::retry(), for a call that any member serves unless it is too old, or fails with
-// `lacking`: then asks the others.
-rpc::Task<Status> at_any_newer(Core& core, Call call, Send send,
-                               std::optional<ErrorCode> lacking = {}) {
-  Status first = co_await core.calls().retry(call, send);
-  if (first.ok()) co_return first;
-  if (first.error().code != ErrorCode::kUnsupported && first.error().code != lacking) {
-    co_return first;
-  }
+// As Calls::retry(), but if that member's log no longer has the entries, asks the other members.
+rpc::Task<Status> at_any_with_entries(Core& core, Call call, Send send) {
+  const auto is_compacted = [](const Status& status) {
+    return !status.ok() && status.error().code == ErrorCode::kCompacted;
+  };
+  Status lacking = co_await core.calls().retry(call, send);
+  if (!is_compacted(lacking)) co_return lacking;
   op::Members question{.timeout = std::chrono::ceil<milliseconds>(call.attempt_timeout)};
   MembersResult list;
   const Status listed = co_await perform(core, question, list);
-  if (!listed.ok()) co_return first;
+  if (!listed.ok()) co_return lacking;
   for (const MemberInfo& member : list.members) {
     if (member.client_address.empty()) continue;
     // One silent member must not use up the time of the others.
-    const Instant deadline =
-        lacking ? core.environment().clock() + call.attempt_timeout : call.deadline;
+    const Instant deadline = core.environment().clock() + call.attempt_timeout;
     const Status next = co_await core.calls().at_endpoint(member.client_address, deadline, send);
     if (next.ok()) co_return next;
-    if (next.error().code == lacking) first = next;
-    if (first.error().code == lacking) continue;
-    // A new member may report kUnsupported too, of another member.
-    const bool is_old = next.error().cause == ErrorCause::kUnknownCall;
-    if (!is_old && next.error().code != ErrorCode::kUnreachable) co_return next;
+    if (is_compacted(next)) lacking = next;
   }
-  co_return first;
+  co_return lacking;
 }
 
 // Timeout for each snapshot chunk.
@@ -167,17 +160,15 @@ rpc::Task<Status> perform(Core& core, op::ChangeSetting& op, SettingChanged& res
   });
 }
 
-rpc::Task<Status> perform(Core& core, op::Upgrade& op, UpgradeResult& result) {
+rpc::Task<Status> perform(Core& core, op::FinishUpgrade& op, UpgradeResult& result) {
   const Call call{.deadline = core.deadline(op.timeout),
                   .attempt_timeout = core.timeout_or_default(op.timeout) / 2,
                   .changes = true};
-  return at_any_newer(core, call, [&](Attempt attempt) {
+  return core.calls().retry(call, [&](Attempt attempt) {
     auto request = attempt.connection.maintenance().upgradeRequest();
-    request.setStep(op.step == UpgradeStep::kFinish ? schema::UpgradeStep::FINISH
-                    : op.step == UpgradeStep::kHold ? schema::UpgradeStep::HOLD
-                                                    : schema::UpgradeStep::UNDO_HOLD);
+    request.setStep(schema::UpgradeStep::FINISH);
     return attempt.send(kj::mv(request), [&](auto answer) {
-      result = {answer.getLevel(), to_string(answer.getOldestVersion()), answer.getHeld(),
+      result = {answer.getLevel(), to_string(answer.getOldestVersion()),
                 to_strings(answer.getUnconfirmed())};
     });
   });
@@ -185,7 +176,7 @@ rpc::Task<Status> perform(Core& core, op::Upgrade& op, UpgradeResult& result) {
 
 rpc::Task<Status> perform(Core& core, op::ListSettings& op, SettingsResult& result) {
   const Call call = core.long_call(op.timeout, {.route = Route::kAny});
-  return at_any_newer(core, call, [&](Attempt attempt) {
+  return core.calls().retry(call, [&](Attempt attempt) {
     return attempt.send(attempt.connection.maintenance().settingsRequest(), [&](auto answer) {
       result.settings = decode_all(answer.getSettings(), to_setting);
       result.missing = decode_all(answer.getMissing(), to_missing_member);
@@ -195,7 +186,7 @@ rpc::Task<Status> perform(Core& core, op::ListSettings& op, SettingsResult& resu
 
 rpc::Task<Status> perform(Core& core, op::ListKeys& op, ListResult& result) {
   const Call call = core.long_call(op.options.timeout, {.route = Route::kAny});
-  return at_any_newer(core, call, [&](Attempt attempt) {
+  return core.calls().retry(call, [&](Attempt attempt) {
     auto request = attempt.connection.kv().listKeysRequest();
     const ListOptions& options = op.options;
     auto query = request.initQuery();
@@ -223,7 +214,7 @@ rpc::Task<Status> perform(Core& core, op::ListKeys& op, ListResult& result) {
 
 rpc::Task<Status> perform(Core& core, op::ListClusterEvents& op, ClusterEvents& result) {
   const Call call = core.long_call(op.options.timeout, {.route = Route::kAny});
-  return at_any_newer(core, call, [&](Attempt attempt) {
+  return core.calls().retry(call, [&](Attempt attempt) {
     auto request = attempt.connection.cluster().eventsRequest();
     request.setSinceMs(
         static_cast<std::uint64_t>(std::max(op.options.since, milliseconds(0)).count()));
@@ -239,7 +230,7 @@ rpc::Task<Status> perform(Core& core, op::ListClusterEvents& op, ClusterEvents& 
 
 rpc::Task<Status> perform(Core& core, op::GetActivity& op, ActivityResult& result) {
   const Call call = core.long_call(op.timeout, {.route = Route::kAny, .leader_waits = true});
-  return at_any_newer(core, call, [&](Attempt attempt) {
+  return core.calls().retry(call, [&](Attempt attempt) {
     auto request = attempt.connection.maintenance().activityRequest();
     auto out = request.initQuery();
     out.setSubject(static_cast<schema::ActivityQuery::Subject>(op.query.subject));
@@ -263,7 +254,7 @@ rpc::Task<Status> perform(Core& core, op::GetActivity& op, ActivityResult& resul
 rpc::Task<Status> perform(Core& core, op::CloseActivity& op, bool& result) {
   const Call call =
       core.long_call(op.timeout, {.route = Route::kAny, .changes = true, .leader_waits = true});
-  return at_any_newer(core, call, [&](Attempt attempt) {
+  return core.calls().retry(call, [&](Attempt attempt) {
     auto request = attempt.connection.maintenance().closeRequest();
     request.setId(to_text(op.id));
     request.setWatch(op.watch);
@@ -274,22 +265,12 @@ rpc::Task<Status> perform(Core& core, op::CloseActivity& op, bool& result) {
 rpc::Task<Status> perform(Core& core, op::DrainMember& op, MemberDrained& result) {
   const Call call =
       core.long_call(op.timeout, {.route = Route::kAny, .changes = true, .leader_waits = true});
-  const Send send = [&](Attempt attempt) {
+  return core.calls().retry(call, [&](Attempt attempt) {
     auto request = attempt.connection.maintenance().drainRequest();
     request.setMember(op.id.value());
     request.setUndo(op.undo);
     return attempt.send(kj::mv(request), [&](auto answer) { result.leads = answer.getLeads(); });
-  };
-  const Status relayed = co_await core.calls().retry(call, send);
-  if (relayed.ok() || relayed.error().code != ErrorCode::kUnsupported) co_return relayed;
-  // An older member cannot relay the call.
-  op::Members question{.timeout = op.timeout};
-  MembersResult list;
-  const Status listed = co_await perform(core, question, list);
-  if (!listed.ok()) co_return listed;
-  const auto member = std::ranges::find(list.members, op.id, &MemberInfo::id);
-  if (member == list.members.end() || member->client_address.empty()) co_return relayed;
-  co_return co_await core.calls().at_endpoint(member->client_address, call.deadline, send);
+  });
 }
 
 rpc::Task<Status> perform(Core& core, op::RecordBackup& op, NoValue&) {
@@ -323,7 +304,7 @@ rpc::Task<Status> perform(Core& core, op::ReadLog& op, ReadLogResult& result) {
                           .digest_format = end.getDigestFormat()};
     });
   };
-  return at_any_newer(core, call, send, ErrorCode::kCompacted);
+  return at_any_with_entries(core, call, send);
 }
 
 rpc::Task<Status> perform(Core& core, op::ReadSnapshot& op, SnapshotResult& result) {

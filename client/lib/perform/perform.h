@@ -16,7 +16,7 @@ namespace coord::internal {
   X(Join) X(OpenView) X(ViewNext) X(OpenGroup) X(ShowGroup) X(ListGroups) \
   X(ListLocks) X(Leader) X(ObserverNext) X(Members) X(EndpointStatus) X(Compact) X(RecordBackup) \
   X(ReadSnapshot) X(Health) X(LogLevel) X(GetActivity) X(CloseActivity) X(ListClusterEvents) \
-  X(Upgrade) X(EvictUser) X(ReadLog) X(CallJob) X(FinishAttempt) X(ShowJob) X(ListJobs) \
+  X(FinishUpgrade) X(EvictUser) X(ReadLog) X(CallJob) X(FinishAttempt) X(ShowJob) X(ListJobs) \
   X(ChangeSetting) X(ListSettings) X(GetAuthStatus) X(Login) X(Logout) X(ChangeAuth) X(ListUsers) \
   X(ListRoles) X(ProbeMember) X(ChangeMembers) X(Progress) X(DrainMember) X(TransferLeadership)
 // clang-format on

@@ -119,8 +119,6 @@ rpc::Task<Connection::LoginReply> Connection::log_in(Environment& environment,
   require_open();
   LoginInfo info;
   info.header = to_header(answer.getHeader());
-  info.watches_are_shared = answer.getServices().getWatchesAreShared();
-  info.knows_logins = answer.getServices().hasAuth();
   info.user = reply.user;
   info.locked_out = identity.getEnabled() && reply.user.empty();
   if (known.hasFailure()) {
@@ -152,10 +150,8 @@ void Connection::adopt(schema::Services::Reader services) {
   cluster_ = services.getCluster();
   maintenance_ = services.getMaintenance();
   membership_ = services.getMembership();
-  auth_ = services.hasAuth() ? services.getAuth()
-                             : schema::Auth::Client(KJ_EXCEPTION(UNIMPLEMENTED, "no logins"));
-  group_ = services.hasGroup() ? services.getGroup()
-                               : schema::Group::Client(KJ_EXCEPTION(UNIMPLEMENTED, "no groups"));
+  auth_ = services.getAuth();
+  group_ = services.getGroup();
 }
 
 rpc::Task<Result<std::shared_ptr<Connection>>> Dialer::dial(std::string address,

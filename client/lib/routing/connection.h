@@ -34,8 +34,6 @@ class Connection final : public std::enable_shared_from_this<Connection> {
     std::vector<MemberInfo> members;
     Index members_version;  // see Header.members
     MemberId leader;
-    bool watches_are_shared = false;  // see schema::Watch.share
-    bool knows_logins = false;
     std::string user;  // empty: anonymous
     // Anonymous while access control is on. `members` and `leader` are then unknown.
     bool locked_out = false;
@@ -114,9 +112,7 @@ class Connection final : public std::enable_shared_from_this<Connection> {
   schema::Cluster::Client& cluster() { return *cluster_; }
   schema::Maintenance::Client& maintenance() { return *maintenance_; }
   schema::Membership::Client& membership() { return *membership_; }
-  // Calls fail as unimplemented on a member from before logins.
   schema::Auth::Client& auth() { return *auth_; }
-  // The same on a member from before groups.
   schema::Group::Client& group() { return *group_; }
 
  private:

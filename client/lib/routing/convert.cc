@@ -194,10 +194,9 @@ MemberStatus to_member_status(schema::MemberStatus::Reader status) {
   result.revision = Revision(status.getRevision());
   result.compact_revision = Revision(status.getCompactRevision());
   result.version = to_string(status.getVersion());
-  result.feature_level = std::max<std::uint32_t>(1, status.getLevel());
+  result.feature_level = status.getLevel();
   result.feature_level_waits_for = to_string(status.getLevelWaitsFor());
   result.oldest_version = to_string(status.getOldestVersion());
-  result.upgrade_held = status.getUpgradeHeld();
   result.uptime = milliseconds(status.getUptimeMs());
   result.log_bytes = status.getLogBytes();
   result.state_bytes = status.getStateBytes();

@@ -349,10 +349,6 @@ rpc::Task<Status> Logins::share_token(Calls& calls, Instant deadline, LoginResul
     Connection& connection = attempt.connection;
     return renew_at(connection, deadline, ttl).promise().then([&](Status status) -> Status {
       if (!status.ok() || ttl.count() > 0) return status;
-      if (!connection.login_info().knows_logins) {
-        return make_error(ErrorCode::kUnsupported, "{} is too old to support logins",
-                          connection.address());
-      }
       if (connection.login_info().user.empty()) return status;
       return make_error(ErrorCode::kNoQuorum, "{} cannot create a token without a quorum",
                         connection.address());

@@ -337,10 +337,7 @@ rpc::Task<Status> match_jwt(Context& api, const ApiConnection& connection,
     co_return refusal;
   }
   auto matching = match_password(api, connection, credentials, refusal, identity);
-  const Status matched = co_await std::move(matching);
-  // Older clients read their token's file again only after a refusal.
-  if (!matched.ok() && is_token) co_return refusal;
-  co_return matched;
+  co_return co_await std::move(matching);
 }
 
 rpc::Task<Status> by_password(Context& api, const ApiConnection& connection,

@@ -51,7 +51,7 @@ void LeaderChanges::on_fact(const raft::Fact& fact) {
     asked_for_pre_votes_ = true;
     if (leader_ != self_) infer(LeaderCause::kSilence);
   } else if (std::holds_alternative<raft::BecameCandidate>(fact)) {
-    // Only a transfer skips the PreVote. An older leader sends no reason.
+    // Only a transfer skips the PreVote. The leader's announcement may not arrive.
     if (!asked_for_pre_votes_) infer(LeaderCause::kTransfer);
   } else if (std::holds_alternative<raft::TransferStarted>(fact)) {
     resign(std::exchange(transfer_cause_, LeaderCause::kTransfer));

@@ -64,7 +64,7 @@ export function following(signal, body, render) {
 }
 
 /**
- * An older member reports no status, but the leader knows that it is active.
+ * A member may report no status although the leader knows that it is active.
  * @param {Row} row
  */
 export const isUp = (row) => row.active ?? row.status !== null;

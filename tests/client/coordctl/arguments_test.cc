@@ -20,7 +20,6 @@ struct Parsed {
   bool prev = false;
   std::string timeout;
   Words program;
-  Words notes;
   bool help = false;
   std::string error;
 };
@@ -49,7 +48,6 @@ Parsed parse(Words words) {
     const Words sorted = sorter.sort(std::move(words));
     parsed.help = sorter.wants_help();
     parsed.program = sorter.program();
-    parsed.notes = sorter.notes();
     if (!parsed.help) app.parse(Words(sorted.rbegin(), sorted.rend()));
   } catch (const CLI::ParseError& error) {
     parsed.error = error.what();
@@ -143,15 +141,12 @@ TEST(Arguments, ProgramWithoutDashes_GetsTheRemainingWords) {
   EXPECT_FALSE(parsed.help);
   EXPECT_TRUE(parsed.prev);
   EXPECT_THAT(parsed.program, ElementsAre("kubectl", "-o", "json", "--help"));
-  EXPECT_THAT(parsed.notes, ElementsAre());
 }
 
-TEST(Arguments, OwnFlagAfterTheProgram_GoesToTheProgram_WithAWarning) {
+TEST(Arguments, OwnFlagAfterTheProgram_GoesToTheProgram) {
   const Parsed parsed = parse({"run", "n", "v", "./job", "--prev"});
   EXPECT_FALSE(parsed.prev);
   EXPECT_THAT(parsed.program, ElementsAre("./job", "--prev"));
-  EXPECT_THAT(parsed.notes, ElementsAre(HasSubstr("--prev is an argument of \"./job\"")));
-  EXPECT_THAT(parse({"run", "n", "v", "--", "./job", "--prev"}).notes, ElementsAre());
 }
 
 }  // namespace

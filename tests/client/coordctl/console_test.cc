@@ -30,7 +30,7 @@ TEST(ExitCode, UnknownOutcome_TakesPrecedenceOverTheErrorCode) {
   EXPECT_EQ(code_of(ErrorCode::kConnectionLost, Outcome::kUnknown), ExitCode::kOutcomeUnknown);
 }
 
-TEST(Printer, Hint_FollowsTheCause_AndTheWordingOnlyWithoutOne) {
+TEST(Printer, Hint_FollowsTheCause_NotTheWording) {
   const auto suggests_passwd = [](std::string_view message, ErrorCause cause) {
     capnp::MallocMessageBuilder wire;
     auto failure = wire.initRoot<schema::Failure>();
@@ -40,7 +40,7 @@ TEST(Printer, Hint_FollowsTheCause_AndTheWordingOnlyWithoutOne) {
     return ::testing::internal::GetCapturedStderr().find("user passwd") != std::string::npos;
   };
   EXPECT_TRUE(suggests_passwd("reworded", ErrorCause::kWrongPassword));
-  EXPECT_TRUE(suggests_passwd("wrong user name or password", ErrorCause::kUnstated));
+  EXPECT_FALSE(suggests_passwd("wrong user name or password", ErrorCause::kUnstated));
   EXPECT_FALSE(suggests_passwd("wrong user name or password", ErrorCause::kInvalidToken));
 }
 

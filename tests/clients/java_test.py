@@ -9,10 +9,6 @@ import java_package
 from harness import BIN, STEADY, Cluster, free_port, skip, slow, timing
 from package_tests import PackageTest
 
-JARS = [Path(f"/usr/share/java/{name}.jar") for name in (
-    "junit-jupiter-api", "junit-jupiter-engine", "junit-platform-commons", "junit-platform-console",
-    "junit-platform-engine", "junit-platform-launcher", "junit-platform-reporting", "opentest4j", "apiguardian-api",
-    "picocli")]
 SIDE_BY_SIDE = [f"--config=junit.jupiter.execution.parallel.{setting}" for setting in (
     "enabled=true", "config.strategy=fixed", "config.fixed.parallelism=8")]
 
@@ -20,11 +16,11 @@ SIDE_BY_SIDE = [f"--config=junit.jupiter.execution.parallel.{setting}" for setti
 class JavaClient(PackageTest):
     @classmethod
     def setUpClass(cls):
-        if missing := java_package.missing() or next((jar for jar in JARS if not jar.exists()), None):
+        if missing := java_package.missing() or next((jar for jar in java_package.JUNIT if not jar.exists()), None):
             skip(f"needs {missing}: .ci/setup --with java --packages")
         super().setUpClass()
         programs = list(Path(__file__).with_name("java").glob("*.java"))
-        cls.java = java_package.install(cls.folder / "classes", programs, jars=JARS)
+        cls.java = java_package.install(cls.folder / "classes", programs, jars=java_package.JUNIT)
 
     def junit(self, *classes, options=(), flags=()):
         subprocess.run([*self.java, *flags, "org.junit.platform.console.ConsoleLauncher", "--disable-banner",

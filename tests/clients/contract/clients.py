@@ -5,7 +5,8 @@ variables. The first line of its input is `TTL_MS TIMEOUT_MS`, and the others ar
 
     lock|elect NAME DELAY_MS WAIT_MS    acquire, and work until `end` or a loss; a wait of 0 has no limit
     lead|join|view NAME CODE SHARDS ID RETURN_WITHIN_MS
-                                        run the loop; unless the id is -, with a handler for errors
+                                        run the loop; unless the id is -, with a handler for errors; join publishes the id
+    route NAME KEY                      name the key's owner in the group, by a view that stays open
     job JOB#N ID WINDOW_MS FAILS        call the job, by the id unless it is -; work until `end` or a loss
     end NAME                            release, cancel the wait, or leave
     write NAME                          put the key NAME with the guard of the ended claim
@@ -19,7 +20,7 @@ variables. The first line of its input is `TTL_MS TIMEOUT_MS`, and the others ar
 It prints `NAME EVENT MONOTONIC_NS [DETAIL]` for the events of history.Claim, history.Call and history.Load.
 An error is `CODE OUTCOME MESSAGE`.
 The detail of an event of history.Run is `SHARD TOKEN`, where the token 0 means the latest. A view prints the event
-`saw`, with `REVISION CURRENT KEY=VALUE...`.
+`saw`, with `REVISION CURRENT KEY=VALUE...`. A route prints `routed`, with `SHARD TOKEN VALUE`, or - without an owner.
 
 A loop's work waits for its signal, and then takes 2% of the TTL to stop. CODE is a key of table.CODES. The work of a
 shard misbehaves while the file /run/cues/NAME.SHARD exists, and a callback while /run/cues/all does.
@@ -48,7 +49,6 @@ DRIVERS = Path(__file__).with_name("drivers")
 CUES = Path("/run/cues")
 PYTHON = ["python", "python-asyncio", "python-gevent"]
 CLIENTS = ["libcoord", "coordctl", *PYTHON, "go", "node", "java"]
-ONLY_LEAD = {"node", "java"}  # they have neither join nor view
 NATIVE = {"libcoord", "coordctl"}
 WANT_ONE_CLUSTER = {*NATIVE, "go"}  # at their start, they refuse even a minority of another cluster's endpoints
 
@@ -79,9 +79,8 @@ def prepare(client, source, binaries, build):
     if client == "node":
         node_package.install(build, source)
         return ["node", shutil.copy(DRIVERS / "driver.js", build)]
-    if client == "java":  # without the JVM's cache of names, which would hide the faults of DNS
-        return [*java_package.install(build / "java", [DRIVERS / "Driver.java"], source),
-                "-Dsun.net.inetaddr.ttl=0", "Driver"]
+    if client == "java":
+        return [*java_package.install(build / "java", [DRIVERS / "Driver.java"], source), "Driver"]
     # A copy, so that its bytecode is cached outside the checkout.
     shutil.copytree(source / "client/python/coord", build / "coord", dirs_exist_ok=True)
     compileall.compile_dir(build / "coord", quiet=1)
@@ -148,6 +147,13 @@ class Library:
 
     def write(self, claim):
         self.send(f"write {claim.name}")
+
+    def route(self, loop, key):
+        with loop.changed:
+            loop.times.pop("routed", None)
+            self.send(f"route {loop.name} {key}")
+            assert loop.changed.wait_for(lambda: "routed" in loop, 3 * loop.ttl), f"{self.name} does not route"
+        return loop.details["routed"]
 
     def read_locally(self, claim):
         self.claims[claim.name] = claim

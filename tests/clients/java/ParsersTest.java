@@ -49,6 +49,20 @@ final class ParsersTest {
   }
 
   @Test
+  void aLongBodyComesBackInAnyChunks() throws IOException {
+    for (int i = 0; i < 30; i++) {
+      String text = "aä€\uD83D\uDE00\n".repeat(random.nextInt(12_000)) + "x".repeat(random.nextInt(4));
+      String body = new String(Request.utf8(Json.write(Map.of("a", text))), ISO_8859_1);
+      var sent = new StringBuilder("HTTP/1.1 200 OK\r\nCoord-Cluster: 1\r\nTransfer-Encoding: chunked\r\n\r\n");
+      for (int at = 0, size; at < body.length(); at += size) {
+        size = Math.min(body.length() - at, 1 + random.nextInt(9000));
+        sent.append(Integer.toHexString(size)).append("\r\n").append(body, at, at + size).append("\r\n");
+      }
+      assertEquals(text, read(sent + "0\r\n\r\n").json().text("a"));
+    }
+  }
+
+  @Test
   void nestingHasALimit() {
     Json.Reader.read("[".repeat(64) + "]".repeat(64));
     Support.fails("internal", () -> Json.Reader.read("[".repeat(65) + "]".repeat(65)));
@@ -60,6 +74,7 @@ final class ParsersTest {
     Map.of("HTTP/1.1 200 OK\r\nCONTENT-length:  5\r\n\r\nhelloNEXT", "",
         "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200\r\nContent-Length: 5\r\n\r\nhello", "",
         "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2;a=b\r\nhe\r\n3\r\nllo\r\n0\r\nA: b\r\n\r\n", "",
+        "HTTP/1.1 200 OK\r\nA: b\r\n\tc\r\nContent-Length:\r\n 5\r\n\r\nhello", "",
         "HTTP/1.0 200 OK\r\nContent-Length: 5\r\n\r\nhello", "close",
         "HTTP/1.1 200 OK\r\n\r\nhello", "close").forEach((text, connection) -> {
           Response response = assertDoesNotThrow(() -> read(text));
@@ -89,11 +104,11 @@ final class ParsersTest {
 
   @Test
   void settingsAreReadAsCoordctlReadsThem() {
-    var settings = new Settings(Map.of("COORDCTL_ENDPOINTS", "db1., [::1]:5,db_3:80", "COORDCTL_TIMEOUT", "1m1.5s"));
+    var settings = new Settings(Map.of("COORDCTL_ENDPOINTS", "db1.; [::1]:5 db_3:80,", "COORDCTL_TIMEOUT", "1m1.5s"));
     assertEquals(List.of("db1:4701 db1", "[::1]:5 ::1", "db_3:80 db_3"),
         settings.parseEndpoints().stream().map(each -> each.address + " " + each.host).toList());
     assertEquals(61_500, settings.parseTimeout());
-    for (String wrong : List.of("ENDPOINTS=http://db1", "ENDPOINTS=db1,", "ENDPOINTS=db1:70000", "TIMEOUT=5",
+    for (String wrong : List.of("ENDPOINTS=http://db1", "ENDPOINTS=, ;", "ENDPOINTS=db1:70000", "TIMEOUT=5",
         "TIMEOUT=0s", "TIMEOUT=-1s", "TLS=maybe", "USER=ada", "TOKEN=a\r\nHost: b")) {
       String[] parts = wrong.split("=");
       Support.fails("invalidArgument", () -> new Client(new Settings(Map.of("COORDCTL_" + parts[0], parts[1]))));

@@ -17,10 +17,12 @@ import java.util.regex.Pattern;
 /** A proxy in front of the member, which treats each response as the test says. */
 final class Relay implements AutoCloseable {
   private static final Pattern LENGTH = Pattern.compile("(?i)content-length: (\\d+)");
+  /** What a trickling response gets in a tenth of a second. */
+  private static final int TRICKLE_BYTES = 1000;
 
   /** The member has served the request, unless the treatment has a response of its own. */
   enum Treatment {
-    PASS(null), CUT(null), STALL_HALFWAY(null), DELAY(null),
+    PASS(null), CUT(null), STALL_HALFWAY(null), DELAY(null), TRICKLE(null),
     BAD_GATEWAY("HTTP/1.1 502 Bad Gateway\r\nContent-Length: 6\r\n\r\n<html>"),
     NOT_FOUND("HTTP/1.1 404 Not Found\r\nContent-Length: 6\r\n\r\n<html>"),
     STRANGER("HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n<html>"),
@@ -97,6 +99,11 @@ final class Relay implements AutoCloseable {
         }
         if (treatment == Treatment.CUT) return;
         if (treatment == Treatment.DELAY) Thread.sleep(delayMillis);
+        while (treatment == Treatment.TRICKLE && response.length() > TRICKLE_BYTES) {
+          client.getOutputStream().write(response.getBytes(ISO_8859_1), 0, TRICKLE_BYTES);
+          response = response.substring(TRICKLE_BYTES);
+          Thread.sleep(100);
+        }
         int missing = treatment == Treatment.STALL_HALFWAY ? 5 : 0;
         client.getOutputStream().write(response.getBytes(ISO_8859_1), 0, response.length() - missing);
       }

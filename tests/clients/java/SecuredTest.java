@@ -24,6 +24,7 @@ final class SecuredTest extends Support {
     put(anonymous().tlsCa(CA).tlsCertificate(Path.of("ca/app.crt"), Path.of("ca/app.key")));
     put(anonymous().sslContext(new Tls("ca/ca.crt", "ca/app.crt", "ca/app.key", new Threads()).context()));
     fails("unauthenticated", () -> put(anonymous().tlsCa(CA)));
+    fails("tls", () -> put(anonymous().tlsCa(CA).tlsCertificate(Path.of("other/app.crt"), Path.of("other/app.key"))));
   }
 
   @Test

@@ -3,8 +3,10 @@ package coord;
 import coord.CoordException.Outcome;
 import java.io.IOException;
 import java.util.HashSet;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
@@ -29,6 +31,8 @@ final class Call {
   private final Set<Endpoint> refusing = new HashSet<>();
   /** The addresses that have failed, or were silent until the next attempt. */
   private final Set<Endpoint> passed = new HashSet<>();
+  /** For each attempt whose response is arriving, when its latest part did. */
+  private final Map<Race.Flight, Long> arriving = new ConcurrentHashMap<>();
   private Race.Flight newest;
   private CoordException lastError;
   /** The latest refusal by another cluster, or null. */
@@ -92,13 +96,18 @@ final class Call {
       long now = Clock.now();
       if (cluster.isClosed() || closing.getAsBoolean()) throw CoordException.closed();
       if (passed.size() == cluster.endpoints.size() && isClusterGone()) throw foreign;
-      if (now >= deadline) throw timedOut();
+      long arrivedAt = arriving.values().stream().reduce(-Clock.NEVER, Math::max);
+      // A watch has no timeout, and would only begin the same download again.
+      long end = request.isWatch() ? Math.max(deadline, arrivedAt + cluster.timeout) : deadline;
+      if (now >= end) throw timedOut();
       // Rivals grow rarer, so that a long timeout costs few. A poll is silent for its wait by design.
       long rivalAfter = Math.max(patience, (now - began) / 3) + request.wait;
-      if (now >= race.dueAt(rivalAfter)) launch(race.start(now, rivalAfter));
-      long until = Math.min(Math.min(race.dueAt(rivalAfter), deadline), now + CANCEL_CHECK);
+      long quietAt = arrivedAt + patience;  // a rival would share the link with a download
+      if (now >= Math.max(race.dueAt(rivalAfter), quietAt)) launch(race.start(now, rivalAfter));
+      long until = Math.min(Math.min(Math.max(race.dueAt(rivalAfter), quietAt), end), now + CANCEL_CHECK);
       Result result = results.poll(until - now, TimeUnit.MILLISECONDS);
       if (result == null) continue;
+      arriving.remove(result.flight);
       if (result.error == null || result.error.retry == CoordException.Retry.NEVER) {
         race.won(result.flight);
         if (result.error == null) return result.response;
@@ -132,6 +141,7 @@ final class Call {
 
   private CoordException timedOut() {
     if (isClusterGone()) return foreign;
+    if (arriving.isEmpty()) cluster.noteOutage();
     if (lastError != null && race.addressesInFlight() == 0) return lastError;
     return new CoordException("deadlineExceeded", "no response in time from "
         + cluster.current().address + (lastError == null ? "" : "; " + lastError.getMessage()));
@@ -147,7 +157,7 @@ final class Call {
     var sent = new boolean[1];
     // It may outlast the call. Closing it sooner would cost the next call a handshake.
     long expiry = flight.startedAt() + request.wait + cluster.timeout;
-    var route = new Cluster.Route(flight, false, expiry, () -> sent[0] = maySend());
+    var route = new Cluster.Route(flight, false, expiry, () -> sent[0] = maySend(), () -> noteArrival(flight));
     synchronized (this) {
       running++;
     }
@@ -166,6 +176,12 @@ final class Call {
   /** An attempt that was still dialing must not be sent after the call has stated its outcome. */
   private synchronized boolean maySend() {
     if (!over) doubts++;
+    return !over;
+  }
+
+  /** Returns whether the call still waits for the response. */
+  private synchronized boolean noteArrival(Race.Flight flight) {
+    arriving.put(flight, Clock.now());
     return !over;
   }
 

@@ -14,11 +14,15 @@ final class Claim implements AutoCloseable {
 
   /** What is claimed. */
   enum Kind {
-    LOCK, ELECTION, JOB;
+    LOCK, ELECTION, JOB, GROUP, LEASE;
 
     /** Returns a request about the lock itself, which for a job has the job's name. */
     Request lock(String method, String name) {
       return new Request(method, this == ELECTION ? "/v1/elections/" : "/v1/locks/").with("name", name);
+    }
+
+    boolean sharesNamesWith(Kind other) {
+      return this == LOCK || this == JOB ? other == LOCK || other == JOB : this == ELECTION && other == ELECTION;
     }
   }
 
@@ -26,10 +30,13 @@ final class Claim implements AutoCloseable {
   final Kind kind;
   final String name;
   final Terms<?> terms;
+  /** If so it only tries, which a shared lock and a run that is done still pass. */
+  final boolean blocksItself;
   /** Null before the first request, and once the session has been handed back. */
   Session session;
   private final Cluster cluster;
   private final Thread thread = Thread.currentThread();
+  private final long maxWait;
   private final long began = Clock.now();
   /** Whether the claim may have reached the cluster. From then on it waits through any outage. */
   private boolean reached;
@@ -42,6 +49,8 @@ final class Claim implements AutoCloseable {
     this.kind = kind;
     this.name = Objects.requireNonNull(name);
     this.terms = Objects.requireNonNull(terms);
+    blocksItself = Nesting.current().blocks(this);
+    maxWait = blocksItself ? 0 : terms.maxWait;
     cluster = keeper.cluster;
     keeper.claims.add(this);
   }
@@ -53,20 +62,31 @@ final class Claim implements AutoCloseable {
   /** Returns the final response. It has a token, unless a job's run needs no attempt. */
   Json acquire() throws InterruptedException {
     Nesting.current().throwIfLost(keeper);
-    long waitEnd = began + terms.maxWait;
-    long firstEnd = began + (cluster.identity.id() != null && terms.maxWait > 0
+    long waitEnd = began + maxWait;
+    long firstEnd = began + (cluster.identity.id() != null && maxWait > 0
         ? FIRST_RESPONSE : cluster.timeout);
     while (true) {
       try {
         Json grant = step(waitEnd, Math.max(waitEnd + OVERRUN, blockedBy == null ? firstEnd : 0));
         if (grant != null) return grant;
       } catch (CoordException e) {
+        if (blocksItself && e.is("lockBusy")) {
+          throw new CoordException("lockBusy", "a nested call would wait for its own thread, because holds are "
+              + "not reentrant: " + e.getMessage());
+        }
         if (!recover(e, waitEnd)) throw e.with(Outcome.NOT_APPLIED);  // close withdraws the claim
       }
       if (Clock.now() >= waitEnd && blockedBy != null) {
         throw new CoordException("lockBusy", blockedBy);
       }
     }
+  }
+
+  /** In place of acquire for a worker or a lease, which wait for nobody. */
+  void open() throws InterruptedException {
+    Nesting.current().throwIfLost(keeper);
+    if (keeper.isClosing()) throw CoordException.closed();
+    takeSession(Clock.now() + cluster.timeout);
   }
 
   /** Withdraws the wait, or releases a grant, unless the session has been handed back. */
@@ -88,10 +108,7 @@ final class Claim implements AutoCloseable {
     if (keeper.isClosing()) throw CoordException.closed();
     if (session != null && session.loss() != null) endSession();
     long deadline = Math.min(limit, Clock.now() + cluster.timeout);
-    if (session == null) {
-      long ttl = terms.ttl > 0 ? terms.ttl : keeper.defaultTtl;
-      session = keeper.sessions.take(ttl, keeper.sessionLane, deadline, keeper::isClosing);
-    }
+    if (session == null) takeSession(deadline);
     long poll = queued ? Math.max(1, Math.min(POLL, waitEnd - Clock.now())) : 0;
     var call = new Call(cluster, queued ? null : keeper.lockLane, request(poll));
     Response response;
@@ -123,12 +140,13 @@ final class Claim implements AutoCloseable {
     if (queued && kind != Kind.JOB) {
       return kind.lock("GET", name).with("session", session.id).waiting(poll);
     }
-    Request request = kind != Kind.JOB ? kind.lock("POST", name)
+    Request request = terms.arguments.containsKey("names") ? new Request("POST", "/v1/locks")
+        : kind != Kind.JOB ? kind.lock("POST", name)
         : new Request("POST", "/v1/jobs/").with("name", name).with("resume", runId)
             .with("elapsed", (Supplier<String>) () -> Clock.now() - began + "ms");
     request.with("session", session.id).json(terms.arguments).numbered(session);
     // The first request only queues, so that it keeps no place in the client's lane.
-    return terms.maxWait == 0 ? request : request.waiting(poll).with("keep_place", true);
+    return maxWait == 0 ? request : request.waiting(poll).with("keep_place", true);
   }
 
   /** Returns whether the wait goes on after the error. */
@@ -146,6 +164,11 @@ final class Claim implements AutoCloseable {
     }
     keeper.pauseAfter(error, "the wait for \"" + name + "\"", Math.min(Session.Timers.retryPause(), left));
     return true;
+  }
+
+  private void takeSession(long deadline) throws InterruptedException {
+    long ttl = terms.ttl > 0 ? terms.ttl : keeper.defaultTtl;
+    session = keeper.sessions.take(ttl, keeper.sessionLane, deadline, keeper::isClosing);
   }
 
   private void endSession() {

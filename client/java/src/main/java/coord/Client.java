@@ -1,11 +1,12 @@
 package coord;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
+import java.time.Duration;
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.atomic.AtomicReference;
 
 /**
  * A client of one cluster. It is safe for all threads, and two threads exclude each other.
@@ -25,9 +26,11 @@ import java.util.Optional;
  * a {@link CoordException}. Calls that wait throw {@code InterruptedException} at an interrupt. The
  * others fail with the code {@code cancelled} and an outcome, and leave the thread interrupted.
  */
-public final class Client implements AutoCloseable {
+@SuppressWarnings("overloads")  // KotlinCalls says why no lambda is ambiguous
+public final class Client implements AutoCloseable, KotlinCalls {
   private final Keeper keeper;
   private final Store store;
+  private final Copy.Copies copies;
 
   /** Takes its settings from coordctl's variables. It connects at the first call. */
   public Client() {
@@ -38,6 +41,7 @@ public final class Client implements AutoCloseable {
   public Client(Settings settings) {
     keeper = new Keeper(settings);
     store = new Store(keeper);
+    copies = new Copy.Copies(keeper, store);
   }
 
   /** Runs the work under an exclusive lock, for which it waits without a limit. */
@@ -48,13 +52,75 @@ public final class Client implements AutoCloseable {
 
   /**
    * Waits for the lock, runs the work, and releases the lock when the work has ended.
-   * The lock is not reentrant: a nested call for the same name waits for itself.
+   * The lock is not reentrant: a nested call for the same name fails at once with {@code lockBusy}.
    *
    * @throws LockLostException if the lock was lost, whatever the work has returned or thrown
    */
   public <E extends Exception> void lock(String name, LockOptions options, Work<Hold, E> work)
       throws E, InterruptedException {
     hold(Claim.Kind.LOCK, name, options, work);
+  }
+
+  /** Takes up to 64 locks in one step, so that such calls cannot deadlock. One token and one guard cover them all. */
+  public <E extends Exception> void lock(List<String> names, Work<Hold, E> work) throws E, InterruptedException {
+    lock(names, new LockOptions(), work);
+  }
+
+  /** Likewise, with options. */
+  public <E extends Exception> void lock(List<String> names, LockOptions options, Work<Hold, E> work)
+      throws E, InterruptedException {
+    LockOptions terms = options.withNames(names);
+    lock(names.get(0), terms, work);
+  }
+
+  /** Like {@link #lock}, and returns the work's value, unless the lock was lost. */
+  public <H extends Hold, T, E extends Exception> T withLock(String name, ValueWork<H, T, E> work)
+      throws E, InterruptedException {
+    return withLock(name, new LockOptions(), work);
+  }
+
+  /** Likewise, with options. */
+  public <H extends Hold, T, E extends Exception> T withLock(String name, LockOptions options,
+      ValueWork<H, T, E> work) throws E, InterruptedException {
+    return withLock(List.of(name), options, work);
+  }
+
+  /** Likewise, with several names. */
+  public <H extends Hold, T, E extends Exception> T withLock(List<String> names, LockOptions options,
+      ValueWork<H, T, E> work) throws E, InterruptedException {
+    Objects.requireNonNull(work);
+    var value = new AtomicReference<T>();
+    this.<E>lock(names, options, hold -> value.set(work.run(hold)));
+    return value.get();
+  }
+
+  /** Runs the work if the lock is free, and returns whether it did. A nested call fails as in {@link #lock}. */
+  public <E extends Exception> boolean tryLock(String name, Work<Hold, E> work) throws E, InterruptedException {
+    return tryLock(name, new LockOptions(), work);
+  }
+
+  /** Likewise, with options. It waits only if they have a {@code maxWait}. */
+  public <E extends Exception> boolean tryLock(String name, LockOptions options, Work<Hold, E> work)
+      throws E, InterruptedException {
+    return tryLock(List.of(name), options, work);
+  }
+
+  /** Likewise, with several names, of which it takes all or none. */
+  public <E extends Exception> boolean tryLock(List<String> names, LockOptions options, Work<Hold, E> work)
+      throws E, InterruptedException {
+    Objects.requireNonNull(work);
+    LockOptions terms = (options.maxWait == Clock.NEVER ? options.maxWait(Duration.ZERO) : options).withNames(names);
+    try (var claim = new Claim(keeper, Claim.Kind.LOCK, names.get(0), terms)) {
+      Json grant;
+      try {
+        grant = claim.acquire();
+      } catch (CoordException e) {
+        if (e.is("lockBusy") && !claim.blocksItself) return false;
+        throw e;
+      }
+      new Holder(claim).run(new Hold(claim, grant), work);
+      return true;
+    }
   }
 
   /** Leads once, as {@link #lock} holds a lock, and publishes the value meanwhile. */
@@ -104,6 +170,58 @@ public final class Client implements AutoCloseable {
     }
   }
 
+  /** Publishes the value in a group without shards, with the default options. */
+  public void join(String group, String value) throws InterruptedException {
+    join(group, value, new Join());
+  }
+
+  /** Publishes the value in a group without shards, until the client is closed or the thread is interrupted. */
+  public void join(String group, String value, Join options) throws InterruptedException {
+    this.<RuntimeException>join(group, value, 0, options, shard -> {});
+  }
+
+  /** Works on shards with the default options. */
+  public <E extends Exception> void join(String group, String value, int shards, Work<Shard, E> work)
+      throws E, InterruptedException {
+    join(group, value, shards, new Join(), work);
+  }
+
+  /**
+   * Is a worker of the group, and publishes the value, such as its address. It runs the work on a
+   * thread for each shard that it gets, and joins again after a lost session and any outage.
+   *
+   * <p>It leaves when the client is closed, when this thread is interrupted, and at a failure. It
+   * then waits for all work before it returns or throws.
+   */
+  public <E extends Exception> void join(String group, String value, int shards, Join options,
+      Work<Shard, E> work) throws E, InterruptedException {
+    Join terms = options.with("value", Objects.requireNonNull(value)).with("shards", shards);
+    new Join.Loop(keeper, group, terms, Objects.requireNonNull(work)).run();
+  }
+
+  /** {@return a view of a group, which need not exist yet} It waits only if the client has none of that group. */
+  public Group group(String name) throws InterruptedException {
+    return new Group(copies, name);
+  }
+
+  /** {@return a local copy of the keys with this prefix} It waits for the first copy, through any outage. */
+  public View view(String prefix) throws InterruptedException {
+    return copies.open(prefix);
+  }
+
+  /**
+   * Runs the work while the client renews a new lease, and then revokes the lease.
+   *
+   * @throws LockLostException if the lease was lost, whatever the work has returned or thrown
+   */
+  public <E extends Exception> void lease(Duration ttl, Work<Lease, E> work) throws E, InterruptedException {
+    Objects.requireNonNull(work);
+    try (var claim = new Claim(keeper, Claim.Kind.LEASE, "lease", new LockOptions().ttl(ttl))) {
+      claim.open();
+      new Holder(claim).run(new Lease(claim), work);
+    }
+  }
+
   /** {@return the election's current leader, if it has one} */
   public Optional<LeaderWatch.Leader> leader(String name) {
     return observe(name).read();
@@ -116,7 +234,12 @@ public final class Client implements AutoCloseable {
 
   /** {@return the key, if it exists} */
   public Optional<KeyValue> get(String key) {
-    return store.list(Keys.of(key)).items().stream().findFirst();
+    return get(key, new Read());
+  }
+
+  /** {@return the key, if it exists, with the consistency of the options} */
+  public Optional<KeyValue> get(String key, Read options) {
+    return store.list(Keys.of(key), options).items().stream().findFirst();
   }
 
   /** {@return all the keys at one revision} Each page has the client's timeout. */
@@ -124,9 +247,14 @@ public final class Client implements AutoCloseable {
     return store.list(keys);
   }
 
+  /** {@return the keys at one revision, with the limit and the consistency of the options} */
+  public Listing list(Keys keys, Read options) {
+    return store.list(keys, options);
+  }
+
   /** Sets a key, and returns the write's revision. */
   public long put(String key, String value, Put... options) {
-    return put(key, value.getBytes(UTF_8), options);
+    return put(key, Request.utf8(value), options);
   }
 
   /** Sets a key to these bytes, and returns the write's revision. */
@@ -200,9 +328,28 @@ public final class Client implements AutoCloseable {
    * @param <E> the checked exception that it may throw, and that the call passes on
    */
   @FunctionalInterface
-  public interface Work<H extends Hold, E extends Exception> {
+  public interface Work<H extends Hold, E extends Exception> extends Block<H> {
     /** Does the work. Anything that it has started must have ended when it returns. */
     void run(H hold) throws E, InterruptedException;
+  }
+
+  /**
+   * The code that runs under {@link #withLock}, as a {@link Work} does.
+   *
+   * @param <H> always {@link Hold}; it is a parameter for the sake of {@link KotlinCalls}
+   * @param <T> what it returns
+   * @param <E> the checked exception that it may throw, and that the call passes on
+   */
+  @FunctionalInterface
+  public interface ValueWork<H extends Hold, T, E extends Exception> extends ValueBlock<T> {
+    /** Does the work, and returns its value. */
+    T call(H hold) throws E, InterruptedException;
+
+    @Override
+    @SuppressWarnings("unchecked")
+    default T run(Hold hold) throws E, InterruptedException {
+      return call((H) hold);
+    }
   }
 
   /**

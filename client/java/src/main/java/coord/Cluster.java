@@ -6,11 +6,13 @@ import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.net.ProtocolException;
 import java.net.SocketException;
+import java.security.Security;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Deque;
 import java.util.Iterator;
 import java.util.List;
+import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicReference;
@@ -24,13 +26,23 @@ final class Cluster {
   /** A member closes a connection after 5 s without a first request, and later after 120 s. */
   private static final long UNUSED_FOR = 4000;
   private static final long IDLE_FOR = 30_000;
+  private static final long HINT_INTERVAL = 60_000;
 
-  /** One attempt's way. It is given up at its expiry, and sent only if the gate agrees. */
-  record Route(Race.Flight flight, boolean forRenewals, long expiry, BooleanSupplier gate) {}
+  /**
+   * One attempt's way. It is given up at its expiry, and sent only if the gate agrees. Each arriving
+   * part of the response postpones the expiry if onArrival agrees.
+   */
+  record Route(Race.Flight flight, boolean forRenewals, long expiry, BooleanSupplier gate, BooleanSupplier onArrival) {
+    Route(Race.Flight flight, boolean forRenewals, long expiry, BooleanSupplier gate) {
+      this(flight, forRenewals, expiry, gate, () -> false);
+    }
+  }
 
   final Threads threads = new Threads();
   final List<Endpoint> endpoints;
   final long timeout;
+  /** The program's, for its sessions. */
+  final String name;
   final Login login;
   final Identity identity = new Identity(this);
   /** Null without TLS. */
@@ -38,12 +50,14 @@ final class Cluster {
   private final Set<Connection> open = ConcurrentHashMap.newKeySet();
   private final AtomicReference<Endpoint> current;
   private volatile boolean closed;
+  private volatile long hintDueAt;
 
   Cluster(Settings settings) {
     endpoints = new ArrayList<>(settings.parseEndpoints());
     Collections.shuffle(endpoints);  // spreads a fleet over the members
     current = new AtomicReference<>(endpoints.get(0));
     timeout = settings.parseTimeout();
+    name = settings.name;
     login = new Login(settings);
     tls = settings.parseTls(threads);
     endpoints.forEach(each -> each.refresh(threads));  // DNS may be down at the first failover
@@ -95,14 +109,17 @@ final class Cluster {
     }
     Response response;
     try {
-      response = connection.exchange(head(endpoint, request, token), request.body);
+      response = exchange(connection, route, head(endpoint, request, token), request.body);
     } catch (IOException e) {
       connection.close();
       // If the member has restarted, each of its other connections would cost an attempt.
       while (Clock.now() < route.expiry && (connection = idle.poll()) != null) connection.close();
       throw failure(endpoint, e, "connectionLost", Outcome.UNKNOWN);
     }
-    if (response.isFromMember()) endpoint.cluster = response.cluster();
+    if (response.isFromMember()) {
+      endpoint.cluster = response.cluster();
+      endpoint.respondedAt = Clock.now();
+    }
     // A balancer may have tied this connection to a member without a quorum. A young one stays, so
     // that an outage costs at most one handshake a second.
     boolean suspect = (response.status() >= 500 || !response.isFromMember())
@@ -113,6 +130,20 @@ final class Cluster {
       keep(idle, connection, IDLE_FOR);
     }
     return response;
+  }
+
+  /** Called after an outage has cost a call or a hold. No library can bypass the JVM's cache of names. */
+  void noteOutage() {
+    String seconds = Objects.requireNonNullElse(Security.getProperty("networkaddress.cache.ttl"),
+        System.getProperty("sun.net.inetaddr.ttl", "30"));
+    long now = Clock.now();
+    List<String> silent = endpoints.stream().filter(each -> each.isName() && now > each.respondedAt + timeout / 2)
+        .map(each -> each.host).distinct().toList();
+    if (silent.isEmpty() || seconds.strip().matches("[012]") || now < hintDueAt) return;
+    hintDueAt = now + HINT_INTERVAL;
+    threads.warn("no member responds at " + silent + ". If a name has moved, the JVM's cache hides its new address: "
+        + "set the security property networkaddress.cache.ttl to 1 (it is " + seconds
+        + "), or start Java with -Dsun.net.inetaddr.ttl=1", null);
   }
 
   void closeExpired(long now) {
@@ -138,6 +169,12 @@ final class Cluster {
     identity.check(route.flight, response);
     if (!response.isSuccess()) throw response.error(route.flight.endpoint().address);
     return response;
+  }
+
+  private Response exchange(Connection connection, Route route, String head, byte[] body) throws IOException {
+    return connection.exchange(head, body, () -> {
+      if (route.onArrival.getAsBoolean()) connection.expiry = Math.max(route.expiry, Clock.now() + timeout);
+    });
   }
 
   private String head(Endpoint endpoint, Request request, String token) {

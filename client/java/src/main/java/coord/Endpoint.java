@@ -10,6 +10,7 @@ import java.net.InetSocketAddress;
 import java.net.Proxy;
 import java.net.Socket;
 import java.net.UnknownHostException;
+import java.security.cert.X509Certificate;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Deque;
@@ -19,14 +20,16 @@ import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import javax.net.ssl.SNIHostName;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLSocket;
 
 /** One address of the cluster: its last good IP addresses, and its idle connections. */
 final class Endpoint {
+  private static final Pattern ITEM = Pattern.compile("[^,;\\s]+");
   private static final Pattern FORM =
-      Pattern.compile("(\\[[0-9A-Za-z:.%]+]|[\\w.-]+)(?::([0-9]{1,5}))?");
+      Pattern.compile("(\\[[\\w:.%-]+]|[\\w.-]+)(?::([0-9]{1,5}))?");
 
   /** HOST:PORT, as in the Host header. */
   final String address;
@@ -34,6 +37,7 @@ final class Endpoint {
   final String host;
   /** The cluster of the member that has last responded here, or null. */
   volatile String cluster;
+  volatile long respondedAt = -Clock.NEVER;
   private final String dnsName;
   private final int port;
   private final AtomicBoolean resolving = new AtomicBoolean();
@@ -41,15 +45,28 @@ final class Endpoint {
   private final Deque<Connection> idleForCalls = new ConcurrentLinkedDeque<>();
   private final Deque<Connection> idleForRenewals = new ConcurrentLinkedDeque<>();
 
-  Endpoint(String text) {
-    Matcher parts = FORM.matcher(text.strip());
+  private Endpoint(String text, String source) {
+    Matcher parts = FORM.matcher(text);
     port = !parts.matches() ? 0 : parts.group(2) == null ? 4701 : Integer.parseInt(parts.group(2));
     if (port < 1 || port > 65_535) {
-      throw new CoordException("invalidArgument", "\"" + text + "\" is not HOST or HOST:PORT");
+      throw new CoordException("invalidArgument", "the endpoint \"" + text + "\"" + source + " is "
+          + (text.contains("://") ? "a URL: write HOST:PORT, and set TLS apart" : "not HOST or HOST:PORT"));
     }
     dnsName = parts.group(1);
     host = dnsName.replaceAll("^\\[|[].]$", "");
     address = dnsName.replaceAll("\\.$", "") + ":" + port;
+  }
+
+  /** The source is for the message of an error. */
+  static List<Endpoint> parseAll(String list, String source) {
+    List<Endpoint> all = ITEM.matcher(list).results().map(each -> new Endpoint(each.group(), source)).toList();
+    if (all.isEmpty()) throw new CoordException("invalidArgument", "no endpoint is given");
+    return all;
+  }
+
+  /** Whether its IP addresses can change. */
+  boolean isName() {
+    return !host.matches("[0-9.]+|.*:.*|localhost");
   }
 
   /** Newest first, so that a balancer's connection to a working member is used again. */
@@ -112,21 +129,13 @@ final class Endpoint {
     void connect(InetSocketAddress address, String host, SSLContext context) throws IOException {
       socket.setTcpNoDelay(true);
       socket.connect(address);
-      Socket stream = socket;
-      if (context != null) {
-        var secure =
-            (SSLSocket) context.getSocketFactory().createSocket(socket, host, address.getPort(), true);
-        SSLParameters parameters = secure.getSSLParameters();
-        parameters.setEndpointIdentificationAlgorithm("HTTPS");
-        secure.setSSLParameters(parameters);
-        secure.startHandshake();
-        stream = secure;
-      }
+      Socket stream = context == null ? socket : handshake(host, address.getPort(), context);
       output = new BufferedOutputStream(stream.getOutputStream(), 4096);
       reader = new Response.Reader(stream.getInputStream());
     }
 
-    Response exchange(String head, byte[] body) throws IOException {
+    /** Runs the hook whenever a part of a member's body has arrived. */
+    Response exchange(String head, byte[] body, Runnable onArrival) throws IOException {
       long sentAt = Clock.now();
       try {
         output.write(head.getBytes(ISO_8859_1));
@@ -134,11 +143,11 @@ final class Endpoint {
         output.flush();
       } catch (IOException e) {
         // The member may have refused a large body before its end, and said why.
-        Response early = reader.read(sentAt);
+        Response early = reader.read(sentAt, onArrival);
         early.headers().put("connection", "close");
         return early;
       }
-      return reader.read(sentAt);
+      return reader.read(sentAt, onArrival);
     }
 
     /** Closes the socket below TLS, because TLS would first write to a member that may hang. */
@@ -149,6 +158,19 @@ final class Endpoint {
       } catch (IOException ignored) {
         // The descriptor is released all the same.
       }
+    }
+
+    private Socket handshake(String host, int port, SSLContext context) throws IOException {
+      var secure = (SSLSocket) context.getSocketFactory().createSocket(socket, host, port, true);
+      SSLParameters parameters = secure.getSSLParameters();
+      // The JDK refuses any name with an underscore, as in Docker Swarm, and sends no SNI for one without a dot.
+      boolean underscore = host.contains("_");
+      if (!underscore) parameters.setEndpointIdentificationAlgorithm("HTTPS");
+      if (host.matches("(?i)[a-z]([a-z0-9-]*[a-z0-9])?")) parameters.setServerNames(List.of(new SNIHostName(host)));
+      secure.setSSLParameters(parameters);
+      secure.startHandshake();
+      if (underscore) Tls.requireName((X509Certificate) secure.getSession().getPeerCertificates()[0], host);
+      return secure;
     }
   }
 }

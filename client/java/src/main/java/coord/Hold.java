@@ -6,7 +6,7 @@ import java.util.Objects;
 import java.util.concurrent.Semaphore;
 
 /**
- * A lock or a leadership, while its work runs. Any thread may use it.
+ * A lock, a leadership, a shard or a lease, while its work runs. Any thread may use it.
  *
  * <p>The client stops the work at a loss, at a job's time limit, when it is closed, and when it
  * stops an enclosing hold's work. It then sets {@link #isStopped}, interrupts the work's thread, and
@@ -48,18 +48,23 @@ public class Hold {
 
   /** Called on the work's thread. */
   Hold(Claim claim, Json grant) {
+    this(claim, grant.number("token"), null);
+  }
+
+  /** A shard's thread has no enclosing hold of its own, so it takes that of its worker. */
+  Hold(Claim claim, long token, Hold ofWorker) {
     keeper = claim.keeper;
     kind = claim.kind;
     terms = claim.terms;
-    outer = nesting.innermost(keeper);
+    outer = ofWorker != null ? ofWorker : nesting.innermost(keeper);
     name = claim.name;
     session = claim.session;
     threads = keeper.cluster.threads;
-    token = grant.number("token");
+    this.token = token;
     confirmed = token;
   }
 
-  /** {@return the name of the lock, election or job} */
+  /** {@return the name of the lock, election or job} Of several names, it is the first. */
   public String name() {
     return name;
   }
@@ -79,7 +84,7 @@ public class Hold {
    * after the loss of an enclosing hold of the same client.
    */
   public boolean isHeld() {
-    return session.loss() == null && !ended && (outer == null || outer.isHeld());
+    return loss() == null && !ended && (outer == null || outer.isHeld());
   }
 
   /**
@@ -124,9 +129,24 @@ public class Hold {
     return stoppedFromOutside;
   }
 
+  /** Returns null unless this hold itself is lost. */
+  CoordException loss() {
+    return session.loss();
+  }
+
+  /** Sets the hold that the keeper and the renewals of the session look after. */
+  void attach(Hold held) {
+    session.hold(held);
+  }
+
+  /** Names it in the log. */
+  String describe() {
+    return "\"" + name + "\"";
+  }
+
   void begin() {
     nesting.enter(this);
-    session.hold(this);
+    attach(this);
   }
 
   /** Work that is winding down after an earlier stop is interrupted once more. */
@@ -135,7 +155,8 @@ public class Hold {
     stop(cause);
     if (stop != cause) start(() -> nesting.raise(this));
     interruptAt = Clock.now() + INTERRUPT_INTERVAL;
-    threads.warn("lost \"" + name + "\": " + cause.getMessage(), null);
+    threads.warn("lost " + describe() + ": " + cause.getMessage(), null);
+    if (cause.endedSession()) keeper.cluster.noteOutage();
   }
 
   /** Interrupts only once, so that the work can save its progress. Never blocks while threads can be started. */
@@ -166,7 +187,7 @@ public class Hold {
     }
     if (now >= warnAt && !ended) {
       warnAt = now + WARNING_INTERVAL;
-      threads.warn("the work of \"" + name + "\" goes on after its stop (" + stop.getMessage()
+      threads.warn("the work of " + describe() + " goes on after its stop (" + stop.getMessage()
           + "): it must end when isStopped() is true", null);
     }
   }
@@ -183,7 +204,7 @@ public class Hold {
     }
     boolean interrupted = nesting.exit(this);
     callbacksDone.acquireUninterruptibly(started);
-    session.hold(null);
+    attach(null);
     return interrupted;
   }
 
@@ -193,7 +214,7 @@ public class Hold {
 
   /** The thread that has noticed the loss first may not have stopped the work yet. */
   private void noticeLoss() {
-    CoordException loss = session.loss();
+    CoordException loss = loss();
     if (loss != null) stop(loss);
   }
 
@@ -225,7 +246,7 @@ public class Hold {
     try {
       callback.close();
     } catch (Exception e) {
-      threads.warn("a callback of \"" + name + "\" failed", e);
+      threads.warn("a callback of " + describe() + " failed", e);
     }
   }
 }

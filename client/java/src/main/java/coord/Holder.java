@@ -2,10 +2,14 @@ package coord;
 
 import coord.CoordException.Outcome;
 import java.util.Map;
+import java.util.Objects;
+import java.util.stream.Stream;
 
 /** Runs the work of a granted claim. Afterwards it releases the lock, or reports the attempt. */
 final class Holder {
   private static final int REASON_CHARS_MAX = 256;
+  /** Causes can form a cycle. */
+  private static final int CAUSES_MAX = 32;
 
   private final Claim claim;
   private final Cluster cluster;
@@ -60,10 +64,12 @@ final class Holder {
     loss = claim.session.loss();
     CoordException stop = hold.stopped();
     if (loss == null && hold instanceof Job.Run run) {
-      Object reason = stop != null ? stop.getMessage() : failure != null ? failure
+      Object reason = stop != null ? stop.getMessage() : failure != null ? withRootCause(failure)
           : interrupted ? "interrupted" : null;
       loss = reason == null ? recordDone(report(run, Map.of("outcome", "done")))
           : release(report(run, Map.of("outcome", "failed", "reason", shortened(reason.toString()))));
+    } else if (loss == null && hold instanceof Lease) {
+      loss = release(claim.session.closing());
     } else if (loss == null) {
       loss = release(claim.kind.lock("DELETE", claim.name).with("session", claim.session.id)
           .with("token", hold.token()).numbered(claim.session));
@@ -124,13 +130,23 @@ final class Holder {
     throw new CoordException(error.code(), Outcome.UNKNOWN, message, error);
   }
 
+  /** A framework's wrapper, such as UndeclaredThrowableException, says nothing by itself. */
+  private static String withRootCause(Throwable failure) {
+    Throwable root = Stream.iterate(failure, Objects::nonNull, Throwable::getCause)
+        .limit(CAUSES_MAX).reduce((outer, inner) -> inner).orElseThrow();
+    String text = failure.toString();
+    if (text.contains(root.toString())) return text;
+    return text.substring(0, Math.min(text.length(), REASON_CHARS_MAX / 2)) + "; caused by " + root;
+  }
+
+  /** The cut may split a surrogate pair, which a request refuses. */
   private static String shortened(String reason) {
-    return reason.substring(0, Math.min(reason.length(), REASON_CHARS_MAX)).replace('\0', ' ');
+    return reason.substring(0, Math.min(reason.length(), REASON_CHARS_MAX)).replaceAll("[\\x00\\p{Cs}]", " ");
   }
 
   /** The cast is erased, so the caller gets whatever the work has thrown. */
   @SuppressWarnings("unchecked")
-  private static <E extends Throwable> void rethrow(Throwable thrown) throws E {
+  static <E extends Throwable> void rethrow(Throwable thrown) throws E {
     throw (E) thrown;
   }
 }

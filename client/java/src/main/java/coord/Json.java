@@ -4,6 +4,10 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.stream.Collectors.joining;
 
 import coord.CoordException.Outcome;
+import java.nio.ByteBuffer;
+import java.nio.CharBuffer;
+import java.nio.charset.CharsetDecoder;
+import java.nio.charset.CodingErrorAction;
 import java.util.ArrayList;
 import java.util.Base64;
 import java.util.HexFormat;
@@ -16,7 +20,7 @@ import java.util.regex.Pattern;
 /** Typed access to an object of a response, and the encoding of requests' bodies. */
 record Json(Map<?, ?> fields) {
   static Json parse(byte[] body) {
-    return new Json(cast(Reader.read(new String(body, UTF_8)), Map.class, "the body"));
+    return new Json(cast(new Reader(CharBuffer.allocate(1024).flip(), ByteBuffer.wrap(body)).whole(), Map.class, "the body"));
   }
 
   /** Takes maps, lists, strings, byte arrays, integers and booleans. */
@@ -95,29 +99,48 @@ record Json(Map<?, ?> fields) {
     private static final Pattern NUMBER =
         Pattern.compile("-?(?:0|[1-9][0-9]*+)(\\.[0-9]++)?([eE][+-]?[0-9]++)?");
 
-    private final String text;
+    /** What a value and a character may cost in memory, with a field's entry or a growing builder. */
+    private static final int VALUE_BYTES = 160;
+    private static final int CHAR_BYTES = 4;
+    private static final int END = -1;
+
+    /** The next characters. A body is decoded bit by bit, because a whole copy would triple its cost. */
+    private final CharBuffer window;
+    private final ByteBuffer rest;
+    private final CharsetDecoder decoder = UTF_8.newDecoder().onMalformedInput(CodingErrorAction.REPLACE);
+    private long bytesLeft = Response.BYTES_MAX;
     private int at;
 
-    private Reader(String text) {
-      this.text = text;
+    private Reader(CharBuffer window, ByteBuffer rest) {
+      this.window = window;
+      this.rest = rest;
     }
 
     /** Throws only CoordException, with the code "internal". */
     static Object read(String text) {
-      var reader = new Reader(text);
-      Object value = reader.value(0);
-      reader.skipSpace();
-      if (reader.at < text.length()) throw reader.malformed();
+      return new Reader(CharBuffer.wrap(text), ByteBuffer.allocate(0)).whole();
+    }
+
+    private Object whole() {
+      Object value = value(0);
+      skipSpace();
+      if (peek() != END) throw malformed();
       return value;
     }
 
     private Object value(int depth) {
-      if (accept("\"")) return string();
-      if (accept("{")) return object(deeper(depth));
-      if (accept("[")) return array(deeper(depth));
-      if (accept("true")) return true;
-      if (accept("false")) return false;
-      return accept("null") ? null : number();
+      spend(VALUE_BYTES);
+      if (accept('"')) return string();
+      if (accept('{')) return object(deeper(depth));
+      if (accept('[')) return array(deeper(depth));
+      var word = new StringBuilder();
+      while (peek() > ' ' && ",]}".indexOf(peek()) < 0) word.append(keep(take()));
+      return switch (word.toString()) {
+        case "true" -> true;
+        case "false" -> false;
+        case "null" -> null;
+        default -> number(word.toString());
+      };
     }
 
     private static int deeper(int depth) {
@@ -127,24 +150,24 @@ record Json(Map<?, ?> fields) {
 
     private Map<String, Object> object(int depth) {
       var fields = new LinkedHashMap<String, Object>();
-      if (accept("}")) return fields;
+      if (accept('}')) return fields;
       do {
-        expect("\"");
+        expect('"');
         String name = string();
-        expect(":");
+        expect(':');
         fields.put(name, value(depth));
-      } while (accept(","));
-      expect("}");
+      } while (accept(','));
+      expect('}');
       return fields;
     }
 
     private List<Object> array(int depth) {
       var items = new ArrayList<Object>();
-      if (accept("]")) return items;
+      if (accept(']')) return items;
       do {
         items.add(value(depth));
-      } while (accept(","));
-      expect("]");
+      } while (accept(','));
+      expect(']');
       return items;
     }
 
@@ -152,7 +175,7 @@ record Json(Map<?, ?> fields) {
       var result = new StringBuilder();
       for (char next = take(); next != '"'; next = take()) {
         if (next < ' ') throw malformed();
-        result.append(next == '\\' ? escaped() : next);
+        result.append(keep(next == '\\' ? escaped() : next));
       }
       return result.toString();
     }
@@ -170,11 +193,9 @@ record Json(Map<?, ?> fields) {
       return (char) code;
     }
 
-    private Object number() {
-      Matcher matcher = NUMBER.matcher(text).region(at, text.length());
-      if (!matcher.lookingAt()) throw malformed();
-      at = matcher.end();
-      String digits = matcher.group();
+    private Object number(String digits) {
+      Matcher matcher = NUMBER.matcher(digits);
+      if (!matcher.matches()) throw malformed();
       if (matcher.group(1) != null || matcher.group(2) != null) return Double.valueOf(digits);
       try {
         return Long.valueOf(digits);
@@ -183,24 +204,41 @@ record Json(Map<?, ?> fields) {
       }
     }
 
+    private int peek() {
+      if (!window.hasRemaining() && rest.hasRemaining()) {
+        decoder.decode(rest, window.clear(), true);
+        window.flip();
+      }
+      return window.hasRemaining() ? window.get(window.position()) : END;
+    }
+
     private char take() {
-      if (at == text.length()) throw malformed();
-      return text.charAt(at++);
+      if (peek() == END) throw malformed();
+      at++;
+      return window.get();
     }
 
-    private boolean accept(String token) {
+    private char keep(char next) {
+      spend(CHAR_BYTES);
+      return next;
+    }
+
+    private void spend(int bytes) {
+      bytesLeft -= bytes;
+      if (bytesLeft < 0) throw new CoordException("internal", Outcome.UNKNOWN, Response.TOO_LARGE, null);
+    }
+
+    private boolean accept(char mark) {
       skipSpace();
-      if (!text.startsWith(token, at)) return false;
-      at += token.length();
-      return true;
+      return peek() == mark && take() == mark;
     }
 
-    private void expect(String token) {
-      if (!accept(token)) throw malformed();
+    private void expect(char mark) {
+      if (!accept(mark)) throw malformed();
     }
 
     private void skipSpace() {
-      while (at < text.length() && " \t\r\n".indexOf(text.charAt(at)) >= 0) at++;
+      while (peek() <= ' ' && " \t\r\n".indexOf(peek()) >= 0) take();
     }
 
     private CoordException malformed() {

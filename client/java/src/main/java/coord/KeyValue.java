@@ -2,6 +2,7 @@ package coord;
 
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.Optional;
 
 /** A key with its value and its revisions. */
@@ -42,10 +43,18 @@ public final class KeyValue {
     return fields.number("version");
   }
 
-  /** {@return the rest of its own TTL, if it has one} A watch does not show it. */
+  /** {@return the rest of its own TTL, if it has one} A watch or a view does not show it. */
   public Optional<Duration> remaining() {
     return fields.has("remaining_ms")
         ? Optional.of(Duration.ofMillis(fields.number("remaining_ms"))) : Optional.empty();
+  }
+
+  /** In a view, the time left would never count down. */
+  KeyValue withoutRemaining() {
+    if (remaining().isEmpty()) return this;
+    var rest = new HashMap<>(fields.fields());
+    rest.remove("remaining_ms");
+    return new KeyValue(new Json(rest));
   }
 
   @Override

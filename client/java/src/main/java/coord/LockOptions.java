@@ -1,6 +1,7 @@
 package coord;
 
 import java.time.Duration;
+import java.util.List;
 
 /** The options of {@link Client#lock} and {@link Client#campaign}. */
 public final class LockOptions extends Terms<LockOptions> {
@@ -25,5 +26,12 @@ public final class LockOptions extends Terms<LockOptions> {
   /** Takes so many of the permits, and not just one. */
   public LockOptions take(int count) {
     return with("take", count);
+  }
+
+  /** The locks are granted, released and broken together, so the first name then stands for all. */
+  LockOptions withNames(List<String> names) {
+    List<String> distinct = List.copyOf(names).stream().distinct().toList();
+    if (distinct.isEmpty()) throw new IllegalArgumentException("a lock needs a name");
+    return distinct.size() == 1 ? this : with("names", distinct);
   }
 }

@@ -2,6 +2,7 @@ package coord;
 
 import coord.CoordException.Outcome;
 import java.io.IOException;
+import java.nio.charset.CharacterCodingException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.HashMap;
@@ -124,13 +125,20 @@ final class Login {
     return text.isEmpty() ? null : Path.of(text);
   }
 
+  /** Returns the file's only line. A file in mid-rotation fails like a wrong password, and is read again. */
   private static String read(Path file) {
+    String problem = "it must be text in UTF-8, not UTF-16";
     try {
-      return Files.readString(file).replaceFirst("\r?\n\\z", "");
+      String text = Files.readString(file).replaceFirst("^\\uFEFF", "");
+      if (!text.contains("\0")) {
+        List<String> lines = text.lines().filter(line -> !line.matches("[ \t]*")).toList();
+        if (lines.size() == 1) return lines.get(0);
+        problem = "it must have one line, the password or token, but has " + lines.size();
+      }
     } catch (IOException e) {
-      throw new CoordException(
-          "unauthenticated", Outcome.NOT_APPLIED, "cannot read " + file + ": " + e, e);
+      if (!(e instanceof CharacterCodingException)) problem = e.toString();
     }
+    throw new CoordException("unauthenticated", "cannot read " + file + ": " + problem);
   }
 
   private static String checked(String text) {

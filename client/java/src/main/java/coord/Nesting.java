@@ -77,6 +77,17 @@ final class Nesting {
     return working.stream().filter(each -> each.keeper == keeper).reduce((outer, inner) -> inner).orElse(null);
   }
 
+  /** Whether the claim could wait forever, because this thread holds one of its names. */
+  boolean blocks(Claim claim) {
+    int permits = claim.terms.count("permits");
+    for (String name : claim.terms.names(claim.name)) {
+      int taken = working.stream().filter(each -> each.keeper == claim.keeper && each.kind.sharesNamesWith(claim.kind)
+          && each.terms.names(each.name()).contains(name)).mapToInt(each -> each.terms.count("take")).sum();
+      if (taken > 0 && taken + claim.terms.count("take") > permits) return true;
+    }
+    return false;
+  }
+
   /** Work that has swallowed the interrupt of a loss must start no further work. */
   void throwIfLost(Keeper keeper) throws InterruptedException {
     Hold enclosing = innermost(keeper);
@@ -91,10 +102,10 @@ final class Nesting {
    */
   String impliedGuard(Keeper keeper) {
     Hold hold = innermost(keeper);
-    while (hold != null && !hold.terms.isExclusive()) hold = hold.outer;
+    while (hold != null && (hold instanceof Lease || !hold.terms.isExclusive())) hold = hold.outer;
     if (hold == null) return UNGUARDED;
     if (!isLost(hold)) return hold.guard();
-    throw new CoordException("staleToken", "\"" + hold.name() + "\", or a hold around it, is lost");
+    throw new CoordException("staleToken", hold.describe() + ", or a hold around it, is lost");
   }
 
   /** If so, the interrupt has arrived. One that came later would pass for somebody else's. */

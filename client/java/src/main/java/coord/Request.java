@@ -28,14 +28,23 @@ final class Request {
     this.path = path;
   }
 
+  /** String.getBytes would put "?" for half a character, and so address another key. */
+  static byte[] utf8(String text) {
+    if (text.codePoints().noneMatch(each -> Character.getType(each) == Character.SURROGATE)) {
+      return text.getBytes(UTF_8);
+    }
+    throw new CoordException("invalidArgument", "a string has half of a surrogate pair, which UTF-8 cannot encode");
+  }
+
   /** A null value is left out, and a Supplier is asked at each attempt. */
   Request with(String name, Object value) {
+    if (value instanceof String text) utf8(text);  // here, because the caller must get the error
     if (value != null) query.put(name, value);
     return this;
   }
 
   Request with(Map<String, ?> arguments) {
-    query.putAll(arguments);
+    arguments.forEach(this::with);
     return this;
   }
 
@@ -50,12 +59,16 @@ final class Request {
   }
 
   Request json(Map<String, ?> fields) {
-    return body(Json.write(fields).getBytes(UTF_8));
+    return body(utf8(Json.write(fields)));
   }
 
   Request numbered(Session session) {
     number = session.nextNumber();
     return this;
+  }
+
+  boolean isWatch() {
+    return query.containsKey("after");
   }
 
   String target() {

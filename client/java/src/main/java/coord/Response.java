@@ -2,17 +2,27 @@ package coord;
 
 import coord.CoordException.Outcome;
 import java.io.BufferedInputStream;
-import java.io.ByteArrayOutputStream;
 import java.io.EOFException;
 import java.io.IOException;
 import java.io.InputStream;
 import java.net.ProtocolException;
+import java.nio.ByteBuffer;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.Locale;
 import java.util.Map;
+import java.util.concurrent.atomic.AtomicLong;
 
 /** An HTTP response, with its headers in lower case and the time when its request was sent. */
 record Response(int status, Map<String, String> headers, byte[] body, long sentAt) {
+  /**
+   * The memory for a body, and again for its parsed form. A member's largest response is under 256 MiB:
+   * a watch's revision of 37 MiB of keys and values, in which each byte needs an escape of six.
+   */
+  static final long BYTES_MAX = Math.min(256 << 20, Runtime.getRuntime().maxMemory() / 4);
+  static final String TOO_LARGE = "the response needs more than " + (BYTES_MAX >> 20) + " MiB"
+      + (BYTES_MAX < 256 << 20 ? ", a quarter of the heap (-Xmx)" : "");
+
   String header(String name) {
     return headers.getOrDefault(name, "");
   }
@@ -69,17 +79,32 @@ record Response(int status, Map<String, String> headers, byte[] body, long sentA
   /** Parses the HTTP/1.1 responses of one connection, in each form that a proxy may give them. */
   static final class Reader {
     private static final int HEAD_BYTES_MAX = 64 << 10;
-    private static final int BODY_BYTES_MAX = 256 << 20;
+    /** Nothing reads a stranger's body, but a connection can only be used again after its end. */
+    private static final int STRANGER_BYTES_MAX = 4 << 10;
+    private static final int PIECE_BYTES = 4 << 10;
+    /** So many pieces of a body do not count in ARRIVING, so that renewals always pass. */
+    private static final int FREE_PIECES = 16;
+    /** The bytes of all bodies that are arriving in this JVM. */
+    private static final AtomicLong ARRIVING = new AtomicLong();
 
     private final InputStream input;
+    private final ArrayList<byte[]> pieces = new ArrayList<>();
     private int headBytesLeft;
+    private long bodyBytes;
+    private boolean fromMember;
+    private Runnable onArrival;
 
     Reader(InputStream input) {
       this.input = new BufferedInputStream(input, 4096);
     }
 
-    /** The response has "connection: close" if the connection cannot carry another request. */
     Response read(long sentAt) throws IOException {
+      return read(sentAt, () -> {});
+    }
+
+    /** The response has "connection: close" if the connection cannot carry another request. */
+    Response read(long sentAt, Runnable onArrival) throws IOException {
+      this.onArrival = onArrival;
       headBytesLeft = HEAD_BYTES_MAX;
       String first;
       int status;
@@ -98,40 +123,73 @@ record Response(int status, Map<String, String> headers, byte[] body, long sentA
 
     private Map<String, String> headers() throws IOException {
       var headers = new HashMap<String, String>();
+      String name = null;
       for (String line = line(); !line.isEmpty(); line = line()) {
-        int colon = line.indexOf(':');
-        if (colon < 0) throw new ProtocolException("a header has no colon");
         String lower = line.toLowerCase(Locale.ROOT);
-        headers.put(lower.substring(0, colon), lower.substring(colon + 1).strip());
+        int colon = line.indexOf(':');
+        if (name != null && line.charAt(0) <= ' ') {  // folded (RFC 9112, section 5.2)
+          headers.put(name, (headers.get(name) + " " + lower.strip()).strip());
+        } else {
+          if (colon < 0) throw new ProtocolException("a header has no colon");
+          name = lower.substring(0, colon);
+          headers.put(name, lower.substring(colon + 1).strip());
+        }
       }
       return headers;
     }
 
     private byte[] body(Map<String, String> headers) throws IOException {
-      if (headers.containsKey("transfer-encoding")) return chunks();
-      if (headers.containsKey("content-length")) return bytes(size(headers.get("content-length"), 10));
-      headers.put("connection", "close");
-      return input.readNBytes(BODY_BYTES_MAX);
+      fromMember = headers.containsKey("coord-cluster");
+      try {
+        boolean reusable = headers.containsKey("transfer-encoding") ? chunks()
+            : headers.containsKey("content-length") ? bytes(size(headers.get("content-length"), 10)) : bytes(-1);
+        if (!reusable) headers.put("connection", "close");
+        var body = ByteBuffer.allocate((int) bodyBytes);
+        pieces.forEach(piece -> body.put(piece, 0, Math.min(piece.length, body.remaining())));
+        return body.array();
+      } finally {
+        ARRIVING.addAndGet(-Math.max(0L, pieces.size() - FREE_PIECES) * PIECE_BYTES);
+        pieces.clear();
+        pieces.trimToSize();
+        bodyBytes = 0;
+      }
     }
 
-    private byte[] chunks() throws IOException {
-      var body = new ByteArrayOutputStream();
+    /** Returns false if it has left the rest of a stranger's body unread. */
+    private boolean chunks() throws IOException {
       while (true) {
         headBytesLeft = HEAD_BYTES_MAX;
         int size = size(line().split(";", 2)[0].strip(), 16);
         if (size == 0) break;
-        if (size > BODY_BYTES_MAX - body.size()) throw new ProtocolException("the body is too large");
-        body.write(bytes(size));
+        if (!bytes(size)) return false;
         if (!line().isEmpty()) throw new ProtocolException("a chunk exceeds its size");
       }
       headers();  // the trailers
-      return body.toByteArray();
+      return true;
     }
 
-    private byte[] bytes(int size) throws IOException {
-      byte[] bytes = input.readNBytes(size);
-      if (bytes.length < size) throw new EOFException("the response ended early");
-      return bytes;
+    /** Adds so many bytes to the body, or all if the size is negative. Returns whether it has read exactly the size. */
+    private boolean bytes(int size) throws IOException {
+      long end = size < 0 ? Long.MAX_VALUE : bodyBytes + size;
+      if (!fromMember && size >= 0 && end > STRANGER_BYTES_MAX) return false;
+      while (bodyBytes < end && (fromMember || bodyBytes < STRANGER_BYTES_MAX)) {
+        if (Math.max(bodyBytes, size) >= BYTES_MAX) throw new ProtocolException(TOO_LARGE);
+        int at = (int) (bodyBytes % PIECE_BYTES);
+        if (at == 0) addPiece();
+        int count = input.read(pieces.get(pieces.size() - 1), at, (int) Math.min(PIECE_BYTES - at, end - bodyBytes));
+        if (count < 0 && size >= 0) throw new EOFException("the response ended early");
+        if (count < 0) break;
+        bodyBytes += count;
+        if (fromMember) onArrival.run();
+      }
+      return size >= 0;
+    }
+
+    private void addPiece() throws IOException {
+      pieces.add(new byte[PIECE_BYTES]);
+      if (pieces.size() > FREE_PIECES && ARRIVING.addAndGet(PIECE_BYTES) > BYTES_MAX) {
+        throw new IOException("with others that are arriving, " + TOO_LARGE);
+      }
     }
 
     private String line() throws IOException {
@@ -147,7 +205,7 @@ record Response(int status, Map<String, String> headers, byte[] body, long sentA
     private static int size(String digits, int radix) throws ProtocolException {
       try {
         int size = Integer.parseInt(digits, radix);
-        if (size >= 0 && size <= BODY_BYTES_MAX) return size;
+        if (size >= 0) return size;
         throw new ProtocolException("the size " + size + " is out of range");
       } catch (NumberFormatException e) {
         throw new ProtocolException("a size or status is not a number");

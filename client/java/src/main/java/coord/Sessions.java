@@ -33,7 +33,8 @@ final class Sessions {
     for (Session each : idle) {
       if (each.askedTtl == ttl && each.isFresh() && idle.remove(each)) return each;
     }
-    var request = new Request("POST", "/v1/sessions").with("ttl_ms", ttl).with("host", HOST).with("pid", PID);
+    var request = new Request("POST", "/v1/sessions").with("ttl_ms", ttl).with("name", cluster.name)
+        .with("host", HOST).with("pid", PID);
     try {
       Response opened = new Call(cluster, lane, request).run(deadline, closing);
       var session = new Session(cluster, ttl, opened);
@@ -63,7 +64,7 @@ final class Sessions {
   /** Closes the session in the background. That releases its lock and withdraws its wait, without a delay. */
   void end(Session session) {
     abandon(session);
-    cluster.threads.runCloser(() -> insist(new Request("DELETE", "/v1/sessions/" + session.id)));
+    cluster.threads.runCloser(() -> insist(session.closing()));
   }
 
   /** Ends the sessions that have been idle for long at that time, or are lost. */

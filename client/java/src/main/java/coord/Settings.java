@@ -1,5 +1,10 @@
 package coord;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.File;
+import java.io.FileInputStream;
+import java.io.IOException;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.HashMap;
@@ -14,7 +19,7 @@ import javax.net.ssl.SSLContext;
 
 /** A builder of a client's settings. What it leaves unset comes from coordctl's variables. */
 public final class Settings {
-  private static final Pattern DURATION_PART = Pattern.compile("([0-9]+(?:\\.[0-9]+)?)(ms|[smhd])");
+  private static final Pattern DURATION_PART = Pattern.compile("([0-9]+\\.?[0-9]*|\\.[0-9]+)(ms|[smhd])");
   private static final Map<String, Integer> UNITS =
       Map.of("ms", 1, "s", 1000, "m", 60_000, "h", 3_600_000, "d", 86_400_000);
 
@@ -24,16 +29,17 @@ public final class Settings {
   private SSLContext sslContext;
   Path tokenFile;
   long ttl = 10_000;
+  String name = programName();
 
   /** Starts from the process's environment. */
   public Settings() {
-    this(System.getenv());
+    this(environment());
   }
 
   /** Starts from these variables, such as {@code COORDCTL_LOGIN}. */
   public Settings(Map<String, String> environment) {
     environment.forEach((name, value) -> {
-      if (name.startsWith("COORDCTL_")) variables.put(name.substring("COORDCTL_".length()), value);
+      if (name.startsWith("COORDCTL_")) variables.put(name.substring("COORDCTL_".length()), trimLine(value));
     });
   }
 
@@ -60,6 +66,12 @@ public final class Settings {
   /** Sets the default TTL of sessions. It is at least 1 s, and by default 10 s. */
   public Settings ttl(Duration duration) {
     ttl = Terms.ttlMillis(duration);
+    return this;
+  }
+
+  /** Names this program in lists of holders and sessions. The default is its jar, or else its main class. */
+  public Settings name(String program) {
+    name = Objects.requireNonNull(program);
     return this;
   }
 
@@ -96,7 +108,7 @@ public final class Settings {
 
   /** Uses a token of {@code coordctl login}, which the client keeps from expiring. */
   public Settings token(String token) {
-    return withoutCredentials().set("TOKEN", token);
+    return withoutCredentials().set("TOKEN", trimLine(token));
   }
 
   /** Uses such a token from a file, which is read again after a refusal. */
@@ -115,12 +127,12 @@ public final class Settings {
       throw new CoordException("invalidArgument", "the login must be the path of a login file, and not its content");
     }
     String text = get("ENDPOINTS");
-    if (text.isEmpty()) text = get("LOGIN").isEmpty() ? "127.0.0.1" : Tls.endpointsOf(get("LOGIN"));
-    return List.of(text.split(",", -1)).stream().map(Endpoint::new).toList();
+    if (text.isEmpty() && !get("LOGIN").isEmpty()) return Tls.endpointsOf(get("LOGIN"));
+    return Endpoint.parseAll(text.isEmpty() ? "127.0.0.1" : text, "");
   }
 
   long parseTimeout() {
-    String text = get("TIMEOUT").isEmpty() ? "5s" : get("TIMEOUT");
+    String text = get("TIMEOUT").isEmpty() ? "5s" : get("TIMEOUT").strip();
     Matcher parts = DURATION_PART.matcher(text);
     double millis = parts.results()
         .mapToDouble(part -> Double.parseDouble(part.group(1)) * UNITS.get(part.group(2))).sum();
@@ -132,7 +144,7 @@ public final class Settings {
 
   /** Returns null without TLS. */
   Supplier<SSLContext> parseTls(Threads threads) {
-    boolean wanted = switch (get("TLS").toLowerCase(Locale.ROOT)) {
+    boolean wanted = switch (get("TLS").strip().toLowerCase(Locale.ROOT)) {
       case "true", "yes", "on", "1" -> true;
       case "false", "no", "off", "0", "" -> false;
       default -> throw new CoordException("invalidArgument", "COORDCTL_TLS must be true or false");
@@ -147,6 +159,33 @@ public final class Settings {
     if (given != null) return () -> given;
     if (!wanted && !hasCertificate && tlsFile("TLS_CA").isEmpty()) return null;
     return new Tls(tlsFile("TLS_CA"), tlsFile("TLS_CERT"), tlsFile("TLS_KEY"), threads)::context;
+  }
+
+  /** Under the locale C, which containers often have, the JVM garbles all but ASCII. Linux has the bytes. */
+  private static Map<String, String> environment() {
+    var all = new HashMap<>(System.getenv());
+    try (var file = new FileInputStream("/proc/self/environ")) {
+      for (String each : new String(file.readAllBytes(), UTF_8).split("\0")) {
+        String[] parts = each.split("=", 2);
+        if (all.getOrDefault(parts[0], "").contains("\uFFFD")) all.put(parts[0], parts[1]);
+      }
+    } catch (IOException ignored) {
+      // The JVM's text is all that there is.
+    }
+    return all;
+  }
+
+  /** The rest of the command has the program's arguments, which may be secret. */
+  private static String programName() {
+    String command = System.getProperty("sun.java.command", "java");
+    String jar = System.getProperty("java.class.path", "");
+    if (jar.matches(".*\\.[jw]ar") && command.startsWith(jar)) return new File(jar).getName();
+    return new File(command.replaceFirst("^jdk\\.compiler/\\S+ ", "").split(" ", 2)[0]).getName();
+  }
+
+  /** A variable that was filled from a file keeps that file's byte order mark and line end. */
+  private static String trimLine(String text) {
+    return text.replaceAll("^\\uFEFF|[\\r\\n]+\\z", "");
   }
 
   private String tlsFile(String name) {

@@ -31,12 +31,19 @@ final class Store {
     }
   }
 
-  /** The cursor keeps all pages at the first one's revision. */
   Listing list(Keys keys) {
+    return list(keys, new Read());
+  }
+
+  /** The cursor keeps all pages at the first one's revision. */
+  Listing list(Keys keys, Read options) {
     var items = new ArrayList<KeyValue>();
     Json page = null;
     do {
-      Request request = request("GET", keys).with("cursor", page == null ? null : page.text("cursor"));
+      Request request = request("GET", keys).with("cursor", page == null ? null : page.text("cursor"))
+          .with("consistency", options.consistency);
+      boolean isRange = keys.arguments.size() > 1;
+      if (isRange && options.limit < Integer.MAX_VALUE) request.with("limit", options.limit - items.size());
       try {
         Response response = read(request);
         page = response.json();
@@ -46,7 +53,7 @@ final class Store {
         throw e;
       }
       page.objects("items").forEach(each -> items.add(new KeyValue(each)));
-    } while (page.flag("more"));
+    } while (page.flag("more") && items.size() < options.limit);
     return new Listing(page.number("revision"), List.copyOf(items));
   }
 

@@ -2,6 +2,7 @@ package coord;
 
 import java.time.Duration;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 
 /**
@@ -31,7 +32,17 @@ public abstract class Terms<T extends Terms<T>> implements Cloneable {
   }
 
   boolean isExclusive() {
-    return !arguments.containsKey("mode") && arguments.getOrDefault("permits", 1).equals(1);
+    return !arguments.containsKey("mode") && count("permits") == 1;
+  }
+
+  /** Returns the names that a claim of this name takes. */
+  @SuppressWarnings("unchecked")
+  List<String> names(String first) {
+    return (List<String>) arguments.getOrDefault("names", List.of(first));
+  }
+
+  int count(String argument) {
+    return (int) arguments.getOrDefault(argument, 1);
   }
 
   static long ttlMillis(Duration duration) {

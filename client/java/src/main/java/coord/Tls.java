@@ -6,37 +6,45 @@ import coord.CoordException.Outcome;
 import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.IOException;
+import java.net.Socket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyFactory;
 import java.security.KeyStore;
+import java.security.Principal;
 import java.security.PrivateKey;
 import java.security.PublicKey;
 import java.security.Signature;
 import java.security.cert.Certificate;
 import java.security.cert.CertificateFactory;
 import java.security.cert.X509Certificate;
+import java.security.interfaces.RSAKey;
 import java.security.spec.PKCS8EncodedKeySpec;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Base64;
 import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.Objects;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import javax.net.ssl.KeyManager;
-import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLException;
 import javax.net.ssl.TrustManagerFactory;
+import javax.net.ssl.X509KeyManager;
 
 /** The TLS context from PEM files that may change, such as a login file. The last good one outlasts a replacement. */
 final class Tls {
   /** In a file that has lost its line breaks, the key would follow, and an error would show it. */
-  private static final Pattern ENDPOINTS = Pattern.compile("(?im)^[\\uFEFF \\t]*endpoints[ \\t]*[=:](?!.*-----)(.*)");
-  private static final Pattern CERTIFICATE = Pattern.compile("-----BEGIN CERTIFICATE-----([^-]*)");
+  private static final Pattern ENDPOINTS =
+      Pattern.compile("(?im)^[\\uFEFF \\t]*endpoints[ \\t]*[=:](?!.*-----)([^#\\r\\n]*)");
+  private static final Pattern CERTIFICATE = Pattern.compile("-----BEGIN (TRUSTED )?CERTIFICATE-----([^-]*)");
   private static final Pattern KEY =
       Pattern.compile("-----BEGIN (RSA |EC )?PRIVATE KEY-----([A-Za-z0-9+/=\\s]*)-----END");
+  /** The tag of a subject alternative name (RFC 5280). */
+  private static final int DNS_NAME = 2;
 
   private final List<String> files;
   private final Threads threads;
@@ -65,30 +73,46 @@ final class Tls {
     return context;
   }
 
-  /** Returns the value of a login file's line of endpoints. */
-  static String endpointsOf(String login) {
+  /** Reads a login file's line of endpoints. */
+  static List<Endpoint> endpointsOf(String login) {
     try {
       Matcher line = ENDPOINTS.matcher(read(login));
       String list = line.find() ? line.group(1).replaceAll("[,;\"'\\s]+", " ").strip() : "";
-      if (!list.isEmpty()) return list.replace(' ', ',');
+      if (!list.isEmpty()) return Endpoint.parseAll(list, " of the login file " + login);
     } catch (IOException e) {
       throw new CoordException("tls", Outcome.NOT_APPLIED, "cannot read the login file " + login + ": " + e, e);
     }
     throw new CoordException("invalidArgument",
-        "the login file " + login + " has no endpoints: it needs \"endpoints = HOST:PORT,...\" on a line of its own, "
-        + "in UTF-8");
+        "the login file " + login + " has no endpoints: it needs \"endpoints = HOST:PORT,...\" on a line of its own");
+  }
+
+  /** Throws unless the certificate has exactly this DNS name, or a wildcard for its first label. */
+  static void requireName(X509Certificate certificate, String host) throws SSLException {
+    String wildcard = host.replaceFirst("^[^.]+(?=\\..+\\.)", "*");
+    try {
+      for (List<?> each : Objects.requireNonNullElse(certificate.getSubjectAlternativeNames(), List.<List<?>>of())) {
+        String name = each.get(0).equals(DNS_NAME) ? (String) each.get(1) : "";
+        if (name.equalsIgnoreCase(host) || name.equalsIgnoreCase(wildcard)) return;
+      }
+    } catch (GeneralSecurityException e) {
+      throw new SSLException(e);
+    }
+    throw new SSLException("the certificate is not for " + host);
   }
 
   private static String read(String file) throws IOException {
-    return file.isEmpty() ? "" : new String(Files.readAllBytes(Path.of(file)), UTF_8);
+    String text = file.isEmpty() ? "" : new String(Files.readAllBytes(Path.of(file)), UTF_8);
+    if (text.contains("\0")) throw new IOException(file + " must be PEM text in UTF-8, not UTF-16 or DER");
+    return text;
   }
 
   private SSLContext build(String ca, String certificate, String key)
       throws IOException, GeneralSecurityException {
     KeyStore trusted = null;
     if (!files.get(0).isEmpty()) {
-      trusted = emptyStore();
-      for (Certificate each : certificates(ca)) {
+      trusted = KeyStore.getInstance(KeyStore.getDefaultType());
+      trusted.load(null, null);
+      for (Certificate each : certificates(ca, false)) {
         trusted.setCertificateEntry("ca" + trusted.size(), each);
       }
     }
@@ -96,43 +120,34 @@ final class Tls {
     trust.init(trusted);
     KeyManager[] identity = null;
     if (!files.get(1).isEmpty() || !files.get(2).isEmpty()) {
-      char[] password = "in memory only".toCharArray();
-      KeyStore store = emptyStore();
-      store.setEntry("client", keyWithChain(key, certificates(certificate)), new KeyStore.PasswordProtection(password));
-      var keys = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
-      keys.init(store, password);
-      identity = keys.getKeyManagers();
+      identity = new KeyManager[] {keyWithChain(key, certificates(certificate, true))};
     }
     SSLContext built = SSLContext.getInstance("TLS");
     built.init(identity, trust.getTrustManagers(), null);
     return built;
   }
 
-  private static KeyStore emptyStore() throws IOException, GeneralSecurityException {
-    KeyStore store = KeyStore.getInstance(KeyStore.getDefaultType());
-    store.load(null, null);
-    return store;
-  }
-
-  private static List<X509Certificate> certificates(String pem) throws GeneralSecurityException {
+  /** A TRUSTED CERTIFICATE is no CA, because its settings, which the JDK cannot read, may reject it. */
+  private static List<X509Certificate> certificates(String pem, boolean own) throws GeneralSecurityException {
     var all = new ArrayList<X509Certificate>();
     for (Matcher block = CERTIFICATE.matcher(pem); block.find();) {
-      var der = new ByteArrayInputStream(Base64.getMimeDecoder().decode(block.group(1)));
+      if (block.group(1) != null && !own) continue;
+      var der = new ByteArrayInputStream(Base64.getMimeDecoder().decode(block.group(2)));
       all.add((X509Certificate) CertificateFactory.getInstance("X.509").generateCertificate(der));
     }
-    if (all.isEmpty()) throw new GeneralSecurityException("no certificate in PEM format");
-    return all;
+    if (!all.isEmpty()) return all;
+    throw new GeneralSecurityException("no certificate in PEM format"
+        + (pem.contains("BEGIN TRUSTED") ? ": convert a TRUSTED CERTIFICATE with openssl x509" : ""));
   }
 
   /** A login file has the key's certificate among CAs, in any order. */
-  private static KeyStore.PrivateKeyEntry keyWithChain(String pem, List<X509Certificate> all)
-      throws GeneralSecurityException {
+  private static OwnKey keyWithChain(String pem, List<X509Certificate> all) throws GeneralSecurityException {
     Matcher block = KEY.matcher(pem);
     if (!block.find()) throw new GeneralSecurityException("no unencrypted key in PEM format");
     var failure = new GeneralSecurityException("no certificate belongs to the key");
     for (X509Certificate each : all) {
       try {
-        return new KeyStore.PrivateKeyEntry(privateKey(block, each.getPublicKey()), chainOf(each, all));
+        return new OwnKey(privateKey(block, each.getPublicKey()), chainOf(each, all));
       } catch (GeneralSecurityException e) {
         failure.addSuppressed(e);
       }
@@ -140,15 +155,16 @@ final class Tls {
     throw failure;
   }
 
-  /** A key store refuses a chain in which a certificate is not followed by its issuer. */
-  private static Certificate[] chainOf(X509Certificate own, List<X509Certificate> all) {
+  /** Leaves out the rest of a bundle, which may exceed a handshake's limit. An old and a new CA may share a name. */
+  private static X509Certificate[] chainOf(X509Certificate own, List<X509Certificate> all) {
     var chain = new ArrayList<>(List.of(own));
     for (int i = 0; i < chain.size(); i++) {
       var issuer = chain.get(i).getIssuerX500Principal();
-      all.stream().filter(each -> each.getSubjectX500Principal().equals(issuer) && !chain.contains(each))
-          .findFirst().ifPresent(chain::add);
+      for (X509Certificate each : all) {
+        if (each.getSubjectX500Principal().equals(issuer) && !chain.contains(each)) chain.add(each);
+      }
     }
-    return chain.toArray(Certificate[]::new);
+    return chain.toArray(X509Certificate[]::new);
   }
 
   private static PrivateKey privateKey(Matcher block, PublicKey owner) throws GeneralSecurityException {
@@ -157,16 +173,19 @@ final class Tls {
     String algorithm = owner.getAlgorithm();
     PrivateKey key = KeyFactory.getInstance(algorithm).generatePrivate(new PKCS8EncodedKeySpec(der));
     // The JDK accepts a key of another certificate, and then fails each handshake.
-    Signature proof = Signature.getInstance(switch (algorithm) {
-      case "RSA" -> "SHA256withRSA";
-      case "EC" -> "SHA256withECDSA";
-      default -> algorithm;
-    });
+    if (!isPair(key, owner)) throw new GeneralSecurityException("the key is another one's");
+    return key;
+  }
+
+  private static boolean isPair(PrivateKey key, PublicKey owner) throws GeneralSecurityException {
+    if (key instanceof RSAKey rsa) return rsa.getModulus().equals(((RSAKey) owner).getModulus());
+    Signature proof = Signature.getInstance(key.getAlgorithm().equals("EC") ? "SHA256withECDSA" : key.getAlgorithm());
     proof.initSign(key);
+    proof.update((byte) 0);  // Java 17 verifies no empty message with Ed25519
     byte[] signature = proof.sign();
     proof.initVerify(owner);
-    if (!proof.verify(signature)) throw new GeneralSecurityException("the key is another one's");
-    return key;
+    proof.update((byte) 0);
+    return proof.verify(signature);
   }
 
   /** The JDK reads only PKCS #8 (RFC 5208). Its algorithm is the public key's first field. */
@@ -188,5 +207,38 @@ final class Tls {
     der.write(content.length);
     der.writeBytes(content);
     return der.toByteArray();
+  }
+
+  /** Always offers the certificate. The JDK withholds one of an unknown CA, so the member could not name that cause. */
+  private record OwnKey(PrivateKey key, X509Certificate[] chain) implements X509KeyManager {
+    @Override
+    public String chooseClientAlias(String[] types, Principal[] issuers, Socket socket) {
+      return "own";
+    }
+
+    @Override
+    public X509Certificate[] getCertificateChain(String alias) {
+      return chain;
+    }
+
+    @Override
+    public PrivateKey getPrivateKey(String alias) {
+      return key;
+    }
+
+    @Override
+    public String[] getClientAliases(String type, Principal[] issuers) {
+      return new String[] {"own"};
+    }
+
+    @Override
+    public String chooseServerAlias(String type, Principal[] issuers, Socket socket) {
+      return null;
+    }
+
+    @Override
+    public String[] getServerAliases(String type, Principal[] issuers) {
+      return null;
+    }
   }
 }

@@ -12,7 +12,7 @@ import zipfile
 from pathlib import Path
 
 import java_package
-from harness import ENVIRONMENT, ROOT, STEADY, Cluster, skip, slow, timing
+from harness import BIN, ENVIRONMENT, ROOT, STEADY, Cluster, skip, slow, timing, wait_until
 
 sys.path += [str(ROOT / "tests/manual"), str(ROOT / "tests/zookeeper")]
 from pages import Page  # noqa: E402
@@ -73,6 +73,31 @@ class Installed(unittest.TestCase):
             (self.project / "Virtual.java").write_text(VIRTUAL)
             jar = f"coord-{VERSION}.jar"
             self.check_examples(f"javac -cp {jar} Example.java Virtual.java; java -cp .:{jar} Virtual")
+
+    def test_the_page_on_services_from_the_jar(self):
+        """The worker runs beside the other programs, and leaves at SIGTERM."""
+        subprocess.run([ROOT / "service/packaging/jars", self.project], env=self.environment, check=True)
+        blocks = Page(ROOT, "client/docs/java-services.md").blocks
+        for block in (each for each in blocks if each.language == "java"):
+            (self.project / f"{re.search(r'class (.*) ', block.text)[1]}.java").write_text(block.text)
+        jar = f"coord-{VERSION}.jar"
+        cluster = self.enterContext(Cluster(1, STEADY))
+        self.environment |= {"COORDCTL_ENDPOINTS": cluster.endpoints, "COORDD": str(BIN / "coordd")}
+        worker = self.enterContext(subprocess.Popen(["java", "-cp", jar, "Indexer.java"], cwd=self.project,
+                                                    env=self.environment))
+        self.addCleanup(worker.kill)
+        self.assertTrue(wait_until(
+            lambda: cluster.coordctl("get", "indexed/", "--prefix").stdout.count("indexed/") == 64, 60))
+        self.assertEqual(self.shell(f"for each in Router Config Upload; do java -cp {jar} $each.java; done"),
+                         "".join(block.text for block in blocks if block.language == "text"))
+        worker.terminate()
+        worker.wait()
+        self.assertNotIn("indexers", cluster.coordctl("group", "list").stdout)
+        require(*java_package.JUNIT, section="java")
+        path = ":".join(map(str, [".", jar, *java_package.JUNIT]))
+        self.assertIn(" 2 tests successful", self.shell(
+            f"javac -cp {path} ServiceTest.java; "
+            f"java -cp {path} org.junit.platform.console.ConsoleLauncher --select-class=ServiceTest"))
 
     def test_from_git_into_a_maven_project(self):
         shutil.copytree(ROOT / "client/java", self.project / "origin/client/java",

@@ -62,6 +62,11 @@ class JavaClient(PackageTest):
         self.environment["COORDD"] = str(BIN / "coordd")
         self.junit("GroupsTest", "ViewsTest", "TestServerTest", options=SIDE_BY_SIDE)
 
+    @slow
+    def test_shards_in_trouble(self):
+        self.start(Cluster(1, STEADY))
+        self.junit("TroubleTest", options=SIDE_BY_SIDE)
+
     @timing
     def test_1024_shards_outlast_the_leader_and_leave_no_thread(self):
         cluster = self.start(Cluster(3))

@@ -9,6 +9,10 @@ from pathlib import Path
 from typing import Sequence
 
 ROOT = Path(__file__).resolve().parents[2]
+JUNIT = [Path(f"/usr/share/java/{name}.jar") for name in (
+    "junit-jupiter-api", "junit-jupiter-engine", "junit-platform-commons", "junit-platform-console",
+    "junit-platform-engine", "junit-platform-launcher", "junit-platform-reporting", "opentest4j", "apiguardian-api",
+    "picocli")]
 QUICK = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"]  # a start costs half the processor time
 
 

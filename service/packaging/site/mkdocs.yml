@@ -51,6 +51,7 @@ nav:
       - Node.js: client/node/README.md
       - Java:
           - The Java client: client/java/README.md
+          - client/docs/java-services.md
           - client/docs/java-job.md
       - HTTP:
           - client/docs/http.md

@@ -50,7 +50,7 @@ final class Copy {
   }
 
   synchronized void detach(View view) {
-    if (views.remove(view)) keepUntil = 0;
+    if (views.remove(view)) keepUntil = Clock.now() + POLL;  // its connection lasts that long anyway
     notifyAll();
   }
 

@@ -55,7 +55,7 @@ final class Grant implements Runnable {
         report(failure);
       }
     } catch (Throwable e) {
-      loop.fail(e);
+      loop.fail(e, "the work of shard " + number);
     } finally {
       done = true;
       worker.wake();

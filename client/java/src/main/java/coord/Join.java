@@ -59,7 +59,7 @@ public final class Join extends Terms<Join> {
         } catch (InterruptedException e) {
           interrupted = true;
         } catch (CoordException e) {
-          fail(e);
+          fail(e, "a request");
         }
       }
       if (failure.get() == null && interrupted) throw new InterruptedException();
@@ -72,11 +72,11 @@ public final class Join extends Terms<Join> {
     }
 
     /** Ends the loop with the first such error. Any thread may call it. */
-    void fail(Throwable error) {
+    void fail(Throwable error, String source) {
       if (keeper.isClosing() && error instanceof CoordException known && known.is("cancelled")) return;
       // The caller may be a task whose result nobody reads, in a server that keeps running.
       if (failure.compareAndSet(null, error) && proven) {
-        keeper.cluster.threads.warn("leaving the group \"" + name + "\" after a failure", error);
+        keeper.cluster.threads.warn("leaving the group \"" + name + "\", because " + source + " has failed", error);
       }
     }
 

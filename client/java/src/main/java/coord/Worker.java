@@ -91,7 +91,7 @@ final class Worker extends Hold {
     } catch (InterruptedException e) {
       loop.interrupted = true;
     } catch (CoordException e) {
-      loop.fail(e);
+      loop.fail(e, "a request");
     } finally {
       helpers.forEach(Thread::interrupt);
       attach(null);
@@ -140,7 +140,7 @@ final class Worker extends Hold {
       } catch (InterruptedException e) {
         loop.interrupted = true;
       } catch (OutOfMemoryError e) {
-        loop.fail(e);  // such as at the limit of threads; the other workers must take over
+        loop.fail(e, "the JVM");  // such as at the limit of threads; the other workers must take over
       }
     }
   }
@@ -221,7 +221,7 @@ final class Worker extends Hold {
       } catch (InterruptedException e) {
         Thread.currentThread().interrupt();  // the session has no further use
       } catch (RuntimeException | Error e) {
-        loop.fail(e);
+        loop.fail(e, "a request");
       }
     });
     thread.start();

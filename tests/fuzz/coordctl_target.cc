@@ -98,12 +98,11 @@ else
 )";
 
 std::vector<Parser> coordctl_parsers() {
-  using namespace std::string_literals;
   return {
       {accepts_arguments,
        {"-ojson put --lease=7 k -Xmx512m", "lock night ./job --list", "user add -- ann"}},
       {accepts_rights, {kRightsFile}},
-      {accepts_password_file, {"\xef\xbb\xbf\r\nword\r", "\xff\xfew\0\x3d\xd8\0\xde\r\0\n\0"s}},
+      {accepts_password_file, {"\xef\xbb\xbf\r\nword\r"}},
       {accepts_escapes, {"\\x00\\n\\\\\xc3\xa9\xe2\x80\xa8"}},
       {accepts_time, {"2024-05-01T12:34:56.789+01:00", "14:30 UTC"}},
       {[](std::string_view input) { return ctl::parse_txn(input).ok(); }, {kTransaction}},

@@ -1,6 +1,7 @@
 // The commands export and import.
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <kj/encoding.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -155,6 +156,31 @@ Error at_origin(const std::string& origin, Error error) {
 // etcdctl writes all keys on one line.
 constexpr std::size_t kJsonBytesMax = 1024 * limits::kMiB;
 
+// PowerShell's > writes UTF-16 with a byte order mark. Returns all the text of such a file in
+// UTF-8, and of any other file only the bytes that were already read.
+Result<std::string> read_start(InputFile& file) {
+  const std::string_view first = file.first_bytes();
+  if (!first.starts_with("\xff\xfe") && !first.starts_with("\xfe\xff")) return std::string(first);
+  std::u16string units;
+  std::vector<char16_t> part(32768);
+  for (std::size_t bytes = 2 * part.size(); bytes == 2 * part.size();) {
+    const auto size = file.read({reinterpret_cast<char*>(part.data()), bytes});
+    if (!size) return size.error();
+    bytes = *size;
+    units.append(part.data(), bytes / 2);
+    if (bytes % 2 != 0 || 2 * units.size() > kJsonBytesMax) {
+      return make_error(ErrorCode::kInvalidArgument,
+                        "{} is UTF-16 that is cut short, or over 1 GiB", file.name());
+    }
+  }
+  if (units.front() != u'\ufeff') {
+    for (char16_t& unit : units) unit = __builtin_bswap16(unit);
+  }
+  // An unpaired surrogate gives invalid UTF-8, which is reported with its line.
+  const kj::String text = kj::decodeUtf16(kj::ArrayPtr<const char16_t>(units.data(), units.size()));
+  return std::string(text.begin(), text.end());
+}
+
 // Adds the remaining lines of a pretty-printed value to its first one.
 Status complete_value(rpc::LineReader& reader, std::string& text) {
   const std::size_t indent = text.find_first_not_of(" \t");
@@ -193,7 +219,7 @@ class Importer final {
  private:
   Status read_lines() {
     const bool named = arguments_.file != "-";
-    const Result<InputFile> file = InputFile::open(arguments_.file);
+    Result<InputFile> file = InputFile::open(arguments_.file);
     if (!file) return file.error();
     const FileKind::Type type = file->kind().type;
     if (type == FileKind::Type::kBackup || type == FileKind::Type::kEtcdSnapshot ||
@@ -201,7 +227,9 @@ class Importer final {
       return make_error(ErrorCode::kInvalidArgument, "{}", file->wrong_kind("an export").message);
     }
     if (!named && is_interactive()) context_.out().note("type JSON lines and finish with Ctrl-D");
-    rpc::LineReader reader(file->descriptor(), kJsonBytesMax, file->first_bytes());
+    const Result<std::string> start = read_start(*file);
+    if (!start) return start.error();
+    rpc::LineReader reader(file->descriptor(), kJsonBytesMax, *start);
     RecordSurvey survey;
     while (true) {
       const auto line = reader.next();

@@ -17,6 +17,7 @@ class YamlParser final {
  public:
   explicit YamlParser(std::string_view text) : text_(text.empty() ? "" : text) {
     yaml_parser_initialize(&parser_);
+    yaml_parser_set_encoding(&parser_, YAML_UTF8_ENCODING);
     yaml_parser_set_input_string(&parser_, reinterpret_cast<const yaml_char_t*>(text_.data()),
                                  text_.size());
   }
@@ -132,7 +133,7 @@ class YamlParser final {
 }  // namespace
 
 Result<YamlNode> parse_yaml(std::string_view text) {
-  return YamlParser(text).read();
+  return YamlParser(text.substr(text.starts_with("\xef\xbb\xbf") ? 3 : 0)).read();
 }
 
 }  // namespace coord::ctl

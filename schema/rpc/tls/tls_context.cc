@@ -86,12 +86,9 @@ class PemFile {
   const char* hint() const {
     const std::string_view text(bytes_.get(), used_);
     const auto has = [text](const char* part) { return text.find(part) != text.npos; };
-    if (text.starts_with("\xFF\xFE") || text.starts_with("\xFE\xFF")) {
-      return ": it is in UTF-16, so save it as UTF-8";
-    }
     if (text.starts_with("\x30\x81") || text.starts_with("\x30\x82") ||
         text.find('\0') != text.npos) {
-      return ": it is binary, such as DER or PKCS #12, so convert it with openssl";
+      return ": it is not UTF-8, so save it as that, or convert DER or PKCS #12 with openssl";
     }
     if (text.starts_with("LS0tLS1")) return ": it is PEM in base64, so decode it with base64 -d";
     if (has("-----BEGIN") && has("-----END") && !has("\n-----END")) {

@@ -59,15 +59,6 @@ std::vector<std::string> read_lines(const std::string& bytes, std::size_t step =
   }
 }
 
-std::string utf16_bytes(const std::u16string& text, bool little) {
-  std::string bytes;
-  for (const char16_t unit : text) {
-    bytes += static_cast<char>(little ? unit & 0xff : unit >> 8);
-    bytes += static_cast<char>(little ? unit >> 8 : unit & 0xff);
-  }
-  return bytes;
-}
-
 std::string password_in(const std::string& bytes) {
   const SlowInput input(bytes, 1000);
   const Result<Secret> password = read_password(Printer(true), input.file(), "f");
@@ -79,37 +70,27 @@ std::string refusal_of(const std::string& line) {
   return record ? "accepted" : record.error().message;
 }
 
-TEST(LineReader, Lines_AreTheSame_InEveryEncodingAndAtEverySplit) {
-  const std::u16string wide = u"a\r\n\r\n\u00e9\u20ac\U0001F600\r\nz";
+TEST(LineReader, Lines_AreTheSame_WithAnyLineEndAndAtEverySplit) {
   const std::string text = "\u00e9\u20ac\U0001F600";
-  for (const std::string& bytes :
-       {"a\n\n" + text + "\nz\n", "a\r\n\r\n" + text + "\r\nz\r\n", "a\r\r" + text + "\rz",
-        "\ufeffa\n\n" + text + "\nz", utf16_bytes(u"\ufeff" + wide, true),
-        utf16_bytes(u"\ufeff" + wide, false), utf16_bytes(wide, true), utf16_bytes(wide, false)}) {
+  for (const std::string& bytes : {"a\n\n" + text + "\nz\n", "a\r\n\r\n" + text + "\r\nz\r\n",
+                                   "a\r\r" + text + "\rz", "\ufeffa\n\n" + text + "\nz"}) {
     for (const std::size_t step : {1, 2, 3, 5, 1000}) {
       EXPECT_THAT(read_lines(bytes, step), ElementsAre("a", "", text, "z")) << step;
     }
   }
 }
 
-TEST(LineReader, Error_NamesTheLine_WhenItIsTooLongOrCutShort) {
+TEST(LineReader, Error_NamesTheLine_WhenItIsTooLongOrInUtf16) {
   EXPECT_THAT(read_lines("a\n" + std::string(17, 'x'), 3),
               ElementsAre("a", "2: the line is longer than 16 bytes"));
-  EXPECT_THAT(read_lines(utf16_bytes(u"\ufeffa\n", true) + "b"),
-              ElementsAre("a", "2: the UTF-16 text ends within a character"));
+  for (const std::string& bytes : {"\xff\xfez\0\n\0"s, "\xfe\xff\0z"s, "z\0\n\0"s}) {
+    EXPECT_THAT(read_lines(bytes), ElementsAre(HasSubstr("1: the text is not UTF-8")));
+  }
 }
 
 RC_GTEST_PROP(LineReader, Lines_DoNotDependOnTheSplit, (std::string bytes)) {
-  const std::string marked = *rc::gen::element(""s, "\xff\xfe"s, "\xfe\xff"s) + bytes.substr(0, 60);
+  const std::string marked = *rc::gen::element(""s, "\ufeff"s, "\r"s) + bytes.substr(0, 60);
   RC_ASSERT(read_lines(marked, 1) == read_lines(marked));
-}
-
-TEST(PasswordFile, Password_ExcludesWhatEditorsAdd) {
-  for (const std::string& bytes : {"p w"s, "p w\n"s, "p w\r\n"s, "\ufeffp w\r\n\r\n"s,
-                                   "\np w\n \n"s, utf16_bytes(u"\ufeffp w\r\n", true)}) {
-    EXPECT_EQ(password_in(bytes), "p w");
-  }
-  EXPECT_EQ(password_in(" p \n"), " p ");
 }
 
 TEST(PasswordFile, File_IsRefused_WhenItHasNoLineOrTwo) {

@@ -58,11 +58,12 @@ TEST(RightsFile, OtherSpellings_MeanTheSame) {
       "    roles:\tteam\r\n    identities:\r\n    - https://issuer#ann\r\nroles:\r\n  team:\r\n"
       "  - allow: Read, WRITE\r\n    prefix: &p a/\r\n  - {deny: write, key: {base64: YS94}}\r\n"
       "quotas: [{prefix: *p, keys: '5', bytes: 10 Mi}, {user: ann, rate: 7, leases: 0}]\r\n---\r\n";
-  std::string utf16 = "\xff\xfe";
-  for (const char c : other) utf16 += {c, '\0'};
-  for (const std::string& text : {kTeam, other, "\xef\xbb\xbf" + other, utf16}) {
+  for (const std::string& text :
+       {kTeam, other, "\xef\xbb\xbf" + other, "\xef\xbb\xbf" + std::string(kTeam)}) {
     EXPECT_EQ(print_rights(*applied(text), Notation::kYaml), kTeam);
   }
+  EXPECT_THAT(parse_yaml({"\xff\xfe{\0}\0", 6}).error().message,
+              HasSubstr("save the file as UTF-8"));
 }
 
 TEST(RightsFile, Null_IsNothing_ExceptAsAName) {

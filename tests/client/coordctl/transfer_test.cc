@@ -73,6 +73,21 @@ TEST_F(Transfer, Export_LeavesOutLocksAndLeasedKeys) {
   EXPECT_EQ(json_field(out("coordctl -o json get x/worker"), "lease"), "0");
 }
 
+TEST_F(Transfer, Import_ReadsUtf16_OnlyWithItsMark) {
+  serve();
+  std::string faces;  // surrogate pairs, of which one spans two reads in one of the two records
+  for (int i = 0; i < 20'000; ++i) faces += "\U0001F600";
+  const std::string data = records("a", 1, faces) + records("b", 1, "\u00e9" + faces);
+  for (const std::string order : {"LE", "BE"}) {
+    const std::string convert = "iconv -f UTF-8 -t UTF-16" + order;
+    out("cat > plain; { printf '\ufeff'; cat plain; } | " + convert + " > marked", data);
+    EXPECT_TRUE(out("coordctl import marked >&2; coordctl export ''") == data);
+    out("coordctl del a --prefix; coordctl del b --prefix");
+    expect_error("head -c 101 marked | coordctl import", 2, "UTF-16 that is cut short");
+    expect_error(convert + " plain | coordctl import", 2, "line 1: the text is not UTF-8");
+  }
+}
+
 TEST_F(Transfer, Import_DecodesTheJsonOfEtcdAndConsul) {
   serve();
   out(R"(sed 's/$/\r/' | coordctl import --leased)",

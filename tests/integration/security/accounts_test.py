@@ -83,7 +83,7 @@ class FirstAdmin(unittest.TestCase):
         self.cluster.start()
         self.cluster.coordctl("user", "add", "root", "--password-stdin", stdin="planted secret")
         token = self.cluster.coordctl("login", environment=AS_ROOT | {"COORDCTL_PASSWORD": "planted secret"}).stdout
-        self.file.write_text("first secret\n", encoding="utf-16")
+        self.file.write_text("first secret\n", encoding="utf-8-sig")
         first.stop()
         first.start(*first.flags, *self.settings)
         ready(first)

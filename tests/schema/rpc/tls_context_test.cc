@@ -90,7 +90,7 @@ TEST_F(TlsContextTest, Load_SaysWhatAFileIs_WhenItIsNotPem) {
     return refusal({.ca = authority_.ca()});
   };
   EXPECT_THAT(with("\x30\x82\x01\x7f"), HasSubstr("DER"));
-  EXPECT_THAT(with("\xFF\xFE-"), HasSubstr("UTF-16"));
+  EXPECT_THAT(with({"\xFF\xFE-\0", 4}), HasSubstr("not UTF-8"));
   EXPECT_THAT(with("LS0tLS1CRUdJTi"), HasSubstr("base64 -d"));
   EXPECT_THAT(with("-----BEGIN CERTIFICATE----- MIIB -----END CERTIFICATE-----\n"),
               HasSubstr("line breaks"));

@@ -11,7 +11,7 @@ from harness import ROOT
 sys.path.append(str(ROOT / "jepsen"))
 
 from contract import table  # noqa: E402
-from contract.clients import CLIENTS, ONLY_LEAD  # noqa: E402
+from contract.clients import CLIENTS  # noqa: E402
 from contract.clusters import judge_refusals  # noqa: E402
 from contract.history import RIVAL, Call, Claim, History, Load, Loop  # noqa: E402
 from contract.jobs import judge_run  # noqa: E402
@@ -38,8 +38,7 @@ class Table(unittest.TestCase):
         for client, part in itertools.product(CLIENTS, [*table.SURROUNDINGS, *table.FAULTS]):
             met = {(play.__name__, terms) for row in FAULT_ROWS if part in row.split("/")
                    for play, terms in table.loops_of(row, client)}
-            wanted = [terms for terms in table.LOOP_TERMS if client not in ONLY_LEAD or terms[0] == "lead"]
-            self.assertLessEqual(set(itertools.product(["staying", "leaving"], wanted)), met)
+            self.assertLessEqual(set(itertools.product(["staying", "leaving"], table.LOOP_TERMS)), met)
 
     def test_every_row_has_a_holder_with_and_without_a_delay(self):
         for row, client in itertools.product(FAULT_ROWS, CLIENTS):

@@ -10,7 +10,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from harness import ENVIRONMENT, ROOT, STEADY, Cluster, skip, slow, timing
+from harness import BIN, ENVIRONMENT, ROOT, STEADY, Cluster, skip, slow, timing
 
 sys.path.append(str(ROOT / "tests/manual"))
 from pages import Page  # noqa: E402
@@ -19,6 +19,11 @@ PAGE = Page(ROOT, "client/node/README.md")
 FROM_TARBALL, FROM_CLONE = (block.text for block in PAGE.blocks if block.heading == "Install")
 EXAMPLES = [block.text for block in PAGE.blocks if block.language == "js"]
 PRINTED = "42 pages\nbilling 2027-01\ntrue\nleading\nnobody leads\ntrue\nput config/mode green\n"
+SERVICES = [block.text for block in Page(ROOT, "client/docs/node-services.md").blocks if block.language == "js"]
+# The last example is a test.
+PRINTED_BY_SERVICES = ["left the group\n", "[ '10.0.0.8:443' ]\nnobody owns customer-17\n",
+                       "blue true\n[ 'config/mode=green' ]\n", "busy\nundefined\n"]
+TSC = "node_modules/.bin/tsc --strict --module node16 --target es2022 --lib es2022"
 TOOLS = json.loads((ROOT / "client/node/package.json").read_text())["devDependencies"]
 
 
@@ -55,14 +60,26 @@ class Installed(unittest.TestCase):
         for name, text in ("a.mjs", program), ("b.cjs", f"(async () => {{\n{required}}})();"), ("c.mts", typed):
             (self.project / name).write_text(text)
         self.shell(f"npm install typescript@{TOOLS['typescript']} @types/node@{TOOLS['@types/node']}\n"
-                   "node_modules/.bin/tsc --strict --module node16 --target es2022 --lib es2022 c.mts")
+                   f"{TSC} c.mts")
         for name in "a.mjs", "b.cjs", "c.mjs":
             self.start_member()
             self.assertEqual(self.shell(f"node {name}"), PRINTED)
 
+    def run_services(self):
+        names = [f"service{number}" for number in range(len(PRINTED_BY_SERVICES))]
+        for name, text in zip([*names, "service.test"], SERVICES, strict=True):
+            for suffix in "mjs", "mts":
+                (self.project / f"{name}.{suffix}").write_text(text)
+        self.shell(f"{TSC} --noEmit service*.mts && rm service*.mts")
+        self.start_member()
+        self.assertEqual([self.shell(f"node {name}.mjs") for name in names], PRINTED_BY_SERVICES)
+        self.environment["PATH"] = f"{BIN}:{self.environment['PATH']}"
+        self.assertRegex(self.shell("node --test"), r"\bpass 1\b")
+
     def test_from_the_tarball(self):
         self.shell(FROM_TARBALL)
         self.run_examples()
+        self.run_services()
 
     def test_from_a_clone(self):
         clone = Path(self.environment["CHECKOUT"])

@@ -6,7 +6,7 @@ import unittest
 from pathlib import Path
 
 import node_package
-from harness import STEADY, Cluster, skip, slow, timing
+from harness import BIN, STEADY, Cluster, skip, slow, timing
 from package_tests import PackageTest
 
 
@@ -39,6 +39,19 @@ class NodeClient(PackageTest):
     def test_nested_holds(self):
         self.start(Cluster(1, STEADY))
         self.node("nesting.js")
+
+    def test_views_groups_and_leases(self):
+        self.start(Cluster(1, STEADY))
+        self.node("services.js")
+
+    @slow
+    def test_timers_of_workers_and_leases(self):
+        self.start(Cluster(1, STEADY))
+        self.node("slow_services.js")
+
+    def test_the_server_for_tests(self):
+        self.environment["COORDD"] = str(BIN / "coordd")
+        self.node("server.js")
 
     def test_pages_of_a_proxy(self):
         self.start(Cluster(1, STEADY))

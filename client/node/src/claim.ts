@@ -10,7 +10,7 @@ import type { WaitOptions } from "./types";
 import { encodeJson, type Fields, textOf, type WireBytes, type WireInteger } from "./wire";
 
 /** Short enough to notice a hung member. */
-const POLL_MS = 2000;
+export const POLL_MS = 2000;
 /** How long the end of a wait may take for its last response, and for its withdrawal. */
 export const GRACE_MS = 500;
 

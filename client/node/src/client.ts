@@ -5,17 +5,22 @@ import { callable, checkDeletion, checkTxn, guardOf, refuseGuard, writeOptions }
 import { Claim } from "./claim";
 import { Cluster } from "./cluster";
 import { asLoss, CoordError, except, hasCode, ignore, LockLostError } from "./errors";
+import { GroupView, mirrorOf } from "./group";
 import { Holds } from "./hold";
 import { runOnce } from "./job";
-import { Candidate } from "./lead";
+import { join } from "./join";
+import { lead } from "./lead";
+import { Loop } from "./loop";
 import { Sessions } from "./sessions";
 import { readSettings, unknownOptions } from "./settings";
-import { type Limit, within } from "./timing";
+import { type Limit, onAbort, within } from "./timing";
 import type { Request } from "./transport";
 import type {
-  Bytes, CallOptions, ClientOptions, Expiry, Item, JobOptions, Leader, LeadOptions, Listing, ListOptions, Lock,
-  LockOptions, Range, ReadOptions, Run, RunResult, Txn, TxnResult, Update, WaitOptions, WatchOptions, WriteOptions,
+  Bytes, CallOptions, ClientOptions, Expiry, Group, Item, JobOptions, JoinOptions, Leader, LeadOptions, Lease,
+  LeaseOptions, Listing, ListOptions, Lock, LockOptions, Range, ReadOptions, Run, RunResult, Shard, Txn, TxnResult,
+  Update, View, WaitOptions, WatchOptions, WriteOptions,
 } from "./types";
+import { Copy, CopyView } from "./view";
 import { watch } from "./watch";
 import { encodeJson, itemOf, textOf, toBuffer, toRange, type WireBytes, type WireInteger, type WireItem } from "./wire";
 
@@ -31,13 +36,16 @@ export class Client {
   readonly #sessions: Sessions;
   readonly #holds: Holds;
   readonly #closing = new AbortController();
+  /** By their prefixes. A program that asks for a group at each request then needs only one connection. */
+  readonly #groups = new Map<string, Copy>();
   #closed?: Promise<void>;
 
   /** Checks the settings. The first call connects. */
   constructor(options: ClientOptions = {}) {
     this.#cluster = new Cluster(readSettings(refuseGuard(options)));
     this.#sessions = new Sessions(this.#cluster, this.#closing.signal);
-    this.#holds = new Holds((message) => void Promise.resolve(message).then(options.log ?? logToStderr).catch(ignore));
+    this.#holds = new Holds(this.#sessions,
+      (message) => void Promise.resolve(message).then(options.log ?? logToStderr).catch(ignore));
     const unknown = unknownOptions(options);
     if (unknown.length > 0) this.#holds.log(`new Client ignores these unknown options: ${unknown.join(", ")}`);
   }
@@ -57,7 +65,44 @@ export class Client {
    */
   async lead(name: string, value: string, work: (leadership: Lock) => unknown,
     options: LeadOptions = {}): Promise<void> {
-    return new Candidate(this.#sessions, this.#holds, name, options).lead(value, callable(work));
+    return lead(this.#holds, name, value, callable(work), options);
+  }
+
+  /**
+   * Is a worker of the group, and publishes the value, such as its address. It runs the work for each shard that it
+   * gets, waits through any outage, and joins again after a lost session. Without shards it needs no work. It resolves
+   * when `options.signal` is aborted, all work has settled, and the worker has left.
+   */
+  async join(name: string, value: string, work?: ((shard: Shard) => unknown) | JoinOptions,
+    options?: JoinOptions): Promise<void> {
+    if (work && typeof work === "object" && !options) return join(this.#holds, name, value, undefined, work);
+    return join(this.#holds, name, value, work ? callable(work as () => unknown) : undefined, options ?? {});
+  }
+
+  /** Follows a group's workers and owners. The group need not exist yet. It waits and lasts like `view`. */
+  async group(name: string, options: CallOptions = {}): Promise<Group> {
+    const prefix = mirrorOf(name), copy = this.#groups.get(prefix) ?? this.#copy(prefix, `the group "${name}"`);
+    if (copy.users === 0) {
+      this.#groups.set(prefix, copy);
+      onAbort([copy.end.signal], () => this.#groups.delete(prefix));
+    }
+    return new GroupView(await CopyView.open(copy, options), prefix);
+  }
+
+  /**
+   * Keeps a local copy of the keys with a prefix, until the view is closed. It waits for the first copy through any
+   * outage, and `options.signal` limits only that wait.
+   */
+  async view(prefix: Bytes, options: CallOptions = {}): Promise<View> {
+    return CopyView.open(this.#copy(prefix, `the view of "${String(prefix)}"`), options);
+  }
+
+  /**
+   * Runs the work with a lease that the client renews. Keys that are written with it are deleted when the work has
+   * settled, or the process is gone. A loss is reported as by `lock`, before the keys are deleted.
+   */
+  async lease<T>(work: (lease: Lease) => T | PromiseLike<T>, options: LeaseOptions = {}): Promise<T> {
+    return this.#holds.lease(callable(work), options);
   }
 
   /** Leads the election only once, with the rules of `lock`. */
@@ -195,6 +240,10 @@ export class Client {
       this.#holds.refuse(guard, error as CoordError);
       throw asLoss(error as CoordError);
     }
+  }
+
+  #copy(prefix: Bytes, subject: string): Copy {
+    return new Copy(new Loop(this.#sessions, this.#holds.log, subject), toBuffer(prefix, "the prefix"));
   }
 
   #limit(signal?: AbortSignal): Limit {

@@ -9,6 +9,8 @@ import { ignore } from "./errors";
 
 /** The limit for a line, and for all headers together. Beyond it, the socket also waits for a slow reader. */
 const BUFFER_BYTES_MAX = 65_536;
+/** Of one response, with the informational ones before it. */
+const HEADS_MAX = 16;
 const NEWLINE = 10;
 
 /** The names of the headers are in lower case. */
@@ -53,10 +55,11 @@ export class Connection {
     const head = `${lines.join("\r\n")}\r\n\r\n`;
     this.#betweenRequests = false;
     this.socket.write(typeof body === "string" ? head + body : Buffer.concat([Buffer.from(head), body]));
-    for (;;) {
+    for (let count = 0; count < HEADS_MAX; count++) {
       const response = await this.#head();
       if (response.status >= 200) return response;
     }
+    throw new Error("the response is not HTTP");
   }
 
   /** Yields the response's body as it arrives, and fails if that is cut short. */

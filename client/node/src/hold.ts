@@ -1,10 +1,11 @@
-// A granted claim: its work, its loss, and its release.
+// A granted claim, a shard or a lease: its work, its loss, and its release.
 
 import { type Claim, GRACE_MS } from "./claim";
-import { asCoordError, asLoss, CoordError, hasCode, ignore, LockLostError, VERDICTS } from "./errors";
-import type { Grant, Session } from "./sessions";
+import { asCoordError, asLoss, CoordError, hasCode, ignore, invalid, LockLostError, VERDICTS } from "./errors";
+import type { Session, Sessions } from "./sessions";
+import { milliseconds, TTL_MS_MIN } from "./settings";
 import { bounded, onAbort, throwIfAborted, TIMER_MS_MAX, within } from "./timing";
-import type { Lock } from "./types";
+import type { Hold, Lease, LeaseOptions, Lock } from "./types";
 
 export type Work<L, T> = (held: L) => T | PromiseLike<T>;
 export type Log = (message: string) => void;
@@ -17,12 +18,25 @@ export type Settled<T> = { value: T } | { error: unknown };
  */
 const losses = new WeakMap<AbortSignal, () => LockLostError | undefined>();
 
+/** What a work relies on. */
+interface Tenure {
+  subject: string;
+  session: Session;
+  /** The caller's. */
+  signal?: AbortSignal;
+  /** The work's. */
+  stop?: AbortController;
+  guard?: string;
+  /** Aborted with a CoordError when a shard is lost alone. Any other hold is lost with its session. */
+  broken?: AbortController;
+}
+
 /** The holds of one client. */
 export class Holds {
-  /** The sessions of running work, by their guards. */
-  readonly #working = new Map<string, Session>();
+  /** Those of running work, by their guards. */
+  readonly #working = new Map<string, Tenure>();
 
-  constructor(readonly log: Log) {}
+  constructor(readonly sessions: Sessions, readonly log: Log) {}
 
   /** Waits for the claim, runs the work, and releases the claim. */
   async hold<T>(claim: Claim, work: Work<Lock, T>): Promise<T> {
@@ -46,52 +60,78 @@ export class Holds {
 
   /** Runs the work to its end. After a loss it disposes of the session and throws; otherwise the caller releases. */
   async run<T>(claim: Claim, session: Session, token: bigint, work: Work<Lock, T>,
-    stop = new AbortController()): Promise<Settled<T>> {
-    const { sessions, name } = claim, subject = `the ${claim.kind} "${name}"`;
-    const grant: Grant = { kind: claim.kind === "election" ? "election" : "lock", name, token, confirmed: token };
-    let loss: LockLostError | undefined, settled: Settled<T>;
+    stop?: AbortController): Promise<Settled<T>> {
+    const { name, signal } = claim, kind = claim.kind === "election" ? "election" : "lock";
+    const guard = `${kind}:${name}:${token}`, subject = `the ${claim.kind} "${name}"`;
+    session.grant = { kind, name, token, confirmed: token };
+    const { settled, loss } = await this.supervise({ subject, session, signal, stop, guard },
+      (hold) => work(Object.assign(hold, { name, token, guard })));
+    session.grant = undefined;
+    if (!loss) return settled;
+    // Closing the session would skip the delay.
+    if (claim.delay > 0) this.sessions.forget(session);
+    else await bounded(this.sessions.withdraw(session), within(GRACE_MS)).catch(ignore);
+    throw lossOf(loss, settled);
+  }
+
+  /** Runs the work with a session of its own as the lease, and closes that afterwards. */
+  async lease<T>(work: Work<Lease, T>, { signal, ttl, ...rest }: LeaseOptions): Promise<T> {
+    const { sessions } = this, { settings } = sessions.cluster, [unknown] = Object.keys(rest);
+    if (unknown) throw invalid(`lease has no option "${unknown}"`);
+    const session = await sessions.take(milliseconds("ttl", ttl ?? settings.ttl, TTL_MS_MIN), "session",
+      within(settings.timeout, signal, sessions.closing));
+    session.grant = { kind: "lease" };
+    const { settled, loss } = await this.supervise({ subject: `the lease ${session.id}`, session, signal },
+      (hold) => work(Object.assign(hold, { id: session.id })));
+    await bounded(sessions.withdraw(session), within(loss ? GRACE_MS : settings.timeout)).catch(ignore);
+    if (loss) throw lossOf(loss, settled);
+    if ("error" in settled) throw settled.error;
+    return settled.value;
+  }
+
+  /** Runs the work to its end, and aborts its signal at a loss. */
+  async supervise<T>(tenure: Tenure, work: Work<Hold, T>): Promise<{ settled: Settled<T>; loss?: LockLostError }> {
+    const { subject, session, signal, guard = "", broken, stop = new AbortController() } = tenure;
+    let loss: LockLostError | undefined, settled: Settled<T>, isOver = false;
     losses.set(stop.signal, () => {
       session.remaining();
-      return loss ?? lossBehind(claim.signal);
+      return loss ?? lossBehind(signal);
     });
-    const lock = lockOf(session, grant, stop.signal);
+    const hold = holdOf(stop.signal, () => !isOver && !lossBehind(stop.signal));
     // Work that waits only for its signal is not a finished program.
     let timer = setInterval(ignore, TIMER_MS_MAX);
-    session.grant = grant;
-    this.#working.set(lock.guard, session);
+    if (guard) this.#working.set(guard, tenure);
     const subscriptions = [
-      onAbort([session.signal], ({ code, message }) => {
-        stop.abort(loss = new LockLostError(code, `${subject} was lost: ${message}`));
+      onAbort([session.signal, broken?.signal], ({ code, message }) => {
+        stop.abort(loss ??= new LockLostError(code, `${subject} was lost: ${message}`));
       }),
-      onAbort([claim.signal], (error) => stop.abort(error)),
+      onAbort([signal], (error) => stop.abort(error)),
       onAbort([stop.signal], () => {
         clearInterval(timer);
         timer = setInterval(() => this.log(`the work for ${subject} has not settled after its signal`), 30_000).unref();
       }),
     ];
     try {
-      throwIfAborted([lock.signal]);
-      settled = { value: await work(lock) };
+      throwIfAborted([hold.signal]);
+      settled = { value: await work(hold) };
     } catch (error) {
       settled = { error };
     }
     const anyLoss = lossBehind(stop.signal);
     subscriptions.forEach((unsubscribe) => unsubscribe());
     clearInterval(timer);
-    this.#working.delete(lock.guard);
-    session.grant = undefined;
+    this.#working.delete(guard);
+    isOver = true;
     stop.abort(new CoordError("cancelled", `the work for ${subject} has ended`));
     // After the loss of an outer hold, the work may have stopped halfway. This hold is intact, and is released.
-    if (!loss) return anyLoss ? { error: lossOf(anyLoss, settled) } : settled;
-    // Closing the session would skip the delay.
-    if (claim.delay > 0) sessions.forget(session);
-    else await bounded(sessions.withdraw(session), within(GRACE_MS)).catch(ignore);
-    throw lossOf(loss, settled);
+    return { settled: anyLoss && !loss ? { error: lossOf(anyLoss, settled) } : settled, loss };
   }
 
   /** Reports to a holder that the cluster has refused its guard. */
   refuse(guard: string, error: CoordError): void {
-    this.#working.get(guard)?.end(error);
+    const tenure = this.#working.get(guard);
+    if (tenure?.broken) tenure.broken.abort(error);
+    else tenure?.session.end(error);
   }
 }
 
@@ -104,10 +144,8 @@ function lossOf(error: CoordError, settled: Settled<unknown>): LockLostError {
   return asLoss(error, "error" in settled ? settled.error : undefined);
 }
 
-function lockOf(session: Session, grant: Grant, signal: AbortSignal): Lock {
-  const { kind, name, token } = grant, isHeld = () => session.grant === grant && !lossBehind(signal);
+function holdOf(signal: AbortSignal, isHeld: () => boolean): Hold {
   return {
-    name, token, guard: `${kind}:${name}:${token}`,
     get held() {
       return isHeld();
     },

@@ -2,4 +2,5 @@
 
 export { Client } from "./client";
 export { CoordError, LockLostError, type Outcome } from "./errors";
+export { shardOf } from "./group";
 export * from "./types";

@@ -4,11 +4,11 @@
 
 import type { Cluster } from "./cluster";
 import { asCoordError, CoordError, except, hasCode, HostRefusal, SESSION_ENDED } from "./errors";
-import type { Grant, Session } from "./sessions";
+import type { Grant, Session, Share } from "./sessions";
 import type { Address } from "./settings";
 import { inBackground, now, PATIENCE_MS } from "./timing";
 import type { Request } from "./transport";
-import type { WireInteger } from "./wire";
+import type { Assignment, WireInteger } from "./wire";
 
 const SESSIONS_MAX = 64;
 /** With renewals at so many addresses, a further one is unlikely to do better. */
@@ -139,8 +139,11 @@ export class Renewer {
     const { lost, lost_at: lostAt } = shared ?? (await this.#send<WireRenewal>(
       renewal, { method: "POST", path: `sessions/${id}/renew`, query: { since: grant?.confirmed } })).body;
     // Renewals succeed after a break too, so this one counts only once the lock is known to be held.
-    if (grant && (lost || BigInt(lostAt ?? 0) > grant.confirmed) && !await this.#confirm(renewal, grant)) {
-      if (session.grant === grant) session.end(new CoordError("lockNotHeld", "it was broken"));
+    if (grant && grant.kind !== "lease" && (lost || BigInt(lostAt ?? 0) > grant.confirmed)) {
+      if (grant.kind === "group") await this.#review(renewal, grant, id);
+      else if (!await this.#confirm(renewal, grant) && session.grant === grant) {
+        session.end(new CoordError("lockNotHeld", "it was broken"));
+      }
     }
     if (session.remaining() > 0) session.extend(renewal.sent);  // a late response must not revive the session
   }
@@ -152,6 +155,14 @@ export class Renewer {
     if (!shown?.body.holders.some(({ token }) => BigInt(token) === grant.token)) return false;
     grant.confirmed = shown.revision;
     return true;
+  }
+
+  /** Finds a broken shard while the worker's polls hang or fail. */
+  async #review(renewal: Renewal, share: Share, session: string): Promise<void> {
+    const { body, revision } = await this.#send<Assignment>(
+      renewal, { method: "GET", path: "groups/", query: { name: share.name, session } });
+    share.review(body);
+    share.confirmed = revision;
   }
 
   #send<T>({ address, dropped }: Renewal, request: Request) {

@@ -10,17 +10,20 @@ import { Queue } from "./queue";
 import { Renewer, timersOf } from "./renewer";
 import { bounded, every, inBackground, type Limit, now, pause, RETRY_PAUSE_MS } from "./timing";
 import type { Request } from "./transport";
+import type { Assignment } from "./wire";
 
 const TICK_MS = 100;
 const REVOKE_MS_MAX = 5000;
 const SPARE_INTERVAL_MS = 4000;
 
-/** What a session holds. `confirmed` is the revision at which it was last seen held. */
+/** A lock or a leadership. `confirmed` is the revision at which it was last seen held. */
 export interface Grant { kind: "lock" | "election"; name: string; token: bigint; confirmed: bigint }
+/** A worker's shards. `review` gets the assignment that a renewal has read after a break. */
+export interface Share { kind: "group"; name: string; confirmed: bigint; review(assignment: Assignment): void }
 
 export class Session {
   /** Set while work may rely on the session. */
-  grant?: Grant;
+  grant?: Grant | Share | { kind: "lease"; confirmed?: undefined };
   renewalFailure?: CoordError;
   /** By `performance.now()`. */
   idleSince = 0;

@@ -27,6 +27,13 @@ export interface Limit {
   background?: boolean;
 }
 
+/** What ends a loop or a stream, which has no deadline. */
+export type Scope = Omit<Limit, "deadline">;
+
+export function limitOf(ms: number, scope: Scope): Limit {
+  return { ...within(ms, ...scope.signals), ...scope };
+}
+
 export function within(ms: number, ...signals: Limit["signals"]): Limit {
   if (signals.some((signal) => signal && !signal.addEventListener)) throw invalid("signal must be an AbortSignal");
   return { deadline: performance.now() + ms, signals };
@@ -113,4 +120,19 @@ export function every(ms: number, action: () => void): () => void {
 /** Resolves at the limit. */
 export function pause(limit: Limit): Promise<void> {
   return bounded(new Promise<void>(ignore), limit).catch(ignore);
+}
+
+/** Wakes those who wait for news. */
+export class Bell {
+  #next?: AbortController;
+
+  /** Aborted at the next ring. */
+  get signal(): AbortSignal {
+    return (this.#next ??= new AbortController()).signal;
+  }
+
+  ring(): void {
+    this.#next?.abort();
+    this.#next = undefined;
+  }
 }

@@ -38,7 +38,7 @@ export interface ClientOptions {
   tokenFile?: string;
   /** The variables to read instead of `process.env`. */
   env?: Readonly<Record<string, string | undefined>>;
-  /** Gets warnings: unknown options, errors that `lead` outlasts, work that ignores its signal. Default: stderr. */
+  /** Gets warnings: unknown options, errors that a loop outlasts, work that ignores its signal. Default: stderr. */
   log?: (message: string) => unknown;
 }
 
@@ -64,13 +64,15 @@ export interface ListOptions extends ReadOptions {
 }
 
 export interface WriteOptions extends CallOptions {
-  /** Applies the write only while this lock, leadership or attempt lasts. A string is the `guard` of one. */
+  /** Applies the write only while this lock, leadership, shard or attempt lasts. A string is its `guard`. */
   guard?: Lock | string;
 }
 
 /** Without one of these options, a write removes the key's expiry. Only the method `increment` then keeps it. */
 export interface Expiry {
   ttl?: Duration;
+  /** Deletes the key when this lease ends. A string is the `id` of one. */
+  lease?: Lease | string;
   keepLease?: boolean;
 }
 
@@ -83,9 +85,12 @@ export interface WatchOptions extends CallOptions {
   previous?: boolean;
 }
 
-export interface ClaimOptions extends CallOptions {
+export interface LeaseOptions extends CallOptions {
   /** Instead of the client's TTL. */
   ttl?: Duration;
+}
+
+export interface ClaimOptions extends LeaseOptions {
   /** Keeps the lock free for this long if it is lost instead of released. */
   delay?: Duration;
 }
@@ -108,6 +113,17 @@ export interface LeadOptions extends ClaimOptions {
   onError?: (error: unknown) => unknown;
 }
 
+export interface JoinOptions extends ClaimOptions {
+  /** The same for all workers of the group. With the default of 0, the group only lists its workers. */
+  shards?: number;
+  /** Workers with one id count as one, so their shards stay with that id through a restart. */
+  id?: string;
+  /** How long the shards wait for the next worker with this id. */
+  returnWithin?: Duration;
+  /** Gets a failure of the work, which then does not end the loop. The shard is marked, and its work runs again. */
+  onError?: (error: unknown, shard: Shard) => unknown;
+}
+
 export interface JobOptions extends WaitOptions {
   /** Names the run. A call needs either this or `window`. */
   id?: string;
@@ -121,17 +137,32 @@ export interface JobOptions extends WaitOptions {
   maxTime?: Duration;
 }
 
-/** What the work of a lock gets. */
-export interface Lock {
-  readonly name: string;
-  /** The fencing token, which grows with every grant. */
-  readonly token: bigint;
+/** What every work gets. */
+export interface Hold {
   /** Aborted at a loss, with the caller's signal, and when the work has settled. */
   readonly signal: AbortSignal;
   /** Reads the clock, so it is right even in the first moment after a pause. */
   readonly held: boolean;
+}
+
+/** A lock or a leadership. */
+export interface Lock extends Hold {
+  readonly name: string;
+  /** The fencing token, which grows with every grant. */
+  readonly token: bigint;
   /** For the option `guard` in another thread or process. */
   readonly guard: string;
+}
+
+/** A shard of the group `name`. Its signal is also aborted when it is wanted back, and `held` then stays true. */
+export interface Shard extends Lock {
+  /** Counts from 0. */
+  readonly number: number;
+}
+
+/** A lease that the client renews. */
+export interface Lease extends Hold {
+  readonly id: string;
 }
 
 /** One attempt at a run of a job. */
@@ -181,6 +212,52 @@ export interface Update {
   revision: bigint;
   listed: boolean;
   events: (Item & { type: "put" | "delete"; previous?: Item })[];
+}
+
+/**
+ * A local copy of a prefix. Reads send no request, and see one revision until the next `await`. They throw after
+ * `close`, or after an error that waiting cannot mend. An iteration yields all keys first, and ends at `close`.
+ */
+export interface View extends AsyncIterable<ViewUpdate> {
+  /** False from when the view notices that it is cut off until it has caught up. It keeps its copy meanwhile. */
+  readonly current: boolean;
+  readonly revision: bigint;
+  /** Takes the whole key, with the prefix. */
+  get(key: Bytes): Item | undefined;
+  /** In the order of the keys. */
+  list(): Item[];
+  close(): void;
+}
+
+/** The changes of keys or of `current` since the previous update. A deleted key has its last state. */
+export interface ViewUpdate {
+  revision: bigint;
+  current: boolean;
+  events: Update["events"];
+}
+
+/** A view of a group. An iteration yields the workers, and again after each change of them or of `current`. */
+export interface Group extends AsyncIterable<GroupWorker[]> {
+  readonly current: boolean;
+  /** The owner of the key's shard, if that has one. */
+  ownerOf(key: Bytes): Owner | undefined;
+  workers(): GroupWorker[];
+  close(): void;
+}
+
+/** A caller of `join`, as others see it. */
+export interface GroupWorker {
+  value: string;
+  session: string;
+  shards: number[];
+}
+
+/** The worker that holds a shard, even if the shard is wanted back. */
+export interface Owner {
+  value: string;
+  session: string;
+  shard: number;
+  token: bigint;
 }
 
 /** Compares one attribute of a key, or the number of keys in a range. The default of `op` is `=`. */

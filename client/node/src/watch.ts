@@ -3,7 +3,7 @@
 import type { Cluster } from "./cluster";
 import { CoordError, except, ignore } from "./errors";
 import { Message } from "./message";
-import { bounded, type Limit, onAbort, pause, RETRY_PAUSE_MS, throwIfAborted, within } from "./timing";
+import { bounded, limitOf, onAbort, pause, RETRY_PAUSE_MS, type Scope, throwIfAborted, within } from "./timing";
 import type { Response, Stream } from "./transport";
 import type { Update, WatchOptions } from "./types";
 import { itemOf, type WireInteger, type WireItem } from "./wire";
@@ -11,9 +11,6 @@ import { itemOf, type WireInteger, type WireItem } from "./wire";
 /** A member reports progress every second, unless it hangs or has lost the quorum. */
 const SILENCE_MS_MAX = 2500;
 const DATA = "data:";
-
-/** What ends a stream, and whether it lets the process exit. */
-type Scope = Omit<Limit, "deadline">;
 
 interface WireMessage {
   type: string;
@@ -45,7 +42,7 @@ export async function* watch(cluster: Cluster, closing: AbortSignal, range: obje
 /** The stream must go to `updates`, which closes it. */
 export function openStream(cluster: Cluster, query: object, scope: Scope): Promise<Response<Stream>> {
   return cluster.call<Stream>({ method: "GET", path: "kv/", query: { ...query, progress: "1s" }, stream: true },
-    { ...within(cluster.settings.timeout, ...scope.signals), ...scope });
+    limitOf(cluster.settings.timeout, scope));
 }
 
 /**
@@ -82,7 +79,7 @@ export async function* updates(cluster: Cluster, { body, address }: Response<Str
 export async function* messages(body: AsyncIterable<Buffer>, scope: Scope): AsyncGenerator<WireMessage> {
   const chunks = body[Symbol.asyncIterator]();
   for (let line = new Message(); ;) {
-    const chunk = await bounded(chunks.next().catch(ignore), { ...within(SILENCE_MS_MAX), ...scope })
+    const chunk = await bounded(chunks.next().catch(ignore), limitOf(SILENCE_MS_MAX, scope))
       .catch(except("deadlineExceeded"));
     if (!chunk || chunk.done) throw new CoordError("connectionLost", "the watch's connection has ended or is silent");
     let start = 0;

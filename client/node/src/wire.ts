@@ -3,7 +3,7 @@
 import { refuseGuard } from "./arguments";
 import { invalid } from "./errors";
 import { milliseconds } from "./settings";
-import type { Bytes, Duration, Item, Range } from "./types";
+import type { Bytes, Duration, Item, Lease, Range } from "./types";
 
 export type Fields = Record<string, unknown>;
 export type WireBytes = string | { base64: string };
@@ -13,7 +13,13 @@ export interface WireItem {
   lease?: string; remaining_ms?: number;
 }
 
-const DURATIONS = new Set(["ttl", "delay", "wait", "window", "expectEvery", "elapsed"]);
+/** The shards that a worker owns. */
+export interface Assignment {
+  joined: boolean; version: string; revision: WireInteger;
+  shards: { number: number; token: WireInteger; wanted: boolean }[];
+}
+
+const DURATIONS = new Set(["ttl", "delay", "wait", "window", "expectEvery", "elapsed", "returnWithin"]);
 
 /** Translates options to the API's arguments. Unknown ones go along, so that the member refuses a misspelled one. */
 function translate(options: object): [string, unknown][] {
@@ -22,6 +28,7 @@ function translate(options: object): [string, unknown][] {
     if (given === undefined) continue;
     const value = DURATIONS.has(name) ? `${milliseconds(name, given as Duration)}ms` : given;
     if (name === "prefix") fields.push(["key", value], ["prefix", true]);
+    else if (name === "lease") fields.push([name, (value as Lease | null)?.id ?? value]);
     else fields.push([name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`), value]);
   }
   return fields;

@@ -48,7 +48,9 @@ nav:
           - The Python client: client/python/README.md
           - client/docs/python-services.md
       - Go: client/go/README.md
-      - Node.js: client/node/README.md
+      - Node.js:
+          - The Node.js client: client/node/README.md
+          - client/docs/node-services.md
       - Java:
           - The Java client: client/java/README.md
           - client/docs/java-services.md
@@ -157,6 +159,7 @@ nav:
           - service/zookeeper/README.md
           - client/README.md
           - client/coordctl/README.md
+          - client/java/src/README.md
       - The tests:
           - tests/README.md
           - tests/ageing/README.md

@@ -11,7 +11,7 @@ from functools import partial
 
 from . import clusters, faults, jobs, loads, loop_scenes, pages, scenes
 from .balancers import Haproxy, Nginx
-from .clients import CLIENTS, ONLY_LEAD, PYTHON
+from .clients import CLIENTS, PYTHON
 from .site import Surroundings
 
 SURROUNDINGS = {
@@ -180,12 +180,6 @@ def parts_of(row, client):
 
 def loops_of(row, client):
     """Yields the scenes of lead, join and view, each with its terms."""
-    for play, (kind, has_options) in all_loops_of(row, client):
-        if client not in ONLY_LEAD or kind == "lead":
-            yield play, (kind, has_options)
-
-
-def all_loops_of(row, client):
     place, fault = row.split("/")
     if fault in SLOWNESS:
         if fault != "slow-grant":  # a loop would open the session before the fault

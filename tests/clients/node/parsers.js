@@ -87,8 +87,8 @@ property("a response survives any framing and any pieces, and one that is cut sh
 test("what is not HTTP is neither read nor sent", async () => {
   const ok = "HTTP/1.1 200 OK\r\n";
   for (const text of ["SSH-2.0\r\n", "x".repeat(70_000), `${ok}Content-Length: -1\r\n\r\n`,
-    `${ok}Transfer-Encoding: chunked\r\n\r\n\r\n`]) {
-    await assert.rejects(receive(Buffer.from(text)), /not HTTP|malformed/);
+    `${ok}Transfer-Encoding: chunked\r\n\r\n\r\n`, `${"HTTP/1.1 100 Continue\r\n\r\n".repeat(99)}${ok}\r\n`]) {
+    await assert.rejects(receive(Buffer.from(text), true), /not HTTP|malformed/);
   }
   const connection = new Connection(new Duplex({ read() {}, write: assert.fail }));
   await assert.rejects(connection.request(["GET / HTTP/1.1", "A: b\r\nC: d"], ""), /not one line/);

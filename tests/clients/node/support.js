@@ -54,7 +54,7 @@ function responseOf({ status, page, cluster }) {
 }
 
 /**
- * `fault(request)` may return "refuse", "ignore", "lose" for the response, or an argument for `responseOf`.
+ * `fault(request, socket)` may return "refuse", "ignore", "lose" for the response, or an argument for `responseOf`.
  * `sent` has the requests. New connections go to `target`.
  */
 async function proxy(fault = () => {}, target = member) {
@@ -69,7 +69,7 @@ async function proxy(fault = () => {}, target = member) {
     }
     near.on("data", (data) => {
       self.sent.push(String(data));
-      action ||= self.fault(String(data));
+      action ||= self.fault(String(data), near);
       if (action === "refuse") near.destroy();
       else if (action?.page) setTimeout(() => near.end(responseOf(action)), self.delay);
       else if (action !== "ignore") far.write(data);
@@ -91,6 +91,22 @@ function holding(call) {
   });
 }
 
+/** Joins until `leave()` or the end of the test. `running` has the shards whose work runs, by their numbers. */
+function worker(client, name, value, options, work = ({ signal }) => aborted(signal)) {
+  const stop = new AbortController(), running = new Map();
+  const joined = client.join(name, value, async (shard) => {
+    running.set(shard.number, shard);
+    try {
+      await work(shard);
+    } finally {
+      running.delete(shard.number);
+    }
+  }, { ...options, signal: stop.signal });
+  const leave = () => (stop.abort(), joined);
+  cleanups.push(() => Promise.race([leave(), sleep(5000, null, { ref: false })]).catch(() => {}));
+  return { running, joined, leave };
+}
+
 /** As if the machine had slept: only the uptime advances. */
 function suspend(seconds) {
   const uptime = os.uptime;
@@ -105,4 +121,5 @@ const some = (limit, make) => Array.from({ length: random(limit) }, make);
 
 module.exports = {
   aborted, api, breakIt, connect, holding, listen, member, pick, proxy, random, sleep, some, suspend, test, until,
+  worker,
 };

@@ -10,7 +10,7 @@ const now = process.hrtime.bigint;
 const say = (...words) => process.stdout.write(`${words.join(" ")}\n`);
 const aborted = (signal) => signal.aborted ? Promise.resolve() : once(signal, "abort");
 const nap = (ms, signal) => sleep(ms, null, { signal }).catch(() => {});
-const ends = new Map(), locks = new Map();
+const ends = new Map(), locks = new Map(), groups = new Map();
 let client, ttl;
 
 function report(name, event, call) {
@@ -60,35 +60,51 @@ async function watch(name, revision) {
   }
 }
 
-async function lead(name, code, _, id) {
-  const cued = (...codes) => codes.includes(code) && existsSync(`/run/cues/${name}.0`);
-  async function work({ token, signal }) {
+async function view(name) {
+  const copy = await client.view(`${name}/`);
+  for await (const { revision, current } of copy) {
+    say(name, "saw", now(), revision, Number(current), ...copy.list().map(({ key, value }) => `${key}=${value}`));
+  }
+}
+
+async function route(name, key) {
+  if (!groups.has(name)) groups.set(name, await client.group(name));
+  const owner = groups.get(name).ownerOf(key);
+  say(name, "routed", now(), ...owner ? [owner.shard, owner.token, owner.value] : ["-"]);
+}
+
+async function loop(kind, name, code, shards, id, returnWithin) {
+  const cued = (number, ...codes) => codes.includes(code) && existsSync(`/run/cues/${name}.${number}`);
+  async function work({ number = 0, token, signal }) {
     if (code.startsWith("nests")) return nest(name, code, { token, signal });
-    const note = (event) => say(name, event, now(), 0, token);
+    const note = (event) => say(name, event, now(), number, token);
     note("granted");
     const thread = code === "threads" ? new Worker("setInterval(() => {}, 100)", { eval: true }) : undefined;
     try {
       while (await nap(200, signal), !signal.aborted) {
-        if (cued("exit")) process.exit(0);
-        if (cued("throws", "uncaught", "blocks-on-error")) {
+        if (cued(number, "exit")) process.exit(0);
+        if (cued(number, "throws", "uncaught", "blocks-on-error")) {
           note("failed");
           throw new Error("poison");
         }
       }
       note("signalled");
-      do await sleep(ttl / 50); while (cued("hangs"));
+      do await sleep(ttl / 50); while (cued(number, "hangs"));
     } finally {
       await thread?.terminate();
       note("stopped");
     }
   }
-  async function onError() {
-    say(name, "reported", now(), 0, 0);
-    while (cued("blocks-on-error")) await sleep(100);
+  async function onError(_, { number = 0 } = {}) {
+    say(name, "reported", now(), number, 0);
+    while (cued(number, "blocks-on-error")) await sleep(100);
   }
-  const leading = client.lead(name, "value", work, { signal: endOf(name), onError: id === "-" ? undefined : onError });
+  const options = { signal: endOf(name), onError: id === "-" ? undefined : onError };
+  const identity = id === "-" ? {} : { id, returnWithin: Number(returnWithin) };
+  const running = kind === "lead" ? client.lead(name, "value", work, options)
+    : client.join(name, id, work, { shards: Number(shards), ...identity, ...options });
   if (code === "sigterm") process.once("SIGTERM", () => ends.get(name).abort());
-  await (code === "uncaught" ? leading : report(name, "ended", leading));
+  await (code === "uncaught" ? running : report(name, "ended", running));
   if (code === "sigterm") process.stdin.destroy();  // nothing of the client may keep the process alive now
 }
 
@@ -115,7 +131,10 @@ function keepLocks(name, count) {
 }
 
 const commands = {
-  lead,
+  lead: (...words) => loop("lead", ...words),
+  join: (...words) => loop("join", ...words),
+  view: (name) => report(name, "ended", view(name)),
+  route,
   reads,
   locks: keepLocks,
   lock: (name, ...terms) => hold(name, (...rest) => client.lock(name, ...rest), ...terms),

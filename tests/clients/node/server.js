@@ -1,0 +1,74 @@
+// The server of coord/testing. COORDD names the program.
+const assert = require("node:assert/strict");
+const { spawn } = require("node:child_process");
+const { once } = require("node:events");
+const fs = require("node:fs");
+const net = require("node:net");
+const { LockLostError } = require("coord");
+const { Server } = require("coord/testing");
+const { aborted, holding, test, until, worker } = require("./support");
+
+const TERMS = { timeout: "20s", ttl: "30s", log() {} };
+process.env.TMPDIR = fs.mkdtempSync(`${process.cwd()}/a folder `);
+const isClean = () => fs.readdirSync(process.env.TMPDIR).length === 0;
+
+function isDown(endpoint) {
+  const socket = net.connect(endpoint.split(":")[1], "127.0.0.1");
+  return once(socket, "connect").then(() => false, () => true).finally(() => socket.destroy());
+}
+
+test("it breaks each kind of hold, and ignores the variables of the shell", async (name) => {
+  Object.assign(process.env, { COORD_TLS_CA: "none", COORDCTL_LOGIN: "none" });
+  const server = await Server.start(), client = server.client(TERMS);
+  const refusesGuard = (guard) => assert.rejects(client.put(name, "", { guard }), LockLostError);
+  for (const [call, breaker] of [[(work) => client.lock("a b/..", work), () => server.breakLock("a b/..")],
+    [(work) => client.campaign(name, "", work), () => server.breakElection(name)]]) {
+    await assert.rejects(breaker(), { code: "lockNotFound" });
+    const { lock, finish } = await holding(call);
+    await breaker();
+    await refusesGuard(lock);
+    await assert.rejects(finish(), LockLostError);
+  }
+  const { running, leave } = worker(client, name, "", { shards: 2 });
+  await until(() => running.size === 2);
+  const [kept, broken] = [0, 1].map((number) => running.get(number));
+  await server.breakShard(name, 1);
+  await aborted(broken.signal);
+  await client.put(name, "", { guard: kept });
+  await assert.rejects(server.breakShard(name, 2), { code: "lockNotFound" });
+  await leave();
+  await Promise.all([server.close(), server.close()]);
+  await assert.rejects(client.get(name), { code: "cancelled" });
+  assert.ok(isClean() && await isDown(server.endpoint));
+});
+
+test("an outage keeps the data and the endpoint, also if its action fails", async (key) => {
+  const server = await Server.start(), client = server.client(TERMS);
+  await client.put(key, "1");
+  const view = await client.view(key);
+  await assert.rejects(server.outage(async () => {
+    await until(() => !view.current);
+    throw new Error(`down: ${await isDown(server.endpoint)}`);
+  }), /down: true/);
+  assert.equal((await client.get(key)).value, "1");
+  await until(() => view.current);
+  await server.close();
+});
+
+test("a failed start names its cause, and leaves nothing", async () => {
+  await assert.rejects(Server.start("--no-such-flag"), /did not start:\n.*no-such-flag/);
+  const { COORDD } = process.env;
+  process.env.COORDD = `${process.env.TMPDIR}/missing`;
+  await assert.rejects(Server.start().finally(() => process.env.COORDD = COORDD), /missing ENOENT.*set COORDD/);
+  assert.ok(isClean());
+});
+
+test("the member and its data end with a process that forgets them or is killed", async () => {
+  for (const end of ["", "process.kill(process.pid, 'SIGKILL')"]) {
+    const child = spawn(process.execPath, ["-e", `require("coord/testing").Server.start().then(({ endpoint }) =>
+      process.stdout.write(endpoint, () => { ${end} }))`], { stdio: ["ignore", "pipe", "inherit"] });
+    const endpoint = String(Buffer.concat(await child.stdout.toArray()));
+    assert.match(endpoint, /^127/);
+    await until(async () => isClean() && await isDown(endpoint));
+  }
+});

@@ -18,6 +18,8 @@ coord_python_test(Jobs.RunOnceAtEachTick_ByWindow contract/ticks --window 0.5 TI
 coord_python_test(Jobs.OutlastFaults_ById contract/ticks --faults)
 coord_python_test(Jobs.OutlastFaults_ByWindow contract/ticks --faults --window 0.5 TIMING)
 coord_python_test(Clients.LoseNothingInTenKillsOfTheLeader failover_test.py)
+coord_python_test(Clients.ShareOneGroupUnderFaults mixed_group_test.py)
+set_tests_properties(Clients.ShareOneGroupUnderFaults PROPERTIES PROCESSORS 2 TIMEOUT 900)
 coord_python_test(Clients.AreServedByTheLearnersBesideThem nearby_test.py TIMING)
 coord_python_test(KeyTtl.WorksInEachClient expiry_test.py FIRST_TIER)
 coord_python_test(KeyTtl.SurvivesRestartsAndRestores expiry_test.py)

@@ -5,7 +5,8 @@ variables. The first line of its input is `TTL_MS TIMEOUT_MS`, and the others ar
 
     lock|elect NAME DELAY_MS WAIT_MS    acquire, and work until `end` or a loss; a wait of 0 has no limit
     lead|join|view NAME CODE SHARDS ID RETURN_WITHIN_MS
-                                        run the loop; unless the id is -, with a handler for errors; join publishes the id
+                                        run the loop; unless the id is -, with a handler for errors;
+                                        a worker publishes its id
     route NAME KEY                      name the key's owner in the group, by a view that stays open
     job JOB#N ID WINDOW_MS FAILS        call the job, by the id unless it is -; work until `end` or a loss
     end NAME                            release, cancel the wait, or leave

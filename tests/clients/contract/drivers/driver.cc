@@ -36,6 +36,7 @@ struct Claim {
   milliseconds delay{0};
   std::optional<milliseconds> wait;
   coord::Guard guard;  // read after the thread was joined
+  std::optional<coord::Group> group;
   std::jthread thread;
 
   // A default argument could read the clock before the call that computes `detail`.
@@ -177,8 +178,7 @@ struct Loop {
       };
     }
     return client.join(
-        claim.name, "value", [this](coord::Shard& hold) { return start(hold.number(), hold); },
-        options);
+        claim.name, id, [this](coord::Shard& hold) { return start(hold.number(), hold); }, options);
   }
 
   template <class Hold>
@@ -259,6 +259,14 @@ struct Loop {
   }
 };
 
+// The claim is that of the group's worker.
+void route(coord::Client& client, Claim& claim, const std::string& key) {
+  if (!claim.group) claim.group = client.group(claim.name).value();
+  const auto owner = claim.group->owner_of(key);
+  if (!owner) return claim.report("routed", "-");
+  claim.report("routed", fmt::format("{} {} {}", owner->shard, owner->token.value(), owner->value));
+}
+
 // Many reads, or requests for locks. Its handlers run on the I/O thread, until the process is
 // killed.
 struct Load {
@@ -326,6 +334,12 @@ int main() {
     Claim& claim = claims[name];
     if (command == "end") {
       claim.thread.request_stop();
+      continue;
+    }
+    if (command == "route") {
+      std::string key;
+      std::cin >> key;
+      route(client, claim, key);
       continue;
     }
     if (claim.thread.joinable()) claim.thread.join();

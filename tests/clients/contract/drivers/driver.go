@@ -157,6 +157,14 @@ func main() {
 			}
 			l.returnWithin, claims[name] = readDuration(), l.claim
 			go l.run(command)
+		case "route":
+			var key string
+			if _, err := fmt.Fscan(input, &key); err != nil {
+				log.Fatal(err)
+			}
+			if err := route(client, name, key); err != nil {
+				log.Fatal(err)
+			}
 		case "job":
 			var id string
 			var windowMs, fails int

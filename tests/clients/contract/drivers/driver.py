@@ -110,6 +110,7 @@ class AsyncClaim(Claim):
 class Loop(Reporter):
     def __init__(self, client, ttl, kind, name, code, shards, worker_id, return_within_ms):
         self.client, self.ttl, self.kind, self.name, self.code = client, ttl, kind, name, code
+        self.value = worker_id
         self.options = {"ttl": ttl} | ({"shards": int(shards), "work": self.work} if kind == "join" else {})
         if worker_id != "-":
             self.options["on_error"] = self.on_error
@@ -165,7 +166,7 @@ class BlockingLoop(Loop):
             elif self.kind == "lead":
                 self.client.lead(self.name, "value", self.work, until=self.until, **self.options)
             else:
-                with self.client.join(self.name, "value", until=self.until, **self.options) as worker:
+                with self.client.join(self.name, self.value, until=self.until, **self.options) as worker:
                     worker.wait()
 
     def nest(self, grant):
@@ -214,7 +215,7 @@ class AsyncLoop(Loop):
             elif self.kind == "lead":
                 await self.client.lead(self.name, "value", self.work, **self.options)
             else:
-                async with self.client.join(self.name, "value", **self.options) as worker:
+                async with self.client.join(self.name, self.value, **self.options) as worker:
                     await worker.wait()
 
     async def nest(self, grant):
@@ -323,6 +324,33 @@ class LocalRead(Call):
             await self.client.get(self.name, consistency="local")
 
 
+class Router(Call):
+    def __init__(self, client, name):
+        self.client, self.name, self.group, self.key = client, name, None, None
+
+    def route(self, key):
+        self.key = key
+        self.start()
+
+    def run(self):
+        if self.group is None:
+            self.group = self.client.group(self.name)
+        self.show()
+
+    async def run_async(self):
+        if self.group is None:
+            self.group = await self.client.group(self.name).__aenter__()
+        self.show()
+
+    def show(self):
+        try:
+            owner = self.group.owner_of(self.key)
+        except coord.Error as error:
+            self.report("routed", "-" if error.code == "lockNotFound" else error)
+        else:
+            self.report("routed", f"{owner.shard} {owner.token} {owner.text}")
+
+
 class KeyCall(Call):
     def __init__(self, client, kind, name, revision):
         self.client, self.kind, self.name, self.after = client, kind, name, int(revision)
@@ -429,7 +457,7 @@ class Driver:
     def __init__(self, client_type, claim_type, loop_type, first_line):
         self.ttl, timeout = (int(word) / 1000 for word in first_line.split())
         self.client, self.claim_type, self.claims = client_type(timeout=timeout), claim_type, {}
-        self.loop_type = loop_type
+        self.loop_type, self.routers = loop_type, {}
 
     def execute(self, command, name, *arguments):
         """Returns a loop that must run in the main thread or task, because it exits by an exception there."""
@@ -447,6 +475,8 @@ class Driver:
         elif command in ("reads", "locks"):
             load_type = AsyncLoad if isinstance(self.client, coord.AsyncClient) else BlockingLoad
             load_type(self.client, command, name, *arguments).start()
+        elif command == "route":
+            self.routers.setdefault(name, Router(self.client, name)).route(*arguments)
         elif command == "write":
             self.claims[name].start(self.claims[name].write)
         elif command in ("lead", "join", "view"):

@@ -52,7 +52,7 @@ func (l loop) run(kind string) {
 		if l.id != "-" {
 			options = append(options, coord.WorkerID(l.id), coord.ReturnWithin(l.returnWithin))
 		}
-		l.report("ended", l.client.Join(ctx, l.name, "value", l.shards, func(ctx context.Context, held *coord.Shard) error {
+		l.report("ended", l.client.Join(ctx, l.name, l.id, l.shards, func(ctx context.Context, held *coord.Shard) error {
 			return l.start(ctx, held.Number(), held.Token())
 		}, options...))
 	}
@@ -77,6 +77,23 @@ func (l loop) view(ctx context.Context) error {
 			detail += fmt.Sprintf(" %s=%s", item.Key, item.Value)
 		}
 		fmt.Println(l.name, "saw", now(), all.Revision, detail)
+	}
+	return err
+}
+
+var groups = map[string]*coord.Group{}
+
+func route(client *coord.Client, name, key string) (err error) {
+	if groups[name] == nil {
+		if groups[name], err = client.Group(context.Background(), name); err != nil {
+			return err
+		}
+	}
+	owner, err := groups[name].OwnerOf(key)
+	if errors.Is(err, coord.ErrLockNotFound) {
+		_, err = fmt.Println(name, "routed", now(), "-")
+	} else if err == nil {
+		fmt.Println(name, "routed", now(), owner.Shard, owner.Token, owner.Value)
 	}
 	return err
 }

@@ -14,7 +14,7 @@ coord_library(sim_cluster
           cluster/lost_disks.cc cluster/lock_terms.cc cluster/deployment.cc cluster/scenarios.cc
           cluster/zookeeper_client.cc cluster/groups.cc cluster/ailments.cc cluster/majority.cc
           cluster/jobs.cc cluster/renewal_checker.cc cluster/renewal_trials.cc cluster/renewer.cc
-          cluster/foreign_renewers.cc
+          cluster/foreign_renewers.cc cluster/rise.cc
   DEPS sim_core service_server coord memory_database test_grpc_client)
 coord_optimize_little(sim_cluster)
 

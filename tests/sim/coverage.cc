@@ -289,6 +289,8 @@ std::string_view to_string(Situation situation) {
       return "the disks of the leader stalled";
     case Situation::kClusterAllStalled:
       return "the disks of all members stalled";
+    case Situation::kClusterRiseDisturbed:
+      return "a fault came while a leader raised the feature level";
     case Situation::kClusterRepeatedElections:
       return "several leaders were restarted in a row";
     case Situation::kRenewedEarly:
@@ -303,8 +305,6 @@ std::string_view to_string(Situation situation) {
       return "a renewal reported an earlier break";
     case Situation::kRenewalDenied:
       return "a renewal was denied after its right was revoked";
-    case Situation::kUpgradeFinished:
-      return "the feature level rose to the newest during the faults";
     case Situation::kRenewalAtDeposedLeader:
       return "a renewal was sent to a leader that had a successor";
     case Situation::kRenewalAtLaggingLeader:

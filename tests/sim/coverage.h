@@ -145,6 +145,7 @@ enum class Situation : std::uint8_t {
   kClusterLeaderStalled,
   kClusterAllStalled,
   kClusterRepeatedElections,
+  kClusterRiseDisturbed,
   // From here on: also the trials of renewals.
   kRenewedEarly,
   kEarlyRenewalLost,
@@ -152,7 +153,6 @@ enum class Situation : std::uint8_t {
   kRenewalFoundEnd,
   kRenewalReportedBreak,
   kRenewalDenied,
-  kUpgradeFinished,
   // From here on: only those trials.
   kRenewalAtDeposedLeader,
   kRenewalAtLaggingLeader,

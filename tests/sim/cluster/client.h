@@ -164,7 +164,5 @@ struct ClusterOperator {
   std::function<MemberId(Prng&)> random_member;
 };
 rpc::Task<void> operate(ClientHost& host, ClusterOperator cluster);
-// Raises the cluster to the newest feature level, once `delay` has passed.
-rpc::Task<void> finish_upgrade(ClientHost& host, Duration delay);
 
 }  // namespace coord::sim::cluster

@@ -67,7 +67,7 @@ std::unique_ptr<Member> Deployment::new_volume(Host host) {
   options.truth_of = [this](ClusterId id) -> Truth& { return truth_of(id); };
   auto member = std::make_unique<Member>(simulation, network, unused_, std::move(options));
   member->set_disk_mean(swarm.disk_mean);
-  member->turn_ended = [this](const Member& running) { observe(running); };
+  member->turn_observers.emplace_back([this](const Member& running) { observe(running); });
   member->erasing = [this](const Member& applicant) { check_erasure(applicant); };
   ++blank_[host];
   return member;

@@ -70,11 +70,6 @@ class EtcdClient {
 };
 using EtcdClientPtr = std::shared_ptr<EtcdClient>;
 
-// A cluster reaches the feature level that etcd's protocol needs once all members have been up.
-inline bool serves_etcd(const Truth& truth) {
-  return truth.level >= service::kEtcdLevel;
-}
-
 // The end of the range of the keys with that prefix.
 std::string range_end_of(std::string_view prefix);
 Revision revision_of(const pb::Header& header);

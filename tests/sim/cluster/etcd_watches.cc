@@ -244,11 +244,8 @@ class WatchStream {
 rpc::Task<void> use_etcd_watches(EtcdClientPtr client) {
   ClientHost& host = client->host;
   WatchStream stream(*client);
-  const auto undelivered = std::make_shared<ClientHost::Undelivered>([&] {
-    if (serves_etcd(host.truth())) return stream.undelivered();
-    host.watching_since = host.simulation().now();
-    return std::optional<Revision>();
-  });
+  const auto undelivered =
+      std::make_shared<ClientHost::Undelivered>([&] { return stream.undelivered(); });
   host.add_watch(undelivered);
   while (true) {
     auto running = stream.run();

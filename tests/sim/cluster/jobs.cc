@@ -42,17 +42,13 @@ rpc::Task<void> JobWorkload::call(ClientHost& host, std::string job, std::int64_
   JobOptions options;
   if (by_id) options.id = id;
   if (!by_id) options.window = kJobWindow;
-  const bool had_level = host.truth().level >= service::kJobsLevel;
   int& attempts = attempts_by_tick_[std::pair(job, tick)];
   auto asking = answer<Result<std::optional<JobAttempt>>>(
       [&](auto handler) { host.client().async_attempt(job, options, std::move(handler)); });
   auto called = co_await kj::mv(asking);
   if (host.stopped()) co_return;
   if (!called.ok()) {
-    // The level cannot rise while a member is down.
-    if (had_level)
-      simulation_.fail("a caller of {} gives up without an attempt: {}", job,
-                       called.error().message);
+    simulation_.fail("a caller of {} gives up without an attempt: {}", job, called.error().message);
     co_return;
   }
   if (!called->has_value()) {

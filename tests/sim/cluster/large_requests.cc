@@ -42,12 +42,6 @@ rpc::Task<void> delete_prefix(ClientHost& host) {
   auto filling = fill_prefix(host);
   const bool filled = co_await std::move(filling);
   if (!filled) co_return;
-  // A cluster stays at feature level 1, where a delete is not split, until all members have been
-  // up.
-  while (host.truth().level < 2) {
-    auto thinking = host.think(milliseconds(500));
-    if (!co_await std::move(thinking)) co_return;
-  }
   const Revision before = host.truth().newest();
   host.begin(watch_after(host, "large/", before));
   host.begin(list_prefix(host));

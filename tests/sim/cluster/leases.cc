@@ -90,7 +90,6 @@ void LeaseChecker::on_outage_over() {
 }
 
 void LeaseChecker::on_progress(const service::State& state) {
-  if (state.level() < service::kLeaseTimeLevel) return;
   for (auto& [id, lease] : leases_) {
     const auto record = state.lease_without_locks(id);
     if (!record) continue;

@@ -16,7 +16,7 @@ void LostDisks::add(Member& member) {
 }
 
 void LostDisks::observe(Member& member) {
-  member.turn_ended = [this](const Member& running) { check_position(running); };
+  member.turn_observers.emplace_back([this](const Member& running) { check_position(running); });
 }
 
 // The first term of a cluster is random, so two clusters differ in the term of every entry.

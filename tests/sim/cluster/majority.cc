@@ -29,12 +29,12 @@ class MajorityWorld final {
       options.initial_members = size;
       options.directory = directory;
       options.config.leader_priority = host == favourite ? 1 : 0;
-      if (simulation.plan.seed / 10 % 2 == 0) options.config.initial_level = service::kFeatureLevel;
       options.shares.checkpoint_bytes = 32 * limits::kKiB;
       options.shares.segment_bytes = 64 * limits::kKiB;
       options.shares.log_bytes_kept = options.shares.log_tail_bytes = 64 * limits::kKiB;
       members_.push_back(std::make_unique<Member>(simulation_, network_, truth_, options));
-      members_.back()->turn_ended = [this](const Member& member) { note_leader(member); };
+      members_.back()->turn_observers.emplace_back(
+          [this](const Member& member) { note_leader(member); });
     }
   }
 

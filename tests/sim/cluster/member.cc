@@ -131,8 +131,10 @@ class Member::Running final : public Process {
     member->end_turn();
     if (data->has_participated()) host_.cluster_ = member->cluster();
     if (host_.truth_.cluster.is_zero()) host_.truth_.cluster = member->cluster();
-    if (host_.runs()) host_.turn_ended(host_);
-    host_.truth_.level = std::max(host_.truth_.level, member->state().level());
+    if (host_.runs()) {
+      for (const auto& observe : host_.turn_observers) observe(host_);
+    }
+    host_.truth_.has_risen |= member->state().level() == service::kFeatureLevel;
     const std::uint64_t all_slices = member->watches().stats().further_slices;
     const std::uint64_t slices = all_slices - std::exchange(further_slices_, all_slices);
     for (const auto& [table, what] : kMetered) {
@@ -150,6 +152,7 @@ class Member::Running final : public Process {
   std::optional<MeteredTables> tables;
   std::optional<service::Member> member;
   service::State* state = nullptr;
+  raft::Log* log = nullptr;
   raft::Configuration initial;
   // Instead of those.
   kj::Own<kj::ConnectionReceiver> clients;
@@ -207,6 +210,11 @@ std::string Member::backup() const {
   return file + service::label_text({.cluster = cluster_, .id = simulation_.seeds.next()});
 }
 
+std::optional<raft::Entry> Member::written_entry(Index index) const {
+  const auto slice = process_->log->read(index, index, 1);
+  return slice.ok() ? std::optional(slice->entries.front()) : std::nullopt;
+}
+
 void Member::set_suspended(bool suspended) {
   constexpr std::int64_t kAlmostStopped = -990'000;
   if (!runs() || std::exchange(suspended_, suspended) == suspended) return;
@@ -231,9 +239,7 @@ service::ServerConfig Member::config() const {
   return config;
 }
 
-void Member::start() {
-  if (has_process() || removed_ || damage_found_ || !attached) return;
-  if (!options_.config.cluster_file.empty()) return start_with_file();
+service::Identity Member::listed_identity() const {
   const Host host = options_.host;
   // As in coordd, only a cluster of one has a new origin with each disk.
   const ClusterId origin(kOrigin.value() + (options_.initial_members == 1 ? options_.disk : 0));
@@ -246,17 +252,42 @@ void Member::start() {
       identity.add_initial(MemberId(other), name(other), peer_address(other));
     }
   }
-  const Status opened = open(config(), identity);
+  return identity;
+}
+
+Result<std::unique_ptr<raft::Log>> Member::open_log(const service::Identity& identity) {
+  return raft::Log::open(log_disk_.files, {.directory = "/log",
+                                           .cluster = identity.cluster,
+                                           .member = identity.member,
+                                           .segment_bytes = options_.shares.segment_bytes,
+                                           .first_segment_bytes = options_.shares.segment_bytes,
+                                           .prepare_in_background = false});
+}
+
+void Member::inherit(ClusterId cluster, raft::HardState hard_state,
+                     std::vector<raft::Entry> entries) {
+  auto data = service::DataDirectory::open(config().data_dir, listed_identity()).value();
+  if (!cluster.is_zero()) CHECK(data.set_founding({.vote = cluster, .cluster = cluster}).ok());
+  raft::Durable batch;
+  batch.hard_state = hard_state;
+  batch.append = std::move(entries);
+  CHECK(open_log(listed_identity()).value()->write({&batch, 1}).ok());
+}
+
+void Member::start() {
+  if (has_process() || removed_ || damage_found_ || !attached) return;
+  if (!options_.config.cluster_file.empty()) return start_with_file();
+  const Status opened = open(config(), listed_identity());
   if (opened.ok()) return;
   if (has_bad_disk) return restart_soon();
   // It crashed between recording its removal and exiting.
   removed_ = opened.error().code == ErrorCode::kMemberRemoved;
   damage_found_ = undo_damage_ && opened.error().code == ErrorCode::kCorrupt;
   if (damage_found_) {
-    simulation_.log_event("{} detects corruption", name(host));
+    simulation_.log_event("{} detects corruption", name(host()));
     simulation_.reached(Situation::kClusterDamageFound);
   } else if (!removed_) {
-    simulation_.fail("{} fails to start: {}", name(host), opened.error().message);
+    simulation_.fail("{} fails to start: {}", name(host()), opened.error().message);
   }
 }
 
@@ -357,14 +388,10 @@ Result<service::MemberParts> Member::open_parts(Running& process,
   };
   parts.run_log = [this](std::function<void()> job) { log_disk_.run(std::move(job)); };
 
-  auto log = raft::Log::open(log_disk_.files, {.directory = "/log",
-                                               .cluster = identity.cluster,
-                                               .member = identity.member,
-                                               .segment_bytes = options_.shares.segment_bytes,
-                                               .first_segment_bytes = options_.shares.segment_bytes,
-                                               .prepare_in_background = false});
+  auto log = open_log(identity);
   if (!log.ok()) return log.error();
   parts.log = std::move(*log);
+  process.log = parts.log.get();
   auto store = service::Store::open(
       {.directory = "/state",
        .open = databases_.opener(),

@@ -7,6 +7,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "service/server/member.h"
 #include "tests/service/store/memory_database.h"
@@ -42,6 +43,8 @@ class Member {
   // The wall clock at that time, unless it has jumped.
   static std::uint64_t wall_ms(Instant time);
 
+  // Before its first start: fills the disks as if it had run. A zero `cluster` is the origin.
+  void inherit(ClusterId cluster, raft::HardState hard_state, std::vector<raft::Entry> entries);
   void start();
   void end(Disk::End end);
   bool has_process() const { return process_ != nullptr; }
@@ -63,7 +66,7 @@ class Member {
   std::unique_ptr<Member> with_new_disk(std::uint64_t disk, Truth& truth) const;
   bool is_initial() const { return options_.host <= options_.initial_members; }
   // Called at the end of each turn, unless it is an applicant.
-  std::function<void(const Member&)> turn_ended = [](const Member&) {};
+  std::vector<std::function<void(const Member&)>> turn_observers;
 
   // With a cluster file.
   void mark_damaged();
@@ -81,6 +84,7 @@ class Member {
   const service::Member& server() const;
   raft::Configuration applied_configuration() const;
   std::string backup() const;
+  std::optional<raft::Entry> written_entry(Index index) const;
 
   MemberId id() const { return id_; }
   Host host() const { return options_.host; }
@@ -105,6 +109,8 @@ class Member {
   class Running;
 
   service::ServerConfig config() const;
+  service::Identity listed_identity() const;
+  Result<std::unique_ptr<raft::Log>> open_log(const service::Identity& identity);
   void start_with_file();
   void apply(const service::ServerConfig& config, std::optional<Error> unusable);
   Status open(const service::ServerConfig& config, const service::Identity& identity);

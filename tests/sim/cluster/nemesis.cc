@@ -1,6 +1,7 @@
 #include "tests/sim/cluster/nemesis.h"
 
 #include <algorithm>
+#include <array>
 #include <utility>
 
 #include "raft/core/quorum.h"
@@ -8,6 +9,7 @@
 namespace coord::sim::cluster {
 
 void Nemesis::start() {
+  started_ = true;
   repeat(swarm_.partition_every, &Nemesis::partition);
   repeat(swarm_.reset_every, &Nemesis::reset);
   repeat(swarm_.crash_every, &Nemesis::crash);
@@ -142,6 +144,20 @@ void Nemesis::crash_leader_now() {
     Member* const current_leader = leader();
     if (simulation_.healed || current_leader == nullptr || rng.chance(1, 2)) return;
     if (simulation_.plan.troubles.has(++simulation_.troubles)) end(*current_leader, rng);
+  });
+}
+
+void Nemesis::disturb_rise() {
+  Prng rng = simulation_.nemesis_rng.split();
+  if (!started_ || rng.chance(1, 2)) return;
+  simulation_.after(up_to(rng, 2 * swarm_.delay_mean + swarm_.disk_mean), [this, rng]() mutable {
+    if (simulation_.healed || !simulation_.plan.troubles.has(++simulation_.troubles)) return;
+    simulation_.log_event("trouble {}, during the rise", simulation_.troubles);
+    simulation_.reached(Situation::kClusterRiseDisturbed);
+    constexpr std::array kInjectors = {&Nemesis::crash, &Nemesis::crash, &Nemesis::partition,
+                                       &Nemesis::stall, &Nemesis::reset};
+    const Injector inject = kInjectors[rng.below(kInjectors.size())];
+    (this->*inject)(rng);
   });
 }
 

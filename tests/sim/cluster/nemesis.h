@@ -24,6 +24,9 @@ class Nemesis {
   Member* leader();
   // Crashes the leader at the current instant, with probability 1/2.
   void crash_leader_now();
+  // A leader has just proposed the rise. Injects a fault before it is applied everywhere, with
+  // probability 1/2.
+  void disturb_rise();
 
  private:
   using Injector = void (Nemesis::*)(Prng);
@@ -51,6 +54,7 @@ class Nemesis {
   std::vector<std::unique_ptr<Member>>& members_;
   std::uint64_t partition_ = 0;  // the number of the newest partition
   Instant partition_ends_{};
+  bool started_ = false;
   bool damaged_ = false;
 };
 

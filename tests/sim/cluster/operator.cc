@@ -74,23 +74,4 @@ rpc::Task<void> operate(ClientHost& host, ClusterOperator cluster) {
   }
 }
 
-rpc::Task<void> finish_upgrade(ClientHost& host, Duration delay) {
-  Simulation& simulation = host.simulation();
-  co_await host.timer().afterDelay(to_kj(delay));
-  while (!host.stopped()) {
-    auto finishing = answer<Result<UpgradeResult>>([&](auto handler) {
-      internal::async(host.engine(), op::Upgrade{UpgradeStep::kFinish, kOperatorTimeout},
-                      std::move(handler));
-    });
-    const auto finished = co_await kj::mv(finishing);
-    if (finished.ok()) {
-      simulation.log_event("the upgrade is finished");
-      if (!simulation.healed) simulation.reached(Situation::kUpgradeFinished);
-      break;
-    }
-    auto thinking = host.think(milliseconds(500));
-    (void)co_await std::move(thinking);
-  }
-}
-
 }  // namespace coord::sim::cluster

@@ -126,7 +126,7 @@ void RenewalChecker::sample(LeaseId id, Lease& lease) {
     lease.touched_ms = clock_ms_;
     lease.is_ahead = false;
   }
-  if (state->level() >= service::kLeaseTimeLevel) check_overdue(id, lease, *state);
+  check_overdue(id, lease, *state);
 }
 
 // The bounds are written out, so that they do not follow a change of the product's.

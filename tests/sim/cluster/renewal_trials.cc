@@ -94,7 +94,7 @@ class RenewalTrial {
     static_assert(kTrials.size() == kTrialCount);
     const Truth& truth = host().truth();
     const auto is_ready = [&] {
-      return truth.level >= service::kAutomaticLevel && truth.access_control == stage_.swarm.access;
+      return truth.has_risen && truth.access_control == stage_.swarm.access;
     };
     if (!simulation_.run_until(simulation_.now() + seconds(20), is_ready))
       violated("the healthy cluster does not start");
@@ -229,8 +229,7 @@ class RenewalTrial {
       const Duration age_max = std::min<Duration>(ttl / 2, seconds(19));
       return TrialLease{.ttl = ttl, .age = between(rng_, age_max / 2, age_max)};
     });
-    const bool is_promised =
-        is_calm() && leader().server().state().level() >= service::kEarlyRenewalsLevel;
+    const bool is_promised = is_calm();
     // One disk of the leader stalls first. Meanwhile the followers store what it cannot apply.
     const bool log_first = rng_.chance(1, 2);
     (log_first ? leader().log_disk() : leader().state_disk()).set_stalled(true);

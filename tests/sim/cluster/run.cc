@@ -19,6 +19,7 @@
 #include "tests/sim/cluster/majority.h"
 #include "tests/sim/cluster/nemesis.h"
 #include "tests/sim/cluster/renewal_trials.h"
+#include "tests/sim/cluster/rise.h"
 #include "tests/sim/cluster/zookeeper_client.h"
 
 namespace coord::sim::cluster {
@@ -68,6 +69,7 @@ class World {
 
   void run() {
     simulation_.log_event("{}", describe(swarm_));
+    if (swarm_.old_level > 0) rise_.leave_old_logs(swarm_.old_level, members_);
     for (const auto& member : members_) {
       simulation_.after(up_to(simulation_.nemesis_rng, seconds(1)),
                         [&starting = *member] { starting.start(); });
@@ -108,7 +110,7 @@ class World {
     expect_progress();
     if (std::ranges::none_of(members_, &Member::damage_found)) group_.expect_loans();
     group_.recover();
-    if (has_group()) group_.expect_balance();
+    if (swarm_.shards > 0) group_.expect_balance();
     if (swarm_.jobs) jobs_.finish();
     expect_agreement();
     checker_.finish();
@@ -116,9 +118,10 @@ class World {
     check_guarded();
     check_compaction(when_healed);
     expect_leases_to_end();
+    if (swarm_.old_level > 0) rise_.finish();
     expect_delays_to_end();
     if (swarm_.zookeeper) expect_ephemerals_to_end();
-    if (has_group()) group_.finish();
+    if (swarm_.shards > 0) group_.finish();
     renewers_.clear();
     clients_.clear();
     crashed_.clear();
@@ -147,7 +150,6 @@ class World {
     options.initial_members = swarm_.members;
     options.directory = directory_.path();
     options.config.election = swarm_.election;
-    options.config.initial_level = swarm_.initial_level;
     if (!swarm_.renewals) options.config.token_ttl = seconds(15);
     if (swarm_.renewals) options.config.limits.tree.session_timeout_max_ms = 120'000;
     options.config.password_cost = service::kCheapPasswordCost;
@@ -162,6 +164,7 @@ class World {
     options.clock_drift = draw_drift();
     members_.push_back(std::make_unique<Member>(simulation_, network_, truth_, std::move(options)));
     members_.back()->set_disk_mean(swarm_.disk_mean);
+    members_.back()->turn_observers.emplace_back([this](auto& member) { rise_.observe(member); });
     lost_disks_.add(*members_.back());
   }
 
@@ -209,7 +212,6 @@ class World {
   }
 
   void begin_etcd_workloads(ClientHost& host) {
-    host.is_served = [this] { return serves_etcd(truth_); };
     const auto client =
         std::make_shared<EtcdClient>(host, [this] { return static_cast<Host>(members_.size()); });
     host.begin(use_etcd_registers(client, register_uses_));
@@ -221,9 +223,7 @@ class World {
   }
 
   void begin_zookeeper_workloads(ClientHost& host) {
-    host.is_served = [this] {
-      return truth_.level >= service::kTreeLevel && truth_.access_control == swarm_.access;
-    };
+    host.is_served = [this] { return truth_.access_control == swarm_.access; };
     const ZooKeeperCluster cluster{.members = [this] { return static_cast<Host>(members_.size()); },
                                    .register_uses = register_uses_,
                                    .needs_login = swarm_.access};
@@ -236,8 +236,6 @@ class World {
     ClientHost& client = make_client(next_client_++, /*mostly_idle=*/true);
     client.begin(use_leases(client, lease_checker_));
     lease_checker_.start();
-    if (swarm_.upgrade_after > Duration(0))
-      client.begin(finish_upgrade(client, swarm_.upgrade_after));
     Renewer& renewer = renewers_.emplace_back(client, renewal_checker_);
     client.begin(use_renewals(renewer, [this] { return static_cast<Host>(members_.size()); }));
     renewal_checker_.start();
@@ -337,13 +335,6 @@ class World {
       }
       violated("a client makes no progress in the healed cluster");
     }
-  }
-
-  // A damaged member stays down, and the feature level cannot rise without it.
-  bool has_group() const {
-    const auto level = swarm_.worker_ids > 0 ? service::kWorkerIdsLevel : service::kGroupsLevel;
-    return swarm_.shards > 0 &&
-           (truth_.level >= level || std::ranges::none_of(members_, &Member::damage_found));
   }
 
   void expect_agreement() {
@@ -476,6 +467,7 @@ class World {
   Host next_client_ = kFirstClient;
   Instant has_leader_since_{};
   Nemesis nemesis_{simulation_, network_, swarm_, members_};
+  Rise rise_{simulation_, truth_, nemesis_};
   const std::shared_ptr<std::uint64_t> register_uses_ = std::make_shared<std::uint64_t>(0);
 };
 
@@ -509,8 +501,8 @@ RunResult run(const Plan& plan, std::size_t trace_lines) {
     Simulation simulation(plan, trace_lines);
     return result_of(simulation, [&] { judge_majority(simulation, directory.path()); });
   }
-  if (!plan.scenario.empty() && !swarm.zookeeper && swarm.shards == 0 && !swarm.jobs &&
-      !swarm.renewals) {
+  if (!plan.scenario.empty() && plan.scenario != "old" && !swarm.zookeeper && swarm.shards == 0 &&
+      !swarm.jobs && !swarm.renewals) {
     const Directory directory;
     Simulation simulation(plan, trace_lines);
     Deployment deployment(simulation, directory.path());

@@ -66,17 +66,12 @@ Swarm draw_cluster_swarm(const Plan& plan) {
   }
   swarm.stall_every = sometimes(35, seconds(4), seconds(12));
   swarm.elections_every = sometimes(15, seconds(10), seconds(20));
-  constexpr std::array<std::uint16_t, 4> kLevels = {service::kAutomaticLevel,
-                                                    service::kEarlyRenewalsLevel - 1,
-                                                    service::kFeatureLevel, service::kFeatureLevel};
-  swarm.initial_level = kLevels[rng.below(kLevels.size())];
-  if (swarm.initial_level < service::kFeatureLevel)
-    swarm.upgrade_after = sometimes(50, seconds(1), seconds(20));
+  const auto level = static_cast<std::uint16_t>(rng.between(1, service::kFeatureLevel - 1));
+  if (rng.chance(1, 2) || plan.scenario == "old") swarm.old_level = level;
   if (plan.scenario == "renewals") {
     swarm.renewals = true;
     swarm.members = rng.chance(1, 4) ? 5 : 3;
     swarm.clients = 1;
-    swarm.upgrade_after /= 4;
     // A state that is soon full, or one that a restart finds far behind.
     swarm.checkpoint_bytes = rng.chance(1, 2) ? 16 * limits::kKiB : limits::kMiB;
     swarm.client_crash_every = swarm.transfer_every = Duration(0);
@@ -103,16 +98,17 @@ std::string describe(const Swarm& swarm) {
   return fmt::format(
       "{} members, {} clients; network {} ms, disk {} ms, clock drift {} ppm; every s: partition "
       "{}, reset {}, crash {}, slow disk {}, transfer {}, membership change {}, suspend {}, client "
-      "cut {}, outage {}, stall {}, elections {}; level {}{}{}{}{}{}{}{}",
+      "cut {}, outage {}, stall {}, elections {}{}{}{}{}{}{}{}",
       swarm.members, swarm.clients, ms(swarm.delay_mean), ms(swarm.disk_mean), swarm.drift_max,
       ms(swarm.partition_every) / 1000, ms(swarm.reset_every) / 1000, ms(swarm.crash_every) / 1000,
       ms(swarm.slow_disk_every) / 1000, ms(swarm.transfer_every) / 1000,
       ms(swarm.change_every) / 1000, ms(swarm.suspend_every) / 1000,
       ms(swarm.client_cut_every) / 1000, ms(swarm.outage_every) / 1000,
-      ms(swarm.stall_every) / 1000, ms(swarm.elections_every) / 1000, swarm.initial_level,
-      swarm.upgrade_after > Duration(0) ? ", rising" : "", swarm.large ? "; large requests" : "",
-      swarm.access ? "; access control" : "", swarm.lock_terms ? "; locks with terms" : "",
-      swarm.etcd ? "; etcd clients" : "", swarm.zookeeper ? "; ZooKeeper clients" : "",
+      ms(swarm.stall_every) / 1000, ms(swarm.elections_every) / 1000,
+      swarm.old_level > 0 ? fmt::format("; from level {}", swarm.old_level) : "",
+      swarm.large ? "; large requests" : "", swarm.access ? "; access control" : "",
+      swarm.lock_terms ? "; locks with terms" : "", swarm.etcd ? "; etcd clients" : "",
+      swarm.zookeeper ? "; ZooKeeper clients" : "",
       swarm.shards > 0 ? fmt::format("; {} shards, {} ids", swarm.shards, swarm.worker_ids) : "");
 }
 

@@ -37,11 +37,8 @@ struct Swarm {
   Duration stall_every{0};      // of disks
   Duration elections_every{0};  // several in a row
 
-  // The highest feature level of the founders. Below the newest, the members time leases as the
-  // older versions do.
-  std::uint16_t initial_level = 0;
-  // An operator finishes the upgrade after this time; zero: never.
-  Duration upgrade_after{0};
+  // The feature level at which an older version has left the cluster; zero: the cluster is new.
+  std::uint16_t old_level = 0;
 
   // Partitions isolate one member, for partition_max.
   bool long_isolation = false;

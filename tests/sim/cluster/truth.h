@@ -43,8 +43,8 @@ class Truth {
 
   // Zero until the first start has settled it.
   ClusterId cluster;
-  // The highest feature level that a member has reached.
-  std::uint16_t level = 1;
+  // A member has applied the rise to the newest feature level.
+  bool has_risen = false;
   // Access control has been turned on, and that was acknowledged.
   bool access_control = false;
   // The highest revision to which a member has compacted.

@@ -57,11 +57,13 @@ class Three(Single):
     def __enter__(self):
         return self
 
+    def listed(self):
+        return (["--cluster-file", self.cluster_file] if self.cluster_file.exists() else
+                ["--initial-cluster", self.member_list])
+
     def start(self, members=None):
-        listed = (["--cluster-file", self.cluster_file] if self.cluster_file.exists() else
-                  ["--initial-cluster", self.member_list])
         for member in self.members:
-            member.binaries, member.flags = self.binaries, [*listed, *self.flags]
+            member.binaries, member.flags = self.binaries, [*self.listed(), *self.flags]
         group = Group(members or self.members, self.binaries)
         group.health, group.start_seconds_max = ["health"] if members else self.health, 60
         group.start()
@@ -138,11 +140,25 @@ def has(member, folder, text):
     return any(text in path.read_bytes() for path in (member.data / folder).iterdir() if path.is_file())
 
 
-def fill_disk(folder):
-    with suppress(OSError), (folder / "filler").open("wb", buffering=0) as filler:
-        while True:
-            filler.write(bytes(1 << 20))
-    return folder / "filler"
+def rise_on_full_disks(three):
+    for member in three.members:
+        # Alone, so without a leader, it creates the files that are not pinned.
+        member.binaries = three.binaries
+        member.start(*three.listed())
+        member.expect_log("cannot be reached")
+        member.stop()
+        with suppress(OSError), (member.data / "filler").open("wb", buffering=0) as filler:
+            while True:
+                filler.write(bytes(1 << 20))
+    three.start(up_to_date := three.members[:2])
+    for three.member in up_to_date:
+        three.json("get", "reached-two")
+        three.expect_newest_level()
+    assert "is full" in Group(up_to_date, three.binaries).coordctl("put", "refused", "x", check=False).stderr
+    for member in three.members:
+        (member.data / "filler").unlink()
+    for member in up_to_date:
+        eventually("the level is recorded", lambda: (member.data / "identity").read_text().startswith("coord-data 11"))
 
 
 def check_inside(three, source, lost):
@@ -159,14 +175,13 @@ def check_inside(three, source, lost):
             assert not found, "\n".join(found[:30])
             three.expect_newest_level()
 
+    if lost == "space":
+        rise_on_full_disks(three)
     survivors = [member for member in three.members if member.name != lost]
-    fillers = [fill_disk(member.data) for member in three.members if lost == "space"]
     if survivors != three.members:
         three.flags = ()  # by a cluster file, a member is replaced only after 20 election timeouts
     three.start(survivors)
     expect_all_data(survivors, "after the start")
-    for filler in fillers:
-        filler.unlink()
     for member in three.members:
         if member not in survivors:
             shutil.rmtree(member.data)

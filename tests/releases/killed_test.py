@@ -24,7 +24,7 @@ class Killed(unittest.TestCase):
 
     @slow
     def test_the_level_rises_on_full_disks(self):
-        self.check(RELEASES[1:-1], ["space"])
+        self.check(RELEASES[:-1], ["space"])
 
     def check(self, releases, losses):
         killed.require_namespaces()

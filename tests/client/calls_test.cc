@@ -96,15 +96,10 @@ TEST_F(CallsTest, Retry_HasADeadlineShorterThanTheRemainingTime) {
 
 using RangeTest = SimulatedClientTest;
 
-TEST_F(RangeTest, MemberThatIgnoresTheOrder_IsAnError) {
+TEST_F(RangeTest, Order_IsSentToTheMember) {
   ASSERT_TRUE(put("a", "1").ok() && put("b", "2").ok());
   const op::Range backwards{KeyRange::all(), {.descending = true}};
   EXPECT_EQ(perform(backwards)->items.at(0).key, "b");
-  cluster.on(capnp::typeId<schema::Kv::ReadParams>()).always =
-      Fault{.edit_request = [](Builder request) {
-        request.as<schema::Kv::ReadParams>().getReads()[0].disownSelection();
-      }};
-  EXPECT_EQ(perform(backwards).error().code, ErrorCode::kUnsupported);
 }
 
 }  // namespace

@@ -14,9 +14,9 @@
 
 namespace coord::service {
 
-// The newest command version (schema/log.capnp) that this program supports. The feature level in
-// force, State::level(), can be raised to it once all members support it. Commands above the level
-// in force are not proposed.
+// The newest command version (schema/log.capnp) that this program supports. The state applies
+// each entry by the level in force, State::level(). A leader raises that to this one before it
+// proposes anything else (service/health/level_gate.h).
 //   1  the first release
 //   2  changes have a time, a clock and an author; time stamps never go back
 //   3  access control: users, roles, tokens, and owners of leases; etcd's fields: more kinds
@@ -32,9 +32,6 @@ namespace coord::service {
 //   9  each leader restarts the TTLs, and so may answer a renewal before it commits; a shard
 //      that has recovered no longer counts against its worker
 inline constexpr std::uint16_t kFeatureLevel = 9;
-// An upgraded cluster rises to this level by itself, and further only on request, so that the
-// upgrade can be taken back.
-inline constexpr std::uint16_t kAutomaticLevel = 4;
 inline constexpr std::uint16_t kAccessControlLevel = 3;
 inline constexpr std::uint16_t kEtcdLevel = 3;
 inline constexpr std::uint16_t kLeaseTimeLevel = 4;
@@ -50,9 +47,7 @@ inline constexpr std::uint16_t kShardLoansLevel = 7;
 inline constexpr std::uint16_t kKeyTtlLevel = 7;
 inline constexpr std::uint16_t kIdentitiesLevel = 7;
 inline constexpr std::uint16_t kJobsLevel = 7;
-inline constexpr std::uint16_t kIssuersLevel = 8;
 inline constexpr std::uint16_t kShardTrialsLevel = 8;
-inline constexpr std::uint16_t kEarlyRenewalsLevel = 9;
 inline constexpr std::uint16_t kShardRecoveryLevel = 9;
 
 // The first release that supports a level.
@@ -63,8 +58,7 @@ constexpr const char* oldest_version(std::uint16_t level) {
   return kVersions[level < kFeatureLevel ? level : kFeatureLevel];
 }
 
-// While the cluster has this setting, only an operator raises the level beyond kAutomaticLevel. It
-// is a setting because version 0.3 stores those under any name.
+// A setting that the data of versions up to 0.8 may have. It has no effect.
 inline constexpr const char* kUpgradeHoldSetting = "upgrade-hold";
 
 struct KeyValue {

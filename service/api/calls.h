@@ -20,12 +20,6 @@
 
 namespace coord::service {
 
-// Fails with kUnsupported if the cluster does not reach the feature level within a few seconds, as
-// a new or just upgraded one does up to kAutomaticLevel. `what` is the subject of the message. In
-// context.cc.
-rpc::Task<Status> await_level(Context& api, std::uint16_t level, std::string_view what,
-                              Instant deadline);
-
 // --- writes/serve.cc, reads.cc -------------------------------------------------------------------
 
 using WriteCall = CallRef<schema::Kv::WriteParams, schema::Kv::WriteResults>;
@@ -34,7 +28,10 @@ using HistoryCall = capnp::CallContext<schema::Kv::HistoryParams, schema::Kv::Hi
 using RevisionAtCall =
     capnp::CallContext<schema::Kv::RevisionAtParams, schema::Kv::RevisionAtResults>;
 
-rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, CallerPtr caller);
+struct ApiConnection;
+
+// Passes the gate by itself, because a release overrules a rate.
+rpc::Task<void> serve_write(ApiConnection& connection, WriteCall call, const CallRule& rule);
 // For calls without a read barrier. Fails with kNoQuorum at a server that has not joined its
 // cluster, where existing keys would seem to be missing.
 Status check_joined(Context& api);
@@ -97,8 +94,6 @@ using UpgradeCall =
 // Renews a lease at the leader. The caller has checked the rights.
 rpc::Task<Status> renew_unchecked(Context& api, LeaseId lease, Instant deadline);
 
-// Raises the cluster to a level above kAutomaticLevel: see FeatureLevels::raise(). On the leader.
-rpc::Task<Status> request_level(Context& api, LevelRequest request, Instant deadline);
 rpc::Task<void> serve_upgrade(Context& api, Flow&, UpgradeCall call, CallerPtr caller);
 
 // --- membership_calls.cc, leadership_transfer.cc -------------------------------------------------

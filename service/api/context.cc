@@ -9,6 +9,7 @@
 #include "service/api/activity/client_activity.h"
 #include "service/api/calls.h"
 #include "service/api/tree/hub.h"
+#include "service/api/writes/releases.h"
 #include "service/api/writes/stored_reads.h"
 #include "service/auth/issuers.h"
 #include "service/auth/sasl/sasl.h"
@@ -60,6 +61,14 @@ void report_commits(Context& api, const Status& status) {
                        .warning = !status.ok()});
 }
 
+// These propose commands of their own while this member leads.
+void notify_upkeep(Context& api, const raft::Fact& fact) {
+  api.leases.on_fact(fact);
+  api.compactor.on_fact(fact);
+  api.finisher.on_fact(fact);
+  api.tree->sweeper().on_fact(fact);
+}
+
 }  // namespace
 
 Context::Context(ApiOptions options_in, ApiDependencies deps_in)
@@ -94,6 +103,7 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
       locks(deps.state, deps.clock, options.limits.waiting_calls_max),
       peer_table({deps.node, deps.clock, peer_services(deps),
                   [this](MemberId peer) { return deps.peers.bulk_service_of(peer); },
+                  [this](MemberId peer, std::uint16_t level) { return levels.note(peer, level); },
                   options.election_timeout, deps.peer_clocks}),
       space(deps.node, peer_table, [this]() -> const SpaceStatus& { return deps.disk.space(); }),
       succession({deps.node, deps.clock, peer_table,
@@ -104,8 +114,9 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
                   },
                   options.election_timeout},
                  options.leader_priority, options.leader_timeout),
-      levels({deps.node, deps.state, deps.applier, deps.clock, peer_table,
-              [this](MemberId member) { return name_of(member); }, options.initial_level}),
+      levels({deps.node, deps.state, deps.applier, leader, peer_table, events, deps.clock,
+              [this](const raft::Fact& fact) { notify_upkeep(*this, fact); },
+              [this](MemberId peer, const auto& why) { deps.peers.count_as_down(peer, why); }}),
       finisher(deps.state, deps.applier, scheduler, space, deps.clock,
                [this] { return deps.disk.store_is_nearly_full(); }),
       client_quotas(options.limits.clients, deps.clock.now),
@@ -131,17 +142,10 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
                [this] { leader_changes.hands_over(cause_of(fitness.ailment())); },
                [this](const Status& status) { report_commits(*this, status); },
                options.election_timeout}),
-      tree(std::make_shared<TreeHub>(*this)) {
-  const auto prefetcher = [this] {
-    return std::make_shared<Prefetcher>(deps.state, deps.node, deps.clock);
-  };
-  deps.applier.prepare_by(std::bind_front(&Prefetcher::prepare, prefetcher()));
-  deps.applier.fetch_by(std::bind_front(&Prefetcher::fetch, prefetcher()));
+      tree(std::make_shared<TreeHub>(*this)),
+      before_applying(std::make_shared<Prefetcher>(deps.state, deps.node, deps.clock)),
+      before_proposing(std::make_shared<Prefetcher>(deps.state, deps.node, deps.clock)) {
   scheduler.window().fix_size(options.limits.write_window_bytes);
-  deps.applier.after_apply([this] {
-    locks.after_apply();
-    prefix_quotas.after_apply();
-  });
 }
 
 Endpoint Context::endpoint() {
@@ -149,10 +153,6 @@ Endpoint Context::endpoint() {
           .connect = [this](ClientPeer peer) { return client_capability(std::move(peer)); },
           .has_leader = [this] { return !deps.node.leader().is_zero(); },
           .leader_changed = [this] { return leader.changed(); },
-          .check_level =
-              [this](const ProtocolProfile& profile) {
-                return levels.require(profile.feature_level, profile.name);
-              },
           .fill_header = [this](schema::Header::Builder header) { fill(header); },
           .sends_clients_away = [this] { return drain.sends_clients_away(); },
           .streams_must_end = [this] { return drain.streams_must_end(); },
@@ -173,6 +173,7 @@ Endpoint Context::endpoint() {
               [this](schema::Write::Reader acquire) {
                 return is_queued_acquire(*this, acquire).promise();
               },
+          .is_release = has_form_of_release,
           .own_rate = [this](std::string_view client) { return client_quotas.own_rate(client); }};
 }
 
@@ -252,6 +253,8 @@ std::vector<QuotaUsage> Context::quotas(const QuotaScope* scope) const {
 Error Context::not_leader() const {
   const MemberId leads = deps.node.leader();
   if (leads.is_zero()) return make_error(ErrorCode::kNotLeader, "this member knows of no leader");
+  if (leads == options.self)
+    return make_error(ErrorCode::kNotLeader, "the leader is not ready yet");
   return make_error(ErrorCode::kNotLeader, "the leader is {}, not this member", name_of(leads));
 }
 
@@ -272,13 +275,9 @@ std::string Context::name_of(MemberId id) const {
 
 void Context::on_fact(const raft::Fact& fact) {
   if (changes_leadership(fact)) scheduler.window().on_leader_changed();
-  leases.on_fact(fact);
-  compactor.on_fact(fact);
+  levels.on_fact(fact);
   leader_changes.on_fact(fact);
   leader.on_fact(fact);
-  levels.on_fact(fact);
-  finisher.on_fact(fact);
-  tree->sweeper().on_fact(fact);
   succession.on_fact(fact);
   fitness.on_fact(fact);
   drain.on_fact(fact);
@@ -293,28 +292,29 @@ void Context::on_reloaded() {
   watches.on_reloaded();
 }
 
+std::size_t Context::prepare(std::span<const raft::Entry> entries) {
+  return before_applying->prepare(entries);
+}
+
+bool Context::fetch(const Bytes& command) {
+  return before_proposing->fetch(command);
+}
+
+void Context::on_proposal(const Bytes& command) {
+  tree->sweeper().on_proposal(command);
+}
+
+void Context::after_apply() {
+  locks.after_apply();
+  prefix_quotas.after_apply();
+}
+
 rpc::Task<Result<Index>> Context::read_index(Duration timeout) {
   Index index;
   auto waiting = barrier.wait(deps.clock.now() + timeout, &index);
   const Status status = co_await std::move(waiting);
   if (!status.ok()) co_return status.error();
   co_return index;
-}
-
-rpc::Task<Status> await_level(Context& api, std::uint16_t level, std::string_view what,
-                              Instant deadline) {
-  if (api.deps.state.level() >= level) co_return Status::success();
-  // The wait starts once there is a leader, whose poll of the members takes at most 2 s.
-  auto barrier = api.barrier.wait(deadline);
-  const Status current = co_await std::move(barrier);
-  if (!current.ok()) co_return current;
-  const Clock& clock = api.deps.clock;
-  // The client should learn the cause, rather than time out.
-  const Instant end = clock.now() + std::min<Duration>(seconds(2), (deadline - clock.now()) / 2);
-  while (api.deps.state.level() < level && clock.now() < end) {
-    co_await clock.timer.afterDelay(5 * kj::MILLISECONDS);
-  }
-  co_return api.levels.require(level, what);
 }
 
 }  // namespace coord::service

@@ -9,6 +9,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <span>
 #include <string>
 #include <utility>
 #include <vector>
@@ -33,8 +34,8 @@
 #include "service/auth/sasl/options.h"
 #include "service/health/events/event_log.h"
 #include "service/health/events/leader_changes.h"
-#include "service/health/feature_levels.h"
 #include "service/health/fitness_monitor.h"
+#include "service/health/level_gate.h"
 #include "service/health/succession.h"
 #include "service/replica/applier.h"
 #include "service/replica/clock.h"
@@ -51,6 +52,7 @@
 namespace coord::service {
 
 class ClientActivity;
+class Prefetcher;
 class Sasl;
 class TreeHub;
 
@@ -77,7 +79,6 @@ struct ApiOptions {
   std::string version = {};
   std::vector<std::string> jwt_issuers = {};  // these two as for Issuers
   std::string jwt_audience = {};
-  std::uint16_t initial_level = kAutomaticLevel;  // as for FeatureLevels
   SaslOptions sasl = {};
 };
 
@@ -145,6 +146,11 @@ struct Context {
   // For ServiceObserver.
   void on_fact(const raft::Fact& fact);
   void on_reloaded();
+  // The service's part of ApplierHost.
+  std::size_t prepare(std::span<const raft::Entry> entries);
+  bool fetch(const Bytes& command);
+  void on_proposal(const Bytes& command);
+  void after_apply();
 
   // Destroyed from last to first, so a component may hold on to those before it.
   ApiOptions options;
@@ -173,7 +179,7 @@ struct Context {
   PeerTable peer_table;
   ClusterSpace space;
   Succession succession;
-  FeatureLevels levels;
+  LevelGate levels;
   DeleteFinisher finisher;
   ClientQuotas client_quotas;
   PrefixQuotas prefix_quotas;
@@ -188,6 +194,9 @@ struct Context {
   Drain drain{*this};
   FitnessMonitor fitness;
   std::shared_ptr<TreeHub> tree = {};
+  // Each is in the middle of its own command.
+  std::shared_ptr<Prefetcher> before_applying;
+  std::shared_ptr<Prefetcher> before_proposing;
   // The reserved places that this member has granted as the leader of a term: see claim_place().
   std::map<std::pair<Term, MemberId>, Incarnation> claims;
   std::size_t probes = 0;     // in flight

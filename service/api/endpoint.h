@@ -85,8 +85,6 @@ struct Endpoint {
   std::function<bool()> has_leader;
   // Resolves at the next change of leadership, which includes learning of a leader.
   std::function<kj::Promise<void>()> leader_changed;
-  // Fails with kUnsupported while this member's state is below the profile's feature level.
-  std::function<Status(const ProtocolProfile&)> check_level;
   // This member's header, as of now.
   std::function<void(schema::Header::Builder)> fill_header = [](schema::Header::Builder) {};
   // Whether this member asks its clients to use other members: see Drain.
@@ -119,6 +117,8 @@ struct Endpoint {
   std::function<kj::Promise<bool>(schema::Write::Reader)> is_queued = [](schema::Write::Reader) {
     return kj::Promise<bool>(false);
   };
+  // Whether the write has the form by which a holder releases.
+  std::function<bool(schema::Write::Reader)> is_release = {};
   // As in ClientQuotas.
   std::function<std::uint64_t(std::string_view client)> own_rate = [](std::string_view) {
     return 0u;

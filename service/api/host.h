@@ -50,6 +50,8 @@ class HostPeers {
   // For messages: a peer's name and, if it is unreachable, the reason.
   virtual std::string describe(MemberId peer) = 0;
   virtual std::optional<Outage> outage_of(MemberId peer) = 0;
+  // Makes the three above report a connected peer as out of reach, until it connects again.
+  virtual void count_as_down(MemberId peer, const std::string& why) = 0;
   // The names and peer addresses that the cluster file prescribes, if any. Nullopt without a file.
   virtual std::optional<std::map<std::string, std::string>> listed_members() = 0;
   // Whether this member has a cluster file, with that name among its learners.

@@ -64,7 +64,7 @@ rpc::Task<Status> publish_record(Context& api, MemberRecord record, Instant dead
 rpc::Task<void> serve_publish(Context& api, PublishCall call) {
   const auto member = call.getParams().getMember();
   Status status = check(api, member);
-  if (status.ok() && !api.leader.is_local()) status = api.not_leader();
+  if (status.ok() && !api.leader.serves()) status = api.not_leader();
   if (status.ok()) {
     auto published = publish_locally(api, member, api.deadline(0));
     status = co_await std::move(published);
@@ -188,8 +188,6 @@ rpc::Task<Status> publish_locally(Context& api, schema::MemberInfo::Reader membe
 }
 
 kj::Promise<Status> Context::publish_self(MemberRecord record) {
-  // The state would drop it. Once the level rises, the record differs and is published again.
-  if (deps.state.level() < kEtcdLevel) record.client_url.clear();
   for (const MemberRecord& published : deps.state.members()) {
     if (published == record) return Status::success();
   }

@@ -3,7 +3,6 @@
 #pragma once
 
 #include <cstdint>
-#include <string_view>
 
 namespace coord::service {
 
@@ -11,11 +10,7 @@ namespace coord::service {
 enum class SnapshotFormat : std::uint8_t { kNative, kEtcd };
 
 struct ProtocolProfile {
-  // For Endpoint::check_level: the protocol's name in the error, and the level that it needs.
-  std::string_view name = {};
-  std::uint16_t feature_level = 1;
-  // Writes are checked against etcd_limits(), and may have the fields of kEtcdLevel. The
-  // leader reads this from their Origin.
+  // Writes are checked against etcd_limits(). The leader reads this from their Origin.
   bool etcd = false;
 
   // A certificate's name is kept while access control is off, even if no such user exists. The gate

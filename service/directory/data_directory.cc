@@ -25,10 +25,10 @@ namespace fs = std::filesystem;
 
 namespace {
 
-// The identity's format number up to kAutomaticLevel. Each further level adds one.
+// The identity's format number up to kUnmarkedLevel. Each further level adds one.
 constexpr int kFormatVersion = 6;
 constexpr int identity_format(std::uint16_t level) {
-  return kFormatVersion + std::max(0, level - kAutomaticLevel);
+  return kFormatVersion + std::max(0, level - kUnmarkedLevel);
 }
 
 // snapshot/ needs no anchor: nothing in it outlives a start.
@@ -141,7 +141,7 @@ Result<Identity> parse_identity(const std::string& text) {
     in >> id >> initial_name >> peer_address;
     identity.add_initial(MemberId(id), initial_name, peer_address);
   }
-  const auto level = static_cast<std::uint16_t>(kAutomaticLevel + version - kFormatVersion);
+  const auto level = static_cast<std::uint16_t>(kUnmarkedLevel + version - kFormatVersion);
   if (to_text(identity, level) != text) {
     return make_error(ErrorCode::kCorrupt, "checksum mismatch: the file is corrupt or was edited");
   }

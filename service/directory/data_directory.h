@@ -80,6 +80,9 @@ struct RebuildPlan {
   std::vector<std::string> others;  // client addresses
 };
 
+// The highest feature level that leaves the identity's format number as it is.
+inline constexpr std::uint16_t kUnmarkedLevel = 4;
+
 // Encode and decode the identity file. Errors: kCorrupt, kUnsupported. The feature level of the
 // data decides the file's format number.
 std::string to_text(const Identity& identity, std::uint16_t level = 1);

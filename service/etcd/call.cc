@@ -1,7 +1,6 @@
 #include "service/etcd/call.h"
 
 #include <algorithm>
-#include <array>
 #include <cstddef>
 #include <memory>
 #include <utility>
@@ -13,25 +12,18 @@ namespace coord::service::etcd {
 
 namespace {
 
-// A cluster reaches the level just after its first election, and a restarted member may have to
-// apply it again. From then on its revision is at least 1, as that of etcd's empty store is.
-rpc::Task<Status> await_level(Shared& shared) {
-  constexpr milliseconds kLevelWait{3000};
-  Retry retry(shared, milliseconds(10), shared.now() + kLevelWait);
-  while (!shared.endpoint.check_level(kProfile).ok() && !retry.expired()) co_await retry.pause();
-  co_return shared.endpoint.check_level(kProfile);
-}
-
 // For a failure before the handler runs. A stream that does not require a leader must be retried.
 CallStatus not_started(const Method& method, const Call& call, CallStatus status) {
   const bool retries = method.shape == Method::Shape::kBothStreams && !call.requires_leader;
   return retries && status == CallStatus(kNoLeader) ? CallStatus(kTimedOut) : status;
 }
 
-rpc::Task<Status> log_in(Call& call, std::string token) {
+rpc::Task<Status> log_in(const Method& method, Call& call, std::string token) {
   call.login = call.logins.find(token);
   if (call.login) co_return Status::success();
-  auto logging_in = call.logins.log_in(token);
+  // A holder with a password authenticates first.
+  const bool holds = method.kind == Method::Kind::kHolder || method.kind == Method::Kind::kOpen;
+  auto logging_in = call.logins.log_in(token, holds ? LoginFor::kHolder : LoginFor::kAnyCall);
   auto login = co_await kj::mv(logging_in);
   if (!login) co_return login.error();
   call.login = std::move(*login);
@@ -57,17 +49,7 @@ bool lacks_leader(const Call& call) {
   return call.requires_leader && !call.shared.endpoint.has_leader();
 }
 
-bool lacks_level(const Method& method, const Call& call) {
-  return method.kind <= Method::Kind::kWatch && !call.shared.endpoint.check_level(kProfile).ok();
-}
-
-// Whether a holder may need the method to release. serve_txn() checks the transaction itself.
-bool may_release(const Method& method) {
-  constexpr std::array kReleases = {"/DeleteRange", "/Txn", "/LeaseRevoke", "/Unlock", "/Resign"};
-  return std::ranges::any_of(kReleases, [&](auto name) { return method.path.ends_with(name); });
-}
-
-// Waits for the leader, the login and the feature level that the handler needs.
+// Waits for the leader and the login that the handler needs.
 rpc::Task<CallStatus> prepare_call(const Method& method, Call& call) {
   if (lacks_leader(call)) {
     // Followers forget a killed leader at once, which is just when its clients reconnect. etcd's Go
@@ -76,22 +58,12 @@ rpc::Task<CallStatus> prepare_call(const Method& method, Call& call) {
     const bool elected = co_await frontend::await_leader(call.shared, until);
     if (!elected) co_return kNoLeader;
   }
-  // A holder must be able to renew and to release. With a password, it authenticates first.
-  call.logins.set_renewing(method.kind == Method::Kind::kRenewal ||
-                           method.kind == Method::Kind::kOpen || may_release(method));
-  Status status = co_await log_in(call, call.token);
+  Status status = co_await log_in(method, call, call.token);
   if (!status.ok() && continues_anonymously(method, call, status.error())) {
-    auto logging_in = log_in(call, std::string(Logins::kNoCredentials));
+    auto logging_in = log_in(method, call, std::string(Logins::kNoCredentials));
     status = co_await std::move(logging_in);
   }
   if (!status.ok()) co_return not_started(method, call, to_status(status.error()));
-  if (!lacks_level(method, call)) co_return CallStatus();
-  if (!call.shared.endpoint.has_leader()) {
-    const bool elected = co_await await_election(call, call.shared.now(), kLeaderTimeout);
-    if (!elected) co_return not_started(method, call, kNoLeader);
-  }
-  status = co_await await_level(call.shared);
-  if (!status.ok()) co_return to_status(status.error());
   co_return CallStatus();
 }
 
@@ -148,7 +120,7 @@ rpc::Task<CallStatus> serve(const Method& method, Call& call) {
   call.login = call.logins.find(call.token);
   CallStatus status;
   try {
-    if (!call.login || lacks_leader(call) || lacks_level(method, call)) {
+    if (!call.login || lacks_leader(call)) {
       status = co_await prepare_call(method, call);
     }
     if (status.ok()) {

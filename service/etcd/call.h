@@ -25,6 +25,7 @@
 namespace coord::service::etcd {
 
 using frontend::Batcher;
+using frontend::LoginFor;
 using frontend::LoginPtr;
 using frontend::LoginReply;
 using frontend::Retry;
@@ -89,8 +90,8 @@ using Handler = rpc::Task<CallStatus>(Call& call);
 
 struct Method {
   enum class Kind : std::uint8_t {
-    kData,           // needs the feature level that has etcd's transactions
-    kRenewal,        // the same, and it is served beyond a quota on connections
+    kData,           // needs a login
+    kHolder,         // the same, and it renews or releases beyond a quota on connections
     kWatch,          // as kData, and with an unknown token the stream opens but refuses watches
     kCluster,        // works without a quorum if its handler does
     kOptionalLogin,  // the same, and a client with a refused certificate continues anonymously

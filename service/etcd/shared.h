@@ -19,9 +19,7 @@
 
 namespace coord::service::etcd {
 
-inline constexpr ProtocolProfile kProfile{.name = "etcd's protocol",
-                                          .feature_level = kEtcdLevel,
-                                          .etcd = true,
+inline constexpr ProtocolProfile kProfile{.etcd = true,
                                           .keeps_certificate_name = true,
                                           .password_only_gets_token = true,
                                           .ignores_invalid_token = true,

@@ -1,5 +1,5 @@
 // The conditions that the other members report. Every member polls the voters, and the leader also
-// polls the learners. A member that fails to answer has no entry.
+// polls the learners. A member that fails to answer, or is too old, has no entry.
 //
 // A link may connect and carry polls, but lose every full packet. So each poll of a voter comes
 // with a trial, which is a padded call. Only a broken connection fails it: load may delay it at
@@ -28,7 +28,6 @@ namespace coord::service {
 
 // See MemberCondition in schema/peer.capnp.
 struct PeerReport {
-  std::uint16_t level;
   schema::MemberCondition::Room room;
   std::string no_room;
   std::string member_list;
@@ -54,6 +53,8 @@ class PeerTable final : private kj::TaskSet::ErrorHandler {
     std::function<kj::Maybe<capnp::Capability::Client>(MemberId)> peer_service;
     // The same, on the connection that large requests take.
     std::function<kj::Maybe<capnp::Capability::Client>(MemberId)> bulk_service;
+    // As LevelGate::note().
+    std::function<bool(MemberId, std::uint16_t)> is_new_enough;
     Duration election_timeout;
     PeerClocks* clocks = nullptr;  // gets the voters' times
   };
@@ -67,6 +68,7 @@ class PeerTable final : private kj::TaskSet::ErrorHandler {
 
   // Polls without waiting. Must be called a few times a second.
   void poll();
+  bool polls(MemberId member) const;
   // Polls now, for a decision that needs current answers.
   kj::Promise<void> refresh(Scope scope, Duration timeout);
 

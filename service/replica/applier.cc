@@ -1,6 +1,5 @@
 #include "service/replica/applier.h"
 
-#include <algorithm>
 #include <iterator>
 #include <memory>
 #include <utility>
@@ -59,35 +58,23 @@ Error not_applied(Index index) {
 
 }  // namespace
 
-Applier::Applier(State& state, Clock clock)
-    : state_(state), clock_(std::move(clock)), sweeper_(clock_.timer, [this] { return sweep(); }) {}
+Applier::Applier(State& state, Clock clock, ApplierHost& host)
+    : state_(state),
+      host_(host),
+      clock_(std::move(clock)),
+      sweeper_(clock_.timer, [this] { return sweep(); }) {}
 
 std::size_t Applier::prepare(std::span<const raft::Entry> entries) {
-  if (may_raise_ && state_.level() < kFeatureLevel) {
-    const auto end = std::ranges::find_if_not(entries, std::bind_front(&Applier::may_apply, this));
-    entries = {entries.begin(), end};
-  }
-  const std::size_t ready = prepare_ ? prepare_(entries) : entries.size();
+  const std::size_t ready = host_.prepare(entries);
   is_preparing_ = ready == 0;
   return ready;
-}
-
-// A malformed entry and an unknown level are left to the state.
-bool Applier::may_apply(const raft::Entry& entry) {
-  if (entry.type != raft::EntryType::kCommand) return true;
-  std::uint16_t level = 0;
-  kj::runCatchingExceptions([&] {
-    CommandReader reader(entry.payload);
-    if (reader.get().isRaiseLevel()) level = reader.get().getRaiseLevel();
-  });
-  return level <= state_.level() || level > kFeatureLevel || may_raise_(level);
 }
 
 void Applier::apply(std::span<const raft::Entry> entries) {
   for (const raft::Entry& entry : entries) apply_one(entry);
   cluster_clock_.on_applied(clock_.boot_clock(), state_.position().applied.index);
   wake_readers();
-  for (const auto& hook : hooks_) hook();
+  host_.after_apply();
 }
 
 void Applier::apply_one(const raft::Entry& entry) {
@@ -124,8 +111,7 @@ void Applier::apply_foreign(const raft::Entry& entry) {
 
 void Applier::apply_to_state(const raft::Entry& entry, CommandResults* results) {
   state_.apply(entry, results);
-  // Below level 2, members may store different records for the same content.
-  if (state_.level() >= 2) digests_.record(state_.position());
+  if (state_.has_comparable_digest()) digests_.record(state_.position());
 }
 
 Stamp Applier::stamp() {
@@ -136,23 +122,21 @@ Stamp Applier::stamp() {
 }
 
 void Applier::limit_deletes(std::uint64_t bytes_max) {
-  const bool matters =
-      bytes_max < limits::kTransactionBytesMax && state_.level() >= kLargeStateLevel;
+  const bool matters = bytes_max < limits::kTransactionBytesMax;
   delete_bytes_max_ = matters ? static_cast<std::uint32_t>(bytes_max) : 0;
 }
 
 // Not by now(), which is the start of this turn, and so may be before a request was even sent.
 std::uint64_t Applier::read_cluster_clock() {
-  const std::pair epoch(node_->term(), state_.level() >= 2);
-  if (std::exchange(clock_epoch_, epoch) != epoch) cluster_clock_.restart();
+  if (std::exchange(clock_term_, node_->term()) != node_->term()) cluster_clock_.restart();
   return cluster_clock_.read(clock_.boot_clock(), state_.clock_ms());
 }
 
 kj::Promise<Result<CommandResults>> Applier::commit(Bytes command, Instant deadline) {
   const bool is_refused = shut_down_ || pending_.size() + queued_.size() >= kPendingMax;
-  if (is_refused || (queued_.empty() && (!fetch_ || fetch_(command))))
+  if (is_refused || (queued_.empty() && host_.fetch(command)))
     return commit_now(std::move(command), deadline);
-  if (observer_) observer_(command);
+  host_.on_proposal(command);
   auto waiter = kj::newPromiseAndFulfiller<kj::Promise<Answer>>();
   queued_.push_back({std::move(command), node_->term(), deadline, kj::mv(waiter.fulfiller)});
   if (queued_.size() == 1) committing_queued_.emplace(commit_queued());
@@ -163,7 +147,7 @@ rpc::Task<void> Applier::commit_queued() {
   while (!queued_.empty()) {
     co_await clock_.timer.afterDelay(0 * kj::NANOSECONDS);
     refuse_queued();
-    while (!queued_.empty() && fetch_(queued_.front().command)) {
+    while (!queued_.empty() && host_.fetch(queued_.front().command)) {
       Queued next = std::move(queued_.front());
       queued_.pop_front();
       next.answer->fulfill(commit_now(std::move(next.command), next.deadline));
@@ -200,7 +184,7 @@ Result<LeaderLog::Appended> Applier::append(Bytes command, Instant deadline) {
   }
   // It was queued during a change of leader, and would make the clock jump ahead.
   if (reader.get().getClockMs() > read_cluster_clock()) return leader_changed();
-  if (observer_) observer_(command);
+  host_.on_proposal(command);
   Result<raft::LogId> id = node_->propose(
       std::move(command), renews ? raft::Urgency::kUsesReserve : raft::Urgency::kOrdinary);
   if (!id) return std::move(id).error();
@@ -271,7 +255,7 @@ void Applier::on_reloaded() {
   }
   // Digests from before the snapshot do not describe the new state.
   digests_ = DigestHistory();
-  if (state_.level() >= 2) digests_.record(position);
+  if (state_.has_comparable_digest()) digests_.record(position);
   wake_readers();
 }
 

@@ -19,7 +19,6 @@
 #include <span>
 #include <string>
 #include <utility>
-#include <vector>
 
 #include "raft/node/node.h"
 #include "service/replica/clock.h"
@@ -35,6 +34,32 @@ inline bool leads_and_is_current(const raft::Node& node, const State& state) {
   return node.role() == raft::RoleName::kLeader && state.position().applied.term == node.term();
 }
 
+// What paces an Applier, and what follows it.
+//
+//   while              who pauses                         for what
+//   busy()             every member applies nothing       the store's reserve, the directory's mark
+//   throttled()        a leader commits nothing, and      a checkpoint
+//                      the others apply nothing
+//   prepare() is 0     the next entry is not applied      the same mark, a follower's page cache
+//   fetch() is false   commit() queues this command and   the leader's page cache
+//                      later ones; append() overtakes
+class ApplierHost {
+ public:
+  // These three implement raft::StateMachine's.
+  virtual bool busy() const { return false; }
+  virtual bool throttled() const { return false; }
+  virtual std::size_t prepare(std::span<const raft::Entry> entries) { return entries.size(); }
+  // Whether the command may be proposed. If not, it is asked again once in each turn.
+  virtual bool fetch(const Bytes& /*command*/) { return true; }
+  // Called with each command before it is proposed, and also when it is queued.
+  virtual void on_proposal(const Bytes& /*command*/) {}
+  // Called after every batch of entries, when the state may be read again.
+  virtual void after_apply() {}
+
+ protected:
+  ~ApplierHost() = default;
+};
+
 class Applier final : public raft::StateMachine, public LeaderLog {
  public:
   // Limit on entries proposed here and not yet applied. The core limits their bytes. Renewals are
@@ -42,32 +67,12 @@ class Applier final : public raft::StateMachine, public LeaderLog {
   // ends no lease; the lease keeper proposes few entries.
   static constexpr std::size_t kPendingMax = 16 * 1024;
 
-  Applier(State& state, Clock clock);
+  Applier(State& state, Clock clock, ApplierHost& host);
   Applier(const Applier&) = delete;
   Applier& operator=(const Applier&) = delete;
 
   // Sets the node to propose to. Call once, before the first proposal.
   void attach(raft::Node& node) { node_ = &node; }
-  // Called after every batch of entries, when the state may be read again.
-  void after_apply(std::function<void()> hook) { hooks_.push_back(std::move(hook)); }
-  // Called with each command before it is proposed, and also when it is queued. Null ends that.
-  void observe_proposals(std::function<void(const Bytes&)> hook) { observer_ = std::move(hook); }
-
-  // Pauses applying while `busy` returns true.
-  void wait_while(std::function<bool()> busy) { busy_ = std::move(busy); }
-  // Implements throttled().
-  void throttle_while(std::function<bool()> throttled) { throttled_ = std::move(throttled); }
-
-  // Implements prepare().
-  using Prepare = std::function<std::size_t(std::span<const raft::Entry>)>;
-  void prepare_by(Prepare prepare) { prepare_ = std::move(prepare); }
-  // commit() queues a command, and all later ones, while `fetch` returns false for it. That is
-  // asked once in each turn. append() overtakes the queue.
-  void fetch_by(std::function<bool(const Bytes&)> fetch) { fetch_ = std::move(fetch); }
-  // A raise of the feature level is not applied while `is_ready` returns false for that level.
-  void before_raise(std::function<bool(std::uint16_t)> is_ready) {
-    may_raise_ = std::move(is_ready);
-  }
 
   // Passes on the results of each command with that tag, until forget().
   using Collect = std::function<void(CommandResults&&)>;
@@ -81,8 +86,8 @@ class Applier final : public raft::StateMachine, public LeaderLog {
   std::size_t prepare(std::span<const raft::Entry> entries) override;
   // Whether the state makes progress, although it applies nothing.
   bool is_preparing() const { return is_preparing_ && !busy() && !throttled(); }
-  bool busy() const override { return busy_ && busy_(); }
-  bool throttled() const override { return throttled_ && throttled_(); }
+  bool busy() const override { return host_.busy(); }
+  bool throttled() const override { return host_.throttled(); }
   Stamp stamp() override;
   kj::Promise<Result<CommandResults>> commit(Bytes command, Instant deadline) override;
   Result<Appended> append(Bytes command, Instant deadline) override;
@@ -130,7 +135,6 @@ class Applier final : public raft::StateMachine, public LeaderLog {
   kj::Promise<Result<CommandResults>> commit_now(Bytes command, Instant deadline);
   rpc::Task<void> commit_queued();
   void refuse_queued();
-  bool may_apply(const raft::Entry& entry);
   void apply_one(const raft::Entry& entry);
   void apply_foreign(const raft::Entry& entry);
   void apply_to_state(const raft::Entry& entry, CommandResults* results);
@@ -138,19 +142,12 @@ class Applier final : public raft::StateMachine, public LeaderLog {
   bool sweep();
 
   State& state_;
+  ApplierHost& host_;
   DigestHistory digests_;
   Clock clock_;
   ClusterClock cluster_clock_;
-  // When it was restarted: the term, and whether the state had a clock.
-  std::pair<Term, bool> clock_epoch_;
+  Term clock_term_;  // in which it was restarted
   raft::Node* node_ = nullptr;
-  std::vector<std::function<void()>> hooks_;
-  std::function<void(const Bytes&)> observer_;
-  std::function<bool()> busy_;
-  std::function<bool()> throttled_;
-  Prepare prepare_;
-  std::function<bool(const Bytes&)> fetch_;
-  std::function<bool(std::uint16_t)> may_raise_;
   bool is_preparing_ = false;
   std::map<std::uint64_t, Collect> collectors_;
   std::uint32_t delete_bytes_max_ = 0;

@@ -2,7 +2,6 @@
 
 #include <capnp/serialize.h>
 
-#include <algorithm>
 #include <bit>
 #include <cstring>
 
@@ -32,16 +31,15 @@ Bytes to_flat_bytes(capnp::MessageBuilder& message) {
   });
 }
 
-schema::Command::Builder begin_command(capnp::MessageBuilder& message, const Stamp& stamp,
-                                       std::uint16_t level) {
+schema::Command::Builder begin_command(capnp::MessageBuilder& message, const Stamp& stamp) {
   auto command = message.initRoot<schema::Command>();
-  command.setVersion(std::max(level, stamp.level));
+  command.setVersion(stamp.level);
   command.setStampMs(stamp.wall_ms);
-  if (stamp.level >= 2) command.setClockMs(stamp.clock_ms);
+  command.setClockMs(stamp.clock_ms);
   command.setDeleteBytesMax(stamp.delete_bytes_max);
   command.setTag(stamp.tag);
   if (stamp.origin.hasAuthor()) command.setAuthor(stamp.origin.getAuthor());
-  if (stamp.level >= kAccessControlLevel && stamp.origin.hasUser()) {
+  if (stamp.origin.hasUser()) {
     command.setUser(stamp.origin.getUser());
     if (stamp.origin.hasTokenHash()) command.setTokenHash(stamp.origin.getTokenHash());
   }
@@ -82,13 +80,13 @@ Bytes encode_expire(std::span<const LeaseExpiry> leases, const Stamp& stamp) {
 
 Bytes encode_advance_locks(const Stamp& stamp) {
   capnp::MallocMessageBuilder message;
-  begin_command(message, stamp, kLockTermsLevel).setAdvanceLocks();
+  begin_command(message, stamp).setAdvanceLocks();
   return to_flat_bytes(message);
 }
 
 Bytes encode_sweep_nodes(const Stamp& stamp) {
   capnp::MallocMessageBuilder message;
-  begin_command(message, stamp, kTreeLevel).setSweepNodes();
+  begin_command(message, stamp).setSweepNodes();
   return to_flat_bytes(message);
 }
 
@@ -112,14 +110,14 @@ Bytes encode_member(schema::MemberInfo::Reader member, const Stamp& stamp) {
 
 Bytes encode_auth(schema::AuthCommand::Reader command, const Stamp& stamp) {
   capnp::MallocMessageBuilder message;
-  begin_command(message, stamp, kAccessControlLevel).setAuth(command);
+  begin_command(message, stamp).setAuth(command);
   return to_flat_bytes(message);
 }
 
 Bytes encode_alarms(capnp::List<schema::Alarm>::Reader raise,
                     capnp::List<schema::Alarm>::Reader clear, const Stamp& stamp) {
   capnp::MallocMessageBuilder message;
-  auto change = begin_command(message, stamp, kEtcdLevel).initAlarms();
+  auto change = begin_command(message, stamp).initAlarms();
   // Field by field, so that nothing else that a client put in the message reaches the log.
   const auto copy = [](auto from, auto to) {
     for (unsigned i = 0; i < from.size(); ++i) {
@@ -134,14 +132,14 @@ Bytes encode_alarms(capnp::List<schema::Alarm>::Reader raise,
 
 Bytes encode_record_backup(const Stamp& stamp) {
   capnp::MallocMessageBuilder message;
-  begin_command(message, stamp, kBackupLevel).setRecordBackup();
+  begin_command(message, stamp).setRecordBackup();
   return to_flat_bytes(message);
 }
 
 Bytes encode_setting(const std::string& name, const std::optional<std::string>& value,
                      const Stamp& stamp) {
   capnp::MallocMessageBuilder message;
-  auto change = begin_command(message, stamp, kSettingsLevel).initSetting();
+  auto change = begin_command(message, stamp).initSetting();
   change.setName(to_text(name));
   change.setUnset(!value);
   if (value) change.setValue(to_text(*value));
@@ -150,7 +148,9 @@ Bytes encode_setting(const std::string& name, const std::optional<std::string>& 
 
 Bytes encode_raise_level(std::uint16_t level, const Stamp& stamp) {
   capnp::MallocMessageBuilder message;
-  begin_command(message, stamp, level).setRaiseLevel(level);
+  auto command = begin_command(message, stamp);
+  command.setVersion(level);
+  command.setRaiseLevel(level);
   return to_flat_bytes(message);
 }
 

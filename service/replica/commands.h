@@ -20,8 +20,8 @@ namespace coord::service {
 // The time and feature level that the leader records in each command (schema/log.capnp).
 struct Stamp {
   std::uint64_t wall_ms = 0;
-  std::uint64_t clock_ms = 0;  // at level 1 it is not recorded, and counts from 0 in each term
-  std::uint16_t level = 1;     // the active feature level, which selects the rules for applying
+  std::uint64_t clock_ms = 0;
+  std::uint16_t level = 1;  // the feature level in force: Command.version
   std::uint32_t delete_bytes_max = 0;
   schema::Origin::Reader origin = {};  // of a client's request
   std::uint64_t tag = 0;               // of a forwarded one
@@ -62,9 +62,8 @@ struct LeaseExpiry {
 // Serializes the message in the framing that capnp::FlatArrayMessageReader expects.
 Bytes to_flat_bytes(capnp::MessageBuilder& message);
 
-// Sets the fields common to all commands. For `level`, see Command.version.
-schema::Command::Builder begin_command(capnp::MessageBuilder& message, const Stamp& stamp,
-                                       std::uint16_t level = 1);
+// Sets the fields common to all commands.
+schema::Command::Builder begin_command(capnp::MessageBuilder& message, const Stamp& stamp);
 
 // Encodes writes as one command. `lease_id` supplies an id for each grant that has none, because
 // the state machine has no randomness. `bytes_hint` is the approximate size of the result.

@@ -46,7 +46,7 @@ class Forwarder final {
     std::function<rpc::Task<Status>(schema::Forward::Client)> remote;
   };
   rpc::Task<Status> attempt(const Job& job) {
-    if (leader_.is_local()) return job.local();
+    if (leader_.serves()) return job.local();
     auto service = leader_.service();
     if (service && job.forwarding == Forwarding::kAllowed) return job.remote(kj::mv(*service));
     return attempt_when_reachable(job);
@@ -81,7 +81,7 @@ class Forwarder final {
     const Status found = co_await kj::mv(waiting);
     if (!found.ok()) co_return found;
     // The leader disconnected in the turn in which it was found.
-    if (!leader_.is_local() && !leader_.service()) {
+    if (!leader_.serves() && !leader_.service()) {
       co_return make_error(ErrorCode::kNotLeader, "the leader changed during the request");
     }
     auto running = attempt(job);

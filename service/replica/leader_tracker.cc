@@ -44,8 +44,13 @@ void LeaderTracker::update_leaderless_since() {
   }
 }
 
+void LeaderTracker::open() {
+  is_open_ = true;
+  sweep();
+}
+
 void LeaderTracker::poll() {
-  if (satisfied(true) || deps_.node.leader().is_zero()) {
+  if (is_local() || satisfied(true) || deps_.node.leader().is_zero()) {
     unreachable_since_.reset();
   } else if (!unreachable_since_) {
     unreachable_since_ = deps_.clock.now();
@@ -72,8 +77,8 @@ kj::ForkedPromise<void> LeaderTracker::next_change() {
 bool LeaderTracker::satisfied(bool reachable) {
   const MemberId leader = deps_.node.leader();
   if (leader.is_zero()) return false;
-  if (!reachable || leader == self_) return true;
-  return deps_.peer_service(leader) != nullptr;
+  if (!reachable) return true;
+  return leader == self_ ? is_open_ : deps_.peer_service(leader) != nullptr;
 }
 
 std::optional<Error> LeaderTracker::refusal(Instant deadline) {
@@ -87,6 +92,7 @@ std::optional<Error> LeaderTracker::refusal(Instant deadline) {
 
 std::string LeaderTracker::failure_reason() const {
   if (leaderless_since_) return deps_.why_no_leader();
+  if (is_local()) return "the new leader is not ready yet";
   return "the leader cannot be reached: " + deps_.describe(deps_.node.leader());
 }
 

@@ -41,7 +41,7 @@ class LeaderTracker {
 
   // The leader's service, if another member leads and is connected.
   std::optional<schema::Forward::Client> service();
-  // Resolves when there is that, or this member leads. Errors: kNoQuorum, kOverloaded,
+  // Resolves when there is that, or this member serves(). Errors: kNoQuorum, kOverloaded,
   // kShuttingDown; never applied.
   kj::Promise<Status> reachable(Instant deadline) { return wait(true, deadline); }
   // Resolves as soon as a leader is known, reachable or not. The same errors.
@@ -51,6 +51,12 @@ class LeaderTracker {
   kj::Promise<void> changed() { return changed_.addBranch(); }
 
   bool is_local() const { return deps_.node.role() == raft::RoleName::kLeader; }
+  // Whether this member may run a request as the leader. Until open(), requests wait as they do
+  // for an election: see health/level_gate.h.
+  bool serves() const { return is_open_ && is_local(); }
+  bool is_open() const { return is_open_; }
+  // Also for all later terms.
+  void open();
   // Whether a leader is known, and has been unreachable for the timeout.
   bool is_out_of_reach() const { return has_timed_out(unreachable_since_); }
   std::size_t waiting() const { return waiting_.size(); }
@@ -96,6 +102,7 @@ class LeaderTracker {
   kj::Own<kj::PromiseFulfiller<void>>
       change_fulfiller_;  // fulfills changed_; must be declared before it
   kj::ForkedPromise<void> changed_;
+  bool is_open_ = false;
   bool shut_down_ = false;
   DeadlineSweeper sweeper_;
 };

@@ -100,7 +100,8 @@ rpc::Task<Status> ReadBarrier::wait(Instant deadline, Index* index) {
     const Instant started = batch_started_;
     auto confirming = kj::newAdaptedPromise<Result<Index>, Waiter>(*this, deadline);
     Result<Index> answer = co_await kj::mv(confirming);
-    const bool is_too_early = answer.ok() && !fresh_as_of_ && !is_readable_();
+    const bool is_closed = !leader_.is_open() && leader_.is_local();
+    const bool is_too_early = answer.ok() && (is_closed || (!fresh_as_of_ && !is_readable_()));
     if (is_too_early) answer = timed_out(node_);
     if (answer.ok()) {
       fresh_as_of_ = std::max(fresh_as_of_.value_or(started), started);

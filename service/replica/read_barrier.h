@@ -23,7 +23,8 @@ namespace coord::service {
 
 class ReadBarrier {
  public:
-  // No barrier succeeds before `is_readable` has returned true once.
+  // No barrier succeeds before `is_readable` has returned true once, nor on a leader that is not
+  // open.
   ReadBarrier(raft::Node& node, LeaderTracker& leader, Clock clock, std::size_t waiting_max,
               std::function<bool()> is_readable);
   // Tasks that still wait fail with an exception.

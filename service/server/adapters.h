@@ -49,15 +49,16 @@ class TransportLinks final : public raft::PeerLinks {
  public:
   explicit TransportLinks(const LocalMembership& membership) : membership_(membership) {}
 
-  void attach(raft::Transport& transport, Drain& drain) {
+  void attach(raft::Transport& transport, Context& api) {
     transport_ = &transport;
-    drain_ = &drain;
+    api_ = &api;
   }
   void detach() { transport_ = nullptr; }
   // Drops messages, which Raft tolerates, while there is no transport (during shutdown).
   void send(std::vector<raft::Message> messages) override {
     if (transport_ == nullptr) return;
-    drain_->withhold_campaign(messages);
+    api_->drain.withhold_campaign(messages);
+    api_->levels.filter_outgoing(messages);
     // The core is built before a first start settles the id, so it knows only the origin.
     for (raft::Message& message : messages) message.cluster = membership_.cluster();
     transport_->send(std::move(messages));
@@ -66,7 +67,7 @@ class TransportLinks final : public raft::PeerLinks {
  private:
   const LocalMembership& membership_;
   raft::Transport* transport_ = nullptr;
-  Drain* drain_ = nullptr;
+  Context* api_ = nullptr;
 };
 
 }  // namespace coord::service

@@ -116,7 +116,7 @@ struct MemberParts {
 
 http::Options http_options(const ServerConfig& config);
 
-class Member final : private HostPeers, private HostDisk, private HostProcess {
+class Member final : private HostPeers, private HostDisk, private HostProcess, private ApplierHost {
  public:
   // For `ended`, see LocalMembership::Handlers and FullFollower::Dependencies::rebuild.
   Member(MemberEnvironment environment, const ServerConfig& config, DataDirectory& data,
@@ -183,6 +183,10 @@ class Member final : private HostPeers, private HostDisk, private HostProcess {
   std::string why_no_leader() override;
   std::string describe(MemberId peer) override { return peers_.describe(peer); }
   std::optional<Outage> outage_of(MemberId peer) override { return recorder_->outage_of(peer); }
+  void count_as_down(MemberId peer, const std::string& why) override {
+    peers_.failed(environment_.now(), peer, why);
+    recorder_->failed_to_reach(peer, why);
+  }
   std::optional<MemberList> listed_members() override {
     if (config_.cluster_file.empty()) return std::nullopt;
     return roster_ != nullptr ? roster_->governing_list() : MemberList();
@@ -219,6 +223,16 @@ class Member final : private HostPeers, private HostDisk, private HostProcess {
     return service::check_setting(config_, state_->settings(), change);
   }
   bool send_connections_away(Instant since) override { return clients_->send_away(since); }
+
+  // The applier's host.
+  bool busy() const override { return !store_->has_reserve() || membership_.is_marking_raise(); }
+  bool throttled() const override { return !store_->has_room(); }
+  std::size_t prepare(std::span<const raft::Entry> entries) override {
+    return api_->prepare(membership_.until_unmarked_raise(entries));
+  }
+  bool fetch(const Bytes& command) override { return api_->fetch(command); }
+  void on_proposal(const Bytes& command) override { api_->on_proposal(command); }
+  void after_apply() override;
 
   MemberEnvironment environment_;
   PeerClocks peer_clocks_;

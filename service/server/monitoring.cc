@@ -353,9 +353,8 @@ void add_state(Exposition& out, const State& state, KeyCounter& keys) {
   add_groups(out, state);
   out.gauge("coord_history_bytes", "Size of the changes that are not compacted.",
             state.history_bytes());
-  if (state.level() < kBackupLevel) return;
   out.gauge("coord_backup_last_success_timestamp_seconds",
-            "When the cluster's last backup was completed; 0: never. Absent below feature level 4.",
+            "When the cluster's last backup was completed; 0: never.",
             state.last_backup_ms() / 1000);
 }
 

@@ -59,7 +59,7 @@ struct LeaseTime {
                       renewed + ttl + kGracePeriodsMax * grace);
   }
 
-  // From kEarlyRenewalsLevel on, each new leader restarts a lease's TTL, but no later than this.
+  // Each new leader restarts a lease's TTL, but no later than this.
   // Otherwise repeated elections would keep an abandoned lease forever.
   static milliseconds restart_limit(milliseconds renewed, milliseconds ttl) {
     return renewed + std::min(ttl, kGraceMax);

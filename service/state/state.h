@@ -204,6 +204,8 @@ class State {
   Revision restored_at() const;
   std::uint64_t epoch() const;
   std::uint16_t level() const;  // the feature level in force
+  // Below level 2, members may store different records for the same content.
+  bool has_comparable_digest() const { return level() >= 2; }
   // The cluster clock as of the last command: the total time for which the cluster has had a leader
   // with a quorum, since level 2.
   std::uint64_t clock_ms() const;
@@ -229,6 +231,8 @@ class State {
 
   // Errors: kEmptyKey, kReversedRange, kFutureRevision, kCompacted.
   Result<RangeResult> range(const RangeQuery& query) const;
+  // Whether a transaction would find the comparison true now.
+  bool holds(schema::Compare::Reader compare) const;
 
   // Visits the changes from `from` on, in order and in whole revisions. Stops before the revision
   // that would exceed `bytes_max`, but visits at least one. Returns the next revision to request.

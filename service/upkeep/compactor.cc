@@ -86,7 +86,7 @@ void Compactor::check_retention() {
   const Instant now = clock_.now();
   if (checked_at_ && now - *checked_at_ < interval()) return;
   checked_at_ = now;
-  if (state_.level() >= 2) advance_idle_clock();
+  advance_idle_clock();
   if (!age_checked_at_ || now - *age_checked_at_ >= options_.keep / kChecksPerKeep) {
     age_checked_at_ = now;
     const std::uint64_t newest = state_.revision().value();
@@ -100,18 +100,10 @@ void Compactor::check_retention() {
 
 // Returns the revision that was the newest `keep` ago. It must stay readable.
 Revision Compactor::revision_at_retention_limit() {
-  if (state_.level() >= 2) {
-    const Stamp stamp = committer_.stamp();
-    const auto keep =
-        static_cast<std::uint64_t>(std::chrono::duration_cast<milliseconds>(options_.keep).count());
-    return stamp.clock_ms < keep ? Revision() : state_.newest_by_clock(stamp.clock_ms - keep);
-  }
-  const Instant now = clock_.now();
-  if (now - sample_.at >= options_.keep) {
-    aged_ = sample_.revision;
-    sample_ = {now, state_.revision()};
-  }
-  return aged_;
+  const Stamp stamp = committer_.stamp();
+  const auto keep =
+      static_cast<std::uint64_t>(std::chrono::duration_cast<milliseconds>(options_.keep).count());
+  return stamp.clock_ms < keep ? Revision() : state_.newest_by_clock(stamp.clock_ms - keep);
 }
 
 void Compactor::advance_idle_clock() {
@@ -240,8 +232,6 @@ void Compactor::on_fact(const raft::Fact& fact) {
     leads_ = !shut_down_;
     // Start from scratch: the previous leader's observations are not available here.
     due_ = {};
-    aged_ = {};
-    sample_ = {clock_.now(), state_.revision()};
     leading_since_ = clock_.now();
     // Check at once: a leadership may be shorter than any interval.
     checked_at_.reset();

@@ -3,8 +3,7 @@
 //
 // Age is measured by the cluster clock (cluster_clock.h), so a wrong wall clock or a restart
 // neither drops history early nor keeps it forever. In an idle cluster the leader periodically
-// proposes a command that only advances the clock. Feature level 1 has no such clock: there the
-// leader samples the revision once per `keep`, and history stays for up to twice that long.
+// proposes a command that only advances the clock.
 //
 // The compaction rate grows with the backlog. A backlog drains in seconds when idle, and stays at a
 // few seconds' worth of writes under load. Other requests run between the commands.
@@ -82,10 +81,6 @@ class Compactor final : private kj::TaskSet::ErrorHandler {
   std::uint64_t backlog() const;
 
  private:
-  struct Sample {
-    Instant at;
-    Revision revision;
-  };
   struct Waiting {
     kj::Own<kj::PromiseFulfiller<Status>> answer;
     Instant deadline;
@@ -120,9 +115,6 @@ class Compactor final : private kj::TaskSet::ErrorHandler {
   std::optional<Instant> checked_at_;
   std::optional<Instant> age_checked_at_;
   Instant leading_since_{};
-  // Level 1 only: the latest sample of the revision, and the last sample that is old enough.
-  Sample sample_{};
-  Revision aged_;
   bool leads_ = false;
   bool shut_down_ = false;
   // The highest explicitly requested target.

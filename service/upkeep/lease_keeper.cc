@@ -102,10 +102,9 @@ class LeaseKeeper::Impl final {
     std::uint64_t cost = 0;  // leases plus attached keys
   };
   struct Leadership {
-    Instant since;           // on the timer
-    Instant last_read;       // on the cluster clock
-    bool has_clock = false;  // the state has: false at feature level 1
-    Instant began = {};      // on the cluster clock; final once `is_current`
+    Instant since;       // on the timer
+    Instant last_read;   // on the cluster clock
+    Instant began = {};  // on the cluster clock; final once `is_current`
     bool is_current = false;
   };
 
@@ -122,19 +121,17 @@ class LeaseKeeper::Impl final {
     if (!leadership_) return on_cluster_clock(source_.clock_ms());
     const Stamp stamp = log_.stamp();
     const Instant now = on_cluster_clock(stamp.clock_ms);
-    leadership_->has_clock = stamp.level >= 2;
     // An outage counts from its end, not only from the first command after it.
     LeaseTime time = source_.lease_time();
-    if (leadership_->has_clock)
-      time.advance({.wall_ms = stamp.wall_ms, .clock_ms = stamp.clock_ms});
+    time.advance({.wall_ms = stamp.wall_ms, .clock_ms = stamp.clock_ms});
     deadlines_.set_lease_time(time);
     // Until the entries of earlier terms are applied, the clock can still jump ahead.
     if (!leadership_->is_current) {
       leadership_->began = now;
       leadership_->is_current = log_.is_current();
     }
-    if (stamp.level >= kEarlyRenewalsLevel) deadlines_.restart_at(leadership_->began);
-    // The clock goes back when a leadership begins, and when the cluster leaves level 1.
+    deadlines_.restart_at(leadership_->began);
+    // The clock goes back when a leadership begins.
     if (now < std::exchange(leadership_->last_read, now)) deadlines_.begin(now);
     return now;
   }
@@ -238,7 +235,7 @@ class LeaseKeeper::Impl final {
 
   bool needs_clock_recorded(Instant now) const {
     const auto locks_due_ms = source_.locks_due_ms();
-    if ((deadlines_.size() == 0 && !locks_due_ms) || !leadership_->has_clock) return false;
+    if (deadlines_.size() == 0 && !locks_due_ms) return false;
     constexpr int kShareOfTimeLeft = 20;
     Duration left = deadlines_.next().value_or(now) - now;
     if (locks_due_ms) left = std::min(left, on_cluster_clock(*locks_due_ms) - now);

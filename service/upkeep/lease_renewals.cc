@@ -146,7 +146,6 @@ void LeaseRenewals::answer(Batch& batch, const Result<CommandResults>& result) {
 // --- The early answer ----------------------------------------------------------------------------
 
 rpc::Task<void> LeaseRenewals::answer_early(Batch& batch, Term term) {
-  if (log_.stamp().level < kEarlyRenewalsLevel) co_return;
   // The timer shows the start of a turn, which may be before a renewal was even sent. So the wait
   // counts from a later turn than the proposal's.
   std::optional<Instant> waiting_since;

@@ -1,6 +1,6 @@
-// Batches renewals into log entries on the leader, and answers them. From kEarlyRenewalsLevel on,
-// most are answered after a read barrier, without waiting for their entry to commit. README.md has
-// the rules for such an early answer, and why they keep promise P6.
+// Batches renewals into log entries on the leader, and answers them. Most are answered after a read
+// barrier, without waiting for their entry to commit. README.md has the rules for such an early
+// answer, and why they keep promise P6.
 //
 // Owned by the LeaseKeeper. Loop thread.
 #pragma once

@@ -18,7 +18,7 @@
 
 namespace coord::service::zookeeper {
 
-inline constexpr ProtocolProfile kProfile{.name = "ZooKeeper's protocol", .feature_level = 4};
+inline constexpr ProtocolProfile kProfile{};
 
 // Whether a connection that starts with these one to four bytes is, or still may be, a handshake or
 // one of ZooKeeper's four-letter words.

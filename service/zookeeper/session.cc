@@ -203,8 +203,8 @@ rpc::Task<Status> Session::open(const Handshake& asked, std::function<bool()> ha
   // Only a session that may hold a lock resumes beyond a quota on connections.
   const auto resumed =
       feed_->check_session(LeaseId(asked.session), hash_of(EVP_sha256(), asked.password));
-  logins_.set_renewing(resumed && resumed->has_nodes);
-  auto logging_in = logins_.log_in({});
+  if (resumed && resumed->has_nodes) purpose_ = frontend::LoginFor::kHolder;
+  auto logging_in = logins_.log_in({}, purpose_);
   const Result<frontend::LoginPtr> login = co_await kj::mv(logging_in);
   if (!login && login.error().code != ErrorCode::kUnauthenticated) co_return login.error();
   if (login) login_ = *login;
@@ -237,16 +237,15 @@ rpc::Task<Status> Session::open(const Handshake& asked, std::function<bool()> ha
 }
 
 rpc::Task<Status> Session::check_member(std::int64_t last_zxid) {
-  const Endpoint& endpoint = shared_.endpoint;
   const auto zxid = [this] {
     return static_cast<std::int64_t>(feed_->zxid_base() + feed_->revision().value());
   };
-  if (last_zxid > zxid() || !endpoint.check_level(kProfile).ok()) {
+  if (last_zxid > zxid()) {
     auto catching_up = feed_->catch_up();
     const Status current = co_await kj::mv(catching_up);
     if (!current.ok()) co_return current;
   }
-  if (last_zxid <= zxid()) co_return endpoint.check_level(kProfile);
+  if (last_zxid <= zxid()) co_return Status::success();
   co_return make_error(ErrorCode::kFutureRevision,
                        "it has seen zxid {:#x}, but this cluster is at {:#x}: restart the client",
                        last_zxid, zxid());
@@ -330,7 +329,7 @@ rpc::Task<Status> Session::authenticate(std::string_view scheme, Secret credenti
   const bool is_logged_in = login_ != nullptr && login_->has_user() && !was_default;
   if (is_logged_in || user.size() == text.size()) co_return Status::success();
 
-  auto logging_in = logins_.log_in(text);
+  auto logging_in = logins_.log_in(text, purpose_);
   const Result<frontend::LoginPtr> login = co_await kj::mv(logging_in);
   if (!login) {
     // The digest may be meant only for ACLs. But the client does not repeat one that could not be
@@ -347,7 +346,7 @@ rpc::Task<Status> Session::finish_sasl(const TreeFeed::SaslReply& last) {
   identities_.push_back({kUserScheme, last.id});
   if (!last.has_user) co_return Status::success();
   const bool was_default = feed_->has_default_user();
-  auto logging_in = logins_.log_in({});
+  auto logging_in = logins_.log_in({}, purpose_);
   const Result<frontend::LoginPtr> login = co_await kj::mv(logging_in);
   if (!login) co_return login.error();
   auto adopting = adopt(*login, was_default);
@@ -374,8 +373,7 @@ rpc::Task<Status> Session::take_over() {
   closing_ = true;
   co_return make_error(ErrorCode::kInvalidArgument,
                        "it logged in late, and its user cannot take the session over from "
-                       "zookeeper-default-user; that needs feature level {}",
-                       kTreeUsersLevel);
+                       "zookeeper-default-user");
 }
 
 bool Session::add_id(std::string_view scheme, std::string_view id, std::string_view name) {

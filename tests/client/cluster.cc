@@ -22,7 +22,7 @@ Cluster::Cluster(service::TestCluster::Host host, kj::Timer& port_timer,
     if (i >= options.voters) members_.add_waiting();
   }
   elect(0);
-  run_until([&] { return server(0).state().level() >= service::kAutomaticLevel; });
+  run_until([&] { return server(0).api().leader.serves(); });
   for (std::size_t i = 0; i < options.voters; ++i) publish(server(i), i);
 }
 
@@ -140,7 +140,7 @@ void Cluster::restart_alone(std::size_t index) {
       1, service::RequestLimits(), service::CompactorOptions(),
       [id](service::ApiOptions& options) { options.cluster = id; }, host_));
   service::TestMember& member = others_.back()->member(1);
-  run_until([&] { return member.state().level() >= service::kAutomaticLevel; });
+  run_until([&] { return member.api().leader.serves(); });
   publish(member, index);
   alone_[index] = &member;
   port(index).cut();

@@ -171,7 +171,6 @@ TEST_F(ServicesTest, GrantBehindHungWork_OtherwiseMakesTheWorkerLeave_UntilThatE
   Worker& b = join("b", {.shards = 1});
   pass(seconds(10));
   EXPECT_EQ(b.starts, 1u);
-  EXPECT_EQ(cluster.state().level(), service::kGroupsLevel);
   a.end_stopped_work();
   EXPECT_TRUE(pass_until([&] { return shown().worker_count == 2; }));
 }

@@ -5,6 +5,7 @@
 #include <filesystem>
 #include <fstream>
 #include <memory>
+#include <regex>
 #include <sstream>
 
 #include "tests/file_text.h"
@@ -269,6 +270,23 @@ TEST(Tree, OnlyKjCompat_DependsOnTheVersionOfCapnProto) {
       // Tests set KJ's log level, for which there is no other way.
       if (path.starts_with("tests/") && name == std::string_view("kj::_::")) continue;
       EXPECT_EQ(text.find(name), std::string::npos) << path << " uses " << name;
+    }
+  });
+}
+
+TEST(Tree, OnlyTheStateStoredDataAndTheGate_TestAFeatureLevel) {
+  const std::regex exempt(
+      "^service/(state|backup|directory|migration|store)/|/(level_gate|local_membership)\\.");
+  // A comparison, or the constant of one feature.
+  const std::regex test(
+      R"(([sS]ta(te|mp)\S*level(\(\))?|[fF]eature_?[lL]evel|getLevel\(\)) ([<>]|[=!]=)|)"
+      R"(( [<>]|[<>=!]=) kFeatureLevel|\bk(?!Feature|Restore)\w+Level\b)");
+  for_each_source([&](const std::string& path) {
+    if (!path.starts_with("service/") || std::regex_search(path, exempt)) return;
+    std::ifstream file(kRoot / path);
+    for (std::string line; std::getline(file, line);) {
+      if (line.find("evel") == std::string::npos) continue;
+      EXPECT_FALSE(std::regex_search(line, test)) << path << ": " << line;
     }
   });
 }

@@ -23,7 +23,7 @@ constexpr std::chrono::hours kArchiveAbsenceMax{72};
 struct LogEndNow {
   StatePosition position;
   Revision revision;
-  bool has_digest = false;  // below level 2, members store equal content differently
+  bool has_digest = false;
 };
 
 Error never_had(raft::LogId entry) {
@@ -81,7 +81,7 @@ rpc::Task<void> serve_read_log(Context& api, Flow& flow, ReadLogCall call, Calle
   std::optional<LogEndNow> end;
   const auto note_end = [&] {
     const State& state = api.deps.state;
-    end = LogEndNow{state.position(), state.revision(), state.level() >= 2};
+    end = LogEndNow{state.position(), state.revision(), state.has_comparable_digest()};
     return Scheduler::Slice{.records = 1};
   };
   const auto may = [&] { return api.gate.may_back_up(*caller); };

@@ -82,12 +82,9 @@ void announce_alarms(Context& api, const std::vector<Alarm>& alarms,
 }
 
 rpc::Task<Status> alarms_locally(Context& api, AlarmsCall call, Instant deadline) {
-  auto awaiting = await_level(api, kEtcdLevel, "an alarm", deadline);
-  Status status = co_await std::move(awaiting);
-  if (!status.ok()) co_return status;
   // A new leader may not have applied the alarms yet.
   auto barrier = api.barrier.wait(deadline);
-  status = co_await std::move(barrier);
+  const Status status = co_await std::move(barrier);
   if (!status.ok()) co_return status;
   const auto raise = call.getParams().getRaise();
   const auto clear = call.getParams().getClear();
@@ -256,9 +253,6 @@ rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller
 }
 
 rpc::Task<void> serve_record_backup(Context& api, Flow&, RecordBackupCall call, CallerPtr caller) {
-  // Does not wait for the level, which would slow down every backup during an upgrade.
-  const Status status = api.levels.require(kBackupLevel, "recording a backup");
-  if (!status.ok()) co_return refuse(api, call, status.error());
   auto done = serve_on_leader(api, call, *caller, record_backup_locally,
                               [](auto& leader, auto) { return leader.recordBackupRequest(); });
   co_await kj::mv(done);

@@ -63,13 +63,7 @@ Status check(const Context& api, const raft::Configuration& configuration,
     return make_error(ErrorCode::kMemberExists, "the cluster has a member named '{}' already",
                       wanted_name);
   }
-  if (found.feature_level < api.levels.needed()) {
-    return make_error(ErrorCode::kUnsupported,
-                      "the member at {} runs version {}, which supports feature level {}, and this "
-                      "cluster is at level {}: start it with version {}",
-                      address, found.version, found.feature_level, api.levels.needed(),
-                      api.options.version);
-  }
+  if (Status status = LevelGate::check_newcomer(address, found); !status.ok()) return status;
   if (configuration.contains(found.member)) return {};
   if (api.deps.state.was_removed(found.member)) {
     return make_error(ErrorCode::kMemberRemoved,

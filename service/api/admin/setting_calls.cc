@@ -35,12 +35,8 @@ rpc::Task<Status> commit_issuer(Context& api, const SettingChange& change, Insta
   const auto& stored = api.deps.state.settings();
   if (stored.contains(change.name) && stored.at(change.name) == change.value)
     co_return Status::success();
-  const LevelRequest request{.level = kIssuersLevel, .what = "storing the keys of an issuer"};
-  auto raising = request_level(api, request, deadline);
-  Status status = co_await std::move(raising);
-  if (!status.ok()) co_return status;
   auto committing = commit_setting(api, change, deadline);
-  status = co_await std::move(committing);
+  const Status status = co_await std::move(committing);
   if (!status.ok()) co_return status;
   api.events.announce({.kind = event_kind::kSetting,
                        .text = fmt::format("{} has the {}", change.name,
@@ -126,13 +122,9 @@ rpc::Task<void> serve_change_setting(Context& api, Flow&, ChangeSettingCall call
     request.setDeadlineMs(api.remaining_ms(deadline));
     return forward_call(api, call, deadline, kj::mv(request));
   };
-  auto awaiting = await_level(api, kSettingsLevel, "a setting of the cluster", deadline);
-  Status status = co_await std::move(awaiting);
-  if (status.ok()) {
-    auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), std::ref(local),
-                                            std::ref(remote));
-    status = co_await std::move(done);
-  }
+  auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), std::ref(local),
+                                          std::ref(remote));
+  const Status status = co_await std::move(done);
   if (audited) audited->finish(status);
   if (!status.ok()) co_return refuse(api, call, status.error());
   if (!audited || has_keys) co_return;

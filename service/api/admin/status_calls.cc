@@ -261,9 +261,7 @@ void encode_status(const Context& api, schema::MemberStatus::Builder status,
   status.setLevel(state.level());
   status.setLevelKnown(kFeatureLevel);
   status.setOldestVersion(oldest_version(state.level()));
-  status.setUpgradeHeld(api.levels.is_held());
   status.setDraining(api.drain.is_draining());
-  status.setLevelWaitsFor(to_text(api.levels.behind()));
   status.setVersion(to_text(api.options.version));
   std::vector<std::string> warnings = api.deps.process.warnings();
   if (const Ailment ailment = api.fitness.ailment(); ailment != Ailment::kNone) {
@@ -271,6 +269,8 @@ void encode_status(const Context& api, schema::MemberStatus::Builder status,
   }
   if (const Status commits = api.fitness.check_commits(); !commits.ok() && api.leader.is_local())
     warnings.push_back(commits.error().message);
+  for (const MemberId peer : api.levels.too_old())
+    warnings.push_back("a member is too old, and counts as down: " + api.deps.peers.describe(peer));
   if (!state.alarms().empty()) warnings.push_back(describe_alarms(api));
   api.requests.add_warnings(warnings);
   encode(warnings, status.initWarnings(list_size(warnings.size())));

@@ -445,11 +445,8 @@ rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call, Caller
 
 rpc::Task<void> serve_revision_at(Context& api, Flow&, RevisionAtCall call, CallerPtr caller) {
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto awaiting = await_level(api, 2, "reading by time", deadline);
-  Status status = co_await std::move(awaiting);
-  if (!status.ok()) co_return refuse(api, call, status.error());
   auto barrier = api.barrier.wait(deadline);
-  status = co_await std::move(barrier);
+  Status status = co_await std::move(barrier);
   if (status.ok())
     status = api.gate.record(*caller, "Kv.revisionAt", api.gate.authenticate(*caller));
   if (!status.ok()) co_return refuse(api, call, status.error());

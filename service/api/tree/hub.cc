@@ -160,8 +160,7 @@ kj::Promise<Status> TreeConnection::renew_by_secret(LeaseId session, Instant dea
                              "its session began without a login, or with a former password"));
   }
   // The state does not show that a certificate or a signed token has ended.
-  if (is_current && (owner->password_hash.empty() || api_.deps.state.level() >= kIdentitiesLevel) &&
-      !hub_.may_renew_without_login(session, lease->ttl)) {
+  if (is_current && !hub_.may_renew_without_login(session, lease->ttl)) {
     return Status(make_error(ErrorCode::kUnauthenticated, "it keeps resuming without a login"));
   }
   return renew_unchecked(api_, session, deadline).promise();

@@ -48,7 +48,7 @@ std::string find_administrator(const AccessControl& access) {
 Bytes encode_node_deletes(Context& api, const std::vector<std::string_view>& paths,
                           const AclEntry& deleter, const std::string& user) {
   capnp::MallocMessageBuilder message;
-  auto command = begin_command(message, api.deps.applier.stamp(), kTreeLevel);
+  auto command = begin_command(message, api.deps.applier.stamp());
   command.setUser(to_text(user));
   auto id = command.initIds(1)[0];
   id.setScheme(to_data(deleter.scheme));
@@ -97,6 +97,10 @@ void NodeSweeper::on_fact(const raft::Fact& fact) {
              std::holds_alternative<raft::BecameFollower>(fact)) {
     shut_down();
   }
+}
+
+void NodeSweeper::on_proposal(const Bytes& command) {
+  if (candidates_ != nullptr) spare_written(command, *candidates_);
 }
 
 rpc::Task<void> NodeSweeper::run() {
@@ -174,8 +178,8 @@ rpc::Task<bool> NodeSweeper::erase(Paths paths) {
   if (paths.empty()) co_return true;
   Applier& applier = api_.deps.applier;
   {
-    applier.observe_proposals([&paths](const Bytes& command) { spare_written(command, paths); });
-    KJ_DEFER(applier.observe_proposals(nullptr));
+    candidates_ = &paths;
+    KJ_DEFER(candidates_ = nullptr);
     auto flushing = commit(encode_compact(Revision(), applier.stamp()));
     const bool flushed = co_await std::move(flushing);
     if (!flushed) co_return false;

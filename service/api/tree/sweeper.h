@@ -29,6 +29,7 @@ class NodeSweeper final {
   ~NodeSweeper() noexcept {}
 
   void on_fact(const raft::Fact& fact);
+  void on_proposal(const Bytes& command);
   void shut_down() { running_.reset(); }
 
  private:
@@ -47,6 +48,7 @@ class NodeSweeper final {
   // The newest zxid at each recent sweep of this leader. A record has no time for its pzxid.
   std::deque<std::pair<Instant, std::int64_t>> samples_;
   std::int64_t horizon_ = -1;               // changes up to this zxid are older than keep()
+  Paths* candidates_ = nullptr;             // while erase() observes the proposals
   std::optional<rpc::Task<void>> running_;  // while this member leads
 };
 

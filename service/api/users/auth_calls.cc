@@ -155,9 +155,6 @@ rpc::Task<void> list_accounts(Context& api, Flow& flow, Call call, CallerPtr cal
                               std::string_view method,
                               std::size_t (*answer)(const Context&, Call&)) {
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto awaiting = await_level(api, kAccessControlLevel, "access control", deadline);
-  const Status known = co_await std::move(awaiting);
-  if (!known.ok()) co_return refuse(api, call, known.error());
   auto reading = read_if_allowed(
       api, flow, call, *caller, method, deadline, Lane::kListings,
       [&] { return may_list(api, *caller, call); },
@@ -228,12 +225,6 @@ rpc::Task<void> serve_auth_change(Context& api, AuthChangeCall call, CallerPtr c
   Status status = api.gate.record(*caller, "Auth.change", api.gate.may_change(*caller, change));
   if (status.ok()) status = copy_change(change, password, command);
   if (!status.ok()) co_return refuse(api, call, status.error());
-
-  if (const auto level = level_needed(command.asReader()); level == kBackupLevel) {
-    auto awaiting = await_level(api, level, "the backup right", deadline);
-    status = co_await std::move(awaiting);
-    if (!status.ok()) co_return refuse(api, call, status.error());
-  }
 
   AuditedCall audited(api.audit, caller, "Auth.change " + describe(command.getChange().asReader()));
   if (!password.view().empty()) {

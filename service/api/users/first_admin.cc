@@ -23,14 +23,11 @@ rpc::Task<Status> propose_first_admin(Context& api, const std::string& user,
   const Instant deadline = api.deadline(0);
   // A member that is new or behind must not need the password: its file may be gone.
   auto barrier = api.barrier.wait(deadline);
-  Status status = co_await std::move(barrier);
+  const Status status = co_await std::move(barrier);
   if (!status.ok()) co_return status;
   if (api.deps.state.access().was_ever_enabled()) {
     co_return make_error(ErrorCode::kUserExists, "access control was enabled before");
   }
-  auto awaiting = await_level(api, kFirstAdminLevel, "first-admin", deadline);
-  status = co_await std::move(awaiting);
-  if (!status.ok()) co_return status;
 
   Result<Secret> password = read_password();
   if (!password) co_return password.error();
@@ -57,8 +54,7 @@ rpc::Task<bool> create_first_admin(Context& api, std::string user, ReadPassword 
   const State& state = api.deps.state;
   bool created = false;
   std::string problem;
-  // Below that level, the state would forget that access control was on.
-  while (!state.access().was_ever_enabled() || state.level() < kFirstAdminLevel) {
+  while (!state.access().was_ever_enabled()) {
     co_await api.deps.clock.timer.afterDelay(to_kj(kFirstAdminRetryDelay));
     if (state.access().was_ever_enabled() || api.drain.is_stopping()) continue;
     if (api.deps.node.leader().is_zero()) {

@@ -26,7 +26,7 @@ import { allowed, contains, isPrefix, isSingle, prefixRange } from "./rights.js"
  * @typedef {{cluster: string, member: string, leader: string | null, term: number, members: Member[]}} Members
  * @typedef {{setting: string, prefix: JsonBytes | null, limit: number, used: number, refused: number}} Quota
  * @typedef {{role: string, commit_index: number, applied_index: number, revision: number,
- *   compact_revision: number, version: string, feature_level_waits_for: string | null, uptime_ms: number,
+ *   compact_revision: number, version: string, uptime_ms: number,
  *   log_bytes: number, state_bytes: number, leases: number, watches: number, connections: number,
  *   disk_free_bytes: number, disk_reserve_bytes: number, quotas: Quota[], warnings: string[],
  *   load?: Load}} Status

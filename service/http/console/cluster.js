@@ -85,7 +85,6 @@ function warnings(rows) {
     const messages = [...(status?.warnings ?? [])];
     if (isDiskFull(status)) messages.push("The disk is full. Free some space, or delete keys and compact.");
     else if (obstacle) messages.push(`It ${obstacle}.`);
-    if (status?.feature_level_waits_for) messages.push(`New features wait for: ${status.feature_level_waits_for}`);
     for (const message of messages) reporters.set(message, [...(reporters.get(message) ?? []), name]);
   }
   return [...reporters].map(([message, names]) => notice("warn", `Warning from ${names.join(", ")}`, text(message)));

@@ -170,7 +170,7 @@ std::uint32_t read_permits(Arguments& arguments, std::string_view name) {
   return static_cast<std::uint32_t>(permits.value_or(1));
 }
 
-// Reads the terms of a request. Only one that has any needs feature level 4.
+// Reads the terms of a request.
 schema::LockAcquire::Builder init_acquire(Arguments& arguments, const Claim& claim,
                                           schema::Write::Builder write) {
   const std::uint32_t permits = claim.election ? 1 : read_permits(arguments, "permits");

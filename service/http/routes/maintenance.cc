@@ -125,14 +125,12 @@ rpc::Task<Response> serve_log_level(Exchange& exchange) {
   });
 }
 
-template <schema::UpgradeStep Step>
-rpc::Task<Response> take_upgrade_step(Exchange& exchange) {
+rpc::Task<Response> finish_upgrade(Exchange& exchange) {
   auto call = exchange.services().getMaintenance().upgradeRequest();
-  call.setStep(Step);
+  call.setStep(schema::UpgradeStep::FINISH);
   return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
     json.number("feature_level", std::uint64_t{reply.getLevel()});
     json.text("oldest_version", view(reply.getOldestVersion()));
-    json.boolean("upgrade_held", reply.getHeld());
     json.texts("unconfirmed", to_strings(reply.getUnconfirmed()));
   });
 }
@@ -177,9 +175,7 @@ const RouteTable kMaintenanceRoutes = {
     {Method::POST, "/v1/compact", compact_history},
     {Method::GET, "/v1/snapshot", get_snapshot},
     {Method::POST, "/v1/snapshot", get_snapshot, Route::Kind::kForm},
-    {Method::POST, "/v1/upgrade/hold", take_upgrade_step<schema::UpgradeStep::HOLD>},
-    {Method::DELETE, "/v1/upgrade/hold", take_upgrade_step<schema::UpgradeStep::UNDO_HOLD>},
-    {Method::POST, "/v1/upgrade/finish", take_upgrade_step<schema::UpgradeStep::FINISH>},
+    {Method::POST, "/v1/upgrade/finish", finish_upgrade},
     {Method::GET, "/v1/log-level", serve_log_level},
     {Method::PUT, "/v1/log-level", serve_log_level},
     {Method::GET, "/livez", get_liveness, Route::Kind::kHealth},

@@ -179,11 +179,9 @@ Response status_response(schema::Header::Reader header, schema::MemberStatus::Re
   json.number("last_index", status.getLastIndex()).number("revision", status.getRevision());
   json.number("compact_revision", status.getCompactRevision());
   json.text("version", view(status.getVersion()));
-  json.number("feature_level", std::max<std::uint64_t>(status.getLevel(), 1));
-  json.number("feature_level_known", std::max<std::uint64_t>(status.getLevelKnown(), 1));
-  json.optional_text("feature_level_waits_for", view(status.getLevelWaitsFor()));
+  json.number("feature_level", std::uint64_t{status.getLevel()});
+  json.number("feature_level_known", std::uint64_t{status.getLevelKnown()});
   json.optional_text("oldest_version", view(status.getOldestVersion()));
-  json.boolean("upgrade_held", status.getUpgradeHeld());
   json.text("endpoint", view(info.getClientAddress())).text("peer", view(info.getPeerAddress()));
   json.number("uptime_ms", status.getUptimeMs()).number("log_bytes", status.getLogBytes());
   json.number("state_bytes", status.getStateBytes()).number("leases", status.getLeases());
@@ -209,7 +207,7 @@ rpc::Task<Response> list_members(Exchange& exchange) {
   JsonWriter json;
   json.object().id("cluster", header.getClusterId()).id("member", header.getMemberId());
   // Beyond a quota on connections too, a client should prefer any other member.
-  json.boolean("draining", header.getDraining() || exchange.logins.is_renewing());
+  json.boolean("draining", header.getDraining() || exchange.is_beyond_quota);
   json.optional_id("leader", leader).number("term", header.getTerm()).array("members");
   for (const auto member : list->getMembers()) {
     write_member(json.object(), member, leader, *progress);

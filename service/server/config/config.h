@@ -78,8 +78,7 @@ struct ServerConfig {
   MemberList initial_cluster;
   bool initial_cluster_given = false;
   std::string initial_cluster_token;
-  std::uint32_t initial_level = kAutomaticLevel;  // the simulation raises the level on request
-  bool as_etcd = false;                           // started under that name
+  bool as_etcd = false;  // started under that name
   // Client addresses of members of the cluster to join.
   std::vector<std::string> join;
   // Peer addresses of a cluster that has reserved a place for this member.

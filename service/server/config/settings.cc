@@ -188,14 +188,6 @@ std::vector<Setting> table() {
   add({.name = "initial-cluster-token",
        .kind = Kind::kName,
        .help = "Members found a cluster together only if this is the same on each"});
-  add({.name = "initial-feature-level",
-       .kind = Kind::kCount,
-       .field = [](auto& c) -> Field { return &c.initial_level; },
-       .help = "The highest feature level at which a new cluster starts. A lower one keeps the way "
-               "back to older versions",
-       .default_value = std::to_string(kFeatureLevel),
-       .min = kAutomaticLevel,
-       .max = kFeatureLevel});
   add({.name = "join",
        .kind = Kind::kAddresses,
        .field = [](auto& c) -> Field { return &c.join; },

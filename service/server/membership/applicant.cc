@@ -317,8 +317,7 @@ class Applicant::Impl {
     return {.clock = {environment_.timer, environment_.now, environment_.wall_ms},
             .connect = [this](const ClientPeer&) { return refuse_logins(refusal()); },
             .has_leader = [] { return false; },
-            .leader_changed = []() -> kj::Promise<void> { return kj::NEVER_DONE; },
-            .check_level = [this](const ProtocolProfile&) { return Status(refusal()); }};
+            .leader_changed = []() -> kj::Promise<void> { return kj::NEVER_DONE; }};
   }
 
   http::Dependencies http_dependencies() {

@@ -13,6 +13,7 @@
 #include <map>
 #include <optional>
 #include <set>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -75,10 +76,9 @@ class LocalMembership {
   // Sets the configuration at startup. Later changes arrive through on_fact().
   void begin(const raft::Configuration& configuration);
   void on_fact(const raft::Fact& fact);
-  // Closes the data directory to the versions that lack that feature level, on the worker. Returns
-  // false until that has ended. A raise is applied only then, so that the mark precedes every
-  // checkpoint and confirmation of its level.
-  bool mark_level(std::uint16_t level);
+  // The entries before the first raise whose level the directory is not marked with yet. So the
+  // mark precedes every checkpoint and confirmation of that level.
+  std::span<const raft::Entry> until_unmarked_raise(std::span<const raft::Entry> entries);
   bool is_marking_raise() const { return marking_level_ > state_.level(); }
   // For a level that came with a restore or a snapshot, or whose mark has failed.
   void follow_level() { mark_level(state_.level()); }
@@ -111,6 +111,9 @@ class LocalMembership {
   rpc::Task<void> survey_repeatedly(MemberId peer, std::string address);
   void advance_first_start();
   void start_participating();
+  // Closes the data directory to the versions that lack that feature level, on the worker. Returns
+  // false until that has ended.
+  bool mark_level(std::uint16_t level);
   void on_marked(std::uint16_t level, const Status& marked);
   void apply_configuration(const raft::Configuration& configuration);
   bool is_a_new_cluster_of_one() const;
@@ -143,8 +146,8 @@ class LocalMembership {
   bool has_logged_missing_ = true;
   kj::TimePoint progress_at_;
   std::optional<kj::TimePoint> claim_logged_at_;
-  std::uint16_t marked_level_ = kAutomaticLevel;  // see DataDirectory::mark_level()
-  std::uint16_t marking_level_ = 0;               // the highest that the worker has yet to write
+  std::uint16_t marked_level_ = kUnmarkedLevel;  // see DataDirectory::mark_level()
+  std::uint16_t marking_level_ = 0;              // the highest that the worker has yet to write
   std::optional<kj::TimePoint> mark_failed_at_;
   bool stopping_ = false;
   kj::Own<kj::PromiseFulfiller<Status>> marked_;  // fulfilled once the marker file is written

@@ -78,7 +78,7 @@ rpc::Task<void> Roster::run() {
       had_leader_at_ = now;
       found_.clear();
     }
-    if (deps_.node.confirmed_leader()) {
+    if (deps_.node.confirmed_leader() && deps_.api.leader.is_open()) {
       auto leading = lead();
       co_await std::move(leading);
     } else if (now - had_leader_at_ >= kLeaderlessTimeouts * deps_.config.election) {

@@ -131,8 +131,6 @@ class Groups {
   // Errors: kTooManyOperations, if there is no room for this group to begin. For the leader: a log
   // entry is not subject to it, because version 0.4 has no such limit.
   Status check_room(std::string_view name) const;
-  // For the leader, below level 7: whether the write would move a failing shard at that level.
-  bool would_lend(schema::GroupWrite::Reader write, std::uint64_t now_ms) const;
   std::optional<std::uint64_t> due_ms() const;
 
  private:

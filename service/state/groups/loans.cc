@@ -78,27 +78,13 @@ bool is_worth_lending(const GroupRecord& group, std::uint32_t failed, const Orig
 
 }  // namespace
 
-bool Groups::would_lend(schema::GroupWrite::Reader write, std::uint64_t now_ms) const {
-  if (!write.isMark() || write.getMark().getTrouble() != schema::ShardTrouble::FAILING)
-    return false;
-  const GroupRecord* group = find(to_view(write.getName()));
-  const std::uint32_t number = write.getMark().getNumber();
-  if (group == nullptr || number >= group->shard_count) return false;
-  const ShardRecord& shard = group->slots[number];
-  const FailureSeries seen = group->symptoms.of(number).failures;
-  return shard.owner == LeaseId(write.getLease()) &&
-         shard.token == LockToken(write.getMark().getToken()) &&
-         must_move(*group, shard, extended(seen, *group, number, now_ms));
-}
-
 // Only a failure moves a shard, and no timer does, so work that has recovered is left alone.
 void Groups::add_failure(GroupRecord& group, std::uint32_t number) {
   ShardRecord& shard = change(group, number);
   Setback& setback = shard.setback;
-  const bool lends = origin_.level >= kShardLoansLevel;
-  FailureSeries& series = lends ? setback.failures : group.symptoms.change(number).failures;
-  series = extended(series, group, number, origin_.clock_ms);
-  if (!lends || !must_move(group, shard, series)) return;
+  if (origin_.level < kShardLoansLevel) return;
+  setback.failures = extended(setback.failures, group, number, origin_.clock_ms);
+  if (!must_move(group, shard, setback.failures)) return;
   if (origin_.level >= kShardTrialsLevel && setback.moves == 0 &&
       !is_worth_lending(group, number, origin_)) {
     return;

@@ -53,7 +53,6 @@ class Symptoms final {
  public:
   struct OfShard {
     OwnerDeaths deaths;
-    FailureSeries failures;  // below level 7, to find the mark that needs that level
   };
 
   OfShard of(std::uint32_t number) const {

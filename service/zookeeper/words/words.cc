@@ -118,8 +118,7 @@ rpc::Task<std::string> Words::answer(std::string word, ClientPeer peer) {
 
 // Whether a handshake could succeed.
 bool Words::is_serving() const {
-  return endpoint_.has_leader() && endpoint_.check_level(kProfile).ok() &&
-         !endpoint_.sends_clients_away();
+  return endpoint_.has_leader() && !endpoint_.sends_clients_away();
 }
 
 rpc::Task<Result<bool>> Words::admit(const ClientPeer& peer, std::string_view word,

@@ -21,8 +21,7 @@ inline ClusterOptions lone_member(std::vector<std::string> flags = {}) {
   return {.members = 1, .extra_flags = std::move(flags), .advertised_peers = {{0, "127.0.0.1:0"}}};
 }
 
-// Whether `status` in JSON shows that a new cluster has raised its feature level. The cluster is
-// healthy before that, and its first write waits only a second for the level.
+// Whether `status` in JSON shows that a new cluster has raised its feature level.
 inline bool has_features(const RunResult& status) {
   return std::atoi(json_field(status.out, "feature_level").c_str()) > 1;
 }

@@ -5,7 +5,7 @@ coord_test(
   service_api_test
   SOURCES cold_keys_test.cc heavy_requests_test.cc
           scheduling_test.cc compactor_test.cc digest_checker_test.cc etcd_origin_test.cc
-          feature_levels_test.cc full_disk_test.cc kv_test.cc lease_time_test.cc lock_test.cc
+          level_gate_test.cc full_disk_test.cc kv_test.cc lease_time_test.cc lock_test.cc
           target_configuration_test.cc membership_test.cc relay_test.cc reload_test.cc
           snapshot_test.cc
           quota_test.cc validate_test.cc watch_test.cc

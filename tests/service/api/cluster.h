@@ -43,7 +43,7 @@ class TestLog final : public raft::DurableLog {
   std::vector<raft::Ticket> submitted_;
 };
 
-class TestMember final : public raft::PeerLinks, HostPeers, HostDisk, HostProcess {
+class TestMember final : public raft::PeerLinks, HostPeers, HostDisk, HostProcess, ApplierHost {
  public:
   TestMember(TestCluster& cluster, MemberId self, const raft::Configuration& configuration,
              RequestLimits limits);
@@ -75,6 +75,10 @@ class TestMember final : public raft::PeerLinks, HostPeers, HostDisk, HostProces
   void receive(raft::Message message);
   // If set, the member replicates but applies nothing.
   bool lags = false;
+  // If set, gets the commands that the member proposes.
+  std::function<void(const Bytes&)> observes_proposals;
+  // Why peers count as down.
+  std::map<MemberId, std::string> down;
   // If set, the member rejects writes with this error.
   std::optional<Error> refuse_writes;
   // If set, its store is nearly full, and has access control off on the disk.
@@ -96,6 +100,7 @@ class TestMember final : public raft::PeerLinks, HostPeers, HostDisk, HostProces
   }
   std::string describe(MemberId peer) override { return fmt::format("member {}", peer); }
   std::optional<Outage> outage_of(MemberId) override { return {}; }
+  void count_as_down(MemberId peer, const std::string& why) override { down[peer] = why; }
   std::optional<std::map<std::string, std::string>> listed_members() override { return {}; }
   bool lists_learner(const std::string&) override { return false; }
   std::optional<Error> write_refusal() override { return refuse_writes; }
@@ -119,6 +124,13 @@ class TestMember final : public raft::PeerLinks, HostPeers, HostDisk, HostProces
   void list_settings(schema::Maintenance::SettingsResults::Builder) override {}
   Result<SettingChange> check_setting(const SettingChange& change) override { return change; }
   bool send_connections_away(Instant) override { return false; }
+  bool busy() const override { return lags; }
+  std::size_t prepare(std::span<const raft::Entry> entries) override {
+    return api_->prepare(entries);
+  }
+  bool fetch(const Bytes& command) override { return api_->fetch(command); }
+  void on_proposal(const Bytes& command) override;
+  void after_apply() override { api_->after_apply(); }
   void send(std::vector<raft::Message> messages) override;
   std::uint64_t uptime_ms() const;
 
@@ -150,10 +162,11 @@ class TestCluster {
   ~TestCluster() noexcept;
 
   TestMember& member(std::size_t number) { return *members_.at(number - 1); }
-  // Waits for a confirmed leader and, unless a member is old or isolated, for kAutomaticLevel.
-  // The first write then gets revision 2.
+  // Waits for a confirmed leader that serves. The first write then gets revision 2.
   TestMember& leader();
   TestMember& follower();
+  // Waits for a member to campaign.
+  TestMember& candidate();
 
   // Advances time by one millisecond.
   void step();
@@ -169,8 +182,6 @@ class TestCluster {
     return promise.wait(scope_);
   }
 
-  // Raises the feature level to the highest.
-  void finish_upgrade();
   // While they are stalled, no member's log completes a write.
   void stall_disks(bool stalled = true) {
     for (const auto& each : members_) each->log().held = stalled;
@@ -182,9 +193,11 @@ class TestCluster {
   // Overrides the name that the member reports, which is "n" and its id by default.
   void rename(MemberId member, const std::string& name) { names_[member] = name; }
 
-  // Makes the member look like one of the first release to its peers.
-  void make_old(MemberId member) { old_.insert(member); }
-  void upgrade(MemberId member) { old_.erase(member); }
+  // Makes the member report that it supports only that level, and ignore its peers' levels.
+  void report_level(MemberId member, std::uint16_t level) { levels_[member] = level; }
+  // Elects a leader that leaves the level at 1, as one of 0.8 may. Call it first. The next leader
+  // raises the level.
+  TestMember& leader_without_gate();
 
   // The requests with clients' writes or renewals that members have forwarded.
   std::size_t forwarded_requests = 0;
@@ -192,6 +205,8 @@ class TestCluster {
   // If set, drops the messages for which it returns true.
   std::function<bool(const raft::Message&)> drops;
 
+  // If set, members exchange only the messages of Raft.
+  bool calls_fail = false;
   // If set, identity probes never complete.
   bool probes_hang = false;
   Incarnation incarnation;  // that probes find
@@ -225,6 +240,9 @@ class TestCluster {
   bool linked(MemberId a, MemberId b) const {
     return !isolated_.contains(a) && !isolated_.contains(b) && b.value() <= members_.size();
   }
+  std::uint16_t level_of(MemberId member) const {
+    return levels_.contains(member) ? levels_.at(member) : kFeatureLevel;
+  }
   kj::Maybe<capnp::Capability::Client> peer_service(MemberId from, MemberId to);
   Result<raft::Identification> identify(const std::string& address);
 
@@ -236,7 +254,7 @@ class TestCluster {
   RequestLimits limits_;
   std::set<MemberId> isolated_;
   std::set<MemberId> muted_;
-  std::set<MemberId> old_;
+  std::map<MemberId, std::uint16_t> levels_;
   std::map<MemberId, std::string> names_;
   std::deque<raft::Message> messages_;
   // Breaks the calls to a member when it is isolated.

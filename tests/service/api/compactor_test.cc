@@ -205,21 +205,6 @@ TEST_F(CompactorTest, IdleCluster_CompactsHistory_AcrossLeaderChanges) {
       << "nothing is left to age";
 }
 
-// Level 1 has no clock in the state.
-TEST_F(CompactorTest, LevelOne_CompactsLateRatherThanEarly) {
-  machine.tables().replace({});
-  machine.state().reload();
-  ASSERT_EQ(machine.state().level(), 1);
-  make({.keep = seconds(10), .revisions_kept = 0});
-  lead();
-  run(seconds(5));
-  write(101);
-  run(milliseconds(9900));
-  EXPECT_EQ(compacted(), 0u);
-  run(seconds(10));
-  EXPECT_EQ(compacted(), 100u);
-}
-
 TEST_F(CompactorTest, Follower_ProposesNothing_ButKnowsTheAgeOnceItLeads) {
   make({.keep = seconds(1), .revisions_kept = 0});
   write(100);

@@ -1,4 +1,4 @@
-// What the API does for etcd's clients: their limits, the feature level that they need, and alarms.
+// What the API does for etcd's clients: their limits, and alarms.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -19,16 +19,6 @@ TestClient logged_in(TestCluster& cluster, TestMember& member, bool etcd = true)
   TestClient client(cluster, member, {.address = "client:1", .profile = {.etcd = etcd}});
   EXPECT_EQ(client.log_in(), "ok");
   return client;
-}
-
-// Replaces the leader until it is a wanted one.
-void elect(TestCluster& cluster, const std::function<bool(MemberId)>& wanted) {
-  while (!wanted(cluster.leader().id())) {
-    cluster.isolate(cluster.leader().id());
-    cluster.run(seconds(3));
-    cluster.heal();
-    cluster.run(seconds(1));
-  }
 }
 
 TEST(EtcdOrigin, LargerWrites_PassTheLeader_AndNativeClientsCanReadAndDeleteThem) {
@@ -75,63 +65,6 @@ TEST(EtcdOrigin, KeptValue_AddsNothingToAQuota) {
   TestClient etcd = logged_in(cluster, cluster.leader());
   EXPECT_EQ(etcd.write(c::put("a", "1")), "ok");
   EXPECT_EQ(etcd.write(c::put("ab", "", {.keep_value = true})), "keyNotFound");
-}
-
-TEST(EtcdLevel, EveryNewField_IsRefused_NamingTheOldMember) {
-  TestCluster cluster(3);
-  cluster.make_old(MemberId(3));
-  elect(cluster, [](MemberId leader) { return leader != MemberId(3); });
-  const auto nested = [](const c::OperationFill& operation) {
-    return c::txn({.otherwise = {c::op_txn({.then = {operation}})}});
-  };
-  for (const c::WriteFill& write :
-       {c::put("a", "", {.keep_value = true}), c::txn({.compares_first = true}),
-        c::txn({.compares = {c::for_each_key(c::prefix(""), c::exists("a"))}}),
-        c::txn({.compares = {c::value_needs_key(c::exists("a"))}}),
-        nested(c::op_put("a", "", {.keep_lease = true})),
-        nested(c::op_get(c::prefix(""), {.revision = 1})),
-        nested(c::op_get(c::prefix(""), {.skip_reserved = true})),
-        nested(c::op_get(c::prefix(""), {.selection = Selection()}))}) {
-    auto request = cluster.follower().kv().writeRequest();
-    write(request.initWrites(1)[0]);
-    const auto response = cluster.wait(request.send());
-    EXPECT_THAT(response.getResults()[0].getFailure().getMessage().cStr(),
-                HasSubstr("n3 supports only level 1"));
-  }
-  cluster.isolate(MemberId(3));
-  cluster.run(seconds(2));
-  EXPECT_EQ(logged_in(cluster, cluster.leader()).write(c::put("a", "", {.keep_value = true})),
-            "unsupported");
-}
-
-TEST(EtcdLevel, OldLeader_IsSentNoNewField) {
-  TestCluster cluster(3);
-  cluster.make_old(MemberId(2));
-  cluster.make_old(MemberId(3));
-  elect(cluster, [](MemberId leader) { return leader != MemberId(1); });
-  auto request = cluster.member(1).kv().writeRequest();
-  c::put("a", "", {.keep_value = true})(request.initWrites(1)[0]);
-  EXPECT_THAT(cluster.wait(request.send()).getFailure().getMessage().cStr(),
-              HasSubstr("runs an older version"));
-}
-
-TEST(EtcdLevel, Url_IsPublishedAgain_WhenItIsReached) {
-  TestCluster cluster(3);
-  cluster.make_old(MemberId(3));
-  elect(cluster, [](MemberId leader) { return leader != MemberId(3); });
-  TestMember& leader = cluster.leader();
-  const auto publish = [&] {
-    EXPECT_TRUE(
-        cluster.wait(leader.api().publish_self({leader.id(), "n", "p", "c", "http://c"})).ok());
-    return leader.state().position().applied;
-  };
-  const auto first = publish();
-  EXPECT_EQ(publish(), first) << "nothing is proposed";
-  cluster.upgrade(MemberId(3));
-  cluster.run(seconds(3));
-  publish();
-  const auto members = cluster.wait(leader.cluster().membersRequest().send());
-  EXPECT_EQ(members.getMembers()[list_size(leader.id().value() - 1)].getEtcdUrl(), "http://c");
 }
 
 TEST(Alarms, Raised_RefusesNewData_AndWarns_UntilItIsCleared) {

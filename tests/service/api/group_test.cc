@@ -210,7 +210,7 @@ TEST_F(GroupCalls, List_ContinuesAfterItsCursor) {
   EXPECT_EQ(first.getGroups().size() + second.getGroups().size(), 300u);
 }
 
-TEST_F(GroupCalls, OnlyAValidJoin_RaisesTheLevel) {
+TEST_F(GroupCalls, InvalidWrites_AreRefused_EachWithItsCause) {
   const auto two_guards = [](schema::Write::Builder out) {
     put_guarded_by_first(1)(out);
     out.getGuard().initLock().setName(bytes("l"));
@@ -221,24 +221,6 @@ TEST_F(GroupCalls, OnlyAValidJoin_RaisesTheLevel) {
                                  put_guarded_by_first(1)}),
               testing::ElementsAre("invalidArgument", "invalidArgument", "emptyKey",
                                    "invalidArgument", "lockNotFound", "staleToken"));
-  EXPECT_LT(secured_.leader.state().level(), kGroupsLevel);
-  EXPECT_THAT(worker_.write_all({join(1), leave(2)}), testing::Each("ok"));
-  EXPECT_EQ(secured_.leader.state().level(), kGroupsLevel);
-}
-
-TEST_F(GroupCalls, FirstMark_RaisesTheLevelAgain) {
-  const auto mark = change(1, [](auto out) { out.initMark().setToken(1); });
-  EXPECT_EQ(worker_.write(mark), "lockNotFound");
-  ASSERT_EQ(worker_.write(join(1)), "ok");
-  EXPECT_EQ(worker_.write(change(2, [](auto out) { out.initMark(); })), "lockNotFound");
-  EXPECT_EQ(secured_.leader.state().level(), kGroupsLevel);
-  EXPECT_EQ(worker_.write(mark), "ok");
-  EXPECT_EQ(secured_.leader.state().level(), kWorkerIdsLevel);
-}
-
-TEST_F(GroupCalls, JoinsOfOneCall_RaiseTheLevelAsFarAsEachNeeds) {
-  const auto with_id = change(1, [](auto out) { out.initJoinWithId().setId(bytes("a")); });
-  EXPECT_THAT(worker_.write_all({with_id, join(2, 0)}), testing::Each("ok"));
 }
 
 TEST_F(GroupCalls, DeposedLeader_DoesNotCallTheFirstTokenStale) {

@@ -273,18 +273,15 @@ TEST(Write, LargeDelete_YieldsToOtherWrites_WhileTheStoreIsNearlyFull) {
 // Values from below feature level 4 are inline, so deleting them copies them to the history.
 TEST(Write, AheadOfALargeDelete_IsRefused_WhileThatWouldCopyTooMuch) {
   TestCluster cluster(3);
-  cluster.make_old(MemberId(2));
-  cluster.make_old(MemberId(3));
-  TestMember& leader = cluster.leader();
+  TestMember& old = cluster.leader_without_gate();
   std::vector<commands::WriteFill> puts;
   for (int i = 0; i < 20; ++i) {
     const std::string key = fmt::format("many/{}", i);
-    cluster.wait(put(leader.kv(), key, std::string(limits::kMiB, 'v')));
+    cluster.wait(put(old.kv(), key, std::string(limits::kMiB, 'v')));
     puts.push_back(commands::put(key, "new"));
   }
-  cluster.upgrade(MemberId(2));
-  cluster.upgrade(MemberId(3));
-  ASSERT_EQ(cluster.leader().state().level(), kAutomaticLevel);
+  cluster.isolate(old.id());
+  TestMember& leader = cluster.leader();
   leader.checkpoint_lags = true;
   auto deleting = send_writes(leader.kv(), {fill_delete_many}, 30'000);
   cluster.run(milliseconds(100));

@@ -76,15 +76,11 @@ TEST_F(ClusterLeases, AbandonedLease_Ends_UnderFrequentTransfers) {
 }
 
 TEST_F(ClusterLeases, LeaseFromLevelOne_KeepsItsTtl_WhenTheLevelIsRaised) {
-  cluster_.make_old(MemberId(2));
-  cluster_.make_old(MemberId(3));
-  cluster_.leader();
+  cluster_.leader_without_gate();
   cluster_.run(seconds(10));
   grant(seconds(5));
   ASSERT_EQ(cluster_.leader().state().level(), 1);
-  cluster_.upgrade(MemberId(2));
-  cluster_.upgrade(MemberId(3));
-  cluster_.leader();
+  transfer();
   cluster_.run(seconds(1));
   EXPECT_NEAR(remaining(), 4000, 100);
   transfer();

@@ -231,16 +231,6 @@ TEST_F(Locks, Renewal_ReportsABreak_UnderTheNextLeaderToo) {
   EXPECT_EQ(lost_at(1), token + 1);
 }
 
-TEST_F(Locks, BelowTheirLevel_TermsAreRefused_AndEveryRenewalSaysLost) {
-  cluster_.isolate(MemberId(3));
-  grant(1);
-  const auto refused =
-      write(commands::with_terms({.permits = 2}, commands::acquire(commands::lock("l"), 1)));
-  EXPECT_THAT(refused.getResults()[0].getFailure().getMessage().cStr(),
-              testing::HasSubstr("a lock with permits, several names or a delay needs feature"));
-  EXPECT_EQ(lost_at(1), UINT64_MAX);
-}
-
 TEST(LockRights, WaitingSet_RevealsNothingOfANameThatItsUserMayNotSee) {
   namespace c = commands;
   SecuredCluster secured(1);

@@ -27,11 +27,11 @@ class Relayed : public ::testing::Test {
     EXPECT_EQ(clients_[1].write(commands::grant(1, {.ttl_ms = 60'000})), "ok");
     EXPECT_EQ(clients_[0].write(commands::grant(2, {.ttl_ms = 60'000})), "ok");
     EXPECT_THAT(clients_[1].renew_all({1}), ElementsAre("ok"));
-    secured_.leader.applier().observe_proposals([this](const Bytes& bytes) {
+    secured_.leader.observes_proposals = [this](const Bytes& bytes) {
       CommandReader reader(bytes);
       ++entries_;
       if (reader.get().isWrites()) authors_.emplace_back(reader.get().getAuthor().cStr());
-    });
+    };
     requests_ = 0;
   }
   ~Relayed() noexcept override {}
@@ -250,7 +250,6 @@ TEST_F(Relayed, UrgentRenewals_ShareNoRequest) {
 }
 
 TEST_F(Relayed, RenewalThatMustWait_HoldsUpNoOtherInItsRequest) {
-  cluster_.finish_upgrade();
   cluster_.run(seconds(20));
   ASSERT_EQ(clients_[1].write(commands::grant(3, {.ttl_ms = 5000})), "ok");
   cluster_.stall_disks();
@@ -266,7 +265,6 @@ TEST_F(Relayed, RenewalThatMustWait_HoldsUpNoOtherInItsRequest) {
 }
 
 TEST_F(Relayed, Renewal_IsAnswered_WhileAStallHasFilledTheLog) {
-  cluster_.finish_upgrade();
   cluster_.stall_disks();
   for (std::size_t bytes = limits::kMiB; bytes > 0; bytes /= 2) {
     const Bytes filler = Bytes::copy_of(std::string(bytes, 'x'));

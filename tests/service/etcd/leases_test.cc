@@ -266,7 +266,6 @@ TEST_F(EtcdLeases, KeepAlive_IsNotRepeated_ToASlowLeader) {
 }
 
 TEST_F(EtcdLeases, KeepAlive_InAStall_AnswersAShortLeaseBeforeALongOne) {
-  cluster.finish_upgrade();
   grant(1, 60);
   cluster.run(seconds(20));
   grant(2, 5);

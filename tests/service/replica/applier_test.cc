@@ -12,10 +12,12 @@ namespace {
 using namespace raft::testing;
 
 // Member 1 of three. The test plays member 2.
-class ApplierOnNode {
+class ApplierOnNode final : public ApplierHost {
  public:
   ApplierOnNode() { applier.attach(node); }
   ~ApplierOnNode() noexcept {}
+
+  bool busy() const override { return is_busy; }
 
   void elect() {
     now += seconds(10);
@@ -60,9 +62,11 @@ class ApplierOnNode {
   kj::WaitScope scope{loop};
   kj::TimerImpl timer{kj::origin<kj::TimePoint>()};
   Instant now = kStart;
+  bool is_busy = false;
   Machine machine;
   Applier applier{machine.state(),
-                  {.timer = timer, .now = [this] { return now; }, .wall_ms = [] { return 0u; }}};
+                  {.timer = timer, .now = [this] { return now; }, .wall_ms = [] { return 0u; }},
+                  *this};
   Journal journal;
   FakeLog log{journal};
   FakeLinks links{journal};
@@ -107,14 +111,13 @@ TEST(Applier, Confirmation_Succeeds_OnceAMajorityHasAnswered) {
 TEST(Applier, Confirmation_Waits_UntilWhatIsCommittedIsApplied) {
   ApplierOnNode member;
   member.elect();
-  bool busy = true;
-  member.applier.wait_while([&] { return busy; });
+  member.is_busy = true;
   ASSERT_TRUE(member.node.propose(encode_compact(Revision(), member.applier.stamp())).ok());
   member.commit();
   auto confirming = member.applier.confirm_leadership(member.node.term());
   member.acknowledge_heartbeats();
   EXPECT_FALSE(confirming.poll(member.scope));
-  busy = false;
+  member.is_busy = false;
   member.node.pump(member.now);
   EXPECT_EQ(member.outcome(kj::mv(confirming)), true);
 }

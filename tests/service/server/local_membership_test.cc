@@ -92,6 +92,16 @@ TEST_F(NewClusterOfOne, ShutsDown_WhenClaimedAfterItHasLeftRevisionZeroByItself)
   EXPECT_TRUE(ended_);
 }
 
+TEST_F(NewClusterOfOne, Raise_IsNotApplied_BeforeTheDirectoryIsMarked) {
+  std::vector<raft::Entry> entries(2);
+  entries[0].type = raft::EntryType::kNoop;
+  entries[1].type = raft::EntryType::kCommand;
+  entries[1].payload = commands::encode(commands::raise_level(kFeatureLevel), 1);
+  EXPECT_EQ(membership_.until_unmarked_raise(entries).size(), 1u);
+  while (membership_.is_marking_raise()) queue_.run_one();
+  EXPECT_EQ(membership_.until_unmarked_raise(entries).size(), 2u);
+}
+
 TEST_F(RestartedClusterOfOne, ShutsDown_OnlyWhenAMajorityKnowsAnotherDisk) {
   membership_.on_fact(
       raft::ConfigurationChanged{Index(2), configuration_of({kSelf, MemberId(2), MemberId(3)})});

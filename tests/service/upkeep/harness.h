@@ -135,7 +135,7 @@ class LeaseMember final : private LeaderLog {
     const Instant now(nanoseconds((timer_.now() - kj::origin<kj::TimePoint>()) / kj::NANOSECONDS));
     return {.wall_ms = static_cast<std::uint64_t>(now.time_since_epoch() / milliseconds(1)),
             .clock_ms = clock_.read(now, leases.clock_ms()),
-            .level = level};
+            .level = kFeatureLevel};
   }
   // As a proposal does that waits while nothing commits. Lasts until confirm().
   void stall_clock() { clock_.on_proposed(from_kj(timer_.now()), Index(1)); }
@@ -163,7 +163,6 @@ class LeaseMember final : private LeaderLog {
   // Commands that only record the clock bypass `proposals` and `committed`, unless this is false.
   bool record_clock_at_once = true;
   std::size_t clock_commands = 0;
-  std::uint16_t level = kEarlyRenewalsLevel - 1;
   bool current = true;
   bool refuses = false;
   std::vector<kj::Own<kj::PromiseFulfiller<bool>>> barriers;

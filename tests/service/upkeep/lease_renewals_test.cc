@@ -9,7 +9,6 @@ namespace {
 class EarlyRenewal : public testing::Test {
  protected:
   EarlyRenewal() : member(time.timer) {
-    member.level = kEarlyRenewalsLevel;
     member.confirm();
     time.advance(milliseconds(250));
   }
@@ -76,14 +75,6 @@ TEST_F(EarlyRenewal, FailedBarrier_LeavesTheAnswerToTheCommit) {
   member.commit_one();
   run(milliseconds(10));
   EXPECT_TRUE(renewed(*call));
-}
-
-TEST_F(EarlyRenewal, BelowItsLevel_WaitsForTheCommit) {
-  member.level = kEarlyRenewalsLevel - 1;
-  grant(1, seconds(10));
-  const auto call = renew({1});
-  run(seconds(1));
-  EXPECT_FALSE(call->answered());
 }
 
 TEST_F(EarlyRenewal, RefusedProposal_FailsTheCall) {
@@ -273,15 +264,6 @@ TEST_F(EarlyRenewal, RepeatedElections_AddOneGracePeriodInAll) {
     elect_again();
   }
   expect_end_after(milliseconds(19'999));
-}
-
-TEST_F(EarlyRenewal, BelowItsLevel_ANewLeaderContinuesTheTtl) {
-  member.level = kEarlyRenewalsLevel - 1;
-  grant(1, seconds(10));
-  time.advance(seconds(6));
-  member.apply(encode_compact(Revision(), member.stamp()));
-  elect_again();
-  expect_end_after(milliseconds(3999));
 }
 
 }  // namespace

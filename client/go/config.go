@@ -116,7 +116,7 @@ func (c *Config) complete() ([]string, error) {
 }
 
 func (c *Config) readEnvironment() error {
-	if text := os.Getenv("COORDCTL_TIMEOUT"); c.Timeout == 0 && text != "" {
+	if text := variable("COORDCTL_TIMEOUT"); c.Timeout == 0 && text != "" {
 		var err error
 		if c.Timeout, err = time.ParseDuration(days.ReplaceAllStringFunc(text, inHours)); err != nil || c.Timeout < 0 {
 			return newError(ErrInvalidArgument, "COORDCTL_TIMEOUT must be like 500ms, 10s or 2m, not %q", text)
@@ -132,12 +132,12 @@ func (c *Config) readEnvironment() error {
 		return nil
 	}
 	if c.Endpoints == "" {
-		c.Endpoints = os.Getenv("COORDCTL_ENDPOINTS")
+		c.Endpoints = variable("COORDCTL_ENDPOINTS")
 		if _, err := parseEndpoints(c.Endpoints); err != nil && c.Endpoints != "" {
 			return newError(ErrInvalidArgument, "COORDCTL_ENDPOINTS: %s", err.(*Error).Message)
 		}
 	}
-	loginFile, takesTLS := trimLine(os.Getenv("COORDCTL_LOGIN")), c.TLS == nil
+	loginFile, takesTLS := variable("COORDCTL_LOGIN"), c.TLS == nil
 	if takesTLS {
 		if on, err := readSwitch("COORDCTL_TLS"); err != nil {
 			return err
@@ -145,10 +145,10 @@ func (c *Config) readEnvironment() error {
 			c.TLS = &tls.Config{}
 		}
 		if c.CAFile == "" {
-			c.CAFile = os.Getenv("COORDCTL_TLS_CA")
+			c.CAFile = variable("COORDCTL_TLS_CA")
 		}
 		if c.CertFile == "" && c.KeyFile == "" {
-			c.CertFile, c.KeyFile = os.Getenv("COORDCTL_TLS_CERT"), os.Getenv("COORDCTL_TLS_KEY")
+			c.CertFile, c.KeyFile = variable("COORDCTL_TLS_CERT"), variable("COORDCTL_TLS_KEY")
 			if loginFile != "" && c.hasCertificate() {
 				return newError(ErrInvalidArgument, "set COORDCTL_LOGIN or COORDCTL_TLS_CERT and _TLS_KEY, not both")
 			}
@@ -160,14 +160,16 @@ func (c *Config) readEnvironment() error {
 	return c.readCredentials()
 }
 
-func readSwitch(variable string) (bool, error) {
-	switch text := os.Getenv(variable); strings.ToLower(trimLine(text)) {
+func variable(name string) string { return trimLine(os.Getenv(name)) }
+
+func readSwitch(name string) (bool, error) {
+	switch text := variable(name); strings.ToLower(text) {
 	case "true", "1", "yes", "on":
 		return true, nil
 	case "false", "0", "no", "off", "":
 		return false, nil
 	default:
-		return false, newError(ErrInvalidArgument, "%s must be true or false, not %q", variable, text)
+		return false, newError(ErrInvalidArgument, "%s must be true or false, not %q", name, text)
 	}
 }
 
@@ -179,16 +181,16 @@ func inHours(days string) string {
 }
 
 func (c *Config) readCredentials() (err error) {
-	password, file := os.Getenv("COORDCTL_PASSWORD"), os.Getenv("COORDCTL_PASSWORD_FILE")
+	password, file := variable("COORDCTL_PASSWORD"), variable("COORDCTL_PASSWORD_FILE")
 	// A token may be another user's, left over in the shell, so a user with a password comes first.
 	if c.User == "" {
-		c.User = os.Getenv("COORDCTL_USER")
-		if token := os.Getenv("COORDCTL_TOKEN"); token != "" && (c.User == "" || password+file == "") {
+		c.User = variable("COORDCTL_USER")
+		if token := variable("COORDCTL_TOKEN"); token != "" && (c.User == "" || password+file == "") {
 			c.User, c.Token = "", token
 			return nil
 		}
 	}
-	c.Password = trimLine(password)
+	c.Password = password
 	if file != "" {
 		c.Password, err = readPasswordFile(file)
 	}
@@ -201,7 +203,7 @@ func (c *Config) passwordFile() string {
 	if c.IgnoreEnvironment || c.Login != "" || c.Password != "" || c.Token != "" {
 		return ""
 	}
-	path := os.Getenv("COORDCTL_PASSWORD_FILE")
+	path := variable("COORDCTL_PASSWORD_FILE")
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 		return ""
 	}
@@ -209,7 +211,7 @@ func (c *Config) passwordFile() string {
 	return path
 }
 
-// trimLine removes what a secret keeps from the file that it was in.
+// trimLine removes what a value keeps from the file that it was in.
 func trimLine(text string) string {
 	return strings.TrimRight(strings.TrimPrefix(text, byteOrderMark), "\r\n")
 }
@@ -279,13 +281,13 @@ func (c *Config) loadTLS() (*tls.Config, *Error) {
 	}
 	settings.NextProtos = []string{"http/1.1"}
 	if c.CAFile != "" {
-		text, err := readText(c.CAFile)
+		text, err := readPEM(c.CAFile)
 		if err != nil {
 			return nil, newError(ErrTLS, "the CA certificate: %v", err)
 		}
 		settings.RootCAs = x509.NewCertPool()
-		if !settings.RootCAs.AppendCertsFromPEM([]byte(text)) {
-			return nil, newError(ErrTLS, "%s has no certificate in PEM format", c.CAFile)
+		if !settings.RootCAs.AppendCertsFromPEM(text) {
+			return nil, newError(ErrTLS, "%s has no certificate in PEM format, or only a TRUSTED one, which Go lacks", c.CAFile)
 		}
 	}
 	if c.CertFile != "" {
@@ -297,19 +299,6 @@ func (c *Config) loadTLS() (*tls.Config, *Error) {
 		settings.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
 	return settings, nil
-}
-
-func loadKeyPair(certFile, keyFile string) (pair tls.Certificate, err error) {
-	var texts [2]string
-	for i, file := range [...]string{certFile, keyFile} {
-		if texts[i], err = readText(file); err != nil {
-			return pair, err
-		}
-	}
-	if pair, err = tls.X509KeyPair([]byte(texts[0]), []byte(texts[1])); err != nil && certFile == keyFile {
-		err = fmt.Errorf("%w (the key must be unencrypted, and its certificate must come first)", err)
-	}
-	return pair, err
 }
 
 // without removes an element in place. It looks from the end.

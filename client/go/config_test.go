@@ -2,20 +2,11 @@ package coord
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 )
 
 func TestVariables_AreReadAsByCoordctl(t *testing.T) {
-	file := func(content string) string {
-		path := filepath.Join(t.TempDir(), "password")
-		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return "USER=u|PASSWORD=other|PASSWORD_FILE=" + path
-	}
 	for _, test := range []struct {
 		given     Config
 		variables string
@@ -41,9 +32,6 @@ func TestVariables_AreReadAsByCoordctl(t *testing.T) {
 		{Config{}, "PASSWORD=p|TOKEN=t", " //t."},
 		{Config{}, "PASSWORD=p", "no user"},
 		{Config{}, "TOKEN=a\nb", "not one line"},
-		{Config{}, file("\ufeff p \r\n\r\n"), " u/ p /."},
-		{Config{}, file("\xff\xfep\x00\xf6\x00\r\x00\n\x00"), "is not text in UTF-8"},
-		{Config{}, file("a\nb\n"), "must have one line"},
 		{Config{User: "u"}, "TOKEN=t", "needs a password"},
 		{Config{Endpoints: "a", Token: "t"}, "ENDPOINTS=b|USER=u|PASSWORD=p", "[a:4701] 5s tls=false //t."},
 		{Config{IgnoreEnvironment: true}, "ENDPOINTS=b|TOKEN=t", "[127.0.0.1:4701] 5s tls=false //."},

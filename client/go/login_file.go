@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-var endpointsLine = regexp.MustCompile(`(?im)^[ \t]*endpoints[ \t]*[=:](.*)`)
+var endpointsLine = regexp.MustCompile(`(?im)^endpoints[ \t]*[=:]([^#\n]*)`)
 
 // useLoginFile fills in the endpoints where they are unset, and withTLS also the CA and the
 // certificate. The path may be empty.
@@ -30,18 +30,13 @@ func (c *Config) useLoginFile(path string, withTLS bool) (err error) {
 }
 
 func readEndpointsLine(path string) (string, error) {
-	text, err := readText(path)
+	text, err := readPEM(path)
 	if err != nil {
 		return "", newError(ErrTLS, "the login file: %v", err)
 	}
 	list := ""
-	for _, kind := range []string{"private key", "certificate"} {
-		if !strings.Contains(text, strings.ToUpper(kind)+"-----") {
-			return "", newError(ErrTLS, "the login file %s has no %s in PEM format", path, kind)
-		}
-	}
-	if line := endpointsLine.FindStringSubmatch(text); line != nil {
-		list = strings.Trim(line[1], " \t\r\"'")
+	if line := endpointsLine.FindSubmatch(text); line != nil {
+		list = strings.TrimSpace(strings.NewReplacer(`"`, "", "'", "").Replace(string(line[1])))
 	}
 	// In a file that has lost its line breaks, the key follows, and an error must not show it.
 	if list == "" || strings.Contains(list, "-----") {

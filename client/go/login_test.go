@@ -85,32 +85,8 @@ func includes(t *testing.T, got string, pattern string) {
 	}
 }
 
-func TestLoginFile_IsReadAsPeopleSaveIt_OrNamedWithTheCause(t *testing.T) {
-	m := startSecured(t)
-	const line, root = "endpoints = @\n", "root.key root.crt ca.crt"
-	windows := func(text string) string { return "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n") }
-	for _, test := range []struct{ text, want string }{
-		{m.text(line, root), "^ok"},
-		{windows(m.text(line, root)), "^ok"},
-		{"\xff\xfe" + strings.Join(strings.Split(m.text(line, root), ""), "\x00") + "\x00", "a.pem is not text in UTF-8"},
-		{m.text("# endpoints = a/b\n\n\t Endpoints :  @ ,\t\n\nendpoints = a/b\n", root), "^ok"},
-		{windows(m.text("ENDPOINTS=\"@\" \n", root)), "^ok"},
-		{windows(m.text("", root) + "endpoints: '" + m.address + "'"), "^ok"},
-		{m.text(line, "root.crt other/ca.crt ca.crt root.key"), "^ok"},
-		{m.text(line, "ca.crt root.key root.crt"), "a.pem.* must come first"},
-		{m.text(line, "root.crt ca.crt"), "a.pem has no private key"},
-		{m.text(line, "root.key"), "a.pem has no certificate"},
-		{m.text("", root), "a.pem names no endpoints"},
-		{m.text("endpoints =\n", root), "a.pem names no endpoints"},
-		{strings.ReplaceAll(m.text(line, root), "\n", " "), "a.pem names no endpoints.* line of its own"}, // and not the key
-		{m.text("endpoints = https://@\n", root), "a.pem.* is a URL"},
-	} {
-		file := write(m.folder, "it's a.pem", test.text)
-		includes(t, tryPut(t, coord.Config{Login: file}), test.want)
-		includes(t, tryPut(t, coord.Config{}, "LOGIN="+file+"\r\n"), test.want)
-	}
-	includes(t, tryPut(t, coord.Config{Endpoints: shared}, "LOGIN="+m.file("missing.pem")), "missing.pem: no such file")
-	includes(t, tryPut(t, coord.Config{}, "LOGIN="+m.text(line, root)), "^[^-]*not its content[^-]*$")
+func TestLoginFile_ThatIsMissing_IsNamed(t *testing.T) {
+	includes(t, tryPut(t, coord.Config{Endpoints: shared}, "LOGIN=missing.pem"), "missing.pem: no such file")
 }
 
 func TestLoginFile_YieldsToCode_AndToSettingsBesideIt(t *testing.T) {

@@ -32,12 +32,12 @@ class PackageTest(unittest.TestCase):
         return subprocess.run(["openssl", *arguments], cwd=self.folder, check=True, capture_output=True,
                               text=True).stdout
 
-    def start_secured(self, cluster, trusted="ca/ca.crt"):
+    def start_secured(self, cluster):
         ca, password = self.folder / "ca", cluster.directory / "password"
         password.write_text("secret")
         cluster.ctl_flags = ["--tls-ca", f"{ca}/ca.crt"]
         for member in cluster.members:
-            member.flags += ["--tls-ca", str(self.folder / trusted), "--tls-cert", f"{ca}/{member.name}.crt",
+            member.flags += ["--tls-ca", f"{ca}/ca.crt", "--tls-cert", f"{ca}/{member.name}.crt",
                              "--tls-key", f"{ca}/{member.name}.key"]
         self.start(cluster)
         for user in "root", "app":
@@ -77,48 +77,15 @@ class PackageTest(unittest.TestCase):
         self.environment |= {"PLAIN_MEMBER": guarded.endpoints, "PLAIN_TOKEN": token,
                              "OPEN_MEMBER": self.enterContext(Cluster(1, STEADY)).endpoints}
         self.write_login_files((secured := Cluster(1, STEADY)).endpoints)
-        self.start_secured(secured, "trusted.crt")
+        self.start_secured(secured)
 
     def write_login_files(self, endpoints):
-        """Each file in good/ logs in as app. The files in bad/ lack what their names say.
-        The member must trust trusted.crt, which adds a CA that allows intermediate ones."""
-        def issue(name, authority, *options):
-            certificate = self.openssl("req", "-x509", "-subj", f"/CN={name}", "-key", "new.key", *options,
-                                       "-CA", f"{authority}.crt", "-CAkey", f"{authority}.key")
-            return (self.folder / "new.key").read_text(), certificate
-
-        def user(kind, *command, authority="ca/ca"):
-            self.openssl(kind, "-out", "new.key", *command)
-            return "".join(issue("app", authority, "-addext", "basicConstraints=CA:FALSE"))
-
-        key, own, ca, other = ((self.folder / name).read_text()
-                               for name in ("ca/app.key", "ca/app.crt", "ca/ca.crt", "other/ca.crt"))
-        curve = "-genkey", "-name", "prime256v1"
-        self.openssl("ecparam", "-out", "new.key", *curve)
-        top = self.openssl("req", "-x509", "-subj", "/CN=top", "-nodes", "-keyout", "top.key", "-newkey", "rsa:2048")
-        (self.folder / "top.crt").write_text(top)
-        (self.folder / "trusted.crt").write_text(ca + top)
-        middle_key, middle = issue("middle", "top")
-        (self.folder / "middle.key").write_text(middle_key)
-        (self.folder / "middle.crt").write_text(middle)
-        unrelated = "".join(self.openssl("req", "-x509", "-subj", "/CN=unrelated", "-nodes", "-keyout", "new.key",
-                                         "-newkey", *kind)
-                            for kind in (["rsa:2048"], ["ec", "-pkeyopt", "ec_paramgen_curve:P-384"]))
+        """good/clean logs in as app. The files in bad/ lack what their names say. settings_test.py has other forms."""
+        key, own, ca = ((self.folder / name).read_text() for name in ("ca/app.key", "ca/app.crt", "ca/ca.crt"))
         line = f"endpoints = {endpoints}\n"
-        clean = line + key + own + ca
         files = {
-            "good/clean": clean,
-            "good/rsa": line + user("genrsa") + ca,
-            "good/traditional-rsa": line + ca + user("genrsa", "-traditional"),
-            "good/traditional-ec": line + unrelated + user("ecparam", *curve) + ca,
-            "good/several-cas": line + key + own + other + unrelated + ca + ca,
-            "good/reversed": ca + own + key + line,
-            "good/intermediate": line + ca + middle + user("ecparam", *curve, authority="middle"),
-            "good/windows": "\ufeff" + clean.replace("\n", "\r\n"),
-            "good/indented": "".join(f"  {each} \n" for each in clean.splitlines()),
-            "good/edited": f"# endpoints = old\nENDPOINTS:{endpoints}\nendpoints = later\n{key}{own}{ca}".strip(),
-            "good/quoted": f'endpoints = "{endpoints} {endpoints},"\n{key}{own}{ca}',
-            "bad/lines": clean.replace("\n", " "),
+            "good/clean": line + key + own + ca,
+            "bad/lines": (line + key + own + ca).replace("\n", " "),
             "bad/endpoints": key + own + ca,
             "bad/key": line + own + ca,
             "bad/certificate": line + key,

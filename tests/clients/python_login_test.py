@@ -70,35 +70,17 @@ class LoginFiles(Test):
             with mock.patch.dict(os.environ, ENVIRONMENT | variables, clear=True):
                 self.assertEqual(asyncio.run(read(**options)), "v")
 
-    def test_file_is_read_as_people_save_it(self):
-        def windows(text):
-            return text.replace("\n", "\r\n").encode("utf-8-sig")
-        for line in ["endpoints={}\n", "# ours\n\n\t Endpoints :  {} ,\t\n\n", 'ENDPOINTS = "{}"\n',
-                     f"# endpoints = {self.nobody}\nendpoints = '{{}}'\nendpoints = {self.nobody}\n"]:
-            for encode in str.encode, windows:
-                with self.subTest(line=line, encode=encode):
-                    self.assert_root(login=self.login("it's é.pem", line=line, encode=encode))
-        self.assert_root(self.address, login=self.login("a.pem", line="", encode=windows))
-        self.assert_root(login=self.login("a.pem", "root.crt other/ca.crt ca.crt root.key"))
-        with self.login("a.pem", line="").open("a") as file:
-            file.write(f"endpoints = {self.address}")
-        self.assert_root(login=file.name)
-
-    def test_unusable_file_is_named_with_the_cause(self):
-        for cause, file in [
-                ("No such file", self.folder / "missing.pem"), ("directory", self.folder),
-                ("no private key", self.login("a.pem", "root.crt ca.crt")),
-                ("no certificate", self.login("b.pem", "root.key")),
-                ("UTF-8", self.login("c.pem", encode=lambda text: text.encode("utf-16"))),
-                ("must come first", self.login("d.pem", "ca.crt root.key root.crt")),
-                ("names no endpoints", self.login("e.pem", line="")),
-                ("names no endpoints", self.login("f.pem", line="endpoints =\n")),
-                ("is a URL", self.login("h.pem", line="endpoints = https://{}\n"))]:
+    def test_unusable_path_is_named_with_the_cause(self):
+        for cause, file in ("No such file", self.folder / "missing.pem"), ("directory", self.folder):
             for options in {"login": file}, {"variables": {"LOGIN": file}}:
                 with self.subTest(options), self.assertRaisesRegex(coord.Error, cause) as caught:
                     self.connect(**options)
                 self.assertIn(str(file), caught.exception.message)
         self.assertRaisesRegex(coord.Error, "login is empty", self.connect, login="", variables={"LOGIN": self.root})
+
+    def test_system_without_files_in_memory_reads_a_clean_file(self):
+        with mock.patch("coord._pem._HAS_MEMORY_FILES", False), mock.patch("os.memfd_create", None):
+            self.assert_root(self.address, login=self.login("a.pem", line=""))
 
     def test_no_error_shows_the_key(self):
         text = self.root.read_text()

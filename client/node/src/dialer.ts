@@ -5,7 +5,7 @@ import dns from "node:dns";
 import net from "node:net";
 import tls from "node:tls";
 import { CoordError, describe, ignore } from "./errors";
-import { type Address, readText, type Settings } from "./settings";
+import { type Address, readPem, type Settings } from "./settings";
 
 export function shuffled<T>(list: readonly T[]): T[] {
   return list.map((item) => ({ item, rank: Math.random() })).sort((a, b) => a.rank - b.rank).map(({ item }) => item);
@@ -55,7 +55,7 @@ export class Dialer {
     if (!this.settings.tls) return;
     const files = [this.settings.tls.ca, this.settings.tls.cert, this.settings.tls.key];
     try {
-      const texts = files.map((file) => file && readText(file).replace(/^[ \t]+/gm, ""));
+      const texts = files.map((file) => file && readPem(file));
       if (texts.join() === this.#loaded) return;
       const [ca, cert, key] = texts;
       if (ca !== undefined) certificates(ca);
@@ -79,7 +79,9 @@ function certificates(pem: string): X509Certificate[] {
 
 /** OpenSSL takes the first certificate for the key's, but a login file may have a CA before it. */
 function ownFirst(pem: string, keyPem: string): string {
-  if (!/-----BEGIN (?!ENCRYPTED).*PRIVATE KEY-----/.test(keyPem)) throw new Error("no unencrypted key in PEM format");
+  if (!/^-----BEGIN (?!ENCRYPTED).*PRIVATE KEY-----\s*\n[\w+/]{9}/m.test(keyPem)) {
+    throw new Error("no unencrypted key in PEM format");
+  }
   const all = certificates(pem), key = createPrivateKey(keyPem), own = all.find((each) => each.checkPrivateKey(key));
   if (!own) throw new Error("no certificate belongs to the key");
   return [...new Set([own, ...all])].join("");

@@ -24,13 +24,15 @@ export function unknownOptions(options: ClientOptions): string[] {
 
 export function readSettings(options: ClientOptions) {
   if (options.login === "") throw invalid("the path of the login file is empty");
-  let env = options.env ?? process.env;
+  let env: Variables = Object.fromEntries(Object.entries(options.env ?? process.env)
+    .filter(([name]) => name.startsWith("COORDCTL_")).map(([name, value]) => [name, trimLine(value)]));
   if (options.login) env = { COORDCTL_LOGIN: options.login, COORDCTL_TIMEOUT: env.COORDCTL_TIMEOUT };
   const login = env.COORDCTL_LOGIN;
   if (login?.includes("-----BEGIN")) throw invalid("the login must be the path of a login file, and not its content");
   const endpoints = options.endpoints ?? (env.COORDCTL_ENDPOINTS || defaultEndpoints(options, login));
+  const source = options.endpoints || env.COORDCTL_ENDPOINTS || !login ? "" : ` in ${login}`;
   return {
-    addresses: parseEndpoints(typeof endpoints === "string" ? endpoints : endpoints.join()),
+    addresses: parseEndpoints(typeof endpoints === "string" ? endpoints : endpoints.join(), source),
     timeout: milliseconds("timeout or COORDCTL_TIMEOUT", options.timeout ?? (env.COORDCTL_TIMEOUT || 5000), 1),
     ttl: milliseconds("ttl", options.ttl ?? 10_000, TTL_MS_MIN),
     name: options.name ?? basename(process.argv[1] ?? "node"),
@@ -47,7 +49,7 @@ function defaultEndpoints(options: ClientOptions, login?: string): string {
   let list;
   try {
     // In a file that has lost its line breaks, the key would follow, and an error would show it.
-    list = /^[ \t]*endpoints[ \t]*[=:](?!.*-----)(.*)/im.exec(readText(login))?.[1]?.trim();
+    list = /^endpoints[ \t]*[=:](?!.*-----)([^#\n]*)/im.exec(readPem(login))?.[1]?.trim();
   } catch (error) {
     throw new CoordError("tls", `cannot read the login file ${login}: ${describe(error)}`);
   }
@@ -79,10 +81,10 @@ function readCredentials(options: ClientOptions, env: Variables) {
   if (options.token || options.tokenFile) return secret("", trimLine(options.token), options.tokenFile);
   const user = trimLine(options.user || env.COORDCTL_USER), explicit = options.password || options.passwordFile;
   const [password, file] = explicit ? [options.password, options.passwordFile]
-    : [trimLine(env.COORDCTL_PASSWORD), env.COORDCTL_PASSWORD_FILE];
+    : [env.COORDCTL_PASSWORD, env.COORDCTL_PASSWORD_FILE];
   // A token may be another user's, left over in the shell, so a user with a password comes first.
   if (user && (password || file)) return secret(user, password, file);
-  if (env.COORDCTL_TOKEN && !options.user && !explicit) return secret("", trimLine(env.COORDCTL_TOKEN));
+  if (env.COORDCTL_TOKEN && !options.user && !explicit) return secret("", env.COORDCTL_TOKEN);
   if (user || password || file) throw invalid("a user and a password go together");
   return secret("");
 }
@@ -97,10 +99,15 @@ function trimLine(text = ""): string {
 }
 
 /** Drops a byte order mark. Only UTF-16 and binary files have zero bytes. */
-export function readText(file: string, { fatal = false } = {}): string {
+function readText(file: string, { fatal = false } = {}): string {
   const bytes = readFileSync(file);
   if (bytes.includes(0) || (fatal && !isUtf8(bytes))) throw new Error("it is not text in UTF-8");
   return new TextDecoder().decode(bytes);
+}
+
+/** Without the indentation of text from YAML, and the byte order marks of joined files. */
+export function readPem(file: string): string {
+  return readText(file).replace(/\ufeff/g, "\n").replace(/^[ \t]+/gm, "");
 }
 
 /** Returns the file's only line. */
@@ -115,13 +122,14 @@ export function readSecret(file: string): Buffer {
   return Buffer.from(lines.join());
 }
 
-export function parseEndpoints(list: string): Address[] {
+export function parseEndpoints(list: string, source = ""): Address[] {
   const addresses = new Map<string, Address>();
   for (const item of list.match(/[^,;\s]+/g) ?? []) {
-    if (item.includes("://")) throw invalid(`the endpoint "${item}" is a URL: write HOST:PORT, and set TLS apart`);
+    const named = `the endpoint "${item}"${source}`;
+    if (item.includes("://")) throw invalid(`${named} is a URL: write HOST:PORT, and set TLS apart`);
     const [, host, digits = "4701"] = /^([\w.-]+|\[[\w:.%-]+\])(?::(\d+))?$/.exec(item) ?? [];
     const port = Number(digits), text = `${host}:${port}`;
-    if (!host || port < 1 || port > 65535) throw invalid(`the endpoint "${item}" is not HOST:PORT`);
+    if (!host || port < 1 || port > 65535) throw invalid(`${named} is not HOST:PORT`);
     addresses.set(text, { host: host.replace(/[[\]]/g, ""), port, text });
   }
   if (addresses.size === 0) throw invalid("no endpoint is given");

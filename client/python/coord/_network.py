@@ -14,6 +14,7 @@ from typing import Any
 
 from ._errors import Error
 from ._log import log
+from ._pem import load_authorities, load_chain
 from ._platform import CONNECTING, after_fork
 from ._settings import Tls
 from ._tasks import first_success, now
@@ -227,12 +228,10 @@ class _TlsFiles:
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the CA may be an intermediate one
         files = f"the CA certificate {tls.ca}"
         try:
-            context.load_verify_locations(tls.ca) if tls.ca else context.load_default_certs()
-            if tls.cert:
-                files = f"the certificate {tls.cert} with the unencrypted key {tls.key}"
-                if tls.cert == tls.key:
-                    files = f"{tls.cert}, where the key must be unencrypted and its certificate must come first"
-                context.load_cert_chain(tls.cert, tls.key, password=lambda: b"")  # never prompt
-        except OSError as error:
+            load_authorities(context, tls.ca) if tls.ca else context.load_default_certs()
+            if tls.cert and tls.key:
+                files = f"the certificate {tls.cert} with the key {tls.key}"
+                load_chain(context, tls.cert, tls.key)
+        except (OSError, ValueError) as error:
             raise Error("tls", f"cannot use {files}: {error}") from None
         return context

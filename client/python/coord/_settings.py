@@ -9,13 +9,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from ._errors import Error, invalid
-
-File = str | os.PathLike[str]
+from ._pem import File as File, read_pem
 
 _UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 _DURATION_PART = r"(\d+\.?\d*|\.\d+)(ms|[smhd])"
 # In a file that has lost its line breaks, the key would follow, and an error would show it.
-_ENDPOINTS_LINE = re.compile(r"^[ \t]*endpoints[ \t]*[=:](?!.*-----)(.*)", re.MULTILINE | re.IGNORECASE)
+_ENDPOINTS_LINE = re.compile(r"^endpoints[ \t]*[=:](?!.*-----)([^#\n]*)", re.MULTILINE | re.IGNORECASE)
 
 
 @dataclass(frozen=True)
@@ -59,7 +58,7 @@ class LoginFile:
 
 
 def _variable(name: str) -> str:
-    return os.environ.get(f"COORDCTL_{name}", "").rstrip("\r\n")
+    return os.environ.get(f"COORDCTL_{name}", "").removeprefix("\ufeff").rstrip("\r\n")
 
 
 def read_login(given: File | None) -> LoginFile:
@@ -73,15 +72,12 @@ def read_login(given: File | None) -> LoginFile:
 
 def _read_endpoints_line(path: str) -> str:
     try:
-        text = Path(path).read_text("utf-8-sig", "replace")
-    except OSError as error:
-        raise Error("tls", f"cannot read the login file {path}: {error.strerror}") from None
-    for kind in "private key", "certificate":
-        if f"{kind.upper()}-----" not in text:
-            raise Error("tls", f"the login file {path} has no {kind} in PEM format, or is not in UTF-8")
+        text = read_pem(path).decode(errors="replace")
+    except (OSError, ValueError) as error:
+        raise Error("tls", f"cannot read the login file {path}: {error}") from None
     if not (line := _ENDPOINTS_LINE.search(text)) or not line[1].strip():
         raise invalid(f"the login file {path} names no endpoints: put 'endpoints = HOST:PORT,...' on a line of its own")
-    return line[1].strip(" \t\"'")
+    return re.sub("[\"']", "", line[1])
 
 
 def read_endpoints(given: str | Sequence[str] | None, login: LoginFile, tls: bool | None) -> list[str]:

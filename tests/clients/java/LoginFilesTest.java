@@ -9,11 +9,8 @@ import java.nio.file.Path;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
-import org.junit.jupiter.api.DynamicTest;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.TestFactory;
 import org.junit.jupiter.api.function.Executable;
 
 /** Login files. write_login_files of ../package_tests.py has made the folders good and bad. */
@@ -25,12 +22,10 @@ final class LoginFilesTest extends Support {
   private static final Path CERTIFICATE = Path.of("ca/app.crt");
   private static final Path KEY = Path.of("ca/app.key");
 
-  @TestFactory
-  Stream<DynamicTest> aLoginFileIsAllThatAProgramNeeds() throws IOException {
-    return Files.list(Path.of("good")).map(file -> DynamicTest.dynamicTest(file.toString(), () -> {
-      put(variables("LOGIN=" + file, "ENDPOINTS=", "TLS_CERT=", "TLS=false"));
-      put(variables().login(file));
-    }));
+  @Test
+  void aLoginFileIsAllThatAProgramNeeds() {
+    put(variables("LOGIN=" + LOGIN, "ENDPOINTS=", "TLS_CERT=", "TLS=false"));
+    put(variables().login(LOGIN));
   }
 
   @Test

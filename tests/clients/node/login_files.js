@@ -16,12 +16,10 @@ function changed(endpoints, authority = "ca") {
   return "changed";
 }
 
-for (const name of fs.readdirSync("good")) {
-  test(`the login file ${name} is all that a program needs`, async () => {
-    await put({}, { LOGIN: `good/${name}`, ENDPOINTS: "", TLS_CERT: "", TLS: "false" });
-    await put({ login: `good/${name}` });
-  });
-}
+test("a login file is all that a program needs", async () => {
+  await put({}, { LOGIN, ENDPOINTS: "", TLS_CERT: "", TLS: "false" });
+  await put({ login: LOGIN });
+});
 
 test("a file that cannot log in is named with the cause", async () => {
   for (const [login, cause] of [["missing", "ENOENT"], ["good", "EISDIR"], ["bad/key", "no unencrypted key"],

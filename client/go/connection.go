@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"time"
@@ -25,7 +26,8 @@ type connection struct {
 
 	socket   net.Conn // nil after a failure, and after "Connection: close"
 	reader   *bufio.Reader
-	readable chan error // gets a value when a response begins or the socket fails
+	room     *io.LimitedReader // between the two; net/http does not limit a head
+	readable chan error        // gets a value when a response begins or the socket fails
 
 	// Under the directory's mutex.
 	idle         bool
@@ -38,7 +40,8 @@ type connection struct {
 func (link *connection) open(ctx context.Context) (err *Error) {
 	if link.socket == nil {
 		if link.socket, err = link.client.dialer.dial(ctx, link.target.address); err == nil {
-			link.reader, link.readable = bufio.NewReader(link.socket), make(chan error, 1)
+			link.room = &io.LimitedReader{R: link.socket}
+			link.reader, link.readable = bufio.NewReader(link.room), make(chan error, 1)
 			link.listen()
 		}
 	}
@@ -49,6 +52,7 @@ func (link *connection) open(ctx context.Context) (err *Error) {
 func (link *connection) listen() {
 	socket, reader, readable := link.socket, link.reader, link.readable
 	socket.SetDeadline(time.Time{})
+	link.room.N = headBytesMax
 	go func() {
 		err := awaitFinalResponse(reader)
 		socket.SetWriteDeadline(time.Now()) // a member may refuse a body without reading it
@@ -96,6 +100,7 @@ func (link *connection) roundTrip(ctx context.Context, encoded *http.Request, pa
 			link.close()
 			return nil, socketError(ErrConnectionLost, link.target.address, err).inDoubt()
 		}
+		link.room.N = math.MaxInt64
 		response.Close = response.Close || unsent != nil
 		response.Body = io.NopCloser(&watchedBody{response.Body, link.socket, silence})
 		return response, nil
@@ -108,14 +113,20 @@ func (link *connection) roundTrip(ctx context.Context, encoded *http.Request, pa
 
 // finish reads the body, and leaves the connection ready for another request, or closed.
 func (link *connection) finish(response *http.Response) ([]byte, *Error) {
-	body, err := io.ReadAll(response.Body)
-	if err != nil || response.Close {
+	limited := &io.LimitedReader{R: response.Body, N: pageBytesMax}
+	if isFromMember(response) {
+		limited.N = bodyBytesMax
+	}
+	body, err := io.ReadAll(limited)
+	if err != nil || response.Close || limited.N == 0 {
 		link.close()
 	} else {
 		link.listen()
 	}
 	if err != nil {
 		return nil, networkError(ErrConnectionLost, link.target.address, err).inDoubt()
+	} else if isFromMember(response) && isTooLarge(body) {
+		return nil, tooLargeError(link.target.address).inDoubt()
 	}
 	return body, refusalIn(link.target.address, response, body)
 }

@@ -88,6 +88,7 @@ const (
 	ErrUnauthenticated  Code = "unauthenticated"
 	ErrUnreachable      Code = "unreachable"
 	ErrUnsupported      Code = "unsupported"
+	ErrRequestTooLarge  Code = "requestTooLarge"
 	ErrValueTooLarge    Code = "valueTooLarge"
 	ErrWrongCluster     Code = "wrongCluster"
 

@@ -48,7 +48,8 @@ type Watcher struct {
 	listed  []Event // on the current stream
 	body    io.ReadCloser
 	lines   *bufio.Reader
-	err     error // why it has ended
+	room    io.LimitedReader // of the next line
+	err     error            // why it has ended
 }
 
 // Watch starts a watch, which sees every change after this call returns. It takes After, ListFirst,
@@ -97,7 +98,8 @@ func (w *Watcher) open(ctx context.Context) *Error {
 	if !w.listing {
 		query["after"] = w.request.revision
 	}
-	w.lines, w.listed = bufio.NewReader(w.body), nil
+	w.room = io.LimitedReader{R: w.body}
+	w.lines, w.listed = bufio.NewReader(&w.room), nil
 	return nil
 }
 
@@ -149,8 +151,11 @@ func (w *Watcher) next() (Update, error) {
 // read returns the stream's next change, progress, or complete list.
 func (w *Watcher) read() (Update, *Error) {
 	for {
+		w.room.N = bodyBytesMax
 		line, err := w.lines.ReadBytes('\n')
-		if err != nil {
+		if isTooLarge(line) {
+			return Update{}, tooLargeError(w.request.target.address)
+		} else if err != nil {
 			return Update{}, networkError(ErrConnectionLost, w.request.target.address, err)
 		}
 		if !bytes.HasPrefix(line, []byte("data:")) {

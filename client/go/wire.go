@@ -16,6 +16,13 @@ import (
 // A member names its cluster in this header, and refuses a request that names another.
 const clusterHeader = "Coord-Cluster"
 
+// The limits of a response. A head includes the interim responses, and a page is a stranger's body.
+const (
+	headBytesMax, pageBytesMax = 64 << 10, 4 << 10
+	// Also for a line of a watch. Parsed, the three bytes of "{}," can take a hundred.
+	bodyBytesMax, valuesMax = 256 << 20, 4_000_000
+)
+
 // Arguments by name. Keys and names never go into a path, where a proxy would resolve "..".
 type arguments map[string]any
 
@@ -126,6 +133,24 @@ func decode(address string, response *http.Response, body []byte, result any) *E
 		return nil
 	}
 	return strangerError(address, response, body)
+}
+
+func isTooLarge(text []byte) bool {
+	values, inString := 0, false
+	for i := 0; i < len(text) && len(text) > valuesMax; i++ {
+		if c := text[i]; c == '\\' {
+			i++
+		} else if c == '"' {
+			inString = !inString
+		} else if !inString && (c == ',' || c == '{' || c == '[') {
+			values++
+		}
+	}
+	return len(text) >= bodyBytesMax || values > valuesMax
+}
+
+func tooLargeError(address string) *Error {
+	return newError(ErrRequestTooLarge, "the response of %s has over %d MiB, or over %d values", address, bodyBytesMax>>20, valuesMax)
 }
 
 // isFromMember is false for a proxy's page, which can have any status and any body.

@@ -21,6 +21,8 @@ class Proxy:
         self.dials = 0  # connections that clients have opened, also those that it closed at once
         self.carried = 0  # bytes of requests
         self.rate: float | None = None  # the most of them in a second
+        self.returned = 0  # bytes of responses
+        self.response_rate: float | None = None  # the most of them in a second, on each connection
         self.packet_bytes_max: int | None = None  # a connection loses a larger request, and all that follow it
         self.delay = 0.0  # of the responses, in seconds; resetting it could reorder them
         self.last_renewal = 0.0
@@ -58,7 +60,8 @@ class Proxy:
 
         stuck = False
         with contextlib.suppress(OSError), ThreadPoolExecutor(1) as later:
-            while (data := source.recv(16384 if self.rate else 65536)) and (requests or not doomed.is_set()):
+            while (data := source.recv(16384 if self.rate or self.response_rate else 65536)) and (
+                    requests or not doomed.is_set()):
                 if re.match(rb"POST /v1/sessions/\d+/renew", data):
                     self.last_renewal = time.monotonic()
                 if requests and (wanted := self.lose_response_to) and wanted in data:
@@ -78,6 +81,10 @@ class Proxy:
                 if requests:
                     self.carried += len(data)
                     time.sleep(len(data) / self.rate if self.rate else 0)
+                else:
+                    self.returned += len(data)
+                    if self.response_rate:
+                        time.sleep(len(data) / self.response_rate)
         with contextlib.suppress(OSError):
             if not self.silent:
                 target.shutdown(socket.SHUT_WR)

@@ -22,7 +22,9 @@ Query = Mapping[str, str | bytes | int | None]
 _Fields = dict[bytes, bytes]  # of a response's head, in lower case
 
 _PART_BYTES = 64 * 1024  # a large body is written in parts, each of which counts as progress
-_HEAD_BYTES_MAX = 64 * 1024  # also for a line between chunks
+_HEAD_BYTES_MAX = 64 * 1024  # with interim responses and a stranger's body; also for a line between chunks
+# Of a member's body. Parsed, the three bytes of "{}," take 72.
+_BODY_BYTES_MAX, _VALUES_MAX = 256 << 20, 4_000_000
 _HEAD_END, _LINE_END = re.compile(rb"\n\r?\n"), re.compile(rb"\n")
 _STATUS = re.compile(rb"http/1\.(\d) ([1-9]\d\d)\s")
 _FIELD = re.compile(rb"\n(content-length|transfer-encoding|connection|coord-[a-z]+):(.*)")
@@ -48,6 +50,10 @@ class Response:
     draining: bool  # the member asks its clients to use another one
 
 
+class _TooLarge(ConnectionError):
+    pass
+
+
 class Connection(asyncio.BufferedProtocol):
     """Carries one request at a time, and never reconnects."""
 
@@ -64,6 +70,7 @@ class Connection(asyncio.BufferedProtocol):
         self._network = network
         self._silence: float | None = None  # the limit of the current request; None while the connection is idle
         self._unsent, self._unread = _NOTHING, bytearray()
+        self._room = 0  # how many more bytes the current response may have
         self._progress: asyncio.Future[bool] | None = None
         self._writable, self._lost = True, False
         self._failure: Exception | None = None
@@ -139,8 +146,18 @@ class Connection(asyncio.BufferedProtocol):
         """Writes the request meanwhile. Returns the status, fields and body, and whether the connection is reusable."""
         if not self._unread:
             await self._transfer()
+        self._room = _HEAD_BYTES_MAX
         status, fields, stays_open = await self._read_head()
-        content = b"" if status in (204, 304) else await self._read_body(fields)
+        if is_member := b"coord-cluster" in fields:
+            self._room = _BODY_BYTES_MAX
+        try:
+            content = b"" if status in (204, 304) else await self._read_body(fields)
+            _check_values(content)
+        except _TooLarge:
+            if is_member:
+                raise Error("requestTooLarge", f"the response of {self.address} has over {_BODY_BYTES_MAX >> 20} MiB, "
+                                               f"or over {_VALUES_MAX} values", "unknown") from None
+            content, stays_open = b"(a long page)", False
         # A refusal may precede the request's end.
         return status, fields, content, stays_open and not self._unread and not self._unsent
 
@@ -180,7 +197,7 @@ class Connection(asyncio.BufferedProtocol):
         if coding == b"chunked":
             return await self._read_chunks()
         if coding is None and length is None:
-            while not self._lost:
+            while not self._lost and len(self._unread) <= self._room:
                 await self._transfer()
             return await self._read(len(self._unread))
         if coding is None and length and length.isdigit() and len(length) < 20:
@@ -188,13 +205,13 @@ class Connection(asyncio.BufferedProtocol):
         raise ConnectionError("the response has an invalid length or transfer coding")
 
     async def _read_chunks(self) -> bytes:
-        chunks: list[bytes] = []
+        chunks = bytearray()
         while line := _CHUNK_SIZE.match(await self._read_through(_LINE_END)):
             if not (size := int(line[1], 16)):
                 while (await self._read_through(_LINE_END)).strip():  # trailers
                     pass
-                return b"".join(chunks)
-            chunks.append(await self._read(size))
+                return bytes(chunks)
+            chunks += await self._read(size)
             if await self._read(2) != b"\r\n":
                 break
         raise ConnectionError("the response has a malformed chunk")
@@ -208,6 +225,9 @@ class Connection(asyncio.BufferedProtocol):
         return (await self._read(found.end())).lower()
 
     async def _read(self, count: int) -> bytes:
+        self._room -= count
+        if self._room < 0:
+            raise _TooLarge("the response has too long a head")
         while len(self._unread) < count:
             await self._transfer()
         data = bytes(self._unread[:count])
@@ -262,3 +282,12 @@ class Connection(asyncio.BufferedProtocol):
         if connecting:
             return Error("unreachable", f"cannot connect to {self.address}: {reason}")
         return Error("connectionLost", f"the connection to {self.address} broke: {reason}", outcome)
+
+
+def _check_values(content: bytes) -> None:
+    def count(text: bytes) -> int:
+        return sum(map(text.count, (b",", b"{", b"[")))
+    if len(content) > _VALUES_MAX and count(content) > _VALUES_MAX:
+        unescaped = content.replace(b"\\\\", b"").replace(b'\\"', b"")
+        if count(re.sub(rb'"[^"]*"', b"", unescaped, count=2 * _VALUES_MAX)) > _VALUES_MAX:
+            raise _TooLarge

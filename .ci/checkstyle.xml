@@ -3,6 +3,8 @@
 <!-- Checkstyle's rules for client/java and its tests. -->
 <module name="Checker">
   <property name="charset" value="UTF-8"/>
+  <!-- The Checkstyle of Debian 12 cannot parse a module's descriptor. -->
+  <module name="BeforeExecutionExclusionFileFilter"><property name="fileNamePattern" value="module-info"/></module>
   <module name="FileTabCharacter"/>
   <module name="NewlineAtEndOfFile"/>
   <module name="LineLength"><property name="max" value="120"/></module>

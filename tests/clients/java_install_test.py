@@ -22,7 +22,8 @@ PAGE = Page(ROOT, "client/java/README.md")
 FROM_GIT, DEPENDENCY, FROM_JAR = (block.text for block in PAGE.blocks if block.heading == "Install")
 FRAME, *FURTHER = (block.text for block in PAGE.blocks if block.language == "java")
 EXAMPLE = FRAME.replace("// The examples below continue here.", "".join(FURTHER))
-PRINTED = "42 pages\nbilling 2027-01\ntrue\nhost-17 leads\nnobody leads\ntrue\nconfig/mode is green\n"
+PRINTED = ("42 pages\n1 true\nbilling 2027-01\ntrue\nhost-17 leads\nnobody leads\ntrue\n[job/claims=1]\n"
+           "config/mode is green\n")
 VERSION = re.search(r"project\(coord VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text())[1]
 POM = f"""<project><modelVersion>4.0.0</modelVersion>
 <groupId>example</groupId><artifactId>example</artifactId><version>1</version>
@@ -56,14 +57,14 @@ class Installed(unittest.TestCase):
         self.assertEqual(done.returncode, 0, done.stdout)
         return done.stdout
 
-    def check_examples(self, script):
+    def check_examples(self, script, printed=PRINTED):
         with Cluster(1, STEADY) as cluster:
             self.environment["COORDCTL_ENDPOINTS"] = cluster.endpoints
-            self.assertEqual(self.shell(script), PRINTED)
+            self.assertEqual(self.shell(script), printed)
 
     def test_from_the_jar(self):
         subprocess.run([ROOT / "service/packaging/jars", self.project], env=self.environment, check=True)
-        wanted = {"": "META-INF/LICENSE", "-sources": "coord/Client.java", "-javadoc": "coord/Client.html"}
+        wanted = {"": "META-INF/LICENSE", "-sources": "coord/Client.java", "-javadoc": "coord/coord/Client.html"}
         for kind, name in wanted.items():
             with zipfile.ZipFile(self.project / f"coord-{VERSION}{kind}.jar") as jar:
                 self.assertIn(name, jar.namelist())
@@ -98,6 +99,21 @@ class Installed(unittest.TestCase):
         self.assertIn(" 2 tests successful", self.shell(
             f"javac -cp {path} ServiceTest.java; "
             f"java -cp {path} org.junit.platform.console.ConsoleLauncher --select-class=ServiceTest"))
+
+    def test_a_runtime_of_jlink_reads_a_login_file(self):
+        """The client has only what its module requires. The file has an EC key."""
+        subprocess.run([ROOT / "service/packaging/jars", self.project], env=self.environment, check=True)
+        (self.project / "Login.java").write_text("class Login { public static void main(String[] all) {"
+                                                 " new coord.Client().close(); } }")
+        jar = f"coord-{VERSION}.jar"
+        self.shell(f"jlink -p {jar} --add-modules coord --output runtime; javac -cp {jar} Login.java;"
+                   f"{BIN}/coordctl init n1=127.0.0.1; COORDCTL_LOGIN=root.pem runtime/bin/java Login")
+
+    def test_from_kotlin(self):
+        require("kotlinc", section="java")
+        *_, path = java_package.install(self.project / "classes", [])
+        (self.project / "main.kt").write_text(next(block.text for block in PAGE.blocks if block.language == "kotlin"))
+        self.check_examples(f"kotlinc -cp {path} main.kt -d {path}; kotlin -cp {path} MainKt", "2027-01\ntrue\n2\n")
 
     def test_from_git_into_a_maven_project(self):
         shutil.copytree(ROOT / "client/java", self.project / "origin/client/java",

@@ -34,7 +34,7 @@ FILES = {block.text.split()[1]: block.text for block in BLOCKS}
 assert [block.text.split()[1] for block in BLOCKS] == [
     "crontab", "dump.cron", "charges.sql", "bill.sh", "repeat.sh", "timer.py", "schedule.mjs", "start.sh", "v42.sql",
     "fence.sql", "billing.py", "limit.py", "background.py", "gunicorn.conf.py", "asgi.py", "Billing.java",
-    "Nightly.java"], "each block needs a test"
+    "Nightly.java", "Jobs.java"], "each block needs a test"
 # What the page leaves to the reader. No constraint here may hide a repetition.
 TABLES = """CREATE TABLE invoices (number int, host text DEFAULT current_setting('application_name'));
             CREATE TABLE customers AS SELECT generate_series(1, 3) AS id;
@@ -474,9 +474,23 @@ class Nightly(Job, unittest.TestCase):
     at_once, cancels = 6, True
     ONCE = """class Once {
                 public static void main(String[] arguments) throws Exception {
-                  try (var client = new coord.Client()) { Nightly.remind(client); }
+                  try (var client = new coord.Client()) { while (!Nightly.remind(client)) Thread.sleep(200); }
                 }
               }"""
+    SPRING = """public class Spring {
+                  @org.springframework.scheduling.annotation.Scheduled(fixedDelay = 100)
+                  public void tick() { System.out.println("tick"); }
+
+                  public static void main(String[] arguments) {
+                    new org.springframework.context.annotation.AnnotationConfigApplicationContext(
+                        Jobs.class, Spring.class,  // in place of @EnableScheduling, which fails in Debian's Spring:
+                        org.springframework.scheduling.annotation.ScheduledAnnotationBeanPostProcessor.class)
+                        .registerShutdownHook();
+                  }
+                }"""
+    JARS = [Path(f"/usr/share/java/{name}.jar") for name in (
+        "postgresql", "commons-logging", *(f"spring3-{part}" for part in (
+            "aop", "beans", "context", "core", "expression")))]
 
     def command(self, world, main="Once"):
         if world.files is FILES:
@@ -503,14 +517,44 @@ class Nightly(Job, unittest.TestCase):
         until("the run is done", lambda: world.member.served("GET", "/v1/jobs/reminders").json()["last_done"])
         self.check(world)
 
+    def with_spring(self, world):
+        """A run holds up no other scheduled method, and a shutdown hands the run on."""
+        command = self.command(world, "Spring")
+        with (db := world.connect()).transaction():
+            db.execute("LOCK reminders")
+            replica = world.start(command)
+            until("its statement runs", lambda: world.is_blocked(replica))
+            ticks = replica.output().count("tick")
+            until("its other method runs", lambda: replica.output().count("tick") > ticks + 2)
+            replica.process.terminate()
+            replica.exit_code()
+            assert not world.is_blocked(replica)
+            assert world.member.served("GET", "/v1/locks/reminders").status == 404
+        world.start(command)
+        until("the run is done", lambda: world.member.served("GET", "/v1/jobs/reminders").json()["last_done"])
+        self.check(world)
+
+    def return_while_another_replica_works(self, world):
+        with (db := world.connect()).transaction():
+            db.execute("LOCK reminders")
+            replica = world.start(self.command(world))
+            until("its statement runs", lambda: world.is_blocked(replica))
+            assert world.start(self.command(world, "Idle")).exit_code() == 0
+        assert replica.exit_code() == 0
+        self.check(world)
+
     def plan(self):
-        require("/usr/bin/javac", driver := Path("/usr/share/java/postgresql.jar"))
+        require("/usr/bin/javac", *self.JARS)
         folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        for name, text in ("Nightly.java", FILES["Nightly.java"]), ("Once.java", self.ONCE):
+        idle = self.ONCE.replace("Once", "Idle").replace("while (!", "if (")
+        for name, text in [("Nightly.java", FILES["Nightly.java"]), ("Jobs.java", FILES["Jobs.java"]),
+                           ("Once.java", self.ONCE), ("Idle.java", idle), ("Spring.java", self.SPRING)]:
             (folder / name).write_text(text)
-        self.java = java_package.install(folder, list(folder.iterdir()), jars=[driver])
+        self.java = java_package.install(folder, list(folder.iterdir()), jars=self.JARS)
         super().plan()
         self.holds(self.shut_down_within_the_statement)
+        self.holds(self.return_while_another_replica_works)
+        self.holds(self.with_spring)
         self.control("reminded twice", "Nightly.java", r"fence.execute.*", self.take_over, "paused", self.steps[1:3])
         self.control("reminded twice", "Nightly.java", r'EXCEPT[^"]*', self.take_over, "killed", self.steps)
         self.control("the statement runs on", "Nightly.java", r"run.onStop.ins.*", self.shut_down_within_the_statement)

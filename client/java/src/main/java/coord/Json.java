@@ -20,7 +20,8 @@ import java.util.regex.Pattern;
 /** Typed access to an object of a response, and the encoding of requests' bodies. */
 record Json(Map<?, ?> fields) {
   static Json parse(byte[] body) {
-    return new Json(cast(new Reader(CharBuffer.allocate(1024).flip(), ByteBuffer.wrap(body)).whole(), Map.class, "the body"));
+    var reader = new Reader(CharBuffer.allocate(1024).flip(), ByteBuffer.wrap(body));
+    return new Json(cast(reader.whole(), Map.class, "the body"));
   }
 
   /** Takes maps, lists, strings, byte arrays, integers and booleans. */

@@ -4,13 +4,14 @@ import java.time.Duration;
 import java.util.List;
 
 /**
- * The calls of {@link Client} for Kotlin, which cannot infer a type parameter that stands only for an exception.
+ * The calls of {@link Client} for Kotlin, which cannot infer a type parameter that stands only for an
+ * exception. Only the client implements it.
  *
- * <p>Each method is the twin of a generic one. Kotlin chooses the twin, because it has no type parameter, or
- * in {@code withLock} because its lambda takes any {@link Hold}.
- * Java chooses the generic one, because a {@link Client.Work} is a subtype of {@link Block}. So no lambda is ambiguous.
+ * <p>Each method is the twin of a generic one. Kotlin chooses the twin, because it has no type parameter, or in
+ * {@code withLock} because its lambda takes any {@link Hold}. Java chooses the generic one, because a
+ * {@link Client.Work} is a subtype of {@link Block}. So no lambda is ambiguous.
  */
-public sealed interface KotlinCalls permits Client {
+public interface KotlinCalls {
   /** For Kotlin. */
   default void lock(String name, Block<Hold> work) throws Exception {
     ((Client) this).lock(name, work::run);

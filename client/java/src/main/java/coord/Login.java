@@ -41,6 +41,9 @@ final class Login {
       throw new CoordException("invalidArgument",
           "COORDCTL_USER needs COORDCTL_PASSWORD_FILE or COORDCTL_PASSWORD");
     }
+    if (hasPassword && user.isEmpty() && givenToken.isEmpty()) {
+      throw new CoordException("invalidArgument", "a password needs a user: set COORDCTL_USER");
+    }
     token = user.isEmpty() ? givenToken : null;
   }
 

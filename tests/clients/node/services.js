@@ -245,14 +245,14 @@ for (const delay of [0, "10m"]) {
 }
 
 test("work that returns keeps its shard, and a temporary error runs it again", async (name) => {
-  let runs = 0;
-  const { leave } = worker(connect(), name, "", { shards: 1 }, () => {
-    if (++runs < 3) throw new CoordError("noQuorum", "");
+  const client = connect(), runs = [], { leave } = worker(client, name, "", { shards: 1 }, (shard) => {
+    if (runs.push(shard) < 3) throw new CoordError("noQuorum", "");
   });
-  await until(() => runs === 3);
-  assert.equal((await show(name)).unowned, 0);
+  await until(() => runs.length >= 3);
+  await client.put(name, "", { guard: runs[0] });
+  assert.ok(runs[0].held);
   await leave();
-  assert.equal(runs, 3);
+  assert.equal(runs.length, 3);
 });
 
 test("without a handler, a failure ends all shards and then rejects the call", async (name) => {

@@ -22,6 +22,7 @@
 #include "client/coordctl/io/password.h"
 #include "client/coordctl/io/text.h"
 #include "raft/base/text.h"
+#include "schema/rpc/line_reader.h"
 
 namespace coord::ctl {
 
@@ -219,6 +220,16 @@ int print_help(const CLI::App& command) {
   return static_cast<int>(ExitCode::kOk);
 }
 
+// A variable from a Secret or a file often has a line end. The library trims the two secrets.
+void trim_variables(const CLI::App& app) {
+  for (const CLI::Option* option : app.get_options()) {
+    const std::string name = option->get_envname();
+    if (const char* const value = std::getenv(name.c_str())) {
+      ::setenv(name.c_str(), std::string(rpc::trimmed_line(value)).c_str(), 1);
+    }
+  }
+}
+
 // Otherwise a misspelled variable would be ignored silently, and the wrong cluster contacted.
 void warn_about_unknown_variables(const CLI::App& app, const Printer& out) {
   constexpr std::string_view kPrefix = "COORDCTL_";
@@ -310,6 +321,7 @@ int run_command_line(int argc, const char* const* argv) {
   add_globals(app, globals);
   add_credentials(app, globals);
   add_commands(app, action, globals);
+  trim_variables(app);
   const std::vector<std::string> typed(argv + std::min(argc, 1), argv + argc);
   std::vector<std::string> words;
   ArgumentSorter sorter(app);

@@ -9,6 +9,7 @@
 #include "coord/auth.h"
 #include "coord/client.h"
 #include "raft/base/ascii.h"
+#include "schema/rpc/line_reader.h"
 #include "schema/rpc/net/socket_address.h"
 
 namespace coord {
@@ -30,7 +31,7 @@ bool is_endpoint(std::string_view text) {
 // Returns the environment variable; empty if it is not set.
 std::string_view variable(const char* name) {
   const char* const value = std::getenv(name);
-  return value == nullptr ? "" : value;
+  return value == nullptr ? "" : rpc::trimmed_line(value);
 }
 
 std::optional<bool> parse_switch(std::string_view text) {
@@ -98,7 +99,8 @@ Result<ClientOptions> ClientOptions::from_environment() {
   if (const std::string_view ca = variable("COORDCTL_TLS_CA"); !ca.empty())
     options.tls.ca_file = ca;
   options.user = variable("COORDCTL_USER");
-  options.password = variable("COORDCTL_PASSWORD");
+  // Whole, because the client also tries a password with its line end.
+  if (const char* const password = std::getenv("COORDCTL_PASSWORD")) options.password = password;
   options.token = variable("COORDCTL_TOKEN");
   options.password_file = variable("COORDCTL_PASSWORD_FILE");
   options.token_updates_file = variable("COORDCTL_TOKEN_UPDATES");
@@ -168,18 +170,16 @@ Status check_endpoint(std::string_view endpoint) {
     return make_error(ErrorCode::kInvalidArgument, "{0} is not HOST:PORT: write {0}:4701",
                       endpoint);
   }
-  return make_error(ErrorCode::kInvalidArgument, "{} is not HOST:PORT", endpoint);
+  return make_error(ErrorCode::kInvalidArgument, "{} is {}not HOST:PORT", endpoint,
+                    endpoint.find("://") == endpoint.npos ? "" : "a URL, ");
 }
 
 Result<std::vector<std::string>> parse_endpoints(std::string_view list) {
   std::vector<std::string> endpoints;
   while (!list.empty()) {
-    const std::size_t comma = std::min(list.find(','), list.size());
-    std::string_view one = list.substr(0, comma);
-    list.remove_prefix(std::min(comma + 1, list.size()));
-    const std::size_t first = one.find_first_not_of(' ');
-    if (first == std::string_view::npos) continue;
-    one = one.substr(first, one.find_last_not_of(' ') - first + 1);
+    const std::string_view one = list.substr(0, list.find_first_of(",; \t\r\n"));
+    list.remove_prefix(std::min(one.size() + 1, list.size()));
+    if (one.empty()) continue;
     if (const Status usable = check_endpoint(one); !usable.ok()) return usable.error();
     endpoints.emplace_back(one);
   }

@@ -12,6 +12,7 @@ namespace coord::rpc {
 namespace {
 
 constexpr std::size_t kChunkBytes = 65536;
+constexpr std::string_view kByteOrderMark = "\xef\xbb\xbf";
 
 }  // namespace
 
@@ -61,11 +62,17 @@ Result<std::optional<std::string_view>> LineReader::next() {
 }
 
 Result<std::optional<std::string_view>> LineReader::finish_line() const {
-  constexpr std::string_view kMark = "\xef\xbb\xbf";
   std::string_view line = line_;
   if (line.find('\0') != line.npos) return make_error(ErrorCode::kInvalidArgument, "{}", kNotUtf8);
-  if (line_number_ == 1 && line.starts_with(kMark)) line.remove_prefix(kMark.size());
+  if (line_number_ == 1 && line.starts_with(kByteOrderMark))
+    line.remove_prefix(kByteOrderMark.size());
   return std::optional(line);
+}
+
+std::string_view trimmed_line(std::string_view text) {
+  std::string_view line = text.substr(text.starts_with(kByteOrderMark) ? kByteOrderMark.size() : 0);
+  line = line.substr(0, line.find_last_not_of("\r\n") + 1);
+  return line.empty() ? text : line;
 }
 
 }  // namespace coord::rpc

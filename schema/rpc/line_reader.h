@@ -43,6 +43,9 @@ class LineReader final {
   bool after_cr_ = false;  // the last line ended with CR, so a following LF belongs to it
 };
 
+// Removes what a secret or variable keeps from the file that it was in: the mark and the line end.
+std::string_view trimmed_line(std::string_view text);
+
 inline constexpr std::string_view kNotUtf8 = "the text is not UTF-8: save the file as UTF-8";
 inline constexpr std::size_t kPasswordLineBytesMax = 16 * 1024;  // for a signed token
 

@@ -38,14 +38,6 @@ bool requires_tls(const Status& status) {
   return !status.ok() && status.error().code == ErrorCode::kTls;
 }
 
-// Secrets often come from a file, with its byte order mark and line end.
-std::string_view trimmed_line(std::string_view text) {
-  constexpr std::string_view kByteOrderMark = "\xef\xbb\xbf";
-  std::string_view line = text.substr(text.starts_with(kByteOrderMark) ? kByteOrderMark.size() : 0);
-  line = line.substr(0, line.find_last_not_of("\r\n") + 1);
-  return line.empty() ? text : line;
-}
-
 // Refuses a pipe or a terminal, which would block the I/O thread.
 Result<Secret> read_secret_file(const std::string& path) {
   struct stat status {};
@@ -72,9 +64,9 @@ Logins::Logins(Environment& environment, ClientOptions& options)
       password_file_(options.password_file),
       token_updates_file_(options.token_updates_file),
       on_token_(options.on_token),
-      user_(trimmed_line(options.user)),
-      password_(trimmed_line(options.password.reveal())),
-      token_(trimmed_line(options.token.reveal())),
+      user_(rpc::trimmed_line(options.user)),
+      password_(rpc::trimmed_line(options.password.reveal())),
+      token_(rpc::trimmed_line(options.token.reveal())),
       token_is_shared_(!token_.empty()) {
   // A password that was set through the library or HTTP may really end in a line end.
   if (password_.reveal() != options.password.reveal()) next_password_ = options.password;

@@ -18,6 +18,6 @@ add_subdirectory(server)
 add_subdirectory(backup)
 coord_optimize_little(service_directory service_metrics service_zookeeper_words)
 
-# A new kind of write must not compile without its cases: see api/writes/traits.h.
+# A new kind of write must not compile without its cases: see api/writes/plan.cc.
 set_property(TARGET service_admission service_api service_state APPEND
              PROPERTY COMPILE_OPTIONS -Werror=switch -Werror=missing-field-initializers)

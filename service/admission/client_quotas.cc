@@ -22,10 +22,12 @@ Duration cost_of(const QuotaUsage& rate) {
 }
 
 // Succeeds if the bucket holds at least one operation.
-Status check_rate(QuotaUsage& rate, std::string_view client, Instant& full_at, Instant now) {
+Status check_rate(QuotaUsage& rate, std::string_view client, Instant& full_at, Instant now,
+                  ClientQuotas::WhenUsedUp when_used_up) {
   full_at = std::max(full_at, now);
   const Duration wait = full_at + cost_of(rate) - kBurst - now;
-  if (wait <= Duration::zero()) return Status::success();
+  if (wait <= Duration::zero() || when_used_up == ClientQuotas::WhenUsedUp::kOwe)
+    return Status::success();
   ++rate.refused;
   return make_overload(ErrorCause::kRate, std::chrono::ceil<milliseconds>(wait),
                        "{} has exceeded its limit of {} operations per second ({})", client,
@@ -142,7 +144,8 @@ Result<ClientQuotas::UniqueSlot> ClientQuotas::add(const std::shared_ptr<Slots>&
 }
 
 Status ClientQuotas::take_operations(const std::string& client, std::size_t operations,
-                                     std::string_view address, std::string_view program) {
+                                     std::string_view address, std::string_view program,
+                                     WhenUsedUp when_used_up) {
   if (rate_.limit == 0 && own_rates_.empty()) return Status::success();
   const Instant now = now_();
   const auto count = static_cast<std::int64_t>(operations);
@@ -156,7 +159,8 @@ Status ClientQuotas::take_operations(const std::string& client, std::size_t oper
   std::ranges::replace(places, own, own_rates_.end());
   for (const auto place : places) {
     if (place == own_rates_.end()) continue;
-    Status status = check_rate(place->second.shown, place->first, place->second.full_at, now);
+    Status status =
+        check_rate(place->second.shown, place->first, place->second.full_at, now, when_used_up);
     if (!status.ok()) return status;
   }
   if (const bool has_own = own != own_rates_.end(); has_own || rate_.limit != 0) {
@@ -164,7 +168,8 @@ Status ClientQuotas::take_operations(const std::string& client, std::size_t oper
     QuotaUsage& rate = has_own ? own->second.shown : rate_;
     Instant& full_at =
         has_own ? own->second.full_at : full_at_.try_emplace(client, now).first->second;
-    if (Status status = check_rate(rate, client, full_at, now); !status.ok()) return status;
+    if (Status status = check_rate(rate, client, full_at, now, when_used_up); !status.ok())
+      return status;
     full_at += cost_of(rate) * count;
   }
   // Only now, so that a refused user does not use up the rate of the host's other users.
@@ -174,11 +179,22 @@ Status ClientQuotas::take_operations(const std::string& client, std::size_t oper
   return Status::success();
 }
 
-// Runs whenever the table has doubled, so its cost per call is constant on average.
+bool ClientQuotas::take_exemption(std::uint64_t bucket, Duration debt_max, Duration cost) {
+  const Instant now = now_();
+  forget_idle_clients(now);
+  Instant& full_at = exemptions_.try_emplace(bucket, now).first->second;
+  if (full_at > now + debt_max) return false;
+  full_at = std::max(full_at, now) + cost;
+  return true;
+}
+
+// Runs whenever the tables have doubled, so its cost per call is constant on average.
 void ClientQuotas::forget_idle_clients(Instant now) {
-  if (full_at_.size() < forget_at_size_) return;
-  std::erase_if(full_at_, [now](const auto& client) { return client.second <= now; });
-  forget_at_size_ = 2 * full_at_.size() + 64;
+  if (full_at_.size() + exemptions_.size() < forget_at_size_) return;
+  const auto is_full = [now](const auto& bucket) { return bucket.second <= now; };
+  std::erase_if(full_at_, is_full);
+  std::erase_if(exemptions_, is_full);
+  forget_at_size_ = 2 * (full_at_.size() + exemptions_.size()) + 64;
 }
 
 std::vector<QuotaUsage> ClientQuotas::usage(const QuotaScope* scope) const {

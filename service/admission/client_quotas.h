@@ -12,6 +12,7 @@
 #include <string_view>
 #include <vector>
 
+#include "raft/base/hash.h"
 #include "raft/base/limits.h"
 #include "raft/base/result.h"
 #include "raft/base/types.h"
@@ -60,8 +61,16 @@ class ClientQuotas final {
   // A client may burst one second's worth of operations. A call is admitted whole if at least one
   // operation is left, and the client then waits until the debt is paid, so that no batch is too
   // large. `address` is the client's HOST:PORT.
+  enum class WhenUsedUp : std::uint8_t { kRefuse, kOwe };
   Status take_operations(const std::string& client, std::size_t operations,
-                         std::string_view address = {}, std::string_view program = {});
+                         std::string_view address = {}, std::string_view program = {},
+                         WhenUsedUp when_used_up = WhenUsedUp::kRefuse);
+  // For releases beyond the rates (api/writes/releases.h). Each hold has one pass in 10 s. Releases
+  // without one share their client's spare allowance of one a second, with a burst of four.
+  bool take_pass(std::uint64_t hold) { return take_exemption(hold, {}, seconds(10)); }
+  bool take_spare(std::string_view client, std::size_t operations) {
+    return take_exemption(hash64(client), seconds(3), seconds(operations));
+  }
 
   // Null: of all users and hosts.
   std::vector<QuotaUsage> usage(const QuotaScope* scope = nullptr) const;
@@ -77,6 +86,7 @@ class ClientQuotas final {
     QuotaUsage shown;  // without `used`
     Instant full_at{};
   };
+  bool take_exemption(std::uint64_t bucket, Duration debt_max, Duration cost);
   void forget_idle_clients(Instant now);
 
   const std::shared_ptr<Slots> connections_;
@@ -86,6 +96,7 @@ class ClientQuotas final {
   const std::function<Instant()> now_;
   // A token bucket, stored as the time at which the client's bucket is full again.
   std::map<std::string, Instant> full_at_;
+  std::map<std::uint64_t, Instant> exemptions_;  // likewise, by the hash of a hold or client
   std::size_t forget_at_size_ = 0;
 };
 

@@ -20,7 +20,9 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <span>
 #include <string>
+#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -33,6 +35,32 @@
 #include "service/state/state.h"
 
 namespace coord::service {
+
+// The length of a sequential key's number, and of the longest counter.
+inline constexpr std::size_t kNumberDigits = 20;
+
+// Something that a write may store. Holds a view into the write.
+struct Addition {
+  enum Kind : std::uint8_t {
+    kKey,
+    kNumberedKey,  // `name` is its prefix
+    kLease,
+    kElection,  // a leader's new value
+    kJob,
+    // The state's own functions measure these three from the write.
+    kLocks,
+    kWorker,
+    kNodes,
+    // These enclose the two branches of a transaction.
+    kThen,
+    kElse,
+    kEndOfBranches,
+  };
+  Kind kind = kKey;
+  std::uint32_t value_bytes = 0;
+  std::string_view name = {};
+  LeaseId lease{};
+};
 
 class PrefixQuotas final {
  public:
@@ -54,7 +82,8 @@ class PrefixQuotas final {
 
   // A write that adds nothing always passes. Errors: kQuotaExceeded; kOverloaded if the answer
   // depends on writes in flight or on a count that is still running.
-  Result<Reservation> reserve(schema::Write::Reader write, schema::Origin::Reader origin = {});
+  Result<Reservation> reserve(std::span<const Addition> additions, schema::Write::Reader write = {},
+                              schema::Origin::Reader origin = {});
 
   // The position of the first operation that exceeds a quota together with those before it, or 0.
   std::uint32_t first_beyond(capnp::List<schema::TreeOperation>::Reader operations) const;

@@ -15,8 +15,7 @@ namespace coord::service {
 
 namespace {
 
-// The length of a sequential key's number, and of the longest counter.
-constexpr std::size_t kNumberDigits = 20;
+// The length of a sequential node's number.
 constexpr std::size_t kNodeNumberDigits = 10;
 
 // A successor's value may be a little longer. Rounding twice adds no more than rounding once.
@@ -47,18 +46,15 @@ class PrefixQuotas::Demand {
   Demand(const PrefixQuotas& quotas, schema::Origin::Reader origin)
       : quotas_(quotas), state_(quotas.state_), origin_(origin) {}
 
-  void add(schema::Write::Reader write);
+  void add(const Addition& addition, schema::Write::Reader write);
   void add(schema::TreeOperation::Reader operation);
 
   std::map<std::uint64_t, Part> parts;   // by Quota::number
   std::vector<std::uint64_t> succeeded;  // by name_id()
 
  private:
-  void add(schema::Txn::Reader txn);
-  void add(schema::Operation::Reader operation);
-  void add(schema::Put::Reader put) {
-    if (!put.getKeepValue()) add_key(to_view(put.getKey()), put.getValue().size());
-  }
+  void add_locks(schema::Write::Reader write);
+  void add_job(const LockName& lock, LeaseId lease);
   void add_key(std::string_view key, std::size_t value_bytes);
   void add_lock(const LockName& name, LeaseId lease, std::size_t value_bytes);
   void add_claim(std::string_view space, std::string_view name,
@@ -68,69 +64,71 @@ class PrefixQuotas::Demand {
   const PrefixQuotas& quotas_;
   const State& state_;
   const schema::Origin::Reader origin_;
+  // For each open transaction: the parts before it, and later those of its first branch.
+  std::vector<std::map<std::uint64_t, Part>> branches_;
 };
 
-void PrefixQuotas::Demand::add(schema::Write::Reader write) {
-  if (write.isLeaseGrant() && quotas_.charges(Table::kLeases)) {
-    const Charge lease{.name = std::string(to_view(origin_.getUser()))};
-    const bool exists =
-        state_.lease_without_locks(LeaseId(write.getLeaseGrant().getId())).has_value();
-    if (!exists) grow(quotas_.covering(Table::kLeases, lease), {.keys = 1});
-  }
-  if (!quotas_.has_prefixes()) return;
-  switch (write.which()) {
-    case schema::Write::PUT:
-      return add(write.getPut());
-    case schema::Write::COMPARE_AND_SWAP:
-      return add_key(to_view(write.getCompareAndSwap().getKey()),
-                     write.getCompareAndSwap().getValue().size());
-    case schema::Write::TXN:
-      return add(write.getTxn());
-    case schema::Write::TREE:
+void PrefixQuotas::Demand::add(const Addition& addition, schema::Write::Reader write) {
+  if (addition.kind == Addition::kLease ? !quotas_.charges(Table::kLeases)
+                                        : !quotas_.has_prefixes())
+    return;
+  switch (addition.kind) {
+    case Addition::kKey:
+      return add_key(addition.name, addition.value_bytes);
+    case Addition::kNumberedKey: {
+      const std::string key = std::string(addition.name).append(kNumberDigits, '0');
+      return grow(quotas_.covering(key), key_size(key, addition.value_bytes));
+    }
+    case Addition::kLease: {
+      if (state_.lease_without_locks(addition.lease)) return;
+      const Charge lease{.name = std::string(to_view(origin_.getUser()))};
+      return grow(quotas_.covering(Table::kLeases, lease), {.keys = 1});
+    }
+    case Addition::kElection:
+      return add_lock({true, std::string(addition.name)}, addition.lease, addition.value_bytes);
+    case Addition::kJob:
+      return add_job({false, std::string(addition.name)}, addition.lease);
+    case Addition::kLocks:
+      return add_locks(write);
+    case Addition::kWorker:
+      return add_claim(kGroupMirrorPrefix, addition.name,
+                       [&] { return group_demand(state_, write.getGroup()); });
+    case Addition::kNodes:
       for (const auto operation : write.getTree()) add(operation);
       return;
-    case schema::Write::LOCK_ACQUIRE:
-    case schema::Write::LOCK_ACQUIRE_WITH: {
-      const auto request = to_lock_request(write);
-      if (!request) return;
-      // A try for a taken mutex fails, or replaces a holder that has just left.
-      const bool tries =
-          !request->wait && request->permits == 1 && request->terms.mode == LockMode::kExclusive;
-      for (const LockName& name : request->names) {
-        if (tries && !name.election && state_.tables().get(Table::kLocks, lock_key(name))) continue;
-        add_lock(name, request->lease, request->value.size());
+    case Addition::kThen:
+      return branches_.push_back(parts);
+    case Addition::kElse:
+      return parts.swap(branches_.back());
+    case Addition::kEndOfBranches:
+      // The larger branch counts. Its deletes are not credited, because they may find nothing.
+      for (const auto& [number, part] : branches_.back()) {
+        if (part.growth > parts[number].growth) parts[number] = part;
       }
-      return;
-    }
-    case schema::Write::PROCLAIM: {
-      const auto proclaim = write.getProclaim();
-      return add_lock({true, std::string(to_view(proclaim.getElection()))},
-                      LeaseId(proclaim.getLease()), proclaim.getValue().size());
-    }
-    case schema::Write::GROUP:
-      if (!join_of(write.getGroup())) return;
-      return add_claim(kGroupMirrorPrefix, to_view(write.getGroup().getName()),
-                       [&] { return group_demand(state_, write.getGroup()); });
-    case schema::Write::JOB: {
-      if (!write.getJob().isCall()) return;
-      const LockName lock{false, std::string(to_view(write.getJob().getName()))};
-      const Footprint growth = job_growth(state_, lock.name);
-      grow(quotas_.covering(lock.name), growth);
-      return add_claim(kLockMirrorPrefix, lock.name, [&] {
-        ClaimDemand claim = lock_demand(state_, lock, LeaseId(write.getJob().getLease()), 0);
-        if (growth.keys == 0) claim.base_now = claim.base;  // a job is in use between its runs too
-        return claim;
-      });
-    }
-    case schema::Write::DELETE:
-    case schema::Write::LEASE_GRANT:
-    case schema::Write::LEASE_REVOKE:
-    case schema::Write::LOCK_RELEASE:
-    case schema::Write::LOCK_CANCEL:
-    case schema::Write::LOCK_BREAK:
-    case schema::Write::SESSION_ATTACH:
-      return;
+      return branches_.pop_back();
   }
+}
+
+void PrefixQuotas::Demand::add_locks(schema::Write::Reader write) {
+  const auto request = to_lock_request(write);
+  if (!request) return;
+  // A try for a taken mutex fails, or replaces a holder that has just left.
+  const bool tries =
+      !request->wait && request->permits == 1 && request->terms.mode == LockMode::kExclusive;
+  for (const LockName& name : request->names) {
+    if (tries && !name.election && state_.tables().get(Table::kLocks, lock_key(name))) continue;
+    add_lock(name, request->lease, request->value.size());
+  }
+}
+
+void PrefixQuotas::Demand::add_job(const LockName& lock, LeaseId lease) {
+  const Footprint growth = job_growth(state_, lock.name);
+  grow(quotas_.covering(lock.name), growth);
+  add_claim(kLockMirrorPrefix, lock.name, [&] {
+    ClaimDemand claim = lock_demand(state_, lock, lease, 0);
+    if (growth.keys == 0) claim.base_now = claim.base;  // a job is in use between its runs too
+    return claim;
+  });
 }
 
 void PrefixQuotas::Demand::add(schema::TreeOperation::Reader operation) {
@@ -154,27 +152,6 @@ void PrefixQuotas::Demand::add(schema::TreeOperation::Reader operation) {
                     charged_acl_bytes(node ? node->acl.size() : 0);
   }
   grow(quotas, growth);
-}
-
-// That of the larger branch. Its deletes are not credited, because they may find nothing.
-void PrefixQuotas::Demand::add(schema::Txn::Reader txn) {
-  Demand otherwise = *this;
-  for (const auto operation : txn.getThen()) add(operation);
-  for (const auto operation : txn.getElse()) otherwise.add(operation);
-  for (const auto& [number, part] : otherwise.parts) {
-    if (part.growth > parts[number].growth) parts[number] = part;
-  }
-}
-
-void PrefixQuotas::Demand::add(schema::Operation::Reader operation) {
-  operation = without_expiry(operation);
-  if (operation.isPut()) add(operation.getPut());
-  if (operation.isIncrement()) add_key(to_view(operation.getIncrement().getKey()), kNumberDigits);
-  if (operation.isTxn()) add(operation.getTxn());
-  if (!operation.isSequentialPut()) return;
-  const auto put = operation.getSequentialPut();
-  const std::string key = std::string(to_view(put.getPrefix())).append(kNumberDigits, '0');
-  grow(quotas_.covering(key), key_size(key, put.getValue().size()));
 }
 
 void PrefixQuotas::Demand::add_key(std::string_view key, std::size_t value_bytes) {
@@ -218,10 +195,11 @@ void PrefixQuotas::Demand::grow(const std::vector<QuotaPtr>& quotas, Footprint g
   }
 }
 
-Result<PrefixQuotas::Reservation> PrefixQuotas::reserve(schema::Write::Reader write,
+Result<PrefixQuotas::Reservation> PrefixQuotas::reserve(std::span<const Addition> additions,
+                                                        schema::Write::Reader write,
                                                         schema::Origin::Reader origin) {
   Demand demand(*this, origin);
-  demand.add(write);
+  for (const Addition& addition : additions) demand.add(addition, write);
   if (demand.parts.empty()) return Reservation();
   for (const auto& [number, part] : demand.parts) {
     if (part.succeeds && part.has_place) continue;

@@ -34,10 +34,10 @@ coord_library(
     writes/commit.cc
     writes/enter.cc
     writes/forward.cc
+    writes/plan.cc
     writes/releases.cc
     writes/serve.cc
     writes/stored_reads.cc
-    writes/traits.cc
   COLD
     admin/archive_calls.cc
     users/auth_calls.cc

@@ -9,7 +9,6 @@
 #include "service/api/activity/client_activity.h"
 #include "service/api/service.h"
 #include "service/api/tree/hub.h"
-#include "service/api/writes/releases.h"
 
 namespace coord::service {
 
@@ -69,47 +68,13 @@ kj::Promise<void> serve_admitted(ApiConnection& connection, AnyCall& call, const
   return serving.attach(kj::mv(timer)).attach(CallerPtr(caller));
 }
 
-// The barriers of several writes overlap, but the writes continue in the order of their arrival.
-// `status` is a success, or the refusal by a rate, which a release overrules.
-rpc::Task<void> write_in_order(ApiConnection& connection, WriteCall call, CallerPtr caller,
-                               CallRule rule, Status status) {
-  Context& api = connection.api;
-  auto turn = connection.admission.lock();
-  bool passes = status.ok();
-  if (!passes) passes = co_await is_release(api, call, caller);
-  rpc::FifoMutex::Guard guard;
-  if (passes) {
-    auto admitting =
-        api.gate.admit_after_barrier(caller, rule, api.deadline(call.getParams().getDeadlineMs()));
-    status = co_await std::move(admitting);
-    guard = co_await kj::mv(turn);
-  }
-  if (!status.ok()) {
-    api.activity->count_refused(caller, rule.operations);
-    co_return refuse(api, call, status.error());
-  }
-  auto writing = serve_write(api, connection.flow, call, caller);
-  guard.reset();
-  co_await std::move(writing);
-}
-
 kj::Promise<void> admit_write(ApiConnection& connection, WriteCall call) {
-  Context& api = connection.api;
   const CallerPtr& caller = connection.caller;
   // The log cannot check a login that has no token against a change of its password.
   const CallRule rule =
       user_rule("Kv.write", counted_writes(connection, call),
                 caller->password_hash.empty() ? RuleBarrier::kNone : RuleBarrier::kAlways);
-  const std::optional<Status> admitted = api.gate.admit(*caller, rule);
-  const Status status = admitted.value_or(Status::success());
-  if (!status.ok() && status.error().cause != ErrorCause::kRate) {
-    TypedCall refused(call, &serve_write);
-    return turn_away(api, refused, caller, rule, status.error());
-  }
-  auto writing = admitted && status.ok() && !connection.admission.locked()
-                     ? serve_write(api, connection.flow, call, caller)
-                     : write_in_order(connection, call, caller, rule, status);
-  return track_call(api, rule, std::move(writing).promise());
+  return track_call(connection.api, rule, serve_write(connection, call, rule).promise());
 }
 
 kj::Promise<void> admit_read(ApiConnection& connection, ReadCall call,

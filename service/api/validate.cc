@@ -21,6 +21,8 @@ Status ok() {
   return Status::success();
 }
 
+}  // namespace
+
 Status unknown_operation() {
   return make_error(ErrorCode::kUnsupported,
                     "this server does not support the operation: it is older than the client");
@@ -31,8 +33,6 @@ Status check_password_hash(capnp::Data::Reader hash) {
   return make_error(ErrorCode::kInvalidArgument, "the password's hash has {} bytes instead of {}",
                     hash.size(), kPasswordHashBytes);
 }
-
-}  // namespace
 
 RequestValidator::RequestValidator(const RequestLimits& limits) : limits_(limits) {}
 
@@ -147,85 +147,37 @@ Status RequestValidator::check(schema::Read::Reader read) const {
   return ok();
 }
 
-Status RequestValidator::check(schema::Write::Reader write) const {
-  RETURN_IF_FAILED(check_numbers(write));
-  if (write.hasGuard()) RETURN_IF_FAILED(check_guard(write.getGuard()));
-  return check_body(write);
-}
-
-Status RequestValidator::check_numbers(schema::Write::Reader write) const {
-  if (write.getSession() == 0) return ok();
-  if (write.getSequence() == 0) {
+Status RequestValidator::check_envelope(schema::Write::Reader write) const {
+  if (write.getSession() != 0 && write.getSequence() == 0) {
     return make_error(ErrorCode::kInvalidArgument,
                       "a write of a session needs a sequence number, from 1");
   }
-  if (write.getFirstOutstanding() > write.getSequence()) {
+  if (write.getSession() != 0 && write.getFirstOutstanding() > write.getSequence()) {
     return make_error(ErrorCode::kInvalidArgument,
                       "the write's sequence number {} is below the first outstanding one, {}",
                       write.getSequence(), write.getFirstOutstanding());
   }
-  return ok();
+  return write.hasGuard() ? check_guard(write.getGuard()) : ok();
 }
 
-Status RequestValidator::check_body(schema::Write::Reader write) const {
-  switch (write.which()) {
-    case schema::Write::PUT:
-      return check_put(view(write.getPut().getKey()), view(write.getPut().getValue()));
-    case schema::Write::DELETE:
-      return check_delete(write.getDelete());
-    case schema::Write::COMPARE_AND_SWAP: {
-      const auto swap = write.getCompareAndSwap();
-      RETURN_IF_FAILED(check_put(view(swap.getKey()), view(swap.getValue())));
-      switch (swap.which()) {
-        case schema::CompareAndSwap::EXPECT_ABSENT:
-        case schema::CompareAndSwap::EXPECT_MOD_REVISION:
-          return ok();
-        case schema::CompareAndSwap::EXPECT_VALUE:
-          return check_value(view(swap.getExpectValue()));
-      }
-      return unknown_operation();
-    }
-    case schema::Write::TXN: {
-      std::size_t operations = 0;
-      return check_txn(write.getTxn(), {}, operations);
-    }
-    case schema::Write::LEASE_GRANT:
-      return check_grant(write.getLeaseGrant());
-    case schema::Write::LEASE_REVOKE:
-      return ok();
-    case schema::Write::LOCK_ACQUIRE:
-      return check_acquire(write.getLockAcquire());
-    case schema::Write::LOCK_ACQUIRE_WITH:
-      return check_acquire_with(write);
-    case schema::Write::LOCK_RELEASE:
-      return check_lock(write.getLockRelease().getLock());
-    case schema::Write::LOCK_CANCEL:
-      return check_lock(write.getLockCancel().getLock());
-    case schema::Write::LOCK_BREAK:
-      return check_lock(write.getLockBreak().getLock());
-    case schema::Write::PROCLAIM: {
-      const auto proclaim = write.getProclaim();
-      const std::string_view name = view(proclaim.getElection());
-      if (name.empty())
-        return make_error(ErrorCode::kEmptyKey, "the name of the election is empty");
-      RETURN_IF_FAILED(check_name(name, "election's name"));
-      return check_value(view(proclaim.getValue()));
-    }
-    case schema::Write::JOB:
-      RETURN_IF_FAILED(check_name(view(write.getJob().getName()), "job's name"));
-      return validate_job_write(write.getJob());
-    case schema::Write::GROUP:
-      return check_group(write.getGroup());
-    case schema::Write::TREE:
-      return check_tree(write);
-    case schema::Write::SESSION_ATTACH:
-      return check_password_hash(write.getSessionAttach().getPasswordHash());
-  }
-  return unknown_operation();
+Status RequestValidator::check_expectation(schema::CompareAndSwap::Reader swap) const {
+  if (swap.isExpectValue()) return check_value(view(swap.getExpectValue()));
+  return swap.isExpectAbsent() || swap.isExpectModRevision() ? ok() : unknown_operation();
 }
 
-Status RequestValidator::check_delete(schema::Delete::Reader remove) const {
-  const auto range = remove.getRange();
+Status RequestValidator::check_proclaim(schema::Proclaim::Reader proclaim) const {
+  const std::string_view name = view(proclaim.getElection());
+  if (name.empty()) return make_error(ErrorCode::kEmptyKey, "the name of the election is empty");
+  RETURN_IF_FAILED(check_name(name, "election's name"));
+  return check_value(view(proclaim.getValue()));
+}
+
+Status RequestValidator::check_job(schema::JobWrite::Reader job) const {
+  RETURN_IF_FAILED(check_name(view(job.getName()), "job's name"));
+  return validate_job_write(job);
+}
+
+Status RequestValidator::check_deleted(schema::KeyRange::Reader range) const {
   RETURN_IF_FAILED(check_range(range));
   // A wider range skips the reserved keys. A range of only reserved keys is an error.
   if (is_reserved(decode(range))) {
@@ -234,73 +186,36 @@ Status RequestValidator::check_delete(schema::Delete::Reader remove) const {
   return ok();
 }
 
-Status RequestValidator::check_txn(schema::Txn::Reader txn, Nesting nesting,
-                                   std::size_t& operations) const {
+Status RequestValidator::check_txn_size(Nesting nesting, std::size_t operations) const {
   if (nesting.depth > limits_.transaction_depth_max) {
     return make_error(ErrorCode::kTooManyOperations,
                       "transactions are nested deeper than {} levels",
                       limits_.transaction_depth_max);
   }
-  // Count before visiting anything, so that a huge list is rejected at no cost.
-  const auto lists = {txn.getCompares().size(), txn.getThen().size(), txn.getElse().size()};
-  for (const std::size_t size : lists) operations += size;
-  nesting.longest_lists += std::max(lists);
   const auto check_count = [](std::size_t count, std::size_t max) -> Status {
     if (count <= max) return ok();
     return make_error(ErrorCode::kTooManyOperations,
                       "the transaction has {} operations or more, {} are allowed", count, max);
   };
   const std::size_t max = limits_.transaction_operations_max;
-  if (limits_.count_longest_list) {
-    RETURN_IF_FAILED(check_count(nesting.longest_lists, max));
-    // That alone would allow a tree of any size.
-    RETURN_IF_FAILED(
-        check_count(operations, std::max(3 * max, limits::kConfigurableTransactionOperationsMax)));
-  } else {
-    RETURN_IF_FAILED(check_count(operations, max));
-  }
-  ++nesting.depth;
-  for (const auto compare : txn.getCompares()) RETURN_IF_FAILED(check_compare(compare));
-  RETURN_IF_FAILED(check_branch(txn.getThen(), nesting, operations));
-  return check_branch(txn.getElse(), nesting, operations);
+  if (!limits_.count_longest_list) return check_count(operations, max);
+  RETURN_IF_FAILED(check_count(nesting.longest_lists, max));
+  // That alone would allow a tree of any size.
+  return check_count(operations, std::max(3 * max, limits::kConfigurableTransactionOperationsMax));
 }
 
-Status RequestValidator::check_branch(capnp::List<schema::Operation>::Reader branch,
-                                      Nesting nesting, std::size_t& operations) const {
-  for (const auto operation : branch) {
-    RETURN_IF_FAILED(check_operation(operation, nesting, operations));
+Status RequestValidator::check_sequential_put(schema::SequentialPut::Reader put) const {
+  // The server appends twenty digits.
+  const std::string_view prefix = view(put.getPrefix());
+  if (prefix.size() + 20 > limits_.key_bytes_max) {
+    return make_error(ErrorCode::kKeyTooLarge, "the key would have {} bytes, {} are allowed",
+                      prefix.size() + 20, limits_.key_bytes_max);
   }
-  return ok();
+  return check_put(prefix, view(put.getValue()));
 }
 
-Status RequestValidator::check_operation(schema::Operation::Reader operation, Nesting nesting,
-                                         std::size_t& operations) const {
-  switch (operation.which()) {
-    case schema::Operation::GET:
-      return check_get(operation.getGet());
-    case schema::Operation::PUT:
-      return check_put(view(operation.getPut().getKey()), view(operation.getPut().getValue()));
-    case schema::Operation::DELETE:
-      return check_delete(operation.getDelete());
-    case schema::Operation::INCREMENT:
-      return check_written_key(view(operation.getIncrement().getKey()));
-    case schema::Operation::SEQUENTIAL_PUT: {
-      const auto put = operation.getSequentialPut();
-      // The server appends twenty digits.
-      const std::string_view prefix = view(put.getPrefix());
-      if (prefix.size() + 20 > limits_.key_bytes_max) {
-        return make_error(ErrorCode::kKeyTooLarge, "the key would have {} bytes, {} are allowed",
-                          prefix.size() + 20, limits_.key_bytes_max);
-      }
-      return check_put(prefix, view(put.getValue()));
-    }
-    case schema::Operation::TXN:
-      return check_txn(operation.getTxn(), nesting, operations);
-    case schema::Operation::EXPIRING:
-      RETURN_IF_FAILED(validate_expiring(operation.getExpiring(), limits_.lease_ttl_max));
-      return check_operation(without_expiry(operation), nesting, operations);
-  }
-  return unknown_operation();
+Status RequestValidator::check_expiring(schema::Expiring::Reader expiring) const {
+  return validate_expiring(expiring, limits_.lease_ttl_max);
 }
 
 Status RequestValidator::check_get(schema::Get::Reader get) const {
@@ -349,7 +264,7 @@ Status RequestValidator::check_compare(schema::Compare::Reader compare) const {
 }
 
 // Paths, flags and ACLs are left to the state: their errors depend on the order of its checks.
-Status RequestValidator::check_tree(schema::Write::Reader write) {
+Status check_tree(schema::Write::Reader write) {
   if (write.getSession() == 0) {
     return make_error(ErrorCode::kInvalidArgument, "a write to the tree needs a session");
   }

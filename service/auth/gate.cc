@@ -239,19 +239,17 @@ Status Gate::may_change(const Caller& caller, schema::AuthChange::Reader change)
   return password_needed(*deps_.state.access().user(caller.user));
 }
 
-Status Gate::may_write(schema::Origin::Reader origin, schema::Write::Reader write) const {
+Status Gate::may_write(schema::Origin::Reader origin, std::span<const Access> accesses) const {
   const std::string_view user = origin_field(origin.getUser().asBytes());
   const bool is_settled = changes_.use_count() == 1 && leads_and_is_current();
   if (origin.getTree() && !user.empty() && origin.getAuthor() != origin.getUser()) {
     if (deps_.state.access().is_admin(user)) return default_is_admin(user);
     // State::apply cannot tell a default user, and an entry ahead may make it an administrator.
-    if (write.isTree() && !is_settled) return rights_may_change();
+    if (!is_settled && std::ranges::any_of(accesses, &Access::nodes)) return rights_may_change();
   }
   if (!enabled() && is_settled) return Status::success();
-  accesses_.clear();
-  list_accesses(write, accesses_);
   // Nor does State::apply hide nodes, and an entry ahead may let the user read and write them.
-  if (!user.empty() && std::ranges::any_of(accesses_, reads_nodes_as_keys)) {
+  if (!user.empty() && std::ranges::any_of(accesses, reads_nodes_as_keys)) {
     if (enabled() && deps_.state.access().writes_nodes(user)) return nodes_are_hidden(user);
     if (!is_settled && !deps_.state.access().is_admin(user)) return rights_may_change();
   }
@@ -259,7 +257,7 @@ Status Gate::may_write(schema::Origin::Reader origin, schema::Write::Reader writ
   return deps_.state.access().check({.user = user,
                                      .token_hash = origin_field(origin.getTokenHash()),
                                      .now_ms = deps_.clock.wall_ms()},
-                                    accesses_);
+                                    accesses);
 }
 
 bool Gate::restricts(const Caller& caller) const {

@@ -152,7 +152,7 @@ class Gate final {
   // What State::apply would decide. Succeeds if this member may be missing an earlier change.
   // Also keeps a default user from writing as an administrator, even while access control is off,
   // and refuses a transaction that would read hidden nodes.
-  Status may_write(schema::Origin::Reader origin, schema::Write::Reader write) const;
+  Status may_write(schema::Origin::Reader origin, std::span<const Access> accesses) const;
   // Hold the result while this leader commits a change of users or roles.
   [[nodiscard]] std::shared_ptr<const void> track_change() const { return changes_; }
   // Whether answers must be filtered for the caller.
@@ -209,8 +209,7 @@ class Gate final {
   const Dependencies deps_;
   Stats stats_;
   const std::shared_ptr<const void> changes_ = std::make_shared<char>();  // see track_change()
-  std::string why_closed_;                // empty: open from the start
-  mutable std::vector<Access> accesses_;  // of the last write; kept to save an allocation
+  std::string why_closed_;                                          // empty: open from the start
   std::vector<kj::Own<kj::PromiseFulfiller<Status>>> catching_up_;  // wait for the next barrier
   bool running_barriers_ = false;
   bool distrusts_state_ = false;

@@ -107,10 +107,10 @@ LoginPtr Logins::find(std::string_view credentials, std::string_view client_name
   return kept->login;
 }
 
-kj::Promise<Result<LoginPtr>> Logins::log_in(std::string_view credentials,
+kj::Promise<Result<LoginPtr>> Logins::log_in(std::string_view credentials, LoginFor purpose,
                                              std::string_view client_name) {
   // A renewal must not share the refusal of another call, nor that call its admission.
-  std::string key = renewing_ ? "r" : "-";
+  std::string key = purpose == LoginFor::kHolder ? "r" : "-";
   key.append(credentials);
   KJ_DEFER(service::wipe(key.data(), key.size()));
   auto found = attempts_.find(std::string_view(key));
@@ -120,15 +120,15 @@ kj::Promise<Result<LoginPtr>> Logins::log_in(std::string_view credentials,
       return Result<LoginPtr>(
           make_overload(ErrorCause::kLogins, {}, "this connection uses {} tokens at once", kMax));
     }
-    auto started = attempt(service::Secret(key), std::string(client_name)).promise();
+    auto started = attempt(service::Secret(key), purpose, std::string(client_name)).promise();
     found = attempts_.emplace(Key{service::Secret(key)}, started.fork()).first;
   }
   return found->second.addBranch();
 }
 
 rpc::Task<LoginReply> Logins::create_token(std::string_view user, std::string_view password,
-                                           std::string_view client_name) {
-  auto request = login_request(client_name, /*with_certificate=*/false);
+                                           LoginFor purpose, std::string_view client_name) {
+  auto request = login_request(purpose, client_name, /*with_certificate=*/false);
   auto account = request.initCredentials().initPassword();
   account.setUser(to_text(std::string(user)));
   account.setPassword(to_data(password));
@@ -158,7 +158,8 @@ Logins::Kept* Logins::look_up(std::string_view credentials) {
   return found == logins_.end() ? nullptr : &found->second;
 }
 
-Logins::LoginRequest Logins::login_request(std::string_view client_name, bool with_certificate,
+Logins::LoginRequest Logins::login_request(LoginFor purpose, std::string_view client_name,
+                                           bool with_certificate,
                                            std::shared_ptr<service::DirectCalls>* direct) {
   if (policy_.concurrent || !connection_) {
     service::ClientPeer peer = peer_;
@@ -178,16 +179,17 @@ Logins::LoginRequest Logins::login_request(std::string_view client_name, bool wi
   }
   const std::string name(client_name.empty() ? policy_.client_name : client_name);
   request.initClient().setName(to_text(name));
-  request.getClient().setRenewing(renewing_);
+  request.getClient().setRenewing(purpose == LoginFor::kHolder);
   return request;
 }
 
 // Runs to its end even if the requests that wait for it are cancelled. `credentials` is its key in
 // `attempts_`.
-rpc::Task<Result<LoginPtr>> Logins::attempt(service::Secret credentials, std::string client_name) {
+rpc::Task<Result<LoginPtr>> Logins::attempt(service::Secret credentials, LoginFor purpose,
+                                            std::string client_name) {
   Result<LoginPtr> login = service::shutting_down();
   try {
-    auto sending = send_login(credentials.view().substr(1), client_name).promise();
+    auto sending = send_login(credentials.view().substr(1), purpose, client_name).promise();
     login = co_await kj::mv(sending);
   } catch (const kj::Exception&) {
     // The services cancel their calls only when the member stops.
@@ -196,10 +198,10 @@ rpc::Task<Result<LoginPtr>> Logins::attempt(service::Secret credentials, std::st
   co_return login;
 }
 
-rpc::Task<Result<LoginPtr>> Logins::send_login(std::string_view credentials,
+rpc::Task<Result<LoginPtr>> Logins::send_login(std::string_view credentials, LoginFor purpose,
                                                std::string_view client_name) {
   std::shared_ptr<service::DirectCalls> direct;
-  auto request = login_request(client_name, credentials != kNoCredentials, &direct);
+  auto request = login_request(purpose, client_name, credentials != kNoCredentials, &direct);
   service::Secret own_token;
   Status readable;
   if (const Kept* kept = look_up(credentials);

@@ -30,6 +30,10 @@ using LoginReply = capnp::Response<schema::Coord::LoginResults>;
 // A LoginPolicy::parse for credentials that are a token. Never fails.
 Status set_token(std::string_view token, schema::Credentials::Builder out);
 
+// kHolder logs in even beyond a quota on connections, so that a holder can renew and release: see
+// ClientInfo.renewing in schema/coord.capnp.
+enum class LoginFor : std::uint8_t { kAnyCall, kHolder };
+
 struct LoginPolicy {
   service::ProtocolProfile profile;
   std::string_view client_name;  // for requests that give none
@@ -113,18 +117,15 @@ class Logins {
   // With empty credentials, the client certificate counts. Concurrent calls with the same
   // credentials share one attempt.
   kj::Promise<Result<LoginPtr>> log_in(std::string_view credentials,
+                                       LoginFor purpose = LoginFor::kAnyCall,
                                        std::string_view client_name = {});
   // Logs in for a token that belongs to the client. The reply has none if access control is off, or
   // if none could be committed. The arguments are copied before this returns.
   rpc::Task<LoginReply> create_token(std::string_view user, std::string_view password,
-                                     std::string_view client_name = {});
+                                     LoginFor purpose, std::string_view client_name = {});
   // Ends all logins and revokes their own tokens. A connection that accepts passwords must call
   // this when it ends.
   rpc::Task<void> release();
-
-  // For the logins from now on: see ClientInfo in schema/coord.capnp.
-  void set_renewing(bool renewing) { renewing_ = renewing; }
-  bool is_renewing() const { return renewing_; }
 
   bool has_certificate() const { return !peer_.certificate_name.empty(); }
 
@@ -150,10 +151,11 @@ class Logins {
   using Table = std::unordered_map<Key, Value, ByCredentials, ByCredentials>;
 
   Kept* look_up(std::string_view credentials);
-  LoginRequest login_request(std::string_view client_name, bool with_certificate,
+  LoginRequest login_request(LoginFor purpose, std::string_view client_name, bool with_certificate,
                              std::shared_ptr<service::DirectCalls>* direct = nullptr);
-  rpc::Task<Result<LoginPtr>> attempt(service::Secret credentials, std::string client_name);
-  rpc::Task<Result<LoginPtr>> send_login(std::string_view credentials,
+  rpc::Task<Result<LoginPtr>> attempt(service::Secret credentials, LoginFor purpose,
+                                      std::string client_name);
+  rpc::Task<Result<LoginPtr>> send_login(std::string_view credentials, LoginFor purpose,
                                          std::string_view client_name);
   void drop_unused();
 
@@ -165,7 +167,6 @@ class Logins {
   // If they are: their shared place in the connection quotas, from the first login of a user.
   std::shared_ptr<void> slot_;
   std::uint64_t uses_ = 0;
-  bool renewing_ = false;
   Table<Kept> logins_;
   Table<kj::ForkedPromise<Result<LoginPtr>>> attempts_;
 };

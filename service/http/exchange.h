@@ -93,6 +93,7 @@ class Exchange final {
   bool came_while_draining = false;  // its connection
   // The router sets these before it calls the handler.
   frontend::LoginPtr login;           // if the route needs one
+  bool is_beyond_quota = false;       // on connections: it has logged in only as a holder
   std::vector<std::string> captures;  // the decoded variable parts of the path
   std::optional<Arguments> arguments;
   std::string body;

@@ -126,7 +126,7 @@ class State::Impl {
   std::map<std::string, std::string> settings_;  // also stored in the tables
   Index settings_version_ = applied_.index;
   AccessControl access_;
-  std::vector<Access> accesses_;  // a buffer
+  AccessList accesses_;  // a buffer
 };
 
 }  // namespace coord::service

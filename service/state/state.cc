@@ -9,6 +9,7 @@
 #include "service/state/command_reader.h"
 #include "service/state/impl.h"
 #include "service/state/keys/clock_jumps.h"
+#include "service/state/keys/compare.h"
 #include "service/state/keys/history.h"
 #include "service/state/keys/range.h"
 #include "service/state/records.h"
@@ -497,6 +498,11 @@ std::vector<LeaseRecord> State::leases(const LeaseQuery& query) const {
 
 std::size_t State::lease_count() const {
   return impl_->leases().count();
+}
+
+bool State::holds(schema::Compare::Reader compare) const {
+  const auto comparison = evaluate(Draft(impl_->keys(), {}), CompareWith::kStored, compare);
+  return comparison.ok() && comparison->holds;
 }
 
 bool State::was_answered(LeaseId session, Sequence sequence) const {

@@ -118,6 +118,7 @@ class Session final {
   const std::string host_;
   const bool port_has_default_user_;
   frontend::Logins logins_;
+  frontend::LoginFor purpose_ = frontend::LoginFor::kAnyCall;  // decided by the handshake
   frontend::LoginPtr login_;  // null while access control refuses the client certificate
   std::vector<Identity> identities_;
   std::optional<rpc::Task<void>> keeping_token_;

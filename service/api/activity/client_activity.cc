@@ -98,16 +98,12 @@ void ClientActivity::count_node_read(const CallerPtr& caller, schema::TreeRead::
   add_key(caller, {.range = {.begin = view(read.getPath())}, .nodes = true}, load, weight);
 }
 
-void ClientActivity::count_write(const CallerPtr& caller, schema::Write::Reader write,
-                                 const RequestValidator& validator) {
-  const auto bytes = static_cast<double>(
-      write.isPut() ? write.getPut().getKey().size() + write.getPut().getValue().size()
-                    : write.totalSize().wordCount * sizeof(capnp::word));
+void ClientActivity::count_write(const CallerPtr& caller, std::size_t size,
+                                 std::span<const Access> accesses) {
+  const auto bytes = static_cast<double>(size);
   const double weight = count(caller, {.requests = 1, .writes = 1, .written_bytes = bytes});
-  // Only validation bounds a write's lists.
-  if (weight == 0 || (!write.isPut() && !validator.check(write).ok())) return;
-  accesses_.clear();
-  list_accesses(write, accesses_);
+  if (weight == 0) return;
+  accesses_.assign(accesses.begin(), accesses.end());
   keep_subjects(accesses_);
   const double share = bytes / static_cast<double>(std::max<std::size_t>(accesses_.size(), 1));
   accesses_.resize(std::min(accesses_.size(), kSampledKeysMax));

@@ -12,6 +12,7 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -20,7 +21,6 @@
 #include "schema/rpc/sync.h"
 #include "service/api/activity/heavy_hitters.h"
 #include "service/api/endpoint.h"
-#include "service/api/validate.h"
 #include "service/auth/gate.h"
 #include "service/watch/watch_hub.h"
 
@@ -107,9 +107,7 @@ class ClientActivity final {
   void count_refused(const CallerPtr& caller, std::size_t operations);
   void count_read(const CallerPtr& caller, schema::Read::Reader read, std::size_t bytes);
   void count_node_read(const CallerPtr& caller, schema::TreeRead::Reader read, std::size_t bytes);
-  // Throws kj::Exception if the write is malformed.
-  void count_write(const CallerPtr& caller, schema::Write::Reader write,
-                   const RequestValidator& validator);
+  void count_write(const CallerPtr& caller, std::size_t size, std::span<const Access> accesses);
 
   Instant now() const;
   Instant started() const { return started_; }

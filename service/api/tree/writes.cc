@@ -1,6 +1,4 @@
 // Finds the operation of a write to the tree that caused a refusal.
-#include <vector>
-
 #include "service/api/tree/hub.h"
 #include "service/state/access/access_control.h"
 #include "service/state/tree/nodes.h"
@@ -13,7 +11,7 @@ TreeFeed::Blame TreeConnection::blame(schema::Write::Reader write, ErrorCode ref
   const CallerPtr who = caller();
   if (refusal != ErrorCode::kPermissionDenied || who == nullptr) return {};
   const State& state = api_.deps.state;
-  std::vector<Access> accesses;
+  AccessList accesses;
   for (std::uint32_t i = 0; i < operations.size(); ++i) {
     accesses.clear();
     list_accesses(operations[i], accesses);

@@ -83,7 +83,8 @@ void audit_writes(Context& api, const WriteRequest& request, const ValidatedWrit
     const Error* error = std::get_if<Error>(&applied[i].value);
     if (error != nullptr && is_refusal(*error)) {
       api.gate.record_refusal(record, *error);
-    } else if (const std::string what = describe_break(validated.valid[i]); !what.empty()) {
+    } else if (const std::string what = describe_break(validated.valid[i]->message);
+               !what.empty()) {
       api.audit.add({AuditRecord::Event::kAdministration, record.user, record.address, what},
                     error == nullptr ? Status() : *error);
     }
@@ -147,7 +148,7 @@ void answer_writes(Context& api, WriteRequest& request, const ValidatedWrites& v
       sent_bytes += size;
       encode(result, results[i]);
       if (is_blocked(result) && ++blocked <= kBlockedResultsMax) {
-        add_blockers(api, request.origin(), validated.valid[next_applied - 1], results[i]);
+        add_blockers(api, request.origin(), validated.valid[next_applied - 1]->message, results[i]);
       }
       if (const auto* error = std::get_if<Error>(&result.value)) {
         api.requests.count_error(*error);

@@ -1,10 +1,8 @@
 #include "service/api/writes/changed_keys.h"
 
 #include <algorithm>
-#include <utility>
 
 #include "schema/tree.h"
-#include "service/api/writes/traits.h"
 #include "service/state/keys/expiries.h"
 #include "service/state/limits.h"
 #include "service/state/records.h"
@@ -26,13 +24,20 @@ constexpr std::uint64_t kDueSoonMs = 1000;
 ChangedKeys::ChangedKeys(const State& state, const SliceTimer& timer)
     : state_(state), timer_(timer), expired_{.next = std::string(kExpiryPrefix)} {}
 
-void ChangedKeys::begin(schema::Command::Reader command) {
-  named_.clear();
+void ChangedKeys::begin(schema::Command::Reader command, const CallPlan& plan) {
+  begin(plan.accesses());
   ending_.clear();
   clock_ms_ = command.getClockMs();
   removed_.left = expired_.left = tombstones_.left = 0;
   if (command.isWrites()) {
-    add_writes(command);
+    for (const WritePlan& write : plan.writes()) {
+      if (write.release == WritePlan::Release::kLease)
+        ending_.emplace_back(write.message.getLeaseRevoke());
+    }
+    if (std::ranges::any_of(plan.writes(), &WritePlan::sets_ttl) &&
+        state_.locks_due_ms().value_or(clock_ms_) < clock_ms_) {
+      expired_.left = kExpiredPerKey * named_.size();
+    }
   } else if (command.isExpire()) {
     for (const auto expiry : command.getExpire()) ending_.emplace_back(expiry.getLease());
   } else if (command.isGoOn()) {
@@ -47,32 +52,15 @@ void ChangedKeys::begin(schema::Command::Reader command) {
   }
 }
 
-void ChangedKeys::begin(std::vector<Access> accesses) {
-  named_ = std::move(accesses);
-  keep_single_keys();
-}
-
-void ChangedKeys::add_writes(schema::Command::Reader command) {
-  bool sets_ttl = false;
-  for (const auto write : command.getWrites()) {
-    list_accesses(write, named_);
-    if (write.isLeaseRevoke()) ending_.emplace_back(write.getLeaseRevoke());
-    sets_ttl = sets_ttl || (write.isTxn() && traits_of(write).sets_ttl);
-  }
-  keep_single_keys();
-  if (sets_ttl && state_.locks_due_ms().value_or(clock_ms_) < clock_ms_)
-    expired_.left = kExpiredPerKey * named_.size();
-}
-
-// StoredReads covers ranges.
-void ChangedKeys::keep_single_keys() {
-  std::erase_if(named_, [](const Access& access) {
+void ChangedKeys::begin(std::span<const Access> accesses) {
+  named_.clear();
+  for (const Access& access : accesses) {
     const bool has_keys =
         access.action == Access::Action::kReadKeys || access.action == Access::Action::kWriteKeys;
-    return !has_keys || !(access.nodes || access.range.kind == KeyRange::Kind::kSingle);
-  });
-  const auto same = [](const Access& a, const Access& b) { return a.range.begin == b.range.begin; };
-  named_.erase(std::unique(named_.begin(), named_.end(), same), named_.end());
+    // StoredReads covers ranges.
+    if (!has_keys || !(access.nodes || access.range.kind == KeyRange::Kind::kSingle)) continue;
+    if (named_.empty() || named_.back().range.begin != access.range.begin) named_.push_back(access);
+  }
 }
 
 ChangedKeys::Listing ChangedKeys::keys_of(LeaseId lease, std::string_view from, std::size_t count) {

@@ -7,13 +7,14 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "raft/base/slice_timer.h"
 #include "schema/log.capnp.h"
-#include "service/state/access/accesses.h"
+#include "service/api/writes/plan.h"
 #include "service/state/state.h"
 
 namespace coord::service {
@@ -24,9 +25,9 @@ class ChangedKeys final {
 
   // Goes on to the next command, which must outlive the calls of fetch(). Throws kj::Exception if
   // the command is malformed.
-  void begin(schema::Command::Reader command);
+  void begin(schema::Command::Reader command, const CallPlan& plan);
   // Instead of a command: only the keys that these name. The writes must outlive fetch().
-  void begin(std::vector<Access> accesses);
+  void begin(std::span<const Access> accesses);
   // Reads keys until the timer's slice is over. Returns whether none remain.
   bool fetch();
 
@@ -39,8 +40,6 @@ class ChangedKeys final {
     std::size_t left = 0;  // records that the command can reach
   };
 
-  void add_writes(schema::Command::Reader command);
-  void keep_single_keys();
   static Listing keys_of(LeaseId lease, std::string_view from, std::size_t count);
   bool fetch(Listing& listing);
   void fetch_key(std::string_view key) const;

@@ -1,5 +1,6 @@
 // Turns the valid writes of a call into log entries, and queues those that are expensive.
 #include <algorithm>
+#include <array>
 #include <iterator>
 #include <optional>
 #include <span>
@@ -16,12 +17,16 @@ namespace coord::service {
 
 namespace {
 
-using WriteSpan = std::span<const schema::Write::Reader>;
+using WriteSpan = std::span<const WritePlan* const>;
 
 constexpr std::size_t kLockWritesMax = limits::kWriteKeysMax / limits::kLockNamesMax;
 
-bool may_delete_many(schema::Write::Reader write) {
-  return traits_of(write).reach == WriteTraits::kManyKeys;
+bool may_delete_many(const WritePlan* write) {
+  return write->reach == WritePlan::kManyKeys;
+}
+
+bool only_deletes(const WritePlan* write) {
+  return write->space == WritePlan::kDeletes;
 }
 
 // Gives each write that may read much an entry of its own, so that other requests can run in
@@ -33,12 +38,12 @@ std::vector<WriteSpan> to_entries(const WriteRequest& request, WriteSpan writes)
   std::size_t lock_writes = 0;
   std::size_t reads = 0;
   for (std::size_t i = 0; i < writes.size(); ++i) {
-    const ReadShape shape = read_shape(writes[i]);
-    reads += shape.reads;
-    const WriteTraits::Reach reach = traits_of(writes[i]).reach;
-    const bool is_full = reach == WriteTraits::kOwnEntry ||
-                         (reach == WriteTraits::kManyLocks && ++lock_writes % kLockWritesMax == 0);
-    if (!is_full && !shape.is_open_ended && reads <= (request.is_bulk ? 0 : kSingleReadsMax))
+    const WritePlan& write = *writes[i];
+    reads += write.read_count;
+    const bool is_full =
+        write.reach == WritePlan::kOwnEntry ||
+        (write.reach == WritePlan::kManyLocks && ++lock_writes % kLockWritesMax == 0);
+    if (!is_full && !write.is_open_ended && reads <= (request.is_bulk ? 0 : kSingleReadsMax))
       continue;
     reads = 0;
     if (begun < i) entries.push_back(writes.subspan(begun, i - begun));
@@ -51,16 +56,20 @@ std::vector<WriteSpan> to_entries(const WriteRequest& request, WriteSpan writes)
 
 Result<Bytes> to_command(Context& api, const WriteRequest& request, WriteSpan writes,
                          std::size_t bytes_hint) {
-  try {
-    Stamp stamp = api.deps.applier.stamp();
-    stamp.origin = request.origin();
-    stamp.tag = request.tag;
-    return encode_writes(writes, stamp, bytes_hint, [&api] {
+  std::pmr::vector<schema::Write::Reader> messages(writes.size(), request.plan().memory());
+  std::ranges::transform(writes, messages.begin(), &WritePlan::message);
+  Stamp stamp = api.deps.applier.stamp();
+  stamp.origin = request.origin();
+  stamp.tag = request.tag;
+  Bytes command;
+  const Status encoded = read_message([&] {
+    command = encode_writes(messages, stamp, bytes_hint, [&api] {
       return api.random.between(1, INT64_MAX);  // fits a client's signed 64-bit integer
     });
-  } catch (const kj::Exception& exception) {
-    return malformed(exception);
-  }
+    return Status::success();
+  });
+  if (!encoded.ok()) return encoded.error();
+  return command;
 }
 
 // Marks the error of a partly applied call: its outcome is unknown.
@@ -87,7 +96,7 @@ struct Committing {
 rpc::Task<Status> estimate(Context& api, const WriteRequest& request, WriteSpan entry,
                            Instant deadline, std::size_t& records) {
   StoredReads reads(api.deps.state, {});
-  for (const auto write : entry) reads.add(write);
+  reads.add(request.plan(), {entry.front(), entry.back() + 1});
   auto estimating = api.scheduler.estimate(request.sender(), deadline, [&] {
     Scheduler::Slice slice = reads.advance(api.scheduler.timer());
     if (reads.cost() >= kBulkRecords) slice.bytes = 0;  // the queue of bulk entries paces those
@@ -115,13 +124,13 @@ rpc::Task<Status> propose(Context& api, Flow& flow, const WriteRequest& request,
   std::vector<Bytes> commands;
   for (const WriteSpan writes : entries) {
     Result<Bytes> command =
-        to_command(api, request, writes, entries.size() == 1 ? validated.bytes : 0);
+        to_command(api, request, writes, entries.size() == 1 ? request.bytes() : 0);
     if (!command) co_return command.error();
     commands.push_back(std::move(*command));
   }
   for (std::size_t i = 0; i < entries.size(); ++i) {
     std::size_t records = 0;
-    if (request.is_bulk || std::ranges::any_of(entries[i], may_be_bulk)) {
+    if (request.is_bulk || std::ranges::any_of(entries[i], &WritePlan::may_be_bulk)) {
       auto estimating = estimate(api, request, entries[i], deadline, records);
       const Status estimated = co_await std::move(estimating);
       if (!estimated.ok()) co_return estimated;
@@ -148,12 +157,11 @@ bool must_queue(const Context& api, const Flow* flow, const WriteRequest& reques
                 WriteSpan writes) {
   if (request.is_bulk || api.space.status().deletes_wait) return true;
   if (flow != nullptr && flow->writes.locked()) return true;
-  if (request.reads_little && writes.size() == 1) return false;
+  if (writes.size() == 1 && request.small_at == api.deps.node.applied()) return false;
   std::size_t reads = 0;
-  for (const auto write : writes) {
-    const ReadShape shape = read_shape(write);
-    reads += shape.reads;
-    if (shape.may_be_bulk() || reads > kSingleReadsMax) return true;
+  for (const WritePlan* write : writes) {
+    reads += write->read_count;
+    if (write->may_be_bulk() || reads > kSingleReadsMax) return true;
   }
   return writes.size() >= kLockWritesMax;
 }
@@ -194,12 +202,12 @@ kj::Promise<Result<CommandResults>> commit_writes(Context& api, Flow* flow, Writ
   if (must_queue(api, flow, request, validated.valid))
     return commit_queued(api, flow, request, validated, deadline);
   request.timer().enter(Stage::kCommitting);
-  Result<Bytes> command = to_command(api, request, validated.valid, validated.bytes);
+  Result<Bytes> command = to_command(api, request, validated.valid, request.bytes());
   if (!command) return Result<CommandResults>(command.error());
   return api.deps.applier.commit(std::move(*command), deadline);
 }
 
-rpc::Task<Status> finish_delete(Context& api, WriteRequest& request, schema::Write::Reader write,
+rpc::Task<Status> finish_delete(Context& api, WriteRequest& request, const WritePlan& write,
                                 WriteResult& result, Instant deadline) {
   while (const auto* removal = std::get_if<Unfinished>(&result.value)) {
     auto committing = api.finisher.commit_batch(*removal, deadline);
@@ -208,11 +216,11 @@ rpc::Task<Status> finish_delete(Context& api, WriteRequest& request, schema::Wri
     result = std::move(next->writes.at(0));
     const auto* error = std::get_if<Error>(&result.value);
     if (error == nullptr || error->code != ErrorCode::kReplyDiscarded) continue;
-    if (write.getSession() == 0) continue;
+    if (write.message.getSession() == 0) continue;
     // Another leader finished the delete. Resending the write fetches the session's cached result.
-    const WriteSpan again(&write, 1);
-    WriteRequest untagged(request.call(), request.origin(), request.timer());
-    auto command = to_command(api, untagged, again, 0);
+    const std::uint64_t tag = std::exchange(request.tag, 0);
+    auto command = to_command(api, request, std::array{&write}, 0);
+    request.tag = tag;
     if (!command) co_return with_unknown_outcome(command.error());
     auto asking = api.deps.applier.commit(std::move(*command), deadline);
     next = co_await kj::mv(asking);

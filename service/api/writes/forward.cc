@@ -7,7 +7,6 @@
 
 #include "service/api/forward.h"
 #include "service/api/writes/steps.h"
-#include "service/api/writes/stored_reads.h"
 
 namespace coord::service {
 
@@ -67,31 +66,26 @@ class OwnResults {
 
 rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
                                 const CallerPtr& caller, Instant deadline) {
+  if (Status planned = request.begin_attempt(api); !planned.ok()) co_return planned;
   schema::Forward::Client leader = bulk_leader(api);
   request.timer().enter(Stage::kForwarded);
   KJ_DEFER(request.timer().enter(Stage::kFindingLeader));
   auto ordering = api.scheduler.lock(flow.writes, ErrorCause::kEarlierWrites, deadline);
   auto in_order = co_await std::move(ordering);
   if (!in_order) co_return in_order.error();
-  WriteRelay::Outgoing outgoing{.deadline = deadline, .flow = &flow};
-  capnp::List<schema::Write>::Reader writes;
+  const capnp::MessageSize size = request.size() + caller->origin->totalSize();
+  WriteRelay::Outgoing outgoing{.deadline = deadline,
+                                .flow = &flow,
+                                .bytes = size.wordCount * sizeof(capnp::word),
+                                .may_share = size.capCount == 0};
   // Until the cluster is open, a leader of 0.8 may delay any write while it raises the level.
-  bool may_queue = request.is_bulk || api.deps.state.level() < kFeatureLevel;
+  bool may_queue = request.is_bulk || !api.levels.has_risen();
   std::optional<OwnResults> own;
-  try {
-    const auto params = request.params();
-    const capnp::MessageSize size = params.totalSize() + caller->origin->totalSize();
-    outgoing.bytes = size.wordCount * sizeof(capnp::word);
-    outgoing.may_share = size.capCount == 0;
-    writes = params.getWrites();
-    for (const auto write : writes) {
-      may_queue = may_queue || may_be_bulk(write);
-      if (!own && read_shape(write).reads > 0) own.emplace(api);
-      // On a short disk, a delete waits for room.
-      if (only_deletes(write)) outgoing.may_share = false;
-    }
-  } catch (const kj::Exception& exception) {
-    co_return malformed(exception);
+  for (const WritePlan& write : request.plan().writes()) {
+    may_queue = may_queue || write.may_be_bulk();
+    if (!own && write.read_count > 0) own.emplace(api);
+    // On a short disk, a delete waits for room.
+    if (write.space == WritePlan::kDeletes) outgoing.may_share = false;
   }
   if (may_queue) outgoing.may_share = false;
   const auto fill = [&](schema::Kv::WriteParams::Builder params) {
@@ -100,17 +94,19 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, WriteRequest& request,
     params.setTag(own ? own->tag() : 0);
     params.setBulk(request.is_bulk);
     // As they are: only the leader has limits for them, and may know more of their fields.
-    params.setWrites(writes);
+    params.setWrites(request.writes());
   };
-  try {
-    auto sent = api.write_relay.forward(kj::mv(leader), request.call(), outgoing, std::cref(fill));
-    // Hold the order guard only if the leader may queue this call, where later ones would overtake.
-    if (!may_queue) in_order->reset();
-    const Status answered = co_await std::move(sent);
-    if (!answered.ok()) co_return answered;
-  } catch (const kj::Exception& exception) {
-    co_return malformed(exception);
-  }
+  std::optional<rpc::Task<Status>> sent;
+  Status status = read_message([&] {
+    sent.emplace(
+        api.write_relay.forward(kj::mv(leader), request.call(), outgoing, std::cref(fill)));
+    return Status::success();
+  });
+  // Hold the order guard only if the leader may queue this call, where later ones would overtake.
+  if (!may_queue) in_order->reset();
+  if (status.ok()) status = co_await std::move(*sent);
+  if (!status.ok()) co_return status;
+  sent.reset();
   in_order->reset();
   if (own && request.call().getResults().hasLogged()) {
     auto completing = own->complete(request.call().getResults(), deadline);

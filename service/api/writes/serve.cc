@@ -1,5 +1,5 @@
-// The Kv service's write call: validates the writes, then proposes them or forwards them to the
-// leader.
+// The Kv service's write call: plans the writes, then validates and proposes them, or forwards them
+// to the leader.
 #include <algorithm>
 #include <functional>
 #include <optional>
@@ -7,6 +7,8 @@
 #include <variant>
 
 #include "service/api/activity/client_activity.h"
+#include "service/api/connection.h"
+#include "service/api/writes/releases.h"
 #include "service/api/writes/steps.h"
 
 namespace coord::service {
@@ -29,12 +31,12 @@ rpc::Task<Status> refuse_all(Context& api, WriteRequest& request,
 }
 
 rpc::Task<Status> write_locally(Context& api, Flow* flow, WriteRequest& request, Instant deadline) {
+  if (Status planned = request.begin_attempt(api); !planned.ok()) co_return planned;
   if (validation_reads_keys(api) || api.validating.locked()) {
     auto ordering = api.scheduler.lock(api.validating, ErrorCause::kDisk, deadline);
-    if (!ordering.done()) request.reads_little = false;
     const auto guard = co_await std::move(ordering);
     if (!guard) co_return guard.error();
-    co_await fetch_for_validation(api, request);
+    co_await fetch_for_validation(api, request.plan());
   }
   Result<ValidatedWrites> validated = validate_writes(api, request);
   if (!validated) co_return validated.error();
@@ -51,7 +53,7 @@ rpc::Task<Status> write_locally(Context& api, Flow* flow, WriteRequest& request,
   std::vector<WriteResult>& results = applied->writes;
   for (std::size_t i = 0; i < results.size(); ++i) {
     if (!std::holds_alternative<Unfinished>(results[i].value)) continue;
-    auto finishing = finish_delete(api, request, validated->valid[i], results[i], deadline);
+    auto finishing = finish_delete(api, request, *validated->valid[i], results[i], deadline);
     Status status = co_await std::move(finishing);
     if (!status.ok()) co_return status;
   }
@@ -61,23 +63,14 @@ rpc::Task<Status> write_locally(Context& api, Flow* flow, WriteRequest& request,
   co_return Status::success();
 }
 
-// Returns their number. A malformed call is left to validation.
-std::size_t add_operations(Context& api, WriteCall& call, const CallerPtr& caller,
-                           RequestTimer& timer) {
-  std::size_t count = 0;
-  kj::runCatchingExceptions([&] {
-    const auto writes = call.getParams().getWrites();
-    for (const auto write : writes) {
-      const auto operation = traits_of(write).operation;
-      if (operation) timer.add(*operation);
-      if (caller->holder &&
-          (operation == Operation::kLockAcquire || operation == Operation::kGroup))
-        caller->holder->spare_connection();
-      api.activity->count_write(caller, write, api.etcd_validator);
-    }
-    count = writes.size();
-  });
-  return count;
+void count_operations(Context& api, WriteRequest& request, const CallerPtr& caller) {
+  for (const WritePlan& write : request.plan().writes()) {
+    if (write.operation) request.timer().add(*write.operation);
+    if (caller->holder &&
+        (write.operation == Operation::kLockAcquire || write.operation == Operation::kGroup))
+      caller->holder->spare_connection();
+    api.activity->count_write(caller, write.bytes, request.plan().accesses(write));
+  }
 }
 
 bool is_failure_to_commit(ErrorCode code) {
@@ -96,31 +89,69 @@ bool has_committed(WriteCall& call) {
 
 // The member that forwards a call has admitted it to its own window.
 rpc::Task<void> serve_forwarded(Context& api, WriteCall call, CallerPtr caller) {
-  if (!api.leader.is_local()) co_return refuse(api, call, api.not_leader());
+  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
+  // Waiting here keeps the order of a new cluster's first writes, which retries would not.
+  if (!api.leader.is_open() && api.leader.is_local()) {
+    auto opening = api.leader.reachable(deadline);
+    static_cast<void>(co_await kj::mv(opening));
+  }
+  if (!api.leader.serves()) co_return refuse(api, call, api.not_leader());
   const auto params = call.getParams();
   RequestTimer timer(api.requests, caller->author);
   WriteRequest request(call, params.getOrigin(), timer);
   request.is_bulk = params.getBulk();
   request.tag = params.getTag();
-  auto writing = write_locally(api, nullptr, request, api.deadline(params.getDeadlineMs()));
+  auto writing = write_locally(api, nullptr, request, deadline);
   const Status status = co_await std::move(writing);
   if (!status.ok()) refuse(api, call, status.error());
 }
 
-rpc::Task<void> serve_client(Context& api, Flow& flow, WriteCall call, CallerPtr caller) {
-  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  const Result<CallSize> size = measure_call(api, call);
-  if (!size) co_return refuse(api, call, size.error());
+// The barriers of several writes overlap, but the writes continue in the order of their arrival.
+// `status` is a success, or the refusal by a rate, which a release overrules.
+rpc::Task<Status> wait_at_gate(ApiConnection& connection, WriteRequest& request, CallerPtr caller,
+                               const CallRule& rule, Status status, Entered& entered) {
+  Context& api = connection.api;
+  auto turn = connection.admission.lock();
+  if (!status.ok()) {
+    if (!request.decode(api).ok()) co_return status;
+    const bool releases = co_await admit_release(api, request.plan(), caller);
+    if (!releases) co_return status;
+  }
+  const Instant deadline = api.deadline(request.call().getParams().getDeadlineMs());
+  auto admitting = api.gate.admit_after_barrier(caller, rule, deadline);
+  status = co_await std::move(admitting);
+  entered.at_gate = co_await kj::mv(turn);
+  co_return status;
+}
+
+rpc::Task<void> serve_client(ApiConnection& connection, WriteCall call, CallRule rule) {
+  Context& api = connection.api;
+  Flow& flow = connection.flow;
+  const CallerPtr caller = connection.caller;
   RequestTimer timer(api.requests, caller->author);
-  const std::size_t writes = add_operations(api, call, caller, timer);
   WriteRequest request(call, *caller->origin, timer);
+  Entered entered;
+  // The gate comes before the plan, so that a stranger's call costs no pass.
+  const std::optional<Status> admitted = api.gate.admit(*caller, rule);
+  Status status = admitted.value_or(Status::success());
+  if (status.ok() ? !admitted || connection.admission.locked()
+                  : status.error().cause == ErrorCause::kRate) {
+    auto waiting = wait_at_gate(connection, request, caller, rule, status, entered);
+    status = co_await std::move(waiting);
+  }
+  if (!status.ok()) api.activity->count_refused(caller, rule.operations);
+  if (status.ok()) status = request.decode(api);
+  if (!status.ok()) co_return refuse(api, call, status.error());
+  count_operations(api, request, caller);
+
+  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   const auto fail = [&](const Error& error) {
-    if (is_failure_to_commit(error.code)) api.requests.count_failed_writes(writes);
+    if (is_failure_to_commit(error.code)) api.requests.count_failed_writes(request.writes().size());
     refuse(api, call, error);
   };
-  Entered entered;
-  auto entering = enter_window(api, flow, request, *size, deadline, entered);
-  Status status = co_await std::move(entering);
+  auto entering = enter_window(api, flow, request, deadline, entered);
+  entered.at_gate.reset();
+  status = co_await std::move(entering);
   if (!status.ok()) co_return fail(status.error());
 
   timer.enter(Stage::kFindingLeader);
@@ -148,10 +179,9 @@ rpc::Task<void> serve_client(Context& api, Flow& flow, WriteCall call, CallerPtr
 
 }  // namespace
 
-rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, CallerPtr caller) {
-  if (caller->kind == Caller::Kind::kClient)
-    return serve_client(api, flow, call, std::move(caller));
-  return serve_forwarded(api, call, std::move(caller));
+rpc::Task<void> serve_write(ApiConnection& connection, WriteCall call, const CallRule& rule) {
+  if (connection.caller->kind == Caller::Kind::kClient) return serve_client(connection, call, rule);
+  return serve_forwarded(connection.api, call, connection.caller);
 }
 
 }  // namespace coord::service

@@ -14,12 +14,23 @@
 #include <vector>
 
 #include "service/api/calls.h"
-#include "service/api/writes/traits.h"
+#include "service/api/codec.h"
+#include "service/api/writes/plan.h"
 
 namespace coord::service {
 
-// A write call across its attempts. Cap'n Proto's traversal limit also counts repeated reads of a
-// message, so every attempt after the first reads a copy.
+// Runs a step that reads a call's message, where it may meet malformed pointers. Even a planned one
+// can fail, because Cap'n Proto's traversal limit also counts repeated reads.
+template <class Read>
+Status read_message(Read read) {
+  try {
+    return read();
+  } catch (const kj::Exception& exception) {
+    return malformed(exception);
+  }
+}
+
+// A write call across its attempts.
 class WriteRequest {
  public:
   WriteRequest(WriteCall call, schema::Origin::Reader origin, RequestTimer& timer)
@@ -29,22 +40,28 @@ class WriteRequest {
   schema::Origin::Reader origin() const { return origin_; }
   std::string_view sender() const { return view(origin_.getAuthor()); }
   RequestTimer& timer() { return timer_; }
-  // Call once per attempt. Throws on malformed pointers, like any read of the message.
-  schema::Kv::WriteParams::Reader params() {
-    if (!std::exchange(tried_, true)) return call_.getParams();
-    reads_little = false;
-    if (!copy_) {
-      copy_ = std::make_unique<capnp::MallocMessageBuilder>();
-      copy_->setRoot(call_.getParams());
-    }
-    return copy_->getRoot<schema::Kv::WriteParams>().asReader();
+  const RequestValidator& validator(const Context& api) const {
+    return origin_.getTree()   ? api.tree_validator
+           : origin_.getEtcd() ? api.etcd_validator
+                               : api.validator;
   }
+
+  // Makes the plan, unless there is one. In enter.cc.
+  Status decode(const Context& api);
+  // Every attempt after the first plans a copy, which has no traversal limit.
+  Status begin_attempt(const Context& api);
+  // These need a successful decode().
+  const CallPlan& plan() const { return *plan_; }
+  capnp::List<schema::Write>::Reader writes() const { return writes_; }
+  capnp::MessageSize size() const { return size_; }
+  std::size_t bytes() const { return size_.wordCount * sizeof(capnp::word); }
 
   // As in Kv.write. The tag is set only on the leader, for a forwarded call.
   bool is_bulk = false;
   std::uint64_t tag = 0;
-  // This member has just found that it reads few records, so it need not estimate them again.
-  bool reads_little = false;
+  // The applied index at which this member found that it reads few records. No new estimate is
+  // needed until the state changes.
+  std::optional<Index> small_at;
 
  private:
   WriteCall call_;
@@ -52,52 +69,48 @@ class WriteRequest {
   RequestTimer& timer_;
   bool tried_ = false;
   std::unique_ptr<capnp::MallocMessageBuilder> copy_;
+  capnp::List<schema::Write>::Reader writes_;
+  capnp::MessageSize size_ = {0, 0};
+  std::optional<CallPlan> plan_;
 };
 
 // The writes of a call, split into the valid and the rejected.
 struct ValidatedWrites {
-  std::vector<schema::Write::Reader> valid;
+  std::pmr::vector<const WritePlan*> valid;
   struct Refused {
     unsigned position;
     Error error;
   };
-  std::vector<Refused> refused;  // in order of position
-  std::size_t bytes = 0;
-  std::vector<PrefixQuotas::Reservation> reservations;
+  std::vector<Refused> refused = {};  // in order of position
+  std::vector<PrefixQuotas::Reservation> reservations = {};
   // A write to the tree must be sent again. The later ones wait too, or the state would refuse it.
-  Status postponed;
+  Status postponed = {};
   bool may_free_nodes = false;  // one of the valid writes may make room in a quota on the tree
 };
 
 // --- enter.cc ------------------------------------------------------------------------------------
 
-// What can be said of a client's call without the state.
-struct CallSize {
-  std::size_t bytes = 0;
-  bool reads = false;  // stored data
-};
-// Must precede any other walk of the call: it refuses lists that are longer than their bytes.
-Result<CallSize> measure_call(const Context& api, WriteCall& call);
-
 // A client's call in this member's write window.
 struct Entered {
   std::optional<WriteWindow::Permit> permit;
-  // Holds back the connection's later calls: until this one has begun, or else until it has ended.
+  // Hold back the connection's later calls: until this one is in the queue for the window, until it
+  // has begun, or until it has ended.
+  rpc::FifoMutex::Guard at_gate;
   rpc::FifoMutex::Guard until_begun;
   rpc::FifoMutex::Guard until_ended;
 };
 // Waits until the request and its result fit. Sets `request.is_bulk`.
-rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, CallSize size,
-                               Instant deadline, Entered& entered);
+rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, Instant deadline,
+                               Entered& entered);
 
 // --- admit.cc ------------------------------------------------------------------------------------
 
 // Whether validate_writes() reads the keys of the writes. If so, fetch them first, in slices, and
 // hold Context::validating meanwhile: later calls must not overtake.
 bool validation_reads_keys(const Context& api);
-rpc::Task<void> fetch_for_validation(Context& api, WriteRequest& request);
+rpc::Task<void> fetch_for_validation(Context& api, const CallPlan& plan);
 
-// Checks each write's form, rights, quotas and disk space. On the leader.
+// Refuses writes for their form, rights, quotas and disk space. On the leader.
 Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request);
 
 // --- commit.cc -----------------------------------------------------------------------------------
@@ -109,7 +122,7 @@ kj::Promise<Result<CommandResults>> commit_writes(Context& api, Flow* flow, Writ
                                                   const ValidatedWrites& validated,
                                                   Instant deadline);
 // Proposes the remaining parts of a large delete, one at a time, until it has a result.
-rpc::Task<Status> finish_delete(Context& api, WriteRequest& request, schema::Write::Reader write,
+rpc::Task<Status> finish_delete(Context& api, WriteRequest& request, const WritePlan& write,
                                 WriteResult& result, Instant deadline);
 
 // --- answer.cc -----------------------------------------------------------------------------------

@@ -1,51 +1,32 @@
 // The stored data that writes read when they are applied. An entry is applied in one piece, so that
 // data is measured before the entry is proposed, and fetched from the disk before it is applied.
 //
-// Loop thread. Functions throw kj::Exception on a malformed write.
+// Loop thread.
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
 #include <optional>
 #include <span>
 #include <string>
-#include <vector>
 
 #include "raft/node/node.h"
-#include "schema/coord.capnp.h"
 #include "service/admission/scheduler.h"
 #include "service/api/writes/changed_keys.h"
+#include "service/api/writes/plan.h"
 #include "service/state/command_reader.h"
 #include "service/state/state.h"
 
 namespace coord::service {
 
-// Applying entries that read this many records takes about a millisecond.
-inline constexpr std::size_t kBulkRecords = 1000;
-// So does copying this many bytes for each of them, which is just above the largest default value.
+// Copying this many bytes, for each of kBulkRecords, takes as long as reading those. Their product
+// is just above the largest default value.
 inline constexpr std::size_t kCopiedBytesPerRecord = 1600;
 // This many reads of single keys take some tens of milliseconds at worst: if each has the largest
 // value, or waits for the disk.
 inline constexpr std::size_t kSingleReadsMax = 16;
 
-// What a write may read, in all branches of a transaction.
-struct ReadShape {
-  std::size_t reads = 0;
-  bool has_values = false;
-  // It has a range of keys, reads the past, keeps a value, or names kBulkRecords nodes.
-  bool is_open_ended = false;
-  bool ends_lease = false;  // with all of its keys
-
-  bool may_be_bulk() const { return is_open_ended || ends_lease; }
-};
-ReadShape read_shape(schema::Write::Reader write);
-
-// Whether the leader may queue the write even in a call that is not marked as bulk. The member that
-// forwards it must agree, and may be of an older version.
-inline bool may_be_bulk(schema::Write::Reader write) {
-  return read_shape(write).may_be_bulk();
-}
-
-// Runs the reads of some writes in slices, and keeps nothing. The writes must outlive it.
+// Runs the reads of some writes in slices, and keeps nothing. What is added must outlive it.
 class StoredReads final {
  public:
   struct Options {
@@ -54,8 +35,9 @@ class StoredReads final {
   };
   StoredReads(const State& state, Options options) : state_(state), options_(options) {}
 
-  void add(schema::Write::Reader write);
-  void add(const RangeQuery& query) { queries_.push_back(query); }
+  // Call one of these, once. `writes` is a part of the plan's, and not empty.
+  void add(const CallPlan& plan, std::span<const WritePlan> writes);
+  void add(const PlannedRead& read) { left_ = {&read, 1}; }
   Scheduler::Slice advance(const SliceTimer& timer);
 
   // Of the keys and values that the results may have.
@@ -64,14 +46,16 @@ class StoredReads final {
   std::size_t cost() const { return records_ + bytes_ / kCopiedBytesPerRecord; }
 
  private:
-  bool done() const { return next_ == queries_.size() || cost() >= options_.cost_max; }
+  bool done() const { return left_.empty() || cost() >= options_.cost_max; }
   std::size_t read_next(const SliceTimer& timer);
 
   const State& state_;
   const Options options_;
-  std::vector<RangeQuery> queries_;
-  std::size_t next_ = 0;
-  std::string cursor_;  // within that query
+  std::span<const PlannedRead> left_;
+  // Within the first of those.
+  std::string cursor_;
+  ChangeId resume_;
+  std::size_t items_ = 0;
   std::size_t records_ = 0;
   std::size_t bytes_ = 0;
 };
@@ -92,7 +76,10 @@ class Prefetcher final {
   bool fetch(const Bytes& command);
 
  private:
-  bool begin(const Bytes& payload);
+  enum class Goal : std::uint8_t { kPlan, kFetch };
+  bool decode(const Bytes& payload, Goal goal);
+  void begin(schema::Command::Reader command);
+  bool reads_much() const;
 
   const State& state_;
   const raft::Node& node_;
@@ -103,8 +90,12 @@ class Prefetcher final {
   // While a command is being fetched, each of these points into those before it.
   Bytes payload_;
   std::optional<CommandReader> command_;
+  CallPlan plan_{0};
+  bool goes_on_ = false;  // with a large delete
+  bool has_begun_ = false;
   ChangedKeys changed_{state_, timer_};
   std::string removal_next_;
+  PlannedRead removal_;
   std::optional<StoredReads> reads_;
 };
 

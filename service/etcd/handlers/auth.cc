@@ -81,8 +81,8 @@ rpc::Task<LoginReply> create_token_in_turn(Call& call, const pb::PasswordRequest
   const Instant until =
       std::min(call.shared.now() + kWaitMax, call.deadline.value_or(Instant::max()));
   while (true) {
-    call.logins.set_renewing(true);  // another call may have cleared it
-    auto reply = co_await call.logins.create_token(request.name(), request.password());
+    auto reply =
+        co_await call.logins.create_token(request.name(), request.password(), LoginFor::kHolder);
     if (!reply.hasFailure()) co_return kj::mv(reply);
     const Error error = decode(reply.getFailure());
     const bool again = co_await frontend::await_quota(call.shared, error, until);

@@ -99,8 +99,9 @@ std::span<const Method> kv_methods() {
       Method{"/etcdserverpb.KV/RangeStream", "", serve_range_stream, Method::Kind::kData,
              Method::Shape::kFiniteStream},
       Method{"/etcdserverpb.KV/Put", "/kv/put", unary<put_key>},
-      Method{"/etcdserverpb.KV/DeleteRange", "/kv/deleterange", unary<delete_keys>},
-      Method{"/etcdserverpb.KV/Txn", "/kv/txn", serve_txn},
+      Method{"/etcdserverpb.KV/DeleteRange", "/kv/deleterange", unary<delete_keys>,
+             Method::Kind::kHolder},
+      Method{"/etcdserverpb.KV/Txn", "/kv/txn", serve_txn, Method::Kind::kHolder},
       Method{"/etcdserverpb.KV/Compact", "/kv/compaction", unary<compact_history>},
   };
   return kMethods;

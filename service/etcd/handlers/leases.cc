@@ -349,9 +349,10 @@ rpc::Task<CallStatus> grant_lease(Call& call, const pb::GrantRequest& request,
 std::span<const Method> lease_methods() {
   static constexpr std::array kMethods = {
       Method{"/etcdserverpb.Lease/LeaseGrant", "/lease/grant", unary<grant_lease>},
-      Method{"/etcdserverpb.Lease/LeaseRevoke", "/lease/revoke", unary<revoke_lease>},
+      Method{"/etcdserverpb.Lease/LeaseRevoke", "/lease/revoke", unary<revoke_lease>,
+             Method::Kind::kHolder},
       Method{"/etcdserverpb.Lease/LeaseKeepAlive", "/lease/keepalive", keep_alive,
-             Method::Kind::kRenewal, Method::Shape::kBothStreams},
+             Method::Kind::kHolder, Method::Shape::kBothStreams},
       Method{"/etcdserverpb.Lease/LeaseTimeToLive", "/lease/timetolive", time_to_live},
       Method{"/etcdserverpb.Lease/LeaseLeases", "/lease/leases", list_leases},
   };

@@ -162,13 +162,14 @@ rpc::Task<CallStatus> observe_election(Call& call) {
 std::span<const Method> lock_methods() {
   static constexpr std::array kMethods = {
       Method{"/v3lockpb.Lock/Lock", "/lock/lock", unary<take_lock>},
-      Method{"/v3lockpb.Lock/Unlock", "/lock/unlock", unary<release_lock>},
+      Method{"/v3lockpb.Lock/Unlock", "/lock/unlock", unary<release_lock>, Method::Kind::kHolder},
       Method{"/v3electionpb.Election/Campaign", "/election/campaign", unary<campaign>},
       Method{"/v3electionpb.Election/Proclaim", "/election/proclaim", unary<proclaim>},
       Method{"/v3electionpb.Election/Leader", "/election/leader", unary<show_elected>},
       Method{"/v3electionpb.Election/Observe", "/election/observe", observe_election,
              Method::Kind::kData, Method::Shape::kServerStream},
-      Method{"/v3electionpb.Election/Resign", "/election/resign", unary<resign>},
+      Method{"/v3electionpb.Election/Resign", "/election/resign", unary<resign>,
+             Method::Kind::kHolder},
   };
   return kMethods;
 }

@@ -1,5 +1,7 @@
 #include "service/etcd/handlers/txn.h"
 
+#include <capnp/message.h>
+
 #include <algorithm>
 #include <compare>
 #include <cstdint>
@@ -192,21 +194,17 @@ rpc::Task<CallStatus> answer_txn(Call& call, const pb::TxnRequest& request,
   co_return CallStatus();
 }
 
-// A conditional delete of one key, as clients send to release a lock or to resign.
-bool is_release(const pb::TxnRequest& txn) {
-  const auto gets_one = [](auto& other) {
-    return other.has_request_range() && other.request_range().range_end().empty();
-  };
-  return txn.success_size() == 1 && txn.success(0).has_request_delete_range() &&
-         txn.success(0).request_delete_range().range_end().empty() && txn.failure_size() <= 1 &&
-         std::ranges::all_of(txn.failure(), gets_one);
+bool is_release(const Call& call, const pb::TxnRequest& txn) {
+  capnp::MallocMessageBuilder message;
+  auto write = message.initRoot<schema::Write>();
+  fill_txn(txn, write.initTxn());
+  return call.shared.endpoint.is_release(write.asReader());
 }
 
 // Beyond a quota on connections, a login is not kept, and it serves only releases.
 rpc::Task<CallStatus> admit_txn(Call& call, const pb::TxnRequest& request,
                                 pb::TxnResponse& response, Delivery delivery) {
-  if (!is_release(request) && !call.logins.find(call.token)) {
-    call.logins.set_renewing(false);
+  if (!call.logins.find(call.token) && !is_release(call, request)) {
     auto logging_in = call.logins.log_in(call.token);
     const auto login = co_await kj::mv(logging_in);
     if (!login) co_return to_status(login.error());

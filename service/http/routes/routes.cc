@@ -18,6 +18,7 @@ namespace coord::service::http {
 
 namespace {
 
+using frontend::LoginFor;
 using RouteKind = Route::Kind;
 
 // A condition that is ignored would make a write unconditional.
@@ -250,7 +251,7 @@ rpc::Task<Response> dispatch(Exchange& exchange) {
     const std::string_view name = client_name(exchange.request);
     exchange.login = exchange.logins.find(credentials, name);
     if (!exchange.login) {
-      auto login = co_await exchange.logins.log_in(credentials, name);
+      auto login = co_await exchange.logins.log_in(credentials, LoginFor::kAnyCall, name);
       // A connection beyond a quota must not stay open.
       const bool overloaded = !login && login.error().code == ErrorCode::kOverloaded;
       if (overloaded) exchange.close_afterwards();
@@ -258,8 +259,8 @@ rpc::Task<Response> dispatch(Exchange& exchange) {
       const bool greets = route->method == Method::GET && route->path == "/v1/members" &&
                           exchange.request.header(Header::kCoordCluster);
       if (overloaded && (route->kind == RouteKind::kRescue || greets)) {
-        exchange.logins.set_renewing(true);
-        login = co_await exchange.logins.log_in(credentials, name);
+        exchange.is_beyond_quota = true;
+        login = co_await exchange.logins.log_in(credentials, LoginFor::kHolder, name);
       }
       if (!login) co_return login.error();
       exchange.login = *std::move(login);

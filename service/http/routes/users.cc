@@ -88,7 +88,8 @@ rpc::Task<Response> create_login(Exchange& exchange) {
   arguments.require("password");
   std::string password = arguments.secret("password").value_or("");
   if (Status status = arguments.finish(); !status.ok()) co_return status.error();
-  auto creating = exchange.logins.create_token(user, password, client_name(exchange.request));
+  auto creating = exchange.logins.create_token(user, password, frontend::LoginFor::kAnyCall,
+                                               client_name(exchange.request));
   wipe(password.data(), password.size());
   const auto reply = co_await std::move(creating);
   if (reply.hasFailure()) co_return reply.getFailure();

@@ -8,7 +8,7 @@ namespace {
 
 class WriteAccesses {
  public:
-  explicit WriteAccesses(std::vector<Access>& accesses) : accesses_(accesses) {}
+  explicit WriteAccesses(AccessList& accesses) : accesses_(accesses) {}
 
   void add(schema::Write::Reader write) {
     const auto use_lock = [this](auto request) {
@@ -181,16 +181,16 @@ class WriteAccesses {
   // From a newer client. A newer leader may run it, so assume the worst.
   void add_unknown() { accesses_.push_back({.action = Action::kAdminister}); }
 
-  std::vector<Access>& accesses_;
+  AccessList& accesses_;
 };
 
 }  // namespace
 
-void list_accesses(schema::Write::Reader write, std::vector<Access>& accesses) {
+void list_accesses(schema::Write::Reader write, AccessList& accesses) {
   WriteAccesses(accesses).add(write);
 }
 
-void list_accesses(schema::TreeOperation::Reader operation, std::vector<Access>& accesses) {
+void list_accesses(schema::TreeOperation::Reader operation, AccessList& accesses) {
   WriteAccesses(accesses).add(operation);
 }
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <cstdint>
+#include <memory_resource>
 #include <vector>
 
 #include "schema/coord.capnp.h"
@@ -36,10 +37,12 @@ struct Access {
   }
 };
 
+using AccessList = std::pmr::vector<Access>;
+
 // Appends what the write may access, in all branches of a transaction. Its session, if it has one,
 // comes first. A part that only a newer version knows counts as kAdminister. Throws kj::Exception
 // if the write is malformed.
-void list_accesses(schema::Write::Reader write, std::vector<Access>& accesses);
-void list_accesses(schema::TreeOperation::Reader operation, std::vector<Access>& accesses);
+void list_accesses(schema::Write::Reader write, AccessList& accesses);
+void list_accesses(schema::TreeOperation::Reader operation, AccessList& accesses);
 
 }  // namespace coord::service

@@ -287,13 +287,16 @@ class LimitedRate(Case):
         releases = await self.prepare_releases(follower, tenant)
         etcd = releases["etcd"][0]
         await etcd.store([b"plain"], b"")
+        nodes = await self.connect("zookeeper", follower, tenant)
+        releases["zookeeper"] = nodes, 0, [await nodes.lock(b"node-%d" % number, 0) for number in range(30)]
         self.cluster.coordctl("config", "set", "max-client-rate", "1")
         eventually("the limit applies", lambda: follower.request("GET", "/v1/kv/plain").status == 429)
 
         async def check(protocol):
             wire, lease, requests = releases[protocol]
-            for request in requests:
-                await wire.call(request)
+            async with asyncio.timeout(15):  # ZooKeeper's clients wait for their rate
+                for request in requests:
+                    await wire.call(request)
             await wire.revoke(lease)
         cancel = f"/v1/locks/http-0?session={releases['http'][1]}&cancel"  # by a waiter that has missed its grant
         self.assertEqual([follower.request("DELETE", cancel).status for _ in range(3)], [200] * 3)

@@ -6,8 +6,9 @@
 #include <string>
 #include <vector>
 
+#include "service/state/groups/groups.h"
 #include "service/state/records.h"
-#include "tests/service/api/cluster.h"
+#include "tests/service/api/secured.h"
 #include "tests/service/state/commands.h"
 
 namespace coord::service {
@@ -112,9 +113,7 @@ TEST(PrefixQuota, Usage_IsCountedInSlices_WhileKeysChange) {
   PrefixQuotas quotas({.keys = {{"k/", 5000}}, .bytes = {}}, member.state(),
                       {.timer = timer, .now = {}, .wall_ms = {}}, {});
   EXPECT_LT(quotas.usage().front().used, 5000u);
-  capnp::MallocMessageBuilder message;
-  commands::put("k/new", "")(message.initRoot<schema::Write>());
-  const auto write = message.getRoot<schema::Write>().asReader();
+  const std::vector<Addition> write = {{.name = "k/new"}};
   EXPECT_EQ(quotas.reserve(write).error().code, ErrorCode::kOverloaded);
 
   client.write_all(member, {commands::erase(commands::single("k/00")),
@@ -318,6 +317,56 @@ TEST(ClientQuota, Operations_AreRefusedUntilTheStatedTime_ButRenewalsAreNot) {
   EXPECT_FALSE(client.cluster.wait(renewal.send()).hasFailure());
   client.cluster.run(milliseconds(500));
   EXPECT_EQ(client.write(commands::put("k", "v")), kAdmitted);
+}
+
+TEST(ClientQuota, UsedUpRate_AdmitsEachReleaseOnce_AndFewThatEndNothing) {
+  using namespace commands;
+  using commands::put;  // hides those of other tests in a unity build
+  TestCluster cluster(3);
+  TestMember& member = cluster.follower();
+  TestClient client(cluster, member, {.address = "client:1", .profile = {.etcd = true}});
+  ASSERT_EQ(client.log_in(), "ok");
+  std::vector<WriteFill> holds = {grant(1, {.ttl_ms = 600'000, .session = true}),
+                                  grant(2, {.ttl_ms = 600'000}),
+                                  in_session(1, 1, put("leased", "mine", {.lease = 1})),
+                                  put("plain", ""),
+                                  join_group("left", 1, {.shards = 1}),
+                                  leave_group("left", 1),
+                                  join_group("g", 1, {.shards = 1})};
+  for (int i = 0; i < 100; ++i) holds.push_back(acquire(lock(std::to_string(i)), 1));
+  holds.push_back(acquire(lock("0"), 2));
+  member.api().client_quotas.set_limits({.client_operations_per_second = 1});
+  ASSERT_THAT(client.write_all(holds), testing::Each("ok"));  // a debt of 107 s
+  cluster.run(milliseconds(100));
+  const auto admitted = [&](const std::vector<WriteFill>& writes) {
+    std::vector<capnp::RemotePromise<schema::Kv::WriteResults>> sent;
+    sent.reserve(writes.size());
+    for (const auto& write : writes)
+      sent.push_back(send_writes(client.services().getKv(), {write}));
+    return std::ranges::count_if(
+        sent, [&](auto& one) { return !cluster.wait(kj::mv(one)).hasFailure(); });
+  };
+  const auto erase_if_is = [](const char* value) {
+    return txn({.compares = {value_is("leased", Operator::EQUAL, value)},
+                .then = {op_erase(single("leased"))}});
+  };
+  const WriteFill unlock = release(lock("0"), 1);
+  const std::uint64_t token = member.state().groups().find("g")->slots[0].token.value();
+  EXPECT_EQ(
+      admitted({erase_if_is("other"), erase(single("plain")), release(lock("0"), 1, 9999),
+                release(lock("0"), 2), cancel(lock("1"), 2), revoke(3), leave_group("left", 1),
+                release_shards("g", 1, {}), release_shards("g", 1, {{0, token + 1}}),
+                in_session(1, 1, unlock), in_session(3, 1, unlock)}),
+      0);
+  EXPECT_EQ(admitted(std::vector(20, cancel(lock("0"), 1))), 4) << "by the holder";
+  EXPECT_EQ(admitted({guarded(lock("0"), 9999, unlock)}), 0);
+
+  std::vector<WriteFill> releases = {erase_if_is("mine"), cancel(lock("0"), 2),
+                                     release_shards("g", 1, {{0, token}}), leave_group("g", 1)};
+  for (int i = 1; i < 100; ++i) releases.push_back(release(lock(std::to_string(i)), 1));
+  EXPECT_EQ(admitted(releases), std::ssize(releases));
+  EXPECT_EQ(admitted(std::vector(20, unlock)), 1) << "while the first is in flight";
+  EXPECT_EQ(admitted({revoke(1), revoke(2)}), 2);
 }
 
 TEST(ClientQuota, Slots_AreLimitedForEachClientAndInAll_UntilReleased) {

@@ -10,7 +10,9 @@
 #include <string>
 #include <string_view>
 
+#include "service/api/writes/plan.h"
 #include "tests/service/api/cluster.h"
+#include "tests/service/state/commands.h"
 
 namespace coord::service {
 namespace {
@@ -27,42 +29,22 @@ std::ostream& operator<<(std::ostream& out, const Case& test) {
   return out << test.name;
 }
 
-Fill put(std::string key, std::string value) {
-  return [=](schema::Write::Builder write) {
-    write.initPut().setKey(bytes(key));
-    write.getPut().setValue(bytes(value));
-  };
-}
+using commands::put;
 
 Fill delete_range(std::string begin, std::string end) {
-  return [=](schema::Write::Builder write) {
-    write.initDelete().initRange().setBegin(bytes(begin));
-    write.getDelete().getRange().setEnd(bytes(end));
-  };
+  return commands::erase(commands::half_open(std::move(begin), std::move(end)));
 }
 
 Fill delete_prefix(std::string begin) {
-  return [=](schema::Write::Builder write) {
-    write.initDelete().initRange().setBegin(bytes(begin));
-    write.getDelete().getRange().setPrefix();
-  };
+  return commands::erase(commands::prefix(std::move(begin)));
 }
 
 Fill grant(std::uint64_t ttl_ms, std::string name = {}) {
-  return [=](schema::Write::Builder write) {
-    write.initLeaseGrant().setTtlMs(ttl_ms);
-    write.getLeaseGrant().setName(name.c_str());
-  };
+  return commands::grant(0, {.ttl_ms = ttl_ms, .name = std::move(name)});
 }
 
 Fill acquire(std::string name, std::uint64_t lease, bool election = false, bool shared = false) {
-  return [=](schema::Write::Builder write) {
-    auto lock = write.initLockAcquire();
-    lock.initLock().setName(bytes(name));
-    lock.getLock().setElection(election);
-    lock.setLease(lease);
-    if (shared) lock.setMode(schema::LockAcquire::Mode::SHARED);
-  };
+  return commands::acquire({election, std::move(name)}, lease, {.shared = shared});
 }
 
 Fill txn_of(unsigned puts) {
@@ -94,12 +76,7 @@ Fill operation(std::function<void(schema::Operation::Builder)> fill) {
 }
 
 Fill in_session(std::uint64_t sequence, std::uint64_t first_outstanding) {
-  return [=](schema::Write::Builder write) {
-    write.setSession(7);
-    write.setSequence(sequence);
-    write.setFirstOutstanding(first_outstanding);
-    write.initPut().setKey(bytes("k"));
-  };
+  return commands::in_session(7, sequence, first_outstanding, put("k", ""));
 }
 
 const std::string kLongestKey(limits::kKeyBytesMax, 'k');
@@ -187,24 +164,24 @@ std::vector<Case> cases() {
       {"InSession", in_session(5, 5), {}},
       {"SessionWithoutSequence", in_session(0, 0), ErrorCode::kInvalidArgument},
       {"SequenceBelowOutstanding", in_session(5, 6), ErrorCode::kInvalidArgument},
-      {"GuardWithoutLock",
-       [](schema::Write::Builder write) {
-         write.initPut().setKey(bytes("k"));
-         write.initGuard().setToken(3);
-       },
-       ErrorCode::kEmptyKey},
+      {"GuardWithoutLock", commands::guarded({}, 3, put("k", "")), ErrorCode::kEmptyKey},
   };
 }
 
 class Writes : public testing::TestWithParam<Case> {};
 
-TEST_P(Writes, Validation_ReturnsTheExpectedError) {
+Status form_of(capnp::List<schema::Write>::Reader writes) {
   const RequestLimits limits;
-  const RequestValidator validator(limits);
+  CallPlan plan(1);
+  EXPECT_TRUE(plan.add_call(writes, SIZE_MAX, RequestValidator(limits)).ok());
+  return plan.writes()[0].form;
+}
+
+TEST_P(Writes, Validation_ReturnsTheExpectedError) {
   capnp::MallocMessageBuilder message;
-  auto write = message.initRoot<schema::Write>();
-  GetParam().fill(write);
-  const Status status = validator.check(write.asReader());
+  auto writes = message.initRoot<schema::Kv::WriteParams>().initWrites(1);
+  GetParam().fill(writes[0]);
+  const Status status = form_of(writes);
   if (!GetParam().refused) {
     EXPECT_TRUE(status.ok()) << status.error().message;
     return;
@@ -242,10 +219,9 @@ TEST(Reads, Validation_AllowsReservedKeys_ButNotEmptyOnes) {
 // Unterminated text would make applying the entry fail on every member and at every replay, so
 // validation must catch it.
 TEST(Writes, MalformedPointer_NeverPassesValidation) {
-  const RequestLimits limits;
-  const RequestValidator validator(limits);
   capnp::MallocMessageBuilder message;
-  auto write = message.initRoot<schema::Write>();
+  auto writes = message.initRoot<schema::Kv::WriteParams>().initWrites(1);
+  auto write = writes[0];
   write.initLeaseGrant().setTtlMs(1000);
   write.getLeaseGrant().setName("abcdefg");
   auto segment = message.getSegmentsForOutput()[0];
@@ -253,7 +229,7 @@ TEST(Writes, MalformedPointer_NeverPassesValidation) {
   const std::string_view text = "abcdefg";
   char* name = std::search(raw, raw + segment.asBytes().size(), text.begin(), text.end());
   name[7] = 'h';
-  EXPECT_THROW((void)validator.check(write.asReader()), kj::Exception);
+  EXPECT_THROW((void)form_of(writes), kj::Exception);
 }
 
 }  // namespace

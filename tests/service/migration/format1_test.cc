@@ -290,13 +290,13 @@ TEST_P(DataDirectory, AnswersAsTheOldMemberDid) {
 INSTANTIATE_TEST_SUITE_P(Format1, DataDirectory, testing::Values("killed", "stopped", "scattered"),
                          [](const auto& info) { return std::string(info.param); });
 
-// A member of that version installs a snapshot as its state. This one has a journal that is no
-// longer in use.
+// Its journal is no longer in use.
 TEST(Format1, InstalledSnapshot_AnswersAsItsSenderDid) {
   const Archive archive("snapshot");
   MapTables tables;
-  const auto read = read_format1(archive.data(), Load(tables));
+  const auto read = read_format1(archive.state(), Load(tables));
   ASSERT_TRUE(read.ok()) << read.error().message;
+  EXPECT_GT(read->installed.index, Index());
   RecordingObserver observer;
   const State state(tables, observer);
   expect_answers(state, archive.answers());

@@ -276,9 +276,6 @@ ExitCode status(Context& context, const StatusArguments& arguments) {
     for (const std::string& warning : status.warnings) {
       context.out().note(fmt::format("{}: {}", display_name(status.info), warning));
     }
-    if (status.feature_level_waits_for.empty()) continue;
-    context.out().note(fmt::format("some features of this version are not enabled yet: {}",
-                                   escape(status.feature_level_waits_for)));
   }
   note_outages(context.out(), members, progress);
   const std::string trouble =

@@ -463,7 +463,6 @@ struct MemberStatus {
   std::string version = {};
   // The cluster's feature level, which every member supports.
   std::uint32_t feature_level = 1;
-  std::string feature_level_waits_for = {};  // leader only: older or unreachable members
   milliseconds uptime{0};
   std::uint64_t log_bytes = 0;
   std::uint64_t state_bytes = 0;

@@ -195,7 +195,6 @@ MemberStatus to_member_status(schema::MemberStatus::Reader status) {
   result.compact_revision = Revision(status.getCompactRevision());
   result.version = to_string(status.getVersion());
   result.feature_level = status.getLevel();
-  result.feature_level_waits_for = to_string(status.getLevelWaitsFor());
   result.oldest_version = to_string(status.getOldestVersion());
   result.uptime = milliseconds(status.getUptimeMs());
   result.log_bytes = status.getLogBytes();

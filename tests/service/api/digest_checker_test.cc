@@ -148,7 +148,6 @@ TEST_F(DigestCheckerTest, UnresponsivePeer_DoesNotBlockOtherComparisons) {
   EXPECT_EQ(outvoted_, 0) << "one peer is not a majority";
 }
 
-// The first release answers without a format.
 TEST_F(DigestCheckerTest, DigestsOfAnotherFormat_AreIgnored) {
   add(kSecond, trail_to(1000)).format = 0;
   add(kThird, trail_to(1000)).format = kDigestFormat + 1;
@@ -172,7 +171,7 @@ TEST(DigestCall, Member_ReturnsItsRecentDigests) {
   std::vector<std::uint64_t> digests;
   for (std::size_t number = 1; number <= 3; ++number) {
     auto request = cluster.member(number).forward().digestsRequest();
-    // The first release sends no format, and would compare any digests that it got.
+    // A request for another format gets none.
     EXPECT_EQ(cluster.wait(request.send()).getDigests().size(), 0u);
     request = cluster.member(number).forward().digestsRequest();
     request.setFormat(kDigestFormat);

@@ -69,7 +69,7 @@ class HeavyRequests : public testing::Test {
   TestMember& follower_ = cluster_.follower();
 };
 
-TEST_F(HeavyRequests, LargeResult_IsOmittedForAFollower_UnlessItIsOlder) {
+TEST_F(HeavyRequests, LargeResult_IsOmitted_OnlyForACallWithATag) {
   for (const std::uint64_t tag : {0, 7}) {
     auto request = leader_.forward().writeRequest();
     failing_swap()(request.initWrites(1)[0]);

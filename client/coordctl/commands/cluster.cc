@@ -199,6 +199,20 @@ std::vector<MemberStatus> low_on_disk(Context& context, const MembersResult& mem
   return low_on_disk(query_statuses(context.client(), members.header.cluster, addresses));
 }
 
+// A member that the leader misses may still answer clients, and know the reason. One that is down
+// must not delay a health check for long.
+void note_warnings_of_missing(Context& context, const std::vector<MemberInfo>& members,
+                              const FaultTolerance& tolerance) {
+  for (const MemberInfo& member : members) {
+    const std::string name = display_name(member);
+    if (member.client_address.empty() || std::ranges::count(tolerance.missing, name) == 0) continue;
+    const auto status = context.client().status(member.client_address, milliseconds(300));
+    if (!status || status->info.id != member.id) continue;
+    for (const std::string& warning : status->warnings)
+      context.out().note(fmt::format("{}: {}", name, warning));
+  }
+}
+
 std::vector<SettingStatus> differing_settings(Client& client, const FaultTolerance& tolerance) {
   // A member that is known to be missing must not delay a health check for long.
   Result<SettingsResult> all =
@@ -339,6 +353,7 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
   note_outages(out, listed, progress);
   if (members && progress) {
     tolerance = find_fault_tolerance(context, members->members, *progress);
+    note_warnings_of_missing(context, members->members, tolerance);
     full = low_on_disk(context, *members, tolerance);
     differing = differing_settings(context.client(), tolerance);
   }

@@ -39,16 +39,16 @@ class ClusterLeases : public testing::Test {
   TestCluster cluster_{3};
 };
 
-TEST_F(ClusterLeases, Failover_NeitherRestartsTheTtl_NorCountsTheElection) {
-  grant(seconds(8));
-  cluster_.run(seconds(3));
+TEST_F(ClusterLeases, Failover_AddsOneGracePeriod_AndDoesNotCountTheElection) {
+  grant(seconds(16));
+  cluster_.run(seconds(11));
   cluster_.isolate(cluster_.leader().id());
-  EXPECT_NEAR(remaining(), 5250, 300);
+  EXPECT_NEAR(remaining(), 15'250, 300);
 }
 
 TEST_F(ClusterLeases, LostQuorum_UsesUpNoTtl) {
   grant(seconds(15));
-  cluster_.run(seconds(1));
+  cluster_.run(seconds(11));
   for (std::size_t i = 1; i <= 3; ++i) cluster_.isolate(MemberId(i));
   cluster_.run(seconds(20));
   cluster_.heal();
@@ -84,7 +84,7 @@ TEST_F(ClusterLeases, LeaseFromLevelOne_KeepsItsTtl_WhenTheLevelIsRaised) {
   cluster_.run(seconds(1));
   EXPECT_NEAR(remaining(), 4000, 100);
   transfer();
-  EXPECT_NEAR(remaining(), 4200, 300);
+  EXPECT_NEAR(remaining(), 5000, 100);
 }
 
 TEST_F(ClusterLeases, CommandThatIsAheadOfTheClock_IsRefused) {

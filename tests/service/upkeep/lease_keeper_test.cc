@@ -85,13 +85,13 @@ TEST_F(LeaseKeeperTest, Leader_ProposesNothing_BeforeItsLeadershipIsConfirmed) {
   expect_end_after(milliseconds(100));
 }
 
-TEST_F(LeadingKeeper, RestartedLeader_ContinuesTheTtl) {
-  grant(1, seconds(8));
-  time.advance(seconds(5));
+TEST_F(LeadingKeeper, RestartedLeader_ContinuesTheTtl_PlusOneGracePeriod) {
+  grant(1, seconds(20));
+  time.advance(seconds(17));
   member.restart();
   member.confirm();
-  EXPECT_GE(remaining(1), seconds(3));
-  EXPECT_LE(remaining(1), milliseconds(3500)) << "only the unrecorded time is lost";
+  EXPECT_GE(remaining(1), seconds(13));
+  EXPECT_LE(remaining(1), milliseconds(13'500)) << "only the unrecorded time is lost";
   expect_end_after(remaining(1));
 }
 
@@ -252,12 +252,14 @@ TEST_F(LeadingKeeper, AttachedKeys_CountInABatch) {
 
 // --- Outages -------------------------------------------------------------------------------------
 
-TEST_F(LeadingKeeper, ShortGapWithoutALeader_DoesNotCount_AndAddsNothing) {
+TEST_F(LeadingKeeper, ShortGapWithoutALeader_DoesNotCount_AndAddsOnlyTheRestart) {
   grant(1, seconds(5));
-  time.advance(seconds(2));
-  renewed(2);  // records the clock
-  go_without_leader(seconds(1));
-  expect_end_after(seconds(3));
+  for (int i = 0; i < 2; ++i) {
+    time.advance(seconds(4));
+    renewed(2);  // records the clock
+    go_without_leader(seconds(1));
+  }
+  expect_end_after(seconds(2));
 }
 
 TEST_F(LeadingKeeper, Outage_LeavesEveryLeaseItsTtl_OrTenSeconds) {
@@ -269,10 +271,12 @@ TEST_F(LeadingKeeper, Outage_LeavesEveryLeaseItsTtl_OrTenSeconds) {
   renewed(4);  // records the clock
   go_without_leader(milliseconds(2001));
   EXPECT_EQ(remaining(1), seconds(5));
-  EXPECT_EQ(remaining(2), seconds(46));
-  EXPECT_EQ(remaining(3), seconds(10));
+  EXPECT_EQ(remaining(2), seconds(56)) << "the new leader has added a grace period";
   time.advance(milliseconds(50));
   expect_end_after(milliseconds(4950));
+  renewed(4);
+  go_without_leader(milliseconds(2001));
+  EXPECT_EQ(remaining(3), seconds(10));
 }
 
 TEST_F(LeadingKeeper, RepeatedOutages_ExtendALeaseByTwoGracePeriods_UntilItIsRenewed) {

@@ -331,12 +331,11 @@ TEST(ClientQuota, UsedUpRate_AdmitsEachReleaseOnce_AndFewThatEndNothing) {
                                   in_session(1, 1, put("leased", "mine", {.lease = 1})),
                                   put("plain", ""),
                                   join_group("left", 1, {.shards = 1}),
-                                  leave_group("left", 1),
                                   join_group("g", 1, {.shards = 1})};
   for (int i = 0; i < 100; ++i) holds.push_back(acquire(lock(std::to_string(i)), 1));
   holds.push_back(acquire(lock("0"), 2));
   member.api().client_quotas.set_limits({.client_operations_per_second = 1});
-  ASSERT_THAT(client.write_all(holds), testing::Each("ok"));  // a debt of 107 s
+  ASSERT_THAT(client.write_all(holds), testing::Each("ok"));  // a debt of over 100 s
   cluster.run(milliseconds(100));
   const auto admitted = [&](const std::vector<WriteFill>& writes) {
     std::vector<capnp::RemotePromise<schema::Kv::WriteResults>> sent;
@@ -350,6 +349,8 @@ TEST(ClientQuota, UsedUpRate_AdmitsEachReleaseOnce_AndFewThatEndNothing) {
     return txn({.compares = {value_is("leased", Operator::EQUAL, value)},
                 .then = {op_erase(single("leased"))}});
   };
+  EXPECT_EQ(admitted({leave_group("left", 1)}), 1);
+  cluster.run(seconds(11));  // it keeps its shard, and has a new pass
   const WriteFill unlock = release(lock("0"), 1);
   const std::uint64_t token = member.state().groups().find("g")->slots[0].token.value();
   EXPECT_EQ(

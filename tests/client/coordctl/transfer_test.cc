@@ -83,8 +83,8 @@ TEST_F(Transfer, Import_ReadsUtf16_OnlyWithItsMark) {
     out("cat > plain; { printf '\ufeff'; cat plain; } | " + convert + " > marked", data);
     EXPECT_TRUE(out("coordctl import marked >&2; coordctl export ''") == data);
     out("coordctl del a --prefix; coordctl del b --prefix");
-    expect_error("head -c 101 marked | coordctl import", 2, "UTF-16 that is cut short");
-    expect_error(convert + " plain | coordctl import", 2, "line 1: the text is not UTF-8");
+    expect_error("head -c 101 marked | coordctl import", 1, "UTF-16 that is cut short");
+    expect_error(convert + " plain | coordctl import", 1, "line 1: the text is not UTF-8");
   }
 }
 

@@ -22,15 +22,10 @@ export function mirrorOf(name: string): string {
 }
 
 export class GroupView implements Group {
-  readonly #view: View;
-  readonly #prefix: string;
-
-  constructor(view: View, prefix: string) {
-    [this.#view, this.#prefix] = [view, prefix];
-  }
+  constructor(private readonly view: View, private readonly prefix: string) {}
 
   get current(): boolean {
-    return this.#view.current;
+    return this.view.current;
   }
 
   ownerOf(key: Bytes): Owner | undefined {
@@ -39,8 +34,8 @@ export class GroupView implements Group {
   }
 
   workers(): GroupWorker[] {
-    const start = `${this.#prefix}worker/`, workers = new Map<string | undefined, GroupWorker>();
-    for (const { key, value } of this.#view.list()) {
+    const start = `${this.prefix}worker/`, workers = new Map<string | undefined, GroupWorker>();
+    for (const { key, value } of this.view.list()) {
       const session = key.slice(start.length);
       if (key.startsWith(start)) workers.set(session, { session, value, shards: [] });
     }
@@ -49,22 +44,22 @@ export class GroupView implements Group {
   }
 
   close(): void {
-    this.#view.close();
+    this.view.close();
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<GroupWorker[], void, void> {
     // eslint-disable-next-line @typescript-eslint/no-unused-vars
-    for await (const _ of this.#view) yield this.workers();
+    for await (const _ of this.view) yield this.workers();
   }
 
   #count(): number {
-    return Number(this.#view.get(`${this.#prefix}shards`)?.value ?? 0);
+    return Number(this.view.get(`${this.prefix}shards`)?.value ?? 0);
   }
 
   #owner(shard: number): Owner | undefined {
-    const grant = this.#view.get(`${this.#prefix}owner/${shard}`);
+    const grant = this.view.get(`${this.prefix}owner/${shard}`);
     // In a large change, a worker's key is deleted some revisions before those of its shards.
-    const worker = grant && this.#view.get(`${this.#prefix}worker/${grant.value}`);
+    const worker = grant && this.view.get(`${this.prefix}worker/${grant.value}`);
     return worker && { value: worker.value, session: grant.value, shard, token: grant.createRevision };
   }
 }

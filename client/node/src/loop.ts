@@ -56,11 +56,11 @@ export class Runs<Held extends Lock> {
   #relapses?: { token: bigint; count: number; since: number };
 
   constructor(private readonly loop: Loop, private readonly work: Work<Held, unknown>,
-    private readonly options: ClaimOptions & { onError?: unknown }) {}
+    private readonly options: ClaimOptions & { onError?: unknown }, private readonly subject = loop.subject) {}
 
   /** Runs the work, and again after temporary errors. Returns nothing if the work has only followed its signal. */
   async run(held: Held): Promise<Settled<unknown> | undefined> {
-    const { loop, work } = this, { signal, onError } = this.options;
+    const { loop, work, subject } = this, { signal, onError } = this.options;
     while (!held.signal.aborted) {
       const began = performance.now();
       try {
@@ -70,7 +70,7 @@ export class Runs<Held extends Lock> {
         if (held.signal.aborted) {
           if (isInterruption(error) || error === signal?.reason) return;
           if (signal?.aborted) return { error };  // as of a last save
-          return void loop.log(`the work for ${loop.subject} has failed after its signal: ${describe(error)}`);
+          return void loop.log(`the work for ${subject} has failed after its signal: ${describe(error)}`);
         }
         if (performance.now() - began >= STEADY_MS) this.#backoff = RETRY_PAUSE_MS;
         if (!loop.isTemporary(error) || (onError && this.#persists(error, held.token, began))) return { error };

@@ -1,16 +1,18 @@
 // A response's body or a watch's line while it arrives, and the limits that keep it from exhausting the memory.
 
+import { constants } from "node:buffer";
 import { getHeapStatistics } from "node:v8";
 import { CoordError } from "./errors";
 import { decodeJson } from "./wire";
 
-/**
- * A member's body has at most 16 MiB of data, which escapes can make six times as long. Only a watch's previous values
- * have no bound. The text and its parsed strings can each take twice their bytes of the heap.
- */
-const BYTES_MAX = Math.min(256 * 2 ** 20, Math.floor(getHeapStatistics().heap_size_limit / 6));
-/** Parsed, the three bytes of "{}," take 64. A member's largest page or revision has less than half as many values. */
-const VALUES_MAX = 1_000_000;
+/** The text, a copy of it and its parsed strings can each take twice their bytes of the heap. */
+const HEAP_SHARE = Math.floor(getHeapStatistics().heap_size_limit / 6);
+/** A member's body has at most 16 MiB of data, which escapes can make six times as long. */
+const BODY_BYTES_MAX = Math.min(256 * 2 ** 20, HEAP_SHARE);
+/** A member does not limit the previous values of one revision. */
+export const LINE_BYTES_MAX = Math.min(constants.MAX_STRING_LENGTH, HEAP_SHARE);
+/** A transaction reads up to 100,000 keys, with ten values each. Parsed, the three bytes of "{}," take 64. */
+const VALUES_MAX = 1_200_000;
 const [QUOTE, BACKSLASH, COMMA, BRACE, BRACKET] = Buffer.from('"\\,{[');
 
 /** The bytes lie in one buffer outside the heap, because a list of tiny parts would take many times their size. */
@@ -18,12 +20,14 @@ export class Message {
   #buffer: Buffer = Buffer.alloc(0);
   length = 0;
 
+  constructor(private readonly bytesMax = BODY_BYTES_MAX) {}
+
   add(part: Buffer): void {
-    const length = this.length + part.length;
-    if (length > BYTES_MAX) throw tooLarge(`${BYTES_MAX >> 20} MiB`);
+    const { bytesMax } = this, length = this.length + part.length;
+    if (length > bytesMax) throw tooLarge(`${Math.round(bytesMax / 2 ** 20)} MiB`);
     if (this.length === 0) this.#buffer = part;
     else {
-      if (length > this.#buffer.length) this.#buffer = Buffer.concat([this.#buffer], Math.min(2 * length, BYTES_MAX));
+      if (length > this.#buffer.length) this.#buffer = Buffer.concat([this.#buffer], Math.min(2 * length, bytesMax));
       part.copy(this.#buffer, this.length);
     }
     this.length = length;

@@ -71,7 +71,7 @@ export class OwnedShard {
   /** Runs the work, and with a handler again after each failure. It rejects with what ends the loop. */
   async #run(shard: Shard): Promise<void> {
     const { worker } = this, { loop, work, options } = worker, { onError, signal } = options;
-    const runs = new Runs(loop, work, options);
+    const runs = new Runs(loop, work, options, this.subject);
     for (let settled; (settled = await runs.run(shard)) && "error" in settled;) {
       // Of holds that are lost together, a nested one may fail the work before this loss is known.
       if (isInterruption(settled.error)) await worker.verify().catch(ignore);

@@ -1,7 +1,6 @@
 // Views: local copies of a prefix. The rules are in client/docs/services.md.
 
-import { refuseGuard } from "./arguments";
-import { asCoordError, CoordError, describe, hasCode } from "./errors";
+import { asCoordError, CoordError, describe, hasCode, invalid } from "./errors";
 import type { Loop } from "./loop";
 import { Bell, limitOf, pause, type Scope, throwIfAborted, within } from "./timing";
 import type { Bytes, CallOptions, Item, Update, View, ViewUpdate } from "./types";
@@ -109,7 +108,9 @@ export class CopyView implements View {
   static async open(copy: Copy, options: CallOptions): Promise<CopyView> {
     const view = new CopyView(copy);
     try {
-      for (const signals = [refuseGuard(options).signal, ...view.#signals]; ;) {
+      const unknown = Object.keys(options).find((name) => name !== "signal");
+      if (unknown) throw invalid(`a view has no option "${unknown}": only signal limits its wait`);
+      for (const signals = [options.signal, ...view.#signals]; ;) {
         throwIfAborted(signals);
         if (copy.revision !== undefined) return view;
         await pause(within(Infinity, copy.news.signal, ...signals));

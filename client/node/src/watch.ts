@@ -2,7 +2,7 @@
 
 import type { Cluster } from "./cluster";
 import { CoordError, except, ignore } from "./errors";
-import { Message } from "./message";
+import { LINE_BYTES_MAX, Message } from "./message";
 import { bounded, limitOf, onAbort, pause, RETRY_PAUSE_MS, type Scope, throwIfAborted, within } from "./timing";
 import type { Response, Stream } from "./transport";
 import type { Update, WatchOptions } from "./types";
@@ -78,13 +78,14 @@ export async function* updates(cluster: Cluster, { body, address }: Response<Str
 /** Parses server-sent events, each of which has one line of data. It ends only with an error. */
 export async function* messages(body: AsyncIterable<Buffer>, scope: Scope): AsyncGenerator<WireMessage> {
   const chunks = body[Symbol.asyncIterator]();
-  for (let line = new Message(); ;) {
+  for (let line = new Message(LINE_BYTES_MAX); ;) {
     const chunk = await bounded(chunks.next().catch(ignore), limitOf(SILENCE_MS_MAX, scope))
       .catch(except("deadlineExceeded"));
     if (!chunk || chunk.done) throw new CoordError("connectionLost", "the watch's connection has ended or is silent");
     let start = 0;
-    for (let end; (end = chunk.value.indexOf("\n", start)) >= 0; [start, line] = [end + 1, new Message()]) {
+    for (let end; (end = chunk.value.indexOf("\n", start)) >= 0; line = new Message(LINE_BYTES_MAX)) {
       line.add(chunk.value.subarray(start, end));
+      start = end + 1;
       if (line.start(DATA.length) !== DATA) continue;
       const message = line.json(DATA.length);
       if (!message) throw new CoordError("internal", "a member has sent a malformed event");

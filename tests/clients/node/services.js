@@ -278,6 +278,17 @@ test("with a handler, a failing shard is marked and runs again, until the handle
   await assert.rejects(joined, fatal = failure);
 });
 
+test("a failed save at a hand-over is logged with its shard, and the worker goes on", async (name) => {
+  const lines = [], client = connect({ log: (line) => lines.push(line) });
+  const saver = worker(client, name, "", { shards: 2 },
+    ({ signal }) => aborted(signal).then(() => Promise.reject(failure)));
+  await until(() => saver.running.size === 2);
+  const heir = worker(client, name, "", { shards: 2 });
+  await until(() => heir.running.size === 1);
+  assert.match(lines.join(), new RegExp(`shard ${[...heir.running.keys()]} of .* after its signal: .*🔥`));
+  assert.ok([...saver.running.values()][0].held);
+});
+
 test("a failed last save rejects the call, and so does closing the client", async (name) => {
   const client = connect(), saver = worker(client, name, "", { shards: 1, onError: assert.fail },
     ({ signal }) => aborted(signal).then(() => Promise.reject(failure)));
@@ -299,6 +310,7 @@ test("wrong arguments end a join, a group or a lease at once", async (name) => {
     () => client.join(name, "", work, { shards: 5000 }), () => client.join(name, "", work, { shards: 1, ttl: 5 }),
     () => client.join(name, "", work, { shards: 1, onError: "log" }), () => client.join(name, work, { shards: 1 }),
     () => client.join(name, "", work, { shards: 1, signal: {} }), () => client.view(), () => client.group("a/@b"),
+    () => client.view(name, { wait: "5s" }), () => client.group(name, { timeout: "5s" }),
     () => client.group(), () => client.lease("10s", work), () => client.lease(work, { tll: "10s" })]) {
     await assert.rejects(call, { code: "invalidArgument" }, String(call));
   }

@@ -1,7 +1,9 @@
 // Responses of every size. This process has a heap of 256 MiB, and its member allows the largest values.
 const assert = require("node:assert/strict");
+const { execFile } = require("node:child_process");
 const net = require("node:net");
 const { Readable, pipeline } = require("node:stream");
+const { promisify } = require("node:util");
 const { Message } = require("./node_modules/coord/dist/message");
 const { connect, listen, pick, random, some, test } = require("./support");
 
@@ -18,7 +20,7 @@ async function flood(start, unit, mebibytes = Infinity, end = "") {
   }
   const endpoints = await listen(net.createServer((socket) =>
     socket.once("data", () => pipeline(Readable.from(parts(), { highWaterMark: 1 }), socket, () => {}))));
-  return Object.assign(self, { client: connect({ endpoints }) });
+  return Object.assign(self, { endpoints, client: connect({ endpoints }) });
 }
 
 test("only the start of a stranger's body is read", async (key) => {
@@ -41,6 +43,17 @@ test("an endless body or line is refused, also with a member's header", async (k
   for (const start of ["data: ", ": "]) {
     await assert.rejects((await flood(`${OWN}\r\n${start}`, "text")).client.watch(key).next(), TOO_LARGE);
   }
+});
+
+test("with a large heap, a watch takes the previous values of a delete of over 256 MiB", async () => {
+  const start = 'data: {"type":"change","revision":2,"events":[{"key":"k","mod_revision":2,"previous":{"value":"';
+  const { endpoints } = await flood(`${OWN}\r\n${start}`, "text", 260, '","mod_revision":1}}]}\n');
+  const { stdout } = await promisify(execFile)(process.execPath, ["--max-old-space-size=2048", "-e", `(async () => {
+    const updates = new (require("coord").Client)({ endpoints: "${endpoints}" }).watch("k", { previous: true });
+    console.log((await updates.next()).value.events[0].previous.value.length);
+    await updates.return();
+  })()`]);
+  assert.equal(Number(stdout), 260 * MIB);
 });
 
 test("a short text of very many values is refused unparsed", async (key) => {
@@ -82,4 +95,12 @@ test("a member's fullest pages and revisions arrive", async () => {
   assert.equal((await client.watch({ prefix: "~" }, { list: true }).next()).value.events.length, 80_000);
   await client.txn({ then: [{ op: "delete", from: "~0", end: "~2" }] });
   assert.equal((await client.watch({ prefix: "~" }, { after, previous: true }).next()).value.events.length, 8000);
+});
+
+test("a transaction's most keys arrive, with all the fields that they can have", async () => {
+  const client = connect(), value = Buffer.from([0xff]), prefix = Buffer.from([0x7d, 0xff]);
+  const put = (_, index) => ({ op: "put", key: Buffer.from([...prefix, index >> 8, index]), value, ttl: "1h" });
+  await client.txn({ then: Array.from({ length: 1000 }, put) });
+  const { results } = await client.txn({ then: Array(100).fill({ op: "get", prefix }) });
+  assert.equal(results.flatMap(({ items }) => items).length, 100_000);
 });

@@ -271,18 +271,17 @@ void Pipeline::expire(Request& request) {
   Error error;
   if (auto missing = blocking_error(request)) request.last_error = std::move(missing);
   if (!request.last_error.has_value()) request.last_error = overload_;
-  const std::string connect_error = parts_.directory.connect_error();
-  const ErrorCode connect_code = parts_.directory.connect_error_code();
-  if (!connect_error.empty() && connect_code != ErrorCode::kUnreachable) {
-    error = make_error(connect_code, "{}", connect_error);
+  const Error unconnected = parts_.directory.why_unconnected();
+  if (!unconnected.message.empty() && unconnected.code != ErrorCode::kUnreachable) {
+    error = unconnected;
   } else if (request.last_error.has_value() && is_transient(request.last_error->code)) {
     error = *request.last_error;
   } else {
     error = make_error(ErrorCode::kDeadlineExceeded, "no answer within {} ms",
                        request.deadline_class.count());
-    if (!connect_error.empty()) {
+    if (!unconnected.message.empty()) {
       error.code = ErrorCode::kUnreachable;
-      error.message += " (" + connect_error + ")";
+      error.message += " (" + unconnected.message + ")";
     }
   }
   error.outcome = request.maybe_delivered ? outcome_in_doubt() : Outcome::kNotApplied;

@@ -164,10 +164,11 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::wait_for_default(Insta
     }
     if (late) {
       if (open_error_.has_value()) co_return *open_error_;
-      const std::string reason = calls_.connect_error();
-      co_return make_error(reason.empty() ? ErrorCode::kUnreachable : calls_.connect_error_code(),
-                           "no session could be opened in time{}",
-                           reason.empty() ? reason : ": " + reason);
+      const Error why = calls_.why_unconnected();
+      if (why.message.empty())
+        co_return make_error(ErrorCode::kUnreachable, "no session could be opened in time");
+      co_return make_error(why.code, "no session could be opened in time: {}", why.message)
+          .because(why.cause);
     }
   }
 }

@@ -224,6 +224,7 @@ TEST_F(LoginTest, WrongPassword_FailsAtOnce_AndIsSentRarely) {
   options.password = "guess";
   member(2).mute = true;
   EXPECT_EQ(expect_quick_failure(ErrorCode::kUnauthenticated), "wrong user name or password");
+  EXPECT_EQ(put("k", "v").error().cause, ErrorCause::kWrongPassword);
   pass(seconds(120));
   EXPECT_EQ(failed_logins, 1u) << "an idle client tried again";
   for (int i = 0; i < 60; ++i) {

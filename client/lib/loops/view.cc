@@ -56,10 +56,8 @@ class LiveView final {
       core.watches().open(watch);
       while (!view->broken_ && !view->error_) {
         // The watch waits for a connection without an error.
-        if (const std::string cause = view->current() ? "" : core.calls().connect_error();
-            !cause.empty()) {
-          view->set_last_error(make_error(core.calls().connect_error_code(), "{}", cause));
-        }
+        if (!view->current() && !core.calls().connect_error().empty())
+          view->set_last_error(core.calls().why_unconnected());
         co_await wakeup->wait(view->current() ? Instant::max()
                                               : core.environment().clock() + kViewProgress);
       }

@@ -145,7 +145,7 @@ class Calls final {
   bool refused() const { return directory_.refusal().has_value(); }
   // Why no member is reachable; empty if one is.
   std::string connect_error() const { return directory_.connect_error(); }
-  ErrorCode connect_error_code() const { return directory_.connect_error_code(); }
+  Error why_unconnected() const { return directory_.why_unconnected(); }
   bool connected() const { return directory_.has_connection(); }
   bool ever_connected() const { return directory_.ever_connected(); }
   std::shared_ptr<char> track_renewal() const { return directory_.track_renewal(); }
@@ -172,8 +172,7 @@ class Calls final {
     if (exception.getType() != kj::Exception::Type::OVERLOADED) {
       return make_error(ErrorCode::kCancelled, "the client was closed");
     }
-    const std::string connect_error = directory_.connect_error();
-    return connect_error.empty() ? last : make_error(connect_error_code(), "{}", connect_error);
+    return connect_error().empty() ? last : why_unconnected();
   }
   kj::Duration left(Instant deadline) const {
     return to_kj(std::max(Duration(0), deadline - environment_.clock()));

@@ -299,6 +299,7 @@ void Directory::failed(Endpoint& endpoint, Error error) {
   endpoint.foreign = error.code == ErrorCode::kWrongCluster;
   endpoint.unusable = error.code == ErrorCode::kUnsupported;
   endpoint.failure = error.code;
+  endpoint.cause = error.cause;
   ++endpoint.failures;
   endpoint.silent = false;
   if (error.code == ErrorCode::kUnreachable) endpoint.spare_backoff.reset();

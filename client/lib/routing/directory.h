@@ -109,8 +109,8 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   bool any_names_leader(std::string_view except = {}) const;  // of the connected members
   // A message that explains why nothing is connected; empty if something is.
   std::string connect_error() const;
-  // The code for that message: kUnreachable, unless members respond but refuse the client.
-  ErrorCode connect_error_code() const;
+  // That message as an error: kUnreachable, unless members respond but refuse the client.
+  Error why_unconnected() const;
   bool has_connection() const;
   bool ever_connected() const { return !cluster_.is_zero(); }
   // All configured and discovered addresses, reachable or not.
@@ -149,6 +149,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
     std::array<kj::Canceler, 3> attempts;
     unsigned failures = 0;
     ErrorCode failure = ErrorCode::kUnreachable;  // of the last attempt, if it failed
+    ErrorCause cause = ErrorCause::kUnstated;     // of that failure
     Backoff backoff{milliseconds(20), milliseconds(500)};
     Instant not_before{};       // end of the backoff after a failure
     std::string connect_error;  // why the last attempt failed

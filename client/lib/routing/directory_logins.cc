@@ -86,7 +86,8 @@ void Directory::check_rejection() {
   }
   // A wrong password is wrong everywhere. A token or certificate may be unknown to one member only.
   if (unauthenticated != nullptr && (all_failed || logins_.password_refused())) {
-    refusal_ = make_error(ErrorCode::kUnauthenticated, "{}", unauthenticated->connect_error);
+    refusal_ = make_error(ErrorCode::kUnauthenticated, "{}", unauthenticated->connect_error)
+                   .because(unauthenticated->cause);
     rejected_until_ = logins_.retry_at();
   } else if (tls != nullptr && all_tls) {
     refusal_ = make_error(ErrorCode::kTls, "{}", connect_error());
@@ -113,18 +114,17 @@ const std::optional<Error>& Directory::refusal() {
   return refusal_;
 }
 
-ErrorCode Directory::connect_error_code() const {
-  const auto count = [this](auto holds) {
-    return std::count_if(endpoints_.begin(), endpoints_.end(),
-                         [&](const auto& endpoint) { return holds(*endpoint); });
-  };
-  const auto failed = count([](const Endpoint& endpoint) { return endpoint.failures > 0; });
+Error Directory::why_unconnected() const {
+  const auto failed =
+      std::ranges::count_if(endpoints_, [](const auto& each) { return each->failures > 0; });
   for (const ErrorCode code :
        {ErrorCode::kUnauthenticated, ErrorCode::kOverloaded, ErrorCode::kTls}) {
-    const auto refused = count([&](const Endpoint& endpoint) { return endpoint.failure == code; });
-    if (refused > 0 && 2 * refused >= failed) return code;
+    const auto refuses = [code](const auto& each) { return each->failure == code; };
+    const auto first = std::ranges::find_if(endpoints_, refuses);
+    if (first != endpoints_.end() && 2 * std::ranges::count_if(endpoints_, refuses) >= failed)
+      return make_error(code, "{}", connect_error()).because((*first)->cause);
   }
-  return ErrorCode::kUnreachable;
+  return make_error(ErrorCode::kUnreachable, "{}", connect_error());
 }
 
 }  // namespace coord::internal

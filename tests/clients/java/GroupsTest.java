@@ -16,6 +16,7 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -190,6 +191,7 @@ final class GroupsTest extends Support {
     started.take();
     fails("lockModeMismatch", () -> client.join(name, "", 2, this::hold));
     fails("invalidArgument", () -> client.join(name, "", -1, this::hold));
+    fails("invalidArgument", () -> client.join(name + "/none", "", 0, this::hold));
     fails("invalidArgument", () -> client.join(name, "", 1, new Join().returnWithin(Duration.ofHours(1)), this::hold));
     fails("invalidArgument", () -> client.join("a/@b", ""));
     fails("invalidArgument", () -> client.group("a/@b"));
@@ -212,6 +214,40 @@ final class GroupsTest extends Support {
     breakLock(outer.get());
     holder.failure(LockLostException.class);
     assertSame(shard, outer.get());
+  }
+
+  @Test
+  void aShardDoesNotWaitForALockAroundItsWorker() {
+    fails("lockBusy", () -> client.lock(name, outer ->
+        client.join(name, "", 1, shard -> client.lock(name, inner -> {}))));
+  }
+
+  /** A virtual thread stalls so while the application keeps all carriers busy. */
+  @Test
+  void aLostSessionStopsTheWorkWhileTheCallersThreadIsStalled() throws Exception {
+    var stopped = new Semaphore(0);
+    var stalled = new Thread(new FutureTask<Void>(() -> {
+      client.join(name, "", 2, shard -> {
+        started.add(shard);
+        awaitInterrupt();
+        stopped.release();
+      });
+      return null;
+    })) {
+      private int calls;
+
+      @Override
+      public ClassLoader getContextClassLoader() {
+        // It stalls at the start of the second shard, until the work of the first is stopped.
+        Class<?> caller = StackWalker.getInstance(StackWalker.Option.RETAIN_CLASS_REFERENCE).getCallerClass();
+        if (caller == Worker.class && ++calls == 2) stopped.acquireUninterruptibly();
+        return super.getContextClassLoader();
+      }
+    };
+    stalled.start();
+    long token = started.take().token();
+    call(new Request("DELETE", "/v1/sessions/" + client.group(name).workers().get(0).session()));
+    eventually(() -> started.take().token() > token);
   }
 
   @Test

@@ -47,7 +47,9 @@ final class TestServerTest extends Support {
       own.put(name, "kept");
       try (var outage = server.outage()) {
         assertThrows(CoordException.class, () -> hasty.get(name));
+        Thread.currentThread().interrupt();  // as for work that has lost its lock in the outage
       }
+      assertTrue(Thread.interrupted());
       assertEquals("kept", own.get(name).orElseThrow().value());
     }
     fails("cancelled", () -> own.get(name));

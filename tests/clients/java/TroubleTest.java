@@ -71,6 +71,18 @@ final class TroubleTest extends Support {
     }
   }
 
+  @Test
+  void anOpenViewOutlastsACollectionAndTheEndOfOthers() throws Exception {
+    View open = client.view(name);
+    View other = client.view(name);
+    other.close();
+    other.close();
+    System.gc();
+    Thread.sleep(5000);
+    client.put(name, "");
+    eventually(() -> open.get(name).isPresent());
+  }
+
   private void hangAfterABreak(Join options) throws Exception {
     start(() -> client.join(name, "", 1, options, shard -> {
       if (runs.incrementAndGet() == 1) mayEnd.acquireUninterruptibly();

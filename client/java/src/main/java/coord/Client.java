@@ -1,7 +1,6 @@
 package coord;
 
 import java.time.Duration;
-import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -177,7 +176,7 @@ public final class Client implements AutoCloseable, KotlinCalls {
 
   /** Publishes the value in a group without shards, until the client is closed or the thread is interrupted. */
   public void join(String group, String value, Join options) throws InterruptedException {
-    this.<RuntimeException>join(group, value, 0, options, shard -> {});
+    new Join.Loop(keeper, group, value, 0, options, shard -> {}).run();
   }
 
   /** Works on shards with the default options. */
@@ -195,8 +194,8 @@ public final class Client implements AutoCloseable, KotlinCalls {
    */
   public <E extends Exception> void join(String group, String value, int shards, Join options,
       Work<Shard, E> work) throws E, InterruptedException {
-    Join terms = options.with("value", Objects.requireNonNull(value)).with("shards", shards);
-    new Join.Loop(keeper, group, terms, Objects.requireNonNull(work)).run();
+    if (shards < 1) throw new CoordException("invalidArgument", "a work needs at least one shard");
+    new Join.Loop(keeper, group, value, shards, options, Objects.requireNonNull(work)).run();
   }
 
   /** {@return a view of a group, which need not exist yet} It waits only if the client has none of that group. */

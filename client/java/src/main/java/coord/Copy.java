@@ -1,12 +1,12 @@
 package coord;
 
 import coord.View.Snapshot;
+import java.lang.ref.WeakReference;
 import java.util.Collections;
 import java.util.Map;
-import java.util.Set;
 import java.util.TreeMap;
-import java.util.WeakHashMap;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicLong;
 
 /**
  * The local copy of a prefix, and the thread that follows the cluster for it.
@@ -25,8 +25,9 @@ final class Copy {
 
   private final Copies owner;
   private final String prefix;
-  /** These two are under the monitor, which also signals each change. */
-  private final Set<View> views = Collections.newSetFromMap(new WeakHashMap<>());
+  // These two are under the monitor, which also signals each change.
+  /** Only the open views keep their count alive. A weak reference to each would cost long collections. */
+  private WeakReference<AtomicLong> views = new WeakReference<>(null);
   private long keepUntil = Clock.now() + LINGER;
   private volatile boolean ended;
   private volatile State state;
@@ -49,22 +50,28 @@ final class Copy {
     return state.current && !ended && !owner.keeper.cluster.isClosed();
   }
 
-  synchronized void detach(View view) {
-    if (views.remove(view)) keepUntil = Clock.now() + POLL;  // its connection lasts that long anyway
+  synchronized void detach(AtomicLong count) {
+    count.decrementAndGet();
+    keepUntil = Clock.now() + POLL;  // its connection lasts that long anyway
     notifyAll();
   }
 
   /** Returns null if the copy has ended. */
   private synchronized View attach() {
     if (hasEnded()) return null;
-    var view = new View(this);
-    views.add(view);
+    AtomicLong count = views.get();
+    if (count == null) {
+      count = new AtomicLong();
+      views = new WeakReference<>(count);
+    }
+    count.incrementAndGet();
     keepUntil = Clock.now() + LINGER;
-    return view;
+    return new View(this, count);
   }
 
   private synchronized boolean hasEnded() {
-    ended |= views.isEmpty() && Clock.now() >= keepUntil;
+    AtomicLong count = views.get();
+    ended |= (count == null || count.get() == 0) && Clock.now() >= keepUntil;
     return ended;
   }
 

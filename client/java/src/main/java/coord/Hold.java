@@ -234,7 +234,7 @@ public class Hold {
     }));
   }
 
-  private void start(Runnable task) {
+  void start(Runnable task) {
     try {
       threads.run(task);
     } catch (OutOfMemoryError e) {

@@ -44,10 +44,10 @@ public final class Join extends Terms<Join> {
     private final String name;
     private final AtomicReference<Throwable> failure = new AtomicReference<>();
 
-    Loop(Keeper keeper, String name, Join options, Client.Work<Shard, ?> work) {
+    Loop(Keeper keeper, String name, String value, int shards, Join options, Client.Work<Shard, ?> work) {
       this.keeper = keeper;
       this.name = name;
-      this.options = options;
+      this.options = options.with("value", Objects.requireNonNull(value)).with("shards", shards);
       this.work = work;
     }
 

@@ -3,7 +3,9 @@ package coord;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Objects;
 import java.util.Set;
+import java.util.stream.Stream;
 
 /**
  * The holds whose work runs on one thread, of any client.
@@ -77,12 +79,13 @@ final class Nesting {
     return working.stream().filter(each -> each.keeper == keeper).reduce((outer, inner) -> inner).orElse(null);
   }
 
-  /** Whether the claim could wait forever, because this thread holds one of its names. */
+  /** Whether the claim could wait forever, because a hold around this work has one of its names. */
   boolean blocks(Claim claim) {
     int permits = claim.terms.count("permits");
     for (String name : claim.terms.names(claim.name)) {
-      int taken = working.stream().filter(each -> each.keeper == claim.keeper && each.kind.sharesNamesWith(claim.kind)
-          && each.terms.names(each.name()).contains(name)).mapToInt(each -> each.terms.count("take")).sum();
+      int taken = Stream.iterate(innermost(claim.keeper), Objects::nonNull, each -> each.outer)
+          .filter(each -> each.kind.sharesNamesWith(claim.kind) && each.terms.names(each.name()).contains(name))
+          .mapToInt(each -> each.terms.count("take")).sum();
       if (taken > 0 && taken + claim.terms.count("take") > permits) return true;
     }
     return false;

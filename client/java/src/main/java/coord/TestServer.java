@@ -15,7 +15,7 @@ import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.function.Consumer;
+import java.util.function.BiConsumer;
 
 /**
  * A real member for an application's own tests, on a free loopback port and in a temporary directory.
@@ -103,7 +103,7 @@ public final class TestServer implements AutoCloseable {
 
   /** Takes a shard from its owner, which may get it again with a new token. */
   public void breakShard(String group, int number) {
-    operate(store -> {
+    operate((keeper, store) -> {
       KeyValue grant = store.list(Keys.of(Group.prefixOf(group) + "owner/" + number)).items().stream().findFirst()
           .orElseThrow(() -> new CoordException("lockNotFound", "nobody holds shard " + number + " of " + group));
       store.write(new Request("DELETE", "/v1/groups/").with("name", group).with("break", true)
@@ -135,16 +135,14 @@ public final class TestServer implements AutoCloseable {
       throw new UncheckedIOException("cannot run coordd: put it on the PATH, or set COORDD to its path", e);
     }
     tellWatchdog(Long.toString(member.pid()));
-    var keeper = new Keeper(settings());
     try {
-      new Call(keeper.cluster, null, new Request("GET", "/readyz"))
-          .run(Clock.now() + START_TIMEOUT, () -> !member.isAlive());
-    } catch (CoordException | InterruptedException e) {
-      if (e instanceof InterruptedException) Thread.currentThread().interrupt();
+      operate((keeper, store) -> {
+        member.onExit().thenRun(keeper::close);
+        store.read(new Request("GET", "/readyz"));
+      });
+    } catch (CoordException e) {
       stop();
       throw new IllegalStateException("coordd did not start:\n" + log(), e);
-    } finally {
-      keeper.close();
     }
   }
 
@@ -171,7 +169,7 @@ public final class TestServer implements AutoCloseable {
   }
 
   private void breakHolders(Claim.Kind kind, String name) {
-    operate(store -> {
+    operate((keeper, store) -> {
       List<Json> holders = store.read(kind.lock("GET", name)).json().objects("holders");
       if (holders.isEmpty()) throw new CoordException("lockNotFound", "nobody holds " + name);
       holders.stream().map(each -> each.number("token")).distinct().forEach(token ->
@@ -179,11 +177,11 @@ public final class TestServer implements AutoCloseable {
     });
   }
 
-  /** The work that is broken may be the caller, so its interrupt must not fail the break. */
-  private void operate(Consumer<Store> calls) {
+  /** The caller may be the work that a break or an outage stops, so its interrupt must not fail the calls. */
+  private void operate(BiConsumer<Keeper, Store> calls) {
     var keeper = new Keeper(settings().timeout(Duration.ofMillis(START_TIMEOUT)));
     try {
-      CompletableFuture.runAsync(() -> calls.accept(new Store(keeper)), keeper.cluster.threads::run).join();
+      CompletableFuture.runAsync(() -> calls.accept(keeper, new Store(keeper)), keeper.cluster.threads::run).join();
     } catch (CompletionException e) {
       Holder.<RuntimeException>rethrow(e.getCause());
     } finally {

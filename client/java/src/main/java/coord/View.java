@@ -4,6 +4,7 @@ import java.util.Collections;
 import java.util.List;
 import java.util.NavigableMap;
 import java.util.Optional;
+import java.util.concurrent.atomic.AtomicLong;
 
 /**
  * A local copy of the keys with a prefix, which the client keeps up to date through outages.
@@ -32,12 +33,14 @@ public final class View implements AutoCloseable {
   public record Update(Snapshot snapshot, List<KeyValue> changed, List<KeyValue> deleted, boolean current) {}
 
   private final Copy copy;
-  private volatile boolean closed;
+  /** The count of the copy's open views, or null once this one is closed. */
+  private volatile AtomicLong open;
   /** What next has last returned, or null. It is under the copy's monitor. */
   private Copy.State reported;
 
-  View(Copy copy) {
+  View(Copy copy, AtomicLong open) {
     this.copy = copy;
+    this.open = open;
   }
 
   /** {@return the key with this whole name, if the copy has it} */
@@ -55,7 +58,7 @@ public final class View implements AutoCloseable {
    * reads return the old copy. Noticing takes up to 2 s more than the client's timeout.
    */
   public boolean isCurrent() {
-    return !closed && copy.isCurrent();
+    return open != null && copy.isCurrent();
   }
 
   /**
@@ -86,12 +89,14 @@ public final class View implements AutoCloseable {
   /** Ends the view, and a call that waits in {@link #next}. */
   @Override
   public void close() {
-    closed = true;
-    copy.detach(this);
+    synchronized (copy) {
+      if (open != null) copy.detach(open);
+      open = null;
+    }
   }
 
   private Copy.State state() {
-    if (closed) throw new CoordException("cancelled", "the view is closed");
+    if (open == null) throw new CoordException("cancelled", "the view is closed");
     return copy.state();
   }
 

@@ -19,7 +19,7 @@ import java.util.function.BooleanSupplier;
  * A group's worker for one session, by the steps of client/docs/groups.md. It is that session's hold.
  *
  * <p>The thread that has called join takes all decisions: it starts, stops and releases the grants.
- * Meanwhile it runs no code of the application and no I/O, so nothing delays the signal of a loss.
+ * Meanwhile it runs no code of the application and no I/O, so nothing delays the signal of a break.
  * Three further threads poll the assignment, send the releases, and send the marks.
  */
 final class Worker extends Hold {
@@ -123,6 +123,13 @@ final class Worker extends Hold {
   @Override
   void stop(CoordException cause) {
     wake();
+  }
+
+  /** It does not wait for the caller's thread, which may be a virtual one that gets no carrier. */
+  @Override
+  void lose(CoordException cause) {
+    super.lose(cause);
+    start(() -> grants.values().forEach(each -> each.lose(cause)));
   }
 
   @Override

@@ -50,7 +50,7 @@ class Fleet:
         endpoints = {"COORDCTL_ENDPOINTS": ",".join(f"{host}:{PORT}" for host in self.hosts[name])}
         process = f"{name}-{len(self.loops)}"
         driver = clients.Library(process, self.commands[name], self.stage.site.environment(name) | endpoints, TTL)
-        self.loops[process] = loop = Loop(process, "g", TTL, kind="join", shards=SHARDS, worker_id=name)
+        loop = self.loops[process] = Loop(process, "g", TTL, kind="join", shards=SHARDS, code="saves", worker_id=name)
         self.workers[name] = driver, loop
         loop.record("asked")
         driver.start_loop(loop)
@@ -102,8 +102,18 @@ class Fleet:
         """For each library, the `SHARD TOKEN VALUE` of each key."""
         return {name: [driver.route(loop, key) for key in KEYS] for name, (driver, loop) in self.workers.items()}
 
+    def saves(self):
+        """Yields the guarded writes that have applied. A paused worker makes its write after the next grant."""
+        runs = {(f"g/{run.shard}", str(run.token)): run for loop in self.loops.values() for run in loop.runs}
+        page = {"revision": 0}
+        while (page := self.stage.site.call("GET", f"/v1/kv/g/?prefix&after={page['revision']}&wait=2s"))["events"]:
+            for event in page["events"]:
+                run, revision = runs[event["key"], event["value"]], event["mod_revision"]
+                yield Operation(f"{run.client}.save", "write", {"put": [event["key"]], "guard": run.token},
+                                run["stopped"], outcome="ok", answer={"revision": revision})
+
     def history(self, routes, at):
-        operations = []
+        operations = list(self.saves())
         for process, loop in self.loops.items():
             worker = {"value": loop.worker_id, "worker_id": loop.worker_id}
             gave_up = {"error": True, "message": loop.details["ended"]} if loop["ended"] < loop["end"] else {}
@@ -140,7 +150,9 @@ class MixedGroup(unittest.TestCase):
         findings = groups.judge(history) + groups.judge_balance(history) + groups.require_heir(history)
         self.assertEqual([finding.text for finding in findings], [])
         self.assertEqual(routes, dict.fromkeys(LIBRARIES, routes["libcoord"]))
-        print(f"{len(list(history.named('work')))} runs of the work")
+        writes = list(history.named("write"))
+        self.assertEqual({fleet.loops[write.client].worker_id for write in writes}, set(LIBRARIES))
+        print(f"{len(list(history.named('work')))} runs of the work, and {len(writes)} saves")
 
 
 if __name__ == "__main__":

@@ -26,6 +26,8 @@ The detail of an event of history.Run is `SHARD TOKEN`, where the token 0 means 
 A loop's work waits for its signal, and then takes 2% of the TTL to stop. CODE is a key of table.CODES. The work of a
 shard misbehaves while the file /run/cues/NAME.SHARD exists, and a callback while /run/cues/all does.
 
+With the CODE `saves`, a shard's work ends with a guarded write of its token to the key NAME/SHARD, even after a loss.
+
 With the CODE `nests-lock` or `nests-job`, a leader's work keeps calling the lock or job NAME.TOKEN, and catches its
 errors. With `nests-long-lock` or `nests-long-job`, that call has 30 times the TTL.
 """

@@ -185,6 +185,11 @@ final class Driver {
     } finally {
       say(name, "stopped", grant);
     }
+    try {
+      if (code.equals("saves")) client.put(name + "/" + shard, Long.toString(hold.token()));
+    } catch (CoordException refused) {
+      // The test reads which writes have applied.
+    }
   }
 
   /** Only an interrupt ends it. It lets every InterruptedException pass. */

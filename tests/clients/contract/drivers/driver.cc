@@ -187,6 +187,10 @@ struct Loop {
       if (code.starts_with("nests")) return nest(hold.token().value(), hold.stop_token());
       work(shard, hold.token().value(), hold.stop_token());
     }).get();
+    if (code == "saves") {
+      std::ignore = client.put(fmt::format("{}/{}", claim.name, shard),
+                               std::to_string(hold.token().value()), {.guard = hold.guard()});
+    }
     return {};
   }
 

@@ -75,7 +75,7 @@ async function route(name, key) {
 
 async function loop(kind, name, code, shards, id, returnWithin) {
   const cued = (number, ...codes) => codes.includes(code) && existsSync(`/run/cues/${name}.${number}`);
-  async function work({ number = 0, token, signal }) {
+  async function work({ number = 0, token, signal, guard }) {
     if (code.startsWith("nests")) return nest(name, code, { token, signal });
     const note = (event) => say(name, event, now(), number, token);
     note("granted");
@@ -94,6 +94,7 @@ async function loop(kind, name, code, shards, id, returnWithin) {
       await thread?.terminate();
       note("stopped");
     }
+    if (code === "saves") await client.put(`${name}/${number}`, String(token), { guard }).catch(() => {});
   }
   async function onError(_, { number = 0 } = {}) {
     say(name, "reported", now(), number, 0);

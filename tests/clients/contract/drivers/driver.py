@@ -147,6 +147,9 @@ class Loop(Reporter):
             time.sleep(self.ttl / 50)
             while self.cued(grant, "hangs"):
                 time.sleep(LOOK_INTERVAL)
+        if self.code == "saves":
+            with contextlib.suppress(coord.Error):
+                self.client.put(f"{self.name}/{grant.number}", str(grant.token))
 
     def inner_terms(self, grant):
         """The name and the options of the lock or job inside the leader's work."""
@@ -252,6 +255,9 @@ class AsyncLoop(Loop):
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.sleep(self.ttl / 50)
             await self.block(grant, "hangs")
+        if self.code == "saves":
+            with contextlib.suppress(coord.Error):
+                await self.client.put(f"{self.name}/{grant.number}", str(grant.token))
 
     async def on_error(self, grant, _):
         self.note("reported", grant)

@@ -53,6 +53,7 @@ func (l loop) run(kind string) {
 			options = append(options, coord.WorkerID(l.id), coord.ReturnWithin(l.returnWithin))
 		}
 		l.report("ended", l.client.Join(ctx, l.name, l.id, l.shards, func(ctx context.Context, held *coord.Shard) error {
+			defer l.save(held)
 			return l.start(ctx, held.Number(), held.Token())
 		}, options...))
 	}
@@ -96,6 +97,13 @@ func route(client *coord.Client, name, key string) (err error) {
 		fmt.Println(name, "routed", now(), owner.Shard, owner.Token, owner.Value)
 	}
 	return err
+}
+
+func (l loop) save(held *coord.Shard) {
+	if l.code == "saves" {
+		key := fmt.Sprintf("%s/%d", l.name, held.Number())
+		l.client.Put(context.Background(), key, []byte(fmt.Sprint(held.Token())), coord.Guard(held))
+	}
 }
 
 func (l loop) start(ctx context.Context, shard int, token uint64) error {

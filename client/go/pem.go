@@ -31,7 +31,7 @@ func readBlocks(path, suffix string) (blocks []*pem.Block, err error) {
 	return blocks, err
 }
 
-// loadKeyPair puts the key's certificate first, wherever the file has it.
+// loadKeyPair puts the key's certificate first, from any position in the file.
 func loadKeyPair(certFile, keyFile string) (pair tls.Certificate, err error) {
 	certificates, err := readBlocks(certFile, "CERTIFICATE")
 	if err != nil {

@@ -122,7 +122,7 @@ export function pause(limit: Limit): Promise<void> {
   return bounded(new Promise<void>(ignore), limit).catch(ignore);
 }
 
-/** Wakes those who wait for news. */
+/** Wakes the tasks that wait for news. */
 export class Bell {
   #next?: AbortController;
 

@@ -44,7 +44,6 @@ rpc::Task<void> get(ClientHost& host, std::string key, std::optional<KeyValue>& 
     co_return;
   }
   host.simulation().reached(Situation::kClusterRead);
-  if (!host.truth().has_risen) host.simulation().fail("a read was confirmed before the rise");
   checker.read(key, seen, result->revision, result->record);
   Answer answer{.done = true};
   answer.object = object_of(result->record);

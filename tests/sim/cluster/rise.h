@@ -1,5 +1,5 @@
 // The rise to the newest feature level: the logs that an older version has left, faults that are
-// timed against the rise, and the check that a leader proposes nothing else before it.
+// timed against the rise, and the checks that a leader proposes and confirms nothing before it.
 #pragma once
 
 #include <deque>
@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "tests/sim/cluster/client.h"
 #include "tests/sim/cluster/member.h"
 #include "tests/sim/cluster/nemesis.h"
 
@@ -41,5 +42,8 @@ class Rise {
   Term disturbed_;                       // the last term in which a fault was due
   int faults_left_ = 3;
 };
+
+// Keeps a linearizable read waiting until the rise. None may succeed before it.
+rpc::Task<void> read_until_risen(ClientHost& host);
 
 }  // namespace coord::sim::cluster

@@ -196,6 +196,7 @@ class World {
 
   void add_client(Host host) {
     ClientHost& client = make_client(host);
+    client.begin(read_until_risen(client));
     for (int i = 0; i < 2 && swarm_.shards > 0; ++i) group_.add_worker(client);
     if (swarm_.etcd && host % 2 == 0) return begin_etcd_workloads(client);
     if (swarm_.zookeeper && host % 2 == 0) return begin_zookeeper_workloads(client);

@@ -14,8 +14,6 @@ from releases import ARCHIVED, HERE, LEVELS, NEWEST, PINNED, SAME_FORMAT
 # Fields and enumerants that are newer than every release, such as "Write.put".
 UNRELEASED = set()
 NEVER_WRITTEN = {"ShardTrouble.waiting"}  # only responses have it
-# Fields of the newest release's JSON whose removal CHANGELOG.md names.
-REMOVED = "upgrade_held", "feature_level_waits_for"
 
 
 def unpacked(release, name):
@@ -79,8 +77,7 @@ class Archives(Test):
 class Json(Test):
     def test_no_field_has_changed_or_is_missing(self):
         pinned = map(json.loads, (HERE / NEWEST / "printed.jsonl").read_text().splitlines())
-        excused = tuple(f".{field} is missing" for field in REMOVED)
-        self.assert_none([line for line in printed.compare(pinned, BIN, BIN) if not line.endswith(excused)])
+        self.assert_none(printed.compare(pinned, BIN, BIN))
 
     def test_the_comparison_allows_only_added_fields_and_varying_values(self):
         was = {"id": "7", "count": 1, "items": [{"key": "a"}], "rates": [{"reads": 2}]}

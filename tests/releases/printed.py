@@ -25,6 +25,8 @@ FORMS = {
 }
 # In a row of `top`, these are null unless one client stands out.
 OPTIONAL = {"member", "connection", "address", "name", "pid", "protocol"}
+# Fields of the newest release whose removal CHANGELOG.md names.
+REMOVED = "upgrade_held", "feature_level_waits_for"
 
 
 def masked(value, varying, everything=False):
@@ -72,7 +74,8 @@ def record(binaries):
 def compare(pinned, server, client):
     """Repeats the steps with coordd and coordctl from these folders."""
     with caller(server, client) as call:
-        return [line for each in pinned for line in differences(each, call(each["step"]), f"{each['step']}: ")]
+        found = [line for each in pinned for line in differences(each, call(each["step"]), f"{each['step']}: ")]
+    return [line for line in found if not line.endswith(tuple(f".{field} is missing" for field in REMOVED))]
 
 
 @contextmanager

@@ -34,6 +34,12 @@ final class NamesTest extends Support {
     assertTrue(outage("moved.wild.test") && hints.remove(0).contains("moved.wild.test"));
     assertTrue(outage("127.0.0.2"));
     get("moved.wild.test" + PORT + ",127.0.0.1" + PORT);
+    try (var other = new Client(new Settings().endpoints("moved.wild.test" + PORT + ",127.0.0.1" + PORT))) {
+      losing(() -> other.lease(Duration.ofSeconds(6), lease -> {
+        call(new Request("DELETE", "/v1/sessions/" + lease.id()));  // no outage, although the name is silent
+        untilInterrupted();
+      }));
+    }
     Security.setProperty("networkaddress.cache.ttl", "1");
     assertTrue(outage("unknown.wild.test"));
     assertEquals(List.of(), hints);

@@ -156,7 +156,6 @@ public class Hold {
     if (stop != cause) start(() -> nesting.raise(this));
     interruptAt = Clock.now() + INTERRUPT_INTERVAL;
     threads.warn("lost " + describe() + ": " + cause.getMessage(), null);
-    if (cause.endedSession()) keeper.cluster.noteOutage();
   }
 
   /** Interrupts only once, so that the work can save its progress. Never blocks while threads can be started. */

@@ -48,11 +48,15 @@ final class Session {
   /** Returns null while the session is valid. It reads the clock, and a loss is final. */
   CoordException loss() {
     String why;
+    Hold held;
     synchronized (this) {
       if (loss != null || Clock.now() < deadline) return loss;
       why = lastFailure;
+      held = hold;
     }
-    return lose(new CoordException("sessionExpired", "no renewal succeeded in time: " + why));
+    CoordException cause = lose(new CoordException("sessionExpired", "no renewal succeeded in time: " + why));
+    if (held != null) held.keeper.cluster.noteOutage();
+    return cause;
   }
 
   /** Returns the first cause. */

@@ -39,6 +39,7 @@ class JavaClient(PackageTest):
         self.start(Cluster(1, [*STEADY, "--max-value-bytes", "8000000", "--max-request-bytes", "8388608",
                                "--max-txn-operations", "4096"]))
         self.junit("MemoryTest", flags=["-Xmx256m"])
+        self.junit("SmallHeapTest", flags=["-Xmx32m"])
 
     @slow
     def test_host_names(self):

@@ -102,19 +102,20 @@ record Json(Map<?, ?> fields) {
 
     /** What a value and a character may cost in memory, with a field's entry or a growing builder. */
     private static final int VALUE_BYTES = 160;
-    private static final int CHAR_BYTES = 4;
+    private static final int CHAR_BYTES = 6;
     private static final int END = -1;
 
     /** The next characters. A body is decoded bit by bit, because a whole copy would triple its cost. */
     private final CharBuffer window;
     private final ByteBuffer rest;
     private final CharsetDecoder decoder = UTF_8.newDecoder().onMalformedInput(CodingErrorAction.REPLACE);
-    private long bytesLeft = Response.BYTES_MAX;
+    private long bytesLeft;
     private int at;
 
     private Reader(CharBuffer window, ByteBuffer rest) {
       this.window = window;
       this.rest = rest;
+      bytesLeft = 2 * Response.BYTES_MAX - rest.remaining();
     }
 
     /** Throws only CoordException, with the code "internal". */
@@ -178,6 +179,7 @@ record Json(Map<?, ?> fields) {
         if (next < ' ') throw malformed();
         result.append(keep(next == '\\' ? escaped() : next));
       }
+      bytesLeft += (long) (CHAR_BYTES - Character.BYTES) * result.length();  // the builder is garbage
       return result.toString();
     }
 

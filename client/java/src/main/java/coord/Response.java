@@ -16,12 +16,11 @@ import java.util.concurrent.atomic.AtomicLong;
 /** An HTTP response, with its headers in lower case and the time when its request was sent. */
 record Response(int status, Map<String, String> headers, byte[] body, long sentAt) {
   /**
-   * The memory for a body, and again for its parsed form. A member's largest response is under 256 MiB:
-   * a watch's revision of 37 MiB of keys and values, in which each byte needs an escape of six.
+   * The memory for a body. With its parsed form it may take twice as much. A member's largest response is under
+   * 256 MiB: a watch's revision of 37 MiB of keys and values, in which each byte needs an escape of six.
    */
   static final long BYTES_MAX = Math.min(256 << 20, Runtime.getRuntime().maxMemory() / 4);
-  static final String TOO_LARGE = "the response needs more than " + (BYTES_MAX >> 20) + " MiB"
-      + (BYTES_MAX < 256 << 20 ? ", a quarter of the heap (-Xmx)" : "");
+  static final String TOO_LARGE = "the response is too large" + (BYTES_MAX < 256 << 20 ? " for the heap (-Xmx)" : "");
 
   String header(String name) {
     return headers.getOrDefault(name, "");

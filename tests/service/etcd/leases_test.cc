@@ -249,6 +249,7 @@ TEST_F(EtcdLeases, KeepAlive_ContinuesOnTheSameStream_WhenTheLeaderDies) {
 
 TEST_F(EtcdLeases, KeepAlive_IsNotRepeated_ToASlowLeader) {
   grant(1, 600);
+  cluster.run(seconds(15));  // too long for an early answer
   const auto hold_disks = [&](bool held) {
     for (std::size_t i = 1; i <= 3; ++i) {
       cluster.member(i).log().held = held && MemberId(i) != leader.id();
@@ -285,10 +286,14 @@ TEST_F(EtcdLeases, KeepAlive_InAStall_AnswersAShortLeaseBeforeALongOne) {
 TEST_F(EtcdLeases, KeepAlive_RenewsAgain_IfTheRenewalTookTheWholeTtl) {
   grant(1, 2);
   const auto stream = client.open(kKeepAlive);
-  for (std::size_t i = 1; i <= 3; ++i) cluster.member(i).log().held = true;
+  // The barrier of an early answer waits for this entry.
+  leader.api().fitness.shut_down();
+  leader.lags = true;
+  ASSERT_TRUE(leader.node().propose(encode_compact({}, leader.applier().stamp())).ok());
+  cluster.run(milliseconds(10));
   stream->write(lease(1));
   EXPECT_EQ(next(*stream, seconds(3)), "none");
-  for (std::size_t i = 1; i <= 3; ++i) cluster.member(i).log().held = false;
+  leader.lags = false;
   EXPECT_EQ(next(*stream, seconds(1)), "1:2");
 }
 

@@ -35,6 +35,7 @@ TEST(PeerTable, BusyLink_CountsAsBroken_OnlyAfterItsSecondLoss) {
        .clock = leader.api().deps.clock,
        .peer_service = [&](MemberId) -> capnp::Capability::Client { return follower.forward(); },
        .bulk_service = [&](MemberId) { return bulk; },
+       .is_new_enough = [](MemberId, std::uint16_t) { return true; },
        .election_timeout = milliseconds(500)});
   const auto stays_reached = [&] {
     for (int round = 0; round < 20; ++round) {

@@ -123,6 +123,7 @@ TEST_F(HttpApi, RemainingTime_ExcludesTheWaitForTheResponse) {
   const std::string id = ask("POST /v1/leases?ttl=60s").field("id");
   for (const std::string& target :
        {std::string("/v1/leases?ttl=60s"), "/v1/leases/" + id + "/renew", "/v1/renew?ids=" + id}) {
+    cluster_.run(seconds(15));  // too long for an early answer
     auto client = connect();
     cluster_.leader().log().held = true;
     client->start("POST " + target);

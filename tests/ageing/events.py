@@ -203,8 +203,6 @@ def outage(life: Life, dice: Random) -> None:
 def start_blank(life: Life, blank: list[Member], dice: Random, listed: bool, seconds: float = BLANK_SECONDS) -> None:
     """Starts members on emptied disks, for that long. They may exit or wait, but must not serve."""
     life.machines.empty(blank)
-    if "blank-members" in life.off:
-        return
     life.note(f"emptied, and started {'with' if listed else 'without'} the member list: {names(blank)}")
     life.machines.start(blank, dice, listed=listed, may_exit=True)
     until = time.monotonic() + seconds
@@ -266,22 +264,15 @@ def restore_from(life: Life, backup: Backup, dice: Random) -> None:
     life.note("  " + life.leases.lock(life.leases.grant(5, renew=False), "a"))
 
 
-def may_restore(life: Life) -> bool:
-    return not life.restores or "second-restore" not in life.off
-
-
 def restore(life: Life, dice: Random) -> None:
     """All disks are lost, and any of the last backups is restored."""
-    if may_restore(life):
-        chosen = dice.choice(life.backups or [take_backup(life, "save")])
-        stop(life, life.machines.members, dice)
-        restore_from(life, chosen, dice)
+    chosen = dice.choice(life.backups or [take_backup(life, "save")])
+    stop(life, life.machines.members, dice)
+    restore_from(life, chosen, dice)
 
 
 def lost_majority(life: Life, dice: Random) -> None:
     """A majority of the disks is lost, and the cluster is recovered from a surviving one."""
-    if not may_restore(life):
-        return
     machines = life.machines
     blank = dice.sample(machines.members, dice.randint(machines.quorum, len(machines.members) - 1))
     survivors = [member for member in machines.members if member not in blank]

@@ -59,10 +59,9 @@ class Saved(NamedTuple):
 
 
 class Leases:
-    def __init__(self, client: Client, settings: Settings, cluster_time: bool) -> None:
+    def __init__(self, client: Client, settings: Settings) -> None:
         self.client = client
         self.settings = settings
-        self.cluster_time = cluster_time  # the switch `lease-time`
         self.all: list[Lease] = []  # until they are seen to have ended
         self.renewers: list[threading.Thread] = []
         self.holders: dict[str, tuple[Lease | None, int]] = {}  # by lock: its last holder, if known, and the token
@@ -141,7 +140,7 @@ class Leases:
 
     def outage_ends(self, begun: float) -> None:
         """There has been no quorum since `begun`, for over 2 s, and there is none yet."""
-        for lease in self.all if self.cluster_time else []:
+        for lease in self.all:
             if lease.safe_until > begun and not lease.graced:
                 lease.extend(time.monotonic() + min(lease.ttl, GRACE_SECONDS), graced=True)
 
@@ -168,7 +167,7 @@ class Leases:
             self.all.remove(lease)
             return True
         require(keys == lease.keys, f"lease {lease.id} has {keys} keys, and should have {lease.keys}")
-        if lease.ttl == LONG_TTL and self.cluster_time:
+        if lease.ttl == LONG_TTL:
             remaining = answer["remaining_ms"] / 1000
             require(remaining <= max(lease.remaining_least, GRACE_SECONDS) + CLOCK_SLACK_SECONDS,
                     f"lease {lease.id} had {lease.remaining_least} s left, was not renewed, and has {remaining} s left")

@@ -42,9 +42,9 @@ class Life:
         self.use = USES[0]
         self.machines = Machines(settings, binaries, output, loop_devices)
         self.client = Client(self.machines.addresses)
-        self.leases = Leases(self.client, settings, cluster_time="lease-time" not in off)
+        self.leases = Leases(self.client, settings)
         # A leader need not limit the history to what fits on a follower's disk.
-        self.stays_small = "large-state" in off or settings.unequal_disks
+        self.stays_small = settings.unequal_disks
         self.data_bytes_max = min(settings.disks) // (32 if self.stays_small else 3)
         self.note(f"{settings}")
 

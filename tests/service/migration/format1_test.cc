@@ -1,5 +1,5 @@
-// Migrates data that released binaries wrote (make_directories), and compares the result with their
-// recorded answers and with the state that the current version builds from the same log.
+// Migrates data that released binaries wrote, and compares the result with their recorded answers
+// and with the state that the current version builds from the same log.
 #include "service/migration/format1.h"
 
 #include <gmock/gmock.h>

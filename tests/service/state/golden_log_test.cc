@@ -4,15 +4,11 @@
 // level 2 on, so only the second half pins a digest.
 //
 // If this fails, a change has altered the meaning of commands in existing logs. Give the change its
-// own feature level instead of updating the numbers here.
-#include <capnp/message.h>
+// own feature level instead of updating the numbers here. A log that was recorded again would prove
+// nothing about the first release.
 #include <gtest/gtest.h>
 
-#include <fstream>
-#include <iterator>
-
 #include "raft/base/hash.h"
-#include "raft/base/prng.h"
 #include "service/state/encoding.h"
 #include "tests/file_text.h"
 #include "tests/service/state/machine.h"
@@ -157,66 +153,6 @@ TEST(GoldenLog, ProducesTheSameStateInEveryVersion) {
   EXPECT_EQ(second.checksum(), 16985379558898128881u);
   EXPECT_EQ(machine.state().position().digest, 4440221186356525820u);
   EXPECT_EQ(checksum(machine.tables()), 11948930158903397062u);
-}
-
-// Generates golden.log. A regenerated file would prove nothing about the first release.
-class LogWriter {
- public:
-  void add(const commands::CommandFill& command) {
-    const Bytes payload = machine_.encode(command);
-    CommandResults results;
-    machine_.state().apply(machine_.next_entry(payload), &results);
-    write(raft::EntryType::kCommand, payload);
-  }
-  void add_configuration(std::vector<std::uint64_t> voters) {
-    const raft::Entry entry = machine_.next_configuration(commands::members(std::move(voters)));
-    machine_.state().apply(entry, nullptr);
-    write(entry.type, entry.payload);
-  }
-  void add_random() {
-    machine_.set_now(1'700'000'000'000 + prng_.below(100'000));
-    machine_.set_clock(prng_.below(100'000));
-    machine_.set_author(prng_.chance(1, 2) ? "ann" : "");
-    while (true) {
-      const auto command =
-          commands::random_command(prng_.next(), machine_.state().revision().value(),
-                                   machine_.state().position().applied.index.value());
-      capnp::MallocMessageBuilder message;
-      auto built = message.initRoot<schema::Command>();
-      command(built);
-      if (built.isRaiseLevel()) continue;
-      return add(command);
-    }
-  }
-  std::size_t size() const { return size_; }
-  const std::string& bytes() const { return bytes_; }
-
- private:
-  void write(raft::EntryType type, const Bytes& payload) {
-    Encoder(bytes_).u8(static_cast<std::uint8_t>(type)).bytes(payload.view());
-    ++size_;
-  }
-
-  Machine machine_;
-  Prng prng_{1};
-  std::string bytes_;
-  std::size_t size_ = 0;
-};
-
-TEST(GoldenLog, DISABLED_Regenerate) {
-  using namespace commands;  // NOLINT: the command builders of these tests
-  LogWriter log;
-  log.add_configuration({1, 2, 3});
-  log.add(writes({grant(1, {.session = true, .name = "one"}), grant(2, {.host = "two"}),
-                  grant(3, {.nonce = 1, .session = true, .pid = 3})}));
-  log.add(publish_member({MemberId(1), "n1", "p1", "c1"}));
-  log.add(publish_member({MemberId(4), "n4", "p4", "c4"}));
-  while (log.size() < kHalf) log.add_random();
-  log.add(raise_level());
-  log.add_configuration({1, 2});
-  log.add(publish_member({MemberId(2), "n2", "p2", "c2"}));
-  while (log.size() < 2 * kHalf) log.add_random();
-  std::ofstream(COORD_GOLDEN_LOG, std::ios::binary) << log.bytes();
 }
 
 }  // namespace

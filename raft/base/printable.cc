@@ -17,8 +17,14 @@ bool is_control(std::uint32_t point) {
          (point >= 0x2066 && point <= 0x2069);
 }
 
+// In a name that is refused, such a space or mark is often the cause.
+bool is_unseen(std::uint32_t point) {
+  return is_control(point) || point == 0xa0 || point == 0xad ||
+         (point >= 0x2000 && point <= 0x200f) || point == 0x202f || point == 0xfeff;
+}
+
 // `special` gets a backslash, like the backslash itself.
-std::string escape_with(char special, std::string_view bytes) {
+std::string escape_with(char special, bool (*needs_hex)(std::uint32_t), std::string_view bytes) {
   const bool is_text = is_utf8(bytes);
   std::string escaped;
   escaped.reserve(bytes.size());
@@ -38,7 +44,7 @@ std::string escape_with(char special, std::string_view bytes) {
       escaped += "\\r";
     } else if (c == '\\' || c == special) {
       escaped += {'\\', c};
-    } else if (!next.valid || is_control(next.point)) {
+    } else if (!next.valid || needs_hex(next.point)) {
       for (const char each : character)
         escaped += fmt::format("\\x{:02x}", static_cast<unsigned char>(each));
     } else {
@@ -51,20 +57,20 @@ std::string escape_with(char special, std::string_view bytes) {
 }  // namespace
 
 std::string escape(std::string_view bytes) {
-  return escape_with('\\', bytes);
+  return escape_with('\\', is_control, bytes);
 }
 
 std::string quote(std::string_view bytes) {
-  return '"' + escape_with('"', bytes) + '"';
+  return '"' + escape_with('"', is_control, bytes) + '"';
 }
 
 std::string printable(std::string_view bytes) {
   constexpr std::size_t kShownMax = 64;
-  if (bytes.size() <= kShownMax) return quote(bytes);
+  const bool is_long = bytes.size() > kShownMax;
   std::size_t size = kShownMax;
   // Back up to a UTF-8 character boundary.
-  while (size > kShownMax - 3 && (static_cast<unsigned char>(bytes[size]) & 0xc0) == 0x80) --size;
-  return quote(bytes.substr(0, size)) + "...";
+  while (is_long && size > kShownMax - 3 && (bytes[size] & 0xc0) == 0x80) --size;
+  return '"' + escape_with('"', is_unseen, bytes.substr(0, size)) + (is_long ? "\"..." : "\"");
 }
 
 }  // namespace coord

@@ -14,7 +14,7 @@ std::string escape(std::string_view bytes);
 // Like escape(), but in double quotes, which are escaped too.
 std::string quote(std::string_view bytes);
 
-// Like quote(), but long input is truncated, and "..." follows. For keys and names in messages.
+// Like quote(), for messages: escapes invisible characters, and cuts long input with "...".
 std::string printable(std::string_view bytes);
 
 }  // namespace coord

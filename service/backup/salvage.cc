@@ -22,16 +22,6 @@ namespace coord::service {
 
 namespace {
 
-// As printable(), at any length: the list of losses must identify each key.
-std::string in_full(std::string_view bytes) {
-  std::string text = "\"";
-  for (std::size_t i = 0; i < bytes.size(); ++i) {
-    const std::string one = printable(bytes.substr(i, 1));
-    text.append(one, 1, one.size() - 2);
-  }
-  return text + '"';
-}
-
 // The inverse of node_record_key().
 std::string path_of_record(std::string key) {
   key[key.find('\0')] = '/';
@@ -89,7 +79,7 @@ class Salvage {
   }
   // Returns false, for filter().
   bool drop(std::string_view kind, std::string_view name, std::string_view why) {
-    losses_.push_back(fmt::format("the {} {}: {}", kind, in_full(name), why));
+    losses_.push_back(fmt::format("the {} {}: {}", kind, quote(name), why));
     return false;
   }
 
@@ -97,7 +87,7 @@ class Salvage {
     const TableDamage& damage = state_.damage(table);
     const auto name = [table](Text key) {
       if (table == Table::kLeases) return std::to_string(number_of_key(key));
-      return in_full(table == Table::kNodes && key < kDueNodePrefix ? path_of_record(key) : key);
+      return quote(table == Table::kNodes && key < kDueNodePrefix ? path_of_record(key) : key);
     };
     for (const TableDamage::Gap& gap : damage.gaps) {
       losses_.push_back(fmt::format("the {} between {} and {}: unreadable ({} in all)", what,

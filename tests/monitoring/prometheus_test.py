@@ -100,7 +100,7 @@ class Prometheus(unittest.TestCase):
 
     def test_Prefix_ArrivesAsText_WhateverItsBytes(self):
         quotas = self.query('coord_quota_limit{job="coord",quota="max-prefix-keys"}')
-        self.assertEqual([quota["metric"]["prefix"] for quota in quotas], 3 * ['a"b\\cü\\xff/'])
+        self.assertEqual([quota["metric"]["prefix"] for quota in quotas], 3 * [r'a"b\\c\xc3\xbc\xff/'])
 
     def test_CertificateExpiry_IsTheCertificatesOwn(self):
         shown = subprocess.check_output(["openssl", "x509", "-noout", "-enddate", "-in",

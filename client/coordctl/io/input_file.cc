@@ -46,11 +46,11 @@ constexpr auto kSignatures = std::to_array<Signature>({
              "coordctl snapshot recover makes a backup from its data directory")},
 });
 
-// Whether the text starts like something that `import` reads, in UTF-8 or UTF-16.
+// Whether the text starts like something that `import` reads.
 bool starts_like_export(std::string_view bytes) {
-  constexpr std::string_view kMarksAndSpaces = "\xef\xbb\xbf\xff\xfe \t\r\n\0"sv;
+  constexpr std::string_view kMarkAndSpaces = "\xef\xbb\xbf \t\r\n";
   std::string text(bytes);
-  std::erase_if(text, [&](char c) { return kMarksAndSpaces.find(c) != std::string_view::npos; });
+  std::erase_if(text, [&](char c) { return kMarkAndSpaces.find(c) != std::string_view::npos; });
   return text.starts_with(R"({"key":)") || text.starts_with(R"([{"key":)") ||
          text.starts_with(R"({"header":)");
 }

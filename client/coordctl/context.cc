@@ -52,7 +52,7 @@ Status Context::load_login_file() {
   given.login_endpoints = *line;
   const char* const variable = std::getenv("COORDCTL_ENDPOINTS");
   if (!given.endpoints_is_flag && (variable == nullptr || *variable == '\0')) {
-    const Result<std::vector<std::string>> endpoints = read_endpoints(*line);
+    const Result<std::vector<std::string>> endpoints = parse_endpoints(*line);
     if (!endpoints) {
       return make_error(ErrorCode::kInvalidArgument,
                         "the login file {:?} needs a line endpoints = HOST:PORT,... unless "

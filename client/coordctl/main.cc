@@ -89,7 +89,7 @@ void add_globals(CLI::App& app, Globals& globals) {
   app.add_option_function<std::string>(
          "--endpoints",
          [&globals](const std::string& text) {
-           Result<std::vector<std::string>> endpoints = read_endpoints(text);
+           Result<std::vector<std::string>> endpoints = parse_endpoints(text);
            if (!endpoints) throw CLI::ValidationError("--endpoints", endpoints.error().message);
            globals.endpoints = std::move(*endpoints);
          },

@@ -1,8 +1,6 @@
 // Client's blocking operations and watches. The asynchronous operations are in the header.
 #include "coord/client.h"
 
-#include <algorithm>
-
 #include "client/lib/handles.h"
 
 namespace coord {
@@ -23,21 +21,6 @@ class OpenWatch final : public internal::Job {
 
 Client::Client(ClientOptions options) : engine_(internal::Engine::start(std::move(options))) {}
 Client::Client(internal::EnginePtr engine) : engine_(std::move(engine)) {}
-
-// Keeps invalid endpoints, so that the first operation can report them.
-ClientOptions Client::options_for(std::string_view endpoints) {
-  ClientOptions options;
-  options.endpoints.clear();
-  while (!endpoints.empty()) {
-    const std::size_t comma = std::min(endpoints.find(','), endpoints.size());
-    std::string_view one = endpoints.substr(0, comma);
-    endpoints.remove_prefix(std::min(comma + 1, endpoints.size()));
-    one.remove_prefix(std::min(one.find_first_not_of(' '), one.size()));
-    one = one.substr(0, one.find_last_not_of(' ') + 1);
-    if (!one.empty()) options.endpoints.emplace_back(one);
-  }
-  return options;
-}
 
 Client& Client::operator=(Client&& other) noexcept {
   if (engine_ != nullptr && engine_ != other.engine_) engine_->stop();

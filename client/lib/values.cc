@@ -15,17 +15,28 @@
 namespace coord {
 namespace {
 
-// True if the text would be an endpoint with a port appended.
-bool is_host(std::string_view text) {
-  return !text.empty() && text.find_first_of(" :/\t[]") == std::string_view::npos;
-}
-
 // Leaves the host to the resolver, so that one wrong name does not disable the other endpoints.
 bool is_endpoint(std::string_view text) {
   const auto [host, port] = rpc::split_port(text);
   const bool bracketed = host.starts_with('[') && host.ends_with(']');
   return port.value_or(0) != 0 && !host.empty() &&
          host.find_first_of(bracketed ? " /\t" : " /\t:") == std::string_view::npos;
+}
+
+std::string with_port(std::string_view endpoint) {
+  const std::string completed = std::string(endpoint) + ":4701";
+  return is_endpoint(completed) ? completed : std::string(endpoint);
+}
+
+// Keeps invalid endpoints.
+std::vector<std::string> split_endpoints(std::string_view list) {
+  std::vector<std::string> endpoints;
+  while (!list.empty()) {
+    const std::string_view one = list.substr(0, list.find_first_of(",; \t\r\n"));
+    list.remove_prefix(std::min(one.size() + 1, list.size()));
+    if (!one.empty()) endpoints.push_back(with_port(one));
+  }
+  return endpoints;
 }
 
 // Returns the environment variable; empty if it is not set.
@@ -58,6 +69,11 @@ Status use_login(ClientOptions& options, const std::string& path, bool wants_end
 }
 
 }  // namespace
+
+// The first operation reports invalid endpoints.
+ClientOptions Client::options_for(std::string_view endpoints) {
+  return {.endpoints = split_endpoints(endpoints)};
+}
 
 Result<ClientOptions> ClientOptions::from_login(const std::string& path) {
   ClientOptions options;
@@ -100,7 +116,7 @@ Result<ClientOptions> ClientOptions::from_environment() {
     options.tls.ca_file = ca;
   options.user = variable("COORDCTL_USER");
   // Whole, because the client also tries a password with its line end.
-  if (const char* const password = std::getenv("COORDCTL_PASSWORD")) options.password = password;
+  if (!variable("COORDCTL_PASSWORD").empty()) options.password = std::getenv("COORDCTL_PASSWORD");
   options.token = variable("COORDCTL_TOKEN");
   options.password_file = variable("COORDCTL_PASSWORD_FILE");
   options.token_updates_file = variable("COORDCTL_TOKEN_UPDATES");
@@ -166,22 +182,19 @@ std::string GetResult::value_or(std::string otherwise) const {
 
 Status check_endpoint(std::string_view endpoint) {
   if (is_endpoint(endpoint)) return {};
-  if (is_host(endpoint)) {
-    return make_error(ErrorCode::kInvalidArgument, "{0} is not HOST:PORT: write {0}:4701",
-                      endpoint);
-  }
-  return make_error(ErrorCode::kInvalidArgument, "{} is {}not HOST:PORT", endpoint,
-                    endpoint.find("://") == endpoint.npos ? "" : "a URL, ");
+  const std::size_t scheme = endpoint.find("://");
+  const std::string_view address = endpoint.substr(scheme == endpoint.npos ? 0 : scheme + 3);
+  const std::string meant = with_port(address.substr(0, address.find('/')));
+  return make_error(ErrorCode::kInvalidArgument, "{} is {}not HOST:PORT{}{}", endpoint,
+                    scheme == endpoint.npos ? "" : "a URL, ",
+                    is_endpoint(meant) ? ": write " + meant : "",
+                    endpoint.starts_with("https://") ? ", and give a login file or a CA" : "");
 }
 
 Result<std::vector<std::string>> parse_endpoints(std::string_view list) {
-  std::vector<std::string> endpoints;
-  while (!list.empty()) {
-    const std::string_view one = list.substr(0, list.find_first_of(",; \t\r\n"));
-    list.remove_prefix(std::min(one.size() + 1, list.size()));
-    if (one.empty()) continue;
-    if (const Status usable = check_endpoint(one); !usable.ok()) return usable.error();
-    endpoints.emplace_back(one);
+  std::vector<std::string> endpoints = split_endpoints(list);
+  for (const std::string& endpoint : endpoints) {
+    if (const Status usable = check_endpoint(endpoint); !usable.ok()) return usable.error();
   }
   if (endpoints.empty()) return make_error(ErrorCode::kInvalidArgument, "no endpoint is given");
   return endpoints;

@@ -63,16 +63,18 @@ Result<std::optional<std::string_view>> LineReader::next() {
 
 Result<std::optional<std::string_view>> LineReader::finish_line() const {
   std::string_view line = line_;
-  if (line.find('\0') != line.npos) return make_error(ErrorCode::kInvalidArgument, "{}", kNotUtf8);
+  if (line.find('\0') != line.npos) {
+    return make_error(ErrorCode::kInvalidArgument, "{}, or unpack it if it is compressed",
+                      kNotUtf8);
+  }
   if (line_number_ == 1 && line.starts_with(kByteOrderMark))
     line.remove_prefix(kByteOrderMark.size());
   return std::optional(line);
 }
 
 std::string_view trimmed_line(std::string_view text) {
-  std::string_view line = text.substr(text.starts_with(kByteOrderMark) ? kByteOrderMark.size() : 0);
-  line = line.substr(0, line.find_last_not_of("\r\n") + 1);
-  return line.empty() ? text : line;
+  if (text.starts_with(kByteOrderMark)) text.remove_prefix(kByteOrderMark.size());
+  return text.substr(0, text.find_last_not_of("\r\n") + 1);
 }
 
 }  // namespace coord::rpc

@@ -185,9 +185,11 @@ class Table(unittest.TestCase):
                 cls.add(name, variables if "LOGIN" in variables else defaults | variables, result)
         (folder / "app.pem").write_text(f"endpoints = {address}\n{pki.key}{pki.own}{pki.ca}")
         (folder / "password").write_text(PASSWORD)
+        unset = "ENDPOINTS LOGIN TLS TLS_CA TLS_CERT TLS_KEY USER PASSWORD PASSWORD_FILE TOKEN".split()
         for variables in (certified, {"LOGIN": f"{folder}/app.pem"},
                           anonymous | {"USER": "app", "PASSWORD_FILE": f"{folder}/password"}):
             cls.add(f"line ends in {list(variables)}", {name: f"{it}\r\n" for name, it in variables.items()}, None)
+            cls.add(f"only line ends beside {list(variables)}", dict.fromkeys(unset, "\r") | variables, None)
 
     @classmethod
     def add(cls, name, variables, result):

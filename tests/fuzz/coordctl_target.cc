@@ -6,6 +6,7 @@
 #include "client/coordctl/io/record.h"
 #include "client/coordctl/io/text.h"
 #include "client/coordctl/rights/file.h"
+#include "coord/values.h"
 #include "schema/rpc/line_reader.h"
 #include "tests/fuzz/parsers.h"
 
@@ -110,7 +111,7 @@ std::vector<Parser> coordctl_parsers() {
        {R"({"key":"k","value":{"base64":"/w=="},"lease":7})",
         R"({"header":{},"kvs":[{"key":"aw==","mod_revision":2,"value":"dg=="}],"more":true})",
         R"([{"key":"a/","flags":0,"value":null},{"key":"a/b","flags":1,"value":"dg=="}])"}},
-      {[](std::string_view input) { return ctl::read_endpoints(input).ok(); },
+      {[](std::string_view input) { return parse_endpoints(input).ok(); },
        {"a.example, 10.0.0.1:1;[::1]:2"}},
   };
 }

@@ -90,7 +90,7 @@ Result<Secret> read_without_echo(int terminal, std::string_view prompt) {
 Secret take_secret_variable(const char* name) {
   char* const value = std::getenv(name);
   if (value == nullptr) return {};
-  Secret secret{std::string_view(value)};
+  Secret secret{std::string_view(rpc::trimmed_line(value).empty() ? "" : value)};
   // unsetenv() alone would leave it visible in /proc/PID/environ.
   ::explicit_bzero(value, std::strlen(value));
   ::unsetenv(name);

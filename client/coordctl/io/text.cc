@@ -7,7 +7,6 @@
 #include <optional>
 #include <string_view>
 
-#include "coord/values.h"
 #include "raft/base/ascii.h"
 #include "raft/base/date_time.h"
 #include "raft/base/encoding.h"
@@ -85,15 +84,6 @@ Result<PointInTime> parse_time(const std::string& text, std::uint64_t now_ms) {
   return PointInTime{.time = milliseconds(static_cast<std::int64_t>(*point)), .ago = false};
 }
 
-namespace {
-
-std::string with_port(const std::string& endpoint) {
-  const std::string completed = endpoint + ":4701";
-  return check_endpoint(completed).ok() ? completed : endpoint;
-}
-
-}  // namespace
-
 std::vector<std::string> split_list(std::string_view text) {
   constexpr std::string_view kSeparators = ",; \t\r\n";
   std::vector<std::string> items;
@@ -103,21 +93,6 @@ std::vector<std::string> split_list(std::string_view text) {
     items.emplace_back(text.substr(0, text.find_first_of(kSeparators)));
     text.remove_prefix(items.back().size());
   }
-}
-
-Result<std::vector<std::string>> read_endpoints(std::string_view text) {
-  std::string list;
-  for (const std::string& endpoint : split_list(text)) {
-    if (const std::size_t scheme = endpoint.find("://"); scheme != std::string::npos) {
-      const std::string address = endpoint.substr(scheme + 3);
-      return make_error(ErrorCode::kInvalidArgument,
-                        "{} is a URL, not HOST:PORT, and coordctl does not use HTTP: write {}{}",
-                        endpoint, with_port(address.substr(0, address.find('/'))),
-                        endpoint.starts_with("https") ? ", and pass --tls-ca FILE or --tls" : "");
-    }
-    list += with_port(endpoint) + ',';
-  }
-  return parse_endpoints(list);
 }
 
 }  // namespace coord::ctl

@@ -31,8 +31,4 @@ Result<PointInTime> parse_time(const std::string& text, std::uint64_t now_ms);
 // Splits at commas, semicolons and whitespace, and drops empty items.
 std::vector<std::string> split_list(std::string_view text);
 
-// Parses a list of HOST:PORT, or HOST for coordd's default port, separated by commas, semicolons or
-// whitespace. Fails with kInvalidArgument, naming the invalid endpoint.
-Result<std::vector<std::string>> read_endpoints(std::string_view text);
-
 }  // namespace coord::ctl

@@ -94,7 +94,7 @@ TEST_F(BackupFiles, WrongFile_IsNamed) {
                "cut is cut short");
   out("test ! -e d");
   expect_error("coordctl import b", 1, "coordctl snapshot restore");
-  expect_error("cat keys.gz | coordctl import", 1, "UTF-8");
+  expect_error("cat keys.gz | coordctl import", 1, "compressed");
 }
 
 TEST_F(BackupFiles, RenewedCertificate_IsWrittenThroughItsLink) {

@@ -65,16 +65,18 @@ TEST_F(Cert, Certificates_PassStrictVerification_OnlyForTheirPurposeAndHosts) {
 
 TEST_F(Cert, LoginFile_GivesTheLibraryItsOptions_UnlessVariablesOverrideThem) {
   using Endpoints = std::vector<std::string>;
-  out("coordctl init n1=10.0.0.1,n2=10.0.0.2; sed 1s/:4701//g root.pem > portless.pem");
+  out("coordctl init n1=10.0.0.1,n2=10.0.0.2; sed 1s/:4701//g root.pem > portless.pem; "
+      "sed 1s/:4701/:x/ root.pem > bad.pem");
   const std::string root = path("root.pem");
   const auto from_code = ClientOptions::from_login(root);
   ASSERT_TRUE(from_code.ok());
   EXPECT_EQ(from_code->endpoints, (Endpoints{"10.0.0.1:4701", "10.0.0.2:4701"}));
+  EXPECT_EQ(ClientOptions::from_login(path("portless.pem"))->endpoints, from_code->endpoints);
   const TlsOptions& tls = from_code->tls;
   EXPECT_EQ((Endpoints{tls.ca_file, tls.cert_file, tls.key_file}), Endpoints(3, root));
   EXPECT_THAT(Client(*ClientOptions::from_login(path("n1.pem"))).get("a").error().message,
               HasSubstr("a line endpoints"));
-  for (const char* name : {"missing.pem", "ca.crt", "ca.key", "portless.pem"})
+  for (const char* name : {"missing.pem", "ca.crt", "ca.key", "bad.pem"})
     EXPECT_THAT(ClientOptions::from_login(path(name)).error().message, HasSubstr(name));
   EXPECT_FALSE(ClientOptions::from_login("").ok());
 
@@ -86,13 +88,13 @@ TEST_F(Cert, LoginFile_GivesTheLibraryItsOptions_UnlessVariablesOverrideThem) {
   };
   EXPECT_EQ(with({{"COORDCTL_LOGIN", root}})->endpoints, from_code->endpoints);
   EXPECT_FALSE(with({{"COORDCTL_LOGIN", ""}})->tls.enabled());
-  const auto overridden = with({{"COORDCTL_LOGIN", path("portless.pem")},
+  const auto overridden = with({{"COORDCTL_LOGIN", path("bad.pem")},
                                 {"COORDCTL_ENDPOINTS", "a:1"},
                                 {"COORDCTL_TLS_CA", "other.crt"}});
   ASSERT_TRUE(overridden.ok());
   EXPECT_EQ(overridden->endpoints, Endpoints{"a:1"});
   EXPECT_EQ(overridden->tls.ca_file, "other.crt");
-  EXPECT_EQ(overridden->tls.key_file, path("portless.pem"));
+  EXPECT_EQ(overridden->tls.key_file, path("bad.pem"));
   EXPECT_FALSE(with({{"COORDCTL_LOGIN", root}, {"COORDCTL_TLS_CERT", "other.crt"}}).ok());
 }
 

@@ -7,6 +7,7 @@
 
 #include <ctime>
 
+#include "coord/values.h"
 #include "raft/base/date_time.h"
 #include "raft/base/encoding.h"
 
@@ -30,6 +31,13 @@ TEST(Escape, ControlsBeyondAscii_BecomeHex_AndTheirNeighboursStay) {
   for (const unsigned point : {0xa0u, 0x5d0u, 0x200du, 0x202fu, 0x1f600u}) {
     EXPECT_EQ(escape(encode_utf8(point)), encode_utf8(point));
   }
+}
+
+TEST(Printable, ShowsWhatCannotBeSeen_AndCutsBetweenCharacters) {
+  EXPECT_EQ(printable("\ufeffü\u00a0\u200b"), R"("\xef\xbb\xbfü\xc2\xa0\xe2\x80\x8b")");
+  const std::string start(61, 'a');
+  EXPECT_EQ(printable(start + "€"), quote(start + "€"));
+  EXPECT_EQ(printable(start + "\U0001f600"), quote(start) + "...");
 }
 
 RC_GTEST_PROP(Escape, AnyBytes_FitInOneField_AndRoundTrip, (const std::vector<char>& content)) {
@@ -132,7 +140,7 @@ using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 
 std::vector<std::string> read(std::string_view text) {
-  const Result<std::vector<std::string>> endpoints = read_endpoints(text);
+  const Result<std::vector<std::string>> endpoints = parse_endpoints(text);
   return endpoints ? *endpoints : std::vector<std::string>{endpoints.error().message};
 }
 
@@ -149,13 +157,13 @@ TEST(Endpoints, WithoutAPort_HaveTheDefaultOne) {
 
 TEST(Endpoints, Url_IsRefused_WithTheAddressToUse) {
   EXPECT_THAT(read("a:1,http://10.0.0.1:4701/v3").front(),
-              AllOf(HasSubstr("HTTP"), HasSubstr("write 10.0.0.1:4701")));
-  EXPECT_THAT(read("https://node2").front(), HasSubstr("write node2:4701"));
+              AllOf(HasSubstr("a URL"), HasSubstr("write 10.0.0.1:4701")));
+  EXPECT_THAT(read("https://node2").front(), HasSubstr("write node2:4701, and give"));
 }
 
 TEST(Endpoints, InvalidEndpoint_IsRefused) {
   for (const char* text : {"", ",", "a:", ":1", "a:port", "::1:4701", "a/b"}) {
-    EXPECT_FALSE(read_endpoints(text).ok()) << text;
+    EXPECT_FALSE(parse_endpoints(text).ok()) << text;
   }
 }
 

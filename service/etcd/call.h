@@ -93,9 +93,8 @@ struct Method {
     kData,           // needs a login
     kHolder,         // the same, and it renews or releases beyond a quota on connections
     kWatch,          // as kData, and with an unknown token the stream opens but refuses watches
-    kCluster,        // works without a quorum if its handler does
-    kOptionalLogin,  // the same, and a client with a refused certificate continues anonymously
-    kOpen,           // the same, and the client's token and certificate are ignored
+    kOptionalLogin,  // a client with a refused certificate continues anonymously
+    kOpen,           // the client's token and certificate are ignored
   };
   enum class Shape : std::uint8_t {
     kUnary,

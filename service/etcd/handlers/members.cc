@@ -343,13 +343,11 @@ std::span<const Method> member_methods() {
   static constexpr std::array kMethods = {
       Method{"/etcdserverpb.Cluster/MemberList", "/cluster/member/list", unary<list_members>,
              kOptionalLogin},
-      Method{"/etcdserverpb.Cluster/MemberAdd", "/cluster/member/add", unary<add_member>, kCluster},
-      Method{"/etcdserverpb.Cluster/MemberRemove", "/cluster/member/remove", unary<remove_member>,
-             kCluster},
-      Method{"/etcdserverpb.Cluster/MemberUpdate", "/cluster/member/update", unary<update_member>,
-             kCluster},
+      Method{"/etcdserverpb.Cluster/MemberAdd", "/cluster/member/add", unary<add_member>},
+      Method{"/etcdserverpb.Cluster/MemberRemove", "/cluster/member/remove", unary<remove_member>},
+      Method{"/etcdserverpb.Cluster/MemberUpdate", "/cluster/member/update", unary<update_member>},
       Method{"/etcdserverpb.Cluster/MemberPromote", "/cluster/member/promote",
-             unary<promote_member>, kCluster},
+             unary<promote_member>},
   };
   return kMethods;
 }

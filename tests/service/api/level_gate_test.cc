@@ -65,6 +65,25 @@ TEST_F(Levels, Follower_Serves_UnderALeaderThatLeavesTheLevelLow) {
   EXPECT_EQ(follower.state().level(), 1);
 }
 
+TEST_F(Levels, Follower_PublishesItsRecordOnce_AndItsUrlAfterTheRise) {
+  TestMember& old = cluster_.leader_without_gate();
+  TestMember& follower = cluster_.follower();
+  const auto entries_to_publish = [&] {
+    const Index before = old.node().status().last.index;
+    MemberRecord self;
+    self.id = follower.id();
+    self.client_url = "http://n:1";
+    EXPECT_TRUE(cluster_.wait(follower.api().publish_self(self)).ok());
+    cluster_.run(milliseconds(200));
+    return old.node().status().last.index.value() - before.value();
+  };
+  EXPECT_EQ(entries_to_publish(), 1u);
+  EXPECT_EQ(entries_to_publish(), 0u);
+  write(hand_over(old));
+  cluster_.run(milliseconds(200));
+  EXPECT_EQ(entries_to_publish(), 1u);
+}
+
 TEST_F(Levels, Leader_ProposesAndConfirmsNothingElse_UntilTheRiseIsApplied) {
   TestMember& old = cluster_.leader_without_gate();
   cluster_.wait(send_writes(old.kv(), {commands::grant(7, {.ttl_ms = 1000})}));

@@ -72,11 +72,6 @@ Status WriteRequest::begin_attempt(const Context& api) {
 
 rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, Instant deadline,
                                Entered& entered) {
-  request.timer().enter(Stage::kQueued);
-  auto ordering = api.scheduler.lock(flow.entering, ErrorCause::kWrites, deadline);
-  auto in_order = co_await std::move(ordering);
-  if (!in_order) co_return in_order.error();
-  entered.until_begun = std::move(*in_order);
   std::size_t result_bytes = 0;
   if (!request.plan().reads().empty() ||
       std::ranges::any_of(request.plan().writes(), &WritePlan::may_be_bulk)) {

@@ -23,6 +23,7 @@ class CallPlan::Planner {
     plan_->reads.begin = list_size(call_.reads_.size());
     plan_->additions.begin = list_size(call_.additions_.size());
     operations_ = 0;
+    take(kWriteWordsMin);
     check(&Validator::check_envelope, write);
     visit(write);
     if (!plan_->form.ok()) {
@@ -37,6 +38,8 @@ class CallPlan::Planner {
  private:
   using Validator = RequestValidator;
   using Release = WritePlan::Release;
+  // No valid write is smaller, and each takes the memory of a plan.
+  static constexpr std::size_t kWriteWordsMin = 4;
 
   void visit(schema::Write::Reader write) {
     using enum WritePlan::Space;

@@ -3,12 +3,15 @@
 #include <algorithm>
 #include <string>
 #include <variant>
+#include <vector>
 
 #include "raft/base/hash.h"
 #include "service/api/tree/hub.h"
 #include "service/state/access/access_control.h"
 #include "service/state/groups/groups.h"
+#include "service/state/leases.h"
 #include "service/state/locks/jobs.h"
+#include "service/state/records.h"
 #include "service/state/tree/nodes.h"
 
 namespace coord::service {
@@ -17,6 +20,9 @@ namespace {
 
 using Release = WritePlan::Release;
 
+// A client batches the releases of its threads, and some of those may have lost their holds.
+constexpr std::size_t kOthersPerPass = 8;
+
 // Finds the holds that a call would end in this member's state. Getting each was subject to the
 // rate, so its one free pass lets nothing escape.
 struct HoldSearch {
@@ -24,22 +30,18 @@ struct HoldSearch {
   const CallPlan& plan;
   const Caller& caller;
   const State& state = api.deps.state;
+  std::vector<const WritePlan*> unmatched = {};
   std::size_t passes = 0;
   bool is_in_doubt = false;  // a write without a pass may still be needed to end a hold
 
   rpc::Task<void> run() {
-    auto next = plan.writes().begin();
+    auto next = unmatched.begin();
     auto searching = api.scheduler.estimate(caller.author, api.deadline(0), [&] {
-      if (is_candidate(*next) && would_run(*next)) search(*next);
-      return Scheduler::Slice{.done = ++next == plan.writes().end(), .records = 1};
+      if (would_run(**next) && search(**next)) *next = nullptr;
+      return Scheduler::Slice{.done = ++next == unmatched.end(), .records = 1};
     });
     static_cast<void>(co_await std::move(searching));
-  }
-
-  // Only etcd's locks are keys.
-  bool is_candidate(const WritePlan& write) const {
-    return write.form.ok() && write.release != Release::kNone &&
-           (write.release != Release::kKey || caller.origin->getEtcd());
+    passes += std::erase(unmatched, nullptr);
   }
 
   bool would_run(const WritePlan& write) const {
@@ -53,123 +55,139 @@ struct HoldSearch {
            state.access().check({.user = caller.user}, plan.accesses(write)).ok();
   }
 
-  void search(const WritePlan& write) {
+  // Returns whether the write has got a pass.
+  bool search(const WritePlan& write) {
     const schema::Write::Reader message = write.message;
     switch (write.release) {
       case Release::kNone:
-        return;
+        break;
       case Release::kLock: {
         const auto release = message.getLockRelease();
         return search_lock(write, decode(release.getLock()), release.getLease(),
                            release.getToken());
       }
-      case Release::kWait: {
-        const LockName name = decode(message.getLockCancel().getLock());
-        const LeaseId lease(message.getLockCancel().getLease());
-        const LockStanding standing = state.lock_standing(name, lease);
-        // A waiter that gives up learns only from its cancel that it must release a grant.
-        if (std::holds_alternative<Granted>(standing)) is_in_doubt = true;
-        if (!std::holds_alternative<Queued>(standing)) return;
-        for (const LockHolder& waiter : state.lock(name).value_or(LockRecord()).waiters) {
-          if (waiter.lease == lease) found(write, name.name, lease, waiter.since_ms);
-        }
-        return;
-      }
+      case Release::kWait:
+        return search_wait(write, decode(message.getLockCancel().getLock()),
+                           LeaseId(message.getLockCancel().getLease()));
       case Release::kJob: {
         const auto job = message.getJob();
         const LockName name{.election = false, .name = std::string(view(job.getName()))};
         const auto run = state.jobs().find_run(name.name, view(job.getFinish().getId()));
-        if (!run || run->token != LockToken(job.getFinish().getToken())) return;
-        if (!run->token.is_zero()) search_lock(write, name, job.getLease(), run->token.value());
-        return;
+        return run && !run->token.is_zero() && run->token.value() == job.getFinish().getToken() &&
+               search_lock(write, name, job.getLease(), run->token.value());
       }
       case Release::kShards:
         return search_group(write, message.getGroup());
-      case Release::kLease:
-        if (const auto lease = state.lease_without_locks(LeaseId(message.getLeaseRevoke())))
-          found(write, {}, lease->id, lease->granted_at_ms);
-        return;
+      case Release::kLease: {
+        const auto lease = state.lease_without_locks(LeaseId(message.getLeaseRevoke()));
+        return lease && take_pass(write, {}, lease->id, lease->granted_at_ms);
+      }
       case Release::kKey:
         return search_key(write);
       case Release::kNode:
         return search_node(write, message.getTree()[0]);
     }
+    return false;
   }
 
-  void search_lock(const WritePlan& write, const LockName& name, std::uint64_t lease,
+  bool search_lock(const WritePlan& write, const LockName& name, std::uint64_t lease,
                    std::uint64_t token) {
     const LockStanding standing = state.lock_standing(name, LeaseId(lease));
     const auto* granted = std::get_if<Granted>(&standing);
-    if (granted != nullptr && (token == 0 || granted->token == LockToken(token)))
-      found(write, name.name, LeaseId(lease), granted->token.value());
+    return granted != nullptr && (token == 0 || granted->token == LockToken(token)) &&
+           take_pass(write, name.name, LeaseId(lease), granted->token.value());
   }
 
-  void search_group(const WritePlan& write, schema::GroupWrite::Reader request) {
+  // Reads only this waiter's record, because all of a long queue may give up at once.
+  bool search_wait(const WritePlan& write, const LockName& name, LeaseId lease) {
+    const auto claim = state.tables().get(Table::kLeaseKeys, LeaseTable::claim_key(lease, name));
+    if (!claim) return false;
+    if (const ClaimId id = claim_id(*claim); !id.holds) {
+      const auto waiter = state.tables().get(Table::kLocks, claim_key(name, id));
+      return waiter && take_pass(write, name.name, lease, hash64(*waiter));
+    }
+    // A waiter that gives up learns only from its cancel that it must release a grant.
+    is_in_doubt = true;
+    return false;
+  }
+
+  bool search_group(const WritePlan& write, schema::GroupWrite::Reader request) {
     const LeaseId lease(request.getLease());
     const GroupRecord* group = state.groups().find(view(request.getName()));
-    if (group == nullptr || !group->workers.contains(lease)) return;
+    if (group == nullptr || !group->workers.contains(lease)) return false;
     if (request.isLeave()) {
-      if (!group->workers.at(lease).leaving) found(write, group->name, lease, 0);
-      return;
+      const WorkerRecord& worker = group->workers.at(lease);
+      const auto first =
+          worker.shards.empty() ? 0 : group->slots[*worker.shards.begin()].token.value();
+      return !worker.leaving && take_pass(write, group->name, lease, first);
     }
     for (const auto shard : request.getRelease()) {
       const std::uint32_t number = shard.getNumber();
       if (number < group->shard_count && group->slots[number].owner == lease &&
           group->slots[number].token == LockToken(shard.getToken())) {
-        return found(write, fmt::format("{}/{}", group->name, number), lease, shard.getToken());
+        return take_pass(write, fmt::format("{}/{}", group->name, number), lease, shard.getToken());
       }
     }
+    return false;
   }
 
-  void search_key(const WritePlan& write) {
+  bool search_key(const WritePlan& write) {
     const KeyRange key = std::ranges::find_if(plan.accesses(write), &Access::writes_one_key)->range;
     const auto stored = state.range({.range = key, .keys_only = true});
-    if (!stored.ok() || stored->items.empty() || stored->items[0].lease.is_zero()) return;
+    if (!stored.ok() || stored->items.empty() || stored->items[0].lease.is_zero()) return false;
     if (write.message.isTxn() && !write.is_open_ended) {
       for (const auto compare : write.message.getTxn().getCompares()) {
-        if (!state.holds(compare)) return;
+        if (!state.holds(compare)) return false;
       }
     }
-    found(write, key.begin, stored->items[0].lease, stored->items[0].mod_revision.value());
+    return take_pass(write, key.begin, stored->items[0].lease,
+                     stored->items[0].mod_revision.value());
   }
 
-  void search_node(const WritePlan& write, schema::TreeOperation::Reader erase) {
+  bool search_node(const WritePlan& write, schema::TreeOperation::Reader erase) {
     const std::string_view path = view(erase.getPath());
     const auto node = path.starts_with('/') ? state.nodes().find(path) : std::nullopt;
-    if (!node || node->owner != LeaseId(write.message.getSession())) return;
-    if (erase.getVersion() != -1 && erase.getVersion() != node->version) return;
+    if (!node || node->owner != LeaseId(write.message.getSession())) return false;
+    if (erase.getVersion() != -1 && erase.getVersion() != node->version) return false;
     const auto parent = state.nodes().find(parent_path(path));
-    if (parent && acl_admits(api, caller, parent->acl, NodePermission::kDelete))
-      found(write, path, node->owner, static_cast<std::uint64_t>(node->czxid));
+    return parent && acl_admits(api, caller, parent->acl, NodePermission::kDelete) &&
+           take_pass(write, path, node->owner, static_cast<std::uint64_t>(node->czxid));
   }
 
-  // `since` tells the hold from the lease's earlier ones. A new leader may have dropped the write
+  // `which` tells the hold from the lease's earlier ones. A new leader may have dropped the write
   // that took a pass, so each term has its own.
-  void found(const WritePlan& write, std::string_view name, LeaseId lease, std::uint64_t since) {
+  bool take_pass(const WritePlan& write, std::string_view name, LeaseId lease,
+                 std::uint64_t which) {
     const bool may_fail =
         write.message.hasGuard() || (write.release == Release::kKey && write.is_open_ended);
     const std::string hold = fmt::format("{} {} {} {} {}", static_cast<int>(write.release),
-                                         api.deps.node.term(), lease, since, name);
-    if (!may_fail && api.client_quotas.take_pass(hash64(hold))) {
-      ++passes;
-    } else {
-      is_in_doubt = true;
-    }
+                                         api.deps.node.term(), lease, which, name);
+    if (!may_fail && api.client_quotas.take_pass(hash64(hold))) return true;
+    is_in_doubt = true;
+    return false;
   }
 };
 
 }  // namespace
 
 rpc::Task<bool> admit_release(Context& api, const CallPlan& plan, CallerPtr caller) {
+  // Only etcd's locks are keys. One release admits a batch of its calls, which is at most what the
+  // rate allows in 10 ms.
+  const bool is_etcd = caller->origin->getEtcd();
   HoldSearch search{api, plan, *caller};
-  const auto is_candidate = [&](const WritePlan& write) { return search.is_candidate(write); };
-  // One release admits a batch of etcd's calls, which is at most what the rate allows in 10 ms.
-  const bool is_batch = caller->origin->getEtcd();
-  if (std::ranges::none_of(plan.writes(), is_candidate)) co_return false;
-  if (!is_batch && !std::ranges::all_of(plan.writes(), is_candidate)) co_return false;
+  for (const WritePlan& write : plan.writes()) {
+    const bool releases =
+        write.release != Release::kNone && (write.release != Release::kKey || is_etcd);
+    if (releases && write.form.ok()) {
+      search.unmatched.push_back(&write);
+    } else if (!is_etcd) {
+      co_return false;
+    }
+  }
+  if (search.unmatched.empty()) co_return false;
   co_await search.run();
-  if (search.passes == 0) {
-    // This member may not have applied the grant yet.
+  if (!search.unmatched.empty()) {
+    // This member may not have applied the grants yet.
     auto barrier = api.barrier.wait(api.deps.clock.now() + seconds(1));
     const Status current = co_await std::move(barrier);
     search.is_in_doubt = !current.ok();
@@ -177,7 +195,8 @@ rpc::Task<bool> admit_release(Context& api, const CallPlan& plan, CallerPtr call
   }
   if (search.passes == 0 && !search.is_in_doubt) co_return false;
   const std::size_t others = plan.writes().size() - search.passes;
-  const bool is_covered = search.passes > 0 && (is_batch || others <= search.passes);
+  const bool is_covered =
+      search.passes > 0 && (is_etcd || others <= kOthersPerPass * search.passes);
   if (!is_covered && !api.client_quotas.take_spare(caller->account, others)) co_return false;
   co_return api.client_quotas
       .take_operations(caller->account, others, caller->address, caller->program,

@@ -109,7 +109,8 @@ rpc::Task<void> serve_forwarded(Context& api, WriteCall call, CallerPtr caller) 
 // The barriers of several writes overlap, but the writes continue in the order of their arrival.
 // `status` is a success, or the refusal by a rate, which a release overrules.
 rpc::Task<Status> wait_at_gate(ApiConnection& connection, WriteRequest& request, CallerPtr caller,
-                               const CallRule& rule, Status status, Entered& entered) {
+                               const CallRule& rule, Status status,
+                               rpc::FifoMutex::Guard& at_gate) {
   Context& api = connection.api;
   auto turn = connection.admission.lock();
   if (!status.ok()) {
@@ -120,7 +121,7 @@ rpc::Task<Status> wait_at_gate(ApiConnection& connection, WriteRequest& request,
   const Instant deadline = api.deadline(request.call().getParams().getDeadlineMs());
   auto admitting = api.gate.admit_after_barrier(caller, rule, deadline);
   status = co_await std::move(admitting);
-  entered.at_gate = co_await kj::mv(turn);
+  at_gate = co_await kj::mv(turn);
   co_return status;
 }
 
@@ -130,27 +131,37 @@ rpc::Task<void> serve_client(ApiConnection& connection, WriteCall call, CallRule
   const CallerPtr caller = connection.caller;
   RequestTimer timer(api.requests, caller->author);
   WriteRequest request(call, *caller->origin, timer);
-  Entered entered;
+  rpc::FifoMutex::Guard at_gate;
   // The gate comes before the plan, so that a stranger's call costs no pass.
   const std::optional<Status> admitted = api.gate.admit(*caller, rule);
   Status status = admitted.value_or(Status::success());
   if (status.ok() ? !admitted || connection.admission.locked()
                   : status.error().cause == ErrorCause::kRate) {
-    auto waiting = wait_at_gate(connection, request, caller, rule, status, entered);
+    auto waiting = wait_at_gate(connection, request, caller, rule, status, at_gate);
     status = co_await std::move(waiting);
   }
-  if (!status.ok()) api.activity->count_refused(caller, rule.operations);
-  if (status.ok()) status = request.decode(api);
-  if (!status.ok()) co_return refuse(api, call, status.error());
-  count_operations(api, request, caller);
+  if (!status.ok()) {
+    api.activity->count_refused(caller, rule.operations);
+    co_return refuse(api, call, status.error());
+  }
 
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
+  timer.enter(Stage::kQueued);
+  auto ordering = api.scheduler.lock(flow.entering, ErrorCause::kWrites, deadline);
+  at_gate.reset();
+  auto in_order = co_await std::move(ordering);
+  // Not earlier: a plan can be many times the size of its call, and thousands of calls may wait.
+  status = request.decode(api);
+  if (!status.ok()) co_return refuse(api, call, status.error());
+  count_operations(api, request, caller);
   const auto fail = [&](const Error& error) {
     if (is_failure_to_commit(error.code)) api.requests.count_failed_writes(request.writes().size());
     refuse(api, call, error);
   };
+  if (!in_order) co_return fail(in_order.error());
+  Entered entered;
+  entered.until_begun = std::move(*in_order);
   auto entering = enter_window(api, flow, request, deadline, entered);
-  entered.at_gate.reset();
   status = co_await std::move(entering);
   if (!status.ok()) co_return fail(status.error());
 

@@ -93,13 +93,11 @@ struct ValidatedWrites {
 // A client's call in this member's write window.
 struct Entered {
   std::optional<WriteWindow::Permit> permit;
-  // Hold back the connection's later calls: until this one is in the queue for the window, until it
-  // has begun, or until it has ended.
-  rpc::FifoMutex::Guard at_gate;
+  // Flow::entering. Holds back the connection's later calls until this one has begun, or ended.
   rpc::FifoMutex::Guard until_begun;
   rpc::FifoMutex::Guard until_ended;
 };
-// Waits until the request and its result fit. Sets `request.is_bulk`.
+// Waits until the request and its result fit. Needs `until_begun`, and sets `request.is_bulk`.
 rpc::Task<Status> enter_window(Context& api, Flow& flow, WriteRequest& request, Instant deadline,
                                Entered& entered);
 

@@ -195,6 +195,7 @@ rpc::Task<CallStatus> answer_txn(Call& call, const pb::TxnRequest& request,
 }
 
 bool is_release(const Call& call, const pb::TxnRequest& txn) {
+  if (!check(txn, call.shared.options.limits.transaction_operations_max).ok()) return false;
   capnp::MallocMessageBuilder message;
   auto write = message.initRoot<schema::Write>();
   fill_txn(txn, write.initTxn());

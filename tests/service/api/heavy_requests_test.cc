@@ -163,6 +163,10 @@ TEST_F(HeavyRequests, MillionsOfEmptyOperations_AreNotForwarded) {
   };
   const std::size_t before = cluster_.forwarded_requests;
   EXPECT_EQ(code(write(follower_, {announce}).getFailure()), ErrorCode::kTooManyOperations);
+  auto empty_writes = follower_.kv().writeRequest();
+  capnp::AnyStruct::Builder params = schema::Kv::WriteParams::Builder(empty_writes);
+  params.getPointerSection()[0].initAsListOfAnyStruct(0, 0, limits::kCallOperationsMax);
+  EXPECT_EQ(code(cluster_.wait(empty_writes.send()).getFailure()), ErrorCode::kTooManyOperations);
   EXPECT_EQ(cluster_.forwarded_requests, before);
 }
 

@@ -370,6 +370,64 @@ TEST(ClientQuota, UsedUpRate_AdmitsEachReleaseOnce_AndFewThatEndNothing) {
   EXPECT_EQ(admitted({revoke(1), revoke(2)}), 2);
 }
 
+TEST(ClientQuota, UsedUpRate_AdmitsReleases_OfNewHolds_BesideLostOnes_AndFromALongQueue) {
+  using namespace commands;
+  TestCluster cluster(3);
+  TestMember& member = cluster.follower();
+  TestClient client(cluster, member, {.address = "client:1"});
+  TestClient unlimited(cluster, cluster.leader(), {.address = "client:2"});
+  ASSERT_EQ(client.log_in(), "ok");
+  ASSERT_EQ(unlimited.log_in(), "ok");
+  constexpr std::uint64_t kWaiters = 100;
+  std::vector<WriteFill> holds;
+  std::vector<WriteFill> cancels;
+  for (std::uint64_t lease = 1; lease <= kWaiters + 1; ++lease) {
+    holds.push_back(grant(lease, {.ttl_ms = 600'000}));
+    holds.push_back(acquire(lock("queue"), lease));
+    if (lease > 1) cancels.push_back(cancel(lock("queue"), lease));
+  }
+  member.api().client_quotas.set_limits({.client_operations_per_second = 1});
+  ASSERT_THAT(client.write_all(holds), testing::Each("ok"));
+  ASSERT_TRUE(member.api().client_quotas.take_spare("client", 1000));
+  const auto passes = [&](const std::vector<WriteFill>& writes) {
+    return !cluster.wait(send_writes(client.services().getKv(), writes)).hasFailure();
+  };
+  ASSERT_FALSE(passes({cancel(lock("queue"), 1)})) << "the spare allowance is used up too";
+
+  std::size_t reads = 0;
+  member.tables().on_get = [&](Table table, std::string_view) { reads += table == Table::kLocks; };
+  EXPECT_TRUE(passes(cancels));
+  member.tables().on_get = [](Table, std::string_view) {};
+  EXPECT_LT(reads, 20 * kWaiters);
+
+  for (int round = 0; round < 2; ++round) {
+    const std::vector<WriteFill> again = {acquire(lock("a"), 1), acquire(lock("queue"), 2),
+                                          join_group("g", 1, {.shards = 1})};
+    ASSERT_THAT(unlimited.write_all(again), testing::Each("ok"));
+    cluster.run(milliseconds(100));
+    const std::uint64_t token = member.state().groups().find("g")->slots[0].token.value();
+    EXPECT_TRUE(passes({release(lock("a"), 1), release(lock("lost"), 1), revoke(999)}));
+    EXPECT_TRUE(passes({cancel(lock("queue"), 2)}));
+    EXPECT_TRUE(passes({leave_group("g", 1)}));
+    EXPECT_TRUE(passes({release_shards("g", 1, {{0, token}})}));
+  }
+  std::vector<WriteFill> flood(100, revoke(999));
+  flood.push_back(revoke(3));
+  EXPECT_FALSE(passes(flood));
+
+  std::vector<WriteFill> releases = {revoke(4)};
+  member.lags = true;
+  for (std::uint64_t lease = 200; lease < 220; ++lease) {
+    ASSERT_EQ(unlimited.write(grant(lease, {.ttl_ms = 600'000})), "ok");
+    releases.push_back(revoke(lease));
+  }
+  ASSERT_FALSE(member.state().lease_without_locks(LeaseId(200)));
+  auto sent = send_writes(client.services().getKv(), releases);
+  cluster.run(milliseconds(100));
+  member.lags = false;
+  EXPECT_FALSE(cluster.wait(kj::mv(sent)).hasFailure()) << "it had applied only one of the grants";
+}
+
 TEST(ClientQuota, Slots_AreLimitedForEachClientAndInAll_UntilReleased) {
   ClientQuotas quotas({.watches = 3, .client_watches = 2}, [] { return Instant(); });
   auto first = quotas.add_watch("a");

@@ -29,7 +29,7 @@ struct VoteReply {
   bool granted = false;
   // The newest entry that the voter knows to be committed, and its last index. Set on a granted
   // vote, and on a refusal if the candidate's log is a proper prefix of the committed log.
-  // Otherwise, and from older versions, both are zero.
+  // Otherwise both are zero.
   LogId committed{};
   Index last{};
 };
@@ -85,7 +85,7 @@ struct SnapshotChunk {
 // The first `received` bytes of the snapshot are stored; the leader should continue from there. A
 // follower that does not need the snapshot sends an AppendReply instead.
 // For a follower without disk space, a zero `number` refuses the snapshot, and a zero `last`
-// requests one. Older leaders ignore both.
+// requests one.
 struct SnapshotReply {
   LogId last{};
   std::uint64_t id = 0;

@@ -38,7 +38,7 @@ struct PeerReport {
   MemberId leader;
   Vitals vitals;
   Duration round_trip;
-  std::optional<Instant> started = {};  // version 0.2 does not report it
+  std::optional<Instant> started = {};  // unset if it reports no uptime
   std::vector<std::uint64_t> signing_keys = {};
 };
 

@@ -11,7 +11,7 @@
 namespace coord::service {
 namespace {
 
-class Locks : public testing::Test {
+class LockCalls : public testing::Test {
  protected:
   void grant(std::uint64_t lease, std::uint64_t ttl_ms = 60'000) {
     cluster_.wait(
@@ -45,7 +45,7 @@ class Locks : public testing::Test {
   TestCluster cluster_{3};
 };
 
-TEST_F(Locks, Waiters_AreAnsweredInQueueOrder_OnAnyMember) {
+TEST_F(LockCalls, Waiters_AreAnsweredInQueueOrder_OnAnyMember) {
   for (const std::uint64_t lease : {1u, 2u, 3u}) grant(lease);
   for (const std::uint64_t lease : {1u, 2u, 3u}) acquire(lease);
   auto second = await(cluster_.follower(), 2);
@@ -89,14 +89,14 @@ TEST(LockWaits, Leaked_GiveWay_ToAnotherConnection) {
   EXPECT_TRUE(cluster.wait(kj::mv(waiting)).getResult().isGranted());
 }
 
-TEST_F(Locks, Waiter_IsStillQueued_AfterItsDeadline) {
+TEST_F(LockCalls, Waiter_IsStillQueued_AfterItsDeadline) {
   for (const std::uint64_t lease : {1u, 2u}) grant(lease);
   for (const std::uint64_t lease : {1u, 2u}) acquire(lease);
   const auto response = cluster_.wait(await(cluster_.follower(), 2, 100));
   EXPECT_TRUE(response.getResult().isQueued());
 }
 
-TEST_F(Locks, Holder_IsAnswered_WhenItLosesTheLock) {
+TEST_F(LockCalls, Holder_IsAnswered_WhenItLosesTheLock) {
   grant(1);
   acquire(1);
   auto request = cluster_.follower().lock().awaitRequest();
@@ -112,7 +112,7 @@ TEST_F(Locks, Holder_IsAnswered_WhenItLosesTheLock) {
   EXPECT_TRUE(cluster_.wait(kj::mv(holding)).getResult().isAbsent());
 }
 
-TEST_F(Locks, Waiter_IsAnswered_WhenItLeavesTheQueue) {
+TEST_F(LockCalls, Waiter_IsAnswered_WhenItLeavesTheQueue) {
   for (const std::uint64_t lease : {1u, 2u}) grant(lease);
   for (const std::uint64_t lease : {1u, 2u}) acquire(lease);
   auto waiting = await(cluster_.follower(), 2);
@@ -122,7 +122,7 @@ TEST_F(Locks, Waiter_IsAnswered_WhenItLeavesTheQueue) {
   EXPECT_TRUE(cluster_.wait(await(cluster_.leader(), 99)).getResult().isAbsent());
 }
 
-TEST_F(Locks, Show_ListsHoldersAndWaiters) {
+TEST_F(LockCalls, Show_ListsHoldersAndWaiters) {
   auto nothing = cluster_.follower().lock().showRequest();
   nothing.initLock().setName(bytes("l"));
   EXPECT_EQ(static_cast<ErrorCode>(cluster_.wait(nothing.send()).getFailure().getCode()),
@@ -140,14 +140,14 @@ TEST_F(Locks, Show_ListsHoldersAndWaiters) {
   EXPECT_EQ(listed.getLocks().size(), 1u);
 }
 
-TEST_F(Locks, Lock_GoesToTheNextWaiter_WhenTheLeaseExpires) {
+TEST_F(LockCalls, Lock_GoesToTheNextWaiter_WhenTheLeaseExpires) {
   grant(1, 500);
   grant(2);
   for (const std::uint64_t lease : {1u, 2u}) acquire(lease);
   EXPECT_TRUE(cluster_.wait(await(cluster_.follower(), 2)).getResult().isGranted());
 }
 
-TEST_F(Locks, Lease_IsKept_WhenRenewedThroughAFollower) {
+TEST_F(LockCalls, Lease_IsKept_WhenRenewedThroughAFollower) {
   grant(1, 1000);
   for (int i = 0; i < 5; ++i) {
     cluster_.run(milliseconds(600));
@@ -187,7 +187,7 @@ std::string describe_blockers(capnp::List<schema::LockInfo>::Reader locks) {
   return text;
 }
 
-TEST_F(Locks, RefusedOrWaitingRequest_NamesTheHoldersAndThoseAhead) {
+TEST_F(LockCalls, RefusedOrWaitingRequest_NamesTheHoldersAndThoseAhead) {
   namespace c = commands;
   for (std::uint64_t lease = 1; lease <= 9; ++lease) grant(lease);
   write(c::acquire(c::lock("l"), 1, {.shared = true}));
@@ -207,7 +207,7 @@ TEST_F(Locks, RefusedOrWaitingRequest_NamesTheHoldersAndThoseAhead) {
   EXPECT_EQ(cluster_.wait(get.send()).getInfo().getWaitsFor().size(), 2u);
 }
 
-TEST_F(Locks, Delay_IsNeitherCutShortNorRestarted_ByAFailover) {
+TEST_F(LockCalls, Delay_IsNeitherCutShortNorRestarted_ByAFailover) {
   grant(1, 500);
   grant(2);
   write(commands::with_terms({.delay_ms = 4000}, commands::acquire(commands::lock("l"), 1)));
@@ -220,7 +220,7 @@ TEST_F(Locks, Delay_IsNeitherCutShortNorRestarted_ByAFailover) {
   EXPECT_NEAR(static_cast<double>((cluster_.now() - elected) / milliseconds(1)), 1250, 300);
 }
 
-TEST_F(Locks, Renewal_ReportsABreak_UnderTheNextLeaderToo) {
+TEST_F(LockCalls, Renewal_ReportsABreak_UnderTheNextLeaderToo) {
   grant(1);
   acquire(1);
   const auto token = cluster_.wait(await(cluster_.leader(), 1)).getResult().getGranted();

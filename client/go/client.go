@@ -29,6 +29,7 @@ type Client struct {
 	pages     *loop         // only logs the proxy's pages that calls retry
 	slots     chan struct{} // one element for each read or write in progress
 	callTime  atomic.Int64  // the nanoseconds that the faster of the recent calls took
+	needsJSON atomic.Bool   // a proxy has spoiled a bare value, so that Get asks for none again
 
 	// The context of the client's own goroutines. It outlasts the callers' contexts in Close.
 	background     context.Context

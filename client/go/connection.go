@@ -117,7 +117,10 @@ func (link *connection) finish(response *http.Response) ([]byte, *Error) {
 	if isFromMember(response) {
 		limited.N = bodyBytesMax
 	}
-	body, err := io.ReadAll(limited)
+	buffer := bytes.NewBuffer(make([]byte, 0, clamp(response.ContentLength, 0, limited.N)+bytes.MinRead))
+	_, err := buffer.ReadFrom(limited)
+	body := buffer.Bytes()
+	isJSON := response.StatusCode >= 300 || response.Request.Header.Get("Accept") != bareType
 	if err != nil || response.Close || limited.N == 0 {
 		link.close()
 	} else {
@@ -125,7 +128,7 @@ func (link *connection) finish(response *http.Response) ([]byte, *Error) {
 	}
 	if err != nil {
 		return nil, networkError(ErrConnectionLost, link.target.address, err).inDoubt()
-	} else if isFromMember(response) && isTooLarge(body) {
+	} else if isFromMember(response) && (limited.N == 0 || (isJSON && isTooLarge(body))) {
 		return nil, tooLargeError(link.target.address).inDoubt()
 	}
 	return body, refusalIn(link.target.address, response, body)

@@ -256,6 +256,7 @@ func TestRestore_WithOneEndpointDown_EndsEveryWait(t *testing.T) {
 func TestWatch_EndsAtALineThatWouldFillTheMemory(t *testing.T) {
 	slow(t)
 	for _, filler := range []string{"xxx", "{},"} {
+		filler := filler // the handler outlasts the iteration
 		proxy := startProxy(t, shared)
 		proxy.inject("progress=", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
 			if r.URL.Path == "/v1/members" {

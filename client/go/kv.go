@@ -46,11 +46,15 @@ type DeleteResult struct {
 func (c *Client) Get(ctx context.Context, key string, options ...Option) (GetResult, error) {
 	var found item
 	r := &request{method: http.MethodGet, path: "kv/", query: Key(key).arguments().with(options)}
+	r.found.Key, r.bare = key, r.query["keys_only"] == nil && !c.needsJSON.Load()
 	if err := c.call(ctx, r, &found); err != nil {
 		if err.Code == ErrNotFound {
 			err.Revision = r.revision
 		}
 		return GetResult{}, err
+	}
+	if r.bare {
+		return GetResult{r.found, r.revision}, nil
 	}
 	return GetResult{*found.keyValue(), r.revision}, nil
 }
@@ -156,13 +160,14 @@ func (c *Client) write(ctx context.Context, r *request, options []Option, result
 	return asError(err)
 }
 
-// An item is a KeyValue in a response.
+// An item is a KeyValue in a response. Without the tags, each name would be searched regardless of case.
 type item struct {
-	Key, Value     blob
-	CreateRevision uint64 `json:"create_revision"`
-	ModRevision    uint64 `json:"mod_revision"`
-	Version        uint64
-	Lease          LeaseID
+	Key            blob    `json:"key"`
+	Value          blob    `json:"value"`
+	CreateRevision uint64  `json:"create_revision"`
+	ModRevision    uint64  `json:"mod_revision"`
+	Version        uint64  `json:"version"`
+	Lease          LeaseID `json:"lease"`
 }
 
 func (i *item) keyValue() *KeyValue {
@@ -172,9 +177,10 @@ func (i *item) keyValue() *KeyValue {
 	return &KeyValue{string(i.Key), []byte(i.Value), i.CreateRevision, i.ModRevision, i.Version, i.Lease}
 }
 
-func keyValues(items []item) (all []KeyValue) {
+func keyValues(items []item) []KeyValue {
+	all := append([]KeyValue(nil), make([]KeyValue, len(items))...) // nil if there are none
 	for i := range items {
-		all = append(all, *items[i].keyValue())
+		all[i] = *items[i].keyValue()
 	}
 	return all
 }

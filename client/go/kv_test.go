@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand"
 	"net/http"
+	"reflect"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -237,6 +239,24 @@ func TestWatch_ResumesWithoutAGap(t *testing.T) {
 	}
 	time.AfterFunc(10*time.Millisecond, watcher.Close)
 	matches(t, failure(watcher.Next()), context.Canceled)
+}
+
+func TestWatch_DeliversValuesOfAnySize_ThatStayIntact(t *testing.T) {
+	client := connect(t, coord.Config{})
+	watcher, random := must(client.Watch(ctx, coord.Key(t.Name()))), rand.New(rand.NewSource(1))
+	var written, delivered [][]byte
+	for i := 0; i < 36; i++ {
+		value := make([]byte, random.Intn(1<<(i/2)))
+		if random.Read(value); i%2 == 0 {
+			value = []byte(fmt.Sprintf("%q", value))
+		}
+		must(client.Put(ctx, t.Name(), value))
+		written = append(written, value)
+	}
+	for range written {
+		delivered = append(delivered, must(watcher.Next()).Events[0].Value)
+	}
+	equal(t, reflect.DeepEqual(delivered, written), true)
 }
 
 func TestCompaction_EndsAWatch_ButNotAnObserver(t *testing.T) {

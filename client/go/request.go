@@ -4,6 +4,7 @@ package coord
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"strconv"
@@ -31,6 +32,7 @@ type request struct {
 	body   string
 	number string        // "SESSION/NUMBER" of a numbered write
 	stream bool          // a watch, whose result is an *io.ReadCloser
+	bare   bool          // a get that asks for the value without JSON
 	wait   time.Duration // how long the member may delay the response on purpose
 	timers *timers       // if a claim depends on it, its rivals keep this pace
 	renews bool          // a renewal or a check after it, which takes a connection to any member
@@ -44,6 +46,7 @@ type request struct {
 	target   *target
 	sent     time.Duration // by uptime
 	revision uint64        // the header Coord-Revision
+	found    KeyValue      // instead of the result, if the request is still bare
 	repeated bool          // another one may have been applied
 }
 
@@ -154,6 +157,12 @@ func (c *Client) accept(r *request, a *attempt, result any) *Error {
 	} else if r.stream {
 		*result.(*io.ReadCloser) = &stream{a.response.Body, a.cancel}
 		return nil
+	} else if a.request.bare {
+		if r.bare = decodeBare(a.response, a.body, r.revision, &r.found); r.bare {
+			return nil
+		}
+		c.needsJSON.Store(true)
+		return networkError(ErrConnectionLost, a.target.address, errors.New("a proxy has changed the response"))
 	}
 	err := decode(a.target.address, a.response, a.body, result)
 	if err != nil {

@@ -75,7 +75,7 @@ func shuffle[T any](list []T) {
 	}
 }
 
-func clamp[T int | time.Duration](d, least, most T) T {
+func clamp[T int | int64 | time.Duration](d, least, most T) T {
 	if d < least {
 		return least
 	}

@@ -99,7 +99,7 @@ func (w *Watcher) open(ctx context.Context) *Error {
 		query["after"] = w.request.revision
 	}
 	w.room = io.LimitedReader{R: w.body}
-	w.lines, w.listed = bufio.NewReader(&w.room), nil
+	w.lines, w.listed = bufio.NewReaderSize(&w.room, 32<<10), nil
 	return nil
 }
 
@@ -152,7 +152,12 @@ func (w *Watcher) next() (Update, error) {
 func (w *Watcher) read() (Update, *Error) {
 	for {
 		w.room.N = bodyBytesMax
-		line, err := w.lines.ReadBytes('\n')
+		line, err := w.lines.ReadSlice('\n')
+		if err == bufio.ErrBufferFull { // only a long line is copied
+			start := append([]byte(nil), line...)
+			line, err = w.lines.ReadBytes('\n')
+			line = append(start, line...)
+		}
 		if isTooLarge(line) {
 			return Update{}, tooLargeError(w.request.target.address)
 		} else if err != nil {
@@ -161,16 +166,17 @@ func (w *Watcher) read() (Update, *Error) {
 		if !bytes.HasPrefix(line, []byte("data:")) {
 			continue
 		}
-		var message struct {
-			Type     string
-			Revision uint64
-			Error    problem
-			Events   []struct {
-				item
-				Type     string
-				Previous *item
-			}
+		type event struct {
+			item
+			Type     string `json:"type"`
+			Previous *item  `json:"previous"`
 		}
+		message := struct {
+			Type     string `json:"type"`
+			Revision uint64 `json:"revision"`
+			Error    problem
+			Events   []event `json:"events"`
+		}{Events: make([]event, 0, 1)} // the decoder would begin with room for four
 		if err := json.Unmarshal(line[len("data:"):], &message); err != nil {
 			return Update{}, newError(ErrInternal, "%s sent a malformed event: %v", w.request.target.address, err)
 		}

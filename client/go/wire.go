@@ -3,11 +3,14 @@ package coord
 // The encoding of requests and responses, as client/docs/http.md describes it.
 
 import (
+	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -15,6 +18,8 @@ import (
 
 // A member names its cluster in this header, and refuses a request that names another.
 const clusterHeader = "Coord-Cluster"
+
+const bareType = "application/octet-stream"
 
 // The limits of a response. A head includes the interim responses, and a page is a stranger's body.
 const (
@@ -43,12 +48,23 @@ func (b blob) MarshalJSON() ([]byte, error) {
 
 func isEscaped(r rune) bool { return r < ' ' || r == '<' || r == '>' || r == '&' }
 
-func (b *blob) UnmarshalJSON(data []byte) error {
+// UnmarshalJSON gets valid JSON, and avoids parsing the usual forms again. A JSON string that is also
+// a literal of Go has the same meaning in both.
+func (b *blob) UnmarshalJSON(data []byte) (err error) {
 	if data[0] != '{' {
+		if *(*string)(b), err = strconv.Unquote(string(data)); err == nil {
+			return nil
+		}
 		return json.Unmarshal(data, (*string)(b))
 	}
+	digits := bytes.TrimSuffix(bytes.TrimPrefix(data, []byte(`{"base64":"`)), []byte(`"}`))
+	decoded := make([]byte, base64.StdEncoding.DecodedLen(len(digits)))
+	if size, err := base64.StdEncoding.Decode(decoded, digits); err == nil {
+		*b = blob(decoded[:size])
+		return nil
+	}
 	var encoded base64Blob
-	err := json.Unmarshal(data, &encoded)
+	err = json.Unmarshal(data, &encoded)
 	*b = blob(encoded.Base64)
 	return err
 }
@@ -78,6 +94,8 @@ func (r *request) encode(address, token string, known *view) *http.Request {
 	}
 	if r.stream {
 		encoded.Header.Set("Accept", "text/event-stream")
+	} else if r.bare {
+		encoded.Header.Set("Accept", bareType)
 	}
 	if known != nil {
 		encoded.Header.Set(clusterHeader, known.Cluster)
@@ -133,6 +151,23 @@ func decode(address string, response *http.Response, body []byte, result any) *E
 		return nil
 	}
 	return strangerError(address, response, body)
+}
+
+// decodeBare sets all but the key. It fails if a proxy has changed a header that it needs, or has encoded
+// the body. Unlike JSON, a bare value does not show that it is cut short, so it needs a length or chunks.
+func decodeBare(response *http.Response, body []byte, revision uint64, found *KeyValue) bool {
+	header := response.Header
+	intact := header.Get("Content-Encoding") == "" && (response.ContentLength >= 0 || response.TransferEncoding != nil)
+	number := func(text string) uint64 {
+		parsed, err := strconv.ParseUint(text, 10, 64)
+		intact = intact && err == nil
+		return parsed
+	}
+	found.Value, found.Version = body, number(header.Get("Coord-Version"))
+	found.CreateRevision = number(header.Get("Coord-Create-Revision"))
+	found.ModRevision = number(strings.Trim(header.Get("Etag"), `W/"`)) // a proxy may weaken the tag
+	found.Lease = LeaseID(number("0" + header.Get("Coord-Lease")))      // absent without a lease
+	return intact && found.CreateRevision <= found.ModRevision && found.ModRevision <= revision
 }
 
 func isTooLarge(text []byte) bool {

@@ -1,0 +1,157 @@
+package coord_test
+
+// Get takes the bare value. A list has the same key as JSON, and is the reference.
+
+import (
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"coord.example/coord.git/client/go"
+)
+
+// countJSON counts the requests that ask for JSON.
+func countJSON(count *atomic.Int32, next fault) fault {
+	return func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		if r.Header.Get("Accept") == "application/json" {
+			count.Add(1)
+		}
+		next(w, r, forward)
+	}
+}
+
+// rewrite changes the member's response.
+func rewrite(change func(http.Header, *bytes.Buffer)) fault {
+	return func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		response := httptest.NewRecorder()
+		forward.ServeHTTP(response, r)
+		change(response.Header(), response.Body)
+		for name, values := range response.Header() {
+			w.Header()[name] = values
+		}
+		w.WriteHeader(response.Code)
+		w.(http.Flusher).Flush()
+		w.Write(response.Body.Bytes())
+	}
+}
+
+// storeTwice returns a key whose numbers all differ.
+func storeTwice(t *testing.T, value string) coord.KeyValue {
+	client := connect(t, coord.Config{})
+	must(client.Put(ctx, t.Name(), nil))
+	must(client.Put(ctx, t.Name(), []byte(value), coord.WithLease(must(client.GrantLease(ctx, time.Hour)))))
+	return must(client.List(ctx, coord.Key(t.Name()))).Items[0]
+}
+
+func TestGet_NeedsNoJSON_AndEqualsAList(t *testing.T) {
+	t.Parallel()
+	member := startMember(t)
+	proxy := startProxy(t, member)
+	client, reference := connect(t, coord.Config{Endpoints: proxy.address}), connect(t, coord.Config{Endpoints: member})
+	var asJSON atomic.Int32
+	proxy.inject("GET /v1/kv", countJSON(&asJSON, forwardIt))
+	lease := must(reference.GrantLease(ctx, time.Hour))
+	values := []string{"", "null", `{"key":"other","value":"x"}`, "\xff\x00\r\n", strings.Repeat("ü", 5000)}
+	for i, key := range []string{".", "/a/../b/", "%2F%", "\xff\x00", strings.Repeat("\xfe", 1000)} {
+		first := must(reference.Put(ctx, key, []byte("first"), coord.WithTTL(time.Hour))).Revision
+		must(reference.Put(ctx, key, []byte(values[i]), coord.WithLease(lease*coord.LeaseID(i%2))))
+		must(reference.Put(ctx, "later", nil))
+		for _, options := range [][]coord.Option{nil, {coord.Stale()}, {coord.MaxStaleness(time.Minute)}, {coord.AtRevision(first)}} {
+			list := must(reference.List(ctx, coord.Key(key), options...))
+			equal(t, must(client.Get(ctx, key, options...)), coord.GetResult{KeyValue: list.Items[0], Revision: list.Revision})
+		}
+		var missing *coord.Error
+		equal(t, errors.As(failure(client.Get(ctx, key, coord.AtRevision(first-1))), &missing), true)
+		equal(t, []any{missing.Code, missing.Revision}, []any{coord.ErrNotFound, first - 1})
+	}
+	equal(t, asJSON.Load(), 0)
+	equal(t, must(client.Get(ctx, ".", coord.KeysOnly())).KeyValue, must(reference.List(ctx, coord.Key("."), coord.KeysOnly())).Items[0])
+	must(client.Get(ctx, "."))
+	equal(t, asJSON.Load(), 1)
+}
+
+func TestGet_TakesJSON_IfAProxyChangesWhatItNeeds(t *testing.T) {
+	t.Parallel()
+	stored := storeTwice(t, `{"value":"inner"}`)
+	set := func(name, value string) fault {
+		return rewrite(func(header http.Header, _ *bytes.Buffer) { header.Set(name, value) })
+	}
+	drop := func(name string) fault {
+		return rewrite(func(header http.Header, _ *bytes.Buffer) { header.Del(name) })
+	}
+	for name, each := range map[string]struct {
+		change    fault
+		takesJSON bool
+	}{
+		"weak tag":     {set("ETag", fmt.Sprintf(`W/"%d"`, stored.ModRevision)), false},
+		"other type":   {set("Content-Type", "application/json"), false},
+		"chunks":       {drop("Content-Length"), false},
+		"no tag":       {drop("ETag"), true},
+		"own tag":      {set("ETag", `"11-5f3a"`), true},
+		"own high tag": {set("ETag", `"3735928559"`), true},
+		"own low tag":  {set("ETag", `"1"`), true},
+		"no version":   {drop("Coord-Version"), true},
+		"no creation":  {drop("Coord-Create-Revision"), true},
+		"bad lease":    {set("Coord-Lease", "1, 1"), true},
+		"only JSON": {func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+			r.Header.Set("Accept", "application/json")
+			forward.ServeHTTP(w, r)
+		}, true},
+		"compressed": {rewrite(func(header http.Header, body *bytes.Buffer) {
+			if header.Get("Content-Type") != "application/json" {
+				header.Set("Content-Encoding", "gzip")
+				header.Del("Content-Length")
+				body.Reset()
+				packer := gzip.NewWriter(body)
+				packer.Write(stored.Value)
+				packer.Close()
+			}
+		}), true},
+		"cut, without a length": {rewrite(func(header http.Header, body *bytes.Buffer) {
+			header.Del("Content-Length")
+			header.Set("Transfer-Encoding", "identity") // the body ends with the connection
+			if header.Get("Content-Type") != "application/json" {
+				body.Truncate(3)
+			}
+		}), true},
+		"cut once": {inTurn(rewrite(func(_ http.Header, body *bytes.Buffer) { body.Truncate(3) })), false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			proxy := startProxy(t, shared)
+			client := connect(t, coord.Config{Endpoints: proxy.address})
+			var asJSON atomic.Int32
+			proxy.inject("GET /v1/kv", countJSON(&asJSON, each.change))
+			equal(t, must(client.Get(ctx, stored.Key)).KeyValue, stored)
+			equal(t, asJSON.Swap(0) > 0, each.takesJSON)
+			// Later calls do not try both forms.
+			proxy.inject("GET /v1/kv", countJSON(&asJSON, forwardIt))
+			equal(t, must(client.Get(ctx, stored.Key)).KeyValue, stored)
+			equal(t, asJSON.Load() > 0, each.takesJSON)
+		})
+	}
+}
+
+func TestGet_LimitsTheBytesOfAValue_ButNotItsCommas(t *testing.T) {
+	stored, proxy := storeTwice(t, ""), startProxy(t, shared)
+	client := connect(t, coord.Config{Endpoints: proxy.address})
+	commas := func(count int) fault {
+		return rewrite(func(header http.Header, body *bytes.Buffer) {
+			header.Set("Content-Length", fmt.Sprint(count))
+			*body = *bytes.NewBuffer(bytes.Repeat([]byte(","), count))
+		})
+	}
+	proxy.inject("GET /v1/kv", commas(5<<20))
+	equal(t, len(must(client.Get(ctx, stored.Key)).Value), 5<<20)
+	matches(t, failure(client.List(ctx, coord.Key(stored.Key))), coord.ErrRequestTooLarge)
+	if tier != "first" {
+		proxy.inject("GET /v1/kv", commas(257<<20))
+		matches(t, failure(client.Get(ctx, stored.Key)), coord.ErrRequestTooLarge)
+	}
+}

@@ -140,7 +140,7 @@ func TestGet_TakesJSON_IfAProxyChangesWhatItNeeds(t *testing.T) {
 
 func TestGet_LimitsTheBytesOfAValue_ButNotItsCommas(t *testing.T) {
 	stored, proxy := storeTwice(t, ""), startProxy(t, shared)
-	client := connect(t, coord.Config{Endpoints: proxy.address})
+	client := connect(t, coord.Config{Endpoints: proxy.address, Timeout: 2 * time.Minute})
 	commas := func(count int) fault {
 		return rewrite(func(header http.Header, body *bytes.Buffer) {
 			header.Set("Content-Length", fmt.Sprint(count))

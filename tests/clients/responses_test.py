@@ -17,7 +17,8 @@ STRANGER = b"HTTP/1.1 200 OK\r\n"
 MEMBER = STRANGER + b"Coord-Cluster: 1\r\n"
 CHUNKED, CHUNK = b"Transfer-Encoding: chunked\r\n\r\n", b"1000\r\n" + 4096 * b"x" + b"\r\n"
 OBJECTS = b'{"items": [' + 5_000_000 * b"{}," + b"{}]}"
-SOON = 32 * MIB  # more than the sockets' buffers take
+# More than the sockets' buffers take.
+SOON = 4 * MIB + sum(int(Path(f"/proc/sys/net/ipv4/tcp_{each}mem").read_text().split()[2]) for each in "rw")
 
 
 def sized(body):
@@ -25,7 +26,7 @@ def sized(body):
 
 
 class Flood:
-    """Greets like a member. Answers any other request with the start, and repeats the filler up to 300 MiB."""
+    """Greets like a member. Answers any other request with the start, and repeats the filler beyond all limits."""
 
     def __init__(self, start, filler):
         self.start, self.filler, self.most = start, filler * (MIB // max(1, len(filler))), 0
@@ -42,7 +43,7 @@ class Flood:
             while connection.recv(65536).startswith(b"GET /v1/members"):
                 connection.sendall(sized(b'{"cluster": "1", "member": "1", "leader": "1", "members": []}'))
             connection.sendall(self.start)
-            for count in range(300):
+            for count in range(256 + 2 * SOON // MIB):
                 connection.sendall(self.filler)
                 self.most = max(self.most, count * len(self.filler))
 

@@ -12,11 +12,12 @@ from harness import BIN, ROOT, SANITIZED, skip
 
 sys.path += [str(ROOT / path) for path in ("tests/etcd", "tests/zookeeper", "jepsen", ".")]
 from cost.benchmark import Client, Http  # noqa: E402
-from cost.lockstep import read_profile  # noqa: E402
+from cost.lockstep import build_libraries, read_profile, shared_words  # noqa: E402
 
-PROFILE = """events: Ir sysCount sysTime
+PROFILE = """events: Ir Dr Dw I1mr D1mr D1mw ILmr DLmr DLmw sysCount sysTime
 ob=coordd
 fn=serve()
+0 700 80
 cfn=operator new(unsigned long)
 calls=5 0
 cfn=operator new(unsigned long, void*)
@@ -25,17 +26,59 @@ cfn=calloc
 calls=2 0
 cfn=malloc_usable_size
 calls=100 0
+ob=/tmp/allocated_bytes.so
+fn=operator new(unsigned long)
+16 30 5
+cfn=operator new(unsigned long)
+calls=5 0
+* 200 40
++2 20
 ob=libstdc++.so.6
 fn=operator new(unsigned long)
 cfn=malloc
 calls=5 0
-totals: 900 3
+totals: 950 300 200 90 80 70 40 20 1 3
+"""
+# Each kind of allocation has a bit of its own in the sum.
+ALLOCATING = """#include <malloc.h>
+#include <cstdlib>
+#include <new>
+#include <thread>
+int main(int count, char**) {
+  std::thread([&] { return count > 1 ? malloc(1 << 20) : nullptr; }).join();
+  if (count == 1) return 0;
+  const std::align_val_t align{8};
+  void* block = realloc(malloc(1), 2);
+  void* blocks[] = {calloc(2, 2), memalign(8, 8), aligned_alloc(8, 16), operator new(32), operator new[](64),
+                    operator new(128, std::nothrow), operator new[](256, std::nothrow), operator new(512, align),
+                    operator new[](1024, align), operator new(2048, align, std::nothrow),
+                    operator new[](4096, align, std::nothrow)};
+  return posix_memalign(&block, 8, 8192);
+}
 """
 
 
 class Cost(unittest.IsolatedAsyncioTestCase):
     def test_each_allocation_counts_once(self):
-        self.assertEqual(read_profile(PROFILE), {"instructions": 900, "allocations": 7, "system_calls": 3})
+        self.assertEqual(read_profile(PROFILE),
+                         {"instructions": 900, "system_calls": 3, "cache_misses": 61, "allocations": 7})
+
+    def test_each_byte_of_the_main_thread_counts_once(self):
+        with tempfile.TemporaryDirectory() as name:
+            folder = Path(name)
+            build_libraries(folder)
+            subprocess.run(["c++", "-std=c++17", "-pthread", "-xc++", "-", "-o", folder / "program"],
+                           input=ALLOCATING, text=True, check=True)
+
+            def allocated(*arguments):
+                words = shared_words(folder / "sum")
+                subprocess.run([folder / "program", *arguments], check=True,
+                               env={"LD_PRELOAD": folder / "allocated_bytes.so", "ALLOCATED_BYTES": folder / "sum"})
+                return words[0]
+            self.assertEqual(allocated("all") - allocated(), 16383)
+
+    def test_help_needs_no_packages(self):
+        subprocess.run([sys.executable, "-S", ROOT / "tests/bench/run", "--help"], stdout=subprocess.PIPE, check=True)
 
     async def test_a_lost_put_fails_the_next_get(self):
         client = Client(mock.Mock(Http), b"key")
@@ -61,7 +104,9 @@ class Cost(unittest.IsolatedAsyncioTestCase):
         self.assertGreater(put["coord"]["instructions"], get["coord"]["instructions"])
         for row in get, put:
             self.assertGreater(row["coord"]["system_calls"], 2)  # a read and a write
-            for name in "instructions", "allocations", "system_calls":
+            self.assertGreater(row["coord"]["allocated_bytes"], 256)  # the value
+            self.assertGreater(row["coord"]["cache_misses"], 0)
+            for name in "instructions", "allocations", "allocated_bytes", "system_calls":
                 self.assertAlmostEqual(row["coord/release"][name], 1, delta=0.02, msg=name)
 
 

@@ -2,11 +2,12 @@
 
 import asyncio
 import itertools
+import resource
 import shutil
 import ssl
-import subprocess
 import tempfile
 from argparse import Namespace
+from collections.abc import Awaitable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, cast
@@ -14,7 +15,6 @@ from typing import Any, cast
 import raw_client as zk
 from driver import build, configure, programs_of, say, security_of
 from harness import BIN, STEADY, skip
-from load.etcd import Etcd
 from load.http import Http
 from load.native import Native
 from load.plan import Plan
@@ -23,13 +23,13 @@ from load.zookeeper import ZooKeeper
 from results import Figures, Results
 from security import PREFIX
 
-from .lockstep import Lockstep
+from .lockstep import Lockstep, T, build_libraries
 
-WIRES: dict[str, type[Wire]] = {"native": Native, "etcd": Etcd, "http": Http, "zookeeper": ZooKeeper}
 # In this order, no write's checkpoint falls due while renewals wait, and no other request pays for watchers.
 REQUESTS = "renewal", "get", "put", "lock", "watch", "list"
 SIDES = "coord", "release"
 TTL_S = 600
+HANDSHAKES_MAX = 50
 LISTED_KEYS, LISTED_BYTES = 500, 2048
 FLAGS = (*STEADY, "--busy-poll-us=0", *(f"--zookeeper-{end}-session-timeout-ms={TTL_S}000" for end in ("min", "max")))
 
@@ -89,28 +89,28 @@ class Client:
 
 
 def cost(options: Namespace) -> None:
-    """The leader's instructions, allocations and system calls for a request, beside those of a release."""
+    """The leader's instructions, system calls, cache misses and allocations for a request, beside a release's."""
     if options.coord == BIN:
         build(packages=True)
     if not shutil.which("valgrind"):
         skip("needs valgrind")
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))  # under valgrind, the leader cannot raise it
     results = Results(list(SIDES))
     # On a tmpfs, no write is still under way when a member sleeps.
     with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryDirectory(dir="/dev/shm") as options.dir:
-        library = Path(folder) / "stopped_clock.so"
-        subprocess.run(["c++", "-std=c++17", "-O2", "-shared", "-fPIC", "-o", library,
-                        Path(__file__).with_name("stopped_clock.cc")], check=True)
+        build_libraries(Path(folder))
         try:
             for side in options.sides:
-                asyncio.run(measure(options, side, library, results))
+                asyncio.run(measure(options, side, Path(folder), results))
         finally:
             results.show(options.json)
 
 
-async def measure(options: Namespace, side: str, library: Path, results: Results) -> None:
+async def measure(options: Namespace, side: str, libraries: Path, results: Results) -> None:
     cluster = configure(options, "coord", FLAGS, options.coord if side == "coord" else programs_of(options.release))
     cluster.start_seconds_max = 300
-    lockstep, security = Lockstep(cluster, library), security_of(options)
+    lockstep, security = Lockstep(cluster, libraries), security_of(options)
     if security:
         security.require_tls(cluster)
     with cluster:
@@ -135,18 +135,29 @@ async def measure(options: Namespace, side: str, library: Path, results: Results
 
 
 async def connect(options: Namespace, lockstep: Lockstep, protocol: str) -> list[Client]:
+    from load.etcd import Etcd  # it needs hpack, which build() installs
+    kinds: dict[str, type[Wire]] = {"native": Native, "etcd": Etcd, "http": Http, "zookeeper": ZooKeeper}
     user, tls = "user1", None
     if security := security_of(options):
         tls = ssl.create_default_context(cafile=security.ca)
         tls.load_cert_chain(security.certificate(user), security.key(user))
         tls.set_alpn_protocols(["h2"] if protocol == "etcd" else [])
-    wires = await lockstep.complete(WIRES[protocol](lockstep.leader.address, Tenant(user, "127.0.0.1", tls=tls)).open()
-                                    for _ in range(options.batch))
+    wires = await in_groups(lockstep, (
+        kinds[protocol](lockstep.leader.address, Tenant(user, "127.0.0.1", tls=tls)).open()
+        for _ in range(options.batch)))
     parent = f"{PREFIX}-{protocol}-busy".encode()  # the wires recognize an event by "busy/"
     await lockstep.complete([wires[0].store([parent], b"")])
     clients = [Client(wire, b"%b/%04d" % (parent, number)) for number, wire in enumerate(wires)]
     await lockstep.complete(client.prepare() for client in clients)
     return clients
+
+
+async def in_groups(lockstep: Lockstep, calls: Iterator[Awaitable[T]]) -> list[T]:
+    """For calls that may connect. Under valgrind, hundreds of TLS handshakes at once exceed asyncio's timeout."""
+    results: list[T] = []
+    while group := list(itertools.islice(calls, HANDSHAKES_MAX)):
+        results += await lockstep.complete(group)
+    return results
 
 
 async def count(lockstep: Lockstep, clients: list[Client], request: str, rounds: int) -> tuple[Path, Figures]:
@@ -155,8 +166,8 @@ async def count(lockstep: Lockstep, clients: list[Client], request: str, rounds:
             await getattr(client, request)()
 
     if request == "watch":
-        await lockstep.complete((each.wire.stream if isinstance(each.wire, ZooKeeper) else each.wire.watch)(
-            clients[0].key.name) for each in clients)
+        await in_groups(lockstep, ((each.wire.stream if isinstance(each.wire, ZooKeeper) else each.wire.watch)(
+            clients[0].key.name) for each in clients))
         for each in clients:
             each.wire.changed.clear()  # an event stream begins with the current value
     shares = rounds * (LISTED_KEYS if request == "list" else len(clients))

@@ -5,7 +5,9 @@ import mmap
 import os
 import re
 import signal
+import subprocess
 import time
+from collections import Counter
 from collections.abc import Awaitable, Iterable
 from pathlib import Path
 from typing import TypeVar
@@ -17,27 +19,32 @@ ELAPSED_NS, WANTS_PROFILE, HAD_EVENTS = range(3)  # the fields of Control in sto
 TICK_MS = 50  # a heartbeat; a much longer step would look like a stall
 WAIT_MS_MAX = 10_000
 CLIENT_TURNS = 30  # of asyncio: several times what a client needs from a response to its next request
+# Size, ways and line size. They are fixed, so that the figures do not depend on the machine's own caches.
+CACHES = "--I1=32768,8,64", "--D1=32768,8,64", "--LL=1048576,16,64"
 ALLOCATES = re.compile(r"operator new(\[\])?\(unsigned long(?!, void\*)|mi_new|"
                        r"(mi_|__libc_)?(malloc|calloc|realloc|aligned_alloc|(posix_)?memalign|strn?dup)\b")
 T = TypeVar("T")
 
 
 class Lockstep:
-    def __init__(self, cluster: Cluster, library: Path) -> None:
-        """Before the cluster starts."""
+    def __init__(self, cluster: Cluster, libraries: Path) -> None:
+        """Before the cluster starts. `libraries` is the folder of build_libraries()."""
         self.cluster, self.leader = cluster, cluster.members[0]
         self.controls: list[memoryview] = []
         self.interruptions = self.elapsed_ms = self.profiles = 0
         for member in cluster.members:
-            with member.log_file.with_suffix(".clock").open("w+b") as file:
-                file.truncate(mmap.PAGESIZE)
-                self.controls.append(memoryview(mmap.mmap(file.fileno(), 0)).cast("q"))
-            member.environment = {"LD_PRELOAD": str(library), "STOPPED_CLOCK": file.name}
+            file = member.log_file.with_suffix(".clock")
+            self.controls.append(shared_words(file))
+            member.environment = {"LD_PRELOAD": f"{libraries}/stopped_clock.so", "STOPPED_CLOCK": str(file)}
+        file = cluster.directory / "allocated"
+        self.allocated = shared_words(file)
+        self.leader.environment["ALLOCATED_BYTES"] = str(file)
+        self.leader.environment["LD_PRELOAD"] += f":{libraries}/allocated_bytes.so"
         # Callgrind counts an instruction for each byte of a `rep movsb`, which glibc uses for large copies.
         self.leader.environment["GLIBC_TUNABLES"] = f"glibc.cpu.x86_rep_movsb_threshold={1 << 30}"
         self.leader.wrapper = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--separate-threads=yes",
                                "--collect-systime=yes", "--compress-strings=no", "--vgdb=no",
-                               f"--callgrind-out-file={cluster.directory}/profile"]
+                               "--cache-sim=yes", *CACHES, f"--callgrind-out-file={cluster.directory}/profile"]
 
     def begin(self) -> None:
         def leads() -> bool:
@@ -78,6 +85,7 @@ class Lockstep:
 
     def take_profile(self) -> tuple[Path, Figures]:
         """The work of the leader's loop since the last call. The first call starts the counting."""
+        allocated_bytes, self.allocated[0] = self.allocated[0], 0
         self.controls[0][WANTS_PROFILE] = 1
         self.step()
         assert not self.controls[0][WANTS_PROFILE], "the leader's loop does not wait in epoll_wait()"
@@ -86,7 +94,20 @@ class Lockstep:
         counts = read_profile(file.read_text())
         counts["system_calls"] -= self.interruptions  # each has repeated an epoll_wait()
         self.interruptions = 0
-        return file, counts
+        return file, counts | {"allocated_bytes": allocated_bytes}
+
+
+def build_libraries(folder: Path) -> None:
+    for source in Path(__file__).parent.glob("*.cc"):
+        subprocess.run(["c++", "-std=c++17", "-O2", "-shared", "-fPIC", "-o", folder / f"{source.stem}.so", source],
+                       check=True)
+
+
+def shared_words(path: Path) -> memoryview:
+    """Creates a file of zeros for a library to map."""
+    with path.open("w+b") as file:
+        file.truncate(mmap.PAGESIZE)
+        return memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
 
 
 def suspend(member: Member) -> None:
@@ -113,13 +134,19 @@ def await_sleep(member: Member) -> None:
 
 
 def read_profile(text: str) -> Figures:
-    """An allocation counts once, even if `new` calls malloc()."""
+    """An allocation counts once, even if `new` calls malloc(). The instructions that count its bytes are left out."""
     last: dict[str, str] = {}
-    allocations = 0
-    for name, value in re.findall(r"^(ob|fn|cfn|calls|events|totals)[=:] ?(.*)", text, re.MULTILINE):
-        last[name] = value
+    allocations = overhead = 0
+    previous = ""
+    for name, value in re.findall(r"^(ob|fn|cfn|calls|events|totals|[-+*\d]+)[=: ] ?(.*)", text, re.MULTILINE):
+        if name.isalpha():
+            last[name] = value
+        elif previous != "calls" and last["ob"].endswith("/allocated_bytes.so"):  # a position with its own costs
+            overhead += int(value.split()[0])
         if name == "calls" and ALLOCATES.match(last["cfn"]):
             if not (ALLOCATES.match(last["fn"]) or "malloc.so" in last["ob"]):
                 allocations += int(value.split()[0])
-    totals = dict(zip(last["events"].split(), map(int, last["totals"].split())))  # it omits trailing zeros
-    return {"instructions": totals["Ir"], "allocations": allocations, "system_calls": totals.get("sysCount", 0)}
+        previous = name
+    totals = Counter(dict(zip(last["events"].split(), map(int, last["totals"].split()))))  # it omits trailing zeros
+    return {"instructions": totals["Ir"] - overhead, "system_calls": totals["sysCount"],
+            "cache_misses": totals["ILmr"] + totals["DLmr"] + totals["DLmw"], "allocations": allocations}

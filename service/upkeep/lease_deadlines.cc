@@ -33,16 +33,19 @@ void LeaseDeadlines::remove(LeaseId lease) {
 
 void LeaseDeadlines::begin(Instant now) {
   leading_ = true;
-  heap_.clear();
-  heap_.reserve(records_.size());
   for (auto& [lease, record] : records_) {
     record.renewed = std::min(record.renewed, now);
     record.extended = {};
-    record.queued = deadline_of(record);
-    heap_.push_back({*record.queued, lease});
+    record.queued = now;
   }
-  // Due is totally ordered, so the hash map's iteration order has no visible effect.
-  std::make_heap(heap_.begin(), heap_.end());
+  requeue_all();
+}
+
+void LeaseDeadlines::set_lease_time(const LeaseTime& time) {
+  // A new leader whose state lags takes the entries that it has not applied yet for an outage.
+  const bool is_earlier = time.resumed_ms < time_.resumed_ms;
+  time_ = time;
+  if (is_earlier && leading_) requeue_all();
 }
 
 void LeaseDeadlines::end() {
@@ -140,6 +143,19 @@ void LeaseDeadlines::queue(LeaseId lease, Record& record, Instant at) {
   heap_.push_back({at, lease});
   std::push_heap(heap_.begin(), heap_.end());
   if (heap_.size() > 2 * records_.size() + kStaleEntriesMin) drop_stale_entries();
+}
+
+// Leases that were taken stay out of the heap.
+void LeaseDeadlines::requeue_all() {
+  heap_.clear();
+  heap_.reserve(records_.size());
+  for (auto& [lease, record] : records_) {
+    if (!record.queued) continue;
+    record.queued = deadline_of(record);
+    heap_.push_back({*record.queued, lease});
+  }
+  // Due is totally ordered, so the hash map's iteration order has no visible effect.
+  std::make_heap(heap_.begin(), heap_.end());
 }
 
 void LeaseDeadlines::pop() {

@@ -28,8 +28,8 @@ class LeaseDeadlines {
   // from the clock of an earlier leadership, beyond what it has recorded.
   void begin(Instant now);
   void end();
-  // Sets the last outage, from which deadlines follow.
-  void set_lease_time(const LeaseTime& time) { time_ = time; }
+  // Sets the last outage, from which deadlines follow. An earlier one rebuilds the heap.
+  void set_lease_time(const LeaseTime& time);
   // Restarts each TTL at `time`, within LeaseTime::restart_limit(). Holds until end().
   void restart_at(Instant time) { restarted_ = time; }
 
@@ -87,6 +87,7 @@ class LeaseDeadlines {
 
   Instant deadline_of(const Record& record) const;
   void queue(LeaseId lease, Record& record, Instant at);
+  void requeue_all();
   void pop();
   void drop_stale_entries();
 

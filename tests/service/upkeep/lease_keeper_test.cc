@@ -192,6 +192,20 @@ TEST(LeaseDeadlines, ShortLivedLeases_DoNotLeakMemory) {
   EXPECT_EQ(deadlines.take_due(search), std::nullopt);
 }
 
+TEST(LeaseDeadlines, OutageThatWasNone_DelaysNoLease_AndReturnsNoTakenOne) {
+  LeaseDeadlines deadlines;
+  deadlines.add(LeaseId(1), seconds(5), Instant());
+  deadlines.add(LeaseId(2), seconds(1), Instant());
+  deadlines.set_lease_time({.resumed_ms = 4000});
+  deadlines.begin(Instant(seconds(4)));
+  LeaseDeadlines::Search search{.now = Instant(seconds(6)), .later = Instant()};
+  EXPECT_EQ(deadlines.take_due(search), LeaseId(2));
+  EXPECT_FALSE(deadlines.any_due(search));
+  deadlines.set_lease_time({});
+  EXPECT_EQ(deadlines.take_due(search), LeaseId(1));
+  EXPECT_FALSE(deadlines.any_due(search));
+}
+
 TEST(LeaseDeadlines, ManyMovedDeadlines_AreRequeuedOverSeveralSearches) {
   LeaseDeadlines deadlines;
   deadlines.begin(Instant());

@@ -99,12 +99,14 @@ def java(root: Path) -> Iterator[str]:
         return prose(re.sub(r"@param (\S+)", r"\n- `\1`:", re.sub(r"@throws (\w+)", r"\nThrows `\1`", text)))
     yield "# Java reference"
     yield "[The Java client](../client/java/README.md) shows how to use the package `coord`."
-    public = r"/\*\*((?:(?!\*/)[\s\S])*)\*/\n(?: *@\w+\n)?( *)(public [^{;]*|(?:void|String) \w+\(.*(?=;)|[A-Z_]+\b)"
+    public = (r"/\*\*((?:(?!\*/)[\s\S])*)\*/\n(?: *@\w.*\n)?"
+              r"( *)(public [^{;]*|interface [^{]*|(?:void|String|T) \w+\(.*(?=;)|[A-Z_]+\b)")
     files = (root / "client/java/src/main/java/coord").glob("*.java")
     for file in sorted(files, key=lambda each: (each.stem != "Client", each.stem)):
         source, owners, last = file.read_text(), {"": ""}, None
         for comment, indent, code in re.findall(public, source) if "\npublic " in source else []:
-            if not code.startswith("public") and indent != "    ":
+            nested_in_interface = code.startswith("interface") and "\npublic interface " in source
+            if not code.startswith("public") and indent != "    " and not nested_in_interface:
                 continue
             kind = re.search(r"(?:class|interface|record|enum) (\w+)", code)
             name = owners[indent] + (kind[1] if kind else code.partition("(")[0].split()[-1])

@@ -1,6 +1,6 @@
 // The calls of ../openapi.json that the console makes, and their types.
 
-import { fromJson, fromText, toArray } from "./bytes.js";
+import { containsIgnoringCase, fromJson, fromText, toArray } from "./bytes.js";
 import { ApiError, basic, readEvents, requestDownload, requestJson, requestText } from "./request.js";
 import { allowed, contains, isPrefix, isSingle, prefixRange } from "./rights.js";
 
@@ -22,8 +22,9 @@ import { allowed, contains, isPrefix, isSingle, prefixRange } from "./rights.js"
 /**
  * @typedef {{name: string, id: string, role: "leader" | "voter" | "learner", endpoint: string, active?: boolean,
  *   replication?: string, behind?: number, caught_up?: boolean, obstacle?: string, down_since?: string,
- *   down_reason?: string}} Member
- * @typedef {{cluster: string, member: string, leader: string | null, term: number, members: Member[]}} Members
+ *   down_reason?: string, draining?: boolean}} Member
+ * @typedef {{cluster: string, member: string, leader: string | null, term: number, members: Member[],
+ *   no_room?: string}} Members
  * @typedef {{setting: string, prefix: JsonBytes | null, limit: number, used: number, refused: number}} Quota
  * @typedef {{role: string, commit_index: number, applied_index: number, revision: number,
  *   compact_revision: number, version: string, uptime_ms: number,
@@ -56,6 +57,8 @@ import { allowed, contains, isPrefix, isSingle, prefixRange } from "./rights.js"
  *   name_count: number, delay_ms: number, user: string | null}} Holder
  * @typedef {{name: JsonBytes, mode?: string, permits?: number, value?: JsonBytes, holders: Holder[],
  *   waiters: Holder[], delayed: Holder[]}} Lock
+ * @typedef {Process & {session: string, token: number, since: string | null, ended: string | null, cause: string,
+ *   by: string | null, user: string | null, value: JsonBytes | null}} PastHold
  * @typedef {{name: JsonBytes, election: boolean}} LockName
  * @typedef {Process & {session: string, value: JsonBytes, leaving: boolean, id?: JsonBytes | null,
  *   standby?: boolean}} Worker
@@ -65,9 +68,9 @@ import { allowed, contains, isPrefix, isSingle, prefixRange } from "./rights.js"
  * @typedef {{name: JsonBytes, shard_count: number, worker_count: number, moving: number, unowned: number,
  *   failing?: number, hung?: number, waiting?: number, workers?: Worker[], shards?: Shard[]}} Group
  * @typedef {{id: JsonBytes, key: string, outcome: string, attempts: number, started: string | null,
- *   ended: string | null, host: string | null, reason: string | null}} Run
+ *   ended: string | null, host: string | null, pid: number | null, reason: string | null}} Run
  * @typedef {{name: JsonBytes, running: boolean, failed: boolean, overdue: boolean, last_done: string | null,
- *   expect_every_ms: number | null, run_count: number, runs: Run[], undone?: Run[]}} Job
+ *   expect_every_ms: number | null, run_count: number, runs: Run[], undone?: Run[], cursor?: string | null}} Job
  * @typedef {Process & {id: string, ttl_ms: number, remaining_ms: number, session: boolean, attached_keys: number,
  *   held: LockName[], waiting: LockName[], granted: string | null, owner: string | null,
  *   keys?: JsonBytes[]}} Lease
@@ -119,14 +122,15 @@ export async function getKey(key, signal = undefined, known = null) {
 }
 
 /**
- * Writes a key, keeping its lease or TTL, if it is still `expected`. Otherwise returns its current state.
+ * Writes a key if it is still `expected`. Otherwise returns its current state.
  * @param {Bytes} key @param {Item | null} expected null: it must not exist @param {Bytes | null} value null deletes
+ * @param {string} ttl a duration, or "never"; "" keeps the key's lease or TTL
  * @returns {Promise<{succeeded: boolean, current: Item | null}>}
  */
-export async function swap(key, expected, value) {
+export async function swap(key, expected, value, ttl = "") {
   /** @type {Record<string, string>} */
   const headers = expected ? { "If-Match": `"${expected.modRevision}"` } : { "If-None-Match": "*" };
-  const query = { key, lease: expected?.lease, keep_lease: expected?.expires ? "true" : null };
+  const query = { key, ttl: ttl !== "never" && fromText(ttl), keep_lease: !ttl && expected !== null };
   try {
     if (value === null) await requestText("DELETE", kKeys, { query: { key }, headers });
     else await requestText("PUT", kKeys, { query, headers, body: toArray(value) });
@@ -197,9 +201,8 @@ export async function searchKeys(range, part, cursor, signal) {
   const page = await (isPrefix(range)
     ? get("/v1/keys/", signal, search)
     : get(kKeys, signal, { ...rangeQuery(range), keys_only: true, limit: 1000, cursor }));
-  const lower = (/** @type {Bytes} */ bytes) => bytes.replace(/[A-Z]/g, (letter) => letter.toLowerCase());
   const items = page.items.map(({ key, size }) => ({ key: fromJson(key), size }));
-  return { items: items.filter(({ key }) => lower(key).includes(lower(part))), cursor: page.cursor };
+  return { items: items.filter(({ key }) => containsIgnoringCase(key, part)), cursor: page.cursor };
 }
 
 /**
@@ -239,12 +242,13 @@ export async function list(kind, query, signal) {
 
 /**
  * @template {"locks" | "elections" | "groups" | "jobs"} K
- * @param {K} kind @param {Bytes} name @param {AbortSignal} signal @returns {Promise<Listed[K] | null>}
+ * @param {K} kind @param {Bytes} name @param {AbortSignal} signal @param {Query} query
+ * @returns {Promise<Listed[K] | null>}
  */
-export function getNamed(kind, name, signal) {
+export function getNamed(kind, name, signal, query = {}) {
   /** @param {unknown} error */
   const none = (error) => (error instanceof ApiError && error.status === 404 ? null : Promise.reject(error));
-  return get(`/v1/${kind}/`, signal, { name }).catch(none);
+  return get(`/v1/${kind}/`, signal, { name, ...query }).catch(none);
 }
 
 /**
@@ -265,6 +269,13 @@ export async function listNamed(kind, range, cursor, signal) {
 export const breakShard = (name, { number, token, session }) =>
   requestText("DELETE", "/v1/groups/", { query: { name, shard: number, token, break: true, skip_delay: !session } });
 
+/**
+ * @param {"locks" | "elections"} kind @param {Bytes} name @param {string | null} cursor @param {AbortSignal} signal
+ * @returns {Promise<{holds: PastHold[], history_since: string | null, unlisted: number, cursor: string | null}>}
+ */
+export const lockHistory = (kind, name, cursor, signal) =>
+  get(`/v1/${kind.slice(0, -1)}-history/`, signal, { name, cursor, limit: kVersionsPerPage });
+
 /** @param {"locks" | "elections"} kind @param {Bytes} name @param {number} token spares any later holder */
 export const breakLock = (kind, name, token) =>
   requestText("DELETE", `/v1/${kind}/`, { query: { name, token, break: true } });
@@ -283,12 +294,17 @@ export async function getLease(id, signal) {
   }
 }
 
+/** @param {unknown} error */
+const unlessUnavailable = (error) => (error instanceof ApiError && error.status >= 500 ? null : Promise.reject(error));
+
 /** @type {Members | null} */
 let lastMembers = null;
 
 /** @param {AbortSignal} signal @returns {Promise<Members>} */
 export async function members(signal) {
-  return (lastMembers = await get("/v1/members", signal));
+  // By default the member omits the progress after any failure, so a rate limit would look like a lost leader.
+  const withProgress = await get("/v1/members", signal, { progress: true, timeout: "1s" }).catch(unlessUnavailable);
+  return (lastMembers = withProgress ?? (await get("/v1/members", signal, { progress: "false" })));
 }
 
 /** The other members' consoles, as of the last answer to members(). */
@@ -299,8 +315,9 @@ export function otherMembers() {
     .map(({ name, endpoint }) => ({ name, origin: `${location.protocol}//${endpoint}` }));
 }
 
-/** @param {string} id @param {AbortSignal} signal @returns {Promise<Status>} */
-export const memberStatus = (id, signal) => get(`/v1/members/${id}/status`, signal, { timeout: "1s", load: true });
+/** @param {string} id @param {AbortSignal} signal @returns {Promise<Status | null>} */
+export const memberStatus = (id, signal) =>
+  get(`/v1/members/${id}/status`, signal, { timeout: "1s", load: true }).catch(unlessUnavailable);
 
 /** @param {AbortSignal} signal @returns {Promise<Status>} */
 export const ownStatus = (signal) => get("/v1/status", signal);

@@ -150,3 +150,9 @@ export function editFormat(bytes) {
   if (!bytes.includes("\r")) return "lf";
   return /[\r\n]/.test(bytes.replaceAll("\r\n", "")) ? "hex" : "crlf";
 }
+
+/** @param {Bytes} bytes */
+const lowerAscii = (bytes) => bytes.replace(/[A-Z]/g, (letter) => letter.toLowerCase());
+
+/** @param {Bytes} bytes @param {Bytes} part */
+export const containsIgnoringCase = (bytes, part) => lowerAscii(bytes).includes(lowerAscii(part));

@@ -4,10 +4,11 @@
 import { swap } from "./api.js";
 import { editFormat, formatName, fromHex, fromText, parseName, toHex, toText } from "./bytes.js";
 import { badge, button, confirmed, field, fill, form, h, input, muted, notice, toast, update } from "./dom.js";
+import { timestamp } from "./format.js";
 import { indented, joined, resemblesJson, scan, tokensOf } from "./json.js";
 import { ApiError } from "./request.js";
 import { changeBlock, valueBlock } from "./value.js";
-import { failure } from "./view.js";
+import { failedChange } from "./view.js";
 
 /** @typedef {import("./bytes.js").Bytes} Bytes */
 /** @typedef {import("./api.js").Item} Item */
@@ -19,6 +20,7 @@ import { failure } from "./view.js";
  * @property {string} name the key as typed
  * @property {string} text the value as typed
  * @property {Format} format
+ * @property {string} ttl as typed
  * @property {boolean} changed
  */
 
@@ -27,6 +29,8 @@ import { failure } from "./view.js";
  * @type {Map<Bytes, Draft>}
  */
 export const drafts = new Map();
+
+export const hasUnsavedEdit = () => [...drafts.values()].some((draft) => draft.changed);
 
 /** @type {[Format, string][]} */
 const kFormats = [
@@ -66,7 +70,43 @@ function valueOf({ text, format }) {
 /** @param {Item | null} base @param {Bytes} key @returns {Draft} */
 export function newDraft(base, key) {
   const format = editFormat(base?.value ?? "");
-  return { base, name: formatName(key), text: textOf(base?.value ?? "", format), format, changed: false };
+  return { base, name: formatName(key), text: textOf(base?.value ?? "", format), format, ttl: "", changed: false };
+}
+
+/** @param {Item | null} item @param {string} ttl */
+function expiryOf(item, ttl) {
+  const leaves = item?.lease && "leaves its lease, and ";
+  if (ttl && ttl !== "never") return ["The key ", leaves, "will expire this long after the write."];
+  if (!ttl && item?.lease) return ["The key keeps its lease."];
+  if (!ttl && item?.expires) return ["The key keeps its TTL, and expires at about ", timestamp(item.expires), "."];
+  return ["The key ", leaves, "will never expire."];
+}
+
+/** The field for a new TTL, and a sentence on when the key will then expire. */
+export class Expiry {
+  input = input({ name: "ttl", placeholder: "30s, 12h or never" });
+  #effect = h("span");
+  #item;
+
+  /** @param {Item | null} item the version that the write replaces @param {string} ttl */
+  constructor(item, ttl = "") {
+    this.#item = item;
+    this.input.value = ttl;
+    this.input.oninput = () => this.describe(this.#item);
+    this.element = field("New TTL (optional)", h("div", "row", this.input, this.#effect));
+    this.describe(item);
+  }
+
+  /** As swap() takes it. */
+  get ttl() {
+    return this.input.value.trim();
+  }
+
+  /** @param {Item | null} item */
+  describe(item) {
+    this.#item = item;
+    update(this.#effect, ...expiryOf(item, this.ttl));
+  }
 }
 
 export class Editor {
@@ -74,6 +114,7 @@ export class Editor {
   #draft;
   #onClose;
   #name;
+  #expiry;
   #area = h("textarea", { class: "mono", spellcheck: "false", autocapitalize: "off" });
   #format = h("select", { "aria-label": "Format" }, ...kFormats.map(([value, label]) => h("option", { value }, label)));
   #save = h("button", "primary", "Save");
@@ -94,15 +135,15 @@ export class Editor {
     drafts.set(id, draft);
 
     this.#name = input({ class: "mono", required: true, value: draft.name });
+    this.#expiry = new Expiry(draft.base, draft.ttl);
     this.#area.value = draft.text;
     this.#fitRows();
     this.#format.value = draft.format;
-    this.#name.oninput = this.#area.oninput = () => this.#onInput();
+    this.#name.oninput = this.#area.oninput = this.#expiry.element.oninput = () => this.#onInput();
     this.#checkJson();
     this.#format.onchange = () => this.#convert(/** @type {Format} */ (this.#format.value));
 
-    const leased = draft.base?.lease && muted("The key keeps its lease.");
-    const actions = h("div", "row", this.#save, button("Cancel", () => this.#cancel()), leased);
+    const actions = h("div", "row", this.#save, button("Cancel", () => this.#cancel()));
     this.element = form(
       "stack editor",
       () => this.#submit(draft.base),
@@ -110,6 +151,7 @@ export class Editor {
       id === "" && field("Key (\\xHH stands for a byte, \\\\ for a backslash)", this.#name),
       field("Value", this.#area),
       this.#json,
+      this.#expiry.element,
       h("div", "row spread", actions, this.#format),
       this.#problem,
     );
@@ -132,10 +174,12 @@ export class Editor {
     const stale = current?.modRevision !== this.#draft.base?.modRevision && !this.#problem.querySelector(".conflict");
     const title = current ? `This key was changed in revision ${current.modRevision}` : "This key was deleted";
     update(this.#warning, stale && notice("warn", title, "Your edit is kept. Save shows both versions first."));
+    this.#expiry.describe(current);
   }
 
   #onInput() {
-    Object.assign(this.#draft, { name: this.#name.value, text: this.#area.value, changed: true });
+    const typed = { name: this.#name.value, text: this.#area.value, ttl: this.#expiry.ttl };
+    Object.assign(this.#draft, typed, { changed: true });
     clearTimeout(this.#checkTimer);
     this.#checkTimer = setTimeout(() => this.#checkJson(), kCheckDelayMs);
   }
@@ -196,8 +240,7 @@ export class Editor {
       return fill(this.#problem, notice("bad", "Invalid value", error instanceof Error && error.message));
     }
     const doubt = "The value may have been saved. Saving again is safe: it cannot overwrite a later change.";
-    fill(this.#problem, failure(error));
-    if (error.outcome === "unknown") this.#problem.firstElementChild?.append(h("p", "", doubt));
+    fill(this.#problem, failedChange(error, doubt));
   }
 
   async #cancel() {
@@ -219,9 +262,9 @@ export class Editor {
       const key = this.#key();
       const value = valueOf(this.#draft);
       if (!(await mayReplace(expected, value))) return;
-      const { succeeded, current } = await swap(key, expected, value);
-      // An equal value is usually this edit's own, from an attempt whose answer was lost.
-      if (!succeeded && current?.value !== value) return this.#showConflict(key, current, value);
+      const { succeeded, current } = await swap(key, expected, value, this.#draft.ttl);
+      // An equal value is usually this edit's own, from an attempt whose answer was lost. It proves no new TTL.
+      if (!succeeded && (current?.value !== value || this.#draft.ttl)) return this.#showConflict(key, current, value);
       toast("Saved");
       this.#close(key);
     } catch (error) {
@@ -237,14 +280,16 @@ export class Editor {
 
   /** @param {boolean} busy */
   #setBusy(busy) {
-    this.#area.readOnly = this.#name.readOnly = busy;
+    this.#area.readOnly = this.#name.readOnly = this.#expiry.input.readOnly = busy;
     this.#save.setAttribute("aria-disabled", String(busy));
   }
 
   /** @param {Bytes} key @param {Item | null} theirs @param {Bytes} mine */
   #showConflict(key, theirs, mine) {
     const base = this.#draft.base;
-    const cause = !base ? "this key already exists" : theirs ? "the key was changed meanwhile" : "the key was deleted";
+    const couldExpire = base?.lease || base?.expires;
+    const gone = couldExpire ? "the key has expired or was deleted" : "the key was deleted";
+    const cause = !base ? "this key already exists" : theirs ? "the key was changed meanwhile" : gone;
     /** @param {string} title @param {HTMLElement} content */
     const side = (title, content) => h("div", "field", h("h3", "", title), content);
     const show = (/** @type {Bytes} */ value, /** @type {string} */ label) =>
@@ -263,7 +308,10 @@ export class Editor {
       button(theirs ? "Overwrite with mine" : "Create it again", overwrite, "danger"),
       button("Discard mine", () => this.#close(null)),
     );
-    const advice = theirs && "To keep both changes, merge them in the field above, then overwrite.";
+    const advice = theirs
+      ? "To keep both changes, merge them in the field above, then overwrite."
+      : couldExpire && "Without a new TTL in the field above, it comes back as a permanent key.";
+    this.#expiry.describe(theirs);
     fill(this.#warning);
     fill(this.#problem, h("div", "stack conflict", notice("bad", `Not saved: ${cause}`, advice), sides, choices));
     this.#problem.focus();

@@ -5,6 +5,7 @@ import { h } from "./dom.js";
 const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const rough = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
 const short = new Intl.NumberFormat("en", { maximumSignificantDigits: 3, notation: "compact" });
+const zoned = new Intl.DateTimeFormat("en", { timeZoneName: "short" });
 
 /** @param {number} number */
 export const count = (number) => whole.format(number);
@@ -38,6 +39,16 @@ export function duration(ms) {
   return hours < 24 ? `${hours} h ${minutes % 60} min` : `${Math.floor(hours / 24)} d ${hours % 24} h`;
 }
 
+/**
+ * A duration that somebody has configured, as it is typed: 2m30s.
+ * @param {number} ms
+ */
+export function exactDuration(ms) {
+  const s = ms / 1000;
+  const parts = { d: s / 86_400, h: (s / 3600) % 24, m: (s / 60) % 60, s: s % 60, ms: ms % 1000 };
+  return Object.entries(parts).reduce((all, [unit, part]) => (part < 1 ? all : all + Math.floor(part) + unit), "");
+}
+
 /** @param {number} number */
 const twoDigits = (number) => String(number).padStart(2, "0");
 
@@ -50,12 +61,14 @@ export function clock(date) {
 }
 
 /**
- * Local date and time, with UTC as the tooltip.
+ * Local date, time and zone, with UTC as the tooltip.
  * @param {string | null | undefined} utc RFC 3339
  */
 export function timestamp(utc) {
   if (!utc) return null;
   const date = new Date(utc);
   const day = [date.getFullYear(), date.getMonth() + 1, date.getDate()].map(twoDigits).join("-");
-  return h("time", { class: "muted nowrap", datetime: utc, title: utc }, `${day} ${clock(date)}`);
+  const zone = h("span", "small nowrap", zoned.formatToParts(date).find(({ type }) => type === "timeZoneName")?.value);
+  const local = h("span", "nowrap", `${day} ${clock(date)}`);
+  return h("time", { class: "muted", datetime: utc, title: utc }, local, " ", zone);
 }

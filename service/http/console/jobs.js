@@ -3,7 +3,7 @@
 import { getNamed, listNamed } from "./api.js";
 import { fromJson } from "./bytes.js";
 import { badge, card, empty, h, muted, name, pageHeader, table, text, twoLines, update } from "./dom.js";
-import { count, duration, plural, timestamp } from "./format.js";
+import { count, duration, exactDuration, plural, timestamp } from "./format.js";
 import { isAdmin, listableLocks } from "./rights.js";
 import { Pages, chained, filterForm, href, refreshing } from "./view.js";
 
@@ -28,11 +28,14 @@ export function jobCondition(job) {
 }
 
 /**
- * When and why the last attempt at a run has failed.
- * @param {import("./api.js").Run} run
+ * When and why the last attempt at each run has failed.
+ * @param {import("./api.js").Run[]} runs
  */
-export function undoneRun({ id, outcome, ended, reason }) {
-  return h("span", "row", name(fromJson(id)), muted(outcome), timestamp(ended), reason && text(reason));
+export function undoneRuns(runs = []) {
+  const items = runs.map(({ id, outcome, ended, reason }) =>
+    h("li", "row", name(fromJson(id)), muted(outcome), timestamp(ended), reason && text(reason)),
+  );
+  return runs.length > 0 && h("ul", "runs", ...items);
 }
 
 /** @param {string} prefix @param {AbortSignal} signal */
@@ -49,9 +52,9 @@ function overview(prefix, signal) {
     const rows = table(jobs, (job) => fromJson(job.name), [
       { label: "Name", cell: (job) => link(fromJson(job.name)) },
       { label: "State", cell: jobCondition },
-      { label: "Undone runs", cell: (job) => h("div", "", ...(job.undone ?? []).map(undoneRun)) },
+      { label: "Undone runs", cell: (job) => undoneRuns(job.undone) },
       { label: "Last done", cell: (job) => timestamp(job.last_done) ?? muted("never") },
-      { label: "Expected every", cell: (job) => job.expect_every_ms !== null && duration(job.expect_every_ms) },
+      { label: "Expected every", cell: (job) => job.expect_every_ms !== null && exactDuration(job.expect_every_ms) },
     ]);
     update(body, jobs.length > 0 ? rows : empty("No job has been called", scope), pages.footer(now));
   };
@@ -70,21 +73,26 @@ function detail(id, signal) {
   };
   /** @param {import("./api.js").Run} run */
   const took = ({ started, ended }) => started && ended && duration(Date.parse(ended) - Date.parse(started));
+  const pages = new Pages(async (cursor) => {
+    const page = await getNamed("jobs", id, signal, { cursor });
+    return { items: page ? [page] : [], cursor: page?.cursor ?? null };
+  });
   const load = async () => {
-    const job = await getNamed("jobs", id, signal);
+    const parts = await pages.load();
+    const [job] = parts;
     if (!job) return update(body, empty("There is no such job", name(id)));
-    const rows = table(job.runs, (run) => run.key, [
+    const rows = table(parts.flatMap(({ runs }) => runs), (run) => run.key, [
       { label: "Run", cell: (run) => name(fromJson(run.id)) },
       { label: "Outcome", cell: result },
       { label: "Attempts", class: "number", cell: (run) => count(run.attempts) },
       { label: "Started, ended", cell: (run) => twoLines(timestamp(run.started), timestamp(run.ended)) },
       { label: "Duration", class: "number", cell: took },
-      { label: "Host", cell: (run) => run.host && text(run.host) },
+      { label: "Host", cell: ({ host, pid }) => twoLines(host && text(host), pid ? `pid ${pid}` : "") },
     ]);
     const title = h("div", "row", h("h2", "", name(id)), muted(plural(job.run_count, "run")), jobCondition(job));
-    update(body, title, card("Latest runs", rows));
+    update(body, title, card("Latest runs", rows, pages.footer(now)));
   };
-  const { problem } = refreshing(signal, load, { body });
-  const callers = h("a", { href: href("locks", { prefix: id }) }, "Callers");
+  const { problem, now } = refreshing(signal, load, { body });
+  const callers = h("a", { href: href("locks", { lock: id }) }, "Callers");
   return h("div", "stack group", pageHeader("Job", callers, h("a", { href: href("jobs") }, "All jobs")), problem, body);
 }

@@ -5,14 +5,14 @@ import { formatName, toArray } from "./bytes.js";
 import {
   badge, button, card, confirmed, data, empty, facts, fill, h, muted, name, notice, pageHeader, toast, update,
 } from "./dom.js";
-import { Editor, drafts, newDraft } from "./editor.js";
+import { Editor, Expiry, drafts, newDraft } from "./editor.js";
 import { size, timestamp } from "./format.js";
 import { childOf } from "./request.js";
 import { allowed, mayWrite } from "./rights.js";
 import { Search } from "./search.js";
 import { Tree } from "./tree.js";
 import { changeBlock, valueBlock } from "./value.js";
-import { Pages, failure, href, filterForm, refreshing } from "./view.js";
+import { Pages, failedChange, href, filterForm, refreshing } from "./view.js";
 
 /** @typedef {import("./bytes.js").Bytes} Bytes */
 /** @typedef {import("./api.js").Item} Item */
@@ -28,6 +28,8 @@ export function keysView(first, signal) {
   const tree = find ? new Search(prefix, find, signal) : new Tree(prefix, signal);
   const detail = h("div", { class: "stack detail", tabindex: -1 });
   const filter = h("header", "row", filterForm("keys", { prefix, find }, kFilters));
+  // Submitting the same search does not change the address.
+  filter.onsubmit = () => tree.reload();
   const browser = h("section", "card browser", filter, ...tree.elements);
   const split = h("div", "split", browser, detail);
   const create = h("a", { class: "button primary", hidden: allowed("write", "").length === 0 }, "New key");
@@ -240,23 +242,26 @@ class KeyPanel {
   /** @param {number} revision @param {Bytes} value */
   async #rollBack(revision, value) {
     const item = this.#item ?? null;
-    const lease = item?.lease ? " The key keeps its current lease." : item ? "" : " The key will have no lease.";
-    const advice = h("p", "muted", `This writes the old value as a new revision.${lease}`);
+    const expiry = new Expiry(item);
+    const advice = h("p", "muted", "This writes the old value as a new revision.");
     const change = changeBlock(item?.value ?? null, value, "The change");
-    if (await confirmed(`Roll back to revision ${revision}?`, "Roll back", [name(this.#key), change, advice])) {
-      await this.#write(item, value, "Rolled back");
+    const content = [name(this.#key), change, advice, expiry.element];
+    if (await confirmed(`Roll back to revision ${revision}?`, "Roll back", content)) {
+      await this.#write(item, value, "Rolled back", expiry.ttl);
     }
   }
 
   /** @param {Item | null} expected what the user saw @param {Bytes | null} value @param {string} done */
-  async #write(expected, value, done) {
+  async #write(expected, value, done, ttl = "") {
     try {
-      const { succeeded } = await swap(this.#key, expected, value);
+      const result = await swap(this.#key, expected, value, ttl);
+      // A browser repeats a request whose response was lost, and then finds its own change. That proves no new TTL.
+      const succeeded = result.succeeded || (!ttl && (result.current?.value ?? null) === value);
       const advice = "The key was changed meanwhile. Check its new state, then try again.";
       fill(this.#outcome, !succeeded && notice("bad", `Not ${done.toLowerCase()}`, advice));
       if (succeeded) toast(done);
     } catch (error) {
-      fill(this.#outcome, failure(error));
+      fill(this.#outcome, failedChange(error));
     }
     this.#title.focus();
     this.#reload();

@@ -2,7 +2,7 @@
 
 import { kMatchesPerPage, searchKeys } from "./api.js";
 import { empty, h, name, update } from "./dom.js";
-import { size } from "./format.js";
+import { size, timestamp } from "./format.js";
 import { allowed } from "./rights.js";
 import { Pages, chained, href, refreshing } from "./view.js";
 
@@ -31,7 +31,8 @@ export class Search {
     const load = async () => {
       const matches = await pages.load();
       const none = matches.length === 0 && empty("No keys", "No name contains this text.");
-      this.#render = () => update(this.#body, none || h("ul", "", ...matches.map(item)), pages.footer(now));
+      const age = h("footer", "muted small", "As of ", timestamp(new Date().toISOString()));
+      this.#render = () => update(this.#body, none || h("ul", "", ...matches.map(item)), pages.footer(now), age);
       this.#render();
     };
     const { problem, now } = refreshing(signal, load, { body: this.#body, everyMs: kRefreshMs });

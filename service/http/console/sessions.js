@@ -1,20 +1,21 @@
 // The sessions view: sessions and plain leases, and one of them with its keys and locks.
 
 import { end, getLease, list } from "./api.js";
-import { fromJson } from "./bytes.js";
+import { containsIgnoringCase, fromJson, fromText } from "./bytes.js";
 import {
   badge, button, card, data, empty, facts, h, meter, muted, name, pageHeader, table, text, update,
 } from "./dom.js";
 import { count, duration, plural, timestamp } from "./format.js";
-import { Pages, act, href, refreshing } from "./view.js";
+import { Pages, act, chained, filterForm, href, refreshing } from "./view.js";
 
 /** @typedef {import("./api.js").Lease} Lease */
 
 const kLinksMax = 200;
+const kMatchesMin = 50;
 
 /** @type {import("./view.js").View} */
-export function sessionsView({ id }, signal) {
-  return { element: id ? detail(id, signal) : overview(signal) };
+export function sessionsView({ id, find = "" }, signal) {
+  return { element: id ? detail(id, signal) : overview(find, signal) };
 }
 
 /**
@@ -48,15 +49,21 @@ function endButton(lease, refresh) {
   return button("End", () => ask().then(refresh), "quiet danger");
 }
 
-/** @param {AbortSignal} signal */
-function overview(signal) {
+/** @param {string} find @param {AbortSignal} signal */
+function overview(find, signal) {
   const body = h("section", "card slot");
-  const pages = new Pages((cursor) => list("leases", { cursor }, signal));
+  /** @param {Lease} lease */
+  const matches = ({ name, host, owner }) =>
+    [fromJson(name), fromJson(host), fromText(owner ?? "")].some((part) => containsIgnoringCase(part, find));
+  const pages = new Pages(chained(() => [null], kMatchesMin, async (_, at) => {
+    const { items, cursor } = await list("leases", { cursor: at }, signal);
+    return { items: items.filter(matches), cursor };
+  }));
   const load = async () => {
     const leases = await pages.load();
     if (leases.length === 0) {
       const advice = "Locks and keys can end with a session. Users see their own sessions, administrators all.";
-      return update(body, empty("No sessions", advice), pages.footer(now));
+      return update(body, empty("No sessions", find ? "No client, host or user contains this text." : advice));
     }
     leases.sort((a, b) => fromJson(a.name).localeCompare(fromJson(b.name)));
     /** @type {import("./dom.js").Column<Lease>[]} */
@@ -73,7 +80,8 @@ function overview(signal) {
     update(body, table(leases, (lease) => lease.id, shown), pages.footer(now));
   };
   const { problem, now } = refreshing(signal, load, { body });
-  return h("div", "stack", pageHeader("Sessions and leases"), problem, body);
+  const header = pageHeader("Sessions and leases", filterForm("sessions", { find }, { find: "Client, host or user" }));
+  return h("div", "stack", header, problem, body);
 }
 
 /** @param {string} title @param {number} total @param {Node[]} links */
@@ -85,7 +93,8 @@ function linkCard(title, total, links) {
 /** @param {string} title @param {import("./api.js").LockName[]} locks */
 function lockCard(title, locks) {
   const links = locks.slice(0, kLinksMax).map((lock) => {
-    const link = h("a", { href: href("locks", { prefix: fromJson(lock.name) }) }, name(fromJson(lock.name)));
+    const id = fromJson(lock.name);
+    const link = h("a", { href: href("locks", { [lock.election ? "election" : "lock"]: id }) }, name(id));
     return h("span", "", link, lock.election && muted(" (election)"));
   });
   return linkCard(title, locks.length, links);

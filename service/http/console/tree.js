@@ -3,7 +3,7 @@
 import { listFolder, measureFolder } from "./api.js";
 import { button, empty, h, name, update } from "./dom.js";
 import { plural, size } from "./format.js";
-import { isAdmin, mayReadAll } from "./rights.js";
+import { contains, isAdmin, mayReadAll } from "./rights.js";
 import { href, refreshing } from "./view.js";
 
 /** @typedef {import("./bytes.js").Bytes} Bytes */
@@ -15,6 +15,7 @@ import { href, refreshing } from "./view.js";
  * @property {Bytes[]} starts where each page up to the shown one begins
  * @property {Entry[] | null} entries null until loaded
  * @property {Bytes | null} next where the next page begins; null on the last
+ * @property {Bytes} [sought] an entry that the next refresh turns to
  * @property {Map<Bytes, import("./api.js").Usage>} sizes of the entries, as far as they are known
  * @property {number} measureAtMs when the sizes are due again; Infinity while they are read
  */
@@ -66,9 +67,12 @@ export class Tree {
   select(key) {
     this.#selected = key;
     if (key?.startsWith(this.#root)) {
+      let folder = this.#expand(this.#root);
       for (let at = key.indexOf("/", this.#root.length); at >= 0; at = key.indexOf("/", at + 1)) {
-        this.#expand(key.slice(0, at + 1));
+        folder.sought = key.slice(0, at + 1);
+        folder = this.#expand(folder.sought);
       }
+      folder.sought = key;
     }
     this.#render();
     this.refresh();
@@ -98,10 +102,19 @@ export class Tree {
     return href("keys", { prefix: this.#root, key });
   }
 
-  /** @param {Bytes} path */
+  /** @param {Bytes} path @returns {Folder} */
   #expand(path) {
-    if (this.#open.has(path)) return;
-    this.#open.set(path, { starts: [path], entries: null, next: null, sizes: new Map(), measureAtMs: 0 });
+    const fresh = { starts: [path], entries: null, next: null, sizes: new Map(), measureAtMs: 0 };
+    const folder = this.#open.get(path) ?? fresh;
+    this.#open.set(path, folder);
+    return folder;
+  }
+
+  /** @param {Folder} folder @param {Bytes[]} starts */
+  #turn(folder, starts) {
+    folder.starts = starts;
+    if (folder.measureAtMs !== Infinity) folder.measureAtMs = 0;
+    this.refresh();
   }
 
   /**
@@ -114,6 +127,9 @@ export class Tree {
     const start = folder.starts[folder.starts.length - 1];
     const page = await readPage(path, start, this.#signal);
     if (start !== folder.starts[folder.starts.length - 1]) return; // The user turned the page.
+    const { sought = start } = folder;
+    delete folder.sought;
+    if (!contains({ from: start, end: page.next }, sought)) return this.#turn(folder, [path, sought]);
     Object.assign(folder, page);
     this.#render();
     this.#measure(path, folder);
@@ -154,17 +170,15 @@ export class Tree {
     /** @param {string} label @param {Bytes[]} to */
     const turn = (label, to) => {
       const action = () => {
-        folder.starts = to;
         this.#turned = path;
-        if (folder.measureAtMs !== Infinity) folder.measureAtMs = 0;
-        this.refresh();
+        this.#turn(folder, to);
       };
       return h("li", { "data-id": label }, button(`${label} ${kPageEntries}`, action, "node more"));
     };
     return h(
       "ul",
       { "data-id": path },
-      starts.length > 1 && turn("Previous", starts.slice(0, -1)),
+      starts.length > 1 && turn(starts.length > 2 ? "Previous" : "First", starts.slice(0, -1)),
       ...folder.entries.map((entry) => this.#item(path, entry, folder.sizes.get(entry.path))),
       next !== null && turn("Next", [...starts, next]),
     );

@@ -11,8 +11,10 @@ from pathlib import Path
 from urllib.parse import quote
 
 from browser import TELEPHONE, Keys
+from effects import BreakTest, EditingUserTest, ExpiryTest, ListsTest  # noqa: F401
 from fixture import (HOSTILE, ROOT_LOGIN, SETTINGS, ConsoleTest, browser, call, cluster, confirm, get, load_page,
                      log_in, member, open_key, put, put_many, running, save, session)
+from health import CausesTest, HealthTest  # noqa: F401
 from operations import ActionsTest, JsonTest, ProxyTest, download_backup  # noqa: F401 (unittest finds the classes here)
 
 
@@ -225,6 +227,37 @@ class ViewsTest(ConsoleTest):
         browser.find(".lock", "1 waiting")
         self.assertIn("app-2", browser.find(".lock tr", "Holder").text)
         self.assertEqual(browser.texts(".lock h3"), ["billing/invoices"])
+
+    def test_Locks_ShowPastHolders_AndHowEachHoldEnded(self):
+        name, holder = f"past/{HOSTILE}", session(HOSTILE, "app-9", 4709)
+        lock, election = (f"/v1/{kind}/?name={quote(name)}" for kind in ("locks", "elections"))
+        for number in range(45):
+            token = call("POST", lock, {"session": holder}).json()["token"]
+            call("DELETE", f"{lock}&token={token}&{'break' if number == 0 else f'session={holder}'}")
+        call("POST", election, {"session": holder, "value": HOSTILE})
+        token = call("POST", lock, {"session": holder}).json()["token"]
+        browser.go("#/locks?prefix=past/")
+        browser.click("History", ".lock a")
+        browser.find(".card", "Past holders")
+        browser.find("footer", "The history reaches back to")
+        call("DELETE", f"/v1/sessions/{holder}", headers={"User-Agent": "janitor"})
+        browser.refresh_now()
+        row = browser.find("tr", "revoked").text
+        for part in HOSTILE, "app-9, pid 4709", str(token), "janitor (127.0.0.1)":
+            self.assertIn(part, row)
+        self.assertNotIn("broken", browser.text("main"))
+        browser.inspect("past-holders")
+        while "Show more" in browser.text("main"):
+            shown = len(browser.texts("tbody tr"))
+            browser.click("Show more")
+            browser.wait("more rows", lambda: len(browser.texts("tbody tr")) > shown or "Show more" not in browser.text())
+        self.assertEqual(browser.texts("td .badge"), ["revoked", *44 * ["released"], "broken"])
+
+        browser.go("#/locks")
+        browser.fill("#election", name + Keys.ENTER)
+        browser.find(".card", "Past leaders")
+        self.assertEqual(browser.find("tr", "revoked").text.count(HOSTILE), 2)
+        self.assertEqual(len(browser.texts("tbody tr")), 1)
 
     def test_Locks_ShowPermitsSetsAndDelays_AndASessionWhatItWaitsFor(self):
         first, second, third = (session("uploader", f"app-{n}", 4700 + n) for n in (1, 2, 3))

@@ -18,7 +18,8 @@ async function signIn(account) {
     if (!token) throw new ApiError({ status: 401 });
     setToken(token);
   } catch (error) {
-    if (!(error instanceof ApiError && error.code === "noQuorum")) throw error;
+    // Without a quorum, or beyond a limit on connections, the member issues no token.
+    if (!(error instanceof ApiError && ["noQuorum", "overloaded"].includes(error.code))) throw error;
     await checkPassword(account);
     setToken(null, account);
   }

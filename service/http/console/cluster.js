@@ -7,7 +7,7 @@ import {
 } from "./dom.js";
 import { failures } from "./failures.js";
 import { count, duration, plural, size, timestamp } from "./format.js";
-import { following, hasLeader, health, isDiskFull, isUp, samples } from "./monitor.js";
+import { following, hasLeader, health, isDiskFull, isStale, isUp, samples } from "./monitor.js";
 import { isAdmin, mayBackUp } from "./rights.js";
 import { timeline } from "./timeline.js";
 import { act } from "./view.js";
@@ -22,9 +22,13 @@ const kEventsShown = 5;
 /** @type {import("./view.js").View} */
 export function clusterView(_, signal) {
   const body = h("div", "stack");
+  const refusal = h("div", "slot");
   const quotas = h("div", "slot");
   const { problem, now } = following(signal, body, ({ cluster, rows }) => {
+    const reason = !isStale() && cluster.no_room;
+    update(refusal, reason && notice("bad", "Puts and new locks are refused", text(reason)));
     update(quotas, quotaCard(rows));
+    quotas.classList.toggle("stale", isStale());
     return [tiles(cluster, rows), ...warnings(rows), memberCard(cluster, rows)];
   });
   const header = pageHeader(
@@ -33,11 +37,11 @@ export function clusterView(_, signal) {
     mayBackUp() && button("Download a backup", askToBackUp),
   );
   const events = card("Recent events", ...timeline(kEventsShown, signal));
-  return { element: h("div", "stack cluster", header, problem, failures(signal), body, events, quotas) };
+  return { element: h("div", "stack cluster", header, problem, refusal, ...failures(signal), body, events, quotas) };
 }
 
 function askToMoveLeader() {
-  const candidates = (samples.at(-1)?.rows ?? []).filter((row) => row.role === "voter" && isUp(row));
+  const candidates = (samples.at(-1)?.rows ?? []).filter((row) => row.role === "voter" && isUp(row) && !row.draining);
   const options = candidates.map((row) => h("option", { value: row.name }, row.name));
   const target = h("select", "", h("option", { value: "" }, "The best one"), ...options);
   const advice = h("p", "muted", "Writes wait during the transfer. Sessions, locks and watches continue.");
@@ -57,7 +61,7 @@ function tiles(cluster, rows) {
   /** @param {string} label @param {Child} figure @param {string} detail */
   const tile = (label, figure, detail, tone = "") =>
     h("div", "card tile", h("dt", "", label), h("dd", `figure ${tone}`, figure), h("dd", "muted small", detail));
-  const { tone, word, detail } = health(rows);
+  const { tone, word, detail } = health();
   const leader = hasLeader(rows) ? rows.find((row) => row.id === cluster.leader) : undefined;
   const statuses = rows.flatMap((row) => row.status ?? []);
   const newest = leader?.status ?? statuses[0];
@@ -92,13 +96,15 @@ function warnings(rows) {
 
 /** @param {Row} row */
 function stateOf(row) {
+  if (isStale()) return badge("plain", "Unknown");
   if (!isUp(row)) {
     const since = row.down_since && h("div", "", "since ", timestamp(row.down_since));
     return twoLines(badge("bad", "Unreachable"), h("div", "", since, text(row.down_reason ?? "")));
   }
   if (isDiskFull(row.status)) return badge("bad", "Disk full");
   if (row.replication === "snapshot") return badge("warn", "Receiving snapshot");
-  return row.caught_up === false ? badge("warn", "Catching up") : badge("good", "Up");
+  if (row.caught_up === false) return badge("warn", row.role === "leader" ? "Stalled" : "Catching up");
+  return row.draining ? badge("warn", "Draining") : badge("good", "Up");
 }
 
 /** @param {Row} row */

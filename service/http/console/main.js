@@ -5,15 +5,15 @@ import { currentLogin, logIn, logOut, renewLogin } from "./api.js";
 import { chartsView } from "./charts.js";
 import { clientsView } from "./clients.js";
 import { clusterView } from "./cluster.js";
-import { badge, button, byId, empty, fill, h, text, toast, update } from "./dom.js";
-import { drafts } from "./editor.js";
+import { badge, button, byId, confirmed, empty, fill, h, text, toast, update } from "./dom.js";
+import { drafts, hasUnsavedEdit } from "./editor.js";
 import { eventsView } from "./events.js";
 import { groupsView } from "./groups.js";
 import { jobsView } from "./jobs.js";
 import { keysView } from "./keys.js";
 import { locksView } from "./locks.js";
-import { hasLeader, health, startMonitor } from "./monitor.js";
-import { accountInUse, childOf, hasToken, loginEvents, setToken } from "./request.js";
+import { hasLeader, health, isStale, samples, startMonitor } from "./monitor.js";
+import { ApiError, accountInUse, childOf, hasToken, loginEvents, setToken } from "./request.js";
 import { setRights } from "./rights.js";
 import { sessionsView } from "./sessions.js";
 import { settingsView } from "./settings.js";
@@ -42,11 +42,34 @@ function clearPage() {
   return scope.signal;
 }
 
+/** @param {AbortSignal} signal */
+async function readLogin(signal) {
+  try {
+    return await currentLogin(signal);
+  } catch (error) {
+    // A member without a quorum cannot tell an expired token from a new one. It can check a password.
+    if (error instanceof ApiError && error.code === "noQuorum" && hasToken()) onExpired();
+    throw error;
+  }
+}
+
+/**
+ * Builds the views again if the user's rights have changed.
+ * @param {Login} shown @param {AbortSignal} signal
+ */
+async function checkLogin(shown, signal) {
+  /** @param {Login} login */
+  const rightsOf = ({ enabled, user, admin, roles }) => JSON.stringify([enabled, user, admin || roles]);
+  const login = await readLogin(signal);
+  if (login.enabled && login.user === null) onExpired();
+  else if (rightsOf(login) !== rightsOf(shown)) start();
+}
+
 function start() {
   const signal = clearPage();
   const body = h("div");
   const load = async () => {
-    const login = await currentLogin(signal);
+    const login = await readLogin(signal);
     const isOtherUser = login.user !== null && known?.user && login.user !== known.user;
     if (isOtherUser) drafts.clear();
     known = login;
@@ -76,6 +99,7 @@ function onExpired() {
 }
 
 async function onLogOut() {
+  if (hasUnsavedEdit() && !(await confirmed("Discard your unsaved edit?", "Log out"))) return;
   // Requests with the token would fail from now on.
   clearPage();
   try {
@@ -109,13 +133,11 @@ async function replacePassword(signal) {
   keepRenewing(signal);
 }
 
-/** @param {import("./monitor.js").Sample | null} sample */
-function showHealth(sample) {
-  if (!sample) return update(byId("health"), h("a", { href: href("cluster") }, badge("bad", "No answer")));
-  const { cluster, rows } = sample;
-  const { tone, word, detail } = health(rows);
-  const member = rows.find((row) => row.id === cluster.member)?.name ?? "";
-  const title = `${detail}. This is member ${member} of cluster ${cluster.cluster}.`;
+function showHealth() {
+  const { cluster, rows } = samples.at(-1) ?? {};
+  const { tone, word, detail } = health();
+  const member = rows?.find((row) => row.id === cluster?.member)?.name ?? "";
+  const title = cluster && `${detail}. This is member ${member} of cluster ${cluster.cluster}.`;
   update(byId("health"), h("a", { href: href("cluster"), title }, text(member), " ", badge(tone, word)));
 }
 
@@ -135,10 +157,11 @@ function showViews(login) {
   const signal = clearPage();
   showAccount(login);
   if (hasToken()) keepRenewing(signal);
-  startMonitor(signal, (sample) => {
-    showHealth(sample);
-    if (sample && hasLeader(sample.rows)) replacePassword(signal);
-  });
+  const onUpdate = () => {
+    showHealth();
+    if (!isStale() && hasLeader(samples[samples.length - 1].rows)) replacePassword(signal);
+  };
+  startMonitor(signal, () => checkLogin(login, signal), onUpdate);
 
   // A link keeps the view's last prefix.
   const tabs = [
@@ -193,7 +216,7 @@ byId("skip").onclick = (event) => {
   byId("main").focus();
 };
 window.addEventListener("beforeunload", (event) => {
-  if ([...drafts.values()].some((draft) => draft.changed)) event.preventDefault();
+  if (hasUnsavedEdit()) event.preventDefault();
 });
 loginEvents.addEventListener("expired", onExpired);
 start();

@@ -1,12 +1,10 @@
 // Samples the members and their statuses while the console is open, for the header, the cluster view
 // and the charts.
 
-import { currentLogin, memberStatus, members } from "./api.js";
+import { memberStatus, members } from "./api.js";
 import { h, loading, update } from "./dom.js";
-import { plural } from "./format.js";
-import { ApiError } from "./request.js";
-import { isAdmin, setRights } from "./rights.js";
-import { currentAddress, refreshing } from "./view.js";
+import { clock, plural } from "./format.js";
+import { causeOf, currentAddress, refreshing } from "./view.js";
 
 /** @typedef {import("./api.js").Status} Status */
 /** @typedef {import("./api.js").Member & {status: Status | null}} Row `status` is null without an answer. */
@@ -21,34 +19,39 @@ export const kSampledMsMax = 10 * 60_000;
 export const samples = [];
 const updates = new EventTarget();
 let refresh = { problem: h("div"), now() {} };
+/** Why the newest sample is out of date, in a word; "" if it is current. */
+let staleness = "";
 
-/** @param {AbortSignal} signal @param {(sample: Sample | null) => void} onSample null: the request failed */
-export function startMonitor(signal, onSample) {
+export const isStale = () => staleness !== "";
+
+/**
+ * @param {AbortSignal} signal @param {() => Promise<void>} checkLogin runs before each sample
+ * @param {() => void} onUpdate runs after each sample, and when a sample fails or is late
+ */
+export function startMonitor(signal, checkLogin, onUpdate) {
   // Another user may have logged in.
   samples.length = 0;
-  /** @param {unknown} error */
-  const noStatus = (error) => (error instanceof ApiError && error.status >= 500 ? null : Promise.reject(error));
-  /** @param {import("./api.js").Member} member */
-  const withStatus = async (member) => ({ ...member, status: await memberStatus(member.id, signal).catch(noStatus) });
-  const load = async () => {
-    /** @type {Sample | null} */
-    let sample = null;
-    try {
-      const cluster = await members(signal);
-      const ms = Date.now();
-      const rows = await Promise.all(cluster.members.map(withStatus));
-      rows.sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
-      sample = { ms, cluster, rows };
-      samples.push(sample);
-      while (samples[0].ms < ms - kSampledMsMax) samples.shift();
-    } finally {
-      if (!signal.aborted) onSample(sample);
-      updates.dispatchEvent(new Event("sampled"));
-    }
-    // A user who was just granted a right must not need a new login.
-    if (!isAdmin()) setRights(await currentLogin(signal));
+  staleness = "";
+  updates.addEventListener("updated", onUpdate, { signal });
+  /** @param {string} word */
+  const publish = (word) => {
+    staleness = word;
+    updates.dispatchEvent(new Event("updated"));
   };
-  refresh = refreshing(signal, load, { whileHidden: () => currentAddress().view === "charts" });
+  /** @param {import("./api.js").Member} member */
+  const withStatus = async (member) => ({ ...member, status: await memberStatus(member.id, signal) });
+  const load = async () => {
+    await checkLogin();
+    const cluster = await members(signal);
+    const ms = Date.now();
+    const rows = await Promise.all(cluster.members.map(withStatus));
+    rows.sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
+    samples.push({ ms, cluster, rows });
+    while (samples[0].ms < ms - kSampledMsMax) samples.shift();
+    publish("");
+  };
+  const whileHidden = () => currentAddress().view === "charts";
+  refresh = refreshing(signal, load, { whileHidden, onStale: (error) => publish(causeOf(error).word) });
 }
 
 /**
@@ -56,10 +59,13 @@ export function startMonitor(signal, onSample) {
  * @param {AbortSignal} signal @param {HTMLElement} body @param {(sample: Sample) => import("./dom.js").Child[]} render
  */
 export function following(signal, body, render) {
-  const show = () => update(body, ...(samples.length > 0 ? render(samples[samples.length - 1]) : []));
-  if (samples.length > 0) show();
+  const show = () => {
+    body.classList.toggle("stale", isStale());
+    update(body, ...(samples.length > 0 ? render(samples[samples.length - 1]) : []));
+  };
+  if (samples.length > 0 || isStale()) show();
   else body.append(loading());
-  updates.addEventListener("sampled", show, { signal });
+  updates.addEventListener("updated", show, { signal });
   return refresh;
 }
 
@@ -84,15 +90,27 @@ export const isDiskFull = (status) => status !== null && status.disk_free_bytes 
  */
 const isFit = (row) => isUp(row) && row.caught_up !== false && !row.obstacle;
 
-/** @param {Row[]} rows @returns {{tone: import("./dom.js").Tone, word: string, detail: string}} */
-export function health(rows) {
+/**
+ * The cluster's health now, as far as this member knows it.
+ * @returns {{tone: import("./dom.js").Tone, word: string, detail: string}}
+ */
+export function health() {
+  const sample = samples.at(-1);
+  const since = sample ? ` since ${clock(new Date(sample.ms))}` : "";
+  if (!sample || isStale()) return { tone: "bad", word: staleness, detail: `The health is unknown${since}` };
+  const { cluster, rows } = sample;
   const voters = rows.filter((row) => row.role !== "learner");
   const up = voters.filter(isUp).length;
   const quorum = Math.floor(voters.length / 2) + 1;
   if (up < quorum) return { tone: "bad", word: "No quorum", detail: `${up} of ${voters.length} voters reachable` };
   if (!hasLeader(rows)) return { tone: "bad", word: "No leader", detail: "Requests wait for one" };
+  // A leader is behind only if it commits nothing.
+  const isStalled = rows.some((row) => row.role === "leader" && !row.caught_up);
+  if (isStalled) return { tone: "bad", word: "Writes stall", detail: "Check the members' disks and links" };
+  if (cluster.no_room) return { tone: "bad", word: "Refuses writes", detail: "Reads and deletes work" };
   const spare = voters.filter(isFit).length - quorum;
   const detail = spare <= 0 ? "Tolerates no failure" : `Tolerates ${plural(spare, "failure")}`;
-  const sound = voters.every(isFit) && rows.every((row) => isUp(row) && !isDiskFull(row.status));
+  const isReady = rows.some((row) => !row.draining);
+  const sound = isReady && voters.every(isFit) && rows.every((row) => isUp(row) && !isDiskFull(row.status));
   return sound ? { tone: "good", word: "Healthy", detail } : { tone: "warn", word: "Degraded", detail };
 }

@@ -107,7 +107,7 @@ async function exchange(method, path, { query = {}, headers = {}, body, signal }
   const arrival = (step) => {
     clearTimeout(timer);
     timer = setTimeout(() => control.abort(), kSilenceMs);
-    return step.catch(() => Promise.reject(new ApiError({ status: 0, message: "The member does not answer." })));
+    return step.catch(() => Promise.reject(new ApiError({ status: 0, message: "No response arrived." })));
   };
   try {
     const all = { Accept: "application/json", ...(credentials && { Authorization: credentials }), ...headers };

@@ -16,6 +16,8 @@ import { ApiError, childOf } from "./request.js";
  */
 
 const kRefreshMs = 2000;
+// A refresh that takes longer leaves the view out of date.
+const kLateMs = 4000;
 
 /**
  * The address of a view, such as #/keys?key=a/b.
@@ -68,17 +70,37 @@ export function sleep(ms, signal) {
 export const isForbidden = (error) => error instanceof ApiError && error.status === 403;
 
 /** @param {unknown} error */
+const messageOf = (error) => h("p", "", text(error instanceof Error ? error.message : String(error)));
+
+/**
+ * The cause of a failure: a word for the header, and a title for notices.
+ * @param {unknown} error
+ */
+export function causeOf(error) {
+  if (!(error instanceof ApiError)) return { word: "Unknown", title: "Something went wrong" };
+  if (error.status === 0) return { word: "No answer", title: "This member does not answer" };
+  if (error.status === 403) return { word: "Not permitted", title: "Not permitted" };
+  if (error.status === 429) return { word: "Over a limit", title: "A limit is reached" };
+  if (error.code === "noQuorum") return { word: "No quorum", title: "This member reaches no quorum" };
+  return { word: "Unknown", title: "The request failed" };
+}
+
+/** @param {unknown} error */
 export function failure(error) {
-  const message = h("p", "", text(error instanceof Error ? error.message : String(error)));
-  if (!(error instanceof ApiError)) return notice("bad", "Something went wrong", message);
-  if (error.status === 403) return notice("warn", "Not permitted", message);
-  if (error.status === 0) {
-    const links = otherMembers().map(({ name, origin }) => h("a", { href: `${origin}/${location.hash}` }, text(name)));
-    const others = links.length > 0 && h("p", "row", "Other members:", ...links);
-    return notice("bad", "This member does not answer", h("p", "", "What is shown may be out of date."), others);
-  }
-  if (error.code === "noQuorum") return notice("bad", "The cluster has no quorum", message);
-  return notice("bad", error.status === 429 ? "Too many requests" : "The request failed", message);
+  // This member may be the only one that is down or cut off.
+  const isLocal = error instanceof ApiError && (error.status === 0 || error.code === "noQuorum");
+  const links = otherMembers().map(({ name, origin }) => h("a", { href: `${origin}/${location.hash}` }, text(name)));
+  const others = isLocal && links.length > 0 && h("p", "row", "Other members:", ...links);
+  return notice(isForbidden(error) ? "warn" : "bad", causeOf(error).title, messageOf(error), others);
+}
+
+/**
+ * Like failure(), for a change. The notice stays true when the member answers again.
+ * @param {unknown} error @param {string} advice for an unknown outcome
+ */
+export function failedChange(error, advice = "The change may have been made. Check before you try again.") {
+  const isUnknown = error instanceof ApiError && error.outcome === "unknown";
+  return isUnknown ? notice("bad", "The outcome is unknown", messageOf(error), h("p", "", advice)) : failure(error);
 }
 
 /**
@@ -94,9 +116,7 @@ export function act(title, verb, change, ...children) {
       toast(await change());
       return true;
     } catch (error) {
-      const shown = failure(error);
-      if (error instanceof ApiError && error.outcome === "unknown") shown.append(h("p", "", "It may have happened."));
-      fill(problem, shown);
+      fill(problem, failedChange(error));
       // Escape closes the dialog even during the request.
       if (!problem.isConnected) toast(`${verb}: ${error instanceof Error ? error.message : error}`);
       return false;
@@ -119,30 +139,40 @@ export function missingNotice(missing) {
  * shown in `problem` until a call succeeds.
  * @param {AbortSignal} signal
  * @param {() => Promise<void>} load
- * @param {{body?: HTMLElement, whileHidden?: () => boolean, everyMs?: number}} options
- *   `body` shows that it is loading, and is emptied if the user may not see its content.
+ * @param {{body?: HTMLElement, whileHidden?: () => boolean, everyMs?: number, onStale?: (error: unknown) => void}}
+ *   options `body` shows that it is loading, is grey while it is out of date, and is emptied if the user may not see
+ *   its content. `onStale` is called when a call fails or is late.
  */
 export function refreshing(signal, load, options = {}) {
-  const { body = h("div"), whileHidden = () => false, everyMs = kRefreshMs } = options;
+  const { body = h("div"), whileHidden = () => false, everyMs = kRefreshMs, onStale } = options;
   const problem = h("div", "slot");
   let pause = childOf(signal);
   const now = () => pause.abort();
   document.addEventListener("visibilitychange", now, { signal });
   body.append(loading());
+  /** @param {unknown} error */
+  const markStale = (error) => {
+    if (signal.aborted) return;
+    body.classList.add("stale");
+    onStale?.(error);
+  };
 
   const run = async () => {
     while (!signal.aborted) {
       pause = childOf(signal);
       const start = performance.now();
       let leastMs = kRefreshMs;
+      const late = setTimeout(markStale, kLateMs, new ApiError({ status: 0 }));
       try {
         if (whileHidden() || !document.hidden) {
           await load();
           leastMs = everyMs;
+          body.classList.remove("stale");
           update(problem);
         }
       } catch (error) {
         if (signal.aborted) return;
+        markStale(error);
         const shown = failure(error);
         if (isForbidden(error)) {
           // Each refusal is a line in the audit log.
@@ -155,6 +185,7 @@ export function refreshing(signal, load, options = {}) {
         body.querySelector(".loading")?.remove();
         update(problem, shown);
       }
+      clearTimeout(late);
       // An expensive refresh runs less often.
       await sleep(Math.max(leastMs, Math.min(4 * (performance.now() - start), 10_000)), pause.signal);
       pause.abort();

@@ -5,6 +5,7 @@ coord_test(bench_test SOURCES histogram_test.cc etcd/message_test.cc DEPS bench_
 coord_python_test(Benchmarks.AreSummarized results_test.py FIRST_TIER)
 coord_python_test(Benchmarks.DrawAndJudgeSteadyCases steady_test.py FIRST_TIER)
 coord_python_test(Benchmarks.CountTheSameCostTwice cost_test.py)
+coord_python_test(Benchmarks.CheckEveryFeaturesAnswer features_test.py)
 coord_python_test(Clients.OutlastAKillAsASecuredFleet fleet_test.py TIMING)
 
 # Tests run coord-bench and fleet-driver. The others are built on request, by `run` or by the target `benchmarks`.

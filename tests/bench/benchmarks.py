@@ -1,12 +1,9 @@
 """The benchmarks of throughput and latency. Each is a command of `run`, whose help shows its docstring."""
 
-import contextlib
 import functools
-import http.client
 import json
 import os
 import resource
-import ssl
 import subprocess
 import sys
 import time
@@ -16,7 +13,7 @@ from typing import Any
 
 import coord
 from driver import Measurements, alternate, as_flags, build, new_cluster, run_load, say, security_of, used_s
-from harness import BIN, ROOT, Member
+from harness import BIN, ROOT
 from results import Figures
 
 # The system that Coord is compared with, for each protocol.
@@ -155,44 +152,3 @@ def python_locks(options: Namespace) -> None:
                 yield "lock", repeat(options, lambda: lock(client))
     build(packages=True)
     alternate(options, ["coord", "etcd"], measure)
-
-
-class PlainHttp(http.client.HTTPSConnection):
-    """Gets and puts without retries, deadlines or failover."""
-
-    def get(self, key: str) -> object:
-        return self.call("GET", key, None)
-
-    def put(self, key: str, value: bytes) -> object:
-        return self.call("PUT", key, value)
-
-    def call(self, method: str, key: str, value: bytes | None) -> object:
-        self.request(method, f"/v1/kv?key={key}", value, {"Accept": "application/json"})
-        body = json.load(response := self.getresponse())
-        assert response.status < 300, body
-        return body
-
-
-def python_calls(options: Namespace) -> None:
-    """One client's gets and puts with TLS and a user: the package coord against python3-etcd3 and http.client, all on
-    Coord. Fails below python3-etcd3's rate."""
-    def connect(side: str, leader: Member) -> Any:
-        import etcd3  # build() installs it
-        security = security_of(options)
-        assert security
-        user = security.users[0]
-        ca, certificate, key = security.ca, security.certificate(user), security.key(user)
-        if side == "coord":
-            return coord.Client(leader.address, tls_ca=ca, tls_cert=certificate, tls_key=key)
-        if side == "etcd3":
-            return etcd3.client("127.0.0.1", leader.port, ca_cert=ca, cert_cert=certificate, cert_key=key)
-        context = ssl.create_default_context(cafile=ca)
-        context.load_cert_chain(certificate, key)
-        return PlainHttp(leader.address, context=context)
-
-    def measure(side: str) -> Measurements:
-        with new_cluster(options, "coord") as cluster, contextlib.closing(connect(side, cluster.leader())) as client:
-            yield "put", repeat(options, lambda: client.put("bench/key", b"x" * 100))
-            yield "get", repeat(options, lambda: client.get("bench/key"))
-    build(packages=True)
-    alternate(options, ["coord", "etcd3", "http"], measure)

@@ -5,6 +5,7 @@ import functools
 import itertools
 import json
 import os
+import shutil
 import subprocess
 import sys
 import time
@@ -19,6 +20,7 @@ from security import Security
 from tests.zookeeper.reference import ZooKeeper
 
 Measurements = Iterator[tuple[str, Figures]]  # each with the name of its load
+GOPATH = Path("/usr/share/gocode")  # where Debian installs Go libraries
 say = functools.partial(print, file=sys.stderr)
 cached_security = functools.cache(Security)
 
@@ -31,12 +33,35 @@ def build(*targets: str, packages: bool = False) -> None:
                        check=True)
 
 
+def is_folder(release: str) -> bool:
+    return "/" in release or Path(release).is_dir()
+
+
+def tree_of(release: str, *targets: str) -> Path:
+    """The folder of that name, or the checkout of that commit, in which it builds the targets."""
+    if is_folder(release):
+        return Path(release).resolve()
+    subprocess.run([ROOT / "tests/releases/build", release, *targets], stdout=2, check=True)
+    return ROOT / "build/releases" / release
+
+
 def programs_of(release: str) -> Path:
     """The folder of that name, or the one in which it builds that commit."""
-    if "/" in release or Path(release).is_dir():
-        return Path(release).resolve()
-    subprocess.run([ROOT / "tests/releases/build", release, "coordd", "coordctl"], stdout=2, check=True)
-    return ROOT / "build/releases" / release / "build/release/bin"
+    tree = tree_of(release, "coordd", "coordctl")
+    return tree if is_folder(release) else tree / "build/release/bin"
+
+
+def compile_go(sources: Path, kind: str, checkout: Path, folder: Path) -> str:
+    """Returns the program in `folder`. The kind "go" uses the checkout's client, and "etcd" uses etcd's."""
+    for file in sources.glob("*.go"):
+        shutil.copy(file, folder)
+    (folder / "go.mod").write_text(
+        f'module driver\ngo 1.19\nrequire coord.example/coord.git/client/go v0.0.0\n'
+        f'replace coord.example/coord.git/client/go => "{checkout}/client/go"\n')
+    modules = {"GO111MODULE": "off", "GOPATH": str(GOPATH)} if kind == "etcd" else {"GO111MODULE": "on"}
+    subprocess.run(["go", "build", "-buildvcs=false", f"-tags={kind}", "-o", kind], cwd=folder, check=True,
+                   env=os.environ | {"GOPROXY": "off", "GOWORK": "off"} | modules)
+    return str(folder / kind)
 
 
 def as_flags(**values: object) -> list[str]:
@@ -59,6 +84,17 @@ def new_cluster(options: Namespace, system: str, *flags: str, binaries: Path | N
 def security_of(options: Namespace) -> Security | None:
     """The credentials for --login and --users, which all clusters share. None: plain text, without users."""
     return None if options.login == "none" else cached_security(options.login, options.users, 3 + options.learners)
+
+
+def client_settings(security: Security | None, endpoints: str) -> dict[str, str]:
+    """coordctl's variables for the first user."""
+    settings = {"ENDPOINTS": endpoints}
+    if security:
+        user = security.users[0]
+        settings |= {"TLS_CA": str(security.ca)} | (
+            {"USER": user, "PASSWORD": security.password} if security.login == "password" else
+            {"TLS_CERT": str(security.certificate(user)), "TLS_KEY": str(security.key(user))})
+    return settings
 
 
 def configure(options: Namespace, system: str, flags: tuple[str, ...], binaries: Path | None) -> Cluster:
@@ -152,9 +188,10 @@ def note_other_load() -> None:
         say(f"Note: other programs use {busy:.0%} of the processors")
 
 
-def alternate(options: Namespace, sides: list[str], *parts: Callable[[str], Measurements]) -> Results:
+def alternate(options: Namespace, sides: list[str], *parts: Callable[[str], Measurements],
+              brief: bool = False) -> Results:
     """In each run, the sides take turns at each of the `parts`. Prints the results, even after a failure, and exits
-    if they miss a requirement."""
+    if they miss a requirement. If the parts are `brief`, it checks for other load only before the first of a run."""
     if options.against:
         sides = ["coord", "other"]
     chosen = options.systems or sides
@@ -179,8 +216,9 @@ def alternate(options: Namespace, sides: list[str], *parts: Callable[[str], Meas
         for run, part in itertools.product(range(1, options.runs + 1), parts):
             # Alternate the order, so that drift in the machine's speed favours no side.
             for side in chosen[::1 if run % 2 else -1]:
-                os.sync()
-                note_other_load()
+                if not brief or part is parts[0]:
+                    os.sync()
+                    note_other_load()
                 for load, figures in part(side):
                     say(f"run {run}, {side} {load}:", *(f"{name}={value:.7g}" for name, value in figures.items()))
                     results.add(load, side, figures)

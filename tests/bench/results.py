@@ -8,7 +8,8 @@ Figures = dict[str, float]
 # For these, one bad run counts. All others are medians.
 SUMMARIES: dict[str, Callable[[list[float]], float]] = {
     "fails": sum, "lost": max, "leader_changed": max, "max_us": max, "peak_mib": max}
-COSTS = {"p50": "p50_us", "cpu": "members_cpu_us", "leader": "leader_cpu_us"}
+COSTS = {"p50": "p50_us", "cpu": "members_cpu_us", "leader": "leader_cpu_us", "client": "client_cpu_us",
+         "elapsed": "elapsed_us"}
 
 
 class Results:
@@ -50,7 +51,7 @@ class Results:
                 print(f"  {name:26}", *cells)
 
     def missed(self, requirements: list[str]) -> list[str]:
-        """A message for each LOAD:SIDE:RATIO[:p50|:cpu|:leader] that is not met."""
+        """A message for each LOAD:SIDE:RATIO[:COST] that is not met."""
         messages = []
         for requirement in requirements:
             load, side, least, *cost = requirement.split(":")

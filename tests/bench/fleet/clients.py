@@ -17,12 +17,12 @@ from pathlib import Path
 from typing import Any, NamedTuple, Self
 
 import node_package
+from driver import GOPATH, client_settings, compile_go
 from harness import BIN, ENVIRONMENT, Cluster, Member, wait_until
 from results import Figures
 from security import PREFIX, Security
 
 HERE = Path(__file__).parent
-GOPATH = Path("/usr/share/gocode")  # where Debian installs Go libraries
 # Clients in one process: within its limit on open files, and for Python few enough to share one interpreter lock.
 KINDS = {"go": 1000, "libcoord": 250, "python": 25, "node": 250, "etcd": 1000}
 
@@ -50,16 +50,8 @@ def prepare(kind: str, source: Path, folder: Path) -> list[str]:
     if kind == "node":
         node_package.install(folder, source)
         return ["node", str(shutil.copy(HERE / "node_driver.js", folder))]
-    for file in HERE.glob("*.go"):
-        shutil.copy(file, folder)
-    (folder / "go.mod").write_text(
-        f'module driver\ngo 1.19\nrequire coord.example/coord.git/client/go v0.0.0\n'
-        f'replace coord.example/coord.git/client/go => "{source}/client/go"\n')
-    modules = {"GO111MODULE": "off", "GOPATH": str(GOPATH)} if kind == "etcd" else {"GO111MODULE": "on"}
-    subprocess.run(["go", "build", "-buildvcs=false", f"-tags={kind}", "-o", kind], cwd=folder, check=True,
-                   env=os.environ | {"GOPROXY": "off", "GOWORK": "off"} | modules)
     # Real clients do not share a heap, whose collection delays them all at once.
-    return ["env", "GOGC=400", str(folder / kind)]
+    return ["env", "GOGC=400", compile_go(HERE, kind, source, folder)]
 
 
 class Fleet:
@@ -73,14 +65,9 @@ class Fleet:
         self.lost: dict[int, str] = {}  # with the reason; also waiters that were granted the lock
         self.expected = Claims(set(), set())
         self.reported_at = 0.0  # of the last line from any driver
-        self.settings = {"ENDPOINTS": cluster.endpoints}
+        self.settings = client_settings(security, cluster.endpoints)
         if learners := cluster.members[3:]:
-            self.settings = {"ENDPOINTS": ",".join(each.address for each in learners), "STAY": "true"}
-        if security:
-            user = security.users[0]
-            self.settings |= {"TLS_CA": str(security.ca)} | (
-                {"USER": user, "PASSWORD": security.password} if security.login == "password" else
-                {"TLS_CERT": str(security.certificate(user)), "TLS_KEY": str(security.key(user))})
+            self.settings |= {"ENDPOINTS": ",".join(each.address for each in learners), "STAY": "true"}
 
     def __enter__(self) -> Self:
         return self

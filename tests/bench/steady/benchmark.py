@@ -17,8 +17,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from driver import build, note_other_load, programs_of, say
-from fleet.clients import GOPATH
+from driver import GOPATH, build, note_other_load, programs_of, say
 from harness import BIN, ROOT
 from security import Security
 from steady.cases import Case, Run, judge, medians, select

@@ -31,7 +31,9 @@ export function failures(signal) {
 const hasIdleShards = ({ failing = 0, hung = 0, unowned }) => failing + hung + unowned > 0;
 
 /** @param {number} hidden @param {string} noun @param {string} address */
-const rest = (hidden, noun, address) => hidden > 0 && h("a", { href: address }, plural(hidden, `more ${noun}`));
+function rest(hidden, noun, address) {
+  return hidden > 0 && h("p", "", h("a", { href: address }, plural(hidden, `more ${noun}`)));
+}
 
 /** @param {Listed["jobs"]} job */
 function jobSummary(job) {
@@ -54,5 +56,5 @@ async function noticeOf(kind, fails, condition, signal) {
     return h("p", "row", h("a", { href: href(kind, { [noun]: id }) }, name(id)), ...[condition(item)].flat());
   });
   const more = rest(failed.length - kNamesShown, noun, href(kind));
-  return failed.length > 0 && notice("bad", `${plural(failed.length, noun)} in trouble`, ...rows, more && h("p", "", more));
+  return failed.length > 0 && notice("bad", `${plural(failed.length, noun)} in trouble`, ...rows, more);
 }

@@ -18,6 +18,7 @@ from harness import STEADY, Cluster, eventually, slow
 from python_connect_test import Test, coord
 
 SOON, LONG = 15, 600
+BARE, JSON = "application/octet-stream", "application/json"
 RESULT = {"revision": 9, "events": [], "items": [], "more": False, "count": 0, "token": "9", "ttl_ms": 60_000}
 
 
@@ -26,7 +27,10 @@ def problem(code):
 
 
 class Gateway(http.server.BaseHTTPRequestHandler):
-    """Passes each request on. The response to one that starts with `server.hides` is replaced by `server.page`."""
+    """Passes each request on. The response to one that starts with `server.hides` is replaced by `server.page`.
+
+    `server.changes` replace the headers of a bare value, and None removes one.
+    """
 
     protocol_version = "HTTP/1.1"
 
@@ -41,6 +45,11 @@ class Gateway(http.server.BaseHTTPRequestHandler):
             body = json.dumps(page).encode() if page else body
             headers = {"Coord-Revision": "9", "Content-Length": len(body)}
             server.pages += 1
+        if self.path.startswith("/v1/kv"):
+            server.forms.append(headers.get("Content-Type"))
+            if server.forms[-1] == BARE:
+                headers = {name: value for name, value in (headers | server.changes).items() if value}
+                self.close_connection = "Content-Length" not in headers
         head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
         self.wfile.write(f"HTTP/1.1 {status} \r\n{head}\r\n".encode() + body)
 
@@ -53,6 +62,7 @@ class Pages(Test):
         self.cluster = self.enterContext(Cluster(1, STEADY))
         self.gateway = gateway = self.enterContext(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Gateway))
         gateway.member, gateway.hides, gateway.pages, gateway.requests = self.cluster.members[0], (), 0, []
+        gateway.forms, gateway.changes = [], {}
         gateway.handle_error = lambda *_: None
         threading.Thread(target=gateway.serve_forever, args=[0.02], daemon=True).start()
         self.addCleanup(gateway.shutdown)
@@ -79,6 +89,35 @@ class Pages(Test):
             with self.hiding(start, status, page):
                 made = self.pool.submit(call)
             self.assertEqual(made.result(SOON), result, start)
+
+    def test_get_takes_the_bare_value_and_equals_a_list(self):
+        client, lease = self.client, self.client.lease_grant(LONG)
+        for key, value, expiry in [(".", b"", {}), (b"\xff\0", b"\xff\0\r\n", {"lease": lease}),
+                                   ("ü/../", b'{"key": "other", "value": "x"}', {"ttl": LONG})]:
+            first = client.put(key, "first").revision
+            client.put(key, value, **expiry)
+            client.put("later", "")
+            for revision in first, None:
+                item, [listed] = client.get(key, revision=revision), client.list(key, revision=revision)
+                self.assertEqual((item, self.gateway.forms[-2]), (listed, BARE))
+            self.assertAlmostEqual(item.remaining, expiry.get("ttl"), delta=60)
+
+    def test_get_takes_json_if_a_proxy_changes_what_it_needs(self):
+        self.enterContext(mock.patch.multiple("coord._lines", **python_lines_test.HURRIED))
+        self.client.put("k", "first")
+        weak = {"ETag": 'W/"%d"' % self.client.put("k", '{"value": "inner"}').revision}
+        [stored] = self.client.list("k")
+        for index, changes in enumerate([
+                weak, {"ETag": None}, {"ETag": '"11-5f3a"'}, {"ETag": '"3735928559"'}, {"ETag": '"0"'},
+                {"Coord-Version": None}, {"Coord-Create-Revision": None}, {"Coord-Lease": "1, 1"},
+                {"Coord-Remaining-Ms": "soon"}, {"Content-Encoding": "gzip"}, {"Content-Length": None}]):
+            client = self.connect(self.address, stay=True)
+            if index == 1:
+                python_lines_test.get_line(client)
+            self.gateway.changes, self.gateway.forms = changes, []
+            with self.assertNoLogs("coord", logging.WARNING):  # the value may be a secret
+                self.assertEqual([client.get("k"), client.get("k")], [stored, stored], changes)
+            self.assertEqual(self.gateway.forms, [BARE, BARE] if changes is weak else [BARE, JSON, JSON], changes)
 
     def test_write_on_the_callers_thread_is_repeated(self):
         self.enterContext(mock.patch.multiple("coord._lines", **python_lines_test.HURRIED))

@@ -285,7 +285,7 @@ class Cluster:
         timeout = member_timeout(min(attempt.patience, call.deadline - now()))
         query = {"wait": to_duration(wait) if call.use is Use.POLL else None, "timeout": timeout,
                  "elapsed": None if call.request.began is None else to_duration(now() - call.request.began)}
-        request = Request(call.request.method, call.request.path, {**query, **call.request.query}, call.request.body)
+        request = call.request.with_defaults(query)
         # Hedges take over from a silent attempt, so it can wait longer for a member that is only slow.
         silence = attempt.patience + (wait if call.use is Use.POLL else attempt.patience)
         headers = {"Idempotency-Key": call.number} if call.number else {}

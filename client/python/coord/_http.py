@@ -27,8 +27,9 @@ _HEAD_BYTES_MAX = 64 * 1024  # with interim responses and a stranger's body; als
 _BODY_BYTES_MAX, _VALUES_MAX = 256 << 20, 4_000_000
 _HEAD_END, _LINE_END = re.compile(rb"\n\r?\n"), re.compile(rb"\n")
 _STATUS = re.compile(rb"http/1\.(\d) ([1-9]\d\d)\s")
-_FIELD = re.compile(rb"\n(content-length|transfer-encoding|connection|coord-[a-z]+):(.*)")
+_FIELD = re.compile(rb"\n(content-length|content-encoding|transfer-encoding|connection|etag|coord-[a-z-]+):(.*)")
 _CHUNK_SIZE = re.compile(rb"([0-9a-f]{1,16})[ \t]*[;\r]")
+_NUMBER = re.compile(rb"\d{1,20}")
 _NOTHING = memoryview(b"")
 _PROBLEM = {"code", "message", "outcome"}  # the fields of a member's error
 
@@ -40,6 +41,10 @@ class Request:
     query: Query  # None and False are left out
     body: bytes | Json | None = None
     began: float | None = None  # each attempt sends the time since then as "elapsed"
+    bare: bool = False  # a get, which asks for the value without JSON. The response's item then lacks the key.
+
+    def with_defaults(self, query: Query) -> "Request":
+        return Request(self.method, self.path, {**query, **self.query}, self.body, bare=self.bare)
 
 
 @dataclass
@@ -70,6 +75,7 @@ class Connection(asyncio.BufferedProtocol):
         self._network = network
         self._silence: float | None = None  # the limit of the current request; None while the connection is idle
         self._unsent, self._unread = _NOTHING, bytearray()
+        self._bare = False  # the latest request has asked for a bare value
         self._room = 0  # how many more bytes the current response may have
         self._progress: asyncio.Future[bool] | None = None
         self._writable, self._lost = True, False
@@ -139,6 +145,9 @@ class Connection(asyncio.BufferedProtocol):
         wake(self._progress)
 
     def _begin(self, request: Request, headers: Mapping[str, str]) -> None:
+        self._bare = request.bare and not self._network.needs_json
+        if self._bare:
+            headers = {**headers, "Accept": "application/octet-stream"}
         self.used_at, self._unsent = now(), memoryview(self._encode(request, headers))
         self.sends_much = len(self._unsent) > _PART_BYTES
 
@@ -152,7 +161,8 @@ class Connection(asyncio.BufferedProtocol):
             self._room = _BODY_BYTES_MAX
         try:
             content = b"" if status in (204, 304) else await self._read_body(fields)
-            _check_values(content)
+            if not self._bare or status >= 300:
+                _check_values(content)
         except _TooLarge:
             if is_member:
                 raise Error("requestTooLarge", f"the response of {self.address} has over {_BODY_BYTES_MAX >> 20} MiB, "
@@ -246,6 +256,11 @@ class Connection(asyncio.BufferedProtocol):
 
     def _decode(self, status: int, headers: _Fields, content: bytes) -> Response:
         revision, cluster = headers.get(b"coord-revision"), headers.get(b"coord-cluster")
+        if self._bare and cluster and status < 300:
+            if item := _read_bare(headers, content):
+                return Response(item, True, int(revision or 0), b"coord-draining" in headers)
+            self._network.needs_json = True
+            raise Error("connectionLost", f"{self.address}: a proxy has changed the response", "unknown")
         try:
             body = {} if status == 204 else json.loads(content)
         except ValueError as failure:
@@ -282,6 +297,20 @@ class Connection(asyncio.BufferedProtocol):
         if connecting:
             return Error("unreachable", f"cannot connect to {self.address}: {reason}")
         return Error("connectionLost", f"the connection to {self.address} broke: {reason}", outcome)
+
+
+def _read_bare(fields: _Fields, content: bytes) -> Json | None:
+    """None if a proxy has changed the response. Unlike JSON, a bare value does not show that it is cut short."""
+    numbers = [fields.get(b"coord-create-revision", b""), fields.get(b"etag", b"").strip(b'w/"'),  # it may be weak
+               fields.get(b"coord-revision", b""), fields.get(b"coord-version", b""), fields.get(b"coord-lease", b"0"),
+               fields.get(b"coord-remaining-ms", b"0")]
+    is_framed = b"content-length" in fields or b"transfer-encoding" in fields
+    if not is_framed or b"content-encoding" in fields or not all(map(_NUMBER.fullmatch, numbers)):
+        return None
+    created, modified, revision, version, lease, remaining = map(int, numbers)
+    item = {"value": content, "create_revision": created, "mod_revision": modified, "version": version, "lease": lease,
+            "remaining_ms": remaining}
+    return item if created <= modified <= revision else None
 
 
 def _check_values(content: bytes) -> None:

@@ -60,7 +60,7 @@ class Line(Connection):
     def attempt(self, request: Request, number: str | None, seconds: float) -> Response | None:
         """Blocks for up to `seconds`. Without a response, `begun` says whether the request may have been sent."""
         try:
-            self._begin(Request(request.method, request.path, {**self._query, **request.query}, request.body),
+            self._begin(request.with_defaults(self._query),
                         {**self._headers, "Idempotency-Key": number} if number else self._headers)
             if len(self._unsent) <= _RECORD_BYTES:
                 self.begun, self._prompt_until = True, self.used_at + seconds

@@ -38,6 +38,7 @@ _spare_users: set["Network"] = set()
 class Network:
     def __init__(self, tls: Tls | None, *, spread: bool) -> None:
         self.read_buffer = memoryview(bytearray(_READ_BYTES))  # or asyncio allocates this much for each read
+        self.needs_json = False  # a proxy has changed a bare value's response, so gets ask for none again
         self._tls = _TlsFiles(tls) if tls else None
         self._host = functools.cache(functools.partial(_Host, spread=spread))
 

@@ -22,8 +22,8 @@ async def get(core: Sender, key: Data, *, revision: int | None = None, consisten
     `consistency` is "linearizable" (the default), "at-least:REVISION", "max-staleness:2s" or "local".
     """
     query = {"key": to_bytes(key), "revision": revision, "consistency": consistency}
-    response = await core.read(Request("GET", "kv", query))
-    return read_item(response.json) if response.found else None
+    response = await core.read(Request("GET", "kv", query, bare=True))
+    return read_item({"key": query["key"], **response.json}) if response.found else None
 
 
 async def list_keys(core: Sender, prefix: Data = "", *, start: Data | None = None, end: Data | None = None,

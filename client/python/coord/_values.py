@@ -143,25 +143,31 @@ def to_duration(seconds: float) -> str:
     return f"{math.ceil(seconds * 1000)}ms"
 
 
-def read_bytes(field: str | Json) -> bytes:
-    return field.encode() if isinstance(field, str) else base64.b64decode(field["base64"])
+def read_bytes(field: Data | Json) -> bytes:
+    if isinstance(field, str):
+        return field.encode()
+    return field if isinstance(field, bytes) else base64.b64decode(field["base64"])
 
 
-def read_key(field: str | Json) -> str:
-    return read_bytes(field).decode(errors="surrogateescape")
+def read_key(field: Data | Json) -> str:
+    return field if isinstance(field, str) else read_bytes(field).decode(errors="surrogateescape")
+
+
+def _read_fields(json: Json) -> tuple[str, bytes, int, int, int, int]:
+    return (read_key(json["key"]), read_bytes(json.get("value", "")), int(json["create_revision"]),
+            int(json["mod_revision"]), int(json["version"]), int(json["lease"]))
 
 
 def read_item(json: Json) -> Item:
-    item = Item(read_key(json["key"]), read_bytes(json.get("value", "")), int(json["create_revision"]),
-                int(json["mod_revision"]), int(json["version"]), int(json["lease"]))
-    if "remaining_ms" in json:
+    item = Item(*_read_fields(json))
+    if json.get("remaining_ms"):
         object.__setattr__(item, "remaining", int(json["remaining_ms"]) / 1000)
     return item
 
 
 def read_event(json: Json) -> Event:
     previous = read_item(json["previous"]) if json.get("previous") else None
-    return Event(**vars(read_item(json)), deleted=json["type"] == "delete", previous=previous)
+    return Event(*_read_fields(json), json["type"] == "delete", previous)
 
 
 def read_claimant(json: Json) -> Claimant:

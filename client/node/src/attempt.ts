@@ -7,7 +7,7 @@ import { Message } from "./message";
 import type { Address } from "./settings";
 import { now } from "./timing";
 import type { Request, Response, Stream, Transport } from "./transport";
-import { encodeQuery } from "./wire";
+import { decodeBare, encodeQuery } from "./wire";
 
 /** More addresses than this are taken for members, whose connections are kept through an election. */
 const BALANCERS_MAX = 2;
@@ -25,12 +25,14 @@ export class Attempt<T> {
   retryAfterMs = 0;
   mayHaveLeft = false;
   #withdrawn = false;
+  readonly #isBare: boolean;
   /** Until it goes back to the pool. */
   #connection?: Connection;
   #probe?: Attempt<string>;
 
   constructor(private readonly transport: Transport, readonly address: Address, private readonly request: Request,
     token: string, wait?: number) {
+    this.#isBare = !!request.bare && !transport.needsJson;
     this.result = this.#run(token, wait);
   }
 
@@ -62,7 +64,7 @@ export class Attempt<T> {
       const revision = BigInt(/^\d+$/.exec(head.headers.get("coord-revision") ?? "")?.[0] ?? 0);
       isStreaming = !!request.stream && head.status < 300 && this.#isOwn(head);
       const body = isStreaming ? { parts: connection.body(head), close: () => connection.close() } as Stream
-        : await this.#readJson(connection, head);
+        : await this.#readBody(connection, head, revision);
       return { body: body as T, revision, address, sent };
     } catch (error) {
       throw error instanceof CoordError ? error : this.#networkError(connection, error as Error);
@@ -94,7 +96,7 @@ export class Attempt<T> {
     const lines = [
       `${method} ${path.startsWith("/") ? "" : "/v1/"}${path}${fields && "?"}${fields} HTTP/1.1`,
       `Host: ${this.address.text}`, "User-Agent: coord-node",
-      `Accept: ${stream ? "text/event-stream" : "application/json"}`,
+      `Accept: ${stream ? "text/event-stream" : this.#isBare ? "application/octet-stream" : "application/json"}`,
     ];
     if (method === "PUT" || method === "POST") lines.push(`Content-Length: ${Buffer.byteLength(body)}`);
     if (cluster) lines.push(`Coord-Cluster: ${cluster}`);
@@ -109,12 +111,18 @@ export class Attempt<T> {
     return !!id && id !== "0" && (!!this.request.probe || this.transport.identity.recognizes(id));
   }
 
-  async #readJson(connection: Connection, head: Head): Promise<unknown> {
+  async #readBody(connection: Connection, head: Head, revision: bigint): Promise<unknown> {
     const body = new Message(), isOwn = this.#isOwn(head), id = head.headers.get("coord-cluster");
     for await (const part of connection.body(head)) {
       body.add(part);
       if (!isOwn && body.length > STRANGERS_BYTES_MAX) break;
       this.progressedAt = performance.now();
+    }
+    if (isOwn && head.status < 300 && this.#isBare) {
+      const item = decodeBare(head.headers, body.bytes(), revision);
+      if (item) return item;
+      this.transport.needsJson = true;
+      throw new Error("a proxy has changed the response");
     }
     const json = body.json(), problem = json as Problem | undefined;
     if (isOwn && this.request.probe) return id;

@@ -22,7 +22,10 @@ import type {
 } from "./types";
 import { Copy, CopyView } from "./view";
 import { watch } from "./watch";
-import { encodeJson, itemOf, textOf, toBuffer, toRange, type WireBytes, type WireInteger, type WireItem } from "./wire";
+import {
+  encodeJson, type Fields, itemOf, textOf, toArgument, toBuffer, toRange, type WireBytes, type WireInteger,
+  type WireItem,
+} from "./wire";
 
 interface WirePage { items: WireItem[]; revision: WireInteger; more: boolean; cursor: string }
 interface WireTxn {
@@ -146,8 +149,10 @@ export class Client {
 
   /** Reads a key, if it exists. */
   async get(key: Bytes, options: ReadOptions = {}): Promise<Item | undefined> {
-    const item = await this.#read<WireItem>("kv/", { key, ...options }).catch(except("notFound"));
-    return item && itemOf(item);
+    const bytes = toArgument(key, "key");
+    const item = await this.#read<Omit<WireItem, "key">>("kv/", { ...options, key: bytes }, { bare: true })
+      .catch(except("notFound"));
+    return item && itemOf({ key: bytes, ...item });
   }
 
   /** Reads the keys with a prefix, or of a range, at one revision. The client's timeout applies to each page. */
@@ -226,8 +231,9 @@ export class Client {
     return this.#closed ??= this.#sessions.close(limit).then(() => this.#cluster.close(limit));
   }
 
-  async #read<T>(path: string, { signal, ...query }: CallOptions & Record<string, unknown>): Promise<T> {
-    return (await this.#cluster.call<T>({ method: "GET", path, query: refuseGuard(query) }, this.#limit(signal))).body;
+  async #read<T>(path: string, { signal, ...query }: CallOptions & Fields, { bare = false } = {}): Promise<T> {
+    const request: Request = { method: "GET", path, query: refuseGuard(query), bare };
+    return (await this.#cluster.call<T>(request, this.#limit(signal))).body;
   }
 
   async #write<T>(request: Request, options: WriteOptions): Promise<T> {

@@ -13,11 +13,14 @@ const BODY_BYTES_MAX = Math.min(256 * 2 ** 20, HEAP_SHARE);
 export const LINE_BYTES_MAX = Math.min(constants.MAX_STRING_LENGTH, HEAP_SHARE);
 /** A transaction reads up to 100,000 keys, with ten values each. Parsed, the three bytes of "{}," take 64. */
 const VALUES_MAX = 1_200_000;
+/** Fewer bytes fit the heap whatever they hold, and a list's page is not scanned before it is parsed. */
+const UNCOUNTED_BYTES_MAX = Math.max(VALUES_MAX, HEAP_SHARE / 64);
+const EMPTY = Buffer.alloc(0);
 const [QUOTE, BACKSLASH, COMMA, BRACE, BRACKET] = Buffer.from('"\\,{[');
 
 /** The bytes lie in one buffer outside the heap, because a list of tiny parts would take many times their size. */
 export class Message {
-  #buffer: Buffer = Buffer.alloc(0);
+  #buffer: Buffer = EMPTY;
   length = 0;
 
   constructor(private readonly bytesMax = BODY_BYTES_MAX) {}
@@ -37,10 +40,15 @@ export class Message {
     return this.#buffer.toString("utf8", 0, Math.min(bytes, this.length));
   }
 
+  /** A copy, which does not keep the larger buffer alive. */
+  bytes(): Buffer {
+    return Buffer.from(this.#buffer.subarray(0, this.length));
+  }
+
   /** Returns nothing unless the bytes after the offset are JSON. */
   json(offset = 0): unknown {
     const bytes = this.#buffer.subarray(offset, this.length);
-    if (bytes.length > VALUES_MAX && countValues(bytes) > VALUES_MAX) throw tooLarge(`${VALUES_MAX} values`);
+    if (bytes.length > UNCOUNTED_BYTES_MAX && countValues(bytes) > VALUES_MAX) throw tooLarge(`${VALUES_MAX} values`);
     return decodeJson(bytes.toString());
   }
 }

@@ -21,6 +21,8 @@ export interface Request {
   number?: string;
   /** Makes it a long poll. A retry returns at once, with any grant that a hung member has kept back. */
   wait?: number;
+  /** A get, which asks for the value without JSON. The response's item then lacks the key. */
+  bare?: boolean;
   /** The response's body is then a `Stream`. */
   stream?: boolean;
   /**
@@ -56,6 +58,8 @@ export class Transport {
   lastFailure?: CoordError;
   /** How many calls in progress have met a silence. */
   overdue = 0;
+  /** A proxy has changed a bare value's response, so gets ask for none again. */
+  needsJson = false;
   /** The cluster of the member that has last responded at each address. */
   readonly clusterAt = new Map<Address, string>();
   readonly #pools: Map<Address, Pool>;

@@ -10,7 +10,7 @@ import { itemOf, type WireInteger, type WireItem } from "./wire";
 
 /** A member reports progress every second, unless it hangs or has lost the quorum. */
 const SILENCE_MS_MAX = 2500;
-const DATA = "data:";
+const DATA = "data:", NEWLINE = 10;
 
 interface WireMessage {
   type: string;
@@ -58,8 +58,9 @@ export async function* updates(cluster: Cluster, { body, address }: Response<Str
       throwIfAborted(scope.signals);
       if (message.error?.code === "unauthenticated") return;
       if (message.error) throw new CoordError(message.error.code, message.error.message);
-      for (const { type, previous, ...item } of message.events ?? []) {
-        events.push({ ...itemOf(item), type, previous: previous ? itemOf(previous) : undefined });
+      for (const event of message.events ?? []) {
+        const { type, previous } = event;  // copying the item by a spread would cost more than parsing it
+        events.push(Object.assign(itemOf(event), { type, previous: previous ? itemOf(previous) : undefined }));
       }
       if (message.type !== "change" && message.type !== "progress") continue;  // a list ends with a progress
       yield { revision: BigInt(message.revision), listed, events };
@@ -83,7 +84,7 @@ export async function* messages(body: AsyncIterable<Buffer>, scope: Scope): Asyn
       .catch(except("deadlineExceeded"));
     if (!chunk || chunk.done) throw new CoordError("connectionLost", "the watch's connection has ended or is silent");
     let start = 0;
-    for (let end; (end = chunk.value.indexOf("\n", start)) >= 0; line = new Message(LINE_BYTES_MAX)) {
+    for (let end; (end = chunk.value.indexOf(NEWLINE, start)) >= 0; line = new Message(LINE_BYTES_MAX)) {
       line.add(chunk.value.subarray(start, end));
       start = end + 1;
       if (line.start(DATA.length) !== DATA) continue;

@@ -30,6 +30,48 @@ for (const page of PAGES) {
   });
 }
 
+const formsOf = ({ sent }) =>
+  sent.flatMap((text) => /^GET \/v1\/kv.*Accept: application\/(\S+)/s.exec(text)?.[1] ?? []);
+
+test("a get takes the bare value, and equals a list", async (name) => {
+  const way = await proxy(), client = connect({ endpoints: way.endpoints }), direct = connect();
+  await direct.lease(async (lease) => {
+    for (const [key, value, expiry] of [[`${name}ü/..`, "", {}], [`${name}json`, RESULT, { ttl: "10m" }],
+      [Buffer.from(`${name}\xff\0`, "latin1"), Buffer.alloc(4000, "ff000d0a", "hex"), { lease }]]) {
+      const first = await direct.put(key, "first");
+      await direct.put(key, value, expiry);
+      await direct.put(name, "later");
+      for (const revision of [first, undefined]) {
+        const item = await client.get(key, { revision }), [listed] = (await direct.list(key, { revision })).items;
+        const inMinutes = (each) => ({ ...each, remainingMs: Math.ceil(each.remainingMs / 60_000) });
+        assert.deepEqual(inMinutes(item), inMinutes(listed));
+        assert.equal(item.value, revision ? "first" : String(value));
+      }
+    }
+  });
+  assert.deepEqual(new Set(formsOf(way)), new Set(["octet-stream"]));
+});
+
+test("a get takes JSON if a proxy changes what it needs", async (key) => {
+  const direct = connect(), weak = ["ETag: ", "ETag: W/"];
+  await direct.put(key, "first");
+  await direct.put(key, RESULT);
+  const [stored] = (await direct.list(key)).items;
+  for (const change of [weak, ["ETag", "X"], [/ETag: .*/, 'ETag: "11-5f3a"'], [/ETag: .*/, 'ETag: "3735928559"'],
+    [/ETag: .*/, 'ETag: "0"'], ["Coord-Version", "X"], ["Coord-Create-Revision", "X"], ["Content-Length", "X"],
+    ...["Coord-Lease: 1, 1", "Coord-Remaining-Ms: soon", "Content-Encoding: gzip"]
+      .map((line) => ["ETag", `${line}\r\nETag`])]) {
+    const way = await proxy(), client = connect({ endpoints: way.endpoints });
+    way.edit = (text, socket) => {
+      if (!text.includes("octet-stream")) return text;
+      if (change[0] === "Content-Length") setImmediate(() => socket.end());
+      return text.replace(...change);
+    };
+    assert.deepEqual([await client.get(key), await client.get(key)], [stored, stored]);
+    assert.deepEqual(formsOf(way).slice(1), change === weak ? ["octet-stream"] : ["json", "json"], `${change}`);
+  }
+});
+
 test("a write that gets only pages has an unknown outcome", async (key) => {
   await Promise.all(PAGES.map(async (page) => {
     const way = await proxy(), client = connect({ endpoints: way.endpoints }), stop = new AbortController();

@@ -55,7 +55,7 @@ function responseOf({ status, page, cluster }) {
 
 /**
  * `fault(request, socket)` may return "refuse", "ignore", "lose" for the response, or an argument for `responseOf`.
- * `sent` has the requests. New connections go to `target`.
+ * `edit(text)` may change the responses. `sent` has the requests. New connections go to `target`.
  */
 async function proxy(fault = () => {}, target = member) {
   const cut = () => self.sockets.splice(0).forEach((each) => each.destroy());
@@ -75,6 +75,7 @@ async function proxy(fault = () => {}, target = member) {
       else if (action !== "ignore") far.write(data);
     });
     far.on("data", (data) => {
+      if (self.edit) data = Buffer.from(self.edit(data.toString("latin1"), near), "latin1");
       if (action === "lose") near.destroy();
       else if (self.delay) setTimeout(() => near.write(data), self.delay);
       else near.write(data);

@@ -254,6 +254,32 @@ final class KeysTest extends Support {
     fails("compacted", client.watch(Keys.of(name), old)::next);
   }
 
+  @Test
+  void aGetTakesTheBareValueUnlessAProxyChangesWhatItNeeds() throws Exception {
+    client.put(name, "first");
+    client.put(name, "{\"value\":\"inner\"}");
+    client.put("after" + name, "");
+    List<Object> stored = fieldsOf(client.list(Keys.prefix(name)).items().get(0));
+    String[] weak = {"ETag: ", "ETag: W/"};
+    for (String[] change : new String[][] {weak, {"ETag", "X"}, {"ETag: .*", "ETag: \"11-5f3a\""},
+        {"ETag: .*", "ETag: \"3735928559\""}, {"ETag: .*", "ETag: \"0\""}, {"Coord-Version", "X"},
+        {"Coord-Create-Revision", "X"}, {"ETag", "Coord-Remaining-Ms: soon\r\nETag"},
+        {"ETag", "Content-Encoding: gzip\r\nETag"}, {"Content-Length", "No-Length"}}) {
+      try (var relay = new Relay(); var distant = new Client(relay.settings())) {
+        relay.edit = text -> text.contains("octet-stream") ? text.replaceFirst(change[0], change[1]) : text;
+        assertEquals(stored, fieldsOf(distant.get(name).orElseThrow()), change[1]);
+        relay.requests.clear();
+        distant.get(name);
+        assertEquals(change == weak, !relay.requests.toString().contains("application/json"), change[1]);
+      }
+    }
+  }
+
+  private static List<Object> fieldsOf(KeyValue item) {
+    item.bytes()[0] = 0;  // changes only a copy
+    return List.of(item.toString(), item.createRevision(), item.modRevision(), item.version(), item.remaining());
+  }
+
   private boolean expires() {
     return client.get(name).orElseThrow().remaining().isPresent();
   }

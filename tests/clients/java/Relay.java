@@ -12,6 +12,7 @@ import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
+import java.util.function.UnaryOperator;
 import java.util.regex.Pattern;
 
 /** A proxy in front of the member, which treats each response as the test says. */
@@ -45,6 +46,8 @@ final class Relay implements AutoCloseable {
 
   final List<String> requests = new CopyOnWriteArrayList<>();
   volatile Function<String, Treatment> rule = request -> Treatment.PASS;
+  /** Changes the member's responses. One with the header No-Length ends its connection. */
+  volatile UnaryOperator<String> edit = UnaryOperator.identity();
   volatile long delayMillis;
   /** A change closes each connection at its next request. */
   volatile String upstream = System.getenv("COORDCTL_ENDPOINTS");
@@ -95,7 +98,7 @@ final class Relay implements AutoCloseable {
         String response = treatment.response;
         if (response == null) {
           member.getOutputStream().write(request.getBytes(ISO_8859_1));
-          response = message(fromMember);
+          response = edit.apply(message(fromMember));
         }
         if (treatment == Treatment.CUT) return;
         if (treatment == Treatment.DELAY) Thread.sleep(delayMillis);
@@ -106,6 +109,7 @@ final class Relay implements AutoCloseable {
         }
         int missing = treatment == Treatment.STALL_HALFWAY ? 5 : 0;
         client.getOutputStream().write(response.getBytes(ISO_8859_1), 0, response.length() - missing);
+        if (response.contains("No-Length:")) return;
       }
     }
   }

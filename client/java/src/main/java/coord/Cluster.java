@@ -50,6 +50,8 @@ final class Cluster {
   private final Set<Connection> open = ConcurrentHashMap.newKeySet();
   private final AtomicReference<Endpoint> current;
   private volatile boolean closed;
+  /** A proxy has changed a bare value's response, so gets ask for none again. */
+  private volatile boolean needsJson;
   private volatile long hintDueAt;
 
   Cluster(Settings settings) {
@@ -165,9 +167,15 @@ final class Cluster {
   private Response exchange(Route route, Request request, String token) {
     // Without TLS, credentials wait for a member's response at this address. The client may only lack its CA.
     if (tls == null && (!token.isEmpty() || request.path.equals("/v1/login"))) identity.requireMember(route);
+    boolean bare = request.bare && !needsJson;
     Response response = transfer(route, request, token);
     identity.check(route.flight, response);
     if (!response.isSuccess()) throw response.error(route.flight.endpoint().address);
+    if (bare && !response.isIntactBareValue()) {
+      needsJson = true;
+      throw failure(route.flight.endpoint(), new IOException("a proxy has changed the response"), "connectionLost",
+          Outcome.UNKNOWN);
+    }
     return response;
   }
 
@@ -180,7 +188,7 @@ final class Cluster {
   private String head(Endpoint endpoint, Request request, String token) {
     String cluster = identity.id();
     return request.method + " " + request.target() + " HTTP/1.1\r\nHost: " + endpoint.address
-        + "\r\nUser-Agent: coord-java\r\nAccept: application/json"
+        + "\r\nUser-Agent: coord-java\r\nAccept: application/" + (request.bare && !needsJson ? "octet-stream" : "json")
         + (cluster == null ? "" : "\r\nCoord-Cluster: " + cluster)
         + (token.isEmpty() ? "" : "\r\nAuthorization: Bearer " + token)
         + (request.number == null ? "" : "\r\nIdempotency-Key: " + request.number)

@@ -72,6 +72,7 @@ record Json(Map<?, ?> fields) {
 
   byte[] bytes(String name) {
     if (fields.get(name) instanceof String text) return text.getBytes(UTF_8);
+    if (fields.get(name) instanceof byte[] bare) return bare.clone();
     try {
       return Base64.getDecoder().decode(object(name).text("base64"));
     } catch (IllegalArgumentException e) {
@@ -120,7 +121,7 @@ record Json(Map<?, ?> fields) {
 
     /** Throws only CoordException, with the code "internal". */
     static Object read(String text) {
-      return new Reader(CharBuffer.wrap(text), ByteBuffer.allocate(0)).whole();
+      return new Reader(CharBuffer.wrap(text.toCharArray()), ByteBuffer.allocate(0)).whole();
     }
 
     private Object whole() {
@@ -175,12 +176,25 @@ record Json(Map<?, ?> fields) {
 
     private String string() {
       var result = new StringBuilder();
-      for (char next = take(); next != '"'; next = take()) {
+      for (char next = takeAfterPlain(result); next != '"'; next = takeAfterPlain(result)) {
         if (next < ' ') throw malformed();
         result.append(keep(next == '\\' ? escaped() : next));
       }
       bytesLeft += (long) (CHAR_BYTES - Character.BYTES) * result.length();  // the builder is garbage
       return result.toString();
+    }
+
+    /** Copies the window's characters that need no attention in one step, and takes the next one. */
+    private char takeAfterPlain(StringBuilder result) {
+      char[] all = window.array();
+      int start = window.position();
+      int end = start;
+      while (end < window.limit() && all[end] >= ' ' && all[end] != '"' && all[end] != '\\') end++;
+      spend(CHAR_BYTES * (end - start));
+      result.append(all, start, end - start);
+      at += end - start;
+      window.position(end);
+      return take();
     }
 
     private char escaped() {

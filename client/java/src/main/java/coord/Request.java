@@ -21,6 +21,8 @@ final class Request {
   String number;
   /** How long the member may hold its response back, in milliseconds. */
   long wait;
+  /** A get, which asks for the value without JSON. */
+  boolean bare;
   private final Map<String, Object> query = new LinkedHashMap<>();
 
   Request(String method, String path) {

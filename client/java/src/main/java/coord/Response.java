@@ -28,12 +28,39 @@ record Response(int status, Map<String, String> headers, byte[] body, long sentA
 
   /** Returns the revision at which the member responded, or 0. */
   long revision() {
-    String text = header("coord-revision");
-    return text.isEmpty() ? 0 : new Json(Map.of("revision", text)).number("revision");
+    return Math.max(0, number("coord-revision"));
   }
 
   Json json() {
     return Json.parse(body);
+  }
+
+  /** Returns the key of a get, which has come as JSON or as a bare value. */
+  KeyValue item(Object key) {
+    if (!headers.containsKey("coord-version")) return new KeyValue(json());
+    var fields = new HashMap<String, Object>(Map.of("key", key, "value", body, "version", number("coord-version"),
+        "create_revision", number("coord-create-revision"), "mod_revision", number("etag")));
+    if (headers.containsKey("coord-remaining-ms")) fields.put("remaining_ms", number("coord-remaining-ms"));
+    return new KeyValue(new Json(fields));
+  }
+
+  /** A proxy may change the headers or the encoding. Unlike JSON, a bare value does not show that it is cut short. */
+  boolean isIntactBareValue() {
+    long created = number("coord-create-revision");
+    long modified = number("etag");
+    return (headers.containsKey("content-length") || headers.containsKey("transfer-encoding"))
+        && !headers.containsKey("content-encoding") && number("coord-version") >= 0
+        && (!headers.containsKey("coord-remaining-ms") || number("coord-remaining-ms") >= 0)
+        && 0 <= created && created <= modified && modified <= number("coord-revision");
+  }
+
+  /** Returns -1 unless the header is a number, or a tag of one. A proxy may make the tag weak. */
+  private long number(String name) {
+    try {
+      return Long.parseLong(header(name).replace("w/", "").replace("\"", ""));
+    } catch (NumberFormatException e) {
+      return -1;
+    }
   }
 
   /** Any other response is a proxy's page, whatever its status and its body. */

@@ -44,10 +44,11 @@ final class Store {
           .with("consistency", options.consistency);
       boolean isRange = keys.arguments.size() > 1;
       if (isRange && options.limit < Integer.MAX_VALUE) request.with("limit", options.limit - items.size());
+      request.bare = !isRange;
       try {
         Response response = read(request);
+        if (!isRange) return new Listing(response.revision(), List.of(response.item(keys.arguments.get("key"))));
         page = response.json();
-        if (!page.has("items")) return new Listing(response.revision(), List.of(new KeyValue(page)));
       } catch (CoordException e) {
         if (e.is("notFound")) return new Listing(e.revision, List.of());
         throw e;

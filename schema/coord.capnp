@@ -798,6 +798,19 @@ interface Lock {
   listJobs @4 (prefix :Data, cursor :Data)
            -> (header :Header, jobs :List(JobInfo), cursor :Data, failure :Failure);
   # Both return an empty cursor with the last page.
+  history @5 (lock :LockName, limit :UInt32, cursor :Data)
+          -> (header :Header, holds :List(PastHold), cursor :Data, sinceMs :UInt64,
+              unlisted :UInt32, failure :Failure);
+  # The holds that have ended, the latest end first. A page may be short or empty, and the last has
+  # an empty cursor. `sinceMs`: earlier ends are compacted; 0: none is. `unlisted`: the page's
+  # grants and ends that are left out, because the mirror key did not list their holders.
+}
+struct PastHold {
+  holder @0 :LockHolder;      # lease, token, sinceMs (0: compacted); if lost, name, host, pid, user
+  endedMs @1 :UInt64;
+  cause @2 :Text;             # listed in service/docs/lost-lock.md. Later versions may add some
+  by @3 :Text;                # the author of the request that ended it, if there was one
+  value @4 :Data;             # elections: what the leader published last
 }
 # Lock holders and election leaders can also be watched. They are mirrored at the keys
 # `_coord/lock/NAME` (one "TOKEN LEASE" line per holder; the 32 oldest, if there are more) and
@@ -943,7 +956,10 @@ struct ClusterEvent {
   seenBy @7 :List(Text);      # the members that have a record of it
   # For merging the members' records:
   id @8 :Text;                # the same in all records of this event; empty: they match by time
-  endedTerm @9 :UInt64;       # the term whose end `cause` explains
+  endedTerm @9 :UInt64;       # the term whose end `cause` explains; of a loss, that of the renewal
+  # Only between members. A client gets the names as part of `text`, if it may see them.
+  names @10 :Text;            # who lost what
+  ownerAddedAt @11 :UInt64;   # identifies the user of the lease; 0: none
 }
 
 interface Cluster {
@@ -1214,9 +1230,11 @@ interface Membership {
   # Returns when the change is committed and any joint configuration has been left. `member`: the
   # affected member. `made`: this call made the change; otherwise it was already made and committed.
   progress @2 (deadlineMs :UInt32)
-           -> (header :Header, lastIndex :UInt64, members :List(MemberProgress), failure :Failure);
+           -> (header :Header, lastIndex :UInt64, members :List(MemberProgress), failure :Failure,
+               noRoom :Text);
   # Replication progress as seen by the leader, after a majority has confirmed its leadership. The
-  # list includes the leader, and the header is the leader's.
+  # list includes the leader, and the header is the leader's. `noRoom`: why the leader refuses puts,
+  # new leases and new locks; empty if it accepts them.
   transfer @3 (target :UInt64, deadlineMs :UInt32, from :UInt64)
            -> (header :Header, leader :UInt64, failure :Failure);
   # Transfers leadership to `target`, or to the most up-to-date member if it is zero. Returns when

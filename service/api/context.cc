@@ -89,6 +89,7 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
       events({deps.node, deps.clock, peer_services(deps)}),
       leader_changes({deps.node, events, deps.clock, [this](MemberId id) { return name_of(id); }},
                      options.self, options.election_timeout),
+      lost_holds({deps.state, deps.applier, events, deps.clock, warning_log(deps)}),
       leader({deps.node, deps.clock, peer_services(deps),
               [this] { return deps.peers.why_no_leader(); },
               [this](MemberId peer) { return deps.peers.describe(peer); }},
@@ -195,6 +196,7 @@ void Context::flush_relays() {
 void Context::shut_down() {
   watches.shut_down();
   leases.shut_down();
+  lost_holds.shut_down();
   compactor.shut_down();
   fitness.shut_down();
   drain.shut_down();
@@ -289,6 +291,8 @@ void Context::on_reloaded() {
   locks.on_reloaded();
   prefix_quotas.on_reloaded();
   leases.on_reloaded();
+  lost_holds.on_reloaded();
+  hold_history.on_reloaded();
   watches.on_reloaded();
 }
 

@@ -25,6 +25,7 @@
 #include "service/api/drain.h"
 #include "service/api/endpoint.h"
 #include "service/api/host.h"
+#include "service/api/locks/hold_history.h"
 #include "service/api/relay.h"
 #include "service/api/validate.h"
 #include "service/auth/audit_log.h"
@@ -47,6 +48,7 @@
 #include "service/upkeep/delete_finisher.h"
 #include "service/upkeep/lease_keeper.h"
 #include "service/upkeep/lock_waiters.h"
+#include "service/upkeep/lost_holds.h"
 #include "service/watch/watch_hub.h"
 
 namespace coord::service {
@@ -168,6 +170,8 @@ struct Context {
   RequestValidator tree_validator{limits_of_tree};
   EventLog events;
   LeaderChanges leader_changes;
+  LostHolds lost_holds;
+  HoldHistory hold_history{deps.state, lost_holds};
   LeaderTracker leader;
   Forwarder forwarder;
   WriteRelay write_relay{*this};

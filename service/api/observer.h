@@ -27,10 +27,22 @@ class ServiceObserver : public StateObserver, public raft::NodeObserver {
   }
   void on_lease_granted(LeaseId lease, milliseconds ttl) override {
     api_->leases.on_lease_granted(lease, ttl);
+    api_->lost_holds.on_lease_granted(lease);
   }
-  void on_lease_renewed(LeaseId lease) override { api_->leases.on_lease_renewed(lease); }
+  void on_lease_renewed(LeaseId lease) override {
+    api_->leases.on_lease_renewed(lease);
+    api_->lost_holds.on_lease_renewed(lease);
+  }
+  void before_loss(const Loss& loss) override {
+    api_->lost_holds.before_loss(loss);
+    api_->hold_history.before_loss(loss);
+  }
+  void before_unlisted_end(const LockName& name, const LockHolder& holder) override {
+    api_->hold_history.before_unlisted_end(name, holder);
+  }
   void on_lease_ended(LeaseId lease) override {
     api_->leases.on_lease_ended(lease);
+    api_->lost_holds.on_lease_ended(lease);
     api_->tree->on_lease_ended(lease);
   }
   void on_node_events(Revision revision, std::span<const NodeEvent> events) override {

@@ -675,6 +675,7 @@ rpc::Task<void> Member::run_periodic_tasks() {
     scrubber_->poll(environment_.now());
     contact_->poll();
     api_->gate.keep_rules_current();
+    api_->lost_holds.poll();
     recorder_->poll();
   }
 }

@@ -335,6 +335,34 @@ void add_jobs(Exposition& out, const Jobs& jobs, JobTime now) {
   }
 }
 
+// The state has no record of an election without a leader. So scrapes remember those that they have
+// seen with one, for a time after which the election is taken to be retired.
+void add_leaderless_elections(Exposition& out, const State& state,
+                              std::map<std::string, Instant>& led_at, Instant now) {
+  constexpr std::size_t kElectionsMax = 500;
+  constexpr std::chrono::hours kRetiredAfter{1};
+  std::erase_if(led_at, [&](const auto& one) { return now - one.second > kRetiredAfter; });
+  const KeyVisitor note = [&](std::string_view key, const KeyRecord&) {
+    std::string name(key.substr(kElectionMirrorPrefix.size()));
+    if (led_at.size() < kElectionsMax || led_at.contains(name)) led_at[std::move(name)] = now;
+    return true;
+  };
+  (void)state.range({.range = {KeyRange::Kind::kPrefix, kElectionMirrorPrefix},
+                     .scan_max = 2 * kElectionsMax,
+                     .visit = &note});
+  for (auto& [name, seen] : led_at) {
+    if (seen == now) continue;
+    const auto election = state.lock_without_waiters({.election = true, .name = name});
+    if (election && !election->holders.empty()) {
+      seen = now;  // the scan stopped before it
+    } else {
+      out.gauge("coord_election_leaderless",
+                "1 for an election that has no leader, but had one within the last hour.", 1,
+                {{"name", name}});
+    }
+  }
+}
+
 void add_state(Exposition& out, const State& state, KeyCounter& keys) {
   if (const auto count = keys.count()) {
     out.gauge("coord_keys", "Keys, without the reserved ones. Absent while they are being counted.",
@@ -393,7 +421,7 @@ void add_disk(Exposition& out, const DiskSpace& space) {
 
 }  // namespace
 
-std::string Monitoring::metrics(const http::PrefixFilter& may_see) const {
+std::string Monitoring::metrics(const http::PrefixFilter& may_see) {
   const raft::CoreStatus core = deps_.node.status();
   const Context& api = deps_.api;
   Exposition out;
@@ -421,6 +449,12 @@ std::string Monitoring::metrics(const http::PrefixFilter& may_see) const {
   add_zookeeper_metrics(out, deps_);
   add_security(out, api, deps_.tls);
   add_state(out, deps_.state, deps_.keys);
+  for (const auto& [cause, count] : api.lost_holds.counts()) {
+    out.counter("coord_holds_lost_total",
+                "Times that a lease lost locks, leaderships, shards or keys.", count,
+                {{"cause", cause}});
+  }
+  add_leaderless_elections(out, deps_.state, elections_, deps_.clock.now());
   add_jobs(out, deps_.state.jobs(), {api.deps.clock.wall_ms(), deps_.state.clock_ms()});
   out.gauge("coord_archive_complete_timestamp_seconds",
             "Up to when an archive that reads from this member has every write; 0: none has.",

@@ -5,6 +5,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <string>
 #include <vector>
 
@@ -52,7 +53,7 @@ class Monitoring final {
 
   explicit Monitoring(Dependencies dependencies) : deps_(std::move(dependencies)) {}
 
-  std::string metrics(const http::PrefixFilter& may_see) const;
+  std::string metrics(const http::PrefixFilter& may_see);
   rpc::Task<std::vector<http::Check>> readiness();
   // These three are as in HostProcess.
   void report(schema::MemberStatus::Builder out) const;
@@ -67,6 +68,7 @@ class Monitoring final {
   const Dependencies deps_;
   const Instant started_ = deps_.clock.now();
   StallTracker stalls_;
+  std::map<std::string, Instant> elections_;  // when a scrape last saw each with a leader
 };
 
 }  // namespace coord::service

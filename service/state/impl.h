@@ -40,6 +40,7 @@ class State::Impl {
   std::uint64_t epoch() const { return epoch_; }
   std::uint16_t level() const { return origin_.level; }
   std::uint64_t clock_ms() const { return origin_.clock_ms; }
+  const Origin& origin() const { return origin_; }
   std::uint64_t raised_ms() const { return raised_ms_; }
   const LeaseTime& lease_time() const { return lease_time_; }
   Result<Revision> revision_at(std::uint64_t time_ms) const;
@@ -88,7 +89,7 @@ class State::Impl {
   Result<PutResult> put_keeping(schema::Put::Reader put);
   Result<DeleteResult> erase(schema::Delete::Reader erase);
   Result<decltype(WriteResult::value)> erase_range(schema::Write::Reader write);
-  Result<decltype(WriteResult::value)> revoke(LeaseId lease);
+  Result<decltype(WriteResult::value)> revoke(schema::Write::Reader write);
   Result<CompareAndSwapResult> compare_and_swap(schema::CompareAndSwap::Reader swap);
   Result<TxnResult> txn(schema::Txn::Reader txn);
   Result<LockAcquireResult> lock_acquire(schema::Write::Reader write);

@@ -257,7 +257,9 @@ std::optional<milliseconds> Leases::renew(LeaseId id, Index at) {
 
 void Leases::expire(LeaseId id, Index renewed_at, Index at, std::uint64_t now_ms) {
   const auto record = table_.find(id);
-  if (record && record->renewed_at == renewed_at) end(*record, LeaseEnd::kExpired, at, now_ms);
+  if (!record || record->renewed_at != renewed_at) return;
+  observer_.before_loss({.cause = Loss::Cause::kExpired, .leases = table_, .lease = id});
+  end(*record, LeaseEnd::kExpired, at, now_ms);
 }
 
 std::optional<Unfinished> Leases::end(const LeaseRecord& lease, LeaseEnd how, Index at,

@@ -11,6 +11,7 @@
 #include "raft/base/result.h"
 #include "schema/log.capnp.h"
 #include "service/state/digest.h"
+#include "service/state/loss.h"
 #include "service/state/records.h"
 #include "service/state/state.h"
 

@@ -395,6 +395,9 @@ Revision State::restored_at() const {
   if (!bytes) return Revision();
   return Revision(read_record<RestoredAtRecord>(Table::kMeta, kRestoredAtKey, *bytes).revision);
 }
+const Origin& State::origin() const {
+  return impl_->origin();
+}
 std::uint64_t State::epoch() const {
   return impl_->epoch();
 }
@@ -612,6 +615,11 @@ std::string State::author_of(ChangeId change) const {
   const auto bytes = impl_->tables().get(Table::kChanges, key);
   if (!bytes || change.revision < compacted()) return {};
   return std::string(read_record<ChangeRecord>(Table::kChanges, key, *bytes).author);
+}
+
+std::uint64_t State::time_of(Revision revision) const {
+  const auto change = revision < compacted() ? std::nullopt : change_from(impl_->keys(), revision);
+  return change ? change->time_ms : 0;
 }
 
 std::vector<MemberRecord> State::members() const {

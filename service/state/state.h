@@ -31,6 +31,8 @@ class Jobs;
 class Nodes;
 struct KeyRecord;
 struct LeaseTime;
+struct Loss;
+struct Origin;
 
 // Errors: kEmptyKey (an empty single key), kReversedRange (end < begin). A range with end == begin
 // is valid and empty.
@@ -81,6 +83,10 @@ class StateObserver : public TableObserver {
   virtual void on_lease_granted(LeaseId lease, milliseconds ttl) = 0;
   virtual void on_lease_renewed(LeaseId lease) = 0;
   virtual void on_lease_ended(LeaseId lease) = 0;
+  // See loss.h. The observer may read the state, which still has the holds.
+  virtual void before_loss(const Loss&) {}
+  // The next revision ends a hold that the lock's mirror key does not list.
+  virtual void before_unlisted_end(const LockName&, const LockHolder&) {}
   // The lease was granted that lock, or no longer holds it or waits for it.
   virtual void on_lock_changed(const LockName& name, LeaseId lease) = 0;
   // The lease has joined or left that group, or one of its shards was granted, wanted back or lost.
@@ -209,6 +215,8 @@ class State {
   // The cluster clock as of the last command: the total time for which the cluster has had a leader
   // with a quorum, since level 2.
   std::uint64_t clock_ms() const;
+  // The times and, while it is applied, the author of the last command: see keys/keyspace.h.
+  const Origin& origin() const;
   // See lease_time.h. The reference is valid until reload().
   const LeaseTime& lease_time() const;
 
@@ -257,6 +265,9 @@ class State {
   Result<HistoryResult> history(const HistoryQuery& query) const;
   // Who requested that change. Empty if that is unknown, or the change is compacted.
   std::string author_of(ChangeId change) const;
+  // When the first change from that revision on was made, in ms since 1970. Zero if there is none,
+  // or the revision is compacted.
+  std::uint64_t time_of(Revision revision) const;
   // The newest revision at that time (ms since 1970), to be passed to range(). Errors:
   // kCompacted, whose message names the oldest time that can be read; kUnsupported at level 1.
   Result<Revision> revision_at(std::uint64_t time_ms) const;

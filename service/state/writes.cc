@@ -154,7 +154,7 @@ Result<Value> State::Impl::dispatch(schema::Write::Reader write) {
     case schema::Write::LEASE_GRANT:
       return as_value(grant(write.getLeaseGrant()));
     case schema::Write::LEASE_REVOKE:
-      return revoke(LeaseId(write.getLeaseRevoke()));
+      return revoke(write);
     case schema::Write::LOCK_ACQUIRE:
       return as_value(lock_acquire(write));
     case schema::Write::LOCK_ACQUIRE_WITH:
@@ -314,7 +314,14 @@ Result<TreeResult> State::Impl::write_tree(schema::Write::Reader write) {
               .time_ms = principal_.now_ms});
 }
 
-Result<Value> State::Impl::revoke(LeaseId lease) {
+Result<Value> State::Impl::revoke(schema::Write::Reader write) {
+  const LeaseId lease(write.getLeaseRevoke());
+  if (lease_table_.exists(lease)) {
+    observer_.before_loss({.cause = Loss::Cause::kRevoked,
+                           .leases = lease_table_,
+                           .lease = lease,
+                           .by_session = LeaseId(write.getSession())});
+  }
   const auto left = leases_.revoke(lease, applied_.index, now_ms_);
   if (!left.ok()) return left.error();
   return *left ? Value(**left) : Value(LeaseRevokeResult());

@@ -72,6 +72,9 @@ class Prometheus(unittest.TestCase):
         eventually("it joins", lambda: member.request("POST", group + worker).status == 200)
         job = f"/v1/jobs/j?id=1&session={worker}"  # likewise for `coord_job_trouble`
         eventually("it starts", lambda: member.request("POST", job).status == 200)
+        election = f"/v1/elections/e?session={worker}"  # and for `coord_election_leaderless`, after one scrape
+        eventually("it leads", lambda: member.request("POST", election).status == 200)
+        fetch(member.address, "/metrics")
         eventually("it ends", lambda: member.request("DELETE", f"/v1/sessions/{worker}").status in (200, 404))
         eventually("all members are scraped", lambda: len(cls.query("coord_has_leader == 1")) == 6)
 

@@ -208,14 +208,24 @@ rpc::Task<void> serve_events(Context& api, Flow&, EventsCall call, CallerPtr cal
   }
   std::vector<ClusterEvent> events = merge_events(std::move(records));
   // Settings name prefixes, users and hosts.
-  const bool hides_settings = !api.gate.may_administer(*caller).ok();
+  const bool is_admin = api.gate.may_administer(*caller).ok();
   std::erase_if(events, [&](const ClusterEvent& event) {
-    return event.time_ms < since || (hides_settings && event.kind == event_kind::kSetting);
+    return event.time_ms < since || (!is_admin && event.kind == event_kind::kSetting);
   });
   auto out = respond(api, call);
   out.setMore(events.size() > limit);
+  const UserRecord* user = api.deps.state.access().user(caller->user);
   auto list = out.initEvents(list_size(std::min(events.size(), limit)));
-  for (unsigned i = 0; i < list.size(); ++i) encode(events[i], list[i]);
+  for (unsigned i = 0; i < list.size(); ++i) {
+    ClusterEvent& event = events[i];
+    // Those who may show the lease.
+    if (is_admin || (user != nullptr && user->added_at == event.owner_added_at)) {
+      event.text = event.text_with_names();
+    }
+    event.names.clear();
+    event.owner_added_at = {};
+    encode(event, list[i]);
+  }
   encode_missing(answers, out);
 }
 

@@ -56,6 +56,8 @@ void encode(const ClusterEvent& event, schema::ClusterEvent::Builder out) {
   out.setId(event.id.c_str());
   out.setTerm(event.term.value());
   out.setEndedTerm(event.ended_term.value());
+  out.setNames(event.names.c_str());
+  out.setOwnerAddedAt(event.owner_added_at.value());
   auto names = out.initSeenBy(static_cast<unsigned>(event.seen_by.size()));
   for (unsigned i = 0; i < names.size(); ++i) names.set(i, event.seen_by[i].c_str());
 }
@@ -69,13 +71,16 @@ ClusterEvent decode_event(schema::ClusterEvent::Reader in) {
                      .id = in.getId().cStr(),
                      .term = Term(in.getTerm()),
                      .ended_term = Term(in.getEndedTerm()),
-                     .time_ms = in.getTimeMs()};
+                     .time_ms = in.getTimeMs(),
+                     .names = in.getNames().cStr(),
+                     .owner_added_at = Index(in.getOwnerAddedAt())};
   truncate_text(event);
   return event;
 }
 
 void truncate_text(ClusterEvent& event) {
   cut(event.text, kEventTextBytesMax);
+  cut(event.names, kEventTextBytesMax);
   for (std::string* word : {&event.kind, &event.member, &event.cause, &event.id}) {
     cut(*word, kEventWordBytesMax);
   }

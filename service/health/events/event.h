@@ -28,6 +28,8 @@ inline constexpr const char* kCertificate = "certificate";
 inline constexpr const char* kAlarm = "alarm";
 inline constexpr const char* kSetting = "setting";
 inline constexpr const char* kUpgrade = "upgrade";
+inline constexpr const char* kHoldLost = "hold-lost";
+inline constexpr const char* kSessionLost = "session-lost";
 }  // namespace event_kind
 
 // Why a leadership ended. Of two members' accounts the later enumerator wins: up to kExit they are
@@ -65,6 +67,11 @@ struct ClusterEvent {
   Term ended_term = {};
   std::uint64_t time_ms = 0;
   std::vector<std::string> seen_by = {};
+  std::string names = {};
+  Index owner_added_at = {};
+
+  std::string text_with_names() const { return names.empty() ? text : text + ": " + names; }
+  bool is_loss() const { return kind == event_kind::kHoldLost || kind == event_kind::kSessionLost; }
 };
 
 void encode(const ClusterEvent& event, schema::ClusterEvent::Builder out);

@@ -14,11 +14,17 @@ namespace coord::service {
 void add_bounded(std::deque<ClusterEvent>& events, ClusterEvent event) {
   truncate_text(event);
   events.push_back(std::move(event));
-  if (events.size() <= EventLog::kEventsMax) return;
+  const ClusterEvent& added = events.back();
+  std::size_t rivals = 0;
   std::map<std::pair<std::string_view, std::string_view>, std::size_t> counts;
-  for (const ClusterEvent& each : events) ++counts[{each.kind, each.member}];
+  for (const ClusterEvent& each : events) {
+    if (added.is_loss() ? each.kind != added.kind : each.is_loss()) continue;
+    ++rivals;
+    ++counts[{each.kind, each.member}];
+  }
+  if (rivals <= (added.is_loss() ? EventLog::kLossesMax : EventLog::kEventsMax)) return;
   events.erase(std::ranges::max_element(events, {}, [&counts](const ClusterEvent& each) {
-    return counts.at({each.kind, each.member});
+    return counts[{each.kind, each.member}];
   }));
 }
 

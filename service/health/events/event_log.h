@@ -1,7 +1,8 @@
 // This member's record of recent events, in memory. server/event_recorder.h keeps it on disk.
 //
 // When the log is full, the most frequent pair of kind and member loses its oldest event, so a
-// flapping member displaces only its own history.
+// flapping member displaces only its own history. Clients cause the losses of holds and sessions,
+// so each of those two kinds has room of its own.
 //
 // Loop thread.
 #pragma once
@@ -22,6 +23,7 @@ namespace coord::service {
 class EventLog final {
  public:
   static constexpr std::size_t kEventsMax = 500;
+  static constexpr std::size_t kLossesMax = 250;
 
   struct Dependencies {
     const raft::Node& node;

@@ -195,6 +195,24 @@ groups:
           summary: "{{ $labels.instance }} has dropped audit records"
           description: Check the disk of its audit log.
 
+  - name: coord-locks
+    rules:
+      # Every member counts each loss.
+      - alert: CoordHoldLost
+        expr: max by (job, cause) (increase(coord_holds_lost_total[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: a client lost a lock, leadership, shard or key ({{ $labels.cause }})"
+          description: "`coordctl events --since 1h` names the client, what it lost, and why."
+      # A member that is cut off sees no new leader of the election.
+      - alert: CoordElectionHasNoLeader
+        expr: max by (job, name) (coord_election_leaderless and on (job, instance) coord_has_leader == 1) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the election {{ $labels.name }} has no leader"
+          description: "`coordctl elect --history` shows how its last leadership ended. If the election is retired, this alert ends within an hour."
+
   - name: coord-groups
     rules:
       - alert: CoordHandOverLingers

@@ -184,6 +184,24 @@ tests:
           - {value: 1, labels: '{alertname="CoordHandOverLingers",job="bad"}'}
           - {value: 1, labels: '{alertname="CoordShardDoesNotRun",job="bad"}'}
 
+  - name: lost holds, and elections without a leader
+    interval: 1m
+    input_series:
+      # "good" had its losses long ago, and restarts.
+      - {series: 'coord_holds_lost_total{job="good",instance="a",cause="expired"}', values: 3x5 0x5}
+      - {series: 'coord_holds_lost_total{job="bad",instance="a",cause="expired"}', values: 0x9 1}
+      - {series: 'coord_has_leader{job="c",instance="a"}', values: 1x10}
+      - {series: 'coord_has_leader{job="c",instance="b"}', values: 0x10}
+      - {series: 'coord_election_leaderless{job="c",instance="a",name="brief"}', values: _x10 1}
+      - {series: 'coord_election_leaderless{job="c",instance="b",name="unseen"}', values: 1x10}
+      - {series: 'coord_election_leaderless{job="c",instance="a",name="billing"}', values: _x8 1x2}
+    promql_expr_test:
+      - expr: count by (alertname, job, name) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {value: 1, labels: '{alertname="CoordHoldLost",job="bad"}'}
+          - {value: 1, labels: '{alertname="CoordElectionHasNoLeader",job="c",name="billing"}'}
+
   - name: jobs
     interval: 1m
     input_series:

@@ -252,6 +252,12 @@ Status Groups::break_hold(GroupRecord& group, schema::GroupWrite::Break::Reader 
   }
   const ShardRecord shard = group.slots[number];
   if (is_held(group, number, token)) {
+    observer_.before_loss({.cause = Loss::Cause::kBroken,
+                           .leases = leases_,
+                           .lease = shard.owner,
+                           .token = token,
+                           .group = group.name,
+                           .shard = number});
     // The mirror key goes at once, because the loss needs a revision.
     leases_.note_loss(shard.owner, keys_.next_revision());
     unpublish(shard_owner_key(group.name, number));

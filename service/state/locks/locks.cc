@@ -232,6 +232,11 @@ Status Locks::release(const LockName& name, LeaseId lease, LockToken token, std:
   if (!token.is_zero() && *claim != held_with(token)) return stale_token(name, token);
   // Without the token it may come from somebody else, and the holder may still be running.
   if (token.is_zero() && origin_.level >= kLockTermsLevel) {
+    observer_.before_loss({.cause = Loss::Cause::kReleased,
+                           .leases = leases_,
+                           .lease = lease,
+                           .token = LockToken(claim->number),
+                           .lock = &name});
     leases_.note_loss(lease, keys_.next_revision());
   }
   remove(name, lease, *claim, Delay::kSkip, now_ms);
@@ -252,6 +257,11 @@ Status Locks::break_hold(const LockName& name, LockToken token, Delay delay, std
   }
   const auto holder = std::ranges::find(lock->holders, token, &LockHolder::token);
   if (holder != lock->holders.end()) {
+    observer_.before_loss({.cause = Loss::Cause::kBroken,
+                           .leases = leases_,
+                           .lease = holder->lease,
+                           .token = token,
+                           .lock = &name});
     if (origin_.level >= kLockTermsLevel) leases_.note_loss(holder->lease, keys_.next_revision());
     remove(name, holder->lease, held_with(token), delay, now_ms);
     return Status::success();
@@ -399,6 +409,9 @@ void Locks::remove_holder(const Names& names, LeaseId lease, Delay delay) {
     leases_.remove_claim(lease, name);
     StoredLock& lock = change(name);
     const auto holder = std::ranges::find(lock.holders, lease, &LockHolder::lease);
+    if (std::cmp_greater_equal(holder - lock.holders.begin(), limits::kLockHoldersMirrored)) {
+      observer_.before_unlisted_end(name, *holder);
+    }
     if (delay == Delay::kStart) {
       lock.delayed.emplace_back(*holder).until_ms = delay_end_ms(origin_, holder->terms.delay_ms);
     }

@@ -1,5 +1,6 @@
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <string>
 #include <vector>
 
@@ -20,6 +21,20 @@ TEST(Events, FlappingMember_DisplacesOnlyItsOwnEvents) {
   EXPECT_EQ(events.front().member, "n1");
   EXPECT_LE(events.front().text.size(), 512u);
   EXPECT_GT(events[1].time_ms, EventLog::kEventsMax);
+}
+
+TEST(Events, Losses_DisplaceOnlyTheirOwnKind) {
+  std::deque<ClusterEvent> events;
+  add_bounded(events, {.kind = "hold-lost"});
+  for (const char* kind : {"leader", "session-lost", "leader"}) {
+    for (std::uint64_t i = 1; i <= EventLog::kEventsMax; ++i) {
+      add_bounded(events, {.kind = kind, .time_ms = i});
+    }
+    EXPECT_EQ(std::ranges::count(events, "leader", &ClusterEvent::kind), EventLog::kEventsMax);
+  }
+  ASSERT_EQ(events.size(), 1 + EventLog::kLossesMax + EventLog::kEventsMax);
+  EXPECT_EQ(events[0].kind, "hold-lost");
+  EXPECT_EQ(events[1].time_ms, EventLog::kEventsMax - EventLog::kLossesMax + 1);
 }
 
 TEST(Events, Merge_TakesTheBestCause_OfTheTermThatEndedLast) {

@@ -41,6 +41,11 @@ rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr ca
 rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call, CallerPtr caller);
 rpc::Task<void> serve_revision_at(Context& api, Flow&, RevisionAtCall call, CallerPtr caller);
 
+// --- writes/admit.cc -----------------------------------------------------------------------------
+
+// On the leader. Fails with kStorageFull while it refuses all writes that add data.
+Status check_room_for_data(const Context& api);
+
 // --- listing.cc ----------------------------------------------------------------------------------
 
 using ListKeysCall = capnp::CallContext<schema::Kv::ListKeysParams, schema::Kv::ListKeysResults>;

@@ -183,6 +183,20 @@ class HealthTest(OwnClusterTest):
         self.expect_health("Degraded")
         browser.gone(".notice.bad")
 
+    def test_Verdict_IsNotHealthy_WhenNothingCommitsOrAllAreDrained(self):
+        self.start()
+        self.open()
+        self.expect_health("Healthy")
+        changes = [{}, {"draining": True}, {"caught_up": False}]
+        self.assertEqual(browser.run("""
+            return import("/console/monitor.js").then(({ samples, health }) => arguments[0].map((change) => {
+                const last = samples.at(-1);
+                samples.push({ ...last, rows: last.rows.map((row) => ({ ...row, ...change })) });
+                const { word } = health();
+                samples.pop();
+                return word;
+            }))""", changes), ["Healthy", "Degraded", "Writes stall"])
+
     def test_DrainedMember_IsShown_AndNotOfferedAsLeader(self):
         self.start(*STEADY)
         eventually("n1 leads", lambda: self.n1.request("POST", "/v1/leader?to=n1").status == 200)
@@ -256,12 +270,14 @@ class CausesTest(OwnClusterTest):
     def test_Token_ThatAMemberCannotConfirm_LeadsToTheLogin(self):
         self.start()
         self.add_users()
-        self.open(user="root")
-        self.expect_health("Healthy")
+        token = self.call("POST", "/v1/login", {"user": "root", "password": "root-password"}).json()["token"]
+        ended = {"Authorization": f"Bearer {token}"}
+        self.n1.served("POST", "/v1/logout", headers=ended)
         self.n2.kill()
         self.n3.kill()
-        self.expect_health("No quorum")
-        browser.run("sessionStorage.setItem('coord-token', arguments[0])", "0" * 64)
+        eventually("the token is in doubt", lambda: self.n1.request("GET", "/v1/auth", headers=ended).status == 503)
+        self.open()
+        browser.run("sessionStorage.setItem('coord-token', arguments[0])", token)
         browser.driver.refresh()
         browser.find(".login", "Your login has ended")
 

@@ -233,6 +233,7 @@ JsonWriter json_of_health(const HealthResult& health, const FaultTolerance& tole
     for (const FaultTolerance::Reason& each : reasons) json.text(JsonWriter::kItem, each.member);
     json.end_array();
   };
+  json.bytes("no_room", progress ? progress->no_room : "");
   json.number("member", health.header.member).texts("unreachable", tolerance.missing);
   json.number("failures_borne", tolerance.failures_tolerated).array("short_of_disk_space");
   for (const MemberStatus& member : short_of_space) json.bytes(JsonWriter::kItem, member.info.name);
@@ -350,6 +351,10 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
   std::vector<MemberStatus> full;
   std::vector<SettingStatus> differing;
   const std::vector<MemberInfo> listed = members ? members->members : std::vector<MemberInfo>();
+  // Fails only --strict: a script may wait for the cluster to serve, in order to delete keys.
+  const bool no_room = progress && !progress->no_room.empty();
+  if (no_room && !out.json())
+    out.line("puts and new locks are refused: " + escape(progress->no_room));
   note_outages(out, listed, progress);
   if (members && progress) {
     tolerance = find_fault_tolerance(context, members->members, *progress);
@@ -359,7 +364,7 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
   }
   if (out.json()) {
     out.object(json_of_health(health, tolerance, full, listed, progress, differing));
-  } else if (health.healthy) {
+  } else if (health.healthy && !no_room) {
     out.line("healthy");
   }
   if (!health.healthy) {
@@ -368,8 +373,11 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
   for (const std::string& member : tolerance.draining) out.note(member + " is draining");
   // No failure under --strict, which scripts wait for between the restarts that change a setting.
   for (const SettingStatus& setting : differing) out.note(difference_text(setting));
-  std::string text = tolerance_text(tolerance);
-  const auto add = [&text](const std::string& more) { text += (text.empty() ? "" : "; ") + more; };
+  std::string text = no_room ? "no new data is accepted" : "";
+  const auto add = [&text](const std::string& more) {
+    text += (text.empty() || more.empty() ? "" : "; ") + more;
+  };
+  add(tolerance_text(tolerance));
   for (const MemberStatus& member : full) add(space_text(member));
   for (const auto& [member, risk] : tolerance.restart_risks) {
     add(fmt::format("{} might not come back from a restart: {}", member, risk));
@@ -387,7 +395,7 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
   if (text.empty()) return ExitCode::kOk;
   text = "degraded: " + text;
   const char* const name = !tolerance.missing.empty()         ? "memberMissing"
-                           : !full.empty()                    ? "diskSpaceShort"
+                           : !full.empty() || no_room         ? "diskSpaceShort"
                            : !tolerance.unfit.empty()         ? "memberUnfit"
                            : !tolerance.restart_risks.empty() ? "restartRisk"
                            : all_drain                        ? "allDraining"

@@ -602,6 +602,7 @@ struct MembersProgress {
   Index last_index = {};  // of the leader's log
   std::vector<MemberProgress> members = {};
   ResponseHeader header;
+  std::string no_room = {};  // why the leader refuses new data; empty if it accepts it
 };
 
 // ------------------------------------------------------------------------------------------------

@@ -99,6 +99,7 @@ rpc::Task<Status> perform(Core& core, op::Progress& op, MembersProgress& result)
       result.last_index = Index(answer.getLastIndex());
       result.members = decode_all(answer.getMembers(), to_progress);
       result.header = to_header(answer.getHeader());
+      result.no_room = answer.getNoRoom();
     });
   });
 }

@@ -138,6 +138,8 @@ rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant dead
   if (core.role != raft::RoleName::kLeader) co_return api.not_leader();
   auto out = respond(api, call);
   out.setLastIndex(core.last.index.value());
+  if (const Status room = check_room_for_data(api); !room.ok())
+    out.setNoRoom(to_text(room.error().message));
   const auto ids = core.configuration.members();
   auto list = out.initMembers(static_cast<unsigned>(ids.size()));
   for (unsigned i = 0; i < ids.size(); ++i) {

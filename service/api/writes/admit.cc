@@ -23,15 +23,12 @@ bool only_asks_for_run(const Context& api, schema::Write::Reader write) {
   return run && (run->settled() || !std::holds_alternative<NotQueued>(standing));
 }
 
-Status check_room(Context& api, const SpaceStatus& space, const WriteRequest& request,
-                  const WritePlan& write, ValidatedWrites& validated) {
+Status check_room(Context& api, const WriteRequest& request, const WritePlan& write,
+                  ValidatedWrites& validated) {
   if (only_asks_for_run(api, write.message)) return Status::success();
   if (!validated.postponed.ok()) return validated.postponed;
-  if (write.space == WritePlan::kAdds && !api.deps.state.alarms().empty())
-    return make_error(ErrorCode::kStorageFull, "{}", describe_alarms(api));
-  if (write.space == WritePlan::kAdds && space.amount == SpaceStatus::Amount::kNone) {
-    return make_error(ErrorCode::kStorageFull,
-                      "{}; delete or compact something, or free space there", space.reason);
+  if (write.space == WritePlan::kAdds) {
+    if (Status room = check_room_for_data(api); !room.ok()) return room;
   }
   const auto additions = request.plan().additions(write);
   if (!additions.empty() && additions[0].kind == Addition::kWorker) {
@@ -48,14 +45,14 @@ Status check_room(Context& api, const SpaceStatus& space, const WriteRequest& re
   return Status::success();
 }
 
-Status check_write(Context& api, const SpaceStatus& space, const WriteRequest& request,
-                   const WritePlan& write, ValidatedWrites& validated) {
+Status check_write(Context& api, const WriteRequest& request, const WritePlan& write,
+                   ValidatedWrites& validated) {
   if (write.needs_tree && !request.origin().getTree())
     return make_error(ErrorCode::kPermissionDenied, "this write is only for ZooKeeper's protocol");
   if (!write.form.ok()) return write.form;
   // Keeps a write that would be denied out of the log.
   Status status = api.gate.may_write(request.origin(), request.plan().accesses(write));
-  if (status.ok()) status = check_room(api, space, request, write, validated);
+  if (status.ok()) status = check_room(api, request, write, validated);
   // The retry of an applied write needs no right and no room, and a refusal would misstate its
   // outcome.
   if (!status.ok() && api.deps.state.was_answered(LeaseId(write.message.getSession()),
@@ -84,6 +81,15 @@ Status check_deletes_ahead(const State& state, const CallPlan& plan,
 
 }  // namespace
 
+Status check_room_for_data(const Context& api) {
+  if (!api.deps.state.alarms().empty())
+    return make_error(ErrorCode::kStorageFull, "{}", describe_alarms(api));
+  const SpaceStatus& space = api.space.status();
+  if (space.amount != SpaceStatus::Amount::kNone) return Status::success();
+  return make_error(ErrorCode::kStorageFull, "{}; delete or compact something, or free space there",
+                    space.reason);
+}
+
 bool validation_reads_keys(const Context& api) {
   return api.prefix_quotas.has_prefixes() || !api.deps.state.removals().empty();
 }
@@ -103,11 +109,10 @@ Result<ValidatedWrites> validate_writes(Context& api, WriteRequest& request) {
   const auto writes = plan.writes();
   Status status = request.validator(api).check_call_size(writes.size(), request.bytes());
   if (!status.ok()) return status.error();
-  const SpaceStatus& space = api.space.status();
   ValidatedWrites validated{.valid = std::pmr::vector<const WritePlan*>(plan.memory())};
   validated.valid.reserve(writes.size());
   for (unsigned i = 0; i < writes.size(); ++i) {
-    status = check_write(api, space, request, writes[i], validated);
+    status = check_write(api, request, writes[i], validated);
     if (status.ok()) {
       validated.valid.push_back(&writes[i]);
       if (writes[i].may_free_nodes) validated.may_free_nodes = true;

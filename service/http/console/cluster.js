@@ -72,7 +72,7 @@ function tiles(cluster, rows) {
     "dl",
     "tiles",
     tile("Health", word, detail, tone),
-    tile("Leader", leader ? text(leader.name) : "None", plural(rows.length, "member")),
+    tile("Leader", isStale() ? "Unknown" : leader ? text(leader.name) : "None", plural(rows.length, "member")),
     newest && tile("Revision", count(newest.revision), `History from ${count(Math.max(1, newest.compact_revision))}`),
     newest && tile("Connections", count(sum("connections")), use),
   );

@@ -208,6 +208,7 @@ rpc::Task<Response> list_members(Exchange& exchange) {
   json.object().id("cluster", header.getClusterId()).id("member", header.getMemberId());
   // Beyond a quota on connections too, a client should prefer any other member.
   json.boolean("draining", header.getDraining() || exchange.is_beyond_quota);
+  if (*progress && (*progress)->hasNoRoom()) json.text("no_room", view((*progress)->getNoRoom()));
   json.optional_id("leader", leader).number("term", header.getTerm()).array("members");
   for (const auto member : list->getMembers()) {
     write_member(json.object(), member, leader, *progress);

@@ -210,7 +210,7 @@ const RouteTable kUserRoutes = {
     {Method::POST, "/v1/login", create_login, Route::Kind::kLogin},
     {Method::POST, "/v1/login/renew", renew_login, Route::Kind::kRescue},
     {Method::POST, "/v1/logout", end_login},
-    {Method::GET, "/v1/auth", get_auth},
+    {Method::GET, "/v1/auth", get_auth, Route::Kind::kRescue},
     {Method::PUT, "/v1/auth", auth_change<set_auth>},
     {Method::GET, "/v1/users", list_users},
     {Method::POST, "/v1/users", auth_change<add_user>},

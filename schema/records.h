@@ -69,6 +69,28 @@ struct ClusterEvent {
   std::vector<std::string> seen_by = {};
 };
 
+// A hold of a lock or an election that has ended. Times are since 1970.
+struct PastHold {
+  LeaseId session = {};
+  LockToken token = {};
+  std::uint64_t since_ms = 0;  // 0: before the history begins
+  std::uint64_t ended_ms = 0;
+  std::string cause = {};  // listed in coordd's manual. Later versions may add some
+  std::string by = {};     // who requested the end
+  std::string name = {};   // these four describe the holder, if the hold was lost
+  std::string host = {};
+  std::uint32_t pid = 0;
+  std::string user = {};
+  std::string value = {};  // of an election's leader
+};
+
+struct LockHistory {
+  std::vector<PastHold> holds = {};  // the latest end first
+  std::uint64_t since_ms = 0;        // earlier ends are compacted; 0: none is
+  std::uint64_t unlisted = 0;        // grants and ends beyond the 32 oldest holders, left out
+  bool more = false;                 // there may be older ones
+};
+
 // A setting that can be set for the whole cluster, with values as coordd takes them.
 struct SettingStatus {
   struct AtMember {

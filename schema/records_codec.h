@@ -101,6 +101,21 @@ inline JobInfo to_job_info(schema::JobInfo::Reader in) {
           .undone = decode_all(in.getUndone(), to_job_run)};
 }
 
+inline PastHold to_past_hold(schema::PastHold::Reader in) {
+  const auto holder = in.getHolder();
+  return {.session = LeaseId(holder.getLease()),
+          .token = LockToken(holder.getToken()),
+          .since_ms = holder.getSinceMs(),
+          .ended_ms = in.getEndedMs(),
+          .cause = to_string(in.getCause()),
+          .by = to_string(in.getBy()),
+          .name = to_string(holder.getName()),
+          .host = to_string(holder.getHost()),
+          .pid = holder.getPid(),
+          .user = to_string(holder.getUser()),
+          .value = to_string(in.getValue())};
+}
+
 inline MissingMember to_missing_member(schema::MissingMember::Reader member) {
   return {MemberId(member.getId()), to_string(member.getName()), decode(member.getFailure())};
 }

@@ -65,6 +65,15 @@ inline void write_job(JsonWriter& json, const JobInfo& job) {
   json.objects("undone", job.undone, write_job_run);
 }
 
+inline void write_past_hold(JsonWriter& json, const PastHold& hold) {
+  json.id("session", hold.session.value()).number("token", hold.token);
+  json.optional_time("since", hold.since_ms).optional_time("ended", hold.ended_ms);
+  json.label("cause", hold.cause).optional_label("by", hold.by);
+  json.optional_bytes("name", hold.name).optional_bytes("host", hold.host);
+  json.optional_number("pid", hold.pid).optional_label("user", hold.user);
+  json.optional_bytes("value", hold.value);
+}
+
 inline void write_missing_member(JsonWriter& json, const MissingMember& member) {
   json.text("name", member.name).id("id", member.id.value());
   json.text("error", to_string(member.error.code)).text("message", member.error.message);

@@ -162,6 +162,11 @@ Result<LockInfo> Client::lock_show(std::string name, milliseconds timeout) {
   return internal::call(engine_, op::ShowLock{{std::move(name), false}, timeout});
 }
 
+Result<LockHistory> Client::lock_history(LockName lock, std::size_t holds_max,
+                                         milliseconds timeout) {
+  return internal::call(engine_, op::ShowLockHistory{std::move(lock), holds_max, timeout});
+}
+
 Result<std::vector<LockInfo>> Client::lock_list(std::string prefix, milliseconds timeout) {
   return internal::call(engine_, op::ListLocks{false, std::move(prefix), timeout});
 }

@@ -10,6 +10,7 @@ coord_library(
     users/evict.cc
     forward.cc
     locks/group_calls.cc
+    locks/hold_history.cc
     locks/lease_calls.cc
     reads/listing.cc
     locks/lock_calls.cc

@@ -250,7 +250,8 @@ class ViewsTest(ConsoleTest):
         while "Show more" in browser.text("main"):
             shown = len(browser.texts("tbody tr"))
             browser.click("Show more")
-            browser.wait("more rows", lambda: len(browser.texts("tbody tr")) > shown or "Show more" not in browser.text())
+            browser.wait("it has grown or ended",
+                         lambda: len(browser.texts("tbody tr")) > shown or "Show more" not in browser.text("main"))
         self.assertEqual(browser.texts("td .badge"), ["revoked", *44 * ["released"], "broken"])
 
         browser.go("#/locks")

@@ -155,6 +155,7 @@ constexpr const char* kNativeSeeds[] = {
           {"job": {"name": "j", "forgetRun": "a"}},
           {"job": {"name": "j", "lease": 7, "call": {"windowMs": 1000}}}]}],
         ["lock", "showJob", {"name": "j", "limit": 1, "cursor": ""}],
+        ["lock", "history", {"lock": {"name": "j"}, "limit": 2, "cursor": ""}],
         ["lock", "listJobs", {"prefix": "j", "cursor": "a"}]])",
     R"([["kv", "write", {"writes": [
           {"leaseGrant": {"id": 7, "ttlMs": 9000}},

@@ -37,6 +37,7 @@ RULES = {
         ("get", "/{name}", (RIGHT, f"/v1/{kind}/own/led")),
         ("post", "/{name}", (RIGHT, f"/v1/{kind}/own/new?session={{own}}")),
         ("delete", "/{name}", (RIGHT, f"/v1/{kind}/own/led?session={{own}}"))]},
+    **{f"get /v1/{kind}-history/{{name}}": [(RIGHT, f"/v1/{kind}-history/own/led")] for kind in ("lock", "election")},
     "post /v1/renew": [(LOGIN, "/v1/renew?ids={own}")],
     "post /v1/locks": [(RIGHT, "/v1/locks?session={own}", {"names": ["own/a", "own/b"]})],
     "put /v1/elections/{name}": [(RIGHT, "/v1/elections/own/led?session={own}&token={token}&value=x")],

@@ -487,6 +487,9 @@ class Locks(Case):
         self.assertIn("two", cluster.coordctl("elect", "--leader", "e").stdout)
         call("DELETE", f"/v1/elections/e?session={leader}")
         self.assertEqual(call("GET", "/v1/elections")["elections"], [])
+        [past] = call("GET", "/v1/election-history/e")["holds"]
+        self.assertEqual((past["token"], past["session"], past["value"]), (token, leader, "two"))
+        self.assertEqual(call("GET", "/v1/lock-history/e")["holds"], [])
 
 
 class Jobs(Case):

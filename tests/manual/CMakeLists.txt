@@ -23,6 +23,7 @@ coord_python_test(Manual.Certificates_AreReplaced_BeforeAndAfterTheyExpire run c
 coord_python_test(Manual.OpenCluster_MovesToTlsAndUsers run commands move-to-tls)
 coord_python_test(Manual.OperatorsCommands_Work run commands operating)
 coord_python_test(Manual.PagesOnTrouble_ShowWhatTheFaultsCause run commands trouble)
+coord_python_test(Manual.LostLockPage_ShowsEachCause run commands lost-lock)
 coord_python_test(Manual.ByHandPageCommands_Work run commands by-hand)
 coord_python_test(Manual.EtcdZooKeeperAndPortsPages_Work run commands protocols)
 coord_python_test(Manual.TwoSites_SurviveTheLossOfTheFirst run commands regions)

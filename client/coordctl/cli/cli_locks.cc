@@ -68,20 +68,23 @@ struct HoldFlags {
   std::optional<milliseconds> wait;
   bool list = false;
   std::string show;
+  std::string history;
+  std::uint64_t limit = 100;
   std::string to_break;
   bool skip_delay = false;
 
-  bool inspects() const { return list || !show.empty() || !to_break.empty(); }
+  bool inspects() const { return list || !show.empty() || !history.empty() || !to_break.empty(); }
   ExitCode inspect(Context& context, const LockName& given) const {
     const bool elections = given.election;
     if (list) return lock_list(context, given);
     if (!show.empty()) return lock_show(context, {.name = show, .election = elections});
+    if (!history.empty()) return lock_history(context, {history, elections}, limit);
     return lock_break(
         context, {.lock = {.name = to_break, .election = elections}, .skip_delay = skip_delay});
   }
 };
 
-// `others`: the flags that are mutually exclusive with NAME, --list, --show and --break.
+// `others`: the flags that are mutually exclusive with NAME, --list, --show, --history and --break.
 void add_hold_flags(CLI::App& command, HoldFlags& flags, CLI::Option* name,
                     std::vector<CLI::Option*> others, bool elections) {
   add_wait(command, flags.wait);
@@ -94,6 +97,13 @@ void add_hold_flags(CLI::App& command, HoldFlags& flags, CLI::Option* name,
   others.push_back(
       command.add_option("--show", flags.show, "Show the holders and waiters of the " + what));
   others.back()->type_name("NAME");
+  others.push_back(command.add_option("--history", flags.history,
+                                      "Show the past holders, and how each hold ended"));
+  others.back()->type_name("NAME");
+  add_number(
+      command, "--limit", 1, [&flags](std::uint64_t limit) { flags.limit = limit; },
+      "With --history: at most N holds, the latest first; default: 100")
+      ->needs(others.back());
   others.push_back(command.add_option("--break", flags.to_break,
                                       "Force-release the " + what + "; the next waiter gets it"));
   others.back()->type_name("NAME");
@@ -174,11 +184,12 @@ void add_lock(CLI::App& app, Action& action, const Globals& globals) {
       "  coordctl lock uploads --permits 3 -- ./upload.sh\n"
       "  coordctl lock account/7 --and account/9 -- ./transfer.sh\n"
       "  coordctl lock --show backups\n"
+      "  coordctl lock --history backups\n"
       "  coordctl lock --list billing/");
   command.callback([&action, &globals, line, name] {
     line->arguments.command = globals.program;
     if (!line->flags.inspects() && name->count() == 0) {
-      throw CLI::RequiredError("NAME (or --list, --show NAME or --break NAME)");
+      throw CLI::RequiredError("NAME (or --list, --show NAME, --history NAME or --break NAME)");
     }
     if (line->flags.list && !globals.program.empty()) refuse_list_arguments();
     line->arguments.wait = line->flags.wait;

@@ -259,6 +259,7 @@ ExitCode group_remove(Context& context, const GroupRemoveArguments& arguments);
 // Print the holders and waiters of locks or of elections.
 ExitCode lock_list(Context& context, const LockName& prefix);
 ExitCode lock_show(Context& context, const LockName& lock);
+ExitCode lock_history(Context& context, const LockName& lock, std::uint64_t limit);
 // Force-releases the lock or election.
 struct BreakArguments {
   LockName lock;

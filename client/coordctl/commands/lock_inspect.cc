@@ -1,4 +1,5 @@
-// Inspecting and breaking locks and elections: --list, --show, --break, --leader and --observe.
+// Inspecting and breaking locks and elections: --list, --show, --history, --break, --leader and
+// --observe.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -7,6 +8,7 @@
 #include "client/coordctl/io/text.h"
 #include "raft/base/date_time.h"
 #include "raft/base/text.h"
+#include "schema/records_json.h"
 
 namespace coord::ctl {
 
@@ -93,6 +95,21 @@ void print_nobody(const Printer& out, const std::string& election) {
              "-");
 }
 
+TableRow past_hold_row(const PastHold& hold) {
+  const auto time = [](std::uint64_t ms) { return ms == 0 ? "-" : format_time(ms); };
+  std::string holder = fmt::format("session {}", hold.session);
+  if (!hold.host.empty()) holder += fmt::format("  {}:{}", escape(hold.host), hold.pid);
+  if (!hold.name.empty()) holder += fmt::format(" ({})", escape(hold.name));
+  if (!hold.user.empty()) holder += "  user " + escape(hold.user);
+  if (!hold.value.empty()) holder += "  published " + brief(hold.value);
+  return {fmt::to_string(hold.token),
+          time(hold.since_ms),
+          time(hold.ended_ms),
+          escape(hold.cause),
+          hold.by.empty() ? "-" : escape(hold.by),
+          holder};
+}
+
 Result<LockInfo> show(Context& context, const LockName& lock) {
   return lock.election ? context.client().election_show(lock.name)
                        : context.client().lock_show(lock.name);
@@ -135,6 +152,29 @@ ExitCode lock_show(Context& context, const LockName& lock) {
   const Result<LockInfo> info = show(context, lock);
   if (!info) return context.out().fail(info.error());
   print(context.out(), *info);
+  return ExitCode::kOk;
+}
+
+ExitCode lock_history(Context& context, const LockName& lock, std::uint64_t limit) {
+  const Printer& out = context.out();
+  const Result<LockHistory> past = context.client().lock_history(lock, limit);
+  if (!past) return out.fail(past.error());
+  if (out.json()) {
+    JsonWriter json = json_object().objects("holds", past->holds, write_past_hold);
+    json.optional_time("history_since", past->since_ms).number("unlisted", past->unlisted);
+    out.object(json.boolean("more", past->more));
+    return ExitCode::kOk;
+  }
+  std::vector<TableRow> rows = {{"TOKEN", "SINCE", "ENDED", "CAUSE", "BY", "HOLDER"}};
+  for (const PastHold& hold : past->holds) rows.push_back(past_hold_row(hold));
+  print_table(out, rows);
+  if (past->unlisted != 0) {
+    out.note(
+        fmt::format("not shown: {} grants and ends beyond the 32 oldest holders", past->unlisted));
+  }
+  if (past->more) out.note("older holds may be left out: see --limit");
+  out.note("the history reaches back to " +
+           (past->since_ms == 0 ? "the cluster's start" : format_time(past->since_ms)));
   return ExitCode::kOk;
 }
 

@@ -284,6 +284,10 @@ class Client {
     return async(op::ListLocks{false, std::move(prefix), timeout}, std::forward<Token>(token));
   }
 
+  // The past holds of a lock or an election, and how each ended.
+  Result<LockHistory> lock_history(LockName lock, std::size_t holds_max = 100,
+                                   milliseconds timeout = {});
+
   // Forcibly releases the lock (or, with LockName::election, the leadership) held with that token.
   // That starts the holder's LockOptions::delay.
   Status lock_break(LockName lock, LockToken token, milliseconds timeout = {});

@@ -149,6 +149,12 @@ struct ShowLock {
   LockName lock;
   milliseconds timeout;
 };
+struct ShowLockHistory {
+  using Response = Result<LockHistory>;
+  LockName lock;
+  std::size_t holds_max;
+  milliseconds timeout;
+};
 struct ListLocks {
   using Response = Result<std::vector<LockInfo>>;
   bool elections;

@@ -215,6 +215,25 @@ rpc::Task<Status> perform(Core& core, op::ShowLock& op, LockInfo& result) {
   return show(core, op.lock, Show::kHoldersAndWaiters, core.deadline(op.timeout), result);
 }
 
+rpc::Task<Status> perform(Core& core, op::ShowLockHistory& op, LockHistory& result) {
+  const Call call{.deadline = core.deadline(op.timeout)};
+  return core.calls().read_pages(call, [&](Attempt attempt, Calls::Position& position) {
+    auto request = attempt.connection.lock().historyRequest();
+    encode(request.initLock(), op.lock);
+    request.setLimit(static_cast<std::uint32_t>(
+        std::min<std::size_t>(op.holds_max - result.holds.size(), UINT32_MAX)));
+    request.setCursor(to_data(position.cursor));
+    return attempt.send(kj::mv(request), [&](auto answer) {
+      for (const auto hold : answer.getHolds()) result.holds.push_back(to_past_hold(hold));
+      position.cursor = to_string(answer.getCursor());
+      result.since_ms = answer.getSinceMs();
+      result.unlisted += answer.getUnlisted();
+      result.more = !position.cursor.empty();
+      position.more = result.more && result.holds.size() < op.holds_max;
+    });
+  });
+}
+
 rpc::Task<Status> perform(Core& core, op::ListLocks& op, std::vector<LockInfo>& result) {
   const Call call{.deadline = core.deadline(op.timeout)};
   return core.calls().read_pages(call, [&](Attempt attempt, Calls::Position& position) {

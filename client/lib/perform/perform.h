@@ -13,7 +13,7 @@ namespace coord::internal {
 #define COORD_UNBATCHED_OPERATIONS(X) \
   X(History) X(RevisionAt) X(ListKeys) X(LeaseRenew) X(LeaseGet) X(LeaseList) X(OpenSession) \
   X(DefaultSession) X(CloseSession) X(AcquireLock) X(Campaign) X(Release) X(Proclaim) X(ShowLock) \
-  X(Join) X(OpenView) X(ViewNext) X(OpenGroup) X(ShowGroup) X(ListGroups) \
+  X(Join) X(OpenView) X(ViewNext) X(OpenGroup) X(ShowGroup) X(ListGroups) X(ShowLockHistory) \
   X(ListLocks) X(Leader) X(ObserverNext) X(Members) X(EndpointStatus) X(Compact) X(RecordBackup) \
   X(ReadSnapshot) X(Health) X(LogLevel) X(GetActivity) X(CloseActivity) X(ListClusterEvents) \
   X(FinishUpgrade) X(EvictUser) X(ReadLog) X(CallJob) X(FinishAttempt) X(ShowJob) X(ListJobs) \

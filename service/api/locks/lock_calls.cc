@@ -1,5 +1,5 @@
-// The Lock service: await, show and list, also for jobs. Acquire and release are writes (writes/).
-// Each call waits for the read barrier, and so sees every write acknowledged before it.
+// The Lock service: await, show, list and history, also for jobs. Acquire and release are writes
+// (writes/). Each call waits for the read barrier, and so sees every write acknowledged before it.
 #include <algorithm>
 #include <string>
 #include <utility>
@@ -18,6 +18,8 @@ namespace {
 using LockAwaitCall = capnp::CallContext<schema::Lock::AwaitParams, schema::Lock::AwaitResults>;
 using LockShowCall = capnp::CallContext<schema::Lock::ShowParams, schema::Lock::ShowResults>;
 using LockListCall = capnp::CallContext<schema::Lock::ListParams, schema::Lock::ListResults>;
+using LockHistoryCall =
+    capnp::CallContext<schema::Lock::HistoryParams, schema::Lock::HistoryResults>;
 using JobShowCall = capnp::CallContext<schema::Lock::ShowJobParams, schema::Lock::ShowJobResults>;
 using JobListCall = capnp::CallContext<schema::Lock::ListJobsParams, schema::Lock::ListJobsResults>;
 
@@ -91,6 +93,13 @@ std::size_t answer_list(const Context& api, LockListCall& call) {
   std::erase_if(locks, is_leaderless);
   encode(locks, api.deps.state, out.initLocks(list_size(locks.size())));
   return 2 * queue_entries;
+}
+
+std::size_t answer_history(const Context& api, LockHistoryCall& call) {
+  const auto changes =
+      api.hold_history.read(call.getParams(), api.scheduler.timer(), respond(api, call));
+  if (!changes) refuse(api, call, changes.error());
+  return changes ? 1 + *changes : 1;
 }
 
 // With up to `limit` runs, starting at `from`. Returns the id of the next older one.
@@ -220,6 +229,17 @@ rpc::Task<void> serve_lock_list(Context& api, Flow& flow, LockListCall call, Cal
   co_await std::move(reading);
 }
 
+rpc::Task<void> serve_lock_history(Context& api, Flow& flow, LockHistoryCall call,
+                                   CallerPtr caller) {
+  Status status = api.validator.check_lock(call.getParams().getLock());
+  if (!status.ok()) co_return refuse(api, call, status.error());
+  auto reading = read_if_allowed(
+      api, flow, call, *caller, "Lock.history", api.deadline(0), Lane::kListings,
+      [&] { return may_inspect(api, *caller, call.getParams().getLock()); },
+      [&] { return answered(call, answer_history(api, call)); });
+  co_await std::move(reading);
+}
+
 rpc::Task<void> serve_job_show(Context& api, Flow& flow, JobShowCall call, CallerPtr caller) {
   const KeyRange name{.begin = view(call.getParams().getName())};
   if (name.begin.empty()) {
@@ -253,6 +273,10 @@ class LockService final : public Service<schema::Lock> {
   }
   kj::Promise<void> list(ListContext call) override {
     return pass(call, user_rule("Lock.list"), serve_lock_list, {.timed_as = Operation::kLockRead});
+  }
+  kj::Promise<void> history(HistoryContext call) override {
+    return pass(call, user_rule("Lock.history"), serve_lock_history,
+                {.timed_as = Operation::kLockRead});
   }
   kj::Promise<void> showJob(ShowJobContext call) override {
     return pass(call, user_rule("Lock.showJob"), serve_job_show,

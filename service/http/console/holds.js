@@ -34,7 +34,8 @@ export function pastHolds(kind, name, signal) {
       { label: "By", cell: (hold) => hold.by && text(hold.by) },
     ]);
     const gap = unlisted > 0 && ` Not shown: ${count(unlisted)} grants and ends beyond the 32 oldest holders.`;
-    const reach = h("footer", "muted", "The history reaches back to ", timestamp(since) ?? "the cluster's start", ".", gap);
+    const start = timestamp(since) ?? "the cluster's start";
+    const reach = h("footer", "muted", "The history reaches back to ", start, ".", gap);
     update(body, holds.length > 0 ? rows : empty("None"), pages.footer(now), reach);
   };
   const { problem, now } = refreshing(signal, load, { body });

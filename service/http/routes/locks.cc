@@ -142,7 +142,7 @@ struct Claim {
 };
 
 bool is_election(const Exchange& exchange) {
-  return exchange.request.path().starts_with("/v1/elections");
+  return exchange.request.path().starts_with("/v1/election");
 }
 
 Claim read_lock_name(Exchange& exchange) {
@@ -377,6 +377,19 @@ rpc::Task<Response> get_lock(Exchange& exchange) {
   co_return response;
 }
 
+rpc::Task<Response> get_lock_history(Exchange& exchange) {
+  auto call = exchange.services().getLock().historyRequest();
+  read_lock_name(exchange).write_name(call.initLock());
+  call.setLimit(read_limit(*exchange.arguments));
+  call.setCursor(to_data(read_cursor(*exchange.arguments)));
+  return plain_call(exchange, call, [](auto reply, JsonWriter& json) {
+    json.objects("holds", decode_all(reply.getHolds(), to_past_hold), write_past_hold);
+    json.optional_time("history_since", reply.getSinceMs()).number("unlisted", reply.getUnlisted());
+    write_cursor(json, view(reply.getCursor()));
+    return at_revision(json, reply.getHeader().getRevision());
+  });
+}
+
 rpc::Task<Response> acquire_lock(Exchange& exchange) {
   Arguments& arguments = *exchange.arguments;
   Claim claim = read_claim(exchange);
@@ -448,6 +461,8 @@ const RouteTable kLockRoutes = {
     {Method::POST, "/v1/locks", acquire_lock},
     {Method::POST, "/v1/locks/{name}", acquire_lock},
     {Method::DELETE, "/v1/locks/{name}", release_lock, Route::Kind::kRescue},
+    {Method::GET, "/v1/lock-history/{name}", with_timeout<get_lock_history>},
+    {Method::GET, "/v1/election-history/{name}", with_timeout<get_lock_history>},
     {Method::POST, "/v1/jobs/{name}", acquire_lock},
     {Method::GET, "/v1/elections", with_timeout<list_locks>},
     {Method::GET, "/v1/elections/{name}", with_timeout<get_lock>},

@@ -9,7 +9,7 @@ coord_test(
           target_configuration_test.cc membership_test.cc relay_test.cc reload_test.cc
           snapshot_test.cc
           quota_test.cc validate_test.cc watch_test.cc
-          activity_test.cc direct_calls_test.cc group_test.cc health_test.cc
+          activity_test.cc direct_calls_test.cc group_test.cc health_test.cc hold_history_test.cc
           drain_test.cc login_test.cc revocation_test.cc rights_test.cc tree_test.cc
   DEPS test_api
   LABELS unit

@@ -134,6 +134,7 @@ class Rights : public testing::TestWithParam<Allowed> {
                                                    p.setLease(kWorkersLease);
                                                  })},
         {"Lock.show", row<s::Lock::ShowParams>(kWorker, lock)},
+        {"Lock.history", row<s::Lock::HistoryParams>(kWorker, lock)},
         {"Lock.list",
          row<s::Lock::ListParams>(kWorker, [](auto p) { p.setPrefix(bytes("app/")); })},
         {"Lock.showJob", row<s::Lock::ShowJobParams>(

@@ -216,7 +216,10 @@ test("a call leaves a connection that a balancer has tied to a member without a 
 test("a client names its cluster, and takes no result from another", async (key) => {
   const named = [], endpoints = await listen(http.createServer((request, response) => {
     named.push(request.headers["coord-cluster"]);
-    response.setHeader("Coord-Cluster", named.at(-1) ? "8" : "7").end('{"mod_revision":18446744073709551615}');
+    for (const name of ["ETag", "Coord-Revision", "Coord-Create-Revision", "Coord-Version"]) {
+      response.setHeader(name, "18446744073709551615");
+    }
+    response.setHeader("Coord-Cluster", named.at(-1) ? "8" : "7").end();
   }));
   const client = connect({ endpoints });
   assert.equal((await client.get(key)).modRevision, 2n ** 64n - 1n);

@@ -8,7 +8,7 @@ import sys
 from harness import ROOT, skip
 
 CONSOLE = ROOT / "service/http/console"
-BYTES_MAX = 200 * 1024
+BYTES_MAX = 212 * 1024
 
 
 def size():

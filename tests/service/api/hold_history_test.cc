@@ -11,6 +11,8 @@ namespace {
 
 class PastHolds : public testing::Test {
  protected:
+  ~PastHolds() noexcept override {}  // that of a message builder may throw
+
   // Returns the revision, which after a grant is its token.
   std::uint64_t write(const commands::WriteFill& fill) {
     return cluster_.wait(send_writes(cluster_.leader().kv(), {fill})).getResults()[0].getRevision();

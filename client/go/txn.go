@@ -101,7 +101,7 @@ func OpGet(keys Range, options ...Option) Op { return operation("get", keys.argu
 
 // OpPut sets a key. It takes WithLease, WithTTL, KeepLease and WithPrevious.
 func OpPut(key string, value []byte, options ...Option) Op {
-	return operation("put", arguments{"key": blob(key), "value": blob(value)}, options)
+	return operation("put", arguments{"key": blob(key).form(), "value": blob(value).form()}, options)
 }
 
 // OpDelete deletes keys. It takes WithPrevious.

@@ -38,12 +38,15 @@ type base64Blob struct {
 	Base64 []byte `json:"base64"`
 }
 
-func (b blob) MarshalJSON() ([]byte, error) {
+func (b blob) MarshalJSON() ([]byte, error) { return json.Marshal(b.form()) }
+
+// form is cheaper to encode than the blob, because encoding/json parses whatever MarshalJSON returns.
+func (b blob) form() any {
 	// Escapes would make control characters six times as large.
 	if utf8.ValidString(string(b)) && strings.IndexFunc(string(b), isEscaped) < 0 {
-		return json.Marshal(string(b))
+		return string(b)
 	}
-	return json.Marshal(base64Blob{[]byte(b)})
+	return base64Blob{[]byte(b)}
 }
 
 func isEscaped(r rune) bool { return r < ' ' || r == '<' || r == '>' || r == '&' }

@@ -25,7 +25,7 @@ export function pastHolds(kind, name, signal) {
   const load = async () => {
     const holds = await pages.load();
     const rows = table(holds, (hold) => String(hold.token), [
-      { label: "Session", cell: (hold) => h("span", "", processLink(hold, hold.session), published(hold)) },
+      { label: "Session", cell: (hold) => h("span", "", processLink(hold, hold.session), " ", published(hold)) },
       { label: "User", cell: (hold) => hold.user && text(hold.user) },
       { label: "Fencing token", cell: (hold) => h("span", "mono", String(hold.token)) },
       { label: "Since", cell: (hold) => timestamp(hold.since) },

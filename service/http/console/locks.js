@@ -20,8 +20,8 @@ const kSetSearchMax = 100;
 
 /** @type {import("./view.js").View} */
 export function locksView({ prefix = "", lock, election }, signal) {
-  const labels = { prefix: "Name prefix", lock: "History of lock", election: "History of election" };
-  const header = pageHeader("Locks and elections", filterForm("locks", { prefix, lock, election }, labels));
+  const one = filterForm("locks", { lock, election }, { lock: "History of lock", election: "History of election" });
+  const header = pageHeader("Locks and elections", filterForm("locks", { prefix }, { prefix: "Name prefix" }), one);
   /** @param {"locks" | "elections"} kind @param {string | undefined} only */
   const cards = (kind, only) => {
     if (only) return [section(kind, prefix, only, signal), pastHolds(kind, only, signal)];

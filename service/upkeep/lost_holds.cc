@@ -151,8 +151,7 @@ void LostHolds::before_loss(const Loss& loss) {
   Window& window = windows_.at(holds.empty());
   if (const std::uint64_t number = now.stamp_ms / kWindowMs; number != window.number) {
     summarize(window);
-    window.number = number;
-    window.traced = 0;
+    window = {.number = number, .summary = {}};
   }
   if (++window.traced <= kTracedPerWindow) {
     event.cause = cause;
@@ -163,11 +162,10 @@ void LostHolds::before_loss(const Loss& loss) {
     if (seen != nullptr) event.ended_term = seen->renewed_in;
     return record(std::move(event));
   }
-  if (!window.summary) {
-    // A second more, for the window's last entries to arrive.
-    const milliseconds left(kWindowMs - now.stamp_ms % kWindowMs + 1000);
-    window.summary = {.event = std::move(event), .due = deps_.clock.now() + left};
-  }
+  if (!window.summary) window.summary = {.event = std::move(event), .due = {}};
+  // A second more, for the window's last entries to arrive.
+  window.summary->due =
+      deps_.clock.now() + milliseconds(kWindowMs - now.stamp_ms % kWindowMs) + seconds(1);
   window.summary->last_ms = now.stamp_ms;
   ++window.summary->losses;
   ++window.summary->counts[cause];
@@ -217,10 +215,13 @@ void LostHolds::record(ClusterEvent event) {
   deps_.events.add(std::move(event));
 }
 
+// A member that lags may apply more of a window after it has written the summary. It then writes
+// the new totals under the same id, and the merge takes the record with the greatest `ended_term`.
 void LostHolds::summarize(Window& window) {
-  std::optional<Summary> summary = std::exchange(window.summary, std::nullopt);
-  if (!summary) return;
-  ClusterEvent& event = summary->event;
+  std::optional<Summary>& summary = window.summary;
+  if (!summary || std::exchange(summary->due, Instant::max()) == Instant::max()) return;
+  ClusterEvent event = summary->event;
+  event.ended_term = Term(summary->losses);
   event.cause = "many";
   event.text = fmt::format(
       "{} more losses of {} from {} to {}: {} expired, {} revoked, {} broken; {} after an election "

@@ -229,6 +229,21 @@ class Faults(Case):
         length = re.search(r", an outage of up to ([\d.]+)s since", self.trace(session)["text"])
         self.assertGreater(float(length[1]), 2)
 
+    def test_members_agree_on_a_summary_although_one_was_paused(self):
+        self.start(3)
+        follower = self.cluster.follower()
+        sessions = [self.session(f"locks/{number}") for number in range(50)]
+        time.sleep(10 - time.time() % 10)  # until a window begins
+        for session in sessions:
+            self.call("DELETE", f"/v1/sessions/{session}", **{"User-Agent": "other"})
+            if session == sessions[30]:
+                eventually("it has applied them", lambda: series(follower, "coord_holds_lost_total")["revoked"] == 31)
+                follower.signal(signal.SIGSTOP)
+        self.member.expect_log("more losses")
+        follower.signal(signal.SIGCONT)
+        follower.expect_log("30 more losses")
+        self.assertEqual([event["text"].split()[0] for event in self.losses() if event["cause"] == "many"], ["30"])
+
 
 @timing
 class Masses(Case):
@@ -258,7 +273,9 @@ class Masses(Case):
         others, term = self.events(), self.call("GET", "/v1/status")["term"]
 
         def traced(texts):
-            return sum(int(many[1]) if (many := re.search(r"(\d+) more losses of holds", text)) else 1 for text in texts)
+            """A summary replaces an earlier one with the same start."""
+            summaries = [re.search(r"(\d+) more losses of holds from (\S+)", text) for text in texts]
+            return summaries.count(None) + sum({each[2]: int(each[1]) for each in summaries if each}.values())
 
         def lines(member):
             return re.findall(r".*(?:expired \(TTL|more losses).*", member.log())
@@ -266,9 +283,10 @@ class Masses(Case):
             eventually("all are logged", lambda: traced(lines(member)) == count, 120)
             self.assert_counts(member, expired=count)
         losses = self.losses()
-        self.assertEqual(traced(event["text"] for event in losses), count)
+        self.assertEqual(sum(traced([event["text"]]) for event in losses), count)
         windows = {int(seconds(event["time"])) // 10 for event in losses}
-        self.assertLessEqual(max(len(losses), len(lines(self.member))), 21 * len(windows))
+        self.assertLessEqual(len(losses), 21 * len(windows))
+        self.assertLessEqual(len(lines(self.member)), 30 * len(windows))
         self.assertEqual([event for event in self.events() if event["kind"] not in LOSSES], others)
         self.assertEqual(self.call("GET", "/v1/status")["term"], term)
 

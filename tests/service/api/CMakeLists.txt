@@ -13,4 +13,5 @@ coord_test(
           drain_test.cc login_test.cc revocation_test.cc rights_test.cc tree_test.cc
   DEPS test_api
   LABELS unit
-  SLOW CompactorTest.LargeBacklog_ ExpensiveWrites_AreAppliedOneATurn.*/1)
+  SLOW PastHolds.LossThatIsForgotten_ CompactorTest.LargeBacklog_
+       ExpensiveWrites_AreAppliedOneATurn.*/1)

@@ -167,7 +167,8 @@ class Traces(Case):
             client.ok(zk.create("/brief", flags=zk.TTL, ttl_ms=3000))
             client.call(zk.CLOSE_SESSION)
         self.cluster.coordctl("--user", "root", "auth", "enable", environment={"COORDCTL_PASSWORD": "a password"})
-        eventually("it is deleted", lambda: self.member.request("GET", "/v1/kv/_coord/zk/brief", None, root).status == 404)
+        node = "/v1/kv/_coord/zk/brief"
+        eventually("it is deleted", lambda: self.member.request("GET", node, headers=root).status == 404)
         closed, revoked = self.session("locks/closed", **ann), self.session("locks/secret", **ann)
         self.call("DELETE", f"/v1/sessions/{closed}", **ann, **{"User-Agent": "other"})
         self.call("DELETE", f"/v1/sessions/{revoked}", **root)

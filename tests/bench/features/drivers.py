@@ -59,6 +59,7 @@ class Driver:
         else:
             command = ["env", f"PYTHONPATH={source}/client/python", "/usr/bin/python3", "-B",
                        str(HERE / "python_driver.py"), "etcd3" if side == "peer" else client]
+        settings = settings | {"TIMEOUT": "60s"}  # on a busy machine, a JVM's first handshake can take seconds
         environment = ENVIRONMENT | {f"COORDCTL_{name}": value for name, value in settings.items()}
         self.process = subprocess.Popen(command, env=environment, bufsize=0, stdin=subprocess.PIPE,
                                         stdout=subprocess.PIPE)

@@ -26,13 +26,16 @@ constexpr int kPollsSkippedMax = 7;
 // Further clients wait for later turns. The members do not wait behind them, or a crowd would delay
 // their heartbeats until the leader steps down.
 constexpr std::size_t kClientsPerTurnMax = 1024;
-// The same for the bytes of clients. Their requests are served only after the reads, so no clock
-// can end those. Instead, the limit falls in proportion after a turn longer than kTurnTime.
+// The same for the bytes of clients. A request may cost its time only in a later turn, so no clock
+// ends the reads. Instead, the limit falls in proportion after a turn longer than kTurnTime.
 constexpr std::uint64_t kClientBytesPerTurnMin = 32 * limits::kKiB;
 constexpr std::uint64_t kClientBytesPerTurnMax = 512 * limits::kKiB;
 constexpr Duration kTurnTime = milliseconds(20);  // a commit takes a few turns
 constexpr std::uint64_t kLightBytes = 512;        // a renewal, or a request for a lock
 constexpr std::uint64_t kMediumBytes = 4096;      // the same with long names or headers
+// Once this many streams have written, their output leaves while it is still in the cache. In much
+// smaller groups, each response would have to wake its receiver.
+constexpr std::size_t kUnsentStreamsMax = 32;
 // Above the default heartbeat interval, so that a heartbeat's Finish shares the next one's write.
 // A cancellation is a Finish too, so it may take this long on a quiet connection.
 constexpr Duration kLinger = milliseconds(60);
@@ -45,32 +48,46 @@ void ClientQueue::push(Stream& stream) {
   lanes_.front().push_back(&stream);
 }
 
-void ClientQueue::serve(std::uint64_t bytes_max) {
+void ClientQueue::begin_turn(std::uint64_t bytes_max) {
   // Weighing takes a system call. While no busy client waits, it begins only once the clients of
   // this turn have taken that much more than light ones would.
-  const std::uint64_t excess_max = lanes_in_use() == 1 ? bytes_max / 2 : 0;
-  std::uint64_t excess = 0;
-  for (std::deque<Stream*>& lane : lanes_) {
-    if (lane.empty()) continue;
-    const std::uint64_t share = bytes_max / lanes_in_use();
-    std::size_t left = std::min(lane.size(), kClientsPerTurnMax);
-    for (std::uint64_t bytes = 0; left > 0 && bytes < share; --left) {
-      Stream* const stream = lane.front();
-      lane.pop_front();
-      if (stream == nullptr) continue;
-      const bool is_first = &lane == &lanes_.front();
-      const bool is_presumed_light = is_first && excess < excess_max;
-      const std::uint64_t pending = is_first && !is_presumed_light ? stream->pending_bytes() : 0;
-      if (pending > kLightBytes) {
-        lanes_[pending > kMediumBytes ? 2 : 1].push_back(stream);
-        continue;
-      }
-      const std::uint64_t cost = stream->transfer();
-      const std::uint64_t charged = is_presumed_light ? std::min(cost, kLightBytes) : cost;
-      bytes += charged;
-      excess += cost - charged;
+  turn_ = {.bytes_max = bytes_max, .excess_max = lanes_in_use() == 1 ? bytes_max / 2 : 0};
+  begin_lane(0);
+}
+
+void ClientQueue::begin_lane(std::size_t lane) {
+  while (lane < kLanes && lanes_[lane].empty()) ++lane;
+  turn_.lane = lane;
+  if (lane == kLanes) return;
+  turn_.clients_left = std::min(lanes_[lane].size(), kClientsPerTurnMax);
+  turn_.share = turn_.bytes_max / lanes_in_use();
+  turn_.bytes = 0;
+}
+
+bool ClientQueue::serve_next() {
+  while (turn_.lane < kLanes) {
+    if (turn_.clients_left == 0 || turn_.bytes >= turn_.share) {
+      begin_lane(turn_.lane + 1);
+      continue;
     }
+    --turn_.clients_left;
+    Stream* const stream = lanes_[turn_.lane].front();
+    lanes_[turn_.lane].pop_front();
+    if (stream == nullptr) continue;
+    const bool is_first = turn_.lane == 0;
+    const bool is_presumed_light = is_first && turn_.excess < turn_.excess_max;
+    const std::uint64_t pending = is_first && !is_presumed_light ? stream->pending_bytes() : 0;
+    if (pending > kLightBytes) {
+      lanes_[pending > kMediumBytes ? 2 : 1].push_back(stream);
+      continue;
+    }
+    const std::uint64_t cost = stream->transfer();
+    const std::uint64_t charged = is_presumed_light ? std::min(cost, kLightBytes) : cost;
+    turn_.bytes += charged;
+    turn_.excess += cost - charged;
+    return true;
   }
+  return false;
 }
 
 void ClientQueue::forget(Stream& stream) {
@@ -109,7 +126,7 @@ Loop::Impl::~Impl() {
 }
 
 bool Loop::Impl::wait() {
-  if (end_turn()) return take_wake();
+  if (serve_next_client() || end_turn()) return take_wake();
   poller_->arm();
   const Instant ended = Loop::clock();
   arm_timer(ended);
@@ -133,6 +150,8 @@ bool Loop::Impl::wait() {
     ++polls_skipped_;
   }
   serve_streams();
+  // Clients usually follow the timers, but must not time out because this process was stalled.
+  if (is_timer_due(clock - kTurnTime)) serve_all_clients();
   begin_turn(clock);
   stats_.found += found ? 1 : 0;
   busy_poll.note_wait(now_ - ended);
@@ -162,11 +181,13 @@ int Loop::Impl::run_handlers() {
   return count;
 }
 
+bool Loop::Impl::is_timer_due(Instant at) {
+  KJ_IF_MAYBE (next, timer_->nextEvent()) return from_kj(*next) <= at;
+  return false;
+}
+
 bool Loop::Impl::should_poll(Instant clock) {
-  KJ_IF_MAYBE (next, timer_->nextEvent()) {
-    if (from_kj(*next) <= clock) return true;
-  }
-  return has_ready_streams() || polls_skipped_ >= empty_polls_;
+  return is_timer_due(clock) || has_ready_streams() || polls_skipped_ >= empty_polls_;
 }
 
 bool Loop::Impl::poll() {
@@ -178,6 +199,7 @@ bool Loop::Impl::poll() {
     mailbox_->run(kHandlersPerTurnMax);
     found = run_handlers() + (has_ready_streams() ? 1 : 0);
     serve_streams();
+    serve_all_clients();
   }
   begin_turn(Loop::clock());
   return take_wake();
@@ -221,8 +243,13 @@ void Loop::Impl::serve_streams() {
   // It rises slowly, because a request may cost its time some turns later, after a read barrier.
   client_bytes_per_turn_ =
       std::clamp(client_bytes_per_turn_ / 16 * 17, kClientBytesPerTurnMin, kClientBytesPerTurnMax);
-  begun_clients_.serve(client_bytes_per_turn_);
-  ready_clients_.serve(client_bytes_per_turn_);
+  begun_clients_.begin_turn(client_bytes_per_turn_);
+  ready_clients_.begin_turn(client_bytes_per_turn_);
+}
+
+void Loop::Impl::serve_all_clients() {
+  while (serve_next_client()) {
+  }
 }
 
 void Loop::Impl::begin_turn(Instant clock) {
@@ -249,6 +276,16 @@ void Loop::Impl::arm_timer(Instant clock) {
       kernel_timer_at_.reset();
     }
   });
+}
+
+void Loop::Impl::mark_dirty(Stream& stream) {
+  // They stay in the list, so each sends at most twice in a turn.
+  if (!dirty_.empty() && dirty_.size() % kUnsentStreamsMax == 0) {
+    for (std::size_t i = dirty_.size() - kUnsentStreamsMax, end = dirty_.size(); i < end; ++i) {
+      if (dirty_[i] != nullptr) dirty_[i]->flush_now();
+    }
+  }
+  dirty_.push_back(&stream);
 }
 
 void Loop::Impl::mark_lingering(Stream& stream) {

@@ -2,10 +2,14 @@
 //
 // One turn of the loop: Asio delivers ready events (a read into a large buffer, a timer, posted
 // work), KJ runs everything that became runnable, and the turn hooks run (the node's pump). When
-// nothing is runnable any more, each stream sends its buffered output in one writev; large writes
-// were sent earlier. Then the thread waits. While events come one at a time, a turn handles one
-// without polling for more, but input that arrived before a timer was due is always handled before
-// the timer. Only a server's clients may wait longer, if more are ready than one turn serves.
+// nothing is runnable any more, each stream sends its buffered output in one writev; large writes,
+// and those of a crowd, were sent earlier. Then the thread waits. While events come one at a time,
+// a turn handles one without polling for more, but input that arrived before a timer was due is
+// always handled before the timer.
+//
+// A server's clients are the exception. They follow the timers, unless a stall has delayed one, and
+// may wait for a later turn. KJ runs after each client, so a request goes as far as it can while it
+// is in the cache. evalLast() therefore gathers one client's work, and only a hook that of all.
 //
 // Belongs to the thread that constructed it. Only post() may be called from other threads.
 #pragma once

@@ -36,15 +36,31 @@ class Stream;
 class ClientQueue final {
  public:
   void push(Stream& stream);
-  // Transfers for the first clients of each lane, up to about that many bytes in all.
-  void serve(std::uint64_t bytes_max);
+  // A turn takes the first clients of each lane, up to about that many bytes in all.
+  void begin_turn(std::uint64_t bytes_max);
+  // Transfers for the turn's next client. False if none is left.
+  bool serve_next();
   void forget(Stream& stream);
   bool empty() const { return lanes_in_use() == 0; }
 
  private:
+  static constexpr std::size_t kLanes = 3;
+  struct Turn {
+    std::uint64_t bytes_max = 0;
+    std::uint64_t excess_max = 0;
+    std::uint64_t excess = 0;  // what unweighed clients have taken beyond what light ones would
+    std::size_t lane = kLanes;
+    // These three are for that lane.
+    std::size_t clients_left = 0;
+    std::uint64_t share = 0;
+    std::uint64_t bytes = 0;
+  };
+
+  void begin_lane(std::size_t lane);
   std::size_t lanes_in_use() const;
 
-  std::array<std::deque<Stream*>, 3> lanes_;  // a destroyed stream leaves a null
+  std::array<std::deque<Stream*>, kLanes> lanes_;  // a destroyed stream leaves a null
+  Turn turn_;
 };
 
 class Loop::Impl final : public kj::EventPort {
@@ -53,7 +69,8 @@ class Loop::Impl final : public kj::EventPort {
   ~Impl();
   Impl(const Impl&) = delete;
 
-  // kj::EventPort. KJ calls wait() when its queue has run empty: that is the end of a turn.
+  // kj::EventPort. KJ calls wait() when its queue has run empty. The turn then goes on to its next
+  // client, or ends.
   bool wait() override;
   bool poll() override;
   void wake() const override;
@@ -73,7 +90,7 @@ class Loop::Impl final : public kj::EventPort {
   // For a client's transfer that has begun. These have a queue of their own.
   void continue_client(Stream& stream) { begun_clients_.push(stream); }
   // `stream` has something to send at the end of this turn.
-  void mark_dirty(Stream& stream) { dirty_.push_back(&stream); }
+  void mark_dirty(Stream& stream);
   // `stream` has non-urgent output, which may be delayed by some tens of ms.
   void mark_lingering(Stream& stream);
   void forget(Stream& stream);
@@ -97,12 +114,16 @@ class Loop::Impl final : public kj::EventPort {
   bool has_ready_streams() const {
     return !ready_.empty() || !ready_clients_.empty() || !begun_clients_.empty();
   }
+  // Transfers for the ready streams that are not clients, and gives the clients their shares.
   void serve_streams();
+  bool serve_next_client() { return begun_clients_.serve_next() || ready_clients_.serve_next(); }
+  void serve_all_clients();
   void arm_timer(Instant clock);
   // Waits until a handler has run or work was posted; true if there was no need to sleep.
   bool wait_for_work();
   // Runs Asio's ready handlers and returns their number.
   int run_handlers();
+  bool is_timer_due(Instant at);
   // Whether to poll for more events than the one that ended the wait.
   bool should_poll(Instant clock);
   void begin_turn(Instant clock);

@@ -232,7 +232,7 @@ rpc::Task<void> Conversation::serve() {
       co_await changed_.wait();
       continue;
     }
-    // Lets the rest of what has arrived in this turn of the loop join the batch.
+    // Lets the rest of what this connection has received join the batch.
     if (connection_.input().size() >= kSmallInputBytes) co_await kj::evalLast([] {});
     batch_began_ = shared_.now();
     goes_on = co_await serve_next();

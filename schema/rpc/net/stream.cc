@@ -392,7 +392,7 @@ kj::Promise<void> Stream::drained(std::size_t bytes_max) {
 
 void Stream::flush_turn() {
   dirty_ = false;
-  if (!waiting_writable_) flush();
+  if (!waiting_writable_ && (unsent_bytes() > 0 || shutdown_)) flush();
 }
 
 void Stream::flush_now() {

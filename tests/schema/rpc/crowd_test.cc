@@ -74,6 +74,39 @@ TEST_F(CrowdTest, Clients_AreSpreadOverTurns) {
   EXPECT_EQ(loop_.take_stats().turns - turns_before, 2u);
 }
 
+TEST_F(CrowdTest, WorkOfTheFirstClient_Ends_BeforeTheCrowdIsRead) {
+  auto working = reads_[0].then([this] { return kj::evalLast([this] { return read_.size(); }); });
+  EXPECT_LT(working.wait(loop_.wait_scope()), 100u);
+}
+
+TEST_F(CrowdTest, Hooks_RunOnceForAllClientsOfATurn) {
+  await(kMember);
+  std::vector<std::size_t> read_at_hook;
+  const auto hook = loop_.on_turn_end([&] { read_at_hook.push_back(read_.size()); });
+  await(kClients - 1);
+  ASSERT_FALSE(read_at_hook.empty());
+  EXPECT_GT(read_at_hook.front(), 100u);
+}
+
+TEST_F(CrowdTest, TimerThatAStallDelayed_FiresAfterTheClientsInput) {
+  auto late = loop_.timer().atTime(loop_.timer().now() - 1 * kj::SECONDS);
+  EXPECT_GT(late.then([this] { return read_.size(); }).wait(loop_.wait_scope()), 100u);
+}
+
+TEST_F(CrowdTest, Output_LeavesWhileOthersWrite_AndAtMostTwiceInATurn) {
+  const auto first = [this]() -> Stream& { return dynamic_cast<Stream&>(*pipes_[0].ends[0]); };
+  const auto write_to_all = [this] {
+    const kj::ArrayPtr<const kj::byte> pieces[] = {kj::StringPtr("x").asBytes()};
+    for (kj::TwoWayPipe& pipe : pipes_) {
+      ASSERT_TRUE(dynamic_cast<Stream&>(*pipe.ends[0]).post(pieces, true) == nullptr);
+    }
+  };
+  for (int i = 0; i < 3; ++i) write_to_all();
+  EXPECT_EQ(first().sent_bytes(), 1u);
+  loop_.wait_scope().poll();
+  EXPECT_EQ(first().sent_bytes(), 3u);
+}
+
 TEST_F(CrowdTest, InputThatTakesSeveralReads_QueuesOnlyOnce) {
   // The first read stops before the end of the input.
   ASSERT_EQ(::shutdown(pipes_[0].ends[1]->getFd().orDefault(-1), SHUT_WR), 0);

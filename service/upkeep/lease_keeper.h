@@ -120,8 +120,8 @@ class LeaseKeeper {
   enum class Pace : std::uint8_t {
     // Waits for the batching delay, so any number of sessions costs about ten entries a second.
     kBatched,
-    // For a blocked client, or a renewal that has waited already. Waits only for the rest of the
-    // turn, and while earlier renewals are in flight.
+    // For a blocked client, or a renewal that has waited already. Waits only for the rest of its
+    // client's input, and while earlier renewals are in flight.
     kUrgent,
   };
   // Resolves with one result per id, in order, once the renewals are applied here or can be

@@ -1,6 +1,6 @@
 // kj::Network, its addresses and receivers, and kj::AsyncIoStream on Asio sockets (see loop.h).
 //
-// A stream buffers everything written during one turn of the loop and sends it in one writev; large
+// A stream buffers the writes of one turn of the loop and sends them in one or two writevs; large
 // writes are sent at once. A write's promise resolves as soon as the bytes are copied, unless more
 // than kStreamWriteBufferMax are pending: then it resolves when the peer has read enough.
 // Reads read ahead into a buffer of kStreamReadBuffer. Cancelling a read loses no bytes;

@@ -473,7 +473,8 @@ rpc::Task<void> serve_tree_read(ApiConnection& connection, TreeReadCall call, Ca
   }
 
   constexpr std::size_t kWordsPerResult = 40;  // with a stat and 150 bytes of data
-  const capnp::MessageSize size{reads.size() * kWordsPerResult + 64, 0};
+  constexpr std::size_t kSpareWords = 64;      // a lone read of 500 bytes then needs one segment
+  const capnp::MessageSize size{reads.size() * kWordsPerResult + kSpareWords, 0};
   auto out = call.getResults(size);
   NodeReads reading(api, feed, caller, reads, out.initResults(reads.size()));
   Status current;

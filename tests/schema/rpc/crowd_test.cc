@@ -107,6 +107,15 @@ TEST_F(CrowdTest, Output_LeavesWhileOthersWrite_AndAtMostTwiceInATurn) {
   EXPECT_EQ(first().sent_bytes(), 3u);
 }
 
+TEST_F(CrowdTest, Output_OfAClosedStream_IsSkipped) {
+  const kj::ArrayPtr<const kj::byte> pieces[] = {kj::StringPtr("x").asBytes()};
+  for (std::size_t i = 0; i < 100; ++i) {
+    ASSERT_TRUE(dynamic_cast<Stream&>(*pipes_[i].ends[0]).post(pieces, true) == nullptr);
+    if (i == 0) pipes_[0].ends[0] = nullptr;
+  }
+  EXPECT_EQ(dynamic_cast<Stream&>(*pipes_[1].ends[0]).sent_bytes(), 1u);
+}
+
 TEST_F(CrowdTest, InputThatTakesSeveralReads_QueuesOnlyOnce) {
   // The first read stops before the end of the input.
   ASSERT_EQ(::shutdown(pipes_[0].ends[1]->getFd().orDefault(-1), SHUT_WR), 0);

@@ -335,13 +335,19 @@ void add_jobs(Exposition& out, const Jobs& jobs, JobTime now) {
   }
 }
 
+// Unlike an expiry, a request has an author.
+bool was_ended_on_request(const State& state, const std::string& election) {
+  const std::string key = std::string(kElectionMirrorPrefix) + election;
+  const std::vector<KeyVersion> last = state.history({.key = key, .limit = 1})->items;
+  return !last.empty() && last.front().deleted && !last.front().author.empty();
+}
+
 // The state has no record of an election without a leader. So scrapes remember those that they have
-// seen with one, for a time after which the election is taken to be retired.
+// seen with one, until they are finished, or for a time after which they are taken to be retired.
 void add_leaderless_elections(Exposition& out, const State& state,
                               std::map<std::string, Instant>& led_at, Instant now) {
   constexpr std::size_t kElectionsMax = 500;
   constexpr std::chrono::hours kRetiredAfter{1};
-  std::erase_if(led_at, [&](const auto& one) { return now - one.second > kRetiredAfter; });
   const KeyVisitor note = [&](std::string_view key, const KeyRecord&) {
     std::string name(key.substr(kElectionMirrorPrefix.size()));
     if (led_at.size() < kElectionsMax || led_at.contains(name)) led_at[std::move(name)] = now;
@@ -350,6 +356,10 @@ void add_leaderless_elections(Exposition& out, const State& state,
   (void)state.range({.range = {KeyRange::Kind::kPrefix, kElectionMirrorPrefix},
                      .scan_max = 2 * kElectionsMax,
                      .visit = &note});
+  std::erase_if(led_at, [&](const auto& one) {
+    const auto& [name, seen] = one;
+    return seen != now && (now - seen > kRetiredAfter || was_ended_on_request(state, name));
+  });
   for (auto& [name, seen] : led_at) {
     if (seen == now) continue;
     const auto election = state.lock_without_waiters({.election = true, .name = name});
@@ -357,7 +367,7 @@ void add_leaderless_elections(Exposition& out, const State& state,
       seen = now;  // the scan stopped before it
     } else {
       out.gauge("coord_election_leaderless",
-                "1 for an election that has no leader, but had one within the last hour.", 1,
+                "1 for an election whose leader expired in the last hour without a successor.", 1,
                 {{"name", name}});
     }
   }

@@ -35,13 +35,18 @@ std::string shard_text(std::string_view group, std::uint32_t number) {
 
 // The first locks, leaderships and shards that are lost.
 std::vector<std::string> lost_claims(const Loss& loss, const Groups& groups) {
-  if (loss.lock != nullptr) return {lock_text(*loss.lock)};
-  if (!loss.token.is_zero()) return {shard_text(loss.group, loss.shard)};
+  if (!loss.group.empty()) return {shard_text(loss.group, loss.shard)};
   std::vector<std::string> holds;
+  if (loss.lock != nullptr) holds.push_back(lock_text(*loss.lock));
   const std::vector<LockName> locks = loss.leases.claims(loss.lease, kClaimsReadMax);
   for (const LockName& lock : locks) {
-    if (loss.leases.claim(loss.lease, lock)->holds) holds.push_back(lock_text(lock));
+    const ClaimId claim = *loss.leases.claim(loss.lease, lock);
+    // The locks of a set share their token, and end together.
+    const bool ends =
+        loss.lock == nullptr || (claim.number == loss.token.value() && lock != *loss.lock);
+    if (claim.holds && ends) holds.push_back(lock_text(lock));
   }
+  if (loss.lock != nullptr) return holds;
   const std::size_t claims = loss.leases.claim_count(loss.lease);
   std::string from;
   for (std::size_t read = locks.size(); read < std::min(claims, kClaimsReadMax); ++read) {
@@ -118,27 +123,37 @@ bool LostHolds::is_involuntary(const Loss& loss) const {
   if (loss.cause == Cause::kExpired || loss.cause == Cause::kBroken) return true;
   const auto lease = loss.leases.find(loss.lease);
   if (!lease) return false;
-  if (lease->session && !loss.by_session.is_zero() && loss.by_session != loss.lease) return true;
+  if (lease->session && !loss.by_session.is_zero()) return loss.by_session != loss.lease;
   const std::string_view author = deps_.state.origin().author;
   const Seen* seen = find(loss.lease);
   const std::size_t granted_by = seen == nullptr ? 0 : seen->granted_by;
   if (granted_by == std::hash<std::string_view>()(author)) return false;
+  if (lease->owner_added_at.is_zero()) return granted_by != 0;  // no user, or an imported lease
   // The author of a default user's request ends with its address.
-  return lease->owner.empty() ? granted_by != 0
-                              : author.substr(0, author.find(" (")) != lease->owner;
+  return author.substr(0, author.find(" (")) != lease->owner;
 }
 
-void LostHolds::before_loss(const Loss& loss) {
+void LostHolds::before_loss(const Loss& reported) {
   const Origin& now = deps_.state.origin();
   // Earlier entries are replayed after a restart, or by a new member.
-  if ((now.stamp_ms < started_ms_ && !deps_.applier.is_current()) || !is_involuntary(loss)) return;
+  if (now.stamp_ms < started_ms_ && !deps_.applier.is_current()) return;
+  Loss loss = reported;
   const auto lease = loss.leases.find(loss.lease);
   if (!lease) return;  // it has ended already, and its holds follow in later entries
   const Seen* seen = find(loss.lease);
+  const bool is_own = !is_involuntary(loss);
+  if (is_own) {
+    if (loss.cause != Cause::kRevoked || seen == nullptr) return;
+    // An outage uses up no TTL, but the holder's own deadline passes. The holder then stops its
+    // work and closes its session: see `valid_for` in client/docs/holders.md.
+    const auto valid_for = seen->was_renewed ? lease->ttl * 5 / 6 : lease->ttl;
+    if (now.stamp_ms <= seen->renewed_ms + static_cast<std::uint64_t>(valid_for.count())) return;
+    loss.cause = Cause::kExpired;
+  }
   std::vector<std::string> holds = lost_claims(loss, deps_.state.groups());
   std::ranges::move(lost_keys(loss, *lease, seen != nullptr && seen->was_renewed),
                     std::back_inserter(holds));
-  if (holds.empty() && !lease->session) return;
+  if (holds.empty() && (is_own || !lease->session)) return;
   const char* cause = kLossCauses.at(static_cast<std::size_t>(loss.cause));
   if (!holds.empty()) ++counts_.at(cause);
 
@@ -202,12 +217,13 @@ std::string LostHolds::describe(const Loss& loss, const LeaseRecord& lease) cons
   }
   std::string since = disturbance(lease);
   if (since.empty() && seen != nullptr) since = "no election or outage";
-  const bool whole = loss.token.is_zero();
-  return fmt::format(
-      "{}{} {} {}{} (TTL {}, {}{})", whole ? "" : "a hold of ", lease.session ? "session" : "lease",
-      lease.id, loss.cause == Cause::kExpired ? "" : "was ",
-      kLossCauses.at(static_cast<std::size_t>(loss.cause)), format_duration(lease.ttl), renewal,
-      since.empty() ? "" : ", " + since + " since");
+  std::string how = std::string("was ") + kLossCauses.at(static_cast<std::size_t>(loss.cause));
+  if (loss.cause == Cause::kExpired) {
+    how = deps_.state.origin().author.empty() ? "expired" : "was given up";
+  }
+  return fmt::format("{}{} {} {} (TTL {}, {}{})", loss.token.is_zero() ? "" : "a hold of ",
+                     lease.session ? "session" : "lease", lease.id, how, format_duration(lease.ttl),
+                     renewal, since.empty() ? "" : ", " + since + " since");
 }
 
 void LostHolds::record(ClusterEvent event) {

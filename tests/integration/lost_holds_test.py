@@ -102,6 +102,13 @@ class Traces(Case):
             self.assertRegex(event["text"], rf'was {cause} .*: "{author} \(127.0.0.1\)" took {hold} from "billing" ')
         self.assert_counts(self.member, revoked=1, broken=3)
 
+    def test_break_of_a_set_names_all_its_locks(self):
+        self.start()
+        session = self.session("locks/kept")
+        self.call("POST", f"/v1/locks?session={session}", {"names": ["a", "b"]})
+        self.cluster.coordctl("lock", "--break", "b")
+        self.assertIn(' took lock "b", lock "a" from ', self.trace(session)["text"])
+
     def test_killed_session_is_traced_although_both_programs_are_coordctl(self):
         self.start()
         with ThreadPoolExecutor() as pool:
@@ -137,6 +144,8 @@ class Traces(Case):
         session = self.session("locks/a", "locks/b", "elections/c", "groups/g?shards=2")
         self.call("DELETE", f"/v1/locks/a?session={session}")
         self.call("DELETE", f"/v1/sessions/{session}")
+        moved = self.session("locks/a")  # its own session identifies a holder that has another address by now
+        self.call("DELETE", f"/v1/sessions/{moved}", **{"User-Agent": "other", "Idempotency-Key": f"{moved}/1"})
         lease = self.call("POST", "/v3/lease/grant", {"TTL": 60})["ID"]
         self.call("POST", "/v3/lock/lock", {"name": b64("a"), "lease": lease})
         self.call("POST", "/v3/lease/revoke", {"ID": lease})
@@ -195,12 +204,14 @@ class Traces(Case):
         self.cluster.start()
         self.assertRegex(self.trace(session)["text"], r"last renewal at least \S+ earlier, an election")
 
-    def test_election_is_leaderless_between_two_leaders(self):
+    def test_election_is_leaderless_after_an_expiry_but_not_when_it_is_finished(self):
         self.start()
-        session = self.session("elections/a")
+        finished = self.session("elections/finished")
         self.session("elections/b")
+        session = self.session("elections/a", ttl="3s")
         self.assertEqual(series(self.member, "coord_election_leaderless"), {})
-        self.call("DELETE", f"/v1/sessions/{session}")
+        self.call("DELETE", f"/v1/sessions/{finished}")
+        self.trace(session)
         self.assertEqual(series(self.member, "coord_election_leaderless"), {"a": 1})
         self.session("elections/a")
         self.assertEqual(series(self.member, "coord_election_leaderless"), {})
@@ -229,6 +240,20 @@ class Faults(Case):
         self.member.signal(signal.SIGCONT)
         length = re.search(r", an outage of up to ([\d.]+)s since", self.trace(session)["text"])
         self.assertGreater(float(length[1]), 2)
+
+    def test_holder_that_gives_up_after_an_outage_has_lost_its_lock(self):
+        self.start()
+        patient, idle, session = self.session("locks/b"), self.session(ttl="4s"), self.session("locks/a", ttl="4s")
+        self.call("POST", f"/v1/renew?ids={patient},{idle},{session}")
+        self.call("PUT", "/v1/kv/after-the-renewal", "")
+        self.member.signal(signal.SIGSTOP)
+        time.sleep(3.5)  # the outage: over 5/6 of the TTL
+        self.member.signal(signal.SIGCONT)
+        for each in (session, idle, patient):
+            self.call("DELETE", f"/v1/sessions/{each}")
+        (event,) = self.losses()
+        self.assertRegex(event["text"], rf'^session {session} was given up .*an outage of up to .* lost lock "a"$')
+        self.assert_counts(self.member, expired=1)
 
     def test_members_agree_on_a_summary_although_one_was_paused(self):
         self.start(3)

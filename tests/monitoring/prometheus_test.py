@@ -72,7 +72,8 @@ class Prometheus(unittest.TestCase):
         eventually("it joins", lambda: member.request("POST", group + worker).status == 200)
         job = f"/v1/jobs/j?id=1&session={worker}"  # likewise for `coord_job_trouble`
         eventually("it starts", lambda: member.request("POST", job).status == 200)
-        election = f"/v1/elections/e?session={worker}"  # and for `coord_election_leaderless`, after one scrape
+        leader = eventually("a session opens", lambda: member.request("POST", "/v1/sessions?ttl=10s").json().get("id"))
+        election = f"/v1/elections/e?session={leader}"  # and for `coord_election_leaderless`, after one scrape
         eventually("it leads", lambda: member.request("POST", election).status == 200)
         fetch(member.address, "/metrics")
         eventually("it ends", lambda: member.request("DELETE", f"/v1/sessions/{worker}").status in (200, 404))

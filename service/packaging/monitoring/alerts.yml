@@ -211,7 +211,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: the election {{ $labels.name }} has no leader"
-          description: "`coordctl elect --history` shows how its last leadership ended. If the election is retired, this alert ends within an hour."
+          description: "Its leader's session expired, and nobody took over. `coordctl elect --history` names that leader. This alert ends after an hour at the latest."
 
   - name: coord-groups
     rules:

@@ -86,16 +86,12 @@ func (c *Client) Pages(ctx context.Context, keys Range, visit func(ListResult) e
 	}
 	r := &request{method: http.MethodGet, path: "kv/", query: keys.arguments().with(options)}
 	for {
-		var page struct {
-			Items    []item
-			Revision uint64
-			More     bool
-			Cursor   string
-		}
+		var page listPage
 		if err := c.call(ctx, r, &page); err != nil {
 			return err
 		}
-		if err := visit(ListResult{keyValues(page.Items), page.Revision, page.More}); err != nil || !page.More {
+		items := append(page.scanned, keyValues(page.Items)...)
+		if err := visit(ListResult{items, page.Revision, page.More}); err != nil || !page.More {
 			return err
 		}
 		r.query["cursor"] = page.Cursor
@@ -160,14 +156,21 @@ func (c *Client) write(ctx context.Context, r *request, options []Option, result
 	return asError(err)
 }
 
-// An item is a KeyValue in a response. Without the tags, each name would be searched regardless of case.
+type listPage struct {
+	scanned  []KeyValue // they precede Items
+	Items    []item
+	Revision uint64
+	More     bool
+	Cursor   string
+}
+
+// An item is a KeyValue in a response.
 type item struct {
-	Key            blob    `json:"key"`
-	Value          blob    `json:"value"`
-	CreateRevision uint64  `json:"create_revision"`
-	ModRevision    uint64  `json:"mod_revision"`
-	Version        uint64  `json:"version"`
-	Lease          LeaseID `json:"lease"`
+	Key, Value     blob
+	CreateRevision uint64 `json:"create_revision"`
+	ModRevision    uint64 `json:"mod_revision"`
+	Version        uint64
+	Lease          LeaseID
 }
 
 func (i *item) keyValue() *KeyValue {
@@ -177,10 +180,9 @@ func (i *item) keyValue() *KeyValue {
 	return &KeyValue{string(i.Key), []byte(i.Value), i.CreateRevision, i.ModRevision, i.Version, i.Lease}
 }
 
-func keyValues(items []item) []KeyValue {
-	all := append([]KeyValue(nil), make([]KeyValue, len(items))...) // nil if there are none
+func keyValues(items []item) (all []KeyValue) {
 	for i := range items {
-		all[i] = *items[i].keyValue()
+		all = append(all, *items[i].keyValue())
 	}
 	return all
 }

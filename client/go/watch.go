@@ -2,12 +2,12 @@ package coord
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -152,35 +152,34 @@ func (w *Watcher) next() (Update, error) {
 func (w *Watcher) read() (Update, *Error) {
 	for {
 		w.room.N = bodyBytesMax
-		line, err := w.lines.ReadSlice('\n')
-		if err == bufio.ErrBufferFull { // only a long line is copied
-			start := append([]byte(nil), line...)
-			line, err = w.lines.ReadBytes('\n')
-			line = append(start, line...)
-		}
+		line, err := w.lines.ReadString('\n')
 		if isTooLarge(line) {
 			return Update{}, tooLargeError(w.request.target.address)
 		} else if err != nil {
 			return Update{}, networkError(ErrConnectionLost, w.request.target.address, err)
 		}
-		if !bytes.HasPrefix(line, []byte("data:")) {
+		if !strings.HasPrefix(line, "data:") {
 			continue
 		}
-		type event struct {
-			item
-			Type     string `json:"type"`
-			Previous *item  `json:"previous"`
+		events, rest := cutObjects(line[len("data:"):], `"events":[`, (*scanner).event)
+		if s := (scanner{rest: rest}); s.take(` {"type":"change","revision":`) { // the usual line
+			if revision := s.number(`,"events":[]}`); !s.failed {
+				return Update{Revision: revision, Events: events}, nil
+			}
 		}
-		message := struct {
-			Type     string `json:"type"`
-			Revision uint64 `json:"revision"`
+		var message struct {
+			Type     string
+			Revision uint64
 			Error    problem
-			Events   []event `json:"events"`
-		}{Events: make([]event, 0, 1)} // the decoder would begin with room for four
-		if err := json.Unmarshal(line[len("data:"):], &message); err != nil {
+			Events   []struct {
+				item
+				Type     string
+				Previous *item
+			}
+		}
+		if err := json.Unmarshal([]byte(rest), &message); err != nil {
 			return Update{}, newError(ErrInternal, "%s sent a malformed event: %v", w.request.target.address, err)
 		}
-		var events []Event
 		for _, each := range message.Events {
 			events = append(events, Event{*each.keyValue(), each.Type == "delete", each.Previous.keyValue()})
 		}

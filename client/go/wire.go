@@ -3,8 +3,6 @@ package coord
 // The encoding of requests and responses, as client/docs/http.md describes it.
 
 import (
-	"bytes"
-	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -51,23 +49,12 @@ func (b blob) form() any {
 
 func isEscaped(r rune) bool { return r < ' ' || r == '<' || r == '>' || r == '&' }
 
-// UnmarshalJSON gets valid JSON, and avoids parsing the usual forms again. A JSON string that is also
-// a literal of Go has the same meaning in both.
-func (b *blob) UnmarshalJSON(data []byte) (err error) {
+func (b *blob) UnmarshalJSON(data []byte) error {
 	if data[0] != '{' {
-		if *(*string)(b), err = strconv.Unquote(string(data)); err == nil {
-			return nil
-		}
 		return json.Unmarshal(data, (*string)(b))
 	}
-	digits := bytes.TrimSuffix(bytes.TrimPrefix(data, []byte(`{"base64":"`)), []byte(`"}`))
-	decoded := make([]byte, base64.StdEncoding.DecodedLen(len(digits)))
-	if size, err := base64.StdEncoding.Decode(decoded, digits); err == nil {
-		*b = blob(decoded[:size])
-		return nil
-	}
 	var encoded base64Blob
-	err = json.Unmarshal(data, &encoded)
+	err := json.Unmarshal(data, &encoded)
 	*b = blob(encoded.Base64)
 	return err
 }
@@ -149,6 +136,10 @@ func isResult(response *http.Response) bool {
 
 // decode reads the body of a success into result, which may be nil.
 func decode(address string, response *http.Response, body []byte, result any) *Error {
+	if page, isPage := result.(*listPage); isPage {
+		scanned, rest := cutObjects(string(body), `"items":[`, (*scanner).keyValue)
+		page.scanned, body = scanned, []byte(rest)
+	}
 	isEmpty := response.StatusCode == http.StatusNoContent
 	if (result == nil && (isEmpty || json.Valid(body))) || json.Unmarshal(body, result) == nil {
 		return nil
@@ -173,7 +164,7 @@ func decodeBare(response *http.Response, body []byte, revision uint64, found *Ke
 	return intact && found.CreateRevision <= found.ModRevision && found.ModRevision <= revision
 }
 
-func isTooLarge(text []byte) bool {
+func isTooLarge[T string | []byte](text T) bool {
 	values, inString := 0, false
 	for i := 0; i < len(text) && len(text) > valuesMax; i++ {
 		if c := text[i]; c == '\\' {

@@ -233,7 +233,6 @@ JsonWriter json_of_health(const HealthResult& health, const FaultTolerance& tole
     for (const FaultTolerance::Reason& each : reasons) json.text(JsonWriter::kItem, each.member);
     json.end_array();
   };
-  json.bytes("no_room", progress ? progress->no_room : "");
   json.number("member", health.header.member).texts("unreachable", tolerance.missing);
   json.number("failures_borne", tolerance.failures_tolerated).array("short_of_disk_space");
   for (const MemberStatus& member : short_of_space) json.bytes(JsonWriter::kItem, member.info.name);
@@ -352,9 +351,13 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
   std::vector<SettingStatus> differing;
   const std::vector<MemberInfo> listed = members ? members->members : std::vector<MemberInfo>();
   // Fails only --strict: a script may wait for the cluster to serve, in order to delete keys.
-  const bool no_room = progress && !progress->no_room.empty();
-  if (no_room && !out.json())
-    out.line("puts and new locks are refused: " + escape(progress->no_room));
+  // Operators take this report as proof that writes commit, so a stall overrides it.
+  const bool no_room = health.healthy && progress && !progress->no_room.empty();
+  if (no_room) {
+    health.healthy = false;
+    health.reason = "puts and new locks are refused: " + progress->no_room;
+    if (!out.json()) out.line(escape(health.reason));
+  }
   note_outages(out, listed, progress);
   if (members && progress) {
     tolerance = find_fault_tolerance(context, members->members, *progress);
@@ -364,10 +367,10 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
   }
   if (out.json()) {
     out.object(json_of_health(health, tolerance, full, listed, progress, differing));
-  } else if (health.healthy && !no_room) {
+  } else if (health.healthy) {
     out.line("healthy");
   }
-  if (!health.healthy) {
+  if (!health.healthy && !no_room) {
     return out.fail(ExitCode::kUnavailable, "unhealthy", "unhealthy: " + health.reason);
   }
   for (const std::string& member : tolerance.draining) out.note(member + " is draining");

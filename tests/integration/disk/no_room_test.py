@@ -27,7 +27,9 @@ class NoRoomTest(unittest.TestCase):
         self.assertEqual((done.returncode, done.stdout.count("\n")), (0, 1))
         self.assertTrue(done.stdout.startswith(REFUSED), done.stdout)
         self.assertEqual(self.cluster.coordctl("health", "--strict", check=False).returncode, 7)
-        self.assertIn(reason, json.loads(self.cluster.coordctl("-o", "json", "health").stdout)["no_room"])
+        report = json.loads(self.cluster.coordctl("-o", "json", "health").stdout)
+        self.assertFalse(report["healthy"])
+        self.assertTrue(report["reason"].startswith(REFUSED + reason), report)
         for member in self.cluster.members:
             self.assertIn(reason, member.served("GET", "/v1/members?progress").json()["no_room"])
         self.assertIn(reason, self.cluster.coordctl("put", "k", "2", check=False).stderr)

@@ -127,6 +127,19 @@ class Stall(unittest.TestCase):
         self.expect_return(grants=1)
         self.assertEqual(self.terms(), terms)
 
+    def test_health_reports_a_stall_instead_of_refused_puts(self):
+        leader = self.cluster.leader()
+        leader.served("POST", "/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": "1"})
+        self.assertIn("puts and new locks are refused", self.cluster.coordctl("health").stdout)
+
+        def stalled():
+            done = self.cluster.coordctl("health", check=False)
+            return done if "check the members' disks" in done.stderr else None
+        with frozen(self.backing):
+            self.assertEqual(leader.request("DELETE", "/v1/kv/stalled?timeout=1s").status, 504)
+            done = eventually("health reports the stall", stalled)
+        self.assertEqual((done.returncode, done.stdout), (7, ""))
+
     def test_frozen_file_system_of_only_the_leader_costs_no_lock(self):
         self.cluster.await_discoverable()
         self.hold_locks()

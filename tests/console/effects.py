@@ -180,6 +180,19 @@ class BreakTest(EffectsTest):
             confirm("Break")
             self.assertEqual(self.holders(lock), [waiter])
 
+    def test_Dialog_PromisesNoSecondAttempt_AtARunWithoutRetry(self):
+        for lock, terms, effect, heirs in [("effect/again", {}, "can take it at once", 1),
+                                           ("effect/once", {"no_retry": True}, "It stays undone", 0)]:
+            job = f"/v1/jobs/?name={lock}"
+            self.addCleanup(call, "DELETE", f"{job}&all")
+            callers = [self.session("cron", host) for host in ("app-1", "app-2")]
+            for caller in callers:
+                call("POST", job, {"session": caller, "id": "1", "keep_place": True, **terms})
+            self.ask(lock, callers[0])
+            self.assertEqual("next in the queue" in browser.find("dialog", effect).text, heirs > 0)
+            confirm("Break")
+            self.assertEqual(call("GET", job).json()["runs"][0]["attempts"], 1 + heirs)
+
     def test_Dialog_NamesEveryLockOfTheSet_AndNoOther(self):
         names = ["effect/set", f"other/{HOSTILE}"]
         holder = self.claim("app-1", names, delay="2m30s")

@@ -133,6 +133,16 @@ class HealthTest(OwnClusterTest):
         browser.find("#health", "Healthy")
         browser.gone(".lock, .stale, .notice")
 
+    def test_Events_AreNotLive_BeforeASilentStreamTimesOut(self):
+        self.start(*STEADY)
+        self.open("events")
+        browser.find(".events .badge", "Live")
+        self.n1.signal(signal.SIGSTOP)
+        browser.find(".events .badge", "No answer")
+        self.assertEqual(browser.texts(".notice"), [])
+        self.n1.signal(signal.SIGCONT)
+        browser.find(".events .badge", "Live")
+
     def test_Partition_IsThisMembersProblem_AndLeadsToTheOthers(self):
         links = []
         for member in self.cluster.members:

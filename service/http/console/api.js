@@ -68,7 +68,8 @@ import { allowed, contains, isPrefix, isSingle, prefixRange } from "./rights.js"
  * @typedef {{name: JsonBytes, shard_count: number, worker_count: number, moving: number, unowned: number,
  *   failing?: number, hung?: number, waiting?: number, workers?: Worker[], shards?: Shard[]}} Group
  * @typedef {{id: JsonBytes, key: string, outcome: string, attempts: number, started: string | null,
- *   ended: string | null, host: string | null, pid: number | null, reason: string | null}} Run
+ *   ended: string | null, host: string | null, pid: number | null, reason: string | null,
+ *   no_retry: boolean}} Run
  * @typedef {{name: JsonBytes, running: boolean, failed: boolean, overdue: boolean, last_done: string | null,
  *   expect_every_ms: number | null, run_count: number, runs: Run[], undone?: Run[], cursor?: string | null}} Job
  * @typedef {Process & {id: string, ttl_ms: number, remaining_ms: number, session: boolean, attached_keys: number,
@@ -226,7 +227,7 @@ export async function keyHistory(key, cursor, signal) {
  * @param {Range} range @param {number | null} after null: from now on @param {AbortSignal} signal
  * @param {(message: {revision: number, events: Change[]}) => void} onRevision
  */
-export function watch(range, after, signal, onRevision, progress = "5s") {
+export function watch(range, after, signal, onRevision, progress = "1s") {
   return readEvents(kKeys, { ...rangeQuery(range), after, progress }, signal, onRevision);
 }
 

@@ -14,7 +14,7 @@ import { ApiError, childOf } from "./request.js";
 import { allowed, describeRange, isAdmin } from "./rights.js";
 import { timeline } from "./timeline.js";
 import { preview } from "./value.js";
-import { failure, filterForm, href, isForbidden, sleep } from "./view.js";
+import { failure, filterForm, href, isForbidden, kLateMs, sleep } from "./view.js";
 
 /** @typedef {import("./api.js").Change} Change */
 /** @typedef {import("./rights.js").Range} Range */
@@ -170,6 +170,11 @@ class Feed {
         continue;
       }
       let live = false;
+      let late = 0;
+      const onLate = () => {
+        live = false;
+        update(this.#state, badge("plain", "No answer"));
+      };
       const error = await watch(this.#range, this.#after, signal, ({ revision, events }) => {
         if (!live) {
           update(this.#state, badge("good", "Live"));
@@ -177,9 +182,12 @@ class Feed {
         }
         if (this.#after === null) this.#showPast(events.length > 0 ? revision - 1 : revision);
         live = true;
+        clearTimeout(late);
+        late = setTimeout(onLate, kLateMs);
         retryMs = kRetryMsMin;
         this.#receive(revision, events);
       }).catch((/** @type {unknown} */ reason) => reason);
+      clearTimeout(late);
       if (signal.aborted) continue;
       this.#onFailure(error);
       await sleep(retryMs, signal);

@@ -17,6 +17,8 @@ const kClaimsShown = 5;
 const kLocksMin = 50;
 // How many of a session's locks are searched for those of a set.
 const kSetSearchMax = 100;
+// How many of a job's runs are searched for the running one: the largest page.
+const kRunSearchMax = 256;
 
 /** @type {import("./view.js").View} */
 export function locksView({ prefix = "", lock, election }, signal) {
@@ -113,6 +115,14 @@ function succession({ mode, permits = 1, holders, delayed, waiters: [next] }, ho
   return `${kept}The next in the queue can take it ${delay ? `after a ${delay}` : "at once"}${condition}.`;
 }
 
+/** @param {Lock} lock @param {import("./api.js").Holder} holder @param {AbortSignal} signal */
+async function effectOfBreak(lock, holder, signal) {
+  const job = lock.mode ? await getNamed("jobs", fromJson(lock.name), signal, { limit: kRunSearchMax }) : null;
+  const isLastAttempt = job?.runs.some((run) => run.outcome === "running" && run.no_retry);
+  if (!isLastAttempt) return succession(lock, holder);
+  return "This run of the job allows no retry. It stays undone, and the callers that wait for it give up.";
+}
+
 /**
  * The names of the locks that were granted together, which share their token.
  * @param {import("./api.js").Holder} holder @param {AbortSignal} signal
@@ -142,7 +152,10 @@ function askToBreak(lock, holder, signal) {
   const run = () => breakLock(lock.mode ? "locks" : "elections", id, holder.token).then(() => "Broken");
   const subject = h("p", "", name(id), muted(" is held by "), processLink(holder, holder.session));
   const set = holder.name_count > 1 && lostSet(holder, signal);
-  const advice = h("p", "muted", `${succession(lock, holder)} The holder may go on working until it notices.`);
+  const advice = h("p", "muted", "The holder may go on working until it notices.");
+  effectOfBreak(lock, holder, signal)
+    .catch(() => "The effect on the queue is unknown.")
+    .then((effect) => advice.prepend(effect, " "));
   return act(lock.mode ? "Break this lock?" : "Depose this leader?", "Break", run, subject, set, advice);
 }
 

@@ -16,8 +16,8 @@ import { ApiError, childOf } from "./request.js";
  */
 
 const kRefreshMs = 2000;
-// A refresh that takes longer leaves the view out of date.
-const kLateMs = 4000;
+// A refresh that takes longer, or a stream that is silent for longer, leaves the view out of date.
+export const kLateMs = 4000;
 
 /**
  * The address of a view, such as #/keys?key=a/b.

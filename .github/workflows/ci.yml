@@ -27,6 +27,8 @@ jobs:
       options: --privileged --init
     env:
       CCACHE_DIR: /var/cache/ccache
+      # Each run installs the compiler again, which changes its modification time.
+      CCACHE_COMPILERCHECK: '%compiler% --version'
       # The number of commits would skip parts, because a push may have many.
       COORD_CI_TURN: ${{ github.run_number }}
       # For .ci/changed. A first or forced push has no usable base.
@@ -43,11 +45,13 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
-      - name: Install micromamba, for tests/containers/tools
+      - name: Install micromamba
         uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - name: Install GCC, CMake and Node.js
+        run: .ci/toolchain && echo "$PWD/build/toolchain/bin" >>"$GITHUB_PATH"
       - uses: actions/cache@v4
         with:
           path: ${{ env.CCACHE_DIR }}

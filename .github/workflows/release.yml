@@ -22,6 +22,13 @@ jobs:
           persist-credentials: false
       - name: Check that the tag names this version
         run: grep -F "project(coord VERSION ${GITHUB_REF_NAME#v} " CMakeLists.txt
+      - name: Install micromamba
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - name: Install GCC, CMake and Node.js
+        run: .ci/toolchain && echo "$PWD/build/toolchain/bin" >>"$GITHUB_PATH"
       - name: Make the programs, packages, clients and site
         run: service/packaging/release
       - uses: actions/upload-artifact@v4

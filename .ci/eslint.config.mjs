@@ -1,6 +1,7 @@
 // ESLint's settings for all JavaScript in the tree. client/node has its own for TypeScript.
-import js from "@eslint/js";
+import { createRequire } from "node:module";
 
+const js = createRequire(new URL("../build/node-tools/", import.meta.url))("@eslint/js"); // see .ci/node-tools
 const readonly = (names) => Object.fromEntries(names.map((name) => [name, "readonly"]));
 
 export default [

@@ -17,7 +17,7 @@ import coord  # noqa: E402
 from features.benchmark import SIZES, Case  # noqa: E402
 from features.drivers import CLIENTS, Driver  # noqa: E402
 
-TOOLS = {"go": "go", "node": "tsc", "java": "javac"}
+TOOLS = {"go": "go", "node": "npm", "java": "javac"}
 
 
 class Features(unittest.TestCase):

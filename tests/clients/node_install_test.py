@@ -23,7 +23,7 @@ SERVICES = [block.text for block in Page(ROOT, "client/docs/node-services.md").b
 # The last example is a test.
 PRINTED_BY_SERVICES = ["left the group\n", "[ '10.0.0.8:443' ]\nnobody owns customer-17\n",
                        "blue true\n[ 'config/mode=green' ]\n", "busy\nundefined\n"]
-TSC = "node_modules/.bin/tsc --strict --module node16 --target es2022 --lib es2022"
+TSC = "node_modules/.bin/tsc --strict --module nodenext --lib es2025 --types node"
 TOOLS = json.loads((ROOT / "client/node/package.json").read_text())["devDependencies"]
 
 
@@ -59,7 +59,7 @@ class Installed(unittest.TestCase):
         typed = program + '// @ts-expect-error\nexport const wrong = () => client.put("key", 7);\n'
         for name, text in ("a.mjs", program), ("b.cjs", f"(async () => {{\n{required}}})();"), ("c.mts", typed):
             (self.project / name).write_text(text)
-        self.shell(f"npm install typescript@{TOOLS['typescript']} @types/node@{TOOLS['@types/node']}\n"
+        self.shell(f"npm install typescript@{TOOLS['@typescript/native']} @types/node@{TOOLS['@types/node']}\n"
                    f"{TSC} c.mts")
         for name in "a.mjs", "b.cjs", "c.mjs":
             self.start_member()

@@ -1,10 +1,10 @@
 #!/usr/bin/python3
 """Checks the console's files. Usage: sources_test.py size|types"""
 
-import shutil
 import subprocess
 import sys
 
+import node_package
 from harness import ROOT, skip
 
 CONSOLE = ROOT / "service/http/console"
@@ -18,9 +18,9 @@ def size():
 
 
 def types():
-    if shutil.which("tsc") is None:
-        skip("needs the package node-typescript")
-    return subprocess.run(["tsc", "--project", CONSOLE]).returncode
+    if missing := node_package.missing():
+        skip(f"needs {missing}")
+    return subprocess.run([node_package.TOOLS, "tsc", "--project", CONSOLE]).returncode
 
 
 if __name__ == "__main__":

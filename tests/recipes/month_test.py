@@ -183,7 +183,7 @@ class Month(Recipe, unittest.TestCase):
             skip("needs npm: run .ci/setup --with recipes --packages")
         cls.project = Path(cls.enterClassContext(tempfile.TemporaryDirectory(prefix="coord-test-")))
         subprocess.run(["sh", "-ec", '"$0" .; npm install --prefix . --prefer-offline --no-audit ./coord-*.tgz '
-                        "node-cron@4.6.2", ROOT / "service/packaging/npm-package"],
+                        "node-cron@4.7.0", ROOT / "service/packaging/npm-package"],
                        cwd=cls.project, env=ENVIRONMENT, stdout=subprocess.DEVNULL, check=True)
 
     def bill(self, world, recipe, zones):

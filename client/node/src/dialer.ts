@@ -60,8 +60,7 @@ export class Dialer {
       const [ca, cert, key] = texts;
       if (ca !== undefined) certificates(ca);
       const chain = cert === undefined ? undefined : ownFirst(cert, key ?? "");
-      const options = { ca, cert: chain, key, allowPartialTrustChain: true };
-      this.#context = tls.createSecureContext(options);
+      this.#context = tls.createSecureContext({ ca, cert: chain, key, allowPartialTrustChain: true });
       this.#loaded = texts.join();
     } catch (error) {
       const names = [...new Set(files)].filter(Boolean).join(", ");

@@ -1,5 +1,6 @@
 // Routing: a view of a group's mirror keys `shards`, `worker/SESSION` and `owner/NUMBER`.
 
+import { crc32 } from "node:zlib";
 import { invalid } from "./errors";
 import type { Bytes, Group, GroupWorker, Owner, View } from "./types";
 import { toBuffer } from "./wire";
@@ -7,13 +8,7 @@ import { toBuffer } from "./wire";
 /** Returns the number of the key's shard, which is the same in every client. */
 export function shardOf(key: Bytes, shards: number): number {
   if (!Number.isInteger(shards) || shards < 1) throw invalid(`the number of shards must be positive, not ${shards}`);
-  // The CRC-32 of zlib, which Node.js 18 does not export.
-  let crc = ~0;
-  for (const byte of toBuffer(key, "the key")) {
-    crc ^= byte;
-    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0xedb88320 : 0);
-  }
-  return (~crc >>> 0) % shards;
+  return crc32(toBuffer(key, "the key")) % shards;
 }
 
 export function mirrorOf(name: string): string {

@@ -103,8 +103,8 @@ export function textOf(bytes: WireBytes = "", decoded?: Buffer): string {
 
 export function itemOf(item: WireItem): Item {
   const keyBytes = bytesOf(item.key), valueBytes = bytesOf(item.value);
-  // Decoding binary data as text costs many times more than receiving it. Node.js 18.13 has no isUtf8.
-  const isLazy = typeof item.value !== "string" && valueBytes.length >= LAZY_BYTES_MIN && !isUtf8?.(valueBytes);
+  // Decoding binary data as text costs many times more than receiving it.
+  const isLazy = typeof item.value !== "string" && valueBytes.length >= LAZY_BYTES_MIN && !isUtf8(valueBytes);
   const result = {
     key: textOf(item.key, keyBytes), value: isLazy ? "" : textOf(item.value, valueBytes), keyBytes, valueBytes,
     createRevision: BigInt(item.create_revision ?? 0), modRevision: BigInt(item.mod_revision),

@@ -12,7 +12,7 @@ const cleanups = [];
 let names = 0, seed = Number(process.env.SEED) % 2147483646 + 1;
 
 process.on("warning", (warning) => {
-  if (warning.name !== "ExperimentalWarning") throw warning;
+  throw warning;
 });
 
 /** The body gets a name of its own, for its keys and locks. */

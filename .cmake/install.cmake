@@ -10,6 +10,12 @@ set(packaging ${PROJECT_SOURCE_DIR}/service/packaging)
 set(installable ${PROJECT_BINARY_DIR}/installable)
 file(MAKE_DIRECTORY ${installable})
 
+# Debian's libstdc++ and libgcc are older than the compiler's, so the programs contain their own. They must
+# export those symbols: Debian's shared C++ libraries then use the same exception state, streams and locales.
+if(NOT COORD_SANITIZE)
+  set_property(TARGET coordd coordctl APPEND PROPERTY LINK_OPTIONS -static-libstdc++ -static-libgcc LINKER:--as-needed)
+endif()
+
 # coord_generate(PROGRAM FILE COMMAND...): generates FILE from the output of COMMAND, which runs PROGRAM.
 function(coord_generate program file)
   add_custom_command(
@@ -139,7 +145,7 @@ set(CPACK_DEBIAN_CLIENT_PACKAGE_SUGGESTS ca-certificates)  # for TLS without --t
 
 coord_package(dev libcoord-dev libdevel "coordination service: the C++ library" [[
 libcoord elects leaders, holds locks, and reads, writes and watches keys of a
-Coord cluster, from C++20. It is a static library with files for CMake and
+Coord cluster, from C++23. It is a static library with files for CMake and
 pkg-config, and examples.]])
 # Generated code works with only one version of Cap'n Proto.
 string(JOIN ", " CPACK_DEBIAN_DEV_PACKAGE_DEPENDS

@@ -28,7 +28,7 @@ class Image(unittest.TestCase):
 
     def test_layer_is_small_and_has_its_digest(self):
         on_debian_12 = platform.freedesktop_os_release().get("VERSION_CODENAME") == "bookworm"
-        self.assertLess(self.layer.stat().st_size, 42_000_000 if on_debian_12 else 50_000_000)
+        self.assertLess(self.layer.stat().st_size, 48_000_000 if on_debian_12 else 50_000_000)
         self.assertEqual(self.config["rootfs"]["diff_ids"],
                          ["sha256:" + hashlib.sha256(self.layer.read_bytes()).hexdigest()])
 

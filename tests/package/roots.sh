@@ -22,11 +22,22 @@ host_suite=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
 # enter ROOT COMMAND...: runs COMMAND in a chroot and a PID namespace, so no process outlives it.
 # enter_alone: also in a network namespace that has only a loopback interface, which also answers 10.0.0.0/24.
 own=(--mount --pid --fork --kill-child)
-clean='env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive'
+clean='env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive'
 # shellcheck disable=SC2016  # expanded by the inner shell
 go='mount -t proc proc "$1/proc" && root=$1 && shift && exec chroot "$root" '"$clean"' "$@"'
 enter() { unshare "${own[@]}" sh -c "$go" - "$@"; }
 enter_alone() { unshare "${own[@]}" --net sh -c "ip link set lo up && ip address add 10.0.0.1/24 dev lo && $go" - "$@"; }
+
+# Installs the programs of .ci/toolchain in a system. They work only under the path that they have here.
+# shellcheck disable=SC2154  # $root
+add_toolchain() {  # add_toolchain ROOT
+  local folder=$root/build/toolchain
+  "$root/.ci/toolchain" >/dev/null || cannot_run ".ci/toolchain failed"
+  rm -rf "$1$folder"
+  mkdir -p "$1$folder"
+  cp -al "$folder"/{bin,gcc,tools} "$1$folder"
+  ln -sf -t "$1/usr/local/bin" "$folder"/bin/*
+}
 
 # Boots a copy of ROOT, runs /test/SCRIPT there, and fails if that does. ROOT needs systemd and user-mode-linux.
 # That kernel is an ordinary process, so systemd gets cgroups and mounts without touching the machine's.

@@ -1,4 +1,18 @@
-# Functions that define this project's targets.
+# The compiler's requirements, and functions that define this project's targets.
+
+# conda-forge's newest cross compiler for arm64 is GCC 15.
+set(gcc_min 16)
+if(CMAKE_CROSSCOMPILING)
+  set(gcc_min 15)
+endif()
+if((CMAKE_CXX_COMPILER_ID STREQUAL GNU AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS gcc_min)
+   OR (CMAKE_CXX_COMPILER_ID STREQUAL Clang AND CMAKE_CXX_COMPILER_VERSION VERSION_LESS 22))
+  message(FATAL_ERROR "Coord needs GCC ${gcc_min} or clang 22, but ${CMAKE_CXX_COMPILER} has version "
+                      "${CMAKE_CXX_COMPILER_VERSION}. Set CXX, and configure an empty build folder.")
+endif()
+set(CMAKE_CXX_STANDARD 23)
+set(CMAKE_CXX_STANDARD_REQUIRED ON)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)  # there are none, and a scan would rule out unity builds
 
 # Asio's configuration must be the same in the library and in every program that uses it, because both
 # define the inline functions of its headers. Asio 1.22 uses std::aligned_alloc only if a standard header
@@ -6,31 +20,13 @@
 # aborts on that). Defining the macro here makes the choice the same everywhere.
 set(COORD_ASIO_DEFINITIONS ASIO_STANDALONE ASIO_HAS_STD_ALIGNED_ALLOC)
 
-# coord_uses_tasks(TARGET PUBLIC|PRIVATE): applies schema/rpc/kj_noexcept.h if the compiler needs it.
-function(coord_uses_tasks target scope)
-  include(CheckCXXSourceCompiles)
-  check_cxx_source_compiles([[
-    #include <coroutine>
-    struct Throws { ~Throws() noexcept(false) {} };
-    struct Task {
-      ~Task() {}
-      struct promise_type {
-        Task get_return_object() { return {}; }
-        std::suspend_never initial_suspend() { return {}; }
-        std::suspend_never final_suspend() noexcept { return {}; }
-        void return_void() {}
-        void unhandled_exception() {}
-      };
-    };
-    Task run(Throws) { co_return; }
-    int main() { run(Throws()); }]] COORD_COROUTINES_TAKE_THROWING_DESTRUCTORS)
-  if(NOT COORD_COROUTINES_TAKE_THROWING_DESTRUCTORS)
-    # A precompiled header must be included first, so it contains this one.
-    set(plain $<NOT:$<BOOL:$<TARGET_PROPERTY:PRECOMPILE_HEADERS_REUSE_FROM>>>)
-    target_compile_options(${target} ${scope}
-                           "$<${plain}:SHELL:-include \"${PROJECT_SOURCE_DIR}/schema/rpc/kj_noexcept.h\">")
+# Finds Cap'n Proto for the targets of this folder and those below it.
+macro(coord_find_capnp)
+  find_package(CapnProto REQUIRED)
+  if(CapnProto_VERSION VERSION_LESS 1)
+    include_directories(BEFORE ${PROJECT_SOURCE_DIR}/.cmake/capnp-0)
   endif()
-endfunction()
+endmacro()
 
 # coord_library(NAME SOURCES a.cc ... [COLD b.cc ...] DEPS lib ...): the static library of one subfolder.
 # Dependencies are public: what a library may use is decided by the lint test, not hidden here.

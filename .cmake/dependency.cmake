@@ -5,13 +5,11 @@ if(NOT CMAKE_SYSTEM_NAME MATCHES "Linux|Android")
   message(FATAL_ERROR "libcoord needs Linux. On ${CMAKE_SYSTEM_NAME}, use Coord's HTTP API.")
 endif()
 
-set(CMAKE_CXX_STANDARD 20)
-set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)  # the parent project may build a shared library
 # A target that links the library needs its dependencies too, and sees only global targets.
 set(CMAKE_FIND_PACKAGE_TARGETS_GLOBAL ON)
 find_package(Threads REQUIRED)
-find_package(CapnProto REQUIRED)
+coord_find_capnp()
 find_package(fmt REQUIRED)
 find_package(OpenSSL 3 REQUIRED)
 
@@ -23,8 +21,7 @@ add_library(coord STATIC ${sources} ${schema_sources})
 add_library(coord::coord ALIAS coord)
 
 set_target_properties(coord PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 12)
-coord_uses_tasks(coord PRIVATE)
-target_compile_features(coord PUBLIC cxx_std_20)
+target_compile_features(coord PUBLIC cxx_std_23)
 target_compile_definitions(coord PUBLIC ${COORD_ASIO_DEFINITIONS})
 target_link_libraries(coord PUBLIC CapnProto::capnp-rpc fmt::fmt OpenSSL::SSL OpenSSL::Crypto
                                    Threads::Threads)

@@ -14,9 +14,6 @@ set(common_headers
   <raft/base/format_once.h>
   <kj/async-io.h> <kj/debug.h> <kj/timer.h> <capnp/message.h> <capnp/rpc-twoparty.h> <capnp/serialize.h>
   <schema/coord.capnp.h> <schema/log.capnp.h> <schema/peer.capnp.h> <schema/tree.capnp.h>)
-if(NOT COORD_COROUTINES_TAKE_THROWING_DESTRUCTORS)
-  list(PREPEND common_headers <schema/rpc/kj_noexcept.h>)
-endif()
 
 # g++ accepts a precompiled header only with the macros and the kind of code that it was made with.
 function(coord_match_precompiled target)

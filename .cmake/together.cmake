@@ -4,25 +4,6 @@
 #
 # Only builds with full batches have groups. In the presets for editing, a target builds only what it needs.
 
-# clang compiles a group in about 0.6 of g++'s time. Everything else stays with the build's own compiler, and so do
-# the groups if there is no working clang, or with -DCOORD_GROUP_COMPILER=OFF.
-# Limit: g++ 12 and clang number a function's lambdas differently. If an inline function has two of one signature
-# after one of another, the linker can confuse them. Suspect this if a test fails only with clang.
-function(coord_check_group_compiler works compiler)
-  separate_arguments(flags UNIX_COMMAND "${CMAKE_CXX_FLAGS}")
-  execute_process(COMMAND ${compiler} -std=c++20 ${flags} -fsyntax-only -include coroutine -include chrono
-                          -x c++ /dev/null
-                  RESULT_VARIABLE failed OUTPUT_QUIET ERROR_QUIET)
-  if(failed)
-    set(${works} FALSE PARENT_SCOPE)
-  endif()
-endfunction()
-# The mix of the two compilers is tested only with g++ 12.
-if(CMAKE_CXX_COMPILER_ID STREQUAL GNU AND CMAKE_CXX_COMPILER_VERSION MATCHES "^12\\." AND CCACHE
-   AND NOT CMAKE_CROSSCOMPILING)
-  find_program(COORD_GROUP_COMPILER clang++ VALIDATOR coord_check_group_compiler)
-endif()
-
 # coord_compile_together(NAME TARGET...): one group, whose sources are in the order of the targets.
 function(coord_compile_together name)
   if(NOT COORD_UNITY OR COORD_UNITY_SOURCES LESS 36 OR COORD_SANITIZE OR COORD_FUZZ)
@@ -31,13 +12,6 @@ function(coord_compile_together name)
   add_library(${name} OBJECT EXCLUDE_FROM_ALL)
   set_target_properties(${name} PROPERTIES UNITY_BUILD_BATCH_SIZE 0)
   coord_compile_quickly(${name})
-  if(COORD_GROUP_COMPILER)
-    # CMake has one compiler for a build, but ccache can run another.
-    set(launcher env CCACHE_COMPILER=${COORD_GROUP_COMPILER} ${CMAKE_CXX_COMPILER_LAUNCHER})
-    set_target_properties(${name} PROPERTIES CXX_COMPILER_LAUNCHER "${launcher}" DISABLE_PRECOMPILE_HEADERS ON)
-    # The second is for schema/rpc/kj_noexcept.h.
-    target_compile_options(${name} PRIVATE -Wno-unknown-warning-option -Wno-keyword-macro)
-  endif()
   foreach(target IN LISTS ARGN)
     coord_move_sources(${target} ${name})
     target_compile_definitions(${name} PRIVATE $<TARGET_PROPERTY:${target},COMPILE_DEFINITIONS>)

@@ -1,7 +1,7 @@
 # Builds the examples as part of Coord, or standalone against an installed libcoord:
 #
 #   cmake -S /usr/share/doc/coord/examples -B examples && cmake --build examples
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(coord_examples LANGUAGES CXX)
 
 if(NOT TARGET coord::coord)

@@ -58,7 +58,7 @@ set_target_properties(coord_installed PROPERTIES
 target_link_libraries(coord_installed INTERFACE
   CapnProto::capnp-rpc fmt::fmt OpenSSL::SSL OpenSSL::Crypto Threads::Threads)
 target_compile_definitions(coord_installed INTERFACE ${COORD_ASIO_DEFINITIONS})
-target_compile_features(coord_installed INTERFACE cxx_std_20)
+target_compile_features(coord_installed INTERFACE cxx_std_23)
 # Types that the public headers share with the server are installed under coord/base.
 target_include_directories(coord_installed INTERFACE
   $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>

@@ -207,7 +207,7 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::reserve(LockNames name
 
 rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::open(SessionOptions options,
                                                                Instant deadline) {
-  if (options.name->empty()) options.name = options_.name;
+  if (options.name.empty()) options.name = options_.name;
   std::optional<Opened> granted;
   const Send send = [&](Attempt attempt) {
     auto request = attempt.connection.kv().writeRequest();
@@ -216,7 +216,7 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::open(SessionOptions op
     grant.setNonce(environment_.random());
     grant.setTtlMs(static_cast<std::uint64_t>(std::max<std::int64_t>(0, options.ttl.count())));
     grant.setSession(true);
-    grant.setName(to_text(options.name.get()));
+    grant.setName(to_text(options.name));
     grant.setHost(to_text(environment_.host));
     grant.setPid(environment_.pid);
     const Instant sent = environment_.clock();
@@ -238,7 +238,7 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::open(SessionOptions op
   auto result = co_await calls_.retry(
       {.deadline = deadline, .attempt_timeout = kSessionAttemptTimeout, .urgent = true}, send);
   if (!result.ok()) co_return result.error();
-  auto session = std::make_shared<LiveSession>(granted->id, granted->ttl, options.name.get());
+  auto session = std::make_shared<LiveSession>(granted->id, granted->ttl, options.name);
   begin(session, granted->sent);
   co_return session;
 }

@@ -62,7 +62,7 @@ class TypedWrite final : public WriteRequest {
 
   void run(std::unique_ptr<Job> self, Core& core) override {
     if constexpr (requires { op_.options.guard; }) {
-      if (auto error = check_guard(op_.options.guard.get())) return fail(std::move(*error));
+      if (auto error = check_guard(op_.options.guard)) return fail(std::move(*error));
     }
     if constexpr (requires { check_deletes(op_); }) {
       if (const Status status = check_deletes(op_); !status.ok()) return fail(status.error());
@@ -94,7 +94,7 @@ class TypedWrite final : public WriteRequest {
   void encode(schema::Write::Builder target) const override {
     internal::encode(target, op_);
     if constexpr (requires { op_.options.guard; }) {
-      const Guard& guard = op_.options.guard.get();
+      const Guard& guard = op_.options.guard;
       if (!guard.token.is_zero()) internal::encode(target.initGuard(), guard);
     }
   }

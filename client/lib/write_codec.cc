@@ -250,7 +250,7 @@ void encode_job_call(schema::JobWrite::Builder target, const AcquireWrite& op) {
   target.setName(to_data(op.lock.name));
   target.setLease(op.lease.value());
   auto call = target.initCall();
-  call.setId(to_data(options.id.get()));
+  call.setId(to_data(options.id));
   call.setWindowMs(to_ms(options.window));
   call.setResume(to_data(op.job->run.id));
   call.setElapsedMs(to_ms(std::chrono::floor<milliseconds>(op.job->elapsed())));
@@ -340,7 +340,7 @@ void encode(schema::Write::Builder target, const op::LeaseGrant& op) {
   auto grant = target.initLeaseGrant();
   grant.setId(op.options.id.value());
   grant.setTtlMs(static_cast<std::uint64_t>(op.ttl.count()));
-  grant.setName(to_text(op.options.name.get()));
+  grant.setName(to_text(op.options.name));
 }
 
 void encode(schema::Write::Builder target, const op::LeaseRevoke& op) {
@@ -434,24 +434,24 @@ void encode(schema::Write::Builder target, const op::ForgetJob& op) {
 }
 
 std::size_t bytes_of(const op::Put& op) {
-  return kWriteOverhead + op.key.size() + op.value.size() + op.options.guard->lock.name.size() +
+  return kWriteOverhead + op.key.size() + op.value.size() + op.options.guard.lock.name.size() +
          (is_expiring_put(op.options) ? kWriteOverhead : 0);
 }
 std::size_t bytes_of(const op::Delete& op) {
   return kWriteOverhead + op.range.begin().size() + op.range.end().size() +
-         op.options.guard->lock.name.size();
+         op.options.guard.lock.name.size();
 }
 std::size_t bytes_of(const op::Cas& op) {
   const auto* expected = std::get_if<std::string>(&op.expect.what);
-  return kWriteOverhead + op.key.size() + op.value.size() + op.options.guard->lock.name.size() +
+  return kWriteOverhead + op.key.size() + op.value.size() + op.options.guard.lock.name.size() +
          (expected == nullptr ? 0 : expected->size()) +
          (op.options.ttl || op.options.keep_lease ? kWriteOverhead + op.key.size() : 0);
 }
 std::size_t bytes_of(const op::Transact& op) {
-  return bytes_of(op.txn) + op.options.guard->lock.name.size();
+  return bytes_of(op.txn) + op.options.guard.lock.name.size();
 }
 std::size_t bytes_of(const op::LeaseGrant& op) {
-  return kWriteOverhead + op.options.name->size();
+  return kWriteOverhead + op.options.name.size();
 }
 std::size_t bytes_of(const op::LeaseRevoke&) {
   return kWriteOverhead;
@@ -461,7 +461,7 @@ std::size_t bytes_of(const op::BreakLock& op) {
 }
 std::size_t bytes_of(const AcquireWrite& op) {
   std::size_t bytes = kWriteOverhead + op.lock.name.size() + op.value.size();
-  if (op.job != nullptr) bytes += op.job->options.id->size() + op.job->run.id.size();
+  if (op.job != nullptr) bytes += op.job->options.id.size() + op.job->run.id.size();
   for (const std::string& name : op.terms.others) bytes += 2 * sizeof(capnp::word) + name.size();
   return bytes;
 }

@@ -68,7 +68,7 @@ std::optional<PutResult> Worker::put(const std::string& key, const std::string& 
                                      PutOptions options) {
   Json call;
   call.object("put", Json().text(key, value));
-  if (options.guard->token != LockToken{}) call.number("guard", options.guard->token.value());
+  if (options.guard.token != LockToken{}) call.number("guard", options.guard.token.value());
   if (options.lease != LeaseId{}) call.number("lease", options.lease.value());
   const auto id = history_.begin("write", call);
   options.want_previous = true;

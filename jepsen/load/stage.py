@@ -33,7 +33,7 @@ def build_disks(output: Path) -> None:
     for name, flags in DISK_PROGRAMS.items():
         program, source = output / name, ROOT / f"jepsen/world/{name}.cc"
         if not program.exists() or source.stat().st_mtime > program.stat().st_mtime:
-            sh("c++", "-std=c++20", "-O1", "-o", str(program), str(source), *flags)
+            sh("c++", "-std=c++23", "-O1", "-o", str(program), str(source), *flags)
 
 
 class Stage:

@@ -8,4 +8,3 @@ coord_library(schema_rpc
   DEPS raft_base CapnProto::kj-async CapnProto::capnp-rpc OpenSSL::SSL OpenSSL::Crypto
        Threads::Threads)
 target_compile_definitions(schema_rpc PUBLIC ${COORD_ASIO_DEFINITIONS} ASIO_NO_DEPRECATED)
-coord_uses_tasks(schema_rpc PUBLIC)

@@ -10,13 +10,7 @@
 // tasks of its own member functions). Never make a capturing lambda a coroutine, unless the lambda
 // object outlives it.
 //
-// Compiler bugs: g++ 12 may destroy an aggregate twice if it is created in an expression that
-// awaits, so create it in a separate statement. Under a sanitizer, clang 14 reads locals of a
-// branch that a co_return did not reach, so keep those out of switches. For g++ 14, see
-// kj_noexcept.h.
-//
-// The return type is not kj::Promise because KJ 0.9 has no coroutine support, and because g++ 12
-// generates crashing code for a return type whose destructor may throw. Loop thread only.
+// The return type is not kj::Promise because KJ 0.9 has no coroutine support. Loop thread only.
 #pragma once
 
 #include <kj/async.h>

@@ -67,7 +67,7 @@ class Cost(unittest.IsolatedAsyncioTestCase):
         with tempfile.TemporaryDirectory() as name:
             folder = Path(name)
             build_libraries(folder)
-            subprocess.run(["c++", "-std=c++17", "-pthread", "-xc++", "-", "-o", folder / "program"],
+            subprocess.run(["c++", "-std=c++23", "-pthread", "-xc++", "-", "-o", folder / "program"],
                            input=ALLOCATING, text=True, check=True)
 
             def allocated(*arguments):

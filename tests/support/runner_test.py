@@ -27,7 +27,7 @@ class Runner(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
-        lines = ["cmake_minimum_required(VERSION 3.25)", "project(runner NONE)", "enable_testing()",
+        lines = ["cmake_minimum_required(VERSION 4.4)", "project(runner NONE)", "enable_testing()",
                  f'include("{ROOT}/.cmake/tests.cmake")', "add_custom_target(coordd)", "add_custom_target(coordctl)",
                  "add_test(Missing no-such-program)", "set_tests_properties(Missing PROPERTIES LABELS slow)"]
         for name, (tier, script) in SCRIPTS.items():
@@ -77,7 +77,7 @@ class Setup(unittest.TestCase):
         shutil.copytree(ROOT / ".ci", root / ".ci")
         (root / ".ci/packages").write_text("")
         presets = Path(shutil.copy(ROOT / "CMakePresets.json", root))
-        (root / "CMakeLists.txt").write_text("cmake_minimum_required(VERSION 3.25)\nproject(setup NONE)\n"
+        (root / "CMakeLists.txt").write_text("cmake_minimum_required(VERSION 4.4)\nproject(setup NONE)\n"
                                              'message(STATUS "tests ${COORD_TESTS}, A=${A}")')
 
         def configured(*flags):

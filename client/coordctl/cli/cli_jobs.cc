@@ -59,7 +59,7 @@ void add_job_run(CLI::App& job, Action& action, const Globals& globals) {
       "  0 * * * *  coordctl job run dump --id \"$(date +\\%F)\" --wait 1h --max-time 1h -- "
       "sh -c 'pg_dump shop > \"/backup/shop-$COORD_JOB_ID.sql\"'");
   run.callback([&action, &globals, arguments] {
-    if (arguments->options.id->empty() && arguments->options.window.count() == 0) {
+    if (arguments->options.id.empty() && arguments->options.window.count() == 0) {
       throw CLI::RequiredError("--id, or a --window that is not 0,");
     }
     if (arguments->options.max_time == milliseconds(0)) {

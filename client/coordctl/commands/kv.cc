@@ -139,7 +139,7 @@ ExitCode get_prefix(Context& context, const GetArguments& arguments) {
   while (true) {
     Result<RangeResult> page = context.client().range(range, options);
     if (!page) return context.out().fail(page.error());
-    if (options.cursor.get().empty()) note_staleness(context.out(), arguments, page->revision);
+    if (options.cursor.empty()) note_staleness(context.out(), arguments, page->revision);
     for (const KeyValue& record : page->items) print_record(context.out(), arguments, record);
     if (!page->more) return ExitCode::kOk;
     if (arguments.limit != 0) {

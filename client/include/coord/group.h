@@ -29,20 +29,20 @@ class Shard;
 struct JoinOptions {
   // At most 4,096, and the same for all workers (kLockModeMismatch). Zero: a service registry.
   std::uint32_t shards = 0;
-  milliseconds ttl{0};    // of the worker's own session; zero: ClientOptions::session_ttl
-  milliseconds delay{0};  // for each shard, as in LockOptions
-  OptionValue<std::stop_token> stop = {};  // makes the worker leave
+  milliseconds ttl{0};        // of the worker's own session; zero: ClientOptions::session_ttl
+  milliseconds delay{0};      // for each shard, as in LockOptions
+  std::stop_token stop = {};  // makes the worker leave
   // Gets the session each time that the cluster accepts the worker.
-  OptionValue<std::function<void(LeaseId)>> on_joined = {};
+  std::function<void(LeaseId)> on_joined = {};
   // Gets each error that the worker outlasts, such as that of an outage.
-  OptionValue<std::function<void(const Error&)>> on_retry = {};
+  std::function<void(const Error&)> on_retry = {};
   // Keeps a failure in its shard: join() calls this on the shard's thread, and runs the work again
   // after growing pauses. An exception arrives as kInternal. If this throws, the worker leaves.
   // It also gets a temporary error that the work keeps returning.
-  OptionValue<std::function<void(const Shard&, const Error&)>> on_error = {};
+  std::function<void(const Shard&, const Error&)> on_error = {};
   // Identifies the worker across restarts, as in a StatefulSet; at most 256 bytes. The
   // workers with one id have one share, and only one of them works.
-  OptionValue<std::string> worker_id = {};
+  std::string worker_id = {};
   // How long its shards wait for the next worker with its id; at most 1 h.
   milliseconds return_within{0};
 };

@@ -21,7 +21,7 @@ struct FinishAttempt;
 struct JobOptions {
   // Exactly one of these names the run. With a window, the call belongs to the latest run if it
   // arrives within that time of the run's first attempt.
-  OptionValue<std::string> id = {};
+  std::string id = {};
   milliseconds window{0};
   // The job is overdue if no run is done for this long. Zero: never. Unset: as before.
   std::optional<milliseconds> expect_every = {};
@@ -29,9 +29,9 @@ struct JobOptions {
   bool retry = true;
   // The rest is as in LockOptions.
   std::optional<milliseconds> wait = {};
-  OptionValue<std::stop_token> stop = {};
+  std::stop_token stop = {};
   milliseconds delay{0};
-  OptionValue<WaitCallback> on_wait = {};
+  WaitCallback on_wait = {};
   // After this time the attempt's stop token is triggered, but the lock stays held until finish().
   // That then records the attempt as failed, with kDeadlineExceeded. Unset: no limit.
   std::optional<milliseconds> max_time = {};

@@ -38,11 +38,11 @@ struct LockOptions {
   std::optional<milliseconds> wait = {};
   // The session that holds the lock. Unset: the client's default session. An explicit session can
   // hold or wait for a given lock only once; a second request fails with kLockBusy.
-  OptionValue<Session> session = {};
+  Session session = {};
   // Applies to each request to a server, not to the wait.
   milliseconds timeout{0};
   // Cancels the wait. The result is kCancelled, unless the lock was granted at the same moment.
-  OptionValue<std::stop_token> stop = {};
+  std::stop_token stop = {};
   // The lock admits holders while they take at most `permits` together. All requests for it must
   // give the same number (kLockModeMismatch). Not with kShared.
   std::uint32_t permits = 1;
@@ -50,30 +50,30 @@ struct LockOptions {
   // If the session expires or the lock is broken, nobody else gets it for this long, up to an hour.
   // It protects resources that cannot check a fencing token.
   milliseconds delay{0};
-  OptionValue<WaitCallback> on_wait = {};
+  WaitCallback on_wait = {};
 };
 
 // The fields mean the same as in LockOptions.
 struct CampaignOptions {
   std::optional<milliseconds> wait = {};
-  OptionValue<Session> session = {};
+  Session session = {};
   milliseconds timeout{0};
-  OptionValue<std::stop_token> stop = {};
+  std::stop_token stop = {};
   milliseconds delay{0};
-  OptionValue<WaitCallback> on_wait = {};
+  WaitCallback on_wait = {};
 };
 
 struct LeadOptions {
   // Ends Client::lead(). It also triggers the leadership's stop token, while held() stays true.
-  OptionValue<std::stop_token> stop = {};
+  std::stop_token stop = {};
   milliseconds delay{0};
-  OptionValue<WaitCallback> on_wait = {};
+  WaitCallback on_wait = {};
   // These two run on the caller's thread. The first gets each error that lead() outlasts, such as
   // that of an outage.
-  OptionValue<std::function<void(const Error&)>> on_retry = {};
+  std::function<void(const Error&)> on_retry = {};
   // With this, a failure of the work does not end lead(): it resigns, calls this, and campaigns
   // again after growing pauses. An exception arrives as kInternal. If this throws, lead() does.
-  OptionValue<std::function<void(const Error&)>> on_error = {};
+  std::function<void(const Error&)> on_error = {};
 };
 
 class [[nodiscard]] Lock {

@@ -22,7 +22,7 @@ struct Access;
 
 struct SessionOptions {
   milliseconds ttl{10'000};
-  OptionValue<std::string> name = {};  // display name; empty: the client's name
+  std::string name = {};  // display name; empty: the client's name
   milliseconds timeout{0};
 };
 

@@ -18,7 +18,6 @@
 #include <variant>
 #include <vector>
 
-#include "coord/option_value.h"
 #include "raft/base/error.h"
 #include "raft/base/result.h"
 #include "raft/base/types.h"
@@ -156,7 +155,7 @@ enum class Retry : std::uint8_t {
 struct PutOptions {
   LeaseId lease = {};  // lease to attach the key to; zero detaches it from any lease
   bool want_previous = false;
-  OptionValue<Guard> guard = {};
+  Guard guard = Guard::none();
   milliseconds timeout{0};
   Retry retry = Retry::kDefault;
   // Each is an alternative to `lease`. Without any of the three, the key no longer expires.
@@ -170,7 +169,7 @@ struct PutResult {
 
 struct DeleteOptions {
   bool want_previous = false;
-  OptionValue<Guard> guard = {};
+  Guard guard = Guard::none();
   milliseconds timeout{0};
   Retry retry = Retry::kDefault;
 };
@@ -191,7 +190,7 @@ struct Expect {
 };
 struct CasOptions {
   LeaseId lease = {};
-  OptionValue<Guard> guard = {};
+  Guard guard = Guard::none();
   milliseconds timeout{0};
   Retry retry = Retry::kDefault;
   // As in PutOptions.
@@ -205,7 +204,7 @@ struct CasResult {
 };
 
 struct TxnOptions {
-  OptionValue<Guard> guard = {};
+  Guard guard = Guard::none();
   milliseconds timeout{0};
   Retry retry = Retry::kDefault;
 };
@@ -274,8 +273,8 @@ struct GetResult {
 };
 
 struct HistoryOptions {
-  std::size_t limit = 0;                 // zero: as many as fit in a response
-  OptionValue<std::string> cursor = {};  // from the previous page
+  std::size_t limit = 0;    // zero: as many as fit in a response
+  std::string cursor = {};  // from the previous page
   milliseconds timeout{0};
 };
 struct HistoryResult {
@@ -298,7 +297,7 @@ struct RangeOptions {
   Revision revision = {};  // zero: the newest
   std::size_t limit = 0;   // zero: as many as fit in a response
   // From the previous page. The read continues at the same revision.
-  OptionValue<std::string> cursor = {};
+  std::string cursor = {};
   bool keys_only = false;
   bool count_only = false;
   Consistency consistency = {};
@@ -326,14 +325,14 @@ struct RangeResult {
 
 struct ListOptions {
   // Keys are summed up to the `depth`th separator after the prefix. Empty: each key is an entry.
-  OptionValue<std::string> separator = {};
+  std::string separator = {};
   std::uint32_t depth = 1;
-  OptionValue<std::string> contains = {};  // only the keys with this text anywhere in their name
-  bool ignore_case = false;                // of ASCII letters
-  bool largest_first = false;              // instead of by name; each page then scans all keys
-  std::size_t limit = 0;                   // zero: as many as fit in a page
-  OptionValue<std::string> cursor = {};    // from the previous page
-  Revision revision = {};                  // zero: the newest
+  std::string contains = {};   // only the keys with this text anywhere in their name
+  bool ignore_case = false;    // of ASCII letters
+  bool largest_first = false;  // instead of by name; each page then scans all keys
+  std::size_t limit = 0;       // zero: as many as fit in a page
+  std::string cursor = {};     // from the previous page
+  Revision revision = {};      // zero: the newest
   milliseconds timeout{0};
 };
 struct ListEntry {
@@ -354,8 +353,8 @@ struct ListResult {
 // Leases and sessions
 
 struct LeaseGrantOptions {
-  LeaseId id = {};                     // zero: choose a random id
-  OptionValue<std::string> name = {};  // display name of the owner
+  LeaseId id = {};        // zero: choose a random id
+  std::string name = {};  // display name of the owner
   milliseconds timeout{0};
 };
 struct LeaseGrantResult {

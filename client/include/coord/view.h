@@ -25,7 +25,7 @@ class ViewState;
 // Both end the wait for the first copy, with kDeadlineExceeded and kCancelled.
 struct ViewOptions {
   std::optional<milliseconds> wait = {};
-  OptionValue<std::stop_token> stop = {};
+  std::stop_token stop = {};
 };
 
 // The keys at one revision. Immutable, and cheap to copy.

@@ -214,10 +214,10 @@ rpc::Task<Status> perform(Core& core, op::OpenView& op, View& result) {
   const auto wakeup = std::make_shared<Wakeup>(core);
   const auto view = std::make_shared<LiveView>(wakeup);
   core.spawn(LiveView::follow(core, view, op.prefix));
-  const std::stop_callback on_stop(op.options.stop.get(), wakeup->notifier());
+  const std::stop_callback on_stop(op.options.stop, wakeup->notifier());
   const Instant until = end_of_wait(core, op.options.wait);
   while (!view->error() && !view->has_copy()) {
-    if (op.options.stop->stop_requested()) {
+    if (op.options.stop.stop_requested()) {
       view->end(make_error(ErrorCode::kCancelled, "the wait for {:?} was cancelled", op.prefix));
     } else if (core.environment().clock() >= until) {
       const std::string cause = core.calls().connect_error();

@@ -97,15 +97,14 @@ Result<bool> lead_once(Leadership leadership, const std::function<Status(Leaders
                        const LeadOptions& options) {
   const std::shared_ptr<HoldState> state = Access::state(leadership);
   LiveLock& hold = *state->live;
-  const std::stop_callback forward(options.stop.get(), [&hold] { hold.stop.request_stop(); });
+  const std::stop_callback forward(options.stop, [&hold] { hold.stop.request_stop(); });
   const auto resign = [&state] { return call(state->engine, op::Release{state}); };
   Status status;
   try {
     const auto run = [&] {
-      return options.on_error.get() ? catching(work, leadership) : work(leadership);
+      return options.on_error ? catching(work, leadership) : work(leadership);
     };
-    WorkRetries retries{.on_retry = options.on_retry.get(),
-                        .has_handler = options.on_error.get() != nullptr};
+    WorkRetries retries{.on_retry = options.on_retry, .has_handler = options.on_error != nullptr};
     status = run_work(state->engine, hold, leadership.guard(), run, retries);
   } catch (...) {
     (void)resign();
@@ -126,11 +125,11 @@ class ShardThreads final {
   explicit ShardThreads(std::function<Status(Shard&)> work) : work_(std::move(work)) {}
 
   Status run(const EnginePtr& engine, op::Join op) {
-    const std::stop_callback forward(op.options.stop.get(), [this] { leave_.request_stop(); });
+    const std::stop_callback forward(op.options.stop, [this] { leave_.request_stop(); });
     op.options.stop = leave_.get_token();
     on_error_ = op.options.on_error;
-    op.options.on_joined = on_this_thread(op.options.on_joined.get(), joined_);
-    op.options.on_retry = on_retry_ = on_this_thread(op.options.on_retry.get(), retried_);
+    op.options.on_joined = on_this_thread(op.options.on_joined, joined_);
+    op.options.on_retry = on_retry_ = on_this_thread(op.options.on_retry, retried_);
     if (work_) {
       op.on_shard = [this](Shard shard) { update([&] { granted_.push_back(std::move(shard)); }); };
     }
@@ -250,7 +249,7 @@ class ShardThreads final {
 Status Client::lead(std::string election, std::string value,
                     std::function<Status(Leadership&)> work, LeadOptions options) {
   const internal::EnginePtr engine = engine_;
-  const std::stop_token stop = options.stop.get();
+  const std::stop_token stop = options.stop;
   const op::Campaign request{std::move(election),
                              std::move(value),
                              {.stop = stop, .delay = options.delay, .on_wait = options.on_wait}};
@@ -263,8 +262,8 @@ Status Client::lead(std::string election, std::string value,
           internal::lead_once(std::move(elected).value(), work, options);
       if (interrupted.ok() && !*interrupted) break;
       if (interrupted.ok()) continue;
-      if (!options.on_error.get()) return interrupted.error();
-      options.on_error.get()(interrupted.error());
+      if (!options.on_error) return interrupted.error();
+      options.on_error(interrupted.error());
       internal::sleep_for(failures.add({}, engine->now(), engine->random()), stop);
     } else if (engine != nullptr && engine->may_pass(elected.error().code, accepted)) {
       if (!stop.stop_requested()) internal::report_retry(options.on_retry, elected.error());

@@ -73,7 +73,7 @@ class SessionWorker final {
 
   Instant now() const { return core_.environment().clock(); }
   bool is_leaving() const {
-    return op_.options.stop->stop_requested() || !failure_.ok() || is_hung_;
+    return op_.options.stop.stop_requested() || !failure_.ok() || is_hung_;
   }
   bool is_over() const {
     const auto works = [](const auto& each) { return each.second.hold->in_use.load(); };
@@ -134,7 +134,7 @@ class SessionWorker final {
       }
     } else if (now() < grant.blocks_since + kHungAfter) {
       next_check_ = std::min(next_check_, grant.blocks_since + kHungAfter);
-    } else if (op_.options.on_error.get()) {
+    } else if (op_.options.on_error) {
       mark = {number, token, ShardTrouble::kHung, "the work of its last grant has not ended"};
     } else if (!std::exchange(is_hung_, true)) {
       report_retry(op_.options.on_retry,
@@ -196,7 +196,7 @@ class SessionWorker final {
 
   void on_accepted() noexcept {
     accepted_ = true;
-    if (op_.options.on_joined.get()) op_.options.on_joined.get()(session_->id);
+    if (op_.options.on_joined) op_.options.on_joined(session_->id);
   }
 
   // Reads the assignment again, because a poll at a member that lags shows no break.
@@ -347,7 +347,7 @@ rpc::Task<Status> work_in_new_session(Core& core, const op::Join& op, Wakeup& wa
                            .promise()
                            .then(take)
                            .eagerlyEvaluate(nullptr);
-  while (!opened && !op.options.stop->stop_requested()) co_await wakeup.wait();
+  while (!opened && !op.options.stop.stop_requested()) co_await wakeup.wait();
   if (!opened) co_return Status();
   if (!opened->ok()) co_return opened->error();
   SessionWorker worker(core, op, **opened, wakeup, accepted);
@@ -366,14 +366,14 @@ rpc::Task<Status> perform(Core& core, op::Join& op, NoValue&) {
         "shards need a function for their work, and the delay must not be negative");
   }
   const milliseconds return_within = op.options.return_within;
-  if (return_within.count() < 0 || (return_within.count() > 0 && op.options.worker_id->empty())) {
+  if (return_within.count() < 0 || (return_within.count() > 0 && op.options.worker_id.empty())) {
     co_return make_error(ErrorCode::kInvalidArgument,
                          "return_within needs a worker_id, and must not be negative");
   }
   const auto wakeup = std::make_shared<Wakeup>(core);
-  const std::stop_callback on_stop(op.options.stop.get(), wakeup->notifier());
+  const std::stop_callback on_stop(op.options.stop, wakeup->notifier());
   bool accepted = false;
-  while (!op.options.stop->stop_requested()) {
+  while (!op.options.stop.stop_requested()) {
     const Status status = co_await work_in_new_session(core, op, *wakeup, accepted);
     if (core.sessions().closed()) co_return client_closed();
     if (status.ok()) continue;

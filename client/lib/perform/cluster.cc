@@ -191,13 +191,13 @@ rpc::Task<Status> perform(Core& core, op::ListKeys& op, ListResult& result) {
     const ListOptions& options = op.options;
     auto query = request.initQuery();
     query.setPrefix(to_data(op.prefix));
-    query.setSeparator(to_data(options.separator.get()));
+    query.setSeparator(to_data(options.separator));
     query.setDepth(options.depth);
-    query.setContains(to_data(options.contains.get()));
+    query.setContains(to_data(options.contains));
     query.setIgnoreCase(options.ignore_case);
     query.setLargestFirst(options.largest_first);
     query.setLimit(static_cast<std::uint32_t>(std::min<std::size_t>(options.limit, UINT32_MAX)));
-    query.setCursor(to_data(options.cursor.get()));
+    query.setCursor(to_data(options.cursor));
     query.setRevision(options.revision.value());
     return attempt.send(kj::mv(request), [&](auto answer) {
       result = {.cursor = to_string(answer.getCursor()),

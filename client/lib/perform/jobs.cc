@@ -23,7 +23,7 @@ Error attempt_timed_out(std::string_view job, milliseconds max_time) {
 
 Result<bool> Client::run_once(std::string job, const std::function<Status(const JobAttempt&)>& work,
                               JobOptions options) {
-  const std::stop_token stop = options.stop.get();
+  const std::stop_token stop = options.stop;
   const std::optional<milliseconds> max_time = options.max_time;
   const Error cancelled =
       make_error(ErrorCode::kCancelled, "the call of the job {} was cancelled", printable(job));
@@ -145,7 +145,7 @@ rpc::Task<Status> perform(Core& core, op::FinishAttempt& op, NoValue&) {
       in_doubt = !is_definitive(error.code) && (in_doubt || error.outcome != Outcome::kNotApplied);
       const bool may_pass = is_outage(error.code) ||
                             (is_undecided(error.code) && hold->held(core.environment().clock()));
-      if (may_pass && op.outcome.ok() && !op.options.stop->stop_requested() &&
+      if (may_pass && op.outcome.ok() && !op.options.stop.stop_requested() &&
           !core.sessions().closed() &&
           std::chrono::floor<milliseconds>(core.environment().clock() - began) < patience) {
         co_await core.environment().timer.afterDelay(to_kj(pause_after(error)));

@@ -14,7 +14,7 @@ rpc::Task<Status> perform(Core& core, op::History& op, HistoryResult& result) {
     request.setKey(to_data(op.key));
     request.setLimit(
         static_cast<std::uint32_t>(std::min<std::size_t>(op.options.limit, UINT32_MAX)));
-    request.setCursor(to_data(op.options.cursor.get()));
+    request.setCursor(to_data(op.options.cursor));
     return attempt.send(kj::mv(request), [&](auto answer) {
       result.versions = decode_all(answer.getVersions(), to_key_version);
       result.cursor = to_string(answer.getCursor());

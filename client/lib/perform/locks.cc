@@ -145,11 +145,10 @@ rpc::Task<Status> perform(Core& core, op::AcquireLock& op, Lock& result) {
                   .permits = op.options.permits,
                   .take = op.options.take,
                   .delay = op.options.delay};
-  wanted.on_wait = op.options.on_wait.get();
+  wanted.on_wait = op.options.on_wait;
   wanted.wait = op.options.wait;
   wanted.timeout = core.timeout_or_default(op.options.timeout);
-  auto hold =
-      co_await acquire(core, std::move(wanted), op.options.session.get(), op.options.stop.get());
+  auto hold = co_await acquire(core, std::move(wanted), op.options.session, op.options.stop);
   if (!hold.ok()) co_return hold.error();
   result = Access::lock(std::move(hold).value());
   co_return Status();
@@ -160,11 +159,10 @@ rpc::Task<Status> perform(Core& core, op::Campaign& op, Leadership& result) {
   wanted.lock = {.name = std::move(op.election), .election = true};
   wanted.value = std::move(op.value);
   wanted.terms.delay = op.options.delay;
-  wanted.on_wait = op.options.on_wait.get();
+  wanted.on_wait = op.options.on_wait;
   wanted.wait = op.options.wait;
   wanted.timeout = core.timeout_or_default(op.options.timeout);
-  auto hold =
-      co_await acquire(core, std::move(wanted), op.options.session.get(), op.options.stop.get());
+  auto hold = co_await acquire(core, std::move(wanted), op.options.session, op.options.stop);
   if (!hold.ok()) co_return hold.error();
   result = Access::leadership(std::move(hold).value());
   co_return Status();
@@ -172,7 +170,7 @@ rpc::Task<Status> perform(Core& core, op::Campaign& op, Leadership& result) {
 
 rpc::Task<Status> perform(Core& core, op::CallJob& op, std::optional<JobAttempt>& result) {
   const JobOptions& options = op.options;
-  if (options.id->empty() == (options.window.count() == 0) || options.window.count() < 0 ||
+  if (options.id.empty() == (options.window.count() == 0) || options.window.count() < 0 ||
       options.expect_every.value_or(milliseconds(0)).count() < 0) {
     co_return make_error(
         ErrorCode::kInvalidArgument,
@@ -189,11 +187,11 @@ rpc::Task<Status> perform(Core& core, op::CallJob& op, std::optional<JobAttempt>
   Locks::Acquire wanted;
   wanted.lock = {.name = std::move(op.name), .election = false};
   wanted.terms.delay = options.delay;
-  wanted.on_wait = options.on_wait.get();
+  wanted.on_wait = options.on_wait;
   wanted.wait = options.wait;
   wanted.timeout = core.timeout_or_default(milliseconds(0));
   wanted.job = job;
-  auto hold = co_await acquire(core, std::move(wanted), Session(), options.stop.get());
+  auto hold = co_await acquire(core, std::move(wanted), Session(), options.stop);
   if (job->run.done()) co_return Status();
   if (!hold.ok()) co_return hold.error();
   if (options.max_time.has_value()) {

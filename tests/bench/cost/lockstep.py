@@ -99,7 +99,7 @@ class Lockstep:
 
 def build_libraries(folder: Path) -> None:
     for source in Path(__file__).parent.glob("*.cc"):
-        subprocess.run(["c++", "-std=c++17", "-O2", "-shared", "-fPIC", "-o", folder / f"{source.stem}.so", source],
+        subprocess.run(["c++", "-std=c++23", "-O2", "-shared", "-fPIC", "-o", folder / f"{source.stem}.so", source],
                        check=True)
 
 

@@ -69,7 +69,7 @@ def prepare(options: Namespace) -> None:
     shutil.copytree(ROOT / "client/go", SCRATCH / "src/coord.example/coord.git/client/go")
     subprocess.run(["go", "build", "-o", SCRATCH / "generator"], cwd=HERE / "generator", check=True,
                    env=os.environ | {"GO111MODULE": "off", "GOPATH": f"{SCRATCH}:{GOPATH}"})
-    sandbox.sh("c++", "-std=c++20", "-o", str(SCRATCH / "slow-disk"), str(HERE / "slow_disk.cc"))
+    sandbox.sh("c++", "-std=c++23", "-o", str(SCRATCH / "slow-disk"), str(HERE / "slow_disk.cc"))
 
 
 @contextlib.contextmanager

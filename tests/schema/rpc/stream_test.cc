@@ -391,7 +391,7 @@ TEST_F(StreamTest, ShutdownWrite_ClosesOneDirectionOnly) {
   auto reading = pair.ends[1]->readAllText();
   auto writing = pair.ends[0]->write("all of it", 9);
   pair.ends[0]->shutdownWrite();
-  EXPECT_EQ(reading.wait(scope()), "all of it");
+  EXPECT_STREQ(reading.wait(scope()).cStr(), "all of it");
   write(*pair.ends[1], "answer");
   EXPECT_EQ(read(*pair.ends[0], 6, 6), "answer");
   EXPECT_THROW(write(*pair.ends[0], "x"), kj::Exception);

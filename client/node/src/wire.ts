@@ -75,7 +75,8 @@ export function decodeBare(headers: Map<string, string>, value: Buffer, revision
   const [created, version, lease = "0", remaining = "0"] =
     ["create-revision", "version", "lease", "remaining-ms"].map((name) => headers.get(`coord-${name}`));
   const modified = headers.get("etag")?.replace(/^W\/|"/g, "");  // it may be weak
-  if (!(headers.has("content-length") || headers.has("transfer-encoding")) || headers.has("content-encoding")) return;
+  const coding = headers.get("transfer-encoding")?.toLowerCase();
+  if (!(coding ? coding === "chunked" : headers.has("content-length")) || headers.has("content-encoding")) return;
   if (![created, modified, version, lease, remaining].every((number) => /^\d+$/.test(number ?? ""))) return;
   if (BigInt(created!) > BigInt(modified!) || BigInt(modified!) > revision) return;
   return { value, create_revision: created, mod_revision: modified, version: Number(version), lease,
@@ -115,5 +116,5 @@ export function itemOf(item: WireItem): Item {
 
 function withLazyText(item: Item, bytes: Buffer): Item {
   let text: string | undefined;
-  return Object.defineProperty(item, "value", { get: () => text ??= bytes.toString() });
+  return Object.defineProperty(item, "value", { get: () => text ??= bytes.toString(), set: (to: string) => text = to });
 }

@@ -264,7 +264,9 @@ final class KeysTest extends Support {
     for (String[] change : new String[][] {weak, {"ETag", "X"}, {"ETag: .*", "ETag: \"11-5f3a\""},
         {"ETag: .*", "ETag: \"3735928559\""}, {"ETag: .*", "ETag: \"0\""}, {"Coord-Version", "X"},
         {"Coord-Create-Revision", "X"}, {"ETag", "Coord-Remaining-Ms: soon\r\nETag"},
-        {"ETag", "Content-Encoding: gzip\r\nETag"}, {"Content-Length", "No-Length"}}) {
+        {"ETag", "Content-Encoding: gzip\r\nETag"}, {"Content-Length", "No-Length"},
+        {"(?s)Content-Length(?<head>.*?\r\n\r\n).*",
+            "Transfer-Encoding: gzip, chunked\r\nX${head}1\r\nz\r\n0\r\n\r\n"}}) {
       try (var relay = new Relay(); var distant = new Client(relay.settings())) {
         relay.edit = text -> text.contains("octet-stream") ? text.replaceFirst(change[0], change[1]) : text;
         assertEquals(stored, fieldsOf(distant.get(name).orElseThrow()), change[1]);

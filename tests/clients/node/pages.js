@@ -52,6 +52,17 @@ test("a get takes the bare value, and equals a list", async (name) => {
   assert.deepEqual(new Set(formsOf(way)), new Set(["octet-stream"]));
 });
 
+test("an item with a large binary value is a plain object, and has its own key", async (name) => {
+  const client = connect(), key = Buffer.from(name), value = Buffer.alloc(4000, "ff61", "hex");
+  await client.put(key, value);
+  const item = await client.get(key);
+  key.fill(0);
+  assert.deepEqual(item, { ...item, keyBytes: Buffer.from(name), value: String(value) });
+  assert.equal(structuredClone(item).value, String(value));
+  assert.equal(JSON.stringify(item, ["value"]), JSON.stringify({ value: String(value) }));
+  assert.equal(Object.assign(item, { value: "decoded" }).value, "decoded");
+});
+
 test("a get takes JSON if a proxy changes what it needs", async (key) => {
   const direct = connect(), weak = ["ETag: ", "ETag: W/"];
   await direct.put(key, "first");
@@ -59,6 +70,8 @@ test("a get takes JSON if a proxy changes what it needs", async (key) => {
   const [stored] = (await direct.list(key)).items;
   for (const change of [weak, ["ETag", "X"], [/ETag: .*/, 'ETag: "11-5f3a"'], [/ETag: .*/, 'ETag: "3735928559"'],
     [/ETag: .*/, 'ETag: "0"'], ["Coord-Version", "X"], ["Coord-Create-Revision", "X"], ["Content-Length", "X"],
+    ["Content-Length", "Transfer-Encoding: identity\r\nX"],
+    [/Content-Length(?<head>.*?\r\n\r\n).*/s, "Transfer-Encoding: gzip, chunked\r\nX$<head>1\r\nz\r\n0\r\n\r\n"],
     ...["Coord-Lease: 1, 1", "Coord-Remaining-Ms: soon", "Content-Encoding: gzip"]
       .map((line) => ["ETag", `${line}\r\nETag`])]) {
     const way = await proxy(), client = connect({ endpoints: way.endpoints });

@@ -48,7 +48,8 @@ record Response(int status, Map<String, String> headers, byte[] body, long sentA
   boolean isIntactBareValue() {
     long created = number("coord-create-revision");
     long modified = number("etag");
-    return (headers.containsKey("content-length") || headers.containsKey("transfer-encoding"))
+    String coding = header("transfer-encoding");
+    return (coding.isEmpty() ? headers.containsKey("content-length") : coding.equals("chunked"))
         && !headers.containsKey("content-encoding") && number("coord-version") >= 0
         && (!headers.containsKey("coord-remaining-ms") || number("coord-remaining-ms") >= 0)
         && 0 <= created && created <= modified && modified <= number("coord-revision");

@@ -12,6 +12,11 @@ function idOf(key: Bytes): string {
   return toBuffer(key, "the key").toString("latin1");
 }
 
+/** A small buffer is a part of a block of 64 KiB, and each key that has changed by itself would keep another alive. */
+function unpooled(bytes: Uint8Array): Uint8Array {
+  return bytes.length < bytes.buffer.byteLength ? Buffer.from(new Uint8Array(bytes).buffer) : bytes;
+}
+
 /** The keys, and the loop that follows them. It does not keep the process alive; only a waiting reader does. */
 export class Copy {
   readonly items = new Map<string, Item>();
@@ -75,6 +80,7 @@ export class Copy {
     if (listed) for (const id of this.items.keys()) this.#set(id, undefined);
     for (const { type, ...item } of events) {
       delete item.previous;
+      if (!listed) [item.keyBytes, item.valueBytes] = [unpooled(item.keyBytes), unpooled(item.valueBytes)];
       this.#set(idOf(item.keyBytes), type === "put" ? item : undefined);
     }
     [this.revision, this.current, this.#needsList] = [revision, current, false];

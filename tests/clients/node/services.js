@@ -39,6 +39,16 @@ test("a view keeps keys apart that are not UTF-8", async (key) => {
   assert.deepEqual([view.list().map(({ value }) => value), view.get(keys[0]).value], [["254", "255"], "255"]);
 });
 
+test("a view's changed key keeps only its own bytes in memory", async (key) => {
+  const client = connect(), view = await client.view(key);
+  for (const value of ["", "small"]) {
+    const revision = await client.put(key, value);
+    await until(() => view.revision >= revision);
+    const { keyBytes, valueBytes } = view.get(key);
+    assert.deepEqual([keyBytes.buffer, valueBytes.buffer].map((all) => Buffer.from(all).toString()), [key, value]);
+  }
+});
+
 for (const compacts of [false, true]) {
   test(`a view that was cut off says so, and catches up${compacts ? " after a compaction" : ""}`, async (key) => {
     const way = await proxy(), client = connect(), [a, b, same] = ["a", "b", "same"].map((name) => key + name);

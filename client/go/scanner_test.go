@@ -108,6 +108,7 @@ func TestScanner_ReadsEveryFormThatAMemberWrites(t *testing.T) {
 	for _, options := range [][]Option{{ListFirst()}, {After(first.Revision - 1), WithPrevious()}} {
 		watcher, err := client.Watch(ctx, keys, options...)
 		check(watcher, err)
+		watcher.room.N = bodyBytesMax
 		for left := map[bool]int{true: 2, false: 5}[watcher.listing]; left > 0; {
 			line, err := watcher.lines.ReadString('\n')
 			check(line, err)

@@ -139,6 +139,11 @@ struct Guard {
   bool may_be_empty = false;                // distinguishes none() from a variable that is unset
 };
 
+// The option `guard` of a write. Unlike an empty Guard, `{}` means no condition.
+struct GuardOption : Guard {
+  GuardOption(Guard given = none()) : Guard(std::move(given)) {}
+};
+
 // Retry policy for a write whose response is lost.
 enum class Retry : std::uint8_t {
   // Follow ClientOptions::exactly_once.
@@ -155,7 +160,7 @@ enum class Retry : std::uint8_t {
 struct PutOptions {
   LeaseId lease = {};  // lease to attach the key to; zero detaches it from any lease
   bool want_previous = false;
-  Guard guard = Guard::none();
+  GuardOption guard = {};
   milliseconds timeout{0};
   Retry retry = Retry::kDefault;
   // Each is an alternative to `lease`. Without any of the three, the key no longer expires.
@@ -169,7 +174,7 @@ struct PutResult {
 
 struct DeleteOptions {
   bool want_previous = false;
-  Guard guard = Guard::none();
+  GuardOption guard = {};
   milliseconds timeout{0};
   Retry retry = Retry::kDefault;
 };
@@ -190,7 +195,7 @@ struct Expect {
 };
 struct CasOptions {
   LeaseId lease = {};
-  Guard guard = Guard::none();
+  GuardOption guard = {};
   milliseconds timeout{0};
   Retry retry = Retry::kDefault;
   // As in PutOptions.
@@ -204,7 +209,7 @@ struct CasResult {
 };
 
 struct TxnOptions {
-  Guard guard = Guard::none();
+  GuardOption guard = {};
   milliseconds timeout{0};
   Retry retry = Retry::kDefault;
 };

@@ -218,7 +218,7 @@ rpc::Task<void> serve_events(Context& api, Flow&, EventsCall call, CallerPtr cal
   auto list = out.initEvents(list_size(std::min(events.size(), limit)));
   for (unsigned i = 0; i < list.size(); ++i) {
     ClusterEvent& event = events[i];
-    // Those who may show the lease.
+    // The users who may show the lease.
     if (is_admin || (user != nullptr && user->added_at == event.owner_added_at)) {
       event.text = event.text_with_names();
     }

@@ -26,8 +26,7 @@ endif()
 # Packages are stripped, so line tables are made only on request: -DCMAKE_CXX_FLAGS=-g1.
 set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-O2 -DNDEBUG")
 set(CMAKE_CXX_FLAGS_DEBUG "-O0 -g1")
-# With -Og, g++ 12 fails on the functions that xxHash forces inline.
-set(CMAKE_CXX_FLAGS_DEV "-Og -DXXH_NO_INLINE_HINTS=1")
+set(CMAKE_CXX_FLAGS_DEV -Og)
 
 find_program(CCACHE ccache)
 if(CCACHE)

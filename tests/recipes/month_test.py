@@ -180,7 +180,7 @@ class Month(Recipe, unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         if not shutil.which("npm"):
-            skip("needs npm: run .ci/setup --with recipes --packages")
+            skip("needs npm")
         cls.project = Path(cls.enterClassContext(tempfile.TemporaryDirectory(prefix="coord-test-")))
         subprocess.run(["sh", "-ec", '"$0" .; npm install --prefix . --prefer-offline --no-audit ./coord-*.tgz '
                         "node-cron@4.7.0", ROOT / "service/packaging/npm-package"],

@@ -125,6 +125,11 @@ class Listed(unittest.TestCase):
         n4.start()
         eventually("n4 is added", lambda: self.group.coordctl(
             "member", "add", "n4", "--peer", n4.peer_address, check=False).returncode == 0)
+        # The rebuild is a change by hand. It is refused until the leader knows that a voter lacks the file.
+        self.await_members(self.all[:4])
+        self.edit(self.all)
+        eventually("the leader knows that", lambda: any(
+            "n4 has no cluster-file" in member.log() for member in self.group.members))
 
         self.group.coordctl("user", "add", "n4", "--role", "admin", "--no-password")
         n4.kill()

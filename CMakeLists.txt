@@ -70,9 +70,6 @@ if(COORD_SANITIZE)
     add_compile_options(-fno-sanitize-recover=undefined)
     # KJ's and Cap'n Proto's packaged libraries carry no type information for this check.
     add_compile_options(-fno-sanitize=vptr)
-    # clang 14 puts this check's data before a function, and then cannot assemble what it splits off
-    # a coroutine ("Cannot represent a difference across sections"). g++ has no such check.
-    add_compile_options($<$<CXX_COMPILER_ID:Clang>:-fno-sanitize=function>)
   endif()
 endif()
 

@@ -102,6 +102,7 @@ nav:
           - service/docs/restore.md
           - service/docs/full-disk.md
           - service/docs/damaged-files.md
+          - service/docs/lost-lock.md
           - service/docs/sick-members.md
       - service/docs/settings.md
       - service/docs/ports.md

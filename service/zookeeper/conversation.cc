@@ -662,6 +662,8 @@ void Conversation::queue_pongs() {
 rpc::Task<void> Conversation::send() {
   while (true) {
     while (output_.empty()) co_await has_output_.wait();
+    // Lets the replies that need no further wait share the write, as after a sync.
+    if (!queue_.empty()) co_await kj::evalLast([] {});
     const std::string sending = std::exchange(output_, {});
     sending_bytes_ = sending.size();
     charge_output();

@@ -53,7 +53,7 @@ rpc::Task<Status> at_once() {
 }
 
 // Waits until this member can serve the requested consistency, and sets `got`. Not a coroutine
-// itself, because clang 14 destroys locals of branches that were never reached.
+// itself, so that a read that waits at the barrier holds one frame less.
 rpc::Task<Status> wait_for_consistency(Context& api, schema::Consistency::Reader wanted,
                                        Instant deadline, Got& got) {
   if (wanted.isLocal()) {

@@ -12,12 +12,13 @@ from harness import ENVIRONMENT, Cluster, Member, eventually, skip
 
 
 @functools.cache
-def require(*programs: str) -> None:
-    """Puts etcd, etcdctl and etcdutl 3.5 first on the PATH, or skips the test, which needs these of them."""
+def require(*programs: str) -> Path:
+    """Puts the folder of etcd 3.5 first on the PATH and returns it, or skips the test, which needs these programs."""
     found = subprocess.run([Path(__file__).with_name("find-etcd"), "--offline"], capture_output=True, text=True)
     if found.returncode != 0:
         skip(f"needs {', '.join(programs)} 3.5 or newer: run tests/etcd/find-etcd")
     ENVIRONMENT["PATH"] = os.environ["PATH"] = f"{found.stdout.rstrip()}:{os.environ['PATH']}"
+    return Path(found.stdout.rstrip())
 
 
 @functools.cache
@@ -37,10 +38,9 @@ class EtcdMember(Member):
         return super().connect(timeout)
 
     def command(self) -> list[str | Path]:
-        if not self.program:
-            require("etcd")
+        program = self.program or require("etcd") / "etcd"
         peer_url = f"http://{self.peer_address}"
-        return [self.program or "etcd", "--name", self.name, "--data-dir", self.data, "--listen-client-urls", self.url,
+        return [program, "--name", self.name, "--data-dir", self.data, "--listen-client-urls", self.url,
                 "--advertise-client-urls", self.url, "--listen-peer-urls", peer_url,
                 "--initial-advertise-peer-urls", peer_url, "--bcrypt-cost", "4"]
 

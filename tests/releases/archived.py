@@ -11,12 +11,12 @@ from pathlib import Path
 
 from harness import ENVIRONMENT, eventually
 from printed import differences
-from stored import Single, digest, fill, pack, restore
+from stored import Single, digest, fill, founded, pack, restore
 
 
-def make(binaries, level, target):
+def make(binaries, level, target, founder=None):
     """Writes archive.tar.xz: finished files, an unfinished one, and what that version replays from them."""
-    with Single(binaries, level) as single:
+    with founded(binaries, level, founder) as single:
         made, moments = single.directory / "made", ["", "--rev 1", "--rev 100000", "--at 2001-01-01T00:00:00Z"]
         made.mkdir()
         single.call("PUT", "kv/early", "only in the backup")

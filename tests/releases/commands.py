@@ -31,15 +31,16 @@ def text(value):
     return str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def record(binaries, level, log):
+def record(binaries, level, log, seed):
     """Writes a log that rises from level 1 to `level`, and returns the lines that the release printed."""
     with subprocess.Popen([binaries / "replay-log", "record", log], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                           text=True, bufsize=1) as replay:
-        generator = Generator(replay, seed=level)
+        generator = Generator(replay, seed)
         for generator.level in range(1, level + 1):
             generator.fill_level(200 if generator.level < level else 6000)
         generator.loans()
         generator.large_jobs()
+        generator.old_meanings()
         generator.large_expiry()
         generator.trials()
         generator.recoveries()
@@ -306,6 +307,33 @@ class Generator(random.Random):
             self.send(writes=[call(first, b"next")])
             self.send(advanceLocks="void")
 
+    def old_meanings(self):
+        """Writes that mean something else from level 10 on. The job of large_jobs() has evicted its first ids."""
+        def acquire(lease):
+            return dict(lockAcquire=dict(lock=lock, lease=lease, wait=True))
+
+        def run(name):
+            answer = self.write(job=dict(name=b"busy", lease=first, call=dict(id=name)))
+            token = int(re.search(r"token=(\d+)", answer)[1])
+            self.write(job=dict(name=b"busy", lease=first, finish=dict(id=name, token=token, done=True)))
+        first, second, lock = 2400, 2401, dict(name=b"broken")
+        self.send(writes=[dict(leaseGrant=dict(id=lease, ttlMs=60_000, session=True)) for lease in (first, second)])
+        token = int(re.search(r"token=(\d+)", self.send(writes=[acquire(first), acquire(second)]))[1])
+        self.write(lockBreak=dict(lock=lock, token=token))
+        assert "token=" in self.write(**acquire(second)), "the next holder waits"
+
+        self.write(leaseRevoke=2000)  # it holds the job
+        for name in range(1002):
+            run(b"done%d" % name)
+        run(b"done0")
+
+        increment = dict(increment=dict(key=b"counter", by=1))
+        self.write(txn=dict(then=[dict(expiring=dict(operation=increment, ttlMs=60_000))]))
+        self.write(txn=dict(then=[increment]))
+        self.write(put=dict(key=b"counter", value=b"1", lease=first))
+        for write in dict(txn=dict(then=[increment])), acquire(first):
+            self.write(**write, session=first, sequence=1)
+
     # Groups
 
     def groups(self):
@@ -537,7 +565,8 @@ class Generator(random.Random):
         self.change(setRules=dict(name=b"app", rules=[dict(right=right, range=dict(prefix="void"))
                                                       for right in ("read", "write", "lock")]))
         self.change(addUser=dict(user=b"ann", password=b"hash"))
-        self.change(grantRole=dict(user=b"ann", role=b"app"))
+        for change in "grantRole", "revokeRole", "grantRole":
+            self.change(**{change: dict(user=b"ann", role=b"app")})
         self.users = [b"root"] * 5 + [b"ann"] * 3 + [b"bob", None]
 
     def rule(self):

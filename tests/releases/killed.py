@@ -153,7 +153,7 @@ def rise_on_full_disks(three):
     three.start(up_to_date := three.members[:2])
     for three.member in up_to_date:
         three.json("get", "reached-two")
-        three.expect_newest_level()
+        three.expect_release_level()
     assert "is full" in Group(up_to_date, three.binaries).coordctl("put", "refused", "x", check=False).stderr
     for member in three.members:
         (member.data / "filler").unlink()
@@ -169,11 +169,12 @@ def check_inside(three, source, lost):
     shutil.unpack_archive(source / "killed.tar.xz", three.directory)
     pinned = json.loads((three.directory / "answers.json").read_text())
 
-    def expect_all_data(members, when):
+    def expect_all_data(members, when, risen=False):
         for three.member in members:
             found = differences(pinned, three.read(), f"{when}, at {three.member.name}: ")
             assert not found, "\n".join(found[:30])
-            three.expect_newest_level()
+            if not risen:
+                three.expect_release_level()
 
     if lost == "space":
         rise_on_full_disks(three)
@@ -190,6 +191,8 @@ def check_inside(three, source, lost):
     three.health = ["health", "--strict"]
     three.start()
     expect_all_data(three.members, "with all members")
+    three.finish_upgrade()
+    expect_all_data(three.members, "after the rise", risen=True)
 
     three.json("put", "new", numbered_text("new", 2000))
     for three.member in three.members:

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import killed
 from harness import BIN, slow
-from releases import HERE, LEVELS
+from releases import HERE, LEVELS, NEWEST
 
 RELEASES = list(LEVELS)
 
@@ -24,7 +24,7 @@ class Killed(unittest.TestCase):
 
     @slow
     def test_the_level_rises_on_full_disks(self):
-        self.check(RELEASES[:-1], ["space"])
+        self.check([release for release in RELEASES if LEVELS[release] < LEVELS[NEWEST]], ["space"])
 
     def check(self, releases, losses):
         killed.require_namespaces()

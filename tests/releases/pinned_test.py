@@ -12,7 +12,7 @@ from harness import BIN
 from releases import ARCHIVED, HERE, LEVELS, NEWEST, PINNED, SAME_FORMAT
 
 # Fields and enumerants that are newer than every release, such as "Write.put".
-UNRELEASED = set()
+UNRELEASED = {"Command.startsFromClock", "Write.fingerprint", "LeaseEnding.kill", "LeaseEnding.killAtOnce"}
 NEVER_WRITTEN = {"ShardTrouble.waiting"}  # only responses have it
 
 

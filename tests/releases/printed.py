@@ -12,7 +12,7 @@ from harness import ENVIRONMENT, Cluster
 
 # The values of these fields differ between runs, or are sentences that any version may reword.
 VARYING = set("""id lease session time since granted remaining_ms author host pid message cursor endpoint peer
-                 term match_index behind wanted_ms trouble_ms started ended last_done""".split())
+                 term match_index behind wanted_ms trouble_ms started ended last_done history_since""".split())
 # What stands for such a value: the first form that its JSON has.
 FORMS = {
     "<boolean>": r"true|false",
@@ -25,8 +25,6 @@ FORMS = {
 }
 # In a row of `top`, these are null unless one client stands out.
 OPTIONAL = {"member", "connection", "address", "name", "pid", "protocol"}
-# Fields of the newest release whose removal CHANGELOG.md names.
-REMOVED = "upgrade_held", "feature_level_waits_for"
 
 
 def masked(value, varying, everything=False):
@@ -74,8 +72,7 @@ def record(binaries):
 def compare(pinned, server, client):
     """Repeats the steps with coordd and coordctl from these folders."""
     with caller(server, client) as call:
-        found = [line for each in pinned for line in differences(each, call(each["step"]), f"{each['step']}: ")]
-    return [line for line in found if not line.endswith(tuple(f".{field} is missing" for field in REMOVED))]
+        return [line for each in pinned for line in differences(each, call(each["step"]), f"{each['step']}: ")]
 
 
 @contextmanager

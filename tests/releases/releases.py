@@ -7,7 +7,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 # Commit and feature level, oldest first.
 LEVELS = {"430f445": 1, "073bbdb": 3, "e9fc1b22": 4, "5c88443d": 5, "3a0882e6": 6, "b28c5474": 7, "9fd3b222": 8,
-          "d4802e7a": 9}
+          "d4802e7a": 9, "a46f3ab0": 9}
 NEWEST = list(LEVELS)[-1]  # the only one whose programs still run
 PINNED = list(LEVELS)[1:]  # the first one has only killed.tar.xz here
 ARCHIVED = list(LEVELS)[4:]  # they have `snapshot follow`

@@ -12,7 +12,7 @@ import sys
 import tarfile
 import tempfile
 import time
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from harness import ROOT, Cluster, eventually
@@ -57,10 +57,15 @@ class Single(Cluster):
         token = self.call("POST", "login", {"user": "root", "password": PASSWORD})["token"]
         self.headers = {"Authorization": f"Bearer {token}"}
 
-    def expect_newest_level(self):
-        """Old data must have risen by itself, and a stored hold must cause no warning."""
+    def expect_release_level(self):
+        """Old data must have risen by itself to the newest release's level, and no further.
+        A stored hold must cause no warning."""
         status = self.call("GET", "status")
         assert status["feature_level"] == LEVELS[NEWEST] and "hold" not in str(status["warnings"]), status
+
+    def finish_upgrade(self):
+        level = self.call("POST", "upgrade/finish")["feature_level"]
+        assert level == self.call("GET", "status")["feature_level_known"], level
 
     def increment_once(self, session):
         """A repetition is answered from the session's stored replies."""
@@ -68,9 +73,21 @@ class Single(Cluster):
                          **{"Idempotency-Key": f"{session}/1"})
 
 
-def make(binaries, level, target):
+@contextmanager
+def founded(binaries, level, founder):
+    """A cluster that an older `founder` has started stays at that version's feature level."""
+    with Single(founder or binaries, level) as single:
+        if founder:
+            single.call("PUT", "kv/founded", "by an older version")
+            single.member.stop()
+            single.binaries = single.member.binaries = binaries
+            single.start()
+        yield single
+
+
+def make(binaries, level, target, founder=None):
     """Writes data.tar.xz, with all KINDS and what that version reads from each."""
-    with Single(binaries, level) as single:
+    with founded(binaries, level, founder) as single:
         member, made = single.member, single.directory / "made"
         fill(single, "checkpointed")
         fill_loan(single.call)
@@ -116,8 +133,9 @@ def compare(binaries, level, source, kind):
         actual = read(binaries, level, made, kind) if kind in KINDS else written(binaries, level, made)
         pinned = json.loads((made / "answers.json").read_text())[kind]
         pinned.pop("status", None)  # the release's feature level
-        if level < LEVELS[NEWEST]:
-            pinned.pop("identity", None)  # that of a new cluster, whose format number follows the level
+        if "identity" in pinned:  # that of a new cluster, whose format number in the first line follows the level
+            for each in pinned, actual:
+                each["identity"] = each["identity"].partition("\n")[2]
         return differences(pinned, actual, kind)
 
 
@@ -166,6 +184,17 @@ def fill(single, name):
                     "--identity", f"https://issuer.example#{name}", "--identity", f"sasl:*@{name.upper()}.EXAMPLE")
     single.coordctl("auth", "trust", f"https://{name}.example", "-", "--audience", "coord", stdin=KEY_SET)
     fill_groups(call, name, holder, waiter)
+    fill_past_holds(call, f"{name}-past")
+
+
+def fill_past_holds(call, name):
+    """A lock whose holds have ended in each way. The broken holder has not let go, and its successor holds the lock."""
+    first, second, third = (call("POST", "sessions?ttl=24h&name=past&host=host&pid=7")["id"] for _ in range(3))
+    call("DELETE", f"locks/{name}?session={first}&token={call('POST', f'locks/{name}?session={first}')['token']}")
+    call("POST", f"locks/{name}?session={first}")
+    call("DELETE", f"sessions/{first}")
+    call("DELETE", f"locks/{name}?break&token={call('POST', f'locks/{name}?session={second}')['token']}")
+    call("POST", f"locks/{name}?session={third}")
 
 
 def fill_groups(call, name, first, second):
@@ -222,7 +251,8 @@ def restore(single, made):
 
 
 def read(binaries, level, made, kind):
-    """Starts a member on a copy, reads everything, and checks that it takes a write and restarts."""
+    """Starts a member on a copy, and reads everything. The answers must outlast the end of the upgrade.
+    Then checks that the member takes a write and restarts."""
     with closing(Single(binaries, level)) as single:
         if kind == "backup":
             restore(single, made)
@@ -233,7 +263,10 @@ def read(binaries, level, made, kind):
         single.log_in()
         single.call("PUT", "auth?enabled=false")
         answers = everything(single, restored=kind == "backup")
-        single.expect_newest_level()
+        single.expect_release_level()
+        single.finish_upgrade()
+        changed = differences(masked(answers, VARYING), everything(single, restored=kind == "backup"), "after the rise")
+        assert not changed, "\n".join(changed[:30])
         single.call("PUT", "kv/new", numbered_text("new", 2000))
         before = masked(single.call("GET", "kv/?prefix"), VARYING)
         single.member.stop()
@@ -260,6 +293,9 @@ def everything(single, restored=False):
     else:
         for target in "history/often", "history/checkpointed/5000", "kv/?prefix&revision=12":
             answers[target] = single.call("GET", target)
+        if single.level >= 9:  # only a member that has applied an end knows its cause
+            answers["past holds"] = [[hold["token"] for hold in single.call("GET", f"lock-history/{name}")["holds"]]
+                                     for name in ("checkpointed-past", "logged-past")]
         answers["retries"] = [single.increment_once(each["id"]) for each in answers["sessions"]["sessions"]
                               if each["name"] == "holder"]
     if single.level >= 4:

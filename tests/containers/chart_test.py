@@ -191,6 +191,7 @@ class Chart(unittest.TestCase):
                 ({"auth": {"secret": "a"}, "backup": EVERYTHING["backup"] | {"secret": ""}}, "backup.secret"),
                 ({"backup": {"archive": {"upload": {"image": "a"}}}}, "backup.archive.volume"),
                 ({"backup": {"archive": {"keepFor": "a week"}}}, "keepFor"),
+                ({"backup": {"archive": {"keepFor": None}}}, "keepFor"),
                 ({"auth": {"secret": "a"}, "backup": {"archive": {"volume": {"emptyDir": {}}}}}, "backup.secret"),
                 (OPEN | {"auth": {"rights": "users: {}"}}, "auth.secret"),
                 ({"auth": {"secret": "a", "rights": "rights.yaml"}}, "--set-file"),

@@ -75,7 +75,6 @@ spec:
 {{- if ne (empty $backup.schedule) (empty (or $backup.volume $backup.upload)) -}}
   {{- fail "backups need backup.schedule, and backup.volume or backup.upload; otherwise none would be kept" -}}
 {{- end -}}
-{{- /* An upgrade from 0.4 with --reuse-values has no defaults for the archive. */ -}}
 {{- $archive := $backup.archive | default dict -}}
 {{- if and $archive.upload (not $archive.volume) -}}
   {{- fail "backup.archive.upload needs backup.archive.volume" -}}
@@ -111,8 +110,8 @@ spec:
                 topologyKey: kubernetes.io/hostname
                 labelSelector: {matchLabels: { {{- include "coord.memberLabels" . -}} }}
       containers:
-        {{- $follow := list "snapshot" "follow" (print "/backups/" ($archive.folder | default (include "coord.name" .))) "--keep-for" ($archive.keepFor | default "7d") }}
-        {{- include "coord.coordctl" (dict "top" . "name" "follow" "admin" false "args" $follow "timeout" "10s" "memory" ($archive.memory | default "1Gi")) | nindent 8 }}
+        {{- $follow := list "snapshot" "follow" (print "/backups/" ($archive.folder | default (include "coord.name" .))) "--keep-for" $archive.keepFor }}
+        {{- include "coord.coordctl" (dict "top" . "name" "follow" "admin" false "args" $follow "timeout" "10s" "memory" $archive.memory) | nindent 8 }}
         {{- with $archive.upload }}
         - {{ include "coord.transfer" (list "upload" .) }}
         {{- end }}

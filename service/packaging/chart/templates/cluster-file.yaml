@@ -42,8 +42,6 @@ metadata:
   annotations:
     coord/found-before: {{ quote $deadline }}
     coord/members: {{ quote $members }}
-    {{- /* The chart of 0.8 refuses learners without this, on the way back. */}}
-    coord/learners: {{ int .Values.learners | quote }}
     coord/pod-template: {{ quote $template }}
 data:
   {{- with include "coord.learnerEndpoints" . }}

@@ -103,6 +103,31 @@ class Members(Test):
         first, second = (self.enterContext(Cluster(1, STEADY)) for _ in range(2))
         self.assert_refused("wrongCluster", second.endpoints, [first.endpoints, second.endpoints])
 
+    def name_for(self, *addresses):
+        """Makes "localhost:1" stand for them, whatever their ports."""
+        targets = [(socket.AF_INET, 0, 0, "", (each.split(":")[0], int(each.split(":")[1]))) for each in addresses]
+        self.enterContext(mock.patch("socket.getaddrinfo", lambda name, *_, **__: targets))
+        return "localhost:1"
+
+    @timing
+    def test_name_with_the_addresses_of_two_clusters_counts_for_neither(self):
+        first, second = (self.enterContext(Cluster(1, STEADY)) for _ in range(2))
+        name, alias = self.name_for(second.endpoints, first.endpoints), Proxy(first.members[0])
+        self.addCleanup(alias.close)
+        for endpoints in [name], [name, second.endpoints]:
+            self.assert_refused("wrongCluster", f"{name} to ", endpoints)
+        self.connect([name, first.endpoints, alias.address]).put("k", "v")
+        self.assertEqual(self.connect(first.endpoints).get("k").text, "v")
+
+    @timing
+    def test_dead_and_silent_addresses_of_a_name_are_ignored(self):
+        cluster = self.enterContext(Cluster(1, STEADY))
+        silent = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        for other, seconds in (free_port(), 0.4), (silent.getsockname()[1], 2):
+            name, started = self.name_for(f"127.0.0.1:{other}", *[cluster.endpoints] * 3), time.monotonic()
+            self.connect(name).get("k")
+            self.assertLess(time.monotonic() - started, seconds)
+
     def test_member_does_not_speak_for_an_address_that_another_cluster_has(self):
         first, second = Cluster(1, STEADY), self.enterContext(Cluster(1, STEADY))
         first.members[0].flags += ["--advertise-client", second.endpoints]

@@ -69,6 +69,18 @@ class Test(Application):
         self.enterContext(mock.patch("coord._http.Connection._encode", encode))
         return guards
 
+    @contextlib.contextmanager
+    def held_back_writes(self):
+        """Yields an event that a write to the key "k" sets, and one that lets it reach the member."""
+        async def write(core, request, *arguments):
+            if "'k'" in str(request):
+                arrived.set()
+                await coord._threads.until_set(go_on)
+            return await original(core, request, *arguments)
+        arrived, go_on, original = coord._threads.Signal(), coord._threads.Signal(), coord._core.Core.write
+        with mock.patch("coord._core.Core.write", write):
+            yield arrived, go_on
+
 
 class Guards(Test):
     def test_each_write_of_a_broken_lock_is_refused_and_reveals_the_loss(self):
@@ -142,21 +154,111 @@ class Guards(Test):
             with self.client.lease(LONG), self.lock("next", client=self.other):
                 self.other.increment("k")
             self.pool.submit(self.client.increment, "k").result()
-            self.pool.submit(contextvars.copy_context().run, self.client.increment, "k").result()
-
-            async def task():
-                self.client.increment("k")
-            asyncio.run(task())
             self.client.increment("k", guard=UNGUARDED)
-        self.assertEqual(self.value(), "5")
+        self.assertEqual(self.value(), "3")
 
-    def test_shared_locks_acquire_and_decorated_generators_imply_none(self):
+    def test_copy_of_the_context_has_the_guard_until_the_work_ends_but_nests_nothing(self):
+        def other_work():
+            with self.lock("inner") as inner:
+                self.assertTrue(inner.held)
+        with self.assertRaises(coord.LockLost), self.lock("l") as lock:
+            context = contextvars.copy_context()
+            self.break_hold(lock)
+            self.assertRaises(coord.LockLost, self.pool.submit(context.run, self.client.increment, "k").result)
+            self.pool.submit(context.run, other_work).result()
+        self.assertEqual(context.run(self.client.increment, "k"), 1)
+
+    def test_hold_that_opts_out_leaves_the_outer_guard(self):
+        def work(_):
+            self.client.put("k", "")
+        guards = self.sent_guards()
+        with self.lock("outer") as outer:
+            for hold in self.lock("l", guard=UNGUARDED), self.client.campaign("e", "", guard=UNGUARDED):
+                with hold as grant:
+                    work(grant)
+            self.client.lead("e", "", work, guard=UNGUARDED)
+            self.client.run_once("j", work, id="1", guard=UNGUARDED)
+            with self.client.join("g", "", shards=1, work=work, guard=UNGUARDED):
+                eventually("all have written", lambda: len(guards) == 5)
+            self.assertRaises(TypeError, self.lock, "l", guard=outer)
+        self.assertEqual(guards, [outer.guard] * 5)
+
+    def test_acquire_guards_its_thread_until_any_thread_releases(self):
+        guards, grant = self.sent_guards(), self.lock("l").acquire()
+        self.assertRaises(coord.LockBusy, self.lock("l", wait=0).acquire)
+        self.client.put("k", "1")
+        self.pool.submit(self.client.put, "k", "2").result()
+        self.break_hold(grant)
+        self.assertRaises(coord.LockLost, self.client.put, "k", "3")
+        self.assertRaises(coord.LockLost, self.pool.submit(grant.release).result)
+        self.client.put("k", "4")
+        self.assertEqual(guards, [grant.guard, None, grant.guard, None])
+
+    def test_lost_grant_that_is_never_released_guards_until_its_name_is_asked_for_or_it_is_dropped(self):
+        lock, guards = self.lock("l"), self.sent_guards()
+        self.break_hold(lock.acquire())
+        again = lock.acquire()
+        self.client.put("k", "1")
+        again.release()
+        self.client.put("k", "2")
+        self.assertEqual(guards, [again.guard, None])
+
+        self.lose(lock.acquire())
+        self.pool.submit(lock.acquire).result()  # a successor in the same process
+        self.assertRaises(coord.LockLost, self.client.put, "k", "3")
+        self.assertRaises(coord.LockBusy, lock.acquire, wait=0)
+        self.client.put("k", "4")
+
+        grant = self.lock("dropped").acquire()
+        self.break_hold(grant)
+        with contextlib.suppress(coord.LockLost):
+            self.client.put("k", "5")
+        self.assertEqual(self.value(), "4")
+        del grant
+        gc.collect()
+        self.client.put("k", "6")
+
+    def test_grant_that_is_dropped_while_it_is_held_keeps_guarding(self):
+        self.lock("l").acquire()
+        gc.collect()
+        self.server.break_lock("l")
+        self.assertRaises(coord.LockLost, self.client.put, "k", "1")
+
+    def test_release_waits_for_a_write_of_another_thread_but_not_after_a_loss(self):
+        for lost in False, True:
+            with self.held_back_writes() as (arrived, go_on):
+                grant = self.lock("l").acquire()
+                write = self.pool.submit(contextvars.copy_context().run, self.client.increment, "k")
+                self.assertTrue(arrived.wait(SOON))
+                release = self.pool.submit(grant.release)
+                self.assertRaises(TimeoutError, release.result, 0.3)
+                if lost:
+                    self.lose(grant)
+                    self.assertRaises(coord.LockLost, release.result, SOON)
+                go_on.set()
+                self.assertEqual([type(each.exception(SOON)) for each in (write, release)],
+                                 [coord.LockLost if lost else type(None)] * 2)
+        self.assertEqual(self.value(), "1")
+
+    def test_block_that_ends_in_another_context_is_warned_of_once(self):
+        """FastAPI runs each step of a plain dependency in a new copy of the context."""
+        coord._scopes.warn_of_split_block.cache_clear()
+        self.handle_logs(lambda record: self.grants.put(record.getMessage()))
+        for _ in range(2):
+            with self.lock("l"):
+                self.assertTrue(self.grants.empty())
+        for lock in self.lock("l"), self.lock("l"):
+            contextvars.copy_context().run(lock.__enter__)
+            contextvars.copy_context().run(lock.__exit__, None, None, None)
+        self.assertIn("pass guard=", self.grants.get_nowait())
+        self.assertTrue(self.grants.empty())
+
+    def test_shared_locks_and_decorated_generators_imply_none(self):
         @self.lock("generator")
         def items():
             yield self.client.put("k", "")
         guards, generator = self.sent_guards(), items()
         next(generator)
-        self.lock("acquired").acquire()
         with self.lock("s", shared=True), self.lock("p", permits=2, take=2):
             self.client.put("k", "")
         generator.close()
@@ -213,7 +315,7 @@ with coord.Client() as client, client.lock("l", ttl=60):
         self.assertEqual(guards, [lock.guard])
 
     @slow
-    def test_scope_is_one_greenlet(self):
+    def test_greenlet_has_the_guard_only_with_a_copy_of_the_context(self):
         if not importlib.util.find_spec("gevent"):
             skip("needs gevent")
         self.assertEqual(self.run_program("""
@@ -227,9 +329,10 @@ def write():
 def work():
     with contextlib.suppress(coord.LockLost), client.lock("l", ttl=2) as outer, client.lock("inner", ttl=60) as inner:
         client._engines.submit(lambda core: core.lose(outer._hold, coord.Error("lockNotHeld", "")))
-        print(inner.lost.wait(15), write(), gevent.spawn(contextvars.copy_context().run, write).get())
+        print(inner.lost.wait(15), write(), gevent.spawn(contextvars.copy_context().run, write).get(),
+              gevent.spawn(write).get())
 with coord.Client() as client:
-    gevent.spawn(work).get()"""), "True refused 1\n")
+    gevent.spawn(work).get()"""), "True refused refused 1\n")
 
 
 class AsyncGuards(Test):
@@ -254,21 +357,59 @@ class AsyncGuards(Test):
         guards = self.sent_guards()
         self.run_async(test)
 
-    def test_new_task_writes_freely_and_may_outlive_the_block(self):
+    def test_new_task_has_the_guard_and_writes_freely_after_the_block(self):
         async def test(client):
             async def write(after):
                 await after
                 await client.increment("k")
-            async with self.lock("l", client=client):
-                await asyncio.create_task(write(asyncio.sleep(0)))
-                await asyncio.create_task(client.increment("k"))
-                tasks = [asyncio.create_task(write(ended := asyncio.Future())),
-                         asyncio.create_task(client.increment("k"))]
-            ended.set_result(None)
-            await asyncio.gather(*tasks)
+            for lost in False, True:
+                with contextlib.suppress(coord.LockLost):
+                    async with self.lock("l", client=client) as lock:
+                        await asyncio.gather(write(asyncio.sleep(0)))
+                        pool = asyncio.create_task(write(ended := asyncio.Future()))
+                        if lost:
+                            self.break_hold(lock)
+                            await asyncio.gather(write(asyncio.sleep(0)))
+                ended.set_result(None)
+                await pool
+                self.assertEqual(guards, [lock.guard] * (1 + lost) + [None])
+                guards.clear()
         guards = self.sent_guards()
         self.run_async(test)
-        self.assertEqual((set(guards), self.value()), ({None}, "4"))
+        self.assertEqual(self.value(), "4")
+
+    def test_acquire_guards_its_caller_also_through_wait_for(self):
+        async def test(client):
+            lock = self.lock("l", client=client)
+            grant = await asyncio.wait_for(lock.acquire(), LONG)
+            await client.put("k", "1")
+            await lock.release()
+            await client.put("k", "2")
+            self.assertEqual(guards, [grant.guard, None])
+        guards = self.sent_guards()
+        self.run_async(test)
+
+    def test_each_release_waits_for_the_writes_that_the_work_has_not_awaited(self):
+        async def test(client):
+            async def work(_):
+                writes.extend(asyncio.create_task(client.increment("k")) for _ in range(50))
+                await asyncio.sleep(0)
+                asyncio.get_running_loop().call_later(0.3, go_on.set)
+                started.set()
+
+            async def join():
+                async with client.join("g", "", shards=1, work=work, ttl=LONG):
+                    await started.wait()
+            for hold in (lambda: self.lock("l", client=client)(work)(None), join,
+                         lambda: client.lead("e", "", work, ttl=LONG),
+                         lambda: client.run_once("j", work, id="1", ttl=LONG)):
+                writes, started = [], asyncio.Event()
+                with self.held_back_writes() as (_, go_on):
+                    await hold()
+                    await asyncio.gather(*writes)
+        guards = self.sent_guards()
+        self.run_async(test)
+        self.assertEqual((None in guards, self.value()), (False, "200"))
 
     def test_writes_are_coroutine_functions(self):
         """Wrappers for retries or tracing ask this, to decide whether they await the call."""
@@ -395,6 +536,83 @@ class Nesting(Test):
             holds.append(weakref.ref(stacks[number % 2].enter_context(self.lock(f"l{number}"))._hold))
             stacks[1 - number % 2].close()
         eventually("the first is collected", lambda: (gc.collect(), holds[0]() is None)[1], SOON)
+
+
+class LettingGo(Test):
+    """After a break or a kill, the next holder waits until the work has ended, and no longer."""
+
+    def request(self, method, path, **query):
+        request = coord._http.Request(method, path, query)
+        return self.other._engines.submit(lambda core: core.read(request)).wait().json
+
+    def check(self, path, name, holding):
+        """`holding` calls the work in a hold. Only letting go can end the wait, which would last for the TTL."""
+        def is_stopping():
+            shown = self.request("GET", path, name=name)
+            return any(each.get("stopping") for each in shown.get("shards", shown.get("delayed", [])))
+
+        def work(grant):
+            if seen:
+                return
+            shard = {"shard": 0} if path == "groups/" else {}
+            if how == "kill":
+                self.request("DELETE", f"sessions/{grant._hold.session.id}", kill=True)
+            else:
+                self.request("DELETE", path, **{"name": name, "token": grant.token, "break": True}, **shard)
+            self.assertRaises(coord.LockLost, self.client.put, "k", "1")
+            time.sleep(0.3)  # for a release that comes too early
+            seen.append(is_stopping())
+        for how in "break", "kill":
+            with self.subTest(how):
+                seen = []
+                with contextlib.suppress(coord.LockLost):
+                    holding(work, lambda: seen)
+                self.assertEqual(seen, [True])
+                eventually("it has let go", lambda: not is_stopping(), SOON)
+
+    def test_lock_with_a_session_of_its_own_or_a_shared_one(self):
+        def holding(work, _):
+            others = [self.lock(f"{name}/{len(kept)}/{number}", guard=UNGUARDED).acquire() for number in range(count)]
+            kept.extend(others)
+            with self.lock(name) as lock:
+                self.assertEqual(len(lock._hold.session.claims) > 1, count > 0)
+                work(lock)
+        kept = []
+        for name, count in ("alone", 0), ("shared", 4):
+            self.check("locks/", name, holding)
+
+    def test_leader_job_and_shard(self):
+        def join(work, is_done):
+            with self.client.join("g", "", shards=1, work=work, ttl=LONG):
+                eventually("the work has ended", is_done)
+                eventually("it has let go", lambda: not self.request("GET", "groups/", name="g")["shards"][0].get(
+                    "stopping"), SOON)
+        self.check("elections/", "e", lambda work, _: self.client.lead("e", "", work, ttl=LONG))
+        self.check("locks/", "j", lambda work, _: self.client.run_once("j", work, id="1", ttl=LONG))
+        self.check("groups/", "g", join)
+
+    def test_killed_hold_with_a_delay_lets_go_and_keeps_the_delay(self):
+        with self.assertRaises(coord.LockLost), self.client.lock("l", ttl=20, delay=LONG) as lock:
+            self.request("DELETE", f"sessions/{lock._hold.session.id}", kill=True)
+            self.assertTrue(lock.lost.wait(LONG))
+        eventually("it has let go", lambda: [each.get("stopping", False) for each in self.request(
+            "GET", "locks/", name="l")["delayed"]] == [False], 8)
+
+    def test_server_skips_the_wait_only_without_a_delay(self):
+        def waits(name):
+            return self.request("GET", "groups/", name=name)["shards"][0]["delay_ms"] > 0
+        for delay in 0, LONG:
+            self.lock(f"l{delay}", delay=delay).acquire()
+            self.server.break_lock(f"l{delay}")
+            self.assertEqual(len(self.other.claims(f"l{delay}").delayed), bool(delay))
+            with self.other.join(f"g{delay}", "", shards=1, delay=delay, ttl=LONG,
+                                 work=lambda shard: (self.grants.put(shard), self.go_on.wait(LONG))):
+                self.started()
+                self.server.break_shard(f"g{delay}", 0)
+                self.assertEqual(waits(f"g{delay}"), bool(delay))
+                self.go_on.set()
+            self.go_on.clear()
+            self.grants.queue.clear()
 
 
 class AsyncNesting(Test):

@@ -15,7 +15,8 @@ from ._engine import BaseClient, Job
 from ._errors import Error, LockLost
 from ._executors import Calls
 from ._groups import AsyncGroup, mirror_of
-from ._handles import BaseAcquirer, Block, Handle, LeaseHandle, LockHandle, bind, guarded
+from ._handles import BaseAcquirer, Block, Handle, LeaseHandle, LockHandle, bind
+from ._holds import Hold, Unguarded
 from ._log import log
 from ._tasks import now, spawn
 from ._threads import on_this_loop, until_set
@@ -79,7 +80,7 @@ class _Handle(Handle):
             raise
 
 
-async def _release_after_calls(core: Core, hold: _holds.Hold, calls: Calls, failed: bool) -> None:
+async def _release_after_calls(core: Core, hold: Hold, calls: Calls, failed: bool) -> None:
     """On the I/O thread, because the application may end its event loop or close the client first."""
     core.linger()
     waiting = spawn(calls.wait(now(), all=failed))
@@ -119,6 +120,7 @@ class AsyncAcquirer(BaseAcquirer[H]):
 
     async def __aexit__(self, kind: type[BaseException] | None, failure: BaseException | None, _: object) -> None:
         handle = self._pop(self._entered(sys._getframe(1)))
+        handle._check_context()
         interrupted = handle._block.leave() and kind is asyncio.CancelledError
         with _scopes.keeping_cancellation(handle._hold):
             try:
@@ -195,20 +197,21 @@ def _method(operation: Callable[Concatenate[Core, P], Coroutine[Any, Any, T]]
 def _write(operation: Callable[Concatenate[Core, P], Coroutine[Any, Any, T]]
            ) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, T]]:
     async def method(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        named, cancelled = guarded(self._engines, kwargs), isinstance(sys.exception(), asyncio.CancelledError)
+        cancelled = isinstance(sys.exception(), asyncio.CancelledError)
         try:
-            return await _wait(self._engines.submit(bind(operation, *args, **named)))
+            with _scopes.guarded(self._engines, kwargs) as named:
+                return await _wait(self._engines.submit(bind(operation, *args, **named)))
         except LockLost:
             # In a `finally` clause this failure replaces the loss's cancellation, and the work may catch it.
-            if cancelled and isinstance(guard := named.get("guard"), _scopes.Implied):
-                asyncio.get_running_loop().call_later(_CANCEL_AGAIN_AFTER, _cancel_again, asyncio.current_task(), guard)
+            if cancelled and kwargs.get("guard") is None and (holds := _scopes.holds_of(self._engines)):
+                asyncio.get_running_loop().call_later(_CANCEL_AGAIN_AFTER, _cancel_again, asyncio.current_task(), holds)
             raise
     functools.update_wrapper(method, operation)
     return method
 
 
-def _cancel_again(task: asyncio.Task[Any] | None, guard: _scopes.Implied) -> None:
-    if any(hold.in_scope and hold.loss for hold in guard.holds) and task and task.cancelling() and task.cancel():
+def _cancel_again(task: asyncio.Task[Any] | None, holds: list[Hold]) -> None:
+    if any(hold.in_scope and hold.loss for hold in holds) and task and task.cancelling() and task.cancel():
         task.uncancel()  # it still counts as one cancellation
 
 
@@ -234,14 +237,15 @@ class AsyncClient(BaseClient):
     job_forget = _method(_jobs.job_forget)
 
     def lock(self, *names: Data, ttl: float = 10, wait: float | None = None, shared: bool = False, permits: int = 1,
-             take: int = 1, delay: float = 0) -> AsyncAcquirer[AsyncLock]:
+             take: int = 1, delay: float = 0, guard: Unguarded | None = None) -> AsyncAcquirer[AsyncLock]:
         """Like Client.lock(). A loss cancels the `async with` block, which then raises LockLost."""
-        terms = _holds.for_lock(names, ttl=ttl, wait=wait, shared=shared, permits=permits, take=take, delay=delay)
+        terms = _holds.for_lock(names, ttl=ttl, wait=wait, shared=shared, permits=permits, take=take, delay=delay,
+                                guard=guard)
         return AsyncAcquirer(self._engines, AsyncLock, terms)
 
     def campaign(self, election: Data, value: Data, *, ttl: float = 10, wait: float | None = None,
-                 delay: float = 0) -> AsyncAcquirer[AsyncLock]:
-        terms = _holds.for_election(election, value, ttl=ttl, wait=wait, delay=delay)
+                 delay: float = 0, guard: Unguarded | None = None) -> AsyncAcquirer[AsyncLock]:
+        terms = _holds.for_election(election, value, ttl=ttl, wait=wait, delay=delay, guard=guard)
         return AsyncAcquirer(self._engines, AsyncLock, terms)
 
     def lease(self, ttl: float = 10) -> AsyncAcquirer[AsyncLease]:
@@ -255,36 +259,37 @@ class AsyncClient(BaseClient):
         return AsyncWatch(self._engines, _watches.leaders_of(election), None)
 
     async def lead(self, name: Data, value: Data, work: Callable[[AsyncLeadership], Awaitable[object]], *,
-                   ttl: float = 10, delay: float = 0, grace: float = 0,
+                   ttl: float = 10, delay: float = 0, grace: float = 0, guard: Unguarded | None = None,
                    on_error: Callable[[AsyncLeadership, BaseException], object] | None = None) -> None:
         """Like Client.lead(). The work is a task, which a loss cancels. Cancel the call to resign.
 
         The work then finds `stop` set, and has `grace` seconds to return before it is cancelled too.
         """
-        terms = _holds.for_election(name, value, ttl=ttl, wait=None, delay=delay)
+        terms = _holds.for_election(name, value, ttl=ttl, wait=None, delay=delay, guard=guard)
         service = _service.Service(terms, _service.lead, reports=on_error is not None)
         await lead_async(self._engines, service, work, on_error, grace)
 
     def join(self, name: Data, value: Data, *, shards: int = 0,
              work: Callable[[AsyncShard], Awaitable[object]] | None = None, ttl: float = 10, delay: float = 0,
              wait: float | None = None, on_error: Callable[[AsyncShard, BaseException], object] | None = None,
-             worker_id: Data | None = None, return_within: float = 0, grace: float = 0) -> AsyncWorker:
+             worker_id: Data | None = None, return_within: float = 0, grace: float = 0,
+             guard: Unguarded | None = None) -> AsyncWorker:
         """Like Client.join(). Each shard's work is a task, which is cancelled when the shard is wanted back or lost.
 
         Unless the shard is lost, the work first finds `stop` set, and has `grace` seconds to return.
         """
         terms = _shards.for_group(name, value, shards=shards, work=work, ttl=ttl, delay=delay, worker_id=worker_id,
-                                  return_within=return_within)
+                                  return_within=return_within, guard=guard)
         service = _service.Service(terms, _shards.serve, reports=on_error is not None)
         return AsyncWorker(self._engines, service, work, wait, on_error, grace)
 
     async def run_once(self, name: Data, work: Callable[[_jobs.AsyncRun], Awaitable[object]], *, id: Data | None = None,
                        window: float | None = None, expect_every: float | None = None, retry: bool = True,
                        ttl: float = 10, wait: float | None = None, delay: float = 0,
-                       max_time: float | None = None) -> bool:
+                       max_time: float | None = None, guard: Unguarded | None = None) -> bool:
         """Like Client.run_once(). The work is a task, which a loss or `max_time` cancels. It is then never done."""
         call = _jobs.JobCall(name, id=id, window=window, expect_every=expect_every, retry=retry, ttl=ttl, wait=wait,
-                             delay=delay, max_time=max_time)
+                             delay=delay, max_time=max_time, guard=guard)
         return await _jobs.run_once_async(self._engines, call, work)
 
     def view(self, prefix: Data, *, wait: float | None = None) -> AsyncView:

@@ -14,7 +14,8 @@ from ._core import Core, Sender
 from ._engine import BaseClient
 from ._errors import Error
 from ._groups import Group, mirror_of
-from ._handles import BaseAcquirer, Handle, LeaseHandle, LockHandle, bind, guarded
+from ._handles import BaseAcquirer, Handle, LeaseHandle, LockHandle, bind
+from ._holds import Unguarded
 from ._tasks import now, run_inline
 from ._values import Data, Event, Leader, to_bytes
 from ._views import View
@@ -92,6 +93,7 @@ class Acquirer(BaseAcquirer[H]):
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         handle = self._pop(self._entered(sys._getframe(1)))
         try:
+            handle._check_context()
             _scopes.leave(handle._hold)
             handle.release()
         except Error:
@@ -155,8 +157,10 @@ def _method(operation: Callable[Concatenate[Core, P], Coroutine[Any, Any, T]]) -
 def _inline(operation: Callable[Concatenate[Sender, P], Coroutine[Any, Any, T]]
             ) -> Callable[Concatenate["Client", P], T]:
     def method(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        named: Any = guarded(self._engines, kwargs) if writes else kwargs
-        return run_inline(bind(operation, *args, **named)(self._engines.lines()))
+        if not writes:
+            return run_inline(bind(operation, *args, **kwargs)(self._engines.lines()))
+        with _scopes.guarded(self._engines, kwargs) as named:
+            return run_inline(bind(operation, *args, **named)(self._engines.lines()))
     writes = operation in _operations.WRITES
     functools.update_wrapper(method, operation)
     return method
@@ -184,21 +188,24 @@ class Client(BaseClient):
     job_forget = _method(_jobs.job_forget)
 
     def lock(self, *names: Data, ttl: float = 10, wait: float | None = None, shared: bool = False, permits: int = 1,
-             take: int = 1, delay: float = 0) -> Acquirer[Lock]:
+             take: int = 1, delay: float = 0, guard: Unguarded | None = None) -> Acquirer[Lock]:
         """A reusable lock, held during a `with` block. Leaving the block raises LockLost if the lock was lost.
 
-        An exclusive lock guards the writes to keys that the block's own thread makes through this client.
+        An exclusive lock guards the writes to keys that the block makes through this client, also in its tasks. After
+        acquire(), it guards the caller until the release. With `guard=coord.UNGUARDED` it guards nothing.
+
         Several names are granted in one step. The lock outlives a dead holder by `ttl`, and then stays free for
         `delay`. After `wait` (default: no limit) the call raises LockBusy. A lock with `permits` admits holders until
         that many are taken, and this one takes `take`.
         """
-        terms = _holds.for_lock(names, ttl=ttl, wait=wait, shared=shared, permits=permits, take=take, delay=delay)
+        terms = _holds.for_lock(names, ttl=ttl, wait=wait, shared=shared, permits=permits, take=take, delay=delay,
+                                guard=guard)
         return Acquirer(self._engines, Lock, terms)
 
     def campaign(self, election: Data, value: Data, *, ttl: float = 10, wait: float | None = None,
-                 delay: float = 0) -> Acquirer[Lock]:
+                 delay: float = 0, guard: Unguarded | None = None) -> Acquirer[Lock]:
         """Leads the election during a `with` block, and publishes the value. Otherwise it is like lock()."""
-        terms = _holds.for_election(election, value, ttl=ttl, wait=wait, delay=delay)
+        terms = _holds.for_election(election, value, ttl=ttl, wait=wait, delay=delay, guard=guard)
         return Acquirer(self._engines, Lock, terms)
 
     def lease(self, ttl: float = 10) -> Acquirer[Lease]:
@@ -215,7 +222,7 @@ class Client(BaseClient):
         return Watch(self._engines, _watches.leaders_of(election), None)._start()
 
     def lead(self, name: Data, value: Data, work: Callable[[Leadership], object], *, ttl: float = 10, delay: float = 0,
-             until: threading.Event | None = None,
+             until: threading.Event | None = None, guard: Unguarded | None = None,
              on_error: Callable[[Leadership, Exception], object] | None = None) -> None:
         """Calls `work` in this thread whenever it leads the election, through losses and outages.
 
@@ -223,14 +230,14 @@ class Client(BaseClient):
         an exception, or when `until` is set. With `on_error`, it resigns at an exception, passes that to the handler,
         and campaigns again after a pause.
         """
-        terms = _holds.for_election(name, value, ttl=ttl, wait=None, delay=delay)
+        terms = _holds.for_election(name, value, ttl=ttl, wait=None, delay=delay, guard=guard)
         service = _service.Service(terms, _service.lead, reports=on_error is not None)
         _workers.lead(self._engines, service, work, until, on_error)
 
     def join(self, name: Data, value: Data, *, shards: int = 0, work: Callable[[Shard], object] | None = None,
              ttl: float = 10, delay: float = 0, wait: float | None = None, until: threading.Event | None = None,
              on_error: Callable[[Shard, Exception], object] | None = None, worker_id: Data | None = None,
-             return_within: float = 0) -> Worker:
+             return_within: float = 0, guard: Unguarded | None = None) -> Worker:
         """Joins the group, and calls `work` in a thread for each shard that it gets, through losses and outages.
 
         The work must return when its `stop` is set. The worker leaves at the end of its `with` block, when the work
@@ -240,13 +247,14 @@ class Client(BaseClient):
         workers with one `worker_id` have one share, whose shards wait `return_within` for the next of them.
         """
         terms = _shards.for_group(name, value, shards=shards, work=work, ttl=ttl, delay=delay, worker_id=worker_id,
-                                  return_within=return_within)
+                                  return_within=return_within, guard=guard)
         service = _service.Service(terms, _shards.serve, reports=on_error is not None)
         return Worker(self._engines, service, work, until, on_error)._join(wait)
 
     def run_once(self, name: Data, work: Callable[[_jobs.Run], object], *, id: Data | None = None,
                  window: float | None = None, expect_every: float | None = None, retry: bool = True, ttl: float = 10,
-                 wait: float | None = None, delay: float = 0, max_time: float | None = None) -> bool:
+                 wait: float | None = None, delay: float = 0, max_time: float | None = None,
+                 guard: Unguarded | None = None) -> bool:
         """Calls `work` in this thread unless the job's run is done, and waits while another caller attempts it.
 
         It returns only if the run is done: True if by this call. An exception of the work fails the attempt, and
@@ -259,7 +267,7 @@ class Client(BaseClient):
         and the call raises an Error with the code "deadlineExceeded".
         """
         call = _jobs.JobCall(name, id=id, window=window, expect_every=expect_every, retry=retry, ttl=ttl, wait=wait,
-                             delay=delay, max_time=max_time)
+                             delay=delay, max_time=max_time, guard=guard)
         return _jobs.run_once(self._engines, call, work)
 
     def view(self, prefix: Data, *, wait: float | None = None) -> View:

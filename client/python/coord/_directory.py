@@ -41,7 +41,7 @@ class Directory:
         self._foreign_since: float | None = None  # another cluster has responded, and no member of this one
         self.foreign = Error("wrongCluster", "")  # the latest response of another cluster
         self.replaced = Signal()  # set by each such response that shows this cluster to be gone
-        self._elect_once = SingleFlight(self._elect_cluster)
+        self._elect_once = SingleFlight(lambda: self._elect_cluster({}))
 
     async def choose(self) -> Endpoint:
         """The endpoint for the next request: the leader's, or that of a member which forwards to it."""
@@ -150,16 +150,20 @@ class Directory:
         if not self._has_second() and current.may_be_balancer and len(self._listed) > 1:
             await self._visit_together([current, current])  # a second connection probably leads to another member
 
-    async def _elect_cluster(self) -> None:
-        """The configured endpoints may belong to several clusters. If they are those of one, its leader has most."""
+    async def _elect_cluster(self, mixed: dict[str, str]) -> None:
+        """The configured endpoints may belong to several clusters. If they are those of one, its leader has most.
+
+        `mixed` has the names with addresses in several clusters, and those clusters. Such a name votes for none.
+        """
         def clusters() -> dict[str, str]:
             listed = {address: each.view["cluster"] for each in filter(self._is_fit, self._configured)
                       if {member["endpoint"] for member in each.view["members"]} == set(self._settings.endpoints)
                       for address in self._settings.endpoints}
-            return listed | {each.address: each.view["cluster"] for each in filter(self._is_usable, self._configured)}
+            seen = {each.address: each.view["cluster"] for each in filter(self._is_usable, self._configured)}
+            return listed | seen | mixed
 
         def majority() -> str | None:
-            counts = Counter(clusters().values())
+            counts = Counter(cluster for address, cluster in clusters().items() if address not in mixed)
             return next((cluster for cluster in counts if 2 * counts[cluster] > len(self._configured)), None)
         for endpoint in self._order:  # DNS may be down when the others are needed
             spawn(self._pool.network.resolve(endpoint.address))
@@ -171,18 +175,25 @@ class Directory:
                 visits[endpoint] = spawn(self._visit(endpoint, Use.RENEWAL))
             if not await self._await_any([visit for visit in visits.values() if not visit.done()]) and not untried:
                 break
+        if newly_mixed := await self._find_mixed([each for each in self._configured if each.address not in mixed]):
+            return await self._elect_cluster(mixed | newly_mixed)
         results = [visit.result() if visit.done() else endpoint.silence() for endpoint, visit in visits.items()]
         errors = [error for error in results if error]
         if not (found := clusters()) or any(error.code == "unauthenticated" for error in errors):
             for address in found:  # the next login must go to a member that demands one
                 self.failed(self._pool.endpoint(address))
             raise _summarize(errors or [self._order[0].silence()])
-        self._pool.cluster = majority() if len(set(found.values())) > 1 else min(found.values())
+        self._pool.cluster = majority() if mixed or len(set(found.values())) > 1 else min(found.values())
         if self._pool.cluster is None:
             listing = ", ".join(f"{address} to {cluster}" for address, cluster in sorted(found.items()))
             raise Error("wrongCluster", f"the endpoints belong to different clusters ({listing}): check them, and the "
                                         "members' --initial-cluster")
         self._remember(self._use(self._best()).view)
+
+    async def _find_mixed(self, endpoints: list[Endpoint]) -> dict[str, str]:
+        usable = list(filter(self._is_usable, endpoints))
+        found = await asyncio.gather(*(each.find_clusters() for each in usable))
+        return {each.address: " and ".join(sorted(ids)) for each, ids in zip(usable, found) if len(ids) > 1}
 
     async def _visit_together(self, endpoints: list[Endpoint]) -> None:
         await asyncio.wait([spawn(self._visit(each, Use.CALL)) for each in endpoints], timeout=_REVIEW_PATIENCE)

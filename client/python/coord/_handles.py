@@ -59,6 +59,11 @@ class Handle:
         if self._hold.names:
             _scopes.enter(self._engines, self._hold)
 
+    def _check_context(self) -> None:
+        """At the end of a block."""
+        if self._hold.ref and self._hold.in_scope and not self._is_callers():
+            _scopes.warn_of_split_block()
+
     def _start_release(self) -> Job[None]:
         return _release(self._engines, self._hold)
 
@@ -130,13 +135,15 @@ class BaseAcquirer(Generic[H]):
         kept = [each for each in _begun.get()
                 if (use := each()) and (use._acquirer_id != id(self) or use._is_callers())]
         _begun.set((*kept, weakref.ref(handle)))
+        _scopes.imply(self._engines, handle._hold)  # now, because wait_for() may run the request in another task
         return handle
 
     def _add(self, handle: H, frame: FrameType | None = None) -> H:
         self._forget_released()
         self._uses[handle] = frame
-        if frame is not None:  # a block that was entered by hand, and can no longer be left
-            weakref.finalize(handle, _release_forgotten, weakref.ref(handle._hold)).atexit = False
+        _scopes.supersede(self._engines, handle._hold)
+        forgotten = _forget_if_lost if frame is None else _release_forgotten
+        weakref.finalize(handle, forgotten, weakref.ref(handle._hold)).atexit = False
         return handle
 
     def _acquired(self) -> list[H]:
@@ -218,20 +225,23 @@ def bind(operation: Callable[..., T], /, *args: Any, **kwargs: Any) -> Callable[
     return lambda core: operation(core, *values, **named)
 
 
-def guarded(engines: Engines, arguments: dict[str, Any]) -> dict[str, Any]:
-    """The keyword arguments of a write, with the guard that the caller's holds imply."""
-    if arguments.get("guard") is None and (holds := _scopes.holds_of(engines)):
-        return arguments | {"guard": _scopes.Implied(holds)}
-    return arguments
-
-
 def _release(engines: Engines, hold: Hold) -> Job[None]:
-    hold.ended, hold.in_scope, hold.client = True, False, None
+    hold.end_scope()
+    hold.ended, hold.client = True, None
     return engines.submit(_holds.release, hold)
 
 
+def _forget_if_lost(weak_hold: "weakref.ref[Hold]") -> None:
+    """A result of acquire() that is dropped while it is held is meant to last, and so is its guard."""
+    if (hold := weak_hold()) and hold.loss:
+        hold.end_scope()
+
+
 def _release_forgotten(weak_hold: "weakref.ref[Hold]") -> None:
-    """The reference is weak because a loss's traceback leads from the hold back to its handle."""
+    """For a block that was entered by hand, and can no longer be left.
+
+    The reference is weak because a loss's traceback leads from the hold back to its handle.
+    """
     if (hold := weak_hold()) and not hold.ended and isinstance(hold.client, Engines):
         with contextlib.suppress(Error):
             _release(hold.client, hold)

@@ -6,6 +6,7 @@ while the claim lasts, and Sessions.leave() covers an attempt that arrives later
 
 import asyncio
 import contextlib
+import enum
 import math
 import os
 from collections.abc import Callable, Iterator, Sequence
@@ -19,13 +20,19 @@ from ._log import log
 from ._pool import Use
 from ._session import Claim, Session, not_renewed
 from ._tasks import now, spawn
-from ._threads import Signal
+from ._threads import Signal, set_within
 from ._values import Data, Json, check_seconds, to_bytes, to_duration, to_json, to_text
 
 _LEAVE_WAIT = 1.0  # for how long the removal of an abandoned claim delays its caller, or the next claim
 _POLL = 1800.0  # a grant that a silent member holds back is found by the session's checks
 _ANSWER_WAIT = 0.75  # for the member's response at the end of a limited wait
 _TRY_MIN = 2.0  # however short the wait, there is time to connect and to ask
+
+
+class Unguarded(enum.Enum):
+    """Pass `guard=coord.UNGUARDED` to a write that must apply even after a loss, or to a hold that must guard none."""
+
+    UNGUARDED = enum.auto()
 
 
 @dataclass(frozen=True)
@@ -37,8 +44,11 @@ class Terms:
     ttl: float
     wait: float | None
     arguments: Json
+    guard: Unguarded | None = None
 
     def __post_init__(self) -> None:
+        if self.guard is not None and not isinstance(self.guard, Unguarded):
+            raise TypeError(f"the guard of a hold must be None or coord.UNGUARDED, not {self.guard!r}")
         check_seconds(ttl=self.ttl, wait=self.wait)
         if self.wait is not None and not self.wait >= 0:
             raise invalid(f"wait must be None or a number of seconds that is not negative, not {self.wait}")
@@ -48,6 +58,14 @@ class Terms:
 
     def is_exclusive(self) -> bool:
         return bool(self.names) and "mode" not in self.arguments and "permits" not in self.arguments
+
+
+@dataclass
+class GuardRef:
+    """A hold in the contexts whose writes it guards: see _scopes."""
+
+    client: int
+    hold: "Hold | None"  # None after its work, so that a task that outlives the work keeps nothing alive
 
 
 class Hold(Claim):
@@ -66,6 +84,8 @@ class Hold(Claim):
         self.client: object = None  # kept from the garbage collector until then
         self.in_scope = False  # its block or its work is running: see _scopes
         self.outer: Sequence[Hold] = ()  # those in whose scopes it was requested
+        self.ref: GuardRef | None = None
+        self.writes: set[Signal] = set()  # in flight with its implied guard; the end of each sets its signal
         self._gone = Signal()  # set by its loss, for the holds that are nested in it
 
     def __str__(self) -> str:
@@ -89,6 +109,21 @@ class Hold(Claim):
             self._gone.set()
             if log.is_configured():  # the holder gets a signal, so the loss need not go to standard error
                 log.warning("%s", self.loss)
+
+    def end_scope(self) -> None:
+        """Any thread may call this. No later write takes the guard implicitly."""
+        self.in_scope = False
+        if self.ref:
+            self.ref.hold = None
+
+    async def await_writes(self, deadline: float) -> None:
+        """Precedes a release, which would otherwise overtake writes that the work has not awaited, and fail them.
+
+        No write lasts beyond the deadline, but its caller may be unable to report its end, as below a signal's handler.
+        """
+        for ended in self.writes.copy():
+            if self.held():
+                await set_within(deadline - now(), ended, self._gone)
 
     def outer_loss(self) -> LockLost | None:
         """It stops the work like this hold's own loss, but this hold is then released as usual."""
@@ -177,7 +212,7 @@ class DeadlineTimer:
 
 
 def for_lock(names: Sequence[Data], *, ttl: float, wait: float | None, shared: bool, permits: int, take: int,
-             delay: float) -> Terms:
+             delay: float, guard: Unguarded | None) -> Terms:
     if not names:
         raise invalid("a lock needs a name")
     arguments = {"name": to_json(names[0]) if len(names) == 1 else None,
@@ -185,12 +220,13 @@ def for_lock(names: Sequence[Data], *, ttl: float, wait: float | None, shared: b
                  "mode": "shared" if shared else None, "permits": permits if permits != 1 else None,
                  "take": take if take != 1 else None, "delay": to_duration(delay) if delay else None}
     return Terms("lock", [to_bytes(name) for name in names], ttl, wait,
-                 {name: value for name, value in arguments.items() if value is not None})
+                 {name: value for name, value in arguments.items() if value is not None}, guard)
 
 
-def for_election(name: Data, value: Data, *, ttl: float, wait: float | None, delay: float) -> Terms:
-    arguments = {"name": to_json(name), "value": to_json(value)}
-    return Terms("election", [to_bytes(name)], ttl, wait, arguments | ({"delay": to_duration(delay)} if delay else {}))
+def for_election(name: Data, value: Data, *, ttl: float, wait: float | None, delay: float,
+                 guard: Unguarded | None) -> Terms:
+    arguments = {"name": to_json(name), "value": to_json(value)} | ({"delay": to_duration(delay)} if delay else {})
+    return Terms("election", [to_bytes(name)], ttl, wait, arguments, guard)
 
 
 def for_lease(ttl: float) -> Terms:
@@ -212,6 +248,7 @@ async def acquire(core: Core, hold: Hold) -> None:
 
 async def release(core: Core, hold: Hold) -> None:
     """Ends the claim in whatever state it is. A loss is left in `hold.loss`."""
+    await hold.await_writes(core.cluster.deadline())
     granted, held = hold.active, hold.held()
     if hold.pid != os.getpid() or hold.acquiring is None:
         return
@@ -225,8 +262,8 @@ async def release(core: Core, hold: Hold) -> None:
     assert hold.session is not None
     if held:
         await _release_held(core, hold, hold.session)
-    elif hold.session.alive() or "delay" not in hold.terms.arguments:
-        core.sessions.leave(hold)  # the work has ended, so the next holder need not wait for the expiry
+    elif hold.session.may_let_go() or "delay" not in hold.terms.arguments:
+        core.sessions.leave(hold)  # the work has ended, so the next holder need not wait for a TTL
     # Otherwise the claim stays with its session, whose expiry starts the delay.
 
 
@@ -265,7 +302,7 @@ async def _queue(core: Core, hold: Hold, until: float) -> None:
             if error.code == "lockBusy":  # the member has removed the session from the queue
                 hold.standing = False
             if session is not None and error.code in ("sessionExpired", "leaseNotFound"):
-                session.end(Error("sessionExpired", error.message))
+                session.dismiss(error.message)
             elif error.code != "lockCancelled":
                 if now() >= until or not _outlasts(core, hold, error):
                     raise

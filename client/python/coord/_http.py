@@ -14,7 +14,7 @@ from typing import cast
 from urllib.parse import quote_from_bytes
 
 from ._errors import Error, Outcome, invalid, is_foreign, make_error
-from ._network import Network, refill_spares
+from ._network import Network, Target, refill_spares
 from ._tasks import now, wake, woken_within
 from ._values import Json, to_bytes
 
@@ -65,14 +65,14 @@ class Connection(asyncio.BufferedProtocol):
     pooled = True  # its endpoint keeps it between requests
     ended = False  # the current request is its last
 
-    def __init__(self, address: str, network: Network) -> None:
+    def __init__(self, address: str, network: Network, target: Target | None = None) -> None:
         self.address = address
         self.cluster: str | None = None  # the id that the other end has shown
         self.used_at = now()  # when the latest request began, or bytes last moved
         self.received_at = 0.0
         self.sends_much = self.failed = self.timed_out = False  # of the latest request
         self._transport: asyncio.Transport | None = None
-        self._network = network
+        self._network, self._target = network, target  # without a target, any address of the name will do
         self._silence: float | None = None  # the limit of the current request; None while the connection is idle
         self._unsent, self._unread = _NOTHING, bytearray()
         self._bare = False  # the latest request has asked for a bare value
@@ -83,7 +83,7 @@ class Connection(asyncio.BufferedProtocol):
 
     async def open(self, silence: float, *, urgent: bool) -> "Connection":
         try:
-            await self._network.connect(self, self.address, silence, urgent=urgent)
+            await self._network.connect(self, self.address, silence, urgent=urgent, target=self._target)
         except (OSError, ValueError) as error:
             raise self._describe(error, silence, connecting=True) from None
         return self

@@ -64,7 +64,8 @@ class JobInfo:
 
 class JobCall(_holds.Hold):
     def __init__(self, name: Data, *, id: Data | None, window: float | None, expect_every: float | None, retry: bool,
-                 ttl: float, wait: float | None, delay: float, max_time: float | None) -> None:
+                 ttl: float, wait: float | None, delay: float, max_time: float | None,
+                 guard: _holds.Unguarded | None) -> None:
         if (id is None) == (window is None) or not (id or window):
             raise invalid("a job needs either an id that is not empty or a window")
         check_seconds(max_time=max_time)
@@ -73,7 +74,7 @@ class JobCall(_holds.Hold):
         durations = {"window": window, "expect_every": expect_every, "delay": delay or None}
         arguments: Json = {field: to_duration(value) for field, value in durations.items() if value is not None}
         arguments |= {"name": to_json(name), "no_retry": not retry} | ({"id": to_json(id)} if id else {})
-        super().__init__(_holds.Terms("lock", [to_bytes(name)], ttl, wait, arguments))
+        super().__init__(_holds.Terms("lock", [to_bytes(name)], ttl, wait, arguments, guard))
         self.run: RunInfo | None = None  # from the latest response; its id keeps later requests with that run
         self.max_time, self.timed_out = max_time, False
         self._began = now()
@@ -275,6 +276,7 @@ async def _finish(core: Core, call: JobCall, reason: str | None) -> None:
     The report has no number, so that a repetition gets its result after the session has ended. An outage does not count
     against the TTL, so it can still prevent a second attempt when the session seems long lost.
     """
+    await call.await_writes(core.cluster.deadline())
     if not call.held():
         await _holds.release(core, call)
         raise call.loss or Error("cancelled", f"the {call} has not begun")

@@ -20,7 +20,7 @@ from ._settings import Tls
 from ._tasks import first_success, now
 from ._threads import original, start_thread
 
-_Target = tuple[int, Any]  # an address family and a socket address
+Target = tuple[int, Any]  # an address family and a socket address
 
 _LOOKUP_INTERVAL = 1.0
 _LOOKUP_WAIT = 0.1  # before the last good addresses are used instead
@@ -42,11 +42,12 @@ class Network:
         self._tls = _TlsFiles(tls) if tls else None
         self._host = functools.cache(functools.partial(_Host, spread=spread))
 
-    async def resolve(self, address: str) -> list[_Target]:
+    async def resolve(self, address: str) -> list[Target]:
         return await self._host(address).resolve()
 
-    async def connect(self, protocol: asyncio.BaseProtocol, address: str, silence: float, *, urgent: bool) -> None:
-        targets = await self.resolve(address)
+    async def connect(self, protocol: asyncio.BaseProtocol, address: str, silence: float, *, urgent: bool,
+                      target: Target | None = None) -> None:
+        targets = [target] if target else await self.resolve(address)
         context = self._tls.current() if self._tls else None
         async with asyncio.timeout(silence):
             await asyncio.get_running_loop().create_connection(
@@ -116,10 +117,10 @@ def _open_socket(family: int, urgent: bool) -> socket.socket:
             spare.close()  # another thread may get the descriptor first
 
 
-async def _dial_any(address: str, targets: list[_Target], urgent: bool) -> socket.socket:
+async def _dial_any(address: str, targets: list[Target], urgent: bool) -> socket.socket:
     loop, opened = asyncio.get_running_loop(), []
 
-    async def dial(target: _Target) -> socket.socket:
+    async def dial(target: Target) -> socket.socket:
         try:
             opened.append(sock := _open_socket(target[0], urgent))
             async with asyncio.timeout(_CONNECT_MAX):
@@ -156,7 +157,7 @@ class _Host:
     def __init__(self, address: str, *, spread: bool) -> None:
         name, _, port = address.rpartition(":")
         self.name, self._port = name.strip("[]"), int(port)
-        self._targets: list[_Target] = []
+        self._targets: list[Target] = []
         self._failure = ""
         self._asked_at = -math.inf
         self._answered = asyncio.Event()
@@ -166,7 +167,7 @@ class _Host:
             family = socket.AF_INET if ipaddress.ip_address(self.name).version == 4 else socket.AF_INET6
             self._targets, self._asked_at = [(family, (self.name, self._port))], math.inf
 
-    async def resolve(self) -> list[_Target]:
+    async def resolve(self) -> list[Target]:
         """Each call starts with the next address, because the name may stand for several members."""
         if self._answered.is_set() and now() >= self._asked_at + _LOOKUP_INTERVAL:
             self._asked_at = now()

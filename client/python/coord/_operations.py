@@ -7,8 +7,9 @@ from . import txn
 from ._core import Core, Sender
 from ._errors import Error, LockLost, invalid
 from ._handles import AnyLease, BaseAcquirer, LeaseHandle, LockHandle, handle_of
+from ._holds import Unguarded
 from ._http import Request, Response
-from ._scopes import Implied, Unguarded
+from ._scopes import Implied
 from ._values import (Claims, Data, Item, Json, Leader, Page, Result, read_bytes, read_claimant, read_item,
                       read_result, to_bytes, to_duration, to_json, to_text)
 
@@ -183,7 +184,7 @@ async def _write(core: Sender, request: Request, guard: Guard | Implied) -> Resu
     hold = None
     if isinstance(guard, (LockHandle, Implied)):
         hold = guard.choose() if isinstance(guard, Implied) else guard._hold
-        guard = hold.guard if hold else None
+        guard = hold.guard
     elif isinstance(guard, Unguarded):
         guard = None
     elif guard is not None and not isinstance(guard, (str, bytes)):

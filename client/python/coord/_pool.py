@@ -20,7 +20,7 @@ from ._errors import PATH_FAILURES, Error
 from ._gil import Lag
 from ._http import Connection, Request, Response
 from ._log import log
-from ._network import Network, spares_in_use
+from ._network import Network, Target, spares_in_use
 from ._settings import Settings
 from ._tasks import now, spawn
 from ._values import Json
@@ -35,6 +35,7 @@ _ANONYMOUS = Request("GET", "login", {})
 _HEADERS = {"Accept": "application/json", "User-Agent": "coord-python"}
 _IDLE_MAX = 60.0  # members close a connection after 120 s
 _DIAL_SILENCE, _GREETING_SILENCE = 20.0, 5.0  # a crowd waits longer for handshakes than on open connections
+_FIRST_ADDRESS_SILENCE = 2.0  # when all addresses of a name are asked, one of which has just responded
 _PAUSE_MIN, _PAUSE_MAX = 0.02, 1.0  # after a failed dial, doubling
 _BALANCER_DIALS_MAX = 3
 _TRUST_LASTS = 2.0  # for new connections to a balancer, which then need no greeting
@@ -173,6 +174,30 @@ class Endpoint:
         self._closes = not connection.is_open() and not response.draining
         if self._closes and self._pool.cluster:
             self._trusted_until = now() + _TRUST_LASTS
+
+    async def find_clusters(self) -> set[str]:
+        """The ids of the clusters at the addresses of its name. Silent and unjoined addresses do not count."""
+        async def ask(target: Target) -> str:
+            with contextlib.closing(Connection(self.address, self._pool.network, target)) as connection:
+                try:
+                    await connection.open(_DIAL_SILENCE, urgent=False)
+                    await connection.send(_ANONYMOUS, _HEADERS, _DIAL_SILENCE)
+                except Error as error:
+                    return error._cluster
+            return ""
+        found, targets = set[str](), await self._pool.network.resolve(self.address)
+        asking = {spawn(ask(target)) for target in targets if len(targets) > 1}
+        try:
+            while asking:  # an address is silent if it lags far behind the others
+                patience = STALL + self._pool.lag.of_dial if found else _FIRST_ADDRESS_SILENCE
+                done, asking = await asyncio.wait(asking, timeout=patience, return_when=asyncio.FIRST_COMPLETED)
+                if not done:
+                    break
+                found.update(filter(None, (task.result() for task in done)))
+        finally:
+            for task in asking:
+                task.cancel()
+        return {self.view["cluster"], *found} - {"0"}
 
     async def take(self, silence: float, use: Use, *, urgent: bool = False) -> Connection:
         """A connection for one call of send(). A renewal also takes one to an endpoint that responds meanwhile."""

@@ -1,49 +1,90 @@
 """Which holds the caller works under. They guard its writes, and their loss ends the holds that it nests in them.
 
-A scope belongs to one thread, greenlet or task, and to one client. It is never inherited, because a task, a pool or a
-forked child may outlive the hold, or serve the whole process.
+Both apply only within one client. A task or a pool that the work starts may outlive the hold, or serve the whole
+process. So a copy of the context inherits only the guard, and that ends with the work. The scope for nesting belongs to
+one thread, greenlet or task. A forked child has neither.
 """
 
 import asyncio
 import contextlib
-import enum
+import functools
 import os
 import threading
 import weakref
 from collections.abc import Iterator, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
+from typing import Any
 
 from ._errors import LockLost
-from ._holds import Hold
-from ._log import log
-
-
-class Unguarded(enum.Enum):
-    """Pass `guard=coord.UNGUARDED` for a write that must apply even if the hold around it is lost."""
-
-    UNGUARDED = enum.auto()
-
+from ._holds import GuardRef, Hold, Unguarded
+from ._log import log, logger
+from ._threads import Signal
 
 UNGUARDED = Unguarded.UNGUARDED
 
 # The runner, and its holds with the ids of their clients, outermost first. A copy of the context has another runner.
 _entered: ContextVar[tuple[object, Sequence[tuple[int, Hold]]]] = ContextVar("coord.scopes", default=(None, ()))
+_guards: ContextVar[Sequence[GuardRef]] = ContextVar("coord.guards", default=())  # outermost first
 
 
 @dataclass
 class Implied:
     """The guard of a write that was given none."""
 
-    holds: Sequence[Hold]
+    holds: Sequence[Hold]  # innermost first
 
-    def choose(self) -> Hold | None:
-        """The innermost exclusive hold. The write cannot carry the guards of the others, so they are checked here."""
-        holds = [hold for hold in self.holds if hold.terms.is_exclusive()]
-        for hold in holds:
+    def choose(self) -> Hold:
+        """The innermost hold. The write cannot carry the guards of the others, so they are checked here."""
+        for hold in self.holds:
             if not hold.held() and hold.loss:
                 raise LockLost("staleToken", hold.loss.message)
-        return holds[-1] if holds else None
+        return self.holds[0]
+
+
+@contextlib.contextmanager
+def guarded(client: object, arguments: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    """The keyword arguments of a write, with the guard that the context implies. Its release waits for the block."""
+    holds, delayed, ended = list[Hold](), list[Hold](), Signal()
+    try:
+        for ref in reversed(_guards.get() if arguments.get("guard") is None else ()):
+            if (hold := ref.hold) and ref.client == id(client) and hold.token and hold.pid == os.getpid():
+                if not holds:
+                    delayed.append(hold)
+                    hold.writes.add(ended)
+                if ref.hold:  # read again, because a release on another thread may have missed this write
+                    holds.append(hold)
+        yield arguments | {"guard": Implied(holds)} if holds else arguments
+    finally:
+        for hold in delayed:
+            hold.writes.discard(ended)
+        ended.set()
+
+
+def imply(client: object, hold: Hold) -> None:
+    """From its grant until leave(), an exclusive hold guards the writes of this context and of its later copies."""
+    supersede(client, hold)
+    if hold.terms.is_exclusive() and hold.terms.guard is not UNGUARDED:
+        hold.ref = GuardRef(id(client), hold)
+        _guards.set([*_guards.get(), hold.ref])
+
+
+def supersede(client: object, hold: Hold) -> None:
+    """A lost result of acquire() may never be released. It no longer guards a context that asks for its name again."""
+    def stays(ref: GuardRef) -> bool:
+        if (old := ref.hold) is None:
+            return False
+        if old is hold or old.in_scope or not old.token or ref.client != id(client) or keys.isdisjoint(old.keys):
+            return True
+        return not hold.token and old.held()
+    keys = set(hold.keys)
+    _guards.set(list(filter(stays, _guards.get())))
+
+
+@functools.cache
+def warn_of_split_block() -> None:
+    logger.warning("a lock's block has ended in another context than it began in, as in a plain `def` dependency of "
+                   "FastAPI. It does not guard the writes in between: pass guard=lock to each")
 
 
 def holds_of(client: object) -> list[Hold]:
@@ -64,7 +105,7 @@ def enter(client: object, hold: Hold) -> None:
 
 def leave(hold: Hold) -> None:
     """Any thread may call this."""
-    hold.in_scope = False
+    hold.end_scope()
     _entered.set((_runner(), own) if (own := _own()) else (None, ()))
     for _, inner in own:  # or blocks that overlap would keep all their predecessors alive
         inner.outer = [each for each in inner.outer if each.in_scope]
@@ -72,6 +113,7 @@ def leave(hold: Hold) -> None:
 
 @contextlib.contextmanager
 def working_under(client: object, hold: Hold) -> Iterator[None]:
+    imply(client, hold)
     enter(client, hold)
     try:
         yield

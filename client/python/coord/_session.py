@@ -66,6 +66,7 @@ class Session:
         self.ttl = self.wanted_ttl = ttl
         self.renewed_at = math.inf  # when the last successful renewal was sent
         self.ended = False  # never reset, so that a renewal cannot revive what another thread has seen as lost
+        self._dismissed = False  # the cluster has ended it, as by a kill
         self.claims: set[Claim] = set()
         self.keys: set[Key] = set()  # those of its claims, and the abandoned ones
         self.abandoned: set[Key] = set()  # never claimed again, because a request for them may still arrive
@@ -128,6 +129,15 @@ class Session:
         for task in self._tasks:
             task.cancel()
 
+    def dismiss(self, message: str) -> None:
+        """The cluster has reported its end."""
+        self._dismissed = True
+        self.end(Error("sessionExpired", message))
+
+    def may_let_go(self) -> bool:
+        """Whether its lost holds have ended in the cluster too, so that their releases cannot skip a delay."""
+        return self._dismissed or self.alive()
+
     def next_number(self) -> str:
         self._writes += 1
         return f"{self.id}/{self._writes}"
@@ -139,7 +149,7 @@ class Session:
             return await self._cluster.call(call, lane)
         except Error as error:
             if error.code == "sessionExpired":
-                self.end(error)
+                self.dismiss(error.message)
             raise
 
     async def revoke(self) -> None:
@@ -148,10 +158,10 @@ class Session:
         if self.id:
             await self.call("DELETE", f"sessions/{self.id}", {})
 
-    async def withdraw(self, key: Key) -> None:
-        """Ends the claim, whether it is queued or granted."""
+    async def withdraw(self, key: Key, token: int = 0) -> None:
+        """Ends the claim, whether it is queued or granted. Only with its token does that let go of a broken one."""
         path, query = f"{key[0]}s/", dict[str, str | bytes](name=key[1], session=self.id)
-        if token := (await self.call("DELETE", path, {**query, "cancel": True})).json["token"]:
+        if token := token or (await self.call("DELETE", path, {**query, "cancel": True})).json["token"]:
             await self.call("DELETE", path, {**query, "token": token})
 
     async def call(self, method: str, path: str, query: Query, lane: Lane | None = None) -> Response:
@@ -171,8 +181,8 @@ class Session:
         except Error as error:
             # Only the cluster's verdict on this request ends the session before its deadline.
             if attempt.sent_at is not None and error.code in _ENDS and not error._refusal:
-                code = "sessionExpired" if error.code == "leaseNotFound" else error.code
-                self.end(Error(code, f"its session could not be renewed: {error.message}"))
+                message = f"its session could not be renewed: {error.message}"
+                self.end(Error(error.code, message)) if error.code == "permissionDenied" else self.dismiss(message)
             raise
         if renewed.get("id") != self.id:
             raise Error("unsupported", "the response to a renewal is not a member's")

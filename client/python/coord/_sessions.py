@@ -54,7 +54,8 @@ class Sessions:
         if not session.claims and (remains or session.abandoned):
             self._revoke(session)
         elif remains:
-            self._remove(functools.partial(session.withdraw, claim.keys[0]), claim.keys)
+            token = claim.token if claim.standing else 0
+            self._remove(functools.partial(session.withdraw, claim.keys[0], token), claim.keys)
         elif not session.claims:
             session.vacate()
 

@@ -5,7 +5,7 @@ import asyncio
 from ._cluster import Call
 from ._core import Core
 from ._errors import Error, invalid
-from ._holds import Terms, for_election
+from ._holds import Terms, Unguarded, for_election
 from ._http import Request
 from ._log import log
 from ._pool import Use
@@ -31,23 +31,23 @@ class GroupTerms(Terms):
 
 
 def for_group(name: Data, value: Data, *, shards: int, work: object, ttl: float, delay: float, worker_id: Data | None,
-              return_within: float) -> Terms:
+              return_within: float, guard: Unguarded | None) -> Terms:
     if bool(shards) != (work is not None):
         raise invalid("shards and work go together: pass both, or neither to only register")
-    arguments = for_election(name, value, ttl=ttl, wait=None, delay=delay).arguments
+    arguments = for_election(name, value, ttl=ttl, wait=None, delay=delay, guard=guard).arguments
     if worker_id is not None:
         arguments["id"] = to_json(worker_id)
     if return_within:
         if worker_id is None:
             raise invalid("return_within needs a worker_id")
         arguments["return_within"] = to_duration(return_within)
-    return GroupTerms("group", [], ttl, None, arguments | {"shards": shards})
+    return GroupTerms("group", [], ttl, None, arguments | {"shards": shards}, guard)
 
 
 class ShardDuty(Duty):
     def __init__(self, worker: Duty, group: bytes, grant: Grant) -> None:
         # Its name is the middle of the guard "shard:GROUP:NUMBER:TOKEN".
-        super().__init__(Terms("shard", [b"%s:%d" % (group, grant[0])], worker.ttl, None, {}))
+        super().__init__(Terms("shard", [b"%s:%d" % (group, grant[0])], worker.ttl, None, {}, worker.terms.guard))
         self.number, self.token = grant
         self.session, self.active = worker.session, True
         self.shown: Mark | None = UNMARKED  # what the cluster has; None if that is unknown
@@ -121,7 +121,8 @@ class _Assignment:
             await asyncio.sleep(0.05)  # or it could be lost at once
         await self._service.perform(duty)
         await until_set(duty.stop, self._service.leaving)
-        if duty.held():  # a release of a lost shard would skip its delay
+        await duty.await_writes(self._core.cluster.deadline())
+        if self._session.may_let_go():  # also of a broken shard, whose next owner waits for that
             self._releases.append(f"{duty.number}:{duty.token}")
             self._has_releases.set()
         duty.active = False
@@ -188,7 +189,7 @@ class _Assignment:
             except Error as error:
                 if error.code not in ("sessionExpired", "leaseNotFound"):
                     raise
-                self._session.end(Error("sessionExpired", error.message))
+                self._session.dismiss(error.message)
         body = {name: value for name, value in arguments.items() if name != "name"}
         request = Request(method, "groups/", self._query, body or None)
         lanes = self._core.sessions.lanes

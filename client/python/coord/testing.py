@@ -73,7 +73,10 @@ class Server:
         return self._cleanup.enter_context(_PlainClient(self.endpoint, timeout))
 
     def break_lock(self, name: Data) -> None:
-        """Takes the lock from its holders. They notice within a quarter of their TTL, or at a guarded write."""
+        """Takes the lock from its holders. They notice within a quarter of their TTL, or at a guarded write.
+
+        Unless the hold has a delay, the next holder does not wait for them, as with `--skip-delay`.
+        """
         self._break("locks/", name)
 
     def break_election(self, name: Data) -> None:
@@ -142,10 +145,12 @@ class Server:
             query: Json = {"name": to_bytes(name)}
             shown = (await core.read(Request("GET", path, query))).json
             grants = shown.get("holders") or [each for each in shown.get("shards", []) if each["number"] == shard]
-            if not (tokens := {each["token"] for each in grants if each["session"]}):
+            delayed = {each["session"] for each in shown.get("holders", shown.get("workers", [])) if each["delay_ms"]}
+            if not (tokens := {each["token"]: each["session"] not in delayed for each in grants if each["session"]}):
                 raise Error("lockNotFound", f"nobody holds {'' if shard is None else f'shard {shard} of '}{name!r}")
-            for token in tokens:
-                await core.write(Request("DELETE", path, query | {"break": True, "shard": shard, "token": token}))
+            for token, skips in tokens.items():
+                terms = {"break": True, "shard": shard, "token": token, "skip_delay": skips}
+                await core.write(Request("DELETE", path, query | terms))
         with _PlainClient(self.endpoint, _TIMEOUT) as client:
             client._engines.submit(run).wait()
 

@@ -110,7 +110,7 @@ def increment(key: Data, by: int = 1, *, lease: AnyLease = None, ttl: float | No
               keep_lease: bool = False) -> Operation:
     """Adds to a decimal number. A missing key counts as 0, and gets the `ttl`: see Client.increment().
 
-    Unlike that method, it removes the key's expiry unless it gets `ttl` or `keep_lease`.
+    An existing key keeps its expiry.
     """
     return _operation("increment", key, by=by, lease=lease, ttl=ttl, keep_lease=keep_lease)
 

@@ -44,15 +44,21 @@ type host struct {
 }
 
 func (d *dialer) dial(ctx context.Context, address string) (net.Conn, *Error) {
-	name, port, err := net.SplitHostPort(address)
+	name, _, err := net.SplitHostPort(address)
 	var addresses []string
-	var socket net.Conn
 	if err == nil {
 		addresses, err = d.resolve(ctx, name)
 	}
-	if err == nil {
-		socket, err = dialAny(ctx, addresses, port)
+	if err != nil {
+		return nil, networkError(ErrUnreachable, address, err)
 	}
+	return d.dialAt(ctx, address, addresses)
+}
+
+// dialAt is dial for these addresses of the host.
+func (d *dialer) dialAt(ctx context.Context, address string, addresses []string) (net.Conn, *Error) {
+	name, port, _ := net.SplitHostPort(address)
+	socket, err := dialAny(ctx, addresses, port)
 	if err != nil {
 		return nil, networkError(ErrUnreachable, address, err)
 	}

@@ -3,9 +3,11 @@ package coord
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -61,6 +63,46 @@ func TestDialer_OfAClientThatStays_StartsAtAnyAddressOfAName(t *testing.T) {
 	}
 	if firsts["a"] < 130 || firsts["b"] < 130 || firsts["c"] < 130 { // six standard deviations
 		t.Error(firsts)
+	}
+}
+
+func TestTiming_NameWithSeveralAddresses_IsRefused_OnlyForTwoClusters(t *testing.T) {
+	if tier := os.Getenv("COORD_TEST_TIER"); tier != "" && tier != "timing" {
+		t.SkipNow()
+	}
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, port, _ := net.SplitHostPort(listener.Addr().String())
+	for i, cluster := range []string{"7", "7", "0", "silent", "8"} { // nobody listens at 127.0.0.6
+		cluster := cluster
+		if i > 0 {
+			if listener, err = net.Listen("tcp", fmt.Sprintf("127.0.0.%d:%s", i+1, port)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		defer listener.Close()
+		if cluster != "silent" {
+			go http.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set(clusterHeader, cluster)
+				fmt.Fprintf(w, `{"cluster": %q, "leader": "1", "count": 1}`, cluster)
+			}))
+		}
+	}
+	count := func(hosts ...string) error {
+		client, _ := New(Config{IgnoreEnvironment: true, Endpoints: "members.test:" + port, Timeout: 20 * time.Second})
+		defer client.Close()
+		client.dialer.lookUp = func(context.Context, string) ([]string, error) { return hosts, nil }
+		_, err := client.Count(context.Background(), All())
+		return err
+	}
+	began := time.Now()
+	if err := count("127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4", "127.0.0.6"); err != nil || time.Since(began) > 3*time.Second {
+		t.Error(err, time.Since(began))
+	}
+	if err := count("127.0.0.1", "127.0.0.2", "127.0.0.5"); !errors.Is(err, ErrWrongCluster) {
+		t.Error(err)
 	}
 }
 

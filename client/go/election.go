@@ -17,7 +17,7 @@ type Leader struct {
 
 // Lead calls work whenever this caller leads the election. It waits through any outage, also at its
 // start. The work's context ends at a loss, and once the work has returned, Lead campaigns again.
-// The options are TTL, Delay and OnError.
+// The options are TTL, Delay, Unguarded and OnError.
 //
 // After a loss, an error of the work is only logged. After an *Error that waiting can mend, such as
 // ErrUnreachable, the work is called again. Lead resigns and returns
@@ -71,7 +71,7 @@ func (c *Client) Lead(ctx context.Context, name, value string, work func(context
 }
 
 // Campaign waits until this caller leads the election, and publishes the value. It works like Lock,
-// with the options Wait, TTL and Delay.
+// with the options Wait, TTL, Delay and Unguarded.
 func (c *Client) Campaign(ctx context.Context, name, value string, options ...LockOption) (*Leadership, error) {
 	lock, err := c.acquire(ctx, candidacy(name, value), options)
 	if err != nil {

@@ -117,6 +117,18 @@ func TestJoin_AfterALoss_WaitsForTheOldWork(t *testing.T) {
 	matches(t, receive(t, result), coord.ErrCancelled)
 }
 
+func TestJoin_LetsGoOfABrokenShard_WhenItsWorkHasEnded(t *testing.T) {
+	t.Parallel()
+	jobs, _, _ := join(t, connect(t, coord.Config{}), "", 1)
+	broken := receive(t, jobs)
+	coordctl(t, "", "group", "break", t.Name(), "0")
+	receive(t, broken.ctx.Done())
+	time.Sleep(200 * time.Millisecond) // for a release that comes too early
+	equal(t, strings.Contains(ask("GET", "groups/"+t.Name()), `"stopping":true`), true)
+	close(broken.finish)
+	close(receive(t, jobs).finish)
+}
+
 func TestJoin_WhosePollsHang_FindsABreakAtARenewal(t *testing.T) {
 	t.Parallel()
 	server := coordtest.Start(t)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"sync"
 )
 
 // A Guardian is a *Lock, a *Leadership, a *Shard, a *Run, or the token of another process's.
@@ -18,8 +19,9 @@ type Guardian interface {
 // Guard makes a write fail with ErrStaleToken unless the lock is held in the step that applies it.
 //
 // A write without Guard is guarded by the innermost exclusive hold of the same client that its context
-// derives from, until that hold is released. It fails unsent if that hold, or one around it, is known
-// to be lost. A context that derives from no hold, such as context.Background(), implies no guard.
+// derives from, until that hold is released. The release waits for such writes. They fail unsent if
+// that hold, or one around it, is known to be lost. A context that derives from no hold, such as
+// context.Background(), implies no guard.
 func Guard(lock Guardian) Option {
 	if value := reflect.ValueOf(lock); !value.IsValid() || value.IsZero() {
 		return Option{}
@@ -81,33 +83,86 @@ type scope interface {
 	ownErr() error // Err, without regard to outer holds
 	// implies returns the guard for writes, which may be nil, and whether the scope lasts.
 	implies() (guard Guardian, lasts bool)
+	writes() *writeGate
+}
+
+// A writeGate counts the writes in flight that have taken a hold's guard implicitly. Its release
+// would otherwise overtake those of goroutines that the work has not awaited, and fail them.
+type writeGate struct {
+	mu       sync.Mutex
+	inFlight sync.WaitGroup
+	closed   chan struct{} // nil until close begins; closed when that returns
+}
+
+// enter reports whether the write may take the guard, and must then call leave. A write that is too
+// late waits until the hold's context has ended, or it would be sent without a guard.
+func (g *writeGate) enter(ctx context.Context) bool {
+	g.mu.Lock()
+	closed := g.closed
+	if closed == nil {
+		g.inFlight.Add(1)
+	}
+	g.mu.Unlock()
+	if closed != nil {
+		select {
+		case <-closed:
+		case <-ctx.Done():
+		}
+	}
+	return closed == nil
+}
+
+func (g *writeGate) leave() { g.inFlight.Done() }
+
+// close waits for the writes while the session lasts, and then ends the hold's context. Only the
+// first call does anything.
+func (g *writeGate) close(s *session, cancel context.CancelFunc) {
+	closed := make(chan struct{})
+	g.mu.Lock()
+	earlier := g.closed
+	if earlier == nil {
+		g.closed = closed
+	}
+	g.mu.Unlock()
+	if earlier != nil {
+		<-earlier
+		return
+	}
+	defer close(closed)
+	defer cancel()
+	idle := make(chan struct{})
+	go func() { g.inFlight.Wait(); close(idle) }()
+	select {
+	case <-idle:
+	case <-s.renewing.Done():
+	}
 }
 
 // The key for the innermost holdContext of a client that a context derives from.
 type scopeKey struct{ client *Client }
 
-// impliedGuard returns the guard of a write that was given none, or nil.
-func (c *Client) impliedGuard(ctx context.Context) (Guardian, *Error) {
-	var innermost Guardian
+// impliedGuard returns the guard of a write that was given none, or nil. If it returns a gate, even
+// with an error, the write must leave that.
+func (c *Client) impliedGuard(ctx context.Context) (innermost Guardian, entered *writeGate, err *Error) {
 	for outer := ctx; ; {
 		held, found := outer.Value(scopeKey{c}).(holdContext)
 		if !found {
-			return innermost, nil
+			return innermost, entered, nil
 		}
 		outer = held.Context
 		guard, lasts := held.scope.implies()
-		if lasts && innermost == nil {
-			innermost = guard
+		if lasts && guard != nil && innermost == nil && held.scope.writes().enter(ctx) {
+			innermost, entered = guard, held.scope.writes()
 		}
 		// The cluster checks only one guard, and may still accept a session that is past its deadline.
 		var loss *Error
 		if lasts && innermost != nil && errors.As(held.scope.ownErr(), &loss) && errors.Is(loss, ErrLockLost) {
 			if ctx.Err() != nil {
-				return nil, contextError(ctx, nil)
+				return nil, entered, contextError(ctx, nil)
 			}
 			refusal := newError(ErrStaleToken, "the write was not sent after a loss: %s", loss.Message)
 			refusal.cause, refusal.loss = ErrLockLost, loss
-			return nil, refusal
+			return nil, entered, refusal
 		}
 	}
 }

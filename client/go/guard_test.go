@@ -134,6 +134,67 @@ func TestHold_GuardsItsWrites_UntilItsRelease(t *testing.T) {
 	}
 }
 
+// holdBack returns when the write, which runs in the background, has reached the proxy.
+func (s *stage) holdBack(t *testing.T, working context.Context, until <-chan struct{}) <-chan error {
+	arrived, result := make(chan struct{}, 16), make(chan error, 1)
+	s.proxy.inject("PUT /v1/kv/", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		arrived <- struct{}{}
+		<-until
+		forward.ServeHTTP(w, r)
+	})
+	go func() { result <- s.put(working) }()
+	receive(t, arrived)
+	return result
+}
+
+func TestRelease_WaitsForTheWritesInFlight(t *testing.T) {
+	for name, hold := range holders {
+		hold, endsTheContext := hold, name == "Lead" || name == "Join" // to end their loops
+		t.Run(name, func(t *testing.T) {
+			s, until := newStage(t), make(chan struct{})
+			var result <-chan error
+			hold(ctx, s, "a", func(working context.Context, _ func()) {
+				if endsTheContext {
+					working = uncancelled{working}
+				}
+				result = s.holdBack(t, working, until)
+				time.AfterFunc(300*time.Millisecond, func() { close(until) })
+			})
+			matches(t, receive(t, result), nil)
+		})
+	}
+}
+
+func TestRelease_AdmitsNoFurtherWrite_AndStopsWaitingAtALoss(t *testing.T) {
+	s, until := newStage(t), make(chan struct{})
+	lock := must(s.Lock(ctx, "a"))
+	first := s.holdBack(t, uncancelled{lock.Context()}, until)
+	released, late := make(chan error, 1), make(chan error, 1)
+	go func() { released <- lock.Release() }()
+	time.Sleep(300 * time.Millisecond) // nothing shows that it waits
+	go func() { late <- failure(s.Delete(lock.Context(), "other")) }()
+	time.Sleep(300 * time.Millisecond)
+	equal(t, len(released)+len(late), 0)
+
+	s.BreakLock("a")
+	matches(t, failure(s.Delete(ctx, "other", coord.Guard(lock))), coord.ErrStaleToken)
+	matches(t, receive(t, released), coord.ErrLockLost)
+	matches(t, receive(t, late), context.Canceled, coord.NotApplied)
+	close(until)
+	matches(t, receive(t, first), coord.ErrStaleToken)
+}
+
+func TestUnguardedHold_LeavesTheOuterGuard(t *testing.T) {
+	s := newStage(t)
+	outer := must(s.Lock(ctx, "outer"))
+	inner := must(s.Lock(outer.Context(), "inner", coord.Unguarded()))
+	equal(t, s.guardOf(inner.Context()), guardFor("outer", outer))
+	matches(t, s.Join(inner.Context(), "group", "", 1, func(working context.Context, _ *coord.Shard) error {
+		equal(t, s.guardOf(working), guardFor("outer", outer))
+		return errWork
+	}, coord.Unguarded()), errWork)
+}
+
 func TestImpliedGuard_CoversWritesToKeys_AndNothingElse(t *testing.T) {
 	s := newStage(t)
 	lock := must(s.Lock(ctx, "a"))

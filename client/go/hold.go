@@ -19,6 +19,7 @@ type hold struct {
 
 	ctx    context.Context
 	cancel context.CancelFunc
+	gate   writeGate
 
 	ending sync.Mutex // serializes the holder's numbered writes
 	// Under the session's mutex. Once released is set, the session may serve somebody else.
@@ -91,10 +92,18 @@ func (h *hold) ownErr() error {
 func (h *hold) implies() (guard Guardian, lasts bool) {
 	h.session.mu.Lock()
 	defer h.session.mu.Unlock()
-	if h.claim.isExclusive() {
+	if h.claim.isExclusive() && !h.claim.unguarded {
 		guard = &Lock{h}
 	}
 	return guard, !h.released
+}
+
+func (h *hold) writes() *writeGate { return &h.gate }
+
+// stop ends the context, but first waits for the writes that it guards.
+func (h *hold) stop() {
+	h.session.check()
+	h.gate.close(h.session, h.cancel)
 }
 
 // A holdContext checks the deadline whenever it is asked, and carries the hold to the work's writes.
@@ -132,8 +141,8 @@ func (c holdContext) Value(key any) any {
 // end ends the context, then calls giveUp unless it is too late. It does so once.
 func (h *hold) end(giveUp func() *Error) error {
 	s := h.session
+	h.stop()
 	s.check()
-	h.cancel()
 	h.ending.Lock()
 	defer h.ending.Unlock()
 	s.mu.Lock()
@@ -160,6 +169,7 @@ func (h *hold) broken() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.hold == h {
+		s.dismissed = true
 		s.endLocked(newError(ErrLockNotHeld, "%s was broken, or its session has ended", h.claim))
 	}
 }

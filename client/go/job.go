@@ -55,8 +55,8 @@ func NoRetry() LockOption { return func(c *claim) { c.more["no_retry"] = true } 
 func MaxTime(limit time.Duration) LockOption { return func(c *claim) { c.maxTime = &limit } }
 
 // RunOnce calls work unless the job's run is done, and waits while another caller attempts it. It
-// needs RunID or Window, and also takes Wait, MaxTime, TTL and Delay. The error is nil only if the
-// run is done, and ran reports whether by this call.
+// needs RunID or Window, and also takes Wait, MaxTime, TTL, Delay and Unguarded. The error is nil
+// only if the run is done, and ran reports whether by this call.
 //
 // An error or a panic of the work fails the attempt, and reaches the caller. The work's context ends
 // with ctx and at a loss. The work must then return, and even nil does not make the run done.
@@ -90,6 +90,7 @@ func (r *Run) perform(caller context.Context, work func(context.Context, *Run) e
 	if limit != nil {
 		limited, cancel := context.WithTimeout(r.lock.ctx, *limit)
 		defer cancel()
+		defer r.lock.stop() // first, or cancel would end the writes in flight
 		working = holdContext{limited, r.lock.session, r.lock.hold}
 	}
 	if working.Err() == nil {

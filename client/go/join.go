@@ -18,7 +18,7 @@ const releasesMax = 4096 // in one request: a member's limit
 
 // Join is a worker of a group until ctx ends, and publishes the value, such as its address. All
 // workers must name the same number of shards. With 0 the group is a registry, and work must be nil.
-// The options are TTL, Delay, OnError, WorkerID and ReturnWithin.
+// The options are TTL, Delay, Unguarded, OnError, WorkerID and ReturnWithin.
 //
 // It runs work in a goroutine for each shard that it gets. The work's context ends when the shard is
 // wanted back or lost, and with ctx. The shard is released when that context has ended and the work
@@ -203,14 +203,14 @@ func (w *worker) own(ctx context.Context, shard, previous *Shard) {
 			w.loop.fail(fmt.Errorf("coord: the work for %s has ended its goroutine without returning", shard))
 		}
 		<-shard.ctx.Done()
-		held := shard.giveUp()
+		releases := shard.giveUp()
 		go func() { // a grant that never started is released before that
 			if previous != nil {
 				<-previous.done
 			}
 			close(shard.done)
 		}()
-		if held {
+		if releases {
 			select {
 			case w.stopped <- shard:
 			case <-ctx.Done():

@@ -140,7 +140,10 @@ func (c *Client) DeleteRange(ctx context.Context, keys Range, options ...Option)
 func (c *Client) write(ctx context.Context, r *request, options []Option, result any) error {
 	guard, others, err := splitGuard(options)
 	if err == nil && guard == nil && !r.readOnly {
-		guard, err = c.impliedGuard(ctx)
+		var entered *writeGate
+		if guard, entered, err = c.impliedGuard(ctx); entered != nil {
+			defer entered.leave()
+		}
 	}
 	if err != nil {
 		return err

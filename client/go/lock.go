@@ -10,8 +10,8 @@ import (
 )
 
 // A Lock is held until Release, or until it is lost. The holder learns of a loss before anybody
-// else can have the lock, unless an operator breaks it or the machine's clock stops. Only fencing
-// covers every case: see Guard and Token.
+// else can have the lock, unless an operator skips the wait after a break, or the machine's clock
+// stops. Only fencing covers every case: see Guard and Token.
 type Lock struct{ *hold }
 
 // A LockOption is an option of Lock, LockAll, Campaign, Lead, Join or RunOnce.
@@ -26,6 +26,7 @@ type claim struct {
 	delay time.Duration
 	more  arguments
 
+	unguarded    bool
 	onError      func(error)
 	returnWithin time.Duration
 	loop         *loop          // of Lead
@@ -54,6 +55,9 @@ func Take(k int) LockOption { return func(c *claim) { c.more["take"] = k } }
 // Delay keeps the lock free for that long if it is lost instead of released. It protects a
 // resource that cannot check a fencing token.
 func Delay(delay time.Duration) LockOption { return func(c *claim) { c.delay = delay } }
+
+// Unguarded keeps the hold from guarding the writes that get its context. Guard still applies.
+func Unguarded() LockOption { return func(c *claim) { c.unguarded = true } }
 
 // WorkerID gives Join an id that outlasts the process, such as its pod's name. All workers with one
 // id have one share. One of them is active, and the newest of the others takes over from it.
@@ -84,9 +88,10 @@ func (c *Client) LockAll(ctx context.Context, names []string, options ...LockOpt
 // the first read and with every write, and have that system refuse a token below the stored one.
 func (l *Lock) Token() uint64 { return l.token }
 
-// Release ends the lock's Context and releases the lock, so stop the work first. The error matches
-// ErrLockLost if the lock was lost before. After any other error, the client keeps trying until
-// the cluster responds or the client is closed. Further calls return the same result.
+// Release waits for the writes that the lock's Context guards, ends that context, and releases the
+// lock, so stop the work first. Call it after a loss too: after a break, the next holder waits for
+// it. The error matches ErrLockLost if the lock was lost before. After any other error, the client
+// keeps trying until the cluster responds or the client is closed. Further calls return the same result.
 func (l *Lock) Release() error {
 	return l.end(func() *Error {
 		s := l.session

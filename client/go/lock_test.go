@@ -178,6 +178,37 @@ func TestBreak_OfOneSharedHolder_IsReportedToThatOne(t *testing.T) {
 	matches(t, other.Release(), nil)
 }
 
+func TestRelease_AfterABreakOrAKill_LetsGo_AndKeepsTheDelay(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{TTL: time.Hour})
+	for i, delay := range []time.Duration{0, time.Hour, 0, time.Hour} {
+		name := fmt.Sprint("letting-go/", i)
+		lock := must(client.Lock(ctx, name, coord.Delay(delay)))
+		if i < 2 {
+			ask("DELETE", fmt.Sprint("locks/", name, "?break&token=", lock.Token()))
+		} else {
+			ask("DELETE", fmt.Sprint("sessions/", must(client.LockInfo(ctx, name)).Holders[0].Session, "?kill"))
+		}
+		matches(t, failure(client.Delete(lock.Context(), name)), coord.ErrLockLost)
+		isStopping := func() bool { return strings.Contains(ask("GET", "locks/"+name), `"stopping":true`) }
+		time.Sleep(200 * time.Millisecond) // for a session that is closed too early
+		equal(t, isStopping(), true)
+		matches(t, lock.Release(), coord.ErrLockLost)
+		eventually(t, "it has let go", func() bool { return !isStopping() })
+		equal(t, len(must(client.LockInfo(ctx, name)).Delayed), i%2)
+	}
+}
+
+func TestServer_SkipsTheWaitAfterABreak_OnlyWithoutADelay(t *testing.T) {
+	s := newStage(t)
+	for i, delay := range []time.Duration{0, time.Hour} {
+		name := fmt.Sprint(i)
+		must(s.Lock(ctx, name, coord.Delay(delay)))
+		s.BreakLock(name)
+		equal(t, len(must(s.LockInfo(ctx, name)).Delayed), i)
+	}
+}
+
 // The rate limit applies to the look at the lock, but not to renewals.
 func TestBreak_ThatCannotBeVerified_StillEndsTheLock(t *testing.T) {
 	slow(t)

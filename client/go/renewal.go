@@ -142,7 +142,7 @@ func (s *session) extend(sent time.Duration) {
 
 func (s *session) noteFailure(err *Error) {
 	if hasEnded(err) {
-		s.end(newError(ErrSessionExpired, "session %d has expired or was closed", s.id))
+		s.dismiss()
 	} else if err.isDenial() {
 		s.end(newError(err.Code, "session %d could not be renewed: %s", s.id, err.Message))
 	} else if held := s.breakable(); held != nil && held.claim.loop != nil && err.Code == ErrWrongCluster && s.client.directory.isReplaced() {

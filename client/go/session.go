@@ -34,6 +34,7 @@ type session struct {
 	validUntil time.Duration // by uptime
 	err        *Error        // why it has ended; never reset
 	renewErr   *Error        // of the last renewal
+	dismissed  bool          // the cluster has ended it or its lock, so closing it skips no delay
 	hold       *hold         // what ends with it; cleared by a release in time
 }
 
@@ -43,7 +44,7 @@ func (s *session) write(ctx context.Context, r *request, result any) *Error {
 	r.number = fmt.Sprintf("%d/%d", s.id, s.number)
 	err := s.client.send(ctx, r, result)
 	if err != nil && err.Code == ErrSessionExpired {
-		s.end(newError(ErrSessionExpired, "session %d has expired or was closed", s.id))
+		s.dismiss()
 	}
 	return err
 }
@@ -94,6 +95,14 @@ func (s *session) end(cause *Error) {
 	s.endLocked(cause)
 }
 
+// dismiss is end for a session that the cluster no longer has, as after a kill.
+func (s *session) dismiss() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dismissed = true
+	s.endLocked(newError(ErrSessionExpired, "session %d has expired or was closed", s.id))
+}
+
 func (s *session) endLocked(cause *Error) {
 	if s.err != nil {
 		return
@@ -111,7 +120,7 @@ func (s *session) discard() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		// Closing it would pass on a lock whose holder may be working, or skip a lost lock's delay.
-		s.mustExpire = s.hold != nil && (!s.hold.released || s.hold.claim.delay > 0)
+		s.mustExpire = s.hold != nil && (!s.hold.released || (s.hold.claim.delay > 0 && !s.dismissed))
 		s.endLocked(newError(ErrSessionExpired, "session %d was closed", s.id))
 		close(s.discarded)
 	})
@@ -142,8 +151,8 @@ func (s *session) run(opened time.Duration) {
 	}
 }
 
-// Closing the session passes its lock on, so that waits until the holder has stopped. Some never
-// release a lost lock: awaitDiscard returns false once the session has expired.
+// Closing the session passes its lock on, also after a break or a kill, so that waits until the holder
+// has stopped. Some never release a lost lock: awaitDiscard returns false once the session has expired.
 func (s *session) awaitDiscard() bool {
 	ticker := time.NewTicker(s.ttl)
 	defer ticker.Stop()

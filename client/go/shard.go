@@ -16,7 +16,8 @@ type Shard struct {
 	stop  context.CancelFunc
 	done  chan struct{}         // closed when its work, and that of earlier grants, has ended
 	ended atomic.Pointer[Error] // why it is no longer held; set once
-	over  atomic.Bool           // it was released, or would have been without its loss
+	gate  writeGate
+	over  atomic.Bool // it was released, or would have been without its loss
 
 	trouble trouble
 	shown   mark // what the cluster has; only for sendMarks
@@ -46,7 +47,14 @@ func (s *Shard) String() string { return fmt.Sprintf("shard %d of %s", s.number,
 
 func (s *Shard) guard() string { return ShardToken(s.worker.claim.names[0], s.number, s.token).guard() }
 
-func (s *Shard) implies() (guard Guardian, lasts bool) { return s, !s.over.Load() }
+func (s *Shard) implies() (guard Guardian, lasts bool) {
+	if !s.worker.claim.unguarded {
+		guard = s
+	}
+	return guard, !s.over.Load()
+}
+
+func (s *Shard) writes() *writeGate { return &s.gate }
 
 func (s *Shard) verify(ctx context.Context) *Error { return s.worker.verify(ctx) }
 
@@ -59,8 +67,15 @@ func (s *Shard) broken() {
 	s.stop()
 }
 
-// giveUp reports whether the shard was held until now.
+// giveUp reports whether to send a release. The next owner of a broken shard waits for one too.
 func (s *Shard) giveUp() bool {
+	if s.ownErr() == nil {
+		s.gate.close(s.worker.session, s.stop)
+	}
 	s.over.Store(true)
-	return s.ownErr() == nil && s.ended.CompareAndSwap(nil, newError(ErrLockNotHeld, "%s was released", s))
+	if s.worker.session.check() != nil {
+		return false
+	}
+	s.ended.CompareAndSwap(nil, newError(ErrLockNotHeld, "%s was released", s))
+	return true
 }

@@ -5,7 +5,11 @@ package coord
 // found and a silent one delays nothing.
 
 import (
+	"bufio"
 	"context"
+	"io"
+	"net"
+	"net/http"
 	"time"
 )
 
@@ -126,7 +130,9 @@ func (d *directory) prepare(link *connection, greets bool) {
 			}
 			link.awaitedUntil, link.probedAt = uptime()+patience, uptime()
 			d.mu.Unlock()
-			seen, err = link.greet(ctx, isMember)
+			if seen, err = link.greet(ctx, isMember); err == nil && d.known() == nil {
+				err = d.client.compareAddresses(ctx, seen, firstSurveyGrace+uptime()-began)
+			}
 			d.mu.Lock()
 		}
 		t.preparing = without(t.preparing, link)
@@ -312,6 +318,45 @@ func mainView(views []*view) (*view, *Error) {
 		}
 	}
 	return main, nil
+}
+
+// compareAddresses fails if the name at which the view was seen also has an address in another cluster.
+// Such a name counts for neither. Silent addresses and members that have not joined are ignored.
+func (c *Client) compareAddresses(ctx context.Context, seen *view, patience time.Duration) *Error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	name, _, _ := net.SplitHostPort(seen.address)
+	addresses, _ := c.dialer.resolve(ctx, name)
+	if len(addresses) < 2 {
+		return nil
+	}
+	foreign := make([]bool, len(addresses))
+	race(ctx, len(addresses), 0, func(ctx context.Context, i int) bool {
+		cluster := c.clusterAt(ctx, seen.address, addresses[i])
+		foreign[i] = cluster != "" && cluster != "0" && cluster != seen.Cluster
+		return foreign[i]
+	})
+	if contains(foreign, true) {
+		return newError(ErrWrongCluster, "the addresses of %s belong to different clusters: was --initial-cluster forgotten?", name)
+	}
+	return nil
+}
+
+// clusterAt returns the id of the cluster at one address of the endpoint, or "". It sends no credentials.
+func (c *Client) clusterAt(ctx context.Context, endpoint, address string) string {
+	socket, failure := c.dialer.dialAt(ctx, endpoint, []string{address})
+	if failure != nil {
+		return ""
+	}
+	defer socket.Close()
+	defer onDone(ctx, func() { socket.SetDeadline(time.Now()) })()
+	encoded := (&request{method: http.MethodGet, path: "login"}).encode(endpoint, "", nil)
+	encoded.Write(socket) // the read fails too
+	response, err := http.ReadResponse(bufio.NewReader(io.LimitReader(socket, headBytesMax)), encoded)
+	if err != nil {
+		return ""
+	}
+	return response.Header.Get(clusterHeader)
 }
 
 func (v *view) membersAt(address string) (count int) {

@@ -182,7 +182,7 @@ func block(t *testing.T, client *coord.Client, options ...coord.LockOption) (hun
 		hung, other = other, hung
 	}
 	close(other.finish)
-	coordctl(t, "", "group", "break", t.Name(), "0")
+	coordctl(t, "", "group", "break", t.Name(), "0", "--skip-delay")
 	receive(t, hung.ctx.Done())
 	return hung, other, jobs, leave, result
 }

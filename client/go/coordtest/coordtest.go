@@ -76,7 +76,8 @@ func (s *Server) Resume() {
 }
 
 // BreakLock takes a lock from all its holders, as an operator can. Their guards fail at once, and
-// their contexts end within a quarter of the TTL.
+// their contexts end within a quarter of the TTL. Unless the hold has a Delay, the next holder does
+// not wait for them, as with --skip-delay.
 func (s *Server) BreakLock(name string) {
 	s.t.Helper()
 	s.breakGrants("lock", name, 0)
@@ -98,20 +99,27 @@ func (s *Server) breakGrants(kind, name string, shard int) {
 	s.t.Helper()
 	action, target := fmt.Sprintf("breaking the %s %q", kind, name), kind+"s/?name="+url.QueryEscape(name)
 	var shown struct {
-		Holders, Shards []struct {
-			Number int
-			Token  uint64
+		Holders, Workers, Shards []struct {
+			Number  int
+			Token   uint64
+			Session string
+			DelayMs int64 `json:"delay_ms"`
 		}
 	}
 	s.check(action, s.call(http.MethodGet, target, &shown))
+	delayed := map[string]bool{}
+	for _, holder := range append(shown.Holders, shown.Workers...) {
+		delayed[holder.Session] = holder.DelayMs > 0
+	}
 	if kind == "group" {
 		action, target = fmt.Sprint(action, ", shard ", shard), fmt.Sprint(target, "&shard=", shard)
 	}
 	held := false
 	for _, grant := range append(shown.Holders, shown.Shards...) {
-		if grant.Number == shard && grant.Token != 0 {
+		if grant.Number == shard && grant.Session != "" {
 			held = true
-			s.check(action, s.call(http.MethodDelete, fmt.Sprint(target, "&break&token=", grant.Token), nil))
+			terms := fmt.Sprintf("&break&token=%d&skip_delay=%t", grant.Token, !delayed[grant.Session])
+			s.check(action, s.call(http.MethodDelete, target+terms, nil))
 		}
 	}
 	if !held {

@@ -151,7 +151,7 @@ class Scenario(contextlib.ExitStack):
             holder = self.request("GET", path)["holders"][0]
             self.request("DELETE", f"{path}?break&token={holder['token']}")
             self.assert_stops("was lost")
-            self.request("DELETE", f"sessions/{holder['session']}")
+            assert holder["session"] not in str(self.request("GET", "sessions")), "the next holder must wait for a TTL"
 
     def stops_when_a_renewal_is_refused(self):
         self.start()

@@ -13,13 +13,21 @@
 exec timeout 0 sh -eu /dev/fd/3 3<<'EOF'
 members='10.0.0.1:4701 10.0.0.2:4701 10.0.0.3:4701' login=${COORDCTL_TOKEN:+Authorization: Bearer $COORDCTL_TOKEN}
 now() { cut -d ' ' -f 1 /proc/uptime | tr -d .; }  # in hundredths of a second
-stop() { (echo "stopped: $1" >&2) || :; kill -KILL 0; }
+send() {  # one attempt
+  echo "$login" | ${runner-} curl -s -m 2 -H @- -X "$1" ${3+--data-raw "$3"} -w ' %{http_code}' \
+    ${COORDCTL_LOGIN:+--cacert "$COORDCTL_LOGIN" --cert "$COORDCTL_LOGIN"} \
+    "http${COORDCTL_LOGIN:+s}://${members%% *}/v1/$2"
+}
+after_the_kill() { login=$(cat) timeout 0 sh -c 'kill -KILL -$0; echo "$login" | "$@"' $PPID "$@"; }
+stop() {  # After a break, the next holder waits until the session is closed. A process outside the group does that.
+  (echo "stopped: $1" >&2) || :
+  [ -z "${session-}" ] || runner=after_the_kill send DELETE "sessions/$session" >/dev/null || :
+  kill -KILL 0
+}
 field() { printf %s "$answer" | sed -n "s/.*\"$1\":\"*\([0-9][0-9]*\).*/\1/p"; }
 call() {  # only for requests that are safe to repeat; sets $answer
   while :; do
-    answer=$(echo "$login" | curl -s -m 2 -H @- -X "$1" ${3+--data-raw "$3"} -w ' %{http_code}' \
-      ${COORDCTL_LOGIN:+--cacert "$COORDCTL_LOGIN" --cert "$COORDCTL_LOGIN"} \
-      "http${COORDCTL_LOGIN:+s}://${members%% *}/v1/$2") || answer=' 503'
+    answer=$(send "$@") || answer=' 503'
     case $answer in *' 2'??) return ;; *' 429' | *' 5'??) ;; *) stop "$answer" ;; esac
     members="${members#* } ${members%% *}"
     sleep 0.1
@@ -27,7 +35,7 @@ call() {  # only for requests that are safe to repeat; sets $answer
 }
 expire() {
   while kill -0 $PPID 2>/dev/null && [ "$(now)" -lt "$1" ]; do sleep 0.1; done
-  kill -0 $PPID 2>/dev/null && stop 'the session was not renewed in time' || kill -KILL 0
+  kill -0 $PPID 2>/dev/null && session='' stop 'the session was not renewed in time' || kill -KILL 0
 }
 renew() {
   while :; do

@@ -18,6 +18,10 @@ login=${COORDCTL_TOKEN:+Authorization: Bearer $COORDCTL_TOKEN}
 
 stop() {  # stop REASON
   (echo "stopped: $1" >&2)  # in a subshell, which SIGPIPE may kill
+  # After a break, the next holder waits until the session is closed. A process outside the group kills it, and does that.
+  # shellcheck disable=SC2016  # for the inner shell
+  [ -z "$session" ] || login=$login timeout 0 sh -c 'kill -KILL -$0; echo "$login" | curl -s -m 2 -H @- -X DELETE "$@"' \
+    $PPID ${COORDCTL_LOGIN:+--cacert "$COORDCTL_LOGIN" --cert "$COORDCTL_LOGIN"} "${urls%% *}/v1/sessions/$session" >/dev/null
   kill -KILL 0
 }
 
@@ -60,7 +64,7 @@ expire() {  # expire DEADLINE
     kill -0 $PPID 2>/dev/null || kill -KILL 0  # the script has ended
     sleep 0.1
   done
-  stop 'the session was not renewed in time'
+  session='' stop 'the session was not renewed in time'
 }
 
 renew() {
@@ -101,7 +105,7 @@ close() {
   exit 1
 }
 
-helpers=
+helpers='' session=''
 call POST "sessions?ttl=10s&name=$name" 2
 session=$(field id)
 start renew

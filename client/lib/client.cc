@@ -2,6 +2,7 @@
 #include "coord/client.h"
 
 #include "client/lib/handles.h"
+#include "client/lib/implied_guards.h"
 
 namespace coord {
 namespace {
@@ -16,6 +17,20 @@ class OpenWatch final : public internal::Job {
  private:
   std::shared_ptr<internal::LiveWatch> watch_;
 };
+
+// Acquires a Lock or a Leadership, which then guards the calling thread.
+template <class Op>
+typename Op::Response acquire_for_this_thread(const internal::EnginePtr& engine, Op op) {
+  bool guards = !op.options.unguarded;
+  if constexpr (std::is_same_v<Op, op::AcquireLock>)
+    guards = guards && op.options.mode == LockMode::kExclusive && op.options.permits == 1;
+  auto hold = internal::call(engine, std::move(op));
+  if (hold.ok()) {
+    internal::guard_this_thread(*engine, internal::Access::state(*hold)->live,
+                                guards ? hold->guard() : Guard::unguarded());
+  }
+  return hold;
+}
 
 }  // namespace
 
@@ -150,12 +165,18 @@ Result<Session> Client::session(milliseconds timeout) {
   return internal::call(engine_, op::DefaultSession{timeout});
 }
 
+Status Client::session_kill(LeaseId id, KillOptions options) {
+  using enum op::LeaseRevoke::Ending;
+  return internal::call(
+      engine_, op::LeaseRevoke{id, options.timeout, options.skip_delay ? kKillAtOnce : kKill});
+}
+
 Result<Lock> Client::lock(std::string name, LockOptions options) {
-  return internal::call(engine_, op::AcquireLock{std::move(name), std::move(options)});
+  return acquire_for_this_thread(engine_, op::AcquireLock{std::move(name), std::move(options)});
 }
 
 Result<Lock> Client::lock_all(std::vector<std::string> names, LockOptions options) {
-  return internal::call(engine_, op::acquire_all(std::move(names), std::move(options)));
+  return acquire_for_this_thread(engine_, op::acquire_all(std::move(names), std::move(options)));
 }
 
 Result<LockInfo> Client::lock_show(std::string name, milliseconds timeout) {
@@ -184,8 +205,8 @@ Status Client::lock_break_now(LockName lock, LockToken token, milliseconds timeo
 
 Result<Leadership> Client::campaign(std::string election, std::string value,
                                     CampaignOptions options) {
-  return internal::call(engine_,
-                        op::Campaign{std::move(election), std::move(value), std::move(options)});
+  return acquire_for_this_thread(
+      engine_, op::Campaign{std::move(election), std::move(value), std::move(options)});
 }
 
 Result<LeaderInfo> Client::leader(std::string election, milliseconds timeout) {
@@ -252,6 +273,11 @@ Result<HealthResult> Client::health(std::string endpoint, bool linearizable, mil
 Result<SettingChanged> Client::set_setting(std::string name, std::string value,
                                            milliseconds timeout) {
   return internal::call(engine_, op::ChangeSetting{std::move(name), std::move(value), timeout});
+}
+
+Result<SettingChanged> Client::replace_setting(const SettingStatus& seen, std::string value,
+                                               milliseconds timeout) {
+  return internal::call(engine_, op::ChangeSetting{seen.name, std::move(value), timeout, seen});
 }
 
 Result<SettingChanged> Client::unset_setting(std::string name, milliseconds timeout) {
@@ -353,11 +379,18 @@ Result<Evicted> Client::evict_user(std::string user, milliseconds timeout) {
   return internal::call(engine_, op::EvictUser{std::move(user), timeout});
 }
 
-Result<AuthChanged> Client::revoke_role(std::string user, std::string role, milliseconds timeout) {
+Result<Evicted> Client::evict_user_now(std::string user, milliseconds timeout) {
+  return internal::call(
+      engine_, op::EvictUser{.user = std::move(user), .timeout = timeout, .skip_delay = true});
+}
+
+Result<AuthChanged> Client::revoke_role(std::string user, std::string role, milliseconds timeout,
+                                        Gain gain) {
   return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kRevokeRole,
                                                 .user = std::move(user),
                                                 .role = std::move(role),
-                                                .timeout = timeout});
+                                                .timeout = timeout,
+                                                .gain = gain});
 }
 
 Result<AuthChanged> Client::add_identity(std::string user, std::string identity,
@@ -382,10 +415,11 @@ Result<AuthChanged> Client::add_role(std::string role, milliseconds timeout) {
                                                 .timeout = timeout});
 }
 
-Result<AuthChanged> Client::remove_role(std::string role, milliseconds timeout) {
+Result<AuthChanged> Client::remove_role(std::string role, milliseconds timeout, Gain gain) {
   return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kRemoveRole,
                                                 .role = std::move(role),
-                                                .timeout = timeout});
+                                                .timeout = timeout,
+                                                .gain = gain});
 }
 
 Result<std::vector<RoleInfo>> Client::role_list(milliseconds timeout) {

@@ -94,6 +94,7 @@ void encode(schema::Read::Builder target, const op::Range& op) {
   if (!options.cursor.empty()) target.setCursor(to_data(options.cursor));
   target.setKeysOnly(options.keys_only);
   target.setCountOnly(options.count_only);
+  target.setWholeDeletes(options.whole_deletes);
   if (!selects(options)) return;
   static_assert(static_cast<int>(SortBy::kValue) ==
                 static_cast<int>(schema::Selection::Attribute::VALUE));

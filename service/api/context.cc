@@ -13,6 +13,7 @@
 #include "service/api/writes/stored_reads.h"
 #include "service/auth/issuers.h"
 #include "service/auth/sasl/sasl.h"
+#include "service/state/locks/jobs.h"
 
 namespace coord::service {
 
@@ -117,7 +118,9 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
                  options.leader_priority, options.leader_timeout),
       levels({deps.node, deps.state, deps.applier, leader, peer_table, events, deps.clock,
               [this](const raft::Fact& fact) { notify_upkeep(*this, fact); },
-              [this](MemberId peer, const auto& why) { deps.peers.count_as_down(peer, why); }}),
+              [this](MemberId peer, const auto& why) { deps.peers.count_as_down(peer, why); },
+              [this](MemberId id) { return name_of(id); },
+              [this] { return deps.peers.listed_members().has_value(); }}),
       finisher(deps.state, deps.applier, scheduler, space, deps.clock,
                [this] { return deps.disk.store_is_nearly_full(); }),
       client_quotas(options.limits.clients, deps.clock.now),
@@ -164,6 +167,7 @@ Endpoint Context::endpoint() {
           .list_connection = [this](ClientPeer& peer) { return activity->list(peer); },
           .open_tree = [this] { return tree->open(); },
           .tree_counts = [this] { return tree->counts(); },
+          .has_jobs = [this] { return !deps.state.jobs().all().empty(); },
           .direct_sink = [this](auto sink) { return watches.direct_sink(kj::mv(sink)); },
           .shared_watches = [this](auto& shared) { return watches.shared_watches(shared); },
           .only_waits =

@@ -203,6 +203,7 @@ struct Context {
   std::shared_ptr<Prefetcher> before_proposing;
   // The reserved places that this member has granted as the leader of a term: see claim_place().
   std::map<std::pair<Term, MemberId>, Incarnation> claims;
+  raft::LogId last_setting;   // the last change of a setting that this member has proposed
   std::size_t probes = 0;     // in flight
   std::size_t snapshots = 0;  // open for reading by clients
   Instant renewal_tick;       // when the gathered renewals pass the gate; past if there are none

@@ -105,6 +105,7 @@ struct Endpoint {
   // yet.
   std::function<std::shared_ptr<TreeFeed>()> open_tree = [] { return nullptr; };
   std::function<TreeCounts()> tree_counts = [] { return TreeCounts(); };
+  std::function<bool()> has_jobs = [] { return false; };
   // A sink's capability, by which the Watch service recognizes it as direct.
   std::function<schema::WatchSink::Client(kj::Own<DirectSink>)> direct_sink =
       [](kj::Own<DirectSink> sink) { return schema::WatchSink::Client(kj::mv(sink)); };

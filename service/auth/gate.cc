@@ -76,8 +76,14 @@ bool Gate::enabled() const {
 }
 
 Status Gate::check_open() const {
-  if (why_closed_.empty() || deps_.state.access().was_ever_enabled()) return Status::success();
-  return with_retry_delay(make_error(ErrorCode::kNoQuorum, "{}", why_closed_));
+  const AccessControl& access = deps_.state.access();
+  if (why_closed_.empty() ? !access.has_lost_admin() : access.was_ever_enabled())
+    return Status::success();
+  constexpr std::string_view kAdminLost =
+      "this member serves no clients, because a salvage has lost the last administrator: set "
+      "first-admin, and restart the member";
+  return with_retry_delay(
+      make_error(ErrorCode::kNoQuorum, "{}", why_closed_.empty() ? kAdminLost : why_closed_));
 }
 
 // --- Where a call enters -------------------------------------------------------------------------

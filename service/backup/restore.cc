@@ -126,6 +126,8 @@ class NewState {
       case Table::kRemoved:
         return;
       case Table::kAuth:
+        // Access control has been on since any salvage. Table::kMeta precedes this one.
+        if (key == kEnabledKey || key == kDisabledKey) builder_.erase(Table::kMeta, kAdminLostKey);
         // In a new cluster without access control, first-admin applies again.
         if (key.starts_with(kTokenRecordPrefix) || key == kDisabledKey) return;
         break;

@@ -269,9 +269,11 @@ class Salvage {
     auto change = message.initRoot<schema::AuthChange>();
     change.setEnable();
     if (!Accounts(writer).apply(change, state_.applied().index).ok()) {
+      state_.erase(Table::kAuth, kDisabledKey);
+      state_.put(Table::kMeta, kAdminLostKey, "1");
       losses_.emplace_back(
-          "ACCESS CONTROL, if it was on: no administrator is left. Start the restored members with "
-          "first-admin, which turns it on before they serve");
+          "ACCESS CONTROL, if it was on: no administrator is left. The restored members serve no "
+          "client until first-admin has turned it on");
     } else if (!was_on) {
       losses_.emplace_back("the record of whether access control was on: it is on");
     }

@@ -9,7 +9,7 @@
 //   a node's data                    the node, unless it has children
 //   a node's record, with its ACL    the nodes below it
 //   a role                           its users, because it may have denied them something
-//   the last administrator           access control
+//   the last administrator           access control; the members then wait for first-admin
 #pragma once
 
 #include <string>

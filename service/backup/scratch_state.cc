@@ -102,13 +102,17 @@ void ScratchState::spill() {
   store.checkpoint(impl_->checkpoint, [] {});
 }
 
-Result<Revision> ScratchState::for_each_key(std::string_view prefix, Revision revision,
+Result<Revision> ScratchState::for_each_key(std::string_view prefix, Point point,
                                             const VisitKey& visit) try {
   NoObserver observer;
   const State state(tables(), observer);
   RangeQuery query{.range = {.kind = KeyRange::Kind::kPrefix, .begin = prefix},
-                   .revision = revision,
+                   .revision = point.revision,
                    .bytes_max = limits::kMiB};
+  if (point.whole_deletes) {
+    if (Status whole = state.check_whole_deletes(query.range, point.revision); !whole.ok())
+      return whole.error();
+  }
   for (std::string cursor;; query.cursor = cursor) {
     Result<RangeResult> page = state.range(query);
     if (!page.ok()) return page.error();

@@ -31,11 +31,15 @@ class ScratchState final {
   // ends all views and cursors.
   void spill();
 
-  // Visits the keys with that prefix as of a revision, and returns it. Zero: the newest. Errors:
-  // kCompacted, kFutureRevision, kIo, and those of `visit`.
+  // Visits the keys with that prefix as of a revision, and returns it. Errors: kCompacted,
+  // kFutureRevision, kInvalidArgument, kIo, and those of `visit`.
+  struct Point {
+    Revision revision;           // zero: the newest
+    bool whole_deletes = false;  // as Read.wholeDeletes
+  };
   using VisitKey = std::function<Status(std::string key, std::string value, LeaseId lease,
                                         milliseconds remaining)>;
-  Result<Revision> for_each_key(std::string_view prefix, Revision revision, const VisitKey& visit);
+  Result<Revision> for_each_key(std::string_view prefix, Point point, const VisitKey& visit);
 
   // Writes the tables as a backup. `position` must be that of their Meta record.
   Status save(raft::LogId position, const BackupLabel& label, const ByteSink& sink);

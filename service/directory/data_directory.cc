@@ -534,11 +534,19 @@ Result<std::optional<std::string>> read_file(const fs::path& path) {
   }
   if (!there) return std::optional<std::string>();
   std::ifstream in(path, std::ios::binary);
-  std::ostringstream text;
-  text << in.rdbuf();
-  // An empty file sets the failbit of `text`, which is not an error.
+  // Not by the file's size, which a pipe or a device lacks.
+  constexpr std::size_t kMebibytesMax = 64;
+  std::string text;
+  for (std::array<char, 4096> piece; in;) {
+    in.read(piece.data(), piece.size());
+    text.append(piece.data(), static_cast<std::size_t>(in.gcount()));
+    if (text.size() > kMebibytesMax << 20) {
+      return make_error(ErrorCode::kInvalidArgument, "cannot read {}: it is larger than {} MiB",
+                        path.string(), kMebibytesMax);
+    }
+  }
   if (!in.is_open() || in.bad()) return file_error("read", path);
-  return std::optional<std::string>(text.str());
+  return std::optional(std::move(text));
 }
 
 Status replace_file(const fs::path& path, const std::string& text) {

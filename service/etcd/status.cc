@@ -92,6 +92,11 @@ CallStatus to_status(const Error& error) {
     case ErrorCode::kStorageFull:
       return {Code::kResourceExhausted, "etcdserver: mvcc: database space exceeded"};
     case ErrorCode::kInvalidArgument:
+      if (error.cause == ErrorCause::kWouldGainRight) {
+        return {Code::kFailedPrecondition,
+                error.message + "; if that is intended, use coordctl with --allow-gain"};
+      }
+      [[fallthrough]];
     case ErrorCode::kReversedRange:
     case ErrorCode::kZeroTtl:
     case ErrorCode::kNotANumber:

@@ -30,10 +30,18 @@ bool invites_retry(unsigned status) {
   return status == 429 || status == 503;
 }
 
+// Empty for the causes that a client has no use for.
+std::string_view cause_name(ErrorCause cause) {
+  if (cause == ErrorCause::kWouldGainRight) return "would_gain_right";
+  if (cause == ErrorCause::kSettingChanged) return "setting_changed";
+  if (cause == ErrorCause::kPartialDelete) return "partial_delete";
+  return overload_name(cause);
+}
+
 void write_error(JsonWriter& json, unsigned status, const Error& error) {
   write_problem(json, status, to_string(error.code), error.message, error.outcome);
   if (!error.leader_hint.empty()) json.text("leader", error.leader_hint);
-  if (const auto cause = overload_name(error.cause); !cause.empty()) json.text("cause", cause);
+  if (const auto cause = cause_name(error.cause); !cause.empty()) json.text("cause", cause);
   if (error.retry_after.count() > 0) {
     json.number("retry_after_ms", static_cast<std::uint64_t>(error.retry_after.count()));
   }

@@ -24,7 +24,10 @@ Result<Secret> read_admin_password(const std::filesystem::path& path) {
 }
 
 kj::Promise<void> start_first_admin(Context& api, const ServerConfig& config) {
-  if (config.first_admin.empty()) return kj::READY_NOW;
+  if (config.first_admin.empty()) {
+    if (const Status open = api.gate.check_open(); !open) spdlog::warn("{}", open.error().message);
+    return kj::READY_NOW;
+  }
   return create_first_admin(
              api, config.first_admin,
              [path = config.first_admin_password_file] { return read_admin_password(path); })

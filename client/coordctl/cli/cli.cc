@@ -57,6 +57,11 @@ void add_grace(CLI::App& command, milliseconds& grace) {
       "Time before SIGKILL for processes that must end; a loss can shorten it; default: 5s");
 }
 
+void add_unguarded(CLI::App& command, bool& unguarded) {
+  command.add_flag("--unguarded", unguarded,
+                   "Guard the command's writes only if they pass --guard");
+}
+
 // CLI11's own conversion would read "-1" as the maximum value and "" as no value.
 CLI::Option* add_time(CLI::App& command, const std::string& name,
                       std::function<void(PointInTime)> take, const std::string& help) {
@@ -69,7 +74,7 @@ CLI::Option* add_time(CLI::App& command, const std::string& name,
   };
   return command
       .add_option_function<std::string>(name, parse,
-                                        help + ": 10m (ago), 14:30, \"2024-05-01 14:30\"")
+                                        help + ": 10m (ago), 14:30 (local), 2024-05-01T14:30Z")
       ->type_name("TIME");
 }
 

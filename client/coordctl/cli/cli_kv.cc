@@ -70,11 +70,18 @@ Guard read_guard(const std::string& given) {
 }
 
 void add_guard(CLI::App& command, Guard& target) {
+  CLI::Option* const guard =
+      command
+          .add_option_function<std::string>(
+              "--guard", [&target](const std::string& text) { target = read_guard(text); },
+              "Write only while this is held, else exit code 5; default: the enclosing exclusive "
+              "hold")
+          ->type_name("lock|election|shard");
   command
-      .add_option_function<std::string>(
-          "--guard", [&target](const std::string& text) { target = read_guard(text); },
-          "Write only if the enclosing lock, election or shard is still held; else exit code 5")
-      ->type_name("lock|election|shard");
+      .add_flag_callback(
+          "--unguarded", [&target] { target = Guard::unguarded(); },
+          "Write even if the enclosing lock, election, job or shard is lost")
+      ->excludes(guard);
 }
 
 struct ExpiryHelp {
@@ -121,15 +128,15 @@ void add_put(CLI::App& app, Action& action) {
   command.add_flag("--prev", arguments->want_previous, "Also print the previous value");
   add_guard(command, arguments->guard);
   command.footer(
-      "Prints the revision of the write. --guard takes the name and the fencing token from the\n"
-      "environment that lock, elect and group join set. To pass them explicitly, use\n"
+      "Prints the revision of the write. Under lock, elect, job run or group join, a write fails\n"
+      "if that hold is lost. To guard it elsewhere, or under another login, use\n"
       "--guard lock:NAME:TOKEN, election:NAME:TOKEN or shard:GROUP:NUMBER:TOKEN.\n\n"
       "  coordctl put greeting hello\n"
       "  coordctl put certificate --file certificate.der\n"
       "  coordctl put maintenance on --ttl 10m\n"
       "  coordctl put worker/7 busy --lease 4711\n"
       "  coordctl lock report -- sh -c './report.sh > report.txt &&\n"
-      "      coordctl put report --file report.txt --guard lock'");
+      "      coordctl put report --file report.txt'");
 }
 
 SortBy read_sort_by(const std::string& text) {
@@ -163,6 +170,11 @@ void add_selection(CLI::App& command, GetArguments& arguments, CLI::Option* pref
   add_bound("--max-mod-rev", arguments.modified.max, "last changed at revision N or earlier");
 }
 
+void add_partial(CLI::App& command, bool& partial) {
+  command.add_flag("--partial", partial,
+                   "Accept a --rev or --at at which a large delete had removed only some keys");
+}
+
 void add_get(CLI::App& app, Action& action) {
   CLI::App& command = *app.add_subcommand("get", "Read a key, or all keys with a prefix");
   auto arguments = bind_arguments<GetArguments>(command, action, get);
@@ -184,6 +196,7 @@ void add_get(CLI::App& app, Action& action) {
                  command, "--at", [arguments](PointInTime time) { arguments->at = time; },
                  "Read as of this time")
                  ->excludes(revision);
+  add_partial(command, arguments->partial);
   command
       .add_flag("--stale", arguments->stale,
                 "Read the contacted member's local state; works without a quorum")
@@ -335,6 +348,10 @@ void add_watch(CLI::App& app, Action& action) {
                    "After each change, print the old value in a line of the type `previous`");
   command.add_flag("--until-now", arguments->until_now,
                    "Exit after the changes up to the current revision; for use with --rev");
+  auto* stop = command.add_flag("--stop-on-failure", arguments->stop_on_failure,
+                                "Exit if COMMAND fails; the default with --until-now or --count");
+  command.add_flag("--keep-going", arguments->keep_going, "Continue if COMMAND fails")
+      ->excludes(stop);
   command.footer(
       "Prints one line per change, in order, without gaps or duplicates:\n"
       "REVISION<tab>put<tab>KEY<tab>VALUE or REVISION<tab>delete<tab>KEY, escaped as by get.\n"
@@ -342,8 +359,8 @@ void add_watch(CLI::App& app, Action& action) {
       "and do not count towards --count.\n\n"
       "COMMAND runs once per change, one run at a time. Its environment has COORD_WATCH_KEY,\n"
       "COORD_WATCH_TYPE (put, delete or listed) and COORD_WATCH_REVISION, and its standard\n"
-      "input is the value. The watch continues if a run fails; coordctl exits with the exit\n"
-      "code of the last run.\n\n"
+      "input is the value. A failed run stops a watch that has an end, and no other. coordctl\n"
+      "exits with the exit code of the last run.\n\n"
       "  coordctl watch config/ --prefix --list\n"
       "  coordctl watch ready --count 1\n"
       "  coordctl watch site.conf --list -- sh -c '[ $COORD_WATCH_TYPE = delete ] ||\n"
@@ -455,6 +472,7 @@ void add_export(CLI::App& app, Action& action) {
   auto* at = add_time(
       command, "--at", [arguments](PointInTime time) { arguments->at = time; },
       "Export as of this time");
+  add_partial(command, arguments->partial);
   auto* stale = command.add_flag("--stale", arguments->stale,
                                  "Read the contacted member's local state; works without a quorum");
   auto* backup =

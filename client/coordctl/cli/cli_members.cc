@@ -153,13 +153,18 @@ void add_config(CLI::App& app, Action& action) {
   set.add_option_function<std::string>(
       "VALUE", [arguments](const std::string& value) { arguments->value = value; },
       "As in coordd's settings file");
+  set.add_flag("--replace", arguments->replace, "Replace a whole list of quotas");
   set.footer(
-      "Takes effect at once, and lasts until config unset. A list replaces the whole list.\n\n"
+      "Takes effect at once, and lasts until config unset. In a list of quotas, the entries\n"
+      "with other names stay.\n\n"
       "  coordctl config set history-keep 6h\n"
       "  coordctl config set max-host-rate 10.0.0.7=100");
   CLI::App& unset = *config.add_subcommand("unset", "Return to the members' own values");
-  add_name(unset, *bind_argument<std::string>(unset, action, config_unset),
-           "A setting of config list");
+  auto removed = bind_arguments<SettingArguments>(unset, action, config_unset);
+  add_name(unset, removed->name, "A setting of config list");
+  unset.add_option_function<std::string>(
+      "ENTRY", [removed](const std::string& entry) { removed->value = entry; },
+      "Remove only this prefix, user or host from a list of quotas");
   for (CLI::App* command : config.get_subcommands({})) command->fallthrough();
 }
 

@@ -123,11 +123,19 @@ void add_ensure(CLI::App& command, bool& ensure) {
   command.add_flag("--ensure", ensure, "Succeed also if there is nothing to do, for scripts");
 }
 
-void add_name(CLI::App& command, Action& action, ExitCode (*run)(Context&, const NameArguments&),
-              const std::string& placeholder, const std::string& help) {
+void add_allow_gain(CLI::App& command, Gain& gain) {
+  command.add_flag_callback(
+      "--allow-gain", [&gain] { gain = Gain::kAllow; },
+      "Go on although a user gains a right, because the role denies it");
+}
+
+NameArguments& add_name(CLI::App& command, Action& action,
+                        ExitCode (*run)(Context&, const NameArguments&),
+                        const std::string& placeholder, const std::string& help) {
   auto arguments = bind_arguments<NameArguments>(command, action, run);
   command.add_option(placeholder, arguments->name, help)->required();
   add_ensure(command, arguments->ensure);
+  return *arguments;
 }
 
 void add_grant(CLI::App& command, GrantArguments& arguments) {
@@ -191,10 +199,10 @@ void add_user(CLI::App& app, Action& action) {
   add_name(remove, action, user_remove, "NAME", "The user");
   CLI::App& evict =
       *user.add_subcommand("evict", "End all leases, sessions, locks and shards of a user");
-  evict
-      .add_option("NAME", *bind_argument<std::string>(evict, action, user_evict),
-                  "The user, who may have been removed")
-      ->required();
+  auto evicted = bind_arguments<EvictArguments>(evict, action, user_evict);
+  evict.add_option("NAME", evicted->user, "The user, who may have been removed")->required();
+  evict.add_flag("--skip-delay", evicted->skip_delay,
+                 "Pass the holds on at once, though their holders may still run");
   user.add_subcommand("list", "List the users and their roles")->callback([&action] {
     action = user_list;
   });
@@ -204,6 +212,7 @@ void add_user(CLI::App& app, Action& action) {
   auto revoked = bind_arguments<GrantArguments>(revoke, action, user_revoke);
   add_grant(revoke, *revoked);
   add_ensure(revoke, revoked->ensure);
+  add_allow_gain(revoke, revoked->gain);
   CLI::App& bind = *user.add_subcommand("bind", "Let a platform's identity log in as a user");
   add_binding(bind, *bind_arguments<AccountArguments>(bind, action, user_bind));
   CLI::App& unbind = *user.add_subcommand("unbind", "Remove a user's identity, and end its logins");
@@ -246,7 +255,7 @@ void add_role(CLI::App& app, Action& action) {
   CLI::App& add = *role.add_subcommand("add", "Create a role without rights");
   add_name(add, action, role_add, "ROLE", "The new role");
   CLI::App& remove = *role.add_subcommand("remove", "Remove a role, also from its users");
-  add_name(remove, action, role_remove, "ROLE", "The role");
+  add_allow_gain(remove, add_name(remove, action, role_remove, "ROLE", "The role").gain);
   role.add_subcommand("list", "List the roles, one line per rule")->callback([&action] {
     action = role_list;
   });

@@ -38,6 +38,7 @@ struct GetArguments {
   bool count = false;       // print only the number of keys
   Revision revision;        // 0: the newest
   std::optional<PointInTime> at = {};
+  bool partial = false;  // read that point even if a large delete was under way
   bool stale = false;
   bool keys_only = false;
   bool value_only = false;
@@ -116,6 +117,8 @@ struct WatchArguments {
   std::uint64_t count = 0;  // events; 0: unlimited
   bool until_now = false;
   bool want_previous = false;
+  bool stop_on_failure = false;  // of the program; the default if the watch has an end
+  bool keep_going = false;
 };
 // Runs Globals::program for each change, if there is one.
 ExitCode watch(Context& context, const WatchArguments& arguments);
@@ -150,6 +153,7 @@ struct ExportArguments {
   bool leased = false;  // include keys with a lease
   Revision revision;    // 0: the newest
   std::optional<PointInTime> at = {};
+  bool partial = false;  // read that point even if a large delete was under way
   bool stale = false;
   std::string backup;  // if not empty, instead of the cluster
 };
@@ -176,7 +180,16 @@ ExitCode lease_ttl(Context& context, LeaseId id);
 ExitCode lease_list(Context& context);
 ExitCode session_list(Context& context);
 ExitCode session_show(Context& context, LeaseId id);
-ExitCode session_kill(Context& context, LeaseId id);
+struct KillArguments {
+  LeaseId id;
+  bool skip_delay = false;
+};
+ExitCode session_kill(Context& context, const KillArguments& arguments);
+// Whether a break or a kill waits for the former holder, as it does once an upgrade from 0.9 is
+// finished. Nothing if no member says.
+std::optional<bool> breaks_wait(Context& context);
+// Says when the holds pass on after a kill without --skip-delay.
+void note_after_kill(Context& context);
 
 struct LockArguments {
   std::string name;
@@ -189,6 +202,7 @@ struct LockArguments {
   milliseconds grace{5'000};
   std::optional<milliseconds> wait;  // unset: wait indefinitely; 0: do not wait
   std::vector<std::string> command;  // empty: hold until a signal arrives or the lock is lost
+  bool unguarded = false;
 };
 ExitCode lock(Context& context, const LockArguments& arguments);
 
@@ -201,6 +215,7 @@ struct ElectArguments {
   std::optional<milliseconds> wait;
   std::vector<std::string> command;
   bool again = false;
+  bool unguarded = false;
 };
 ExitCode elect(Context& context, const ElectArguments& arguments);
 
@@ -240,6 +255,7 @@ struct JoinArguments {
   bool keep_going = false;
   std::optional<std::string> id;
   milliseconds return_within{0};
+  bool unguarded = false;
 };
 ExitCode group_join(Context& context, const JoinArguments& arguments);
 ExitCode group_list(Context& context, const std::string& prefix);
@@ -263,7 +279,7 @@ ExitCode lock_history(Context& context, const LockName& lock, std::uint64_t limi
 // Force-releases the lock or election.
 struct BreakArguments {
   LockName lock;
-  bool skip_delay = false;  // start no delay, and end those that are running
+  bool skip_delay = false;  // start no wait or delay, and end those that are running
 };
 ExitCode lock_break(Context& context, const BreakArguments& arguments);
 
@@ -370,7 +386,8 @@ struct AccountArguments {
 };
 struct NameArguments {
   std::string name;
-  bool ensure = false;  // succeed if there is nothing to do
+  bool ensure = false;        // succeed if there is nothing to do
+  Gain gain = Gain::kRefuse;  // for role_remove
 };
 ExitCode user_add(Context& context, const AccountArguments& arguments);
 ExitCode user_bind(Context& context, const AccountArguments& arguments);
@@ -382,9 +399,14 @@ struct GrantArguments {
   std::string user;
   std::string role;
   bool ensure = false;
+  Gain gain = Gain::kRefuse;
 };
 ExitCode user_grant(Context& context, const GrantArguments& arguments);
-ExitCode user_evict(Context& context, std::string name);
+struct EvictArguments {
+  std::string user;
+  bool skip_delay = false;
+};
+ExitCode user_evict(Context& context, const EvictArguments& arguments);
 ExitCode user_revoke(Context& context, const GrantArguments& arguments);
 
 ExitCode role_add(Context& context, const NameArguments& arguments);
@@ -481,10 +503,11 @@ ExitCode log_level(Context& context, const LogLevelArguments& arguments);
 ExitCode upgrade_finish(Context& context);
 struct SettingArguments {
   std::string name;
-  std::optional<std::string> value;
+  std::optional<std::string> value;  // for config_unset: the name of one entry of a list
+  bool replace = false;              // the whole list
 };
 ExitCode config_set(Context& context, const SettingArguments& arguments);
-ExitCode config_unset(Context& context, std::string name);
+ExitCode config_unset(Context& context, const SettingArguments& arguments);
 ExitCode config_list(Context& context);
 // For a setting whose values differ: which, and what to do.
 std::string difference_text(const SettingStatus& setting);

@@ -2,13 +2,21 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <chrono>
+#include <functional>
+#include <optional>
+#include <ranges>
+#include <thread>
 #include <utility>
 #include <vector>
 
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/commands/users.h"
 #include "client/coordctl/io/input_file.h"
+#include "client/coordctl/rights/rights.h"
+#include "raft/base/ascii.h"
 #include "raft/base/limits.h"
+#include "raft/base/text.h"
 #include "schema/identity.h"
 #include "schema/records_json.h"
 #include "schema/rpc/line_reader.h"
@@ -53,6 +61,73 @@ ExitCode report_issuer(const Printer& out, const std::string& issuer,
              : "removed the keys of " + escape(issuer));
 }
 
+// The setting's name if it is a list of quotas. Accepts each spelling that coordd does.
+std::optional<std::string> as_quota_list(std::string_view written) {
+  std::string name = lower_case(trim(written));
+  std::ranges::replace(name, '_', '-');
+  for (const std::string_view prefix : {"--", "coord-", "coordd-"}) {
+    if (name.starts_with(prefix)) name.erase(0, prefix.size());
+  }
+  const bool is_list =
+      name == "max-host-rate" || std::ranges::contains(kQuotaKinds, name, &QuotaKind::setting);
+  return is_list ? std::optional(name) : std::nullopt;
+}
+
+Result<QuotaList> list_in_force(const SettingStatus& setting) {
+  if (setting.hidden) {
+    return make_error(ErrorCode::kPermissionDenied, "only an administrator can change {}",
+                      setting.name);
+  }
+  if (!setting.value && (setting.differs || setting.members.empty()))
+    return make_error(ErrorCode::kInvalidArgument, "{}", difference_text(setting));
+  auto list = to_quota_list(setting.value ? *setting.value : setting.members.front().value);
+  if (list) return *std::move(list);
+  return make_error(ErrorCode::kInvalidArgument,
+                    "the members' own {} is too long to read: set all of it, with --replace",
+                    setting.name);
+}
+
+// Sets the value that `edit` makes of the list in force. Starts again if the list has changed.
+ExitCode edit_quota_list(Context& context, const std::string& name,
+                         const std::function<Result<std::string>(QuotaList)>& edit) {
+  constexpr int kAttempts = 20;
+  const auto attempt = [&]() -> Result<SettingChanged> {
+    const Result<SettingsResult> all = context.client().settings();
+    if (!all) return all.error();
+    const auto seen = std::ranges::find(all->settings, name, &SettingStatus::name);
+    if (seen == all->settings.end())
+      return make_error(ErrorCode::kUnsupported, "the member has no setting {}", name);
+    Result<QuotaList> list = list_in_force(*seen);
+    if (!list) return list.error();
+    const Result<std::string> value = edit(*std::move(list));
+    if (!value) return value.error();
+    return context.client().replace_setting(*seen, *value);
+  };
+  for (int tried = 1;; ++tried) {
+    const Result<SettingChanged> changed = attempt();
+    if (changed || changed.error().cause != ErrorCause::kSettingChanged || tried == kAttempts)
+      return report_setting(context.out(), changed, /*sets=*/true);
+    std::this_thread::sleep_for(milliseconds(10 * tried));  // the member that was read may lag
+  }
+}
+
+// The limits stay as they are written, because only the leader knows their units.
+Result<std::string> merge_quotas(QuotaList list, std::string_view entries) {
+  entries = trim(entries);
+  const bool is_quoted = entries.size() > 1 && entries.front() == entries.back() &&
+                         (entries.front() == '"' || entries.front() == '\'');
+  if (is_quoted) entries = entries.substr(1, entries.size() - 2);
+  if (entries.empty()) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "VALUE is empty; to remove all entries, add --replace");
+  }
+  for (const auto item : std::views::split(entries, ',')) {
+    const std::string_view entry(item);
+    list.erase(std::string(trim(entry.substr(0, entry.rfind('=')))));
+  }
+  return fmt::format("{}{}{}", to_setting(list), list.empty() ? "" : ",", entries);
+}
+
 }  // namespace
 
 std::string difference_text(const SettingStatus& setting) {
@@ -62,23 +137,39 @@ std::string difference_text(const SettingStatus& setting) {
         fmt::format("{} has {}", escape(at.member), at.value.empty() ? "none" : brief(at.value)));
   }
   return fmt::format(
-      "{0} differs between the members{1}; `coordctl config set {0} VALUE` gives all the same",
-      escape(setting.name), setting.hidden ? "" : fmt::format(": {}", fmt::join(values, ", ")));
+      "{0} differs between the members{1}; `coordctl config set {0} VALUE{2}` gives all the same",
+      escape(setting.name), setting.hidden ? "" : fmt::format(": {}", fmt::join(values, ", ")),
+      as_quota_list(setting.name) ? " --replace" : "");
 }
 
 ExitCode config_set(Context& context, const SettingArguments& arguments) {
-  auto [name, value] = arguments;
+  auto [name, value, replace] = arguments;
   if (const std::size_t equals = name.find('='); !value && equals != std::string::npos) {
     value = name.substr(equals + 1);
     name.resize(equals);
   }
   if (!value) return context.out().usage("VALUE is missing: coordctl config set NAME VALUE");
+  if (const auto setting = as_quota_list(name); setting && !replace) {
+    return edit_quota_list(context, *setting,
+                           [&](QuotaList list) { return merge_quotas(std::move(list), *value); });
+  }
   return report_setting(context.out(), context.client().set_setting(name, *value), /*sets=*/true);
 }
 
-ExitCode config_unset(Context& context, std::string name) {
-  return report_setting(context.out(), context.client().unset_setting(std::move(name)),
-                        /*sets=*/false);
+ExitCode config_unset(Context& context, const SettingArguments& arguments) {
+  if (!arguments.value) {
+    return report_setting(context.out(), context.client().unset_setting(arguments.name),
+                          /*sets=*/false);
+  }
+  const auto setting = as_quota_list(arguments.name);
+  if (!setting) return context.out().usage(brief(arguments.name) + " is not a list of quotas");
+  bool was_there = false;  // an attempt that was reported as a conflict may have removed it
+  return edit_quota_list(context, *setting, [&](QuotaList list) -> Result<std::string> {
+    was_there = list.erase(*arguments.value) != 0 || was_there;
+    if (was_there) return to_setting(list);
+    return make_error(ErrorCode::kInvalidArgument, "{} has no entry {}; see coordctl config list",
+                      *setting, brief(*arguments.value));
+  });
 }
 
 ExitCode config_list(Context& context) {

@@ -87,7 +87,8 @@ RangeOptions options_of(const GetArguments& arguments) {
           .sort_by = arguments.sort_by,
           .descending = arguments.descending,
           .created = arguments.created,
-          .modified = arguments.modified};
+          .modified = arguments.modified,
+          .whole_deletes = arguments.prefix && !arguments.revision.is_zero() && !arguments.partial};
 }
 
 // Notes the revision of a stale read, which may be behind the cluster's.
@@ -230,11 +231,13 @@ void note_after_deletion(Context& context, const DeleteArguments& arguments,
     if (context.out().json()) return;
     // A large delete takes several revisions, and reports only its last.
     const Revision before = result.revision.prev();
-    const auto left = count_keys(context.client(), range_of(arguments), {.revision = before});
-    context.out().note(fmt::format(
-        "to read the deleted keys: coordctl get {} --prefix {}", shell_word(arguments.key),
-        !left || *left < result.deleted ? "--at TIME, with a time before this command"
-                                        : fmt::format("--rev {}", before)));
+    const auto left = count_keys(context.client(), range_of(arguments),
+                                 {.revision = before, .whole_deletes = true});
+    std::string point = "--at TIME, with a time before this command";
+    if (left ? *left >= result.deleted : left.error().cause == ErrorCause::kPartialDelete)
+      point = fmt::format("--rev {}", left ? before : left.error().revision);
+    context.out().note(fmt::format("to read the deleted keys: coordctl get {} --prefix {}",
+                                   shell_word(arguments.key), point));
   } else if (!arguments.prefix && result.deleted == 0) {
     const std::string hint = prefix_hint(context.client(), "del", arguments.key);
     if (!hint.empty()) {
@@ -261,9 +264,9 @@ ExitCode del_if(Context& context, const DeleteArguments& arguments) {
   const Compare expected = arguments.expect_value
                                ? txn::value(key) == *arguments.expect_value
                                : txn::mod_revision(key) == Revision(*arguments.expect_revision);
-  const Result<TxnResult> result = context.client().txn(
-      Txn().when(expected).then(txn::del(key, {.want_previous = arguments.want_previous})),
-      {.guard = arguments.guard});
+  const Result<TxnResult> result = context.guarded_txn(
+      arguments.guard,
+      Txn().when(expected).then(txn::del(key, {.want_previous = arguments.want_previous})));
   if (!result) return context.out().fail(result.error());
   if (!result->succeeded) return compare_failed(context.out(), key, result->actual());
   DeleteResult deleted{.revision = result->revision, .deleted = 1};
@@ -273,6 +276,14 @@ ExitCode del_if(Context& context, const DeleteArguments& arguments) {
   }
   print_deleted(context.out(), arguments, deleted);
   return ExitCode::kOk;
+}
+
+Result<DeleteResult> delete_range(Context& context, const DeleteArguments& arguments,
+                                  const KeyRange& range) {
+  return context.guarded<DeleteResult>(arguments.guard, [&](const Guard& guard) {
+    return context.client().del_range(range,
+                                      {.want_previous = arguments.want_previous, .guard = guard});
+  });
 }
 
 // A full disk limits the size of a delete, so delete the range one page at a time.
@@ -285,7 +296,7 @@ Result<DeleteResult> delete_in_parts(Context& context, const DeleteArguments& ar
     if (page->items.empty()) return total;
     std::string end = page->items.back().key + '\0';
     const Result<DeleteResult> part =
-        context.client().del_range(KeyRange::between(from, end), {.guard = arguments.guard});
+        delete_range(context, arguments, KeyRange::between(from, end));
     if (!part) return part.error();
     total.deleted += part->deleted;
     total.revision = part->revision;
@@ -301,12 +312,14 @@ ExitCode put(Context& context, const PutArguments& arguments) {
   }
   Result<std::string> value = value_to_put(arguments);
   if (!value) return context.out().fail(value.error());
-  const Result<PutResult> result = context.client().put(arguments.key, std::move(*value),
-                                                        {.lease = arguments.lease,
-                                                         .want_previous = arguments.want_previous,
-                                                         .guard = arguments.guard,
-                                                         .ttl = arguments.ttl,
-                                                         .keep_lease = arguments.keep_lease});
+  const auto result = context.guarded<PutResult>(arguments.guard, [&](const Guard& guard) {
+    return context.client().put(arguments.key, *value,
+                                {.lease = arguments.lease,
+                                 .want_previous = arguments.want_previous,
+                                 .guard = guard,
+                                 .ttl = arguments.ttl,
+                                 .keep_lease = arguments.keep_lease});
+  });
   if (!result) return context.out().fail(result.error());
   if (context.out().json()) {
     JsonWriter fields = json_object().number("revision", result->revision);
@@ -321,7 +334,7 @@ ExitCode put(Context& context, const PutArguments& arguments) {
 
 ExitCode get(Context& context, const GetArguments& arguments) {
   if (arguments.at) {
-    const Result<Revision> then = revision_at(context.client(), *arguments.at);
+    const Result<Revision> then = revision_at(context, *arguments.at);
     if (!then) return context.out().fail(then.error());
     GetArguments as_of_then = arguments;
     as_of_then.at.reset();
@@ -338,8 +351,7 @@ ExitCode del(Context& context, const DeleteArguments& arguments) {
   const Result<bool> proceed = confirm_deletion(context, arguments);
   if (!proceed) return context.out().fail(proceed.error());
   if (!*proceed) return not_confirmed(context.out());
-  Result<DeleteResult> result = context.client().del_range(
-      range_of(arguments), {.want_previous = arguments.want_previous, .guard = arguments.guard});
+  Result<DeleteResult> result = delete_range(context, arguments, range_of(arguments));
   if (!result && result.error().code == ErrorCode::kStorageFull && arguments.prefix &&
       !arguments.want_previous) {
     result = delete_in_parts(context, arguments);
@@ -360,9 +372,11 @@ ExitCode cas(Context& context, const CasArguments& arguments) {
                         : arguments.expect_revision
                             ? Expect::mod_revision(Revision(*arguments.expect_revision))
                             : Expect::absent();
-  const Result<CasResult> result = context.client().cas(
-      arguments.key, expect, std::move(*value),
-      {.guard = arguments.guard, .ttl = arguments.ttl, .keep_lease = arguments.keep_lease});
+  const auto result = context.guarded<CasResult>(arguments.guard, [&](const Guard& guard) {
+    return context.client().cas(
+        arguments.key, expect, *value,
+        {.guard = guard, .ttl = arguments.ttl, .keep_lease = arguments.keep_lease});
+  });
   if (!result) return context.out().fail(result.error());
   if (context.out().json()) {
     JsonWriter fields = json_object().number("revision", result->revision);
@@ -386,13 +400,12 @@ ExitCode increment(Context& context, const IncrementArguments& arguments) {
   if (arguments.ttl || arguments.keep_lease) {
     change.then(txn::increment(arguments.key, arguments.by, options));
   } else {
-    // A plain increment removes the key's expiry, and one that keeps it creates no key.
+    // Below level 10 a plain increment removes the expiry, and one that keeps it creates no key.
     change.when(txn::exists(arguments.key))
         .then(txn::increment(arguments.key, arguments.by, {.keep_lease = true}))
         .otherwise(txn::increment(arguments.key, arguments.by));
   }
-  const Result<TxnResult> result =
-      context.client().txn(std::move(change), {.guard = arguments.guard});
+  const Result<TxnResult> result = context.guarded_txn(arguments.guard, change);
   if (!result) return context.out().fail(result.error());
   const auto sum = std::get<TxnOperationResult::Increment>(result->results.at(0).what).number;
   context.out().result(json_object().number("revision", result->revision).integer("number", sum),

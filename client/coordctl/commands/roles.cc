@@ -163,9 +163,9 @@ std::vector<std::string> lines_of(const RoleInfo& role) {
 }
 
 ExitCode role_add(Context& context, const NameArguments& arguments) {
-  const auto& [name, ensure] = arguments;
+  const std::string& name = arguments.name;
   const Result<AuthChanged> changed = context.client().add_role(name);
-  if (ensure && !changed && changed.error().code == ErrorCode::kRoleExists) {
+  if (arguments.ensure && !changed && changed.error().code == ErrorCode::kRoleExists) {
     const Result<RoleInfo> role = find_role(context.client(), name);
     if (!role) return context.out().fail(role.error());
     std::string text =
@@ -180,18 +180,19 @@ ExitCode role_add(Context& context, const NameArguments& arguments) {
 }
 
 ExitCode role_remove(Context& context, const NameArguments& arguments) {
-  const auto& [name, ensure] = arguments;
+  const auto& [name, ensure, gain] = arguments;
   const Result<RoleInfo> role = find_role(context.client(), name);
   if (!role && role.error().code != ErrorCode::kRoleNotFound)
     return context.out().fail(role.error());
-  const Result<AuthChanged> changed = context.client().remove_role(name);
+  const Result<AuthChanged> changed = context.client().remove_role(name, {}, gain);
   if (!changed)
     return fail_unless_gone(context.out(), changed.error(), ensure,
                             json_done("unchanged").bytes("role", name));
   const ExitCode code =
       report_auth_change(context.out(), changed, json_done("removed").bytes("role", name),
                          "removed role " + escape(name));
-  if (code == ExitCode::kOk && role) note_lifted_denials(context.out(), *role, "its users");
+  if (code == ExitCode::kOk && role && gain == Gain::kAllow)
+    note_lifted_denials(context.out(), *role, "its users");
   return code;
 }
 

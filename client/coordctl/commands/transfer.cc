@@ -71,7 +71,9 @@ Result<Revision> for_each_saved_key(const ExportArguments& arguments,
   const auto state = service::ScratchState::load(*source, folder.path());
   if (!state) return state.error();
   return (*state)->for_each_key(
-      arguments.prefix, arguments.revision,
+      arguments.prefix,
+      {.revision = arguments.revision,
+       .whole_deletes = !arguments.revision.is_zero() && !arguments.partial},
       [&](std::string key, std::string value, LeaseId lease, milliseconds left) {
         return visit(
             {.key = std::move(key), .value = std::move(value), .lease = lease, .remaining = left});
@@ -344,8 +346,7 @@ class Importer final {
   Status write(std::span<const Entry> batch) {
     Txn puts;
     for (const Entry& entry : batch) puts.then(txn::put(entry.key, entry.value));
-    const Result<TxnResult> result =
-        context_.client().txn(std::move(puts), {.guard = arguments_.guard});
+    const Result<TxnResult> result = context_.guarded_txn(arguments_.guard, puts);
     if (result) {
       written_ += batch.size();
       revision_ = result->revision;
@@ -426,7 +427,7 @@ ExitCode export_keys(Context& context, const ExportArguments& arguments) {
     return out.usage("--dir needs a directory; without --dir, the keys go to standard output");
   }
   const Result<Revision> as_of =
-      arguments.at ? revision_at(context.client(), *arguments.at) : arguments.revision;
+      arguments.at ? revision_at(context, *arguments.at) : arguments.revision;
   if (!as_of) return out.fail(as_of.error());
   std::optional<FolderWriter> folder;
   if (!arguments.directory.empty()) {
@@ -452,7 +453,8 @@ ExitCode export_keys(Context& context, const ExportArguments& arguments) {
     return {};
   };
   const RangeOptions options{.revision = *as_of,
-                             .consistency = arguments.stale ? Consistency::local() : Consistency()};
+                             .consistency = arguments.stale ? Consistency::local() : Consistency(),
+                             .whole_deletes = !as_of->is_zero() && !arguments.partial};
   const Result<Revision> revision =
       arguments.backup.empty()
           ? for_each_key(context.client(), KeyRange::prefix(arguments.prefix), options, take)

@@ -9,6 +9,7 @@
 
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/io/text.h"
+#include "raft/base/date_time.h"
 #include "raft/base/text.h"
 
 namespace coord::ctl {
@@ -36,8 +37,7 @@ std::optional<ExitCode> try_to_copy(Context& context, const CopyArguments& argum
   if (record.remaining.count() != 0) options.ttl = record.remaining;
   change.then(txn::put(arguments.target, record.value, options));
   if (arguments.move) change.then(txn::del(record.key));
-  const Result<TxnResult> result =
-      context.client().txn(std::move(change), {.guard = arguments.guard});
+  const Result<TxnResult> result = context.guarded_txn(arguments.guard, change);
   if (!result) return out.fail(result.error());
   if (!result->succeeded && result->failed_compare == 0) return std::nullopt;
   if (!result->succeeded) {
@@ -75,7 +75,12 @@ Result<Revision> for_each_key(Client& client, const KeyRange& range, RangeOption
   }
 }
 
-Result<Revision> revision_at(Client& client, PointInTime time) {
+Result<Revision> revision_at(Context& context, PointInTime time) {
+  if (time.is_local) {
+    context.out().note("a time without a zone is local: reading as of " +
+                       format_time(static_cast<std::uint64_t>(time.time.count())));
+  }
+  Client& client = context.client();
   return time.ago ? client.revision_ago(time.time) : client.revision_at(time.time);
 }
 

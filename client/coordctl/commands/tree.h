@@ -16,8 +16,8 @@ KeyRange prefix_from(std::string prefix, std::string from, const std::string& to
 Result<Revision> for_each_key(Client& client, const KeyRange& range, RangeOptions options,
                               const std::function<Status(const KeyValue&)>& visit);
 
-// The revision that was the newest at that time.
-Result<Revision> revision_at(Client& client, PointInTime time);
+// The revision that was the newest at that time. Prints what a time without a zone stands for.
+Result<Revision> revision_at(Context& context, PointInTime time);
 
 // Fails as a write with that guard would. For a command that ends without a write.
 Status check_guard(Client& client, const Guard& guard);

@@ -129,7 +129,7 @@ Result<AuthChanged> complete_user(Context& context, const AccountArguments& argu
 }
 
 // For user add --ensure. Grants before it revokes, so that a right that both roles have never
-// lapses.
+// lapses. The flags state the result, and so confirm any right that the user gains.
 ExitCode update_user(Context& context, const AccountArguments& arguments,
                      Result<AuthChanged> changed) {
   const Printer& out = context.out();
@@ -159,7 +159,7 @@ ExitCode update_user(Context& context, const AccountArguments& arguments,
   for (const std::string& role : user->roles) {
     if (!changed || std::ranges::count(roles, role) != 0) continue;
     const Result<RoleInfo> found = find_role(context.client(), role);
-    changed = context.client().revoke_role(name, role);
+    changed = context.client().revoke_role(name, role, {}, Gain::kAllow);
     changes.push_back("revoked " + escape(role));
     if (changed && found) note_lifted_denials(out, *found, escape(name));
   }
@@ -301,18 +301,21 @@ ExitCode user_passwd(Context& context, const AccountArguments& arguments) {
 }
 
 ExitCode user_remove(Context& context, const NameArguments& arguments) {
-  const auto& [name, ensure] = arguments;
+  const std::string& name = arguments.name;
   const Result<AuthChanged> changed = context.client().remove_user(name);
   if (!changed)
-    return fail_unless_gone(context.out(), changed.error(), ensure,
+    return fail_unless_gone(context.out(), changed.error(), arguments.ensure,
                             json_done("unchanged").bytes("user", name));
   return report_auth_change(context.out(), changed, json_done("removed").bytes("user", name),
                             "removed user " + escape(name));
 }
 
-ExitCode user_evict(Context& context, std::string name) {
-  const Result<Evicted> ended = context.client().evict_user(name);
+ExitCode user_evict(Context& context, const EvictArguments& arguments) {
+  const std::string& name = arguments.user;
+  const Result<Evicted> ended = arguments.skip_delay ? context.client().evict_user_now(name)
+                                                     : context.client().evict_user(name);
   if (!ended) return context.out().fail(ended.error());
+  if (!arguments.skip_delay && ended->leases != 0) note_after_kill(context);
   context.out().result(
       json_object()
           .bytes("user", name)
@@ -358,11 +361,11 @@ ExitCode user_grant(Context& context, const GrantArguments& arguments) {
 }
 
 ExitCode user_revoke(Context& context, const GrantArguments& arguments) {
-  const auto& [user, role, ensure] = arguments;
+  const auto& [user, role, ensure, gain] = arguments;
   // Revoking a mistyped role would otherwise look like success.
   const Result<RoleInfo> found = find_role(context.client(), role);
   const Result<AuthChanged> changed =
-      found ? context.client().revoke_role(user, role) : found.error();
+      found ? context.client().revoke_role(user, role, {}, gain) : found.error();
   if (!changed) {
     return fail_unless_gone(context.out(), changed.error(), ensure,
                             json_done("unchanged").bytes("user", user).bytes("role", role));
@@ -370,7 +373,8 @@ ExitCode user_revoke(Context& context, const GrantArguments& arguments) {
   const ExitCode code = report_auth_change(
       context.out(), changed, json_done("revoked").bytes("user", user).bytes("role", role),
       fmt::format("{} no longer has the role {}", escape(user), escape(role)));
-  if (code == ExitCode::kOk) note_lifted_denials(context.out(), *found, escape(user));
+  if (code == ExitCode::kOk && gain == Gain::kAllow)
+    note_lifted_denials(context.out(), *found, escape(user));
   return code;
 }
 

@@ -65,7 +65,12 @@ Status replace_standard_input(std::string_view bytes) {
 class ChangeHandler final {
  public:
   // Construct this before the client, whose threads must inherit the signal mask.
-  explicit ChangeHandler(Context& context) : context_(context) {
+  ChangeHandler(Context& context, const WatchArguments& arguments)
+      : context_(context),
+        // An endless watch that stopped would miss all later changes, instead of one.
+        stops_on_failure_(
+            arguments.stop_on_failure ||
+            (!arguments.keep_going && (arguments.until_now || arguments.count != 0))) {
     if (!context.globals().program.empty()) signals_.emplace(SignalWaiter::Signals::kAll);
   }
 
@@ -122,11 +127,11 @@ class ChangeHandler final {
                fmt::format("cannot run {}: {}", program.front(), child->failure));
       return false;
     }
-    if (child->exit_code != 0) {
-      out.note(fmt::format("{} exited with code {} for revision {}", brief(program.front()),
-                           child->exit_code, record.mod_revision));
-    }
-    return child->signal == 0;
+    if (child->exit_code == 0) return child->signal == 0;
+    out.note(fmt::format("{} exited with code {} for revision {}{}", brief(program.front()),
+                         child->exit_code, record.mod_revision,
+                         stops_on_failure_ ? "; the watch stops there" : ""));
+    return child->signal == 0 && !stops_on_failure_;
   }
   bool end(ExitCode code) {
     exit_code_ = code;
@@ -134,6 +139,7 @@ class ChangeHandler final {
   }
 
   Context& context_;
+  const bool stops_on_failure_;
   std::optional<SignalWaiter> signals_;
   ExitCode exit_code_ = ExitCode::kOk;
 };
@@ -212,7 +218,7 @@ ExitCode follow(Context& context, ChangeHandler& handler, Watcher watcher, Limit
 }  // namespace
 
 ExitCode watch(Context& context, const WatchArguments& arguments) {
-  ChangeHandler handler(context);
+  ChangeHandler handler(context, arguments);
   // A watch retries indefinitely, so first check that the cluster is reachable.
   if (const Result<MembersResult> members = context.client().members(); !members) {
     return context.out().fail(members.error());

@@ -65,7 +65,8 @@ Result<std::string> unescape(std::string_view text) {
 Result<PointInTime> parse_time(const std::string& text, std::uint64_t now_ms) {
   if (const auto ago = parse_duration(text)) return PointInTime{.time = *ago, .ago = true};
   const auto point = parse_date_time(text, now_ms);
-  if (!point && parse_date_time(text + "Z", now_ms)) {
+  const bool is_local = parse_date_time(text + "Z", now_ms).has_value();
+  if (!point && is_local) {
     return make_error(ErrorCode::kInvalidArgument,
                       "'{}' needs Z or an offset, as in +01:00: daylight saving time repeats or "
                       "skips it, or this machine does not know the zone in TZ",
@@ -77,11 +78,11 @@ Result<PointInTime> parse_time(const std::string& text, std::uint64_t now_ms) {
                       "'2024-05-01 14:30' or 2024-05-01T12:34:56Z",
                       text);
   }
-  // Allow for the cluster's clock being ahead of the local one.
+  // The cluster's clock may be ahead of the local one, so the exact limit is a member's to check.
   if (*point > now_ms + 24ull * 3600 * 1000) {
     return make_error(ErrorCode::kInvalidArgument, "{} is in the future", format_time(*point));
   }
-  return PointInTime{.time = milliseconds(static_cast<std::int64_t>(*point)), .ago = false};
+  return PointInTime{.time = milliseconds(static_cast<std::int64_t>(*point)), .is_local = is_local};
 }
 
 std::vector<std::string> split_list(std::string_view text) {

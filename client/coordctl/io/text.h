@@ -24,6 +24,7 @@ Result<std::string> unescape(std::string_view text);
 struct PointInTime {
   milliseconds time{0};  // since 1970, or that long ago
   bool ago = false;
+  bool is_local = false;  // it was written without a zone
 };
 // Parses "10m" (ago), or what parse_date_time() does. Fails with kInvalidArgument.
 Result<PointInTime> parse_time(const std::string& text, std::uint64_t now_ms);

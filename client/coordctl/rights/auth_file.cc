@@ -85,7 +85,8 @@ class ClusterRights final {
     if (list && (setting.value || !setting.differs)) {
       current_.quotas[setting.name] = *list;
     } else {
-      out_.note(setting.name + " is left out until `coordctl config set` gives it one value");
+      out_.note(setting.name +
+                " is left out until `coordctl config set --replace` gives it one value");
     }
   }
 
@@ -135,6 +136,7 @@ class ClusterRights final {
     work(/*is_alone=*/true);
   }
 
+  // The file states the result, and so confirms any right that a user gains.
   Result<AuthChanged> call(Stage stage, const PlanStep& step) {
     switch (stage) {
       case Stage::kRemoveIdentity:
@@ -153,12 +155,12 @@ class ClusterRights final {
         return client_.grant_role(step.user, step.role);
       case Stage::kRevokeEarly:
       case Stage::kRevokeLate:
-        return client_.revoke_role(step.user, step.role);
+        return client_.revoke_role(step.user, step.role, {}, Gain::kAllow);
       case Stage::kUnsetEarly:
       case Stage::kUnsetRules:
         return client_.unset_rules(step.role, step.rules);
       case Stage::kRemoveRole:
-        return client_.remove_role(step.role);
+        return client_.remove_role(step.role, {}, Gain::kAllow);
       case Stage::kAddIdentity:
         break;
     }

@@ -72,6 +72,10 @@ struct AccessRule {
   friend bool operator==(const AccessRule&, const AccessRule&) = default;
 };
 
+// Whether a user may gain a right by losing a role that denies it. A refusal is kInvalidArgument,
+// with the cause kWouldGainRight.
+enum class Gain : std::uint8_t { kRefuse, kAllow };
+
 struct RoleInfo {
   std::string name = {};
   std::vector<AccessRule> rules = {};

@@ -215,6 +215,7 @@ class Client {
     return async(op::LeaseRenew{id, timeout}, std::forward<Token>(token));
   }
 
+  // Its holds pass on at once, so their work must have ended.
   Status lease_revoke(LeaseId id, milliseconds timeout = {});
   template <class Token>
   auto async_lease_revoke(LeaseId id, milliseconds timeout, Token&& token) {
@@ -255,7 +256,10 @@ class Client {
     return async(op::DefaultSession{timeout}, std::forward<Token>(token));
   }
 
-  // ---- Locks
+  // Ends another client's session or lease. Its holds end as by lock_break().
+  Status session_kill(LeaseId id, KillOptions options = {});
+
+  // ---- Locks. The blocking forms guard the writes of their thread: see lock.h.
 
   Result<Lock> lock(std::string name, LockOptions options = {});
   template <class Token>
@@ -288,8 +292,9 @@ class Client {
   Result<LockHistory> lock_history(LockName lock, std::size_t holds_max = 100,
                                    milliseconds timeout = {});
 
-  // Forcibly releases the lock (or, with LockName::election, the leadership) held with that token.
-  // That starts the holder's LockOptions::delay.
+  // Takes the lock (or, with LockName::election, the leadership) from the holder with that token.
+  // The next holder waits until that one lets go, at most for its TTL, and then for its
+  // LockOptions::delay.
   Status lock_break(LockName lock, LockToken token, milliseconds timeout = {});
   template <class Token>
   auto async_lock_break(LockName lock, LockToken fencing_token, milliseconds timeout,
@@ -297,7 +302,7 @@ class Client {
     return async(op::BreakLock{std::move(lock), fencing_token, timeout},
                  std::forward<Token>(token));
   }
-  // The same without a delay. With a token from LockInfo::delayed, ends that delay.
+  // The same without the wait and the delay. With a token from LockInfo::delayed, ends both.
   Status lock_break_now(LockName lock, LockToken token, milliseconds timeout = {});
 
   // ---- Elections
@@ -483,6 +488,10 @@ class Client {
                                      milliseconds timeout = {});
   // Returns to each member's own value.
   Result<SettingChanged> unset_setting(std::string name, milliseconds timeout = {});
+  // As set_setting(), but only while the cluster's value is that of `seen`, from settings().
+  // Otherwise fails with kInvalidArgument, and the cause kSettingChanged.
+  Result<SettingChanged> replace_setting(const SettingStatus& seen, std::string value,
+                                         milliseconds timeout = {});
   Result<SettingsResult> settings(milliseconds timeout = {});
 
   // ---- Logins
@@ -510,12 +519,15 @@ class Client {
   // continues with the new one.
   Result<AuthChanged> set_password(std::string user, Secret password, milliseconds timeout = {});
   Result<AuthChanged> remove_user(std::string user, milliseconds timeout = {});
-  // Revokes all leases and sessions of a user, also of a removed one, and ends its workers'
+  // Kills all leases and sessions of a user, also of a removed one, and ends its workers'
   // promises to return. The timeout applies to each step. After an error, call it again.
   Result<Evicted> evict_user(std::string user, milliseconds timeout = {});
+  // The same with KillOptions::skip_delay.
+  Result<Evicted> evict_user_now(std::string user, milliseconds timeout = {});
   Result<std::vector<UserInfo>> user_list(milliseconds timeout = {});
   Result<AuthChanged> grant_role(std::string user, std::string role, milliseconds timeout = {});
-  Result<AuthChanged> revoke_role(std::string user, std::string role, milliseconds timeout = {});
+  Result<AuthChanged> revoke_role(std::string user, std::string role, milliseconds timeout = {},
+                                  Gain gain = Gain::kRefuse);
   // `identity` is a certificate's URI name, or ISSUER#SUBJECT of a signed token. Both calls may be
   // repeated. Adding fails with kInvalidArgument if another user has it; removing ends its logins.
   Result<AuthChanged> add_identity(std::string user, std::string identity,
@@ -524,7 +536,8 @@ class Client {
                                       milliseconds timeout = {});
   Result<AuthChanged> add_role(std::string role, milliseconds timeout = {});
   // Also revokes the role from its users.
-  Result<AuthChanged> remove_role(std::string role, milliseconds timeout = {});
+  Result<AuthChanged> remove_role(std::string role, milliseconds timeout = {},
+                                  Gain gain = Gain::kRefuse);
   Result<std::vector<RoleInfo>> role_list(milliseconds timeout = {});
   // Adds rules to the role. Each replaces the rule with the same right and range, if there is one.
   Result<AuthChanged> set_rules(std::string role, std::vector<AccessRule> rules,

@@ -84,8 +84,10 @@ struct LeaseRenew {
 };
 struct LeaseRevoke {
   using Response = Status;
+  enum class Ending : std::uint8_t { kRevoke, kKill, kKillAtOnce };  // as schema::LeaseEnding
   LeaseId id;
   milliseconds timeout;
+  Ending ending = Ending::kRevoke;
 };
 struct LeaseGet {
   using Response = Result<LeaseInfo>;
@@ -289,12 +291,14 @@ struct EvictUser {
   using Response = Result<Evicted>;
   std::string user;
   milliseconds timeout{0};
+  bool skip_delay = false;
 };
 struct ChangeSetting {
   using Response = Result<SettingChanged>;
   std::string name;
   std::optional<std::string> value;  // nothing: unset
   milliseconds timeout;
+  std::optional<SettingStatus> expected = {};
 };
 struct ListSettings {
   using Response = Result<SettingsResult>;
@@ -361,6 +365,7 @@ struct ChangeAuth {
   std::vector<AccessRule> rules = {};
   milliseconds timeout{0};
   std::string identity = {};
+  Gain gain = Gain::kAllow;
 };
 struct ListUsers {
   using Response = Result<std::vector<UserInfo>>;

@@ -2,7 +2,7 @@
 // a thread, so they can be copied and moved freely.
 //
 // Options are aggregates, meant for designated initializers:
-//   client.put("key", "value", {.lease = lease, .guard = lock.guard()});
+//   client.put("key", "value", {.lease = lease, .want_previous = true});
 // A `timeout` of zero means ClientOptions::timeout.
 #pragma once
 
@@ -130,16 +130,22 @@ struct Guard {
   // The token of a guard that always fails, such as the guard of a Lock that holds nothing.
   static constexpr LockToken kInvalidToken = LockToken::max();
 
-  // No condition. This is the default of every option `guard`.
+  // The default of every option `guard`: the write has only the guard that its thread's holds
+  // imply. See lock.h.
   static Guard none() { return {.lock = {}, .may_be_empty = true}; }
+  // For a write that must apply even if a hold of its thread is lost, such as an error report.
+  static Guard unguarded() { return {.lock = {}, .may_be_empty = true, .opts_out = true}; }
+
+  bool is_none() const { return may_be_empty && !opts_out && token.is_zero() && lock.name.empty(); }
 
   LockName lock;
   LockToken token = {};
   std::optional<std::uint32_t> shard = {};  // if set, `lock.name` is that of a group
   bool may_be_empty = false;                // distinguishes none() from a variable that is unset
+  bool opts_out = false;                    // distinguishes unguarded() from none()
 };
 
-// The option `guard` of a write. Unlike an empty Guard, `{}` means no condition.
+// The option `guard` of a write. Unlike an empty Guard, `{}` means Guard::none().
 struct GuardOption : Guard {
   GuardOption(Guard given = none()) : Guard(std::move(given)) {}
 };
@@ -314,6 +320,9 @@ struct RangeOptions {
   bool descending = false;
   RevisionBounds created = {};
   RevisionBounds modified = {};
+  // A large delete takes many revisions. With this, a read of its range at one of them fails with
+  // the cause kPartialDelete, instead of returning the keys that were left.
+  bool whole_deletes = false;
 };
 struct RangeResult {
   std::vector<KeyValue> items = {};
@@ -367,6 +376,10 @@ struct LeaseGrantResult {
   LeaseId id = {};
   milliseconds ttl{0};
 };
+struct KillOptions {
+  bool skip_delay = false;  // as Client::lock_break_now(), also after an earlier kill
+  milliseconds timeout{0};
+};
 struct LeaseInfo {
   LeaseId id = {};
   milliseconds ttl{0};
@@ -399,6 +412,7 @@ struct LockHolder {
   LockMode mode = LockMode::kExclusive;
   std::uint32_t name_count = 0;  // the locks that it requested together, including this one
   milliseconds delay{0};         // as requested; in LockInfo::delayed, what is left
+  bool stopping = false;         // in LockInfo::delayed: it was broken, and has not let go yet
 };
 // A lock has no holders during a delay, or while its first waiter needs another lock too.
 struct LockInfo {
@@ -482,6 +496,7 @@ struct MemberStatus {
   std::vector<std::string> warnings = {};  // e.g. that plain text is served beyond loopback
   bool draining = false;                   // see Client::drain_member()
   std::string oldest_version = {};         // that can run the cluster
+  std::uint32_t feature_level_known = 0;   // the highest that this member knows
 };
 struct UpgradeResult {
   std::uint32_t feature_level = 1;

@@ -210,6 +210,7 @@ rpc::Task<Status> perform(Core& core, op::ChangeAuth& op, AuthChanged& result) {
     auto request = attempt.connection.auth().changeRequest();
     encode_auth_change(request.initChange(), op);
     request.setEnsure(op.kind == AuthKind::kEnsureUser);
+    request.setRefuseGain(op.gain == Gain::kRefuse);
     request.setDeadlineMs(attempt.deadline_ms);
     return attempt.send_raw(kj::mv(request), [&, again = attempt.again](auto answer) -> Status {
       if (answer.hasFailure()) {
@@ -239,6 +240,7 @@ rpc::Task<Status> perform(Core& core, op::EvictUser& op, Evicted& result) {
   const Send send = [&](Attempt attempt) {
     auto request = attempt.connection.lease().evictRequest();
     request.setUser(to_text(op.user));
+    request.setSkipDelay(op.skip_delay);
     request.initCursor().setLease(lease);
     request.getCursor().setGroup(to_data(group));
     request.setDeadlineMs(attempt.deadline_ms);

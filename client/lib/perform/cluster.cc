@@ -7,6 +7,7 @@
 #include "client/lib/handles.h"
 #include "client/lib/perform/perform.h"
 #include "client/lib/routing/convert.h"
+#include "schema/upgrade.h"
 
 namespace coord::internal {
 namespace {
@@ -153,6 +154,10 @@ rpc::Task<Status> perform(Core& core, op::ChangeSetting& op, SettingChanged& res
     request.setName(to_text(op.name));
     request.setValue(to_text(op.value.value_or("")));
     request.setUnset(!op.value);
+    if (op.expected) {
+      request.initExpected().setIsSet(op.expected->value.has_value());
+      request.getExpected().setValue(to_text(op.expected->value.value_or("")));
+    }
     return attempt.send(kj::mv(request), [&](auto answer) {
       result = {to_string(answer.getName()), to_string(answer.getValue()),
                 to_strings(answer.getUnconfirmed())};
@@ -164,7 +169,7 @@ rpc::Task<Status> perform(Core& core, op::FinishUpgrade& op, UpgradeResult& resu
   const Call call{.deadline = core.deadline(op.timeout),
                   .attempt_timeout = core.timeout_or_default(op.timeout) / 2,
                   .changes = true};
-  return core.calls().retry(call, [&](Attempt attempt) {
+  const Status status = co_await core.calls().retry(call, [&](Attempt attempt) {
     auto request = attempt.connection.maintenance().upgradeRequest();
     request.setStep(schema::UpgradeStep::FINISH);
     return attempt.send(kj::mv(request), [&](auto answer) {
@@ -172,6 +177,8 @@ rpc::Task<Status> perform(Core& core, op::FinishUpgrade& op, UpgradeResult& resu
                 to_strings(answer.getUnconfirmed())};
     });
   });
+  if (!status.ok()) co_return status;
+  co_return service::check_finished(static_cast<std::uint16_t>(result.feature_level));
 }
 
 rpc::Task<Status> perform(Core& core, op::ListSettings& op, SettingsResult& result) {

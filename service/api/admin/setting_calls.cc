@@ -1,8 +1,10 @@
 // Changes and reports the settings that the cluster has for all members. What they mean is the
 // server's business: see server/config/cluster_settings.h.
+#include <capnp/message.h>
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -21,10 +23,51 @@ namespace {
 
 constexpr std::uint32_t kSettingsTimeoutMs = 1000;
 
+// SettingStatus.value, for a setting from HostProcess::list_settings(). Nothing: it is not set.
+std::optional<std::string> cluster_value(const Context& api, schema::SettingStatus::Reader own) {
+  const auto here = own.getMembers()[0];
+  if (view(here.getSource()) != "cluster") return std::nullopt;
+  // A member's own report abbreviates a long list.
+  const auto& stored = api.deps.state.settings();
+  const auto whole = stored.find(own.getName().cStr());
+  const bool is_list = own.getHidden();
+  return is_list && whole != stored.end() ? whole->second : std::string(view(here.getValue()));
+}
+
+Status check_expected(const Context& api, const SettingChange& change,
+                      schema::ExpectedSetting::Reader expected) {
+  // This overwrites nothing, and may be a retry.
+  const auto& stored = api.deps.state.settings();
+  if (stored.contains(change.name) ? stored.at(change.name) == change.value : !change.value)
+    return Status::success();
+  capnp::MallocMessageBuilder message;
+  auto own = message.initRoot<schema::Maintenance::SettingsResults>();
+  api.deps.process.list_settings(own);
+  std::optional<std::string> current;
+  for (const auto setting : own.asReader().getSettings()) {
+    if (view(setting.getName()) == change.name) current = cluster_value(api, setting);
+  }
+  if (expected.getIsSet() ? current == view(expected.getValue()) : !current)
+    return Status::success();
+  return make_error(ErrorCode::kInvalidArgument,
+                    "{} was changed meanwhile: start again from its new value",
+                    printable(change.name))
+      .because(ErrorCause::kSettingChanged);
+}
+
+// Whether the log has a change of a setting that this leader has proposed, and not yet applied.
+bool has_setting_in_flight(const Context& api) {
+  return api.last_setting.term == api.deps.node.term() &&
+         api.deps.state.position().applied.index < api.last_setting.index;
+}
+
+// Proposes before it first suspends.
 rpc::Task<Status> commit_setting(Context& api, const SettingChange& change, Instant deadline) {
   Bytes command = encode_setting(change.name, change.value, api.deps.applier.stamp());
-  auto committing = api.deps.applier.commit(std::move(command), deadline);
-  const auto applied = co_await kj::mv(committing);
+  auto appended = api.deps.applier.append(std::move(command), deadline);
+  if (!appended) co_return appended.error();
+  api.last_setting = api.deps.node.status().last;
+  const auto applied = co_await kj::mv(appended->outcome);
   if (!applied) co_return applied.error();
   if (applied->failure) co_return *applied->failure;
   co_return Status::success();
@@ -45,14 +88,24 @@ rpc::Task<Status> commit_issuer(Context& api, const SettingChange& change, Insta
 }
 
 rpc::Task<Status> change_setting_locally(Context& api, ChangeSettingCall call, Instant deadline) {
-  // A new leader may not have applied the other settings yet.
   auto barrier = api.barrier.wait(deadline);
-  const Status status = co_await std::move(barrier);
+  Status status = co_await std::move(barrier);
+  while (status.ok() && has_setting_in_flight(api)) {
+    auto applying = api.deps.applier.applied(api.last_setting.index, deadline);
+    status = co_await kj::mv(applying);
+  }
   if (!status.ok()) co_return status;
+  if (!api.deps.applier.is_current()) co_return api.not_leader();
+  // The state now has every setting that the log has. Nothing may suspend before the proposal, so
+  // that these checks still hold when it is applied.
   SettingChange written{std::string(view(call.getParams().getName())), std::nullopt};
   if (!call.getParams().getUnset()) written.value = view(call.getParams().getValue());
   const Result<SettingChange> change = api.deps.process.check_setting(written);
   if (!change) co_return change.error();
+  if (call.getParams().hasExpected()) {
+    status = check_expected(api, *change, call.getParams().getExpected());
+    if (!status.ok()) co_return status;
+  }
   const bool has_keys = change->value && names_issuer(change->name);
   auto committing = (has_keys ? commit_issuer : commit_setting)(api, *change, deadline);
   const Status committed = co_await std::move(committing);
@@ -119,6 +172,7 @@ rpc::Task<void> serve_change_setting(Context& api, Flow&, ChangeSettingCall call
     request.setName(params.getName());
     request.setValue(params.getValue());
     request.setUnset(params.getUnset());
+    if (params.hasExpected()) request.setExpected(params.getExpected());
     request.setDeadlineMs(api.remaining_ms(deadline));
     return forward_call(api, call, deadline, kj::mv(request));
   };
@@ -150,17 +204,11 @@ rpc::Task<void> serve_settings(Context& api, Flow&, SettingsCall call, CallerPtr
   encode_missing(answers, out);
   api.deps.process.list_settings(out);
   for (auto setting : out.getSettings()) {
-    const auto here = setting.asReader().getMembers()[0];
-    const bool is_list = setting.getHidden();
+    const std::optional<std::string> value = cluster_value(api, setting);
     setting.setHidden(setting.getHidden() && api.gate.restricts(*caller));
-    setting.setIsSet(view(here.getSource()) == "cluster");
-    if (setting.getIsSet() && !setting.getHidden()) {
-      // A member's own report abbreviates a long list.
-      const auto& stored = api.deps.state.settings();
-      const auto whole = stored.find(setting.getName().cStr());
-      setting.setValue(is_list && whole != stored.end() ? to_text(whole->second) : here.getValue());
-    }
-    merge_setting(answers, setting);  // Cap'n Proto zeroes `here`, which this replaces
+    setting.setIsSet(value.has_value());
+    if (value && !setting.getHidden()) setting.setValue(to_text(*value));
+    merge_setting(answers, setting);
   }
 }
 

@@ -6,6 +6,7 @@
 #include <utility>
 #include <vector>
 
+#include "raft/base/date_time.h"
 #include "service/api/activity/client_activity.h"
 #include "service/api/calls.h"
 #include "service/api/codec.h"
@@ -17,6 +18,8 @@ namespace coord::service {
 namespace {
 
 constexpr std::string_view kReadMethod = "Kv.read";
+// How far a client's clock may be ahead, when it reads as of its present.
+constexpr std::uint64_t kClockToleranceMs = 5000;
 
 // The consistency that a response actually has.
 struct Got {
@@ -176,6 +179,14 @@ class ReadBatch {
     if (api_.gate.enabled()) {
       if (Status status = api_.gate.may_read(caller_, decode(read.getRange())); !status.ok()) {
         results_.emplace_back(status.error());
+        return;
+      }
+    }
+    if (read.getWholeDeletes() && read.getRevision() != 0) {
+      const Status whole = api_.deps.state.check_whole_deletes(decode(read.getRange()),
+                                                               Revision(read.getRevision()));
+      if (!whole.ok()) {
+        results_.emplace_back(whole.error());
         return;
       }
     }
@@ -453,7 +464,16 @@ rpc::Task<void> serve_revision_at(Context& api, Flow&, RevisionAtCall call, Call
   const std::uint64_t now_ms = api.deps.clock.wall_ms();
   std::uint64_t time_ms = call.getParams().getTimeMs();
   if (call.getParams().getAgo()) time_ms = now_ms - std::min(now_ms, time_ms);
-  const auto found = api.deps.state.certain_revision_at(time_ms, now_ms);
+  // The leader's clock, which dates the changes, may be ahead of this member's.
+  const State& state = api.deps.state;
+  const std::uint64_t present_ms = std::max(now_ms, state.time_of(state.revision()));
+  if (time_ms > present_ms + kClockToleranceMs) {
+    co_return refuse(api, call,
+                     make_error(ErrorCode::kInvalidArgument,
+                                "that time is in the future: the cluster's time is {}",
+                                format_time(present_ms)));
+  }
+  const auto found = state.certain_revision_at(time_ms, now_ms);
   if (!found) co_return refuse(api, call, found.error());
   auto out = respond(api, call);
   out.setRevision(found->value());

@@ -224,6 +224,8 @@ rpc::Task<void> serve_auth_change(Context& api, AuthChangeCall call, CallerPtr c
   auto command = message.initRoot<schema::AuthCommand>();
   Status status = api.gate.record(*caller, "Auth.change", api.gate.may_change(*caller, change));
   if (status.ok()) status = copy_change(change, password, command);
+  if (status.ok() && call.getParams().getRefuseGain())
+    status = api.deps.state.access().check_no_gain(change);
   if (!status.ok()) co_return refuse(api, call, status.error());
 
   AuditedCall audited(api.audit, caller, "Auth.change " + describe(command.getChange().asReader()));

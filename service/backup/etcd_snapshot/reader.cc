@@ -237,6 +237,11 @@ class BucketReader {
           "restored into Coord, this file has its users and roles, and access control is on; "
           "restored into etcd, it has none, and access control is OFF");
     }
+    if (is_own) {
+      summary.notes.emplace_back(
+          "etcd's format holds no jobs: if the cluster had any, their finished runs can run again. "
+          "A backup by coordctl snapshot save has them");
+    }
     if (is_own && summary.jumps) {
       summary.notes.emplace_back(
           "Coord wrote this file, so Coord restores it as a backup: revisions jump ahead, and the "

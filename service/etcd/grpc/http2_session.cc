@@ -43,6 +43,8 @@ constexpr std::size_t kSmallBatchBytes = 512;
 constexpr kj::Duration kResetCost = 1 * kj::MILLISECONDS;
 constexpr kj::Duration kResetDebtMax = 10'000 * kResetCost;
 
+// For the client's preface, which ends with its first frame.
+constexpr kj::Duration kPrefaceTimeout = 10 * kj::SECONDS;
 // etcd's defaults.
 constexpr kj::Duration kPingInterval = 2 * kj::HOURS;
 constexpr kj::Duration kPingTimeout = 20 * kj::SECONDS;
@@ -140,6 +142,7 @@ struct Http2Session::Callbacks {
   }
 
   static int frame_received(nghttp2_session* session, const nghttp2_frame* frame, void* user) {
+    self(user).awaiting_preface_.reset();
     if (frame->hd.type == NGHTTP2_PING && (frame->hd.flags & NGHTTP2_FLAG_ACK) != 0 &&
         std::ranges::equal(frame->ping.opaque_data, kClosingPing)) {
       self(user).commit_close();
@@ -241,7 +244,8 @@ Http2Session::Http2Session(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, 
       session_(Callbacks::new_session(*this)),
       turn_(timer.now()),
       resets_forgiven_at_(timer.now()),
-      last_input_(timer.now()) {
+      last_input_(timer.now()),
+      awaiting_preface_(timer.now()) {
   const nghttp2_settings_entry settings[] = {
       {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, std::min(streams_max, kStreamsMax)},
       {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, kHeaderBytesMax}};
@@ -446,7 +450,7 @@ void Http2Session::check_deadlines() {
     return since && now - *since >= timeout;
   };
   if (passed(writing_, frontend::kWriteTimeout) || passed(pinged_, kPingTimeout) ||
-      passed(lingering_, kLingerTime)) {
+      passed(lingering_, kLingerTime) || passed(awaiting_preface_, kPrefaceTimeout)) {
     return abort();
   }
   if (pinged_ || now - last_input_ < kPingInterval) return;

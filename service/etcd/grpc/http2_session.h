@@ -122,7 +122,7 @@ class Http2Session final {
   void abort();
 
   // Call about once a second. Closes the connection if it has taken no output for too long, or
-  // does not answer a ping.
+  // does not finish its preface or answer a ping.
   void check_deadlines();
 
  private:
@@ -158,6 +158,7 @@ class Http2Session final {
   // A leaky bucket of requests that were reset before their response: when it will be empty.
   kj::TimePoint resets_forgiven_at_;
   kj::TimePoint last_input_;
+  std::optional<kj::TimePoint> awaiting_preface_;
   std::optional<kj::TimePoint> pinged_;   // and no input since
   std::optional<kj::TimePoint> writing_;  // since when a write has been waiting
   std::optional<kj::TimePoint> lingering_;

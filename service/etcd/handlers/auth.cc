@@ -221,6 +221,7 @@ kj::Promise<RolesReply> find_role(Call& call, const std::string& role) {
 
 AuthChangeRequest new_change(Call& call) {
   auto request = call.services().getAuth().changeRequest();
+  request.setRefuseGain(true);  // etcd's clients cannot even see that a role denies something
   request.setDeadlineMs(call.deadline_ms());
   return request;
 }

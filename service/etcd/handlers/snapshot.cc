@@ -71,7 +71,7 @@ rpc::Task<CallStatus> send_database(Call& call, schema::SnapshotReader::Client r
 
 // Unlike etcd's, the snapshot has every acknowledged write. Without a quorum it is this member's
 // state, as in etcd, because operators then need it most; but it does not count as a backup.
-// Neither does a file of a cluster that has ZooKeeper's nodes, which etcd's format cannot hold.
+// Neither does it if the cluster has jobs or ZooKeeper's nodes, which etcd's format cannot hold.
 rpc::Task<CallStatus> save_snapshot(Call& call) {
   pb::Empty empty;
   const bool received = co_await call.receive(empty);
@@ -101,7 +101,8 @@ rpc::Task<CallStatus> save_snapshot(Call& call) {
   if (!status.ok()) co_return status;
   // Before the last message, because the client then disconnects. The file is good even if this
   // fails.
-  if (!local && call.shared.endpoint.tree_counts().nodes <= kBuiltInPaths.size()) {
+  const Endpoint& endpoint = call.shared.endpoint;
+  if (!local && !endpoint.has_jobs() && endpoint.tree_counts().nodes <= kBuiltInPaths.size()) {
     auto record = call.services().getMaintenance().recordBackupRequest();
     record.setDeadlineMs(kRecordBackupDeadlineMs);
     co_await record.send();

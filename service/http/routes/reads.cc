@@ -34,6 +34,7 @@ struct ReadQuery {
   std::string cursor = {};
   bool keys_only = false;
   bool count_only = false;
+  bool whole_deletes = false;
   std::optional<Selection> selection = {};
   schema::Consistency::Which consistency = schema::Consistency::LINEARIZABLE;
   std::uint64_t bound = 0;  // of the consistency: a revision, or milliseconds
@@ -101,6 +102,7 @@ kj::Promise<void> send_read(const Exchange& exchange, const ReadQuery& query, Di
   if (!query.cursor.empty()) read.setCursor(to_data(query.cursor));
   read.setKeysOnly(query.keys_only);
   read.setCountOnly(query.count_only);
+  read.setWholeDeletes(query.whole_deletes);
   if (query.selection) encode(*query.selection, read.initSelection());
   return exchange.login->send(direct);
 }
@@ -319,6 +321,9 @@ rpc::Task<Response> read_keys(Exchange& exchange) {
     if (separator == "") arguments.reject("separator", "must not be empty");
     if (separator && query.selection) arguments.reject("separator", "excludes sorting and filters");
   }
+  // Only a point that the client has chosen: a read of the present may begin during a delete.
+  query.whole_deletes =
+      !arguments.flag("partial") && !single && query.cursor.empty() && (at || query.revision != 0);
   const Preconditions conditions = single ? read_preconditions(exchange) : Preconditions();
   if (Status status = arguments.finish(); !status.ok()) co_return status.error();
 

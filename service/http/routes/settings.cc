@@ -24,6 +24,14 @@ rpc::Task<Response> change_setting(Exchange& exchange) {
     exchange.arguments->require("value");
     call.setValue(to_text(exchange.arguments->text("value").value_or("")));
   }
+  const auto expected = exchange.arguments->text("if_value");
+  if (exchange.arguments->flag("if_unset")) {
+    if (expected) exchange.arguments->reject("if_unset", "excludes \"if_value\"");
+    call.initExpected();
+  } else if (expected) {
+    call.initExpected().setIsSet(true);
+    call.getExpected().setValue(to_text(*expected));
+  }
   return plain_call(exchange, call, [sets](auto reply, JsonWriter& json) {
     json.text("name", view(reply.getName()));
     sets ? json.text("value", view(reply.getValue())) : json.null("value");

@@ -43,6 +43,8 @@ rpc::Task<Response> change_auth(Exchange& exchange, DescribeChange* describe) {
                        change.isUnsetRules();
   const bool ensure = (adds || removes) && exchange.arguments->flag("ensure");
   call.setEnsure(ensure);
+  if (change.isRemoveRole() || change.isRevokeRole())
+    call.setRefuseGain(!exchange.arguments->flag("allow_gain"));
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
   const auto reply = co_await call.send();
   bool existed = reply.getExisted();

@@ -380,11 +380,6 @@ Status derive_tls_policy(const Values& values, ServerConfig& config) {
     return invalid("{}: that port uses the TLS of the client port: add tls-cert and tls-key",
                    location_of(values, {"metrics-tls-mode"}));
   }
-  if (values.text("tls-strict-spiffe") == "false") {
-    config.warnings.push_back(
-        fmt::format("{} has no effect: a SPIFFE id never logs in by its common name",
-                    location_of(values, {"tls-strict-spiffe"})));
-  }
   for (const std::string& suite : config.tls_ciphers) {
     if (std::ranges::count(rpc::kTls12Suites, suite) +
             std::ranges::count(rpc::kTls13Suites, suite) ==

@@ -433,11 +433,6 @@ std::vector<Setting> table() {
        .help = "Whether a client certificate logs in, by its URI name or its common name",
        .default_value = "true",
        .choices = {"true", "false"}});
-  add({.name = "tls-strict-spiffe",
-       .kind = Kind::kChoice,
-       .help = "No effect: a certificate with a SPIFFE id never logs in by its common name",
-       .default_value = "true",
-       .choices = {"true", "false"}});
   add({.name = "tls-close-expired",
        .kind = Kind::kChoice,
        .field = [](auto& c) -> Field { return &c.tls_close_expired; },
@@ -600,6 +595,10 @@ Result<std::string> read_number(const Setting& setting, std::string_view text) {
   const std::vector<Unit> units = units_of(setting.kind);
   const auto number = parse_number(text, units);
   if (number && *number >= setting.min && *number <= setting.max) return std::to_string(*number);
+  if (number) {
+    return make_error(ErrorCode::kInvalidArgument, "{} is too {} ({})", printable(text),
+                      *number < setting.min ? "small" : "large", range_of(setting));
+  }
   std::string allowed;
   for (const Unit& unit : units)
     allowed += (allowed.empty() ? "; with a unit: " : ", ") + unit.name;

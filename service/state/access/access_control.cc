@@ -17,6 +17,22 @@ namespace {
 
 constexpr std::string_view kIdentityMark = "identity ";
 
+Status check_no_gain_of(const Accounts::User& user, const Accounts::Role& lost) {
+  std::vector<const RuleIndex*> rest = user.roles;
+  if (std::erase(rest, &lost.index) == 0 || has_admin(user.roles)) return Status::success();
+  for (const Rule& rule : lost.record.rules) {
+    const auto keys = rule.deny ? to_interval(rule.range()) : std::nullopt;
+    if (!keys || !allows_any(rest, rule.right, *keys)) continue;
+    return make_error(ErrorCode::kInvalidArgument,
+                      "user {} would gain a right: the role {} denies {} on {}, which another of "
+                      "the user's roles allows",
+                      printable(user.record.name), printable(lost.record.name),
+                      to_string(rule.right), rule.begin.empty() ? "all" : printable(rule.begin))
+        .because(ErrorCause::kWouldGainRight);
+  }
+  return Status::success();
+}
+
 // The inverse of identity_reference(). Zero for a token's hash, which has another length.
 Index referenced_identity(std::string_view hash) {
   if (!hash.starts_with(kIdentityMark)) return {};
@@ -284,6 +300,22 @@ Status AccessControl::check_claims(const User& owner, LeaseId lease) const {
 Status AccessControl::check_change(const Principal& who, schema::AuthChange::Reader change) const {
   const bool own = change.isSetPassword() && to_view(change.getSetPassword().getUser()) == who.user;
   return check(who, Access{.action = own ? Access::Action::kInspect : Access::Action::kAdminister});
+}
+
+Status AccessControl::check_no_gain(schema::AuthChange::Reader change) const {
+  if (!change.isRevokeRole() && !change.isRemoveRole()) return Status::success();
+  const auto role = accounts_.roles().find(
+      to_view(change.isRevokeRole() ? change.getRevokeRole().getRole() : change.getRemoveRole()));
+  if (role == accounts_.roles().end()) return Status::success();
+  if (change.isRevokeRole()) {
+    const User* user = accounts_.find_user(to_view(change.getRevokeRole().getUser()));
+    return user == nullptr ? Status::success() : check_no_gain_of(*user, role->second);
+  }
+  if (std::ranges::none_of(role->second.record.rules, &Rule::deny)) return Status::success();
+  for (const auto& [name, user] : accounts_.users()) {
+    if (Status status = check_no_gain_of(user, role->second); !status.ok()) return status;
+  }
+  return Status::success();
 }
 
 bool AccessControl::is_admin(std::string_view name) const {

@@ -55,6 +55,8 @@ class AccessControl final {
   bool enabled() const { return accounts_.enabled(); }
   // Forgets a time that ended below level 4, or before a restore.
   bool was_ever_enabled() const { return accounts_.was_ever_enabled(); }
+  // Whether a salvage has turned access control off, and it has not been on since.
+  bool has_lost_admin() const { return accounts_.has_lost_admin(); }
   // Increases whenever a decision may have changed other than by time or by the end of a lease: a
   // user, a role or enabled() has changed, a token was erased, or the state was reloaded. Members
   // may have different values.
@@ -81,6 +83,9 @@ class AccessControl final {
   Status check_renewal(const Principal& who, LeaseId lease) const;
   // Administrators may make any change, and users may set their own password.
   Status check_change(const Principal& who, schema::AuthChange::Reader change) const;
+  // Fails with the cause kWouldGainRight if the change takes a role from a user whose other roles
+  // allow something that only this role denies.
+  Status check_no_gain(schema::AuthChange::Reader change) const;
 
   bool is_admin(std::string_view user) const;
   // False for a lease of an earlier user of the same name.

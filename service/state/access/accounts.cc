@@ -248,6 +248,7 @@ void Accounts::load() {
   if (enabled && *enabled != enabled_record()) unreadable_record(Table::kAuth, kEnabledKey);
   enabled_ = enabled.has_value();
   was_disabled_ = tables.get(Table::kAuth, kDisabledKey).has_value();
+  is_salvaged_ = tables.get(Table::kMeta, kAdminLostKey).has_value();
   for (const auto at = tables.seek(Table::kAuth, kRolePrefix);
        at->valid() && at->key().starts_with(kRolePrefix); at->next()) {
     const std::string name(at->key().substr(kRolePrefix.size()));

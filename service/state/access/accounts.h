@@ -24,6 +24,9 @@ namespace coord::service {
 
 inline constexpr std::string_view kEnabledKey = "enabled";
 inline constexpr std::string_view kDisabledKey = "disabled";
+// In Table::kMeta, where every version passes over unknown keys: a salvage has found no
+// administrator, and has turned access control off. No command writes or erases it.
+inline constexpr std::string_view kAdminLostKey = "admin-lost";
 inline constexpr std::string_view kRolePrefix = "role ";
 inline constexpr std::string_view kUserPrefix = "user ";
 
@@ -89,6 +92,7 @@ class Accounts final {
 
   bool enabled() const { return enabled_; }
   bool was_ever_enabled() const { return enabled_ || was_disabled_; }
+  bool has_lost_admin() const { return is_salvaged_ && !was_ever_enabled(); }
   const Roles& roles() const { return roles_; }
   const Users& users() const { return users_; }
   const User* find_user(std::string_view name) const;
@@ -133,6 +137,7 @@ class Accounts final {
   TableWriter& writer_;
   bool enabled_ = false;  // implies that some user has Right::kAdmin
   bool was_disabled_ = false;
+  bool is_salvaged_ = false;  // see kAdminLostKey
   Roles roles_;
   Users users_;
   std::map<std::string_view, const UserRecord*> by_identity_;  // both point into `users_`

@@ -13,7 +13,7 @@ add_dependencies(coordctl_threads_test coordctl)
 
 coord_test(coordctl_integration_test
            SOURCES backup_files_test.cc coordctl_test.cc degraded_test.cc locks_test.cc mistakes_test.cc
-                   descendants_test.cc groups_test.cc jobs_test.cc security_test.cc transfer_test.cc
+                   descendants_test.cc groups_test.cc guards_test.cc jobs_test.cc security_test.cc transfer_test.cc
            DEPS integration_load OpenSSL::Crypto LABELS integration
            SLOW ThatItCannotSignal ^DegradedCluster ^StrictHealth ^MistakesWithThreeMembers HasNoCommandLeft
                 TerminatedCommand_ InterruptedStandby_ ElectAgain_ AfterARotation HungCommand_ OuterExpiry_
@@ -25,5 +25,6 @@ add_dependencies(coordctl_integration_test coordctl coordd)
 coord_python_test(Init.WritesAndRenewsItsFiles init_test.py FIRST_TIER)
 coord_python_test(LoginFiles.AreAllThatCoordctlNeeds login_file_test.py FIRST_TIER)
 coord_python_test(LoginFiles.ServeAGrowingClusterAndANewCa login_file_test.py)
+coord_python_test(Commands.RefuseOrMerge_InsteadOfDoingSomethingElse refusals_test.py FIRST_TIER)
 coord_python_test(AuthApply.MakesTheClusterMatch apply_test.py FIRST_TIER)
 coord_python_test(AuthApply.TakesAThousandTeamsAndAKill apply_test.py)

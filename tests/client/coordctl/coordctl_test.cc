@@ -251,8 +251,8 @@ TEST_F(Coordctl, WatchWithACommand_RunsItForEachChange_InOrder) {
   out({"del", "w"});
   const std::string script =
       "echo \"$1 $COORD_WATCH_TYPE $COORD_WATCH_KEY $COORD_WATCH_REVISION <$(cat)>\"; exit 3";
-  const RunResult watch =
-      ctl({"watch", "w", "--rev", first, "--count", "3", "--", "sh", "-c", script, "sh", "[a,b]"});
+  const RunResult watch = ctl({"watch", "w", "--rev", first, "--count", "3", "--keep-going", "--",
+                               "sh", "-c", script, "sh", "[a,b]"});
   EXPECT_EQ(watch.exit_code, 3) << watch.err;
   const int revision = std::stoi(first);
   EXPECT_EQ(watch.out, "[a,b] put w " + first + " <one>\n[a,b] put w " +

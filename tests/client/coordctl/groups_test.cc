@@ -141,7 +141,7 @@ TEST_F(CoordctlServices, HungCommand_StopsNoOtherShard_WithKeepGoing) {
   Process a = join("a", "--ttl 60s --grace 1h --keep-going",
                    "test $COORD_SHARD_NUMBER = 0 || trap \"\" TERM; echo >>ready; exec sleep 1000");
   ASSERT_TRUE(reaches("ready", 2)) << file_text(path("log"));
-  out("coordctl group break g 1");
+  out("coordctl group break g 1 --skip-delay");
   EXPECT_TRUE(eventually([&] { return sh("coordctl group list | grep '1 hung'").exit_code == 0; }));
   EXPECT_EQ(sh("flock -n lock0 true").exit_code, 1) << "the command of shard 0 has ended";
 }
@@ -199,7 +199,7 @@ TEST_F(CoordctlServices, SignalsToAStandby_DoNotReachItsLaterCommand) {
 TEST_F(CoordctlServices, SignalsToAnIdleWatch_DoNotReachItsLaterCommand) {
   out("coordctl put k 3");
   // The command lasts long enough for a forwarded signal to end it.
-  Process watch = start("watch k --list --count 1 -- sh -c 'sleep 0.1; exit $(cat)'");
+  Process watch = start("watch k --list --count 1 --keep-going -- sh -c 'sleep 0.1; exit $(cat)'");
   ASSERT_TRUE(reaches("log", 1));  // the note that the first run has failed
   stop_with_signals_queued(watch);
   out("coordctl put k 7");

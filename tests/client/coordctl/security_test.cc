@@ -265,8 +265,8 @@ TEST_F(Secured, Mistakes_GetTheNextStep) {
   out(root_ + "role add limits;" + root_ + "user grant ada limits");
   expect_error(root_ + "role deny limits read app/secret/", 0, "refused as a whole");
   expect_error(ada_ + "ls app", 8, "the prefix \"app/secret/\"; a denial beats every allow");
-  expect_error(root_ + "user revoke ada limits", 0, "ada may have gained rights");
-  expect_error(root_ + "role remove limits", 0, "its users may have gained rights");
+  expect_error(root_ + "user revoke ada limits --allow-gain", 0, "ada may have gained rights");
+  expect_error(root_ + "role remove limits --allow-gain", 0, "its users may have gained rights");
 }
 
 TEST_F(Secured, Passwd_AsksOnTheTerminal_WithoutEcho) {

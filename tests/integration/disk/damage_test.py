@@ -493,6 +493,36 @@ class Recover(Case):
         damage(self.database, b"user root")
         self.assertIn("dropped: ACCESS CONTROL", self.recover("--salvage").stderr)
 
+    def test_members_wait_for_first_admin_after_the_last_administrator_is_lost(self):
+        self.start_restored()
+        password = self.cluster.directory / "password"
+        password.write_text("a long enough secret")
+        login = ["--user", "root", "--password-file", str(password)]
+        self.put("a", "secret")
+        self.ctl("user", "add", "root", "--role", "admin", "--password-stdin", stdin=password.read_text())
+        self.ctl("auth", "enable")
+        self.ctl(*login, "auth", "disable")  # its record must not count as a later decision
+        self.ctl("auth", "enable")
+        self.member.stop()
+        damage(self.database, b"user root")
+        self.recover("--salvage")
+        self.restore()
+        self.member.start()
+        eventually("it says why", lambda: b"set first-admin" in self.member.request("GET", "/v1/kv/a").body)
+        eventually("it leads", lambda: "leader" in self.member.log())
+        self.assertEqual(self.get("a"), 503)
+        self.member.stop()
+        self.member.start(*self.member.flags, "--first-admin", "root", "--first-admin-password-file", str(password))
+        eventually("root reads", lambda: self.ctl(*login, "get", "a", check=False).stdout == "secret\n")
+        self.assertEqual(self.get("a"), 401)
+
+        # The mark does not outlive an administrator's decision, also in a later restore.
+        self.ctl(*login, "auth", "disable")
+        self.checkpoint()
+        self.restore()
+        self.cluster.start()
+        self.assertEqual(self.get("a"), "secret")
+
 
 if __name__ == "__main__":
     unittest.main()

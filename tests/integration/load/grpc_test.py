@@ -135,6 +135,12 @@ class GrpcTest(unittest.TestCase):
             ended.input.read()  # until the member closes
         self.assertEqual(waiting.input.read(), b"")  # after the port's timeout
 
+    def test_Connection_IsClosed_OnlyIfItsPrefaceStaysUnfinished(self) -> None:
+        whole = self.connect()
+        for unfinished in [self.connect(start) for start in (PREFACE[:18], PREFACE)]:
+            unfinished.input.read()  # until the member closes
+        self.assertEqual(whole.call(PUT, KEY), OK)
+
     def test_UnaryResponse_IsOneDataFrame_AndALonePingIsAnswered(self) -> None:
         client = self.connect()
         for _ in range(3):

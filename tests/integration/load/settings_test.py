@@ -142,7 +142,7 @@ class Settings(unittest.TestCase):
         member.command = lambda: command + ["--advertise-client", member.address]
         with cluster:
             for host in "127.0.0.2", "::FFFF:7f00:2":
-                shown = cluster.coordctl("config", "set", "max-host-rate", f"{host}=1").stdout
+                shown = cluster.coordctl("config", "set", "max-host-rate", f"{host}=1", "--replace").stdout
                 self.assertEqual(shown, "max-host-rate = 127.0.0.2=1\n")
                 self.assertIn(429, {status(self.connect(member, "127.0.0.2")) for _ in range(20)})
 

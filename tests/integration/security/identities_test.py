@@ -204,13 +204,12 @@ class Logins(Platform):
             self.assertEqual(put(self.link(pem), basic(self.signer.token())), 200)
         self.assertIn(f"identity {URI}", self.audit())
 
-    def test_UnboundSpiffeId_IsNoUser_WhateverTheSetting(self):
-        for flags in [], ["--tls-strict-spiffe=false"], ["--tls-strict-spiffe=true"]:
-            self.start(1, *flags)
-            for uris in [URI + "x"], [URI.upper()], ["a:b", URI + "x"], [URI, "a:b"]:
-                for common_name in "app", "root":
-                    self.assertEqual(put(self.link(self.pod(*uris, common_name=common_name))), 401)
-            self.assertEqual(put(self.link(self.pod(URI, common_name="app"))), 200)
+    def test_UnboundSpiffeId_IsNoUser(self):
+        self.start(1)
+        for uris in [URI + "x"], [URI.upper()], ["a:b", URI + "x"], [URI, "a:b"]:
+            for common_name in "app", "root":
+                self.assertEqual(put(self.link(self.pod(*uris, common_name=common_name))), 401)
+        self.assertEqual(put(self.link(self.pod(URI, common_name="app"))), 200)
 
     def test_Token_IsRefusedWithItsReason_WhichNeverQuotesIt(self):
         self.start()

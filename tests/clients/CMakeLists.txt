@@ -7,9 +7,10 @@ coord_python_test(Contract.CoversEveryPairAndNoticesWrongHistories contract_test
 # Twice the usual TTL doubles every limit, for a machine that runs other tests too.
 coord_python_test(Clients.TellAHolderBeforeTheNextOneStarts contract/run --ttl 20
                   direct/silence direct/pause direct/break)
+coord_python_test(Clients.GuardTheirWorkAndLetGoAfterIt contract/run --ttl 20 lingers/* overwrites/* hurries/*)
 coord_python_test(Clients.KeepTheContractInASampleOfSituations contract/run --ttl 20 --sample 3)
 set_tests_properties(Clients.TellAHolderBeforeTheNextOneStarts Clients.KeepTheContractInASampleOfSituations
-                     PROPERTIES PROCESSORS 2)
+                     Clients.GuardTheirWorkAndLetGoAfterIt PROPERTIES PROCESSORS 2)
 add_library(contract-skew MODULE contract/drivers/skew.cc)
 set_target_properties(contract-skew PROPERTIES LIBRARY_OUTPUT_DIRECTORY ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
 coord_tests_run(contract-skew)

@@ -13,7 +13,7 @@ sys.path.append(str(ROOT / "jepsen"))
 from contract import table  # noqa: E402
 from contract.clients import CLIENTS  # noqa: E402
 from contract.clusters import judge_refusals  # noqa: E402
-from contract.history import RIVAL, Call, Claim, History, Load, Loop  # noqa: E402
+from contract.history import RIVAL, Call, Claim, History, Load, Loop, Stubborn  # noqa: E402
 from contract.jobs import judge_run  # noqa: E402
 from contract.judge import judge  # noqa: E402
 from contract.loads import BURST_LOCKS, judge_backlog, judge_burst  # noqa: E402
@@ -45,8 +45,8 @@ class Table(unittest.TestCase):
             delays = {delayed for moment, _, (_, delayed) in table.parts_of(row, client) if moment == "holding"}
             self.assertEqual(delays, {False, True})
 
-    def test_every_client_meets_nesting_pages_and_other_clusters(self):
-        for rows in "nests/*", "*/*-page", "clusters/*", "restore/*":
+    def test_every_client_meets_nesting_pages_other_clusters_and_stubborn_work(self):
+        for rows in "nests/*", "*/*-page", "clusters/*", "restore/*", "lingers/*", "overwrites/*", "hurries/*":
             self.assertTrue(rows := fnmatch.filter(table.ROWS, rows))
             for row, client in itertools.product(rows, CLIENTS):
                 self.assertTrue(table.concerns(row, client), (row, client))
@@ -61,7 +61,7 @@ class Table(unittest.TestCase):
         self.assertFalse(any(map(table.runs_alone, table.sample(table.ROWS, 3, table.SEED))))
 
     def test_successive_turns_cover_every_row(self):
-        rows = [row for turn in range(50, 59) for row in table.sample(table.ROWS, 20, 1, turn)]
+        rows = [row for turn in range(50, 60) for row in table.sample(table.ROWS, 20, 1, turn)]
         self.assertCountEqual(rows[:len(table.ROWS)], table.ROWS)
 
 
@@ -109,13 +109,41 @@ class Judge(Judged):
         self.check("at once", lambda at: [holder(105), waiter(at)], 105.1, 104.9)
         self.check("at once", lambda at: [holder(at), waiter(106)], 105, None)
         self.check("at once", lambda at: [loser(115, stopped=at), waiter(110)], 100, 115, **PAUSE)
-        self.check("at once", lambda at: [loser(at, breaking=100, broken=100), waiter(100)], 102, 103)
+
+    def test_a_break(self):
+        def broken(successor, lost=102, **changes):
+            return [loser(lost or 102, **dict(breaking=100, broken=100, lost=lost) | changes), waiter(successor)]
+        self.check("at once", broken, 102.1, 101.9)
+        self.check("at once", lambda at: broken(at, stopped=105), 105.1, 104.9)
+        self.check("signalled too late", lambda at: broken(104, at), 102, 103)
+        self.check("signalled too late", lambda at: broken(106, at, stopped=105, end=105), 102, None)
+        self.check("got the lock", lambda at: broken(at, stopped=105), 107, 108)
+        self.check("got the lock", lambda at: broken(at, delay=7), 109, 110)
+        self.check("skipped", lambda at: broken(at, delay=7), 107, 106)
 
     def test_a_break_at_a_member_that_lags(self):
         def broken(at):
-            return [loser(at, breaking=100, broken=100), waiter(100)]
-        self.check("at once", broken, 103.5, 104, lagging_until=115)
-        self.check("at once", broken, 108.5, 109, lagging_until=115, unreachable_until=115)
+            return [loser(at, breaking=100, broken=100), waiter(109.5)]
+        self.check("signalled too late", broken, 103.5, 104, lagging_until=115)
+        self.check("signalled too late", broken, 108.5, 109, lagging_until=115, unreachable_until=115)
+
+    def test_a_write_that_names_no_guard(self):
+        def overwriting(error, client="node", **events):
+            made = Stubborn(client, "job", 10, code="overwrites")
+            like = loser(102, breaking=100, broken=100, write=101, wrote=(101, error), **events)
+            made.times, made.details = like.times, like.details
+            return [made]
+        for wrong in "", "cancelled notApplied":
+            self.check("stale guard", overwriting, "staleToken notApplied", wrong)
+        self.check("stale guard", lambda at: overwriting("cancelled unknown", "go", stored=at), None, 103)
+
+    def test_writes_in_flight_at_a_release(self):
+        def hurrying(last):
+            like = holder(101)
+            return [Stubborn("go", "job", 10, times=like.times, details=like.details, code="hurries",
+                             saves=[""] * 7 + last)]
+        for wrong in [], ["staleToken notApplied"]:
+            self.check("in flight", hurrying, [""], wrong)
 
     def test_a_late_or_missing_signal(self):
         self.check("signalled too late", lambda at: [loser(108, lost=at), waiter(110)], 109, 111, **SILENCE)
@@ -212,6 +240,15 @@ class LoopJudge(Judged):
         self.check("twice", lambda code: [loop(hung, code=code), heir(110)], "hangs", "threads", **SILENCE)
         self.check("twice", lambda at: [loop(hung, (at, None, 2), code="hangs")], 113, 111, **SILENCE)
         self.check("twice", lambda at: [leaver(112, code="hangs"), heir(at)], 113, 111)
+
+    def test_a_break_or_a_kill(self):
+        def broken(successor, target, stopped=104):
+            return [loop((91, stopped, 1, {"signalled": 101}), code="hangs",
+                         events={"breaking": (100, target), "broken": 100}), heir(successor)]
+        for target in "0 1", "all":
+            self.check("twice", lambda at: broken(at, target), 104.1, 103.9)
+            self.check("twice", lambda at: broken(at, target, stopped=112), 108, 107)
+            self.check("too late", lambda at: broken(at, target), 106, 107)
 
     def test_nested_work_may_outlast_its_loss_only_without_a_step(self):
         def nested(worked=108, stopped=113, entered=92):

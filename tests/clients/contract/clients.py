@@ -4,6 +4,7 @@ A library runs in a program of drivers/, which uses only its public interface, a
 variables. The first line of its input is `TTL_MS TIMEOUT_MS`, and the others are commands:
 
     lock|elect NAME DELAY_MS WAIT_MS    acquire, and work until `end` or a loss; a wait of 0 has no limit
+    stubborn NAME KIND DELAY_MS CODE    the same for the kind lock, elect or job, but work until `end` also after a loss
     lead|join|view NAME CODE SHARDS ID RETURN_WITHIN_MS
                                         run the loop; unless the id is -, with a handler for errors;
                                         a worker publishes its id
@@ -22,6 +23,10 @@ It prints `NAME EVENT MONOTONIC_NS [DETAIL]` for the events of history.Claim, hi
 An error is `CODE OUTCOME MESSAGE`.
 The detail of an event of history.Run is `SHARD TOKEN`, where the token 0 means the latest. A view prints the event
 `saw`, with `REVISION CURRENT KEY=VALUE...`. A route prints `routed`, with `SHARD TOKEN VALUE`, or - without an owner.
+
+At `end`, stubborn work acts on its CODE. With `overwrites` it puts the key NAME without naming a guard, and reports
+`wrote`. With `hurries` it starts to put NAME/0 to NAME/7 in the same way, and returns 1% of the TTL later, without
+awaiting them. Each is reported as `saved`, with its error.
 
 A loop's work waits for its signal, and then takes 2% of the TTL to stop. CODE is a key of table.CODES. The work of a
 shard misbehaves while the file /run/cues/NAME.SHARD exists, and a callback while /run/cues/all does.
@@ -45,7 +50,7 @@ from pathlib import Path
 import java_package
 import node_package
 
-from .history import RIVAL, TIMEOUT, Loop
+from .history import RIVAL, TIMEOUT, Loop, Stubborn
 from .network import background
 
 DRIVERS = Path(__file__).with_name("drivers")
@@ -127,6 +132,8 @@ class Library:
 
     def ask(self, claim):
         self.claims[claim.name] = claim
+        if isinstance(claim, Stubborn):
+            return self.send(f"stubborn {claim.name} {claim.kind} {ms(claim.delay)} {claim.code}")
         self.send(f"{claim.kind} {claim.name} {ms(claim.delay)} {ms(claim.wait)}")
 
     def call_job(self, call):
@@ -169,6 +176,15 @@ class Coordctl:
     WORK = """trap 'echo lost $EPOCHREALTIME; echo stopped $EPOCHREALTIME; exit' TERM
               echo granted $EPOCHREALTIME $COORD_LOCK_TOKEN$COORD_ELECTION_TOKEN
               read -r; echo stopped $EPOCHREALTIME"""
+    # Its arguments are the name, the code, the pause after its writes, and coordctl's command line. It repeats
+    # `stopped`, because it may be killed.
+    STUBBORN_WORK = """trap 'echo lost $EPOCHREALTIME; lost=1' TERM
+                       put() { error=$("${@:3}" put $2 late 2>&1 >/dev/null); echo $1 $EPOCHREALTIME $error; }
+                       echo granted $EPOCHREALTIME $COORD_LOCK_TOKEN$COORD_ELECTION_TOKEN
+                       while read -rt 0.1; (($? > 128)); do [[ $lost ]] && echo stopped $EPOCHREALTIME; done
+                       [[ $1 == overwrites ]] && put wrote $0 "${@:3}"
+                       [[ $1 == hurries ]] && { for n in {0..7}; do put saved $0/$n "${@:3}" & done; sleep $2; }
+                       echo stopped $EPOCHREALTIME"""
     JOB_WORK = """trap 'exit 0' TERM
                   echo granted $EPOCHREALTIME $COORD_JOB_TOKEN $COORD_JOB_ATTEMPT $COORD_JOB_KEY
                   read -r; echo completed $EPOCHREALTIME; exit $0"""
@@ -212,13 +228,20 @@ class Coordctl:
         text = process.stderr.read() if process.stderr else ""
         if process.wait() == 0:
             return ""
+        return Coordctl.describe(text) or f"exit code {process.returncode}: {text}"
+
+    @staticmethod
+    def describe(text):
         with contextlib.suppress(ValueError, KeyError, IndexError):  # a loop has also printed its earlier losses
             return "{error} {outcome} {message}".format_map({"outcome": "-"} | json.loads(text.splitlines()[-1]))
-        return f"exit code {process.returncode}: {text}"
 
     def ask(self, claim):
         flags = [f"--{flag}={ms(getattr(claim, flag))}ms" for flag in ("ttl", "delay", "wait") if getattr(claim, flag)]
-        self.by_name[claim.name] = self.start(claim.kind, claim.name, *flags, "--", "bash", "-c", self.WORK)
+        words, work = ["job", "run", "--id=v42"] if claim.kind == "job" else [claim.kind], [self.WORK]
+        if isinstance(claim, Stubborn):
+            flags.append("--grace=1h")
+            work = [self.STUBBORN_WORK, claim.name, claim.code, str(claim.ttl / 100), *self.command]
+        self.by_name[claim.name] = self.start(*words, claim.name, *flags, "--", "bash", "-c", *work)
         background(self.read, claim, self.by_name[claim.name])
 
     def call_job(self, call):
@@ -259,7 +282,8 @@ class Coordctl:
             event, at, *token = line.split()
             # A delay between the two readings makes the difference larger.
             offset = min(-time.time() + time.monotonic() for _ in range(3))
-            claim.record(event, " ".join(token), float(at) + offset)
+            detail = " ".join(token)
+            claim.record(event, event in ("wrote", "saved") and self.describe(detail) or detail, float(at) + offset)
         error = self.error_of(process)
         claim.record("closed")
         claim.record("ended", error)
@@ -333,4 +357,4 @@ class Rival:
 
 
 def path_of(claim):
-    return f"/v1/{dict(lock='locks', join='groups').get(claim.kind, 'elections')}/{claim.name}"
+    return f"/v1/{dict(lock='locks', job='locks', join='groups').get(claim.kind, 'elections')}/{claim.name}"

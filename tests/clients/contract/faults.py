@@ -17,6 +17,7 @@ LEADERS_LINKS = ["127.1.1.2", "127.1.1.3", "127.1.2.1", "127.1.3.1"]
 # In TTLs. coordctl signals its command 0.63 after it sent the last renewal that has succeeded, or the grant.
 SLOW_RENEWAL = 0.25  # two in a row are in time, so a rival may need a handshake first
 SLOW_GRANT = 0.425  # in time only if the first renewal follows at once
+SLOW_RESPONSE = 0.03  # longer than hurried work waits, and short enough for many in a call's timeout
 FOREIGN_SECONDS = 30  # for which only another cluster must respond, before silent addresses no longer count
 # It has fields of a member's responses, so that only the missing header gives it away.
 JSON_PAGE = "application/json", json.dumps({
@@ -229,6 +230,32 @@ def broken(stage):
         if "error" not in stage.site.call("DELETE", f"{path_of(loop)}?break&token={run.token}{shard}"):
             loop.record("broken")
     yield
+
+
+def killed(stage):
+    """An operator kills the session of each holder. A client may have several holds in one."""
+    claims, loops, sessions = holders(stage), [loop for loop, _ in stage.victims], set()
+    for claim in claims:
+        sessions.add(stage.site.call("GET", path_of(claim))["holders"][0]["session"])
+    for loop, run in stage.victims:
+        shown = stage.site.call("GET", path_of(loop))
+        sessions.add(shown["shards"][run.shard]["session"] if loop.kind == "join" else shown["holders"][0]["session"])
+    for each in claims + loops:
+        each.record("breaking", "all")
+    for session in sessions:
+        response = stage.site.call("DELETE", f"/v1/sessions/{session}?kill")
+        assert "code" not in response, response
+    for each in claims + loops:
+        each.record("broken")
+    yield
+
+
+def slow_responses(stage):
+    """A write that needs a connection or a session first reaches the cluster after a release that needs neither."""
+    for link in stage.site.client_links.values():
+        link.response_delay = SLOW_RESPONSE * stage.history.ttl
+    yield
+    stage.sleep_until(1)
 
 
 def slow_renewals(stage):

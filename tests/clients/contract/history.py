@@ -7,6 +7,8 @@ import time
 from dataclasses import dataclass, field
 
 MOVE_SECONDS_MIN, MOVE_SECONDS_MAX = 10, 60  # from the first failure of a shard to its move, at any TTL
+HURRIED_WRITES = 8
+LINGERING = 0.45  # in TTLs: for how long after a break or a kill the work of the rows `lingers/*` goes on
 NEVER = math.inf
 RIVAL = "rival"  # the client name of the test's own claims
 TIMEOUT = 0.5  # of the clients, in TTLs, as with the defaults
@@ -24,8 +26,8 @@ class Claim:
     stopped    the work has ended; the time is the last at which the lock counted as held
     ended      the last call returned; the detail is its error
     closed     its client has ended, and so retries nothing
-    breaking   an operator began to break it
-    broken     the break returned
+    breaking   an operator began to break it, or to kill its session
+    broken     that call returned
     write      the application made a guarded write after the successor had started
     wrote      that write returned; the detail is its error
     stored     the key of that write exists
@@ -59,6 +61,22 @@ class Claim:
         events = (f"{event} {at - origin:.2f}" + (f" ({self.details[event]})" if self.details.get(event) else "")
                   for event, at in sorted(self.times.items(), key=lambda item: item[1]))
         return f"{self.client} {self.kind}, delay {self.delay:g}: {', '.join(events)}"
+
+
+@dataclass
+class Stubborn(Claim):
+    """A claim whose work lasts until `end`, also after a loss. Its kind may be "job", and `stopped` is its true end.
+
+    Here `write` and `wrote` are of a write that names no guard. `saved` repeats, for each write that was not awaited.
+    """
+
+    code: str = "lingers"  # or "overwrites" or "hurries"
+    saves: list = field(default_factory=list)  # the error of each, or ""
+
+    def record(self, event, detail="", at=None):
+        if event == "saved":
+            self.saves.append(detail)
+        super().record(event, detail, at)
 
 
 @dataclass
@@ -130,7 +148,7 @@ class Loop(Claim):
     """One call of lead, join or view. Besides `asked`, `queued`, `end`, `ended` and `closed`, its events are:
 
     settled    the shards of its name were shared evenly; only the first loop of a name has this
-    breaking   an operator began to break a grant; the detail is its shard and token
+    breaking   an operator began to break a grant; the detail is its shard and token, or `all` for a kill
     broken     the break succeeded
     exit       its process was made to exit
     killed     in a way that leaves its session to expire

@@ -2,7 +2,7 @@
 
 import itertools
 
-from .history import NEVER, RIVAL, TIMEOUT
+from .history import HURRIED_WRITES, NEVER, RIVAL, TIMEOUT, Stubborn
 
 GRACE_SECONDS_MAX = 10
 # Limits, in TTLs.
@@ -11,6 +11,7 @@ NOTICE = 0.25  # for the signal after a break or a pause
 RIVAL_AFTER = 0.125  # for a client to try another member
 VALID_FOR = 5 / 6  # from a renewal to the deadline
 HANDOVER = 0.6  # for a free lock to reach its waiter; includes a failover
+LETTING_GO = 0.25  # the same from the end of broken work; far less than the TTL that the cluster would wait
 FIRST_GRANT = 0.8  # for a new claim, which may need a connection, a login and a session first
 OVERRUN = 0.2  # of a wait's limit, or of a cancellation
 
@@ -20,7 +21,7 @@ def judge(history):
     findings = []
     for name in sorted({claim.name for claim in history.claims}):
         claims = [claim for claim in history.claims if claim.name == name]
-        for half, rules in ("unsafe", (one_holder, fenced)), ("not live", (kept, waits_end_rightly, passed_on)):
+        for half, rules in ("unsafe", (one_holder, fenced)), ("not live", (kept, saved, waits_end_rightly, passed_on)):
             findings += [(name, f"{half}: {text}") for rule in rules for text in rule(history, claims)]
     return findings
 
@@ -37,12 +38,12 @@ def one_holder(history, claims):
     for first, second in itertools.pairwise(holders):
         if int(first.details["granted"]) >= int(second.details["granted"]):
             yield "the token did not grow"
-        limit = first["broken"] + break_notice(history) if "broken" in first else second["granted"]
-        if first["stopped"] > limit:
+        if first["stopped"] > second["granted"]:
             yield "two holders worked at once"
+        limit = min(second["granted"], first["broken"] + break_notice(history))
         if history.paused_until:  # a stopped process gets no signal, but must not count as holding when it continues
             limit = max(limit, history.paused_until + NOTICE * history.ttl)
-        if limit < first["lost"] < NEVER:
+        if limit < first["lost"] < NEVER or limit < first["stopped"] < first["lost"] and "broken" in first:
             yield "the loss was signalled too late"
         if "lost" in first and first.delay:
             start = min(first["stopped"], first["breaking"])
@@ -59,7 +60,9 @@ def fenced(history, claims):
             yield "the work stopped without a signal of the loss"
         if "lost" in claim and claim.details.get("ended", "").partition(" ")[0] in ("", "cancelled"):
             yield "the release did not report the loss"
-        refused = claim.details.get("wrote", "").startswith("staleToken notApplied") and "stored" not in claim
+        # In Go the guard comes with a context, which the loss also cancels.
+        errors = ("staleToken notApplied", *["cancelled"] * (isinstance(claim, Stubborn) and claim.client == "go"))
+        refused = claim.details.get("wrote", "").startswith(errors) and "stored" not in claim
         if "write" in claim and not refused:
             yield "a write with a stale guard was not refused as such"
 
@@ -71,6 +74,13 @@ def kept(history, claims):
             interrupted = excused and claim["granted"] < history.unreachable_until
             if not interrupted or claim["lost"] < history.began + HARMLESS * history.ttl:
                 yield "the lock was lost needlessly"
+
+
+def saved(_, claims):
+    for claim in claims:
+        if isinstance(claim, Stubborn) and claim.code == "hurries" and claim.saves != [""] * HURRIED_WRITES:
+            errors = "; ".join(sorted(set(claim.saves) - {""}))
+            yield f"of the writes in flight at the release, {claim.saves.count('')} succeeded: {errors}"
 
 
 def waits_end_rightly(history, claims):
@@ -127,7 +137,10 @@ def left_to_expire(history, claim):
 
 def successor_due(history, claim):
     if "broken" in claim:
-        return claim["broken"] + claim.delay + HANDOVER * history.ttl
+        if history.unreachable_until:  # its client could not learn of the break, and left the session to expire
+            return claim["broken"] + claim.ttl + claim.delay + HANDOVER * history.ttl
+        ended = max(claim["stopped"], claim.times.get("lost", 0), claim["broken"] + claim.delay)
+        return ended + (HANDOVER if history.lagging_until else LETTING_GO) * history.ttl
     if left_to_expire(history, claim):
         # Neither a failover nor an outage counts against the TTL, and both can start the grace period.
         start = max(given_up_at(claim), history.began + HARMLESS * history.ttl, history.outage_until)

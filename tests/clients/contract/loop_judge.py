@@ -3,10 +3,12 @@
 import itertools
 
 from .history import MOVE_SECONDS_MAX, MOVE_SECONDS_MIN, NEVER, RIVAL, TIMEOUT, whole_copy
-from .judge import FIRST_GRANT, GRACE_SECONDS_MAX, HANDOVER, HARMLESS, NOTICE, break_notice
+from .judge import FIRST_GRANT, GRACE_SECONDS_MAX, HANDOVER, HARMLESS, LETTING_GO, NOTICE, break_notice
 
 # libcoord runs these on its I/O thread. It promises only that the work is signalled before the session expires.
 STALLING = "blocks-watch", "blocks-stop"
+# In TTLs. The cluster waits for broken work until its session expires, whose last renewal may precede the break.
+BREAK_WAIT_MIN = 0.75
 
 
 def judge_loops(history):
@@ -26,7 +28,8 @@ def runs_by_shard(loops):
 
 
 def is_broken(run):
-    return run.loop.details.get("breaking") == f"{run.shard} {run.token}"
+    target = run.loop.details.get("breaking")
+    return target == f"{run.shard} {run.token}" or (target == "all" and run["granted"] < run.loop["breaking"])
 
 
 def notice_due(history, run):
@@ -57,12 +60,11 @@ def one_run(history, loops):
                 yield f"the token of shard {first.shard} did not grow"
             stopped, limit = first.until, second["granted"]
             if first.loop is not second.loop:
-                if first.loop.code == "hangs" and (is_broken(first) or may_be_lost(history, first)):
+                outwaited = is_broken(first) and limit > first.loop["breaking"] + BREAK_WAIT_MIN * history.ttl
+                if first.loop.code == "hangs" and (outwaited or may_be_lost(history, first)):
                     stopped = min(stopped, first["signalled"])  # a client can do no more
                 if "worked" in first and stopped < NEVER:  # it may have waited for its inner release since then
                     stopped = first["worked"]
-                if is_broken(first):
-                    limit = max(limit, notice_due(history, first))
                 if first["granted"] < history.paused_until and first.client != RIVAL:
                     limit = max(limit, history.paused_until + NOTICE * history.ttl)
             if stopped > limit:
@@ -105,6 +107,9 @@ def run_again(history, loops):
 
 
 def successor_due(history, loops, run):
+    if is_broken(run) and run.loop.code in ("plain", "hangs") and not history.lagging_until:
+        # After a kill, a worker may let go of all its shards at once.
+        return max(each.until for each in run.loop.runs if is_broken(each)) + LETTING_GO * history.ttl
     ready = max(run.until, history.unreachable_until, history.lagging_until)
     if "failed" in run and run.loop.kind == "join":  # its handler may block, and its pauses have doubled meanwhile
         ready = max(ready, 2 * history.misbehaved_until - history.began)

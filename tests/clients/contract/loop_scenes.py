@@ -6,7 +6,7 @@ import signal
 import time
 
 from .clients import CLIENTS, CUES, PYTHON
-from .history import MOVE_SECONDS_MAX, MOVE_SECONDS_MIN, NEVER, Loop, whole_copy
+from .history import LINGERING, MOVE_SECONDS_MAX, MOVE_SECONDS_MIN, NEVER, Loop, whole_copy
 from .network import background
 from .scenes import Scene
 
@@ -38,6 +38,11 @@ def staying(scene, **terms):
 def nesting(scene, code, breaks):
     """The leader's work has an inner lock or job. `breaks` names the holds that the fault `break` hits."""
     staying(scene, code=code, breaks=breaks)
+
+
+def lingering(scene):
+    """The work of one grant goes on for a while after the signal."""
+    staying(scene, code="hangs")
 
 
 def leaving(scene):
@@ -220,7 +225,7 @@ def give_cues(stage):
     if stage.code == "blocks-log":
         background(os.write, stage.log[1], bytes(1 << 21))  # more than a pipe holds
     yield
-    stage.sleep_until(1.2)  # a session that is not renewed has expired
+    stage.sleep_until(LINGERING if stage.code == "lingers" else 1.2)  # 1.2: a session that is not renewed has expired
     stage.sleep_until(MOVE_SECONDS_MAX / stage.history.ttl, lambda: all(
         loop.moved_at(run.shard, stage.history.loops) < NEVER for loop, run in stage.victims if "sick" in loop))
     for cue in CUES.iterdir():

@@ -11,6 +11,8 @@ from pathlib import Path
 
 from world.sandbox import sh
 
+ONE_NAME = "all.test"
+
 
 def background(function, *arguments):
     thread = threading.Thread(target=function, args=arguments, daemon=True)
@@ -34,10 +36,11 @@ def name_of(address):
 
 
 class NameServer:
-    """The resolver of all processes in the sandbox. It knows the results of name_of()."""
+    """The resolver of all processes in the sandbox. It knows the results of name_of(), and ONE_NAME."""
 
     def __init__(self, directory):
         self.failing, self.latency = False, 0
+        self.pool = ()  # the addresses of ONE_NAME; each response starts with the next
         self.socket = socket.socket(type=socket.SOCK_DGRAM)
         self.socket.bind(("127.0.0.1", 53))
         # Without these files, the defaults have the same server.
@@ -61,11 +64,14 @@ class NameServer:
         server_failure, no_such_name, type_a = 2, 3, b"\0\1"
         question = query[12:query.index(0, 12) + 5]
         label = question[1:1 + question[0]].decode()
-        code = server_failure if self.failing else 0 if label.startswith("h127-") else no_such_name
-        answer = b""
+        is_pool = f"{label}.test" == ONE_NAME
+        code = server_failure if self.failing else 0 if is_pool or label.startswith("h127-") else no_such_name
+        answers = []
         if code == 0 and question[-4:-2] == type_a:
-            answer = struct.pack("!HHHIH", 0xC00C, 1, 1, 0, 4) + socket.inet_aton(label[1:].replace("-", "."))
-        return query[:2] + struct.pack("!5H", 0x8580 | code, 1, bool(answer), 0, 0) + question + answer
+            self.pool = (*self.pool[1:], *self.pool[:1])
+            answers = [struct.pack("!HHHIH", 0xC00C, 1, 1, 0, 4) + socket.inet_aton(address)
+                       for address in (self.pool if is_pool else [label[1:].replace("-", ".")])]
+        return b"".join([query[:2], struct.pack("!5H", 0x8580 | code, 1, len(answers), 0, 0), question, *answers])
 
 
 @dataclass

@@ -3,7 +3,7 @@
 import time
 
 from .clients import path_of
-from .history import Claim
+from .history import HURRIED_WRITES, LINGERING, Claim, Stubborn
 from .network import background
 
 DELAY = 0.7  # in TTLs; longer than judge.HANDOVER, so that a needless delay shows
@@ -81,6 +81,38 @@ def starting(scene):
     scene.end(holder)
 
 
+def lingering(scene):
+    """The work goes on for a while after the signal."""
+    holder, successor = scene.hold_stubbornly()
+    scene.stage.sleep_until(LINGERING)
+    scene.end(holder)
+    scene.await_event(successor, "granted")
+
+
+def overwriting(scene, after_the_signal=False):
+    """The work writes without naming a guard, probably before its client knows of the loss."""
+    holder, successor = scene.hold_stubbornly()
+    if after_the_signal:
+        scene.await_event(holder, "lost")
+    holder.record("write")
+    scene.end(holder)
+    scene.await_event(successor, "granted")
+    scene.look_for_write(holder)
+
+
+def overwriting_knowingly(scene):
+    overwriting(scene, after_the_signal=True)
+
+
+def hurrying(scene):
+    """The work returns while its writes are in flight."""
+    holder, successor = scene.hold_stubbornly()
+    scene.end(holder)
+    scene.await_event(successor, "granted")
+    while len(holder.saves) < HURRIED_WRITES and scene.stage.has_time():
+        time.sleep(0.1)  # the polling interval
+
+
 class Scene:
     def __init__(self, stage, client, name, kind, delayed):
         self.stage, self.client, self.name, self.kind = stage, client, name, kind
@@ -101,8 +133,8 @@ class Scene:
                 claim.changed.wait(1)
         return found
 
-    def ask(self, client, **terms):
-        claim = Claim(client.name, self.name, kind=self.kind, **terms)
+    def ask(self, client, claim_type=Claim, **terms):
+        claim = claim_type(client.name, self.name, kind=self.kind, **terms)
         claim.record("asked")
         self.stage.history.claims.append(claim)
         client.ask(claim)
@@ -119,6 +151,15 @@ class Scene:
             if "granted" in claim or not self.stage.has_time():
                 return claim
             time.sleep(max(0, claim["asked"] + self.ttl / 10 - time.monotonic()))
+
+    def hold_stubbornly(self):
+        """Returns the holder and the rival's claim when the fault has begun."""
+        holder = self.ask(self.client, Stubborn, ttl=self.ttl, delay=self.delay, code=self.stage.code)
+        assert self.await_event(holder, "granted", "ended") and "granted" in holder, holder.describe(0)
+        successor = self.ask_as_rival()
+        self.await_holders()
+        self.await_fault()
+        return holder, successor
 
     def queue(self, wait=0):
         claim = self.ask(self.client, ttl=self.ttl, delay=self.delay, wait=wait)
@@ -145,5 +186,8 @@ class Scene:
         claim.record("write")
         self.client.write(claim)
         self.await_event(claim, "wrote")
+        self.look_for_write(claim)
+
+    def look_for_write(self, claim):
         if self.stage.site.plain[2].request("GET", f"/v1/kv/{self.name}", None, self.stage.site.headers).status == 200:
             claim.record("stored")

@@ -18,7 +18,7 @@ from world.sandbox import sh
 
 from .balancers import FRONTS, PORT
 from .history import TIMEOUT
-from .network import NameServer, dropping, name_of, relay
+from .network import ONE_NAME, NameServer, dropping, name_of, relay
 
 NUMBERS = 1, 2, 3
 ROUND_TRIPS = {2: 0.04, 3: 0.15}
@@ -36,6 +36,7 @@ class Surroundings:
     relayed: bool = False  # the links of the clients and of n1, so that a fault can slow them down
     stay_at: tuple = ()  # the only members that the clients use; the relays of all but the first refuse until the fault
     endpoints: tuple = ()  # the clients' hosts, in place of the members'
+    one_name: bool = False  # stands for all of those
     ttl: float = 0  # in place of --ttl
     timeout: float = TIMEOUT
 
@@ -75,7 +76,10 @@ class Site(Group):
         self.endpoints_given = collections.deque(surroundings.endpoints)
         for host in surroundings.endpoints:
             if host.startswith("127.0.6."):
-                Group([Member(f"stray{host[-1]}", self.directory, host)]).start()
+                stray = Member(f"stray{host[-1]}", self.directory, host)
+                stray.flags = [*stray.flags, "--http-hosts", ONE_NAME]
+                Group([stray]).start()
+        self.dns.pool = surroundings.endpoints
         self.lead(self.members[0])
 
     @property
@@ -109,7 +113,7 @@ class Site(Group):
                         "--listen-plain", self.plain[number - 1].address, "--peer-tls-mode", "off",
                         "--heartbeat-ms", "100", "--election-ms", str(max(500, round(self.ttl * 50))),
                         "--advertise-client", f"{self.host(self.advertised[number - 1])}:{PORT}",
-                        "--http-hosts", ",".join(map(name_of, FRONTS.values()))]
+                        "--http-hosts", ",".join([ONE_NAME, *map(name_of, FRONTS.values())])]
 
     def set_up_tls(self):
         """Two authorities, `old` and `new`. Everybody starts with a certificate of the old one, and trusts both."""
@@ -146,6 +150,8 @@ class Site(Group):
         self.endpoints_given.rotate()  # each process gets another order
         addresses = [FRONTS[client]] if self.surroundings.balancer else self.endpoints_given or known
         endpoints = ",".join(f"{self.host(address)}:{PORT}" for address in addresses)
+        if self.surroundings.one_name:
+            endpoints = f"{ONE_NAME}:{PORT}"
         return ENVIRONMENT | self.variables | {"COORDCTL_ENDPOINTS": endpoints}
 
     def read(self, name):

@@ -56,6 +56,9 @@ PAGES = {f"{'brief-' * briefly}{kind}-page": (partial(faults.paging, page=page, 
 CLUSTERS = {
     "two": (faults.without_majority, {"endpoints": ("127.0.1.1", "127.0.6.1")}),
     "three": (faults.without_majority, {"endpoints": ("127.0.1.1", "127.0.6.1", "127.0.6.2")}),
+    "one-name": (faults.without_majority, {"endpoints": ("127.0.1.1", "127.0.6.1"), "one_name": True}),
+    "one-name-for-all": (faults.member_silent,
+                         {"endpoints": ("127.0.1.1", "127.0.1.2", "127.0.1.3"), "one_name": True}),
     "majority": (faults.stray_among_members,
                  {"endpoints": ("127.0.1.1", "127.0.1.2", "127.0.1.3", "127.0.2.3", "127.0.6.1")}),
     "one-dead": (faults.member_dead, {"endpoints": ("127.0.1.1", "127.0.1.2", "127.0.1.3")}),
@@ -64,7 +67,14 @@ CLUSTERS = {
 # What n1's address does afterwards. A client that stays at n1 and n2 has only one address that responds.
 RESTORES = {f"one-{of}{does}": (partial(faults.restored, silent=does == "hangs"), {"stay_at": stay_at})
             for of, stay_at in (("", ()), ("of-two-", (1, 2))) for does in ("refuses", "hangs")}
-ALL_FAULTS = FAULTS | PAGES | SLOWNESS | CLUSTERS | RESTORES
+# What work does that ignores its signal, with the faults that it meets and its scenes.
+STUBBORN = {
+    "lingers": (["break", "kill"], [scenes.lingering]),
+    "overwrites": (["break", "kill"], [scenes.overwriting, scenes.overwriting_knowingly]),
+    "hurries": (["slow-responses"], [scenes.hurrying]),
+}
+ALL_FAULTS = FAULTS | PAGES | SLOWNESS | CLUSTERS | RESTORES | {
+    "kill": (faults.killed, {}), "slow-responses": (faults.slow_responses, {"relayed": True})}
 # For each fault: whether the inner lock or job has a long TTL, and the holds that an operator breaks. With a long TTL,
 # the inner hold outlasts a silence, and only its release reveals its break.
 NESTS = {
@@ -115,6 +125,7 @@ ROWS = [*(f"{place}/{fault}" for fault in FAULTS for place, surroundings in SURR
         *(f"{place}/{fault}" for fault, (_, _, places) in SLOWNESS.items() for place in places),
         *(f"{code}/{fault}" for fault in ("leader-killed", "silence", "break") for code in CODES
           if fault != "break" or code not in loop_scenes.EXITS),
+        *(f"{code}/{fault}" for code, (meets, _) in STUBBORN.items() for fault in meets),
         *(f"{fleet}/leader-killed" for fleet in FLEETS),
         *(f"jobs/{fault}" for fault in JOB_FAULTS),
         *(f"direct/{fault}" for fault in PAGES),
@@ -156,6 +167,12 @@ def parts_of(row, client):
     if place not in SURROUNDINGS:
         if place == "blocks-log":
             yield "holding", scenes.holding, TERMS[0]
+        elif place in STUBBORN:
+            # Six holds, because Python shares sessions beyond four.
+            terms = [*TERMS, ("job", False), ("job", True)] if place == "lingers" else [*TERMS[::2], ("job", False)]
+            for play, each in itertools.product(STUBBORN[place][1], terms):
+                if (client, play) != ("coordctl", scenes.overwriting):  # the signal would end the write's process
+                    yield "holding", play, each
         elif place == "clusters":
             for kind in "lock", "elect", "lock":
                 yield "acquiring", clusters.contending, (kind, False)
@@ -191,6 +208,9 @@ def loops_of(row, client):
         yield loop_scenes.leaving, LOOP_TERMS[(turn + 1) % 4]
         if client != "coordctl":
             yield loop_scenes.viewing, ("view", False)
+    elif place == "lingers":
+        for kind in "lead", "join":
+            yield loop_scenes.lingering, (kind, False)
     elif place == "nests":
         for (long, breaks), kind in itertools.product(NESTS[fault], ["lock", "job"]):
             yield partial(loop_scenes.nesting, code=f"nests-{'long-' * long}{kind}", breaks=breaks), ("lead", False)

@@ -57,6 +57,7 @@ final class Driver {
     String name = words[1];
     switch (words[0]) {
       case "lock", "elect" -> hold(words[0], name, millis(words[2]), millis(words[3]));
+      case "stubborn" -> holdStubbornly(name, words[2], millis(words[3]), words[4]);
       case "lead" -> lead(name, words[2], !words[4].equals("-"));
       case "join" -> join(name, words[2], Integer.parseInt(words[3]), words[4], millis(words[5]));
       case "view" -> view(name);
@@ -102,6 +103,39 @@ final class Driver {
     Thread thread = report(name, "ended", kind.equals("lock")
         ? () -> client.lock(name, options, work) : () -> client.campaign(name, "value", options, work));
     ends.put(name, thread::interrupt);
+  }
+
+  private void holdStubbornly(String name, String kind, Duration delay, String code) {
+    var over = new AtomicBoolean();
+    ends.put(name, () -> over.set(true));
+    Client.Work<Hold, RuntimeException> work = hold -> {
+      say(name, "granted", hold.token());
+      while (!over.get() && nap(20)) continue;
+      if (!over.get()) say(name, "lost", "");
+      while (!over.get()) nap(20);
+      if (code.equals("overwrites")) put(name, "wrote", name);
+      for (int number = 0; code.equals("hurries") && number < 8; number++) {
+        String key = name + "/" + number;
+        start(() -> put(name, "saved", key));
+      }
+      if (code.equals("hurries")) nap(ttl / 100);
+      say(name, "stopped", "");
+    };
+    LockOptions options = new LockOptions().delay(delay);
+    report(name, "ended", switch (kind) {
+      case "job" -> () -> client.runOnce(name, Job.id("v42").delay(delay), work::run);
+      case "lock" -> () -> client.lock(name, options, work);
+      default -> () -> client.campaign(name, "value", options, work);
+    });
+  }
+
+  private void put(String name, String event, String key) {
+    try {
+      client.put(key, "late");
+      say(name, event, "");
+    } catch (CoordException e) {
+      say(name, event, describe(e));
+    }
   }
 
   private void lead(String name, String code, boolean hasHandler) {

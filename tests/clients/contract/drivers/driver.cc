@@ -111,6 +111,51 @@ void call_job(coord::Client& client, const Claim& claim, const coord::JobOptions
                                                  options)));
 }
 
+// A hold whose work lasts until `end`, also after a loss.
+struct Stubborn {
+  coord::Client& client;
+  const Claim& claim;
+  milliseconds ttl;
+  std::string kind = {};
+  milliseconds delay{0};
+  std::string code = {};
+
+  std::string run(const std::stop_token& end) const {
+    const auto perform = [&](const auto& hold) -> coord::Status {
+      work(hold.token().value(), hold.stop_token(), end);
+      return {};
+    };
+    if (kind == "job") {
+      return error_of(client.run_once(claim.name, perform, {.id = "v42", .delay = delay}));
+    }
+    if (kind == "lock") {
+      auto hold = client.lock(claim.name, {.delay = delay});
+      return hold && perform(*hold) ? error_of(hold->release()) : error_of(hold);
+    }
+    auto hold = client.campaign(claim.name, "value", {.delay = delay});
+    return hold && perform(*hold) ? error_of(hold->resign()) : error_of(hold);
+  }
+
+  void work(std::uint64_t token, const std::stop_token& stop, const std::stop_token& end) const {
+    claim.report("granted", std::to_string(token));
+    const std::stop_callback on_loss(stop, [this] { claim.report("lost", ""); });
+    std::latch ended(1);
+    const std::stop_callback on_end(end, [&] { ended.count_down(); });
+    ended.wait();
+    if (code == "overwrites") claim.report("wrote", error_of(client.put(claim.name, "late")));
+    if (code == "hurries") {
+      for (int number = 0; number < 8; ++number) {
+        client.async_put(fmt::format("{}/{}", claim.name, number), "late",
+                         [&claim = claim](const coord::Result<coord::PutResult>& result) {
+                           claim.report("saved", error_of(result));
+                         });
+      }
+      std::this_thread::sleep_for(ttl / 100);  // stands for the rest of the work
+    }
+    claim.report("stopped", "");
+  }
+};
+
 std::string call_key(coord::Client& client, const Claim& claim, const std::string& kind,
                      std::uint64_t after) {
   if (kind == "put") return error_of(client.put(claim.name, "value"));
@@ -381,6 +426,16 @@ int main() {
       std::cin >> fails;
       claim.thread = std::jthread([&client, &claim, terms, fails](const std::stop_token& end) {
         call_job(client, claim, terms, fails, end);
+      });
+      continue;
+    }
+    if (command == "stubborn") {
+      Stubborn stubborn{client, claim, ttl};
+      std::cin >> stubborn.kind;
+      stubborn.delay = read_duration();
+      std::cin >> stubborn.code;
+      claim.thread = std::jthread([stubborn](const std::stop_token& end) {
+        stubborn.claim.report("ended", stubborn.run(end));
       });
       continue;
     }

@@ -109,6 +109,45 @@ func (c claim) callJob(client *coord.Client, run coord.LockOption, fails bool) {
 	c.report("ended", err)
 }
 
+func (c claim) holdStubbornly(client *coord.Client, kind, code string, ttl time.Duration, options []coord.LockOption) error {
+	work := func(ctx context.Context, token uint64) {
+		put := func(event, key string) {
+			_, err := client.Put(ctx, key, []byte("late"))
+			c.report(event, err)
+		}
+		fmt.Println(c.name, "granted", now(), token)
+		select {
+		case <-ctx.Done():
+			c.report("lost", nil)
+			<-c.end
+		case <-c.end:
+		}
+		switch code {
+		case "overwrites":
+			put("wrote", c.name)
+		case "hurries":
+			for number := 0; number < 8; number++ {
+				go put("saved", fmt.Sprint(c.name, "/", number))
+			}
+			time.Sleep(ttl / 100)
+		}
+		c.report("stopped", nil)
+	}
+	if kind == "job" {
+		_, err := client.RunOnce(context.Background(), c.name, func(ctx context.Context, run *coord.Run) error {
+			work(ctx, run.Token())
+			return nil
+		}, append(options, coord.RunID("v42"))...)
+		return err
+	}
+	lock, err := c.acquire(context.Background(), client, kind, options)
+	if err != nil {
+		return err
+	}
+	work(lock.Context(), lock.Token())
+	return lock.Release()
+}
+
 func (c claim) callKey(client *coord.Client, kind string, after uint64) (err error) {
 	switch ctx := context.Background(); kind {
 	case "put":
@@ -177,6 +216,16 @@ func main() {
 			}
 			claims[name] = claim{name: name, end: make(chan struct{})}
 			go claims[name].callJob(client, run, fails == 1)
+		case "stubborn":
+			var kind, code string
+			var delayMs time.Duration
+			if _, err := fmt.Fscan(input, &kind, &delayMs, &code); err != nil {
+				log.Fatal(err)
+			}
+			c = claim{name: name, end: make(chan struct{})}
+			claims[name] = c
+			options := []coord.LockOption{coord.Delay(delayMs * time.Millisecond)}
+			go func() { c.report("ended", c.holdStubbornly(client, kind, code, ttl, options)) }()
 		case "reads", "locks":
 			var number int
 			if _, err := fmt.Fscan(input, &number); err != nil {

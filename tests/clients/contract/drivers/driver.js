@@ -39,6 +39,23 @@ function hold(name, acquire, delay, wait) {
   }, { signal: endOf(name), delay: Number(delay), wait: Number(wait) || undefined }));
 }
 
+function stubborn(name, kind, delay, code) {
+  const end = endOf(name), options = { delay: Number(delay) };
+  async function work({ token, signal }) {
+    say(name, "granted", now(), token);
+    signal.addEventListener("abort", () => signal.reason instanceof LockLostError && say(name, "lost", now()));
+    await aborted(end);
+    if (code === "overwrites") await report(name, "wrote", client.put(name, "late"));
+    if (code === "hurries") {
+      for (let number = 0; number < 8; number++) report(name, "saved", client.put(`${name}/${number}`, "late"));
+      await sleep(ttl / 100);
+    }
+    say(name, "stopped", now());
+  }
+  return report(name, "ended", kind === "job" ? client.runOnce(name, work, { id: "v42", ...options })
+    : kind === "lock" ? client.lock(name, work, options) : client.campaign(name, "value", work, options));
+}
+
 // The inner work has only the inner signal.
 async function nest(name, code, { token, signal }) {
   const note = (event) => say(name, event, now(), 0, token);
@@ -135,6 +152,7 @@ const commands = {
   lead: (...words) => loop("lead", ...words),
   join: (...words) => loop("join", ...words),
   view: (name) => report(name, "ended", view(name)),
+  stubborn,
   route,
   reads,
   locks: keepLocks,

@@ -9,6 +9,7 @@ if sys.argv[1] == "gevent":
 
 import asyncio
 import contextlib
+import contextvars
 import itertools
 import logging
 import os
@@ -315,6 +316,70 @@ class JobCall(Call):
             await self.client.run_once(self.job, work, **self.options)
 
 
+class Stubborn(Call):
+    """Its writes are made in further tasks, or in threads with a copy of its context."""
+
+    def __init__(self, client, ttl, name, kind, delay_ms, code):
+        self.client, self.ttl, self.name, self.kind, self.code = client, ttl, name, kind, code
+        self.options, self.over = {"ttl": ttl, "delay": int(delay_ms) / 1000}, False
+        self.keys = {"overwrites": [name], "hurries": [f"{name}/{number}" for number in range(8)]}.get(code, [])
+        self.event = "wrote" if code == "overwrites" else "saved"
+
+    def end(self):
+        self.over = True
+
+    def manager(self):
+        if self.kind == "lock":
+            return self.client.lock(self.name, **self.options)
+        return self.client.campaign(self.name, "value", **self.options)
+
+    def pauses(self, grant, signal):
+        self.report("granted", grant.token)
+        signalled = False
+        while not self.over:
+            if not signalled and (signalled := signal.is_set()):
+                self.report("lost")
+            yield LOOK_INTERVAL / 5
+
+    def run(self):
+        def put(key):
+            with self.reporting(self.event):
+                self.client.put(key, "late")
+
+        def work(grant, signal):
+            list(map(time.sleep, self.pauses(grant, signal)))
+            writers = [threading.Thread(target=contextvars.copy_context().run, args=[put, key]) for key in self.keys]
+            list(map(threading.Thread.start, writers))
+            writers[0].join() if self.code == "overwrites" else time.sleep(self.ttl / 100)
+            self.report("stopped")
+        with self.reporting("ended"):
+            if self.kind == "job":
+                return self.client.run_once(self.name, lambda run: work(run, run.stop), id="v42", **self.options)
+            with self.manager() as lock:
+                work(lock, lock.lost)
+
+    async def run_async(self):
+        async def put(key):
+            with self.reporting(self.event):
+                await self.client.put(key, "late")
+
+        async def work(grant, signal):
+            for pause in self.pauses(grant, signal):
+                with contextlib.suppress(asyncio.CancelledError):
+                    await asyncio.sleep(pause)
+            self.writers = [asyncio.create_task(put(key)) for key in self.keys]
+            with contextlib.suppress(asyncio.CancelledError):
+                await (asyncio.wait(self.writers) if self.code == "overwrites" else asyncio.sleep(self.ttl / 100))
+            if self.code == "overwrites":  # the loss cancels only once
+                await self.writers[0]
+            self.report("stopped")
+        with self.reporting("ended"):
+            if self.kind == "job":
+                return await self.client.run_once(self.name, lambda run: work(run, run.stop), id="v42", **self.options)
+            async with self.manager() as lock:
+                await work(lock, lock.lost)
+
+
 class LocalRead(Call):
     def __init__(self, client, name):
         self.client, self.name = client, name
@@ -469,8 +534,8 @@ class Driver:
         """Returns a loop that must run in the main thread or task, because it exits by an exception there."""
         if command == "end":
             self.claims[name].end()
-        elif command == "job":
-            self.claims[name] = JobCall(self.client, self.ttl, name, *arguments)
+        elif command in ("job", "stubborn"):
+            self.claims[name] = (JobCall if command == "job" else Stubborn)(self.client, self.ttl, name, *arguments)
             self.claims[name].start()
         elif command == "read":
             self.claims[name] = LocalRead(self.client, name)

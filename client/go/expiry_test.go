@@ -44,14 +44,14 @@ func TestKey_WithATTL_KeepsItThroughAPut_OnlyOnRequest(t *testing.T) {
 	must(client.Delete(ctx, key))
 }
 
-func TestIncrement_KeepsATTL_UnlessItIsInATransaction(t *testing.T) {
+func TestIncrement_KeepsATTL_UnlikeACompareAndSwap(t *testing.T) {
 	t.Parallel()
 	client := connect(t, coord.Config{})
 	const key = "expiry/plain"
 	equal(t, must(client.Increment(ctx, key, 2)), 2) // a missing key
 	equal(t, must(client.Increment(ctx, key, 2)), 4)
 	equal(t, remaining(key), 0)
-	for _, write := range []coord.Txn{
+	for i, write := range []coord.Txn{
 		{Then: []coord.Op{coord.OpIncrement(key, 1)}},
 		{If: []coord.Condition{coord.Value(key, "=", []byte("7"))}, Then: []coord.Op{coord.OpPut(key, nil)}}, // a cas
 	} {
@@ -60,7 +60,7 @@ func TestIncrement_KeepsATTL_UnlessItIsInATransaction(t *testing.T) {
 		equal(t, must(client.Increment(ctx, key, 1, coord.Guard(must(client.Lock(ctx, key, coord.Shared()))))), 7)
 		equal(t, remaining(key) > 30*time.Minute, true)
 		must(client.Txn(ctx, write))
-		equal(t, remaining(key), 0)
+		equal(t, remaining(key) > 0, i == 0)
 	}
 }
 

@@ -545,12 +545,18 @@ class LettingGo(Test):
         request = coord._http.Request(method, path, query)
         return self.other._engines.submit(lambda core: core.read(request)).wait().json
 
+    def is_stopping(self, path, name):
+        try:
+            if path == "elections/":  # one without a candidate is not shown
+                return bool(self.other.campaign(name, "", wait=0).acquire().release())
+            shown = self.request("GET", path, name=name)
+        except coord.Error as error:
+            self.assertIn(error.code, ("lockBusy", "lockNotFound"))
+            return error.code == "lockBusy"
+        return any(each["stopping"] for each in shown.get("shards", shown.get("delayed", [])))
+
     def check(self, path, name, holding):
         """`holding` calls the work in a hold. Only letting go can end the wait, which would last for the TTL."""
-        def is_stopping():
-            shown = self.request("GET", path, name=name)
-            return any(each.get("stopping") for each in shown.get("shards", shown.get("delayed", [])))
-
         def work(grant):
             if seen:
                 return
@@ -561,14 +567,14 @@ class LettingGo(Test):
                 self.request("DELETE", path, **{"name": name, "token": grant.token, "break": True}, **shard)
             self.assertRaises(coord.LockLost, self.client.put, "k", "1")
             time.sleep(0.3)  # for a release that comes too early
-            seen.append(is_stopping())
+            seen.append(self.is_stopping(path, name))
         for how in "break", "kill":
             with self.subTest(how):
                 seen = []
                 with contextlib.suppress(coord.LockLost):
                     holding(work, lambda: seen)
                 self.assertEqual(seen, [True])
-                eventually("it has let go", lambda: not is_stopping(), SOON)
+                eventually("it has let go", lambda: not self.is_stopping(path, name), SOON)
 
     def test_lock_with_a_session_of_its_own_or_a_shared_one(self):
         def holding(work, _):
@@ -585,8 +591,7 @@ class LettingGo(Test):
         def join(work, is_done):
             with self.client.join("g", "", shards=1, work=work, ttl=LONG):
                 eventually("the work has ended", is_done)
-                eventually("it has let go", lambda: not self.request("GET", "groups/", name="g")["shards"][0].get(
-                    "stopping"), SOON)
+                eventually("it has let go", lambda: not self.is_stopping("groups/", "g"), SOON)
         self.check("elections/", "e", lambda work, _: self.client.lead("e", "", work, ttl=LONG))
         self.check("locks/", "j", lambda work, _: self.client.run_once("j", work, id="1", ttl=LONG))
         self.check("groups/", "g", join)
@@ -595,8 +600,8 @@ class LettingGo(Test):
         with self.assertRaises(coord.LockLost), self.client.lock("l", ttl=20, delay=LONG) as lock:
             self.request("DELETE", f"sessions/{lock._hold.session.id}", kill=True)
             self.assertTrue(lock.lost.wait(LONG))
-        eventually("it has let go", lambda: [each.get("stopping", False) for each in self.request(
-            "GET", "locks/", name="l")["delayed"]] == [False], 8)
+        eventually("it has let go", lambda: not self.is_stopping("locks/", "l"), 8)
+        self.assertEqual(len(self.other.claims("l").delayed), 1)
 
     def test_server_skips_the_wait_only_without_a_delay(self):
         def waits(name):

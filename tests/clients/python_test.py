@@ -98,7 +98,7 @@ class Keys(Test):
         self.assertEqual(self.client.increment("timed", 2), 3)
         self.assertGreater(self.client.get("timed").remaining, 500)
         self.assertTrue(self.client.cas("timed", "3", "4") and self.client.txn(then=[txn.increment("leased")]))
-        self.assertEqual((self.client.get("timed").remaining, self.client.get("leased").lease), (None, 0))
+        self.assertEqual((self.client.get("timed").remaining, self.client.get("leased").lease), (None, lease))
 
     def test_window_of_a_rate_limit_ends_although_a_plain_increment_refunds(self):
         self.assertEqual([self.client.increment("rate", ttl=6), self.client.increment("rate", -1)], [1, 0])

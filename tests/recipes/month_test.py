@@ -103,7 +103,7 @@ class Fleet(contextlib.ExitStack):
         self.stop()
         # An hour outlasts the sessions that the processes have left behind.
         for line in self.world.cluster.coordctl("-o", "json", "session", "list").stdout.splitlines():
-            self.world.cluster.coordctl("session", "kill", str(json.loads(line)["id"]), check=False)
+            self.world.cluster.coordctl("lease", "revoke", str(json.loads(line)["id"]), check=False)
 
 
 class Cron(Fleet):

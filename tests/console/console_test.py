@@ -233,7 +233,7 @@ class ViewsTest(ConsoleTest):
         lock, election = (f"/v1/{kind}/?name={quote(name)}" for kind in ("locks", "elections"))
         for number in range(45):
             token = call("POST", lock, {"session": holder}).json()["token"]
-            call("DELETE", f"{lock}&token={token}&{'break' if number == 0 else f'session={holder}'}")
+            call("DELETE", f"{lock}&token={token}&{'break&skip_delay' if number == 0 else f'session={holder}'}")
         call("POST", election, {"session": holder, "value": HOSTILE})
         token = call("POST", lock, {"session": holder}).json()["token"]
         browser.go("#/locks?prefix=past/")
@@ -269,7 +269,7 @@ class ViewsTest(ConsoleTest):
         call("DELETE", f"/v1/locks/pool/a?break&token={token}")
         browser.go("#/locks?prefix=pool/")
         browser.find(".lock", "2 of 3 permits")
-        self.assertIn("app-1", browser.find(".lock tr", "delay ends in").text)
+        self.assertIn("app-1", browser.find(".lock tr", "the wait ends in").text)
         self.assertIn("1 permit, in a set of 2 locks", browser.find(".lock tr", "Queued 1").text)
         browser.inspect("permits")
         browser.go(f"#/sessions?id={third}")

@@ -66,6 +66,26 @@ class ExpiryTest(EffectsTest):
         browser.gone(".editor")
         self.assertAlmostEqual(seconds_left("ttl/raced"), 3600, delta=120)
 
+    def test_EqualValue_IsNotReportedAsSaved_WhenAnotherWriteStoredIt(self):
+        first = put("ttl/equal", "on", "&ttl=1h")
+        browser.go("#/keys?new=1")
+        browser.fill(".editor input", "ttl/equal")
+        browser.fill("textarea", "on")
+        browser.find(".editor", "will never expire")
+        browser.click("Save")
+        browser.find(".conflict", "already has this value")
+        browser.gone(".editor", "will never expire")
+        browser.click("Discard mine")
+
+        put("ttl/equal", "off")
+        open_key("ttl/equal")
+        browser.click(f"Revision {first} ", "summary")
+        browser.click("Roll back to")
+        browser.find("dialog", "Roll back")
+        put("ttl/equal", "on", "&ttl=1h")
+        confirm("Roll back")
+        browser.find(".key .notice", "already has this value")
+
     def test_ExpiredKey_ComesBackWithANewTtl_OrIsAnnouncedAsPermanent(self):
         def expire():
             put("ttl/expired", "last", "&ttl=1ms")
@@ -164,6 +184,12 @@ class BreakTest(EffectsTest):
     def holders(self, lock):
         return [holder["session"] for holder in call("GET", f"/v1/locks/?name={quote(lock)}").json()["holders"]]
 
+    def end_wait(self, holder):
+        browser.find(f"tr[data-id^='{holder}/']", "still stopping")
+        browser.click("End the wait", f"tr[data-id^='{holder}/'] button")
+        browser.inspect("end-wait")
+        confirm("End")
+
     def test_Dialog_AnnouncesAGrant_OnlyIfTheBreakMakesRoom(self):
         for lock, held, wanted in [("effect/shared", {"mode": "shared"}, {}),
                                    ("effect/permits", {"permits": 2}, {"permits": 2, "take": 2})]:
@@ -173,15 +199,18 @@ class BreakTest(EffectsTest):
             browser.find("dialog", "1 other holder will keep it. The next in the queue must go on waiting.")
             browser.inspect("break-shared")
             confirm("Break")
+            self.end_wait(first)
             self.assertEqual(self.holders(lock), [second])
             browser.gone(".lock tr", "app-1")
             self.ask(lock, second)
-            browser.find("dialog", "The next in the queue can take it at once.")
+            browser.find("dialog", "The next in the queue can take it when this holder has stopped.")
             confirm("Break")
+            self.assertEqual(self.holders(lock), [])
+            self.end_wait(second)
             self.assertEqual(self.holders(lock), [waiter])
 
     def test_Dialog_PromisesNoSecondAttempt_AtARunWithoutRetry(self):
-        for lock, terms, effect, heirs in [("effect/again", {}, "can take it at once", 1),
+        for lock, terms, effect, heirs in [("effect/again", {}, "when this holder has stopped", 1),
                                            ("effect/once", {"no_retry": True}, "It stays undone", 0)]:
             job = f"/v1/jobs/?name={lock}"
             self.addCleanup(call, "DELETE", f"{job}&all")
@@ -191,6 +220,7 @@ class BreakTest(EffectsTest):
             self.ask(lock, callers[0])
             self.assertEqual("next in the queue" in browser.find("dialog", effect).text, heirs > 0)
             confirm("Break")
+            self.end_wait(callers[0])
             self.assertEqual(call("GET", job).json()["runs"][0]["attempts"], 1 + heirs)
 
     def test_Dialog_NamesEveryLockOfTheSet_AndNoOther(self):
@@ -198,7 +228,7 @@ class BreakTest(EffectsTest):
         holder = self.claim("app-1", names, delay="2m30s")
         call("POST", "/v1/locks/effect/apart", {"session": holder})
         self.ask(names[0], holder)
-        browser.find("dialog", "Nobody is queued. A delay of 2m30s starts.")
+        browser.find("dialog", "Nobody is queued. A delay of 2m30s applies.")
         browser.find("dialog li")
         self.assertEqual(browser.texts("dialog li"), names)
         browser.inspect("break-set")
@@ -231,6 +261,11 @@ class ListsTest(EffectsTest):
         self.assertEqual(browser.texts("td:first-child"), [f"run-{number}" for number in range(24, -1, -1)])
         browser.gone("button", "Show more")
         browser.inspect("job-older-runs")
+
+    def test_Job_CountsItsOlderIds(self):
+        self.run_job("customers", 1002 * ["done"])
+        browser.go("#/jobs?job=customers")
+        browser.find("main", "2 older ids")
 
     def test_Cluster_ShowsOrLinksEveryUndoneRun(self):
         self.run_job("a/" + 5 * "a-rather-long-name-", 5 * ["failed"])

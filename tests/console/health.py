@@ -332,3 +332,4 @@ class CausesTest(OwnClusterTest):
         confirm("Delete")
         browser.wait("it has an outcome", lambda: browser.text("#toast") or browser.text(".key .notice"))
         self.assertNotIn("Not deleted", browser.text())
+        self.assertNotEqual(browser.text("#toast"), "Deleted")

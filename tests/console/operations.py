@@ -119,6 +119,11 @@ class ActionsTest(ConsoleTest):
 
         browser.click("Break")
         browser.find("dialog", f"Break shard {moving}?")
+        browser.find("dialog", "until the holder has stopped")
+        confirm("Break")
+        browser.find(".badge", "still stopping")
+        browser.click("Break")
+        browser.find("dialog", "This ends all waits")
         confirm("Break")
         browser.find(".badge", "Settled")
         self.assertEqual(browser.texts(f'[data-id="{workers[1]}"] .shards li'), [moving])
@@ -205,7 +210,7 @@ class ActionsTest(ConsoleTest):
         for shard in range(3):  # otherwise the group stays in the list of other tests
             call("DELETE", f"{group}?break&skip_delay&shard={shard}")
 
-    def test_Break_HitsOnlyTheHolderThatWasShown_AndEndRevokesASession(self):
+    def test_Break_HitsOnlyTheHolderThatWasShown_AndEndKillsASession(self):
         name = b"act/\xff/../" + HOSTILE.encode()
         lock = f"/v1/locks/?name={quote(name)}"
         first, second, third = (session(HOSTILE, f"act-{n}") for n in (1, 2, 3))
@@ -223,11 +228,13 @@ class ActionsTest(ConsoleTest):
         browser.click("Break")
         browser.find("dialog", "act-2")
         confirm("Break")
+        call("DELETE", f"/v1/sessions/{second}")
         self.assertEqual([holder["session"] for holder in call("GET", lock).json()["holders"]], [third])
 
         browser.go(f"#/sessions?id={third}")
         browser.click("End", "button")
-        browser.find("dialog", "releases 1 lock")
+        browser.find("dialog", "breaks 1 lock")
+        browser.find("dialog", "until the holder has stopped")
         browser.inspect("end-session")
         browser.press(Keys.ENTER)  # Cancel has the focus.
         browser.gone("dialog")
@@ -235,9 +242,10 @@ class ActionsTest(ConsoleTest):
         browser.click("End", "button")
         confirm("End")
         browser.find("main", "No such session")
-        self.assertEqual(member.request("GET", lock).status, 404)
-        for holder in (first, second):
-            call("DELETE", f"/v1/sessions/{holder}")
+        (former,) = call("GET", lock).json()["delayed"]
+        self.assertEqual((former["session"], former["stopping"]), (third, True))
+        call("DELETE", f"{lock}&break&skip_delay&token={former['token']}")
+        call("DELETE", f"/v1/sessions/{first}")
 
     def test_Leader_MovesToTheChosenMember_AndThatIsAnEvent(self):
         target = cluster.follower()
@@ -308,6 +316,20 @@ class ActionsTest(ConsoleTest):
         browser.go("#/events?of=cluster")
         browser.find(".timeline", "<img/src>")
         browser.inspect("hostile-timeline")
+
+    def test_Setting_IsNotOverwritten_WhenItChangesBehindTheDialog(self):
+        row, setting = "tr[data-id='max-user-leases']", "/v1/config/max-user-leases"
+        self.addCleanup(call, "DELETE", setting)
+        browser.go("#/settings")
+        for verb, theirs in ("Set", "ann=1"), ("Set", "bob=2"), ("Unset", "eve=3"):
+            browser.click(verb, f"{row} button")
+            call("PUT", setting, {"value": theirs})
+            if verb == "Set":
+                browser.fill("dialog input", "mine=9")
+            browser.click(verb, "dialog button")
+            browser.find("dialog .notice", "changed meanwhile")
+            confirm("Cancel")
+            browser.find(row, theirs)
 
 
 class ProxyTest(ConsoleTest):

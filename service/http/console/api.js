@@ -30,7 +30,7 @@ import { allowed, contains, isPrefix, isSingle, prefixRange } from "./rights.js"
  *   compact_revision: number, version: string, uptime_ms: number,
  *   log_bytes: number, state_bytes: number, leases: number, watches: number, connections: number,
  *   disk_free_bytes: number, disk_reserve_bytes: number, quotas: Quota[], warnings: string[],
- *   load?: Load}} Status
+ *   feature_level: number, load?: Load}} Status
  * @typedef {{bounds_us: number[], requests: number[], log_syncs: number[], failed_requests: number,
  *   resident_bytes: number}} Load
  * @typedef {{name: string, message: string}} Missing a member that did not answer
@@ -54,7 +54,7 @@ import { allowed, contains, isPrefix, isSingle, prefixRange } from "./rights.js"
 /**
  * @typedef {{name: JsonBytes, host: JsonBytes, pid: number}} Process
  * @typedef {Process & {session: string, token: number, since: string | null, mode: string, take: number,
- *   name_count: number, delay_ms: number, user: string | null}} Holder
+ *   name_count: number, delay_ms: number, user: string | null, stopping?: boolean}} Holder
  * @typedef {{name: JsonBytes, mode?: string, permits?: number, value?: JsonBytes, holders: Holder[],
  *   waiters: Holder[], delayed: Holder[]}} Lock
  * @typedef {Process & {session: string, token: number, since: string | null, ended: string | null, cause: string,
@@ -64,14 +64,15 @@ import { allowed, contains, isPrefix, isSingle, prefixRange } from "./rights.js"
  *   standby?: boolean}} Worker
  * @typedef {{number: number, session: string | null, token: number | null, wanted: boolean, wanted_ms: number,
  *   delay_ms: number, trouble?: "failing" | "hung" | "waiting" | null, trouble_ms?: number,
- *   reason?: JsonBytes | null, worker_id?: JsonBytes | null, lent_by?: string | null}} Shard
+ *   reason?: JsonBytes | null, worker_id?: JsonBytes | null, lent_by?: string | null, stopping?: boolean}} Shard
  * @typedef {{name: JsonBytes, shard_count: number, worker_count: number, moving: number, unowned: number,
  *   failing?: number, hung?: number, waiting?: number, workers?: Worker[], shards?: Shard[]}} Group
  * @typedef {{id: JsonBytes, key: string, outcome: string, attempts: number, started: string | null,
  *   ended: string | null, host: string | null, pid: number | null, reason: string | null,
  *   no_retry: boolean}} Run
  * @typedef {{name: JsonBytes, running: boolean, failed: boolean, overdue: boolean, last_done: string | null,
- *   expect_every_ms: number | null, run_count: number, runs: Run[], undone?: Run[], cursor?: string | null}} Job
+ *   expect_every_ms: number | null, run_count: number, runs: Run[], undone?: Run[], cursor?: string | null,
+ *   older_ids?: number}} Job
  * @typedef {Process & {id: string, ttl_ms: number, remaining_ms: number, session: boolean, attached_keys: number,
  *   held: LockName[], waiting: LockName[], granted: string | null, owner: string | null,
  *   keys?: JsonBytes[]}} Lease
@@ -277,12 +278,22 @@ export const breakShard = (name, { number, token, session }) =>
 export const lockHistory = (kind, name, cursor, signal) =>
   get(`/v1/${kind.slice(0, -1)}-history/`, signal, { name, cursor, limit: kVersionsPerPage });
 
-/** @param {"locks" | "elections"} kind @param {Bytes} name @param {number} token spares any later holder */
-export const breakLock = (kind, name, token) =>
-  requestText("DELETE", `/v1/${kind}/`, { query: { name, token, break: true } });
+/**
+ * @param {"locks" | "elections"} kind @param {Bytes} name @param {number} token spares any later holder
+ * @param {boolean} skipDelay ends the wait for a former holder
+ */
+export const breakLock = (kind, name, token, skipDelay = false) =>
+  requestText("DELETE", `/v1/${kind}/`, { query: { name, token, break: true, skip_delay: skipDelay } });
+
+/**
+ * Whether the next holder waits for one that is broken or killed. It does not until an upgrade from 0.9 is finished.
+ * @param {AbortSignal} signal
+ */
+export const breaksWait = async (signal) => (await ownStatus(signal)).feature_level >= 10;
 
 /** @param {"leases" | "connections" | "watches"} kind @param {string} id */
-export const end = (kind, id) => requestText("DELETE", `/v1/${kind}/${encodeURIComponent(id)}`);
+export const end = (kind, id) =>
+  requestText("DELETE", `/v1/${kind}/${encodeURIComponent(id)}`, { query: { kill: kind === "leases" } });
 
 /** @param {string} id in decimal @param {AbortSignal} signal @returns {Promise<Lease | null>} */
 export async function getLease(id, signal) {
@@ -348,10 +359,14 @@ export const activity = (kind, query, signal) => get(`/v1/${kind}`, signal, quer
 /** @param {AbortSignal} signal @returns {Promise<{settings: Setting[], missing: Missing[]}>} */
 export const settings = (signal) => get("/v1/config", signal);
 
-/** @param {string} name @param {string | null} value null unsets @returns {Promise<{unconfirmed: string[]}>} */
-export function changeSetting(name, value) {
-  const path = `/v1/config/${encodeURIComponent(name)}`;
-  return value === null ? requestJson("DELETE", path) : requestJson("PUT", path, { body: JSON.stringify({ value }) });
+/**
+ * Fails unless the cluster's value is still that of the setting.
+ * @param {Setting} setting @param {string | null} value null unsets @returns {Promise<{unconfirmed: string[]}>}
+ */
+export function changeSetting({ name, cluster }, value) {
+  const expected = cluster === null ? { if_unset: true } : { if_value: cluster };
+  const body = JSON.stringify({ value: value ?? undefined, ...expected });
+  return requestJson(value === null ? "DELETE" : "PUT", `/v1/config/${encodeURIComponent(name)}`, { body });
 }
 
 /** @param {AbortSignal} signal @returns {Promise<Login>} */

@@ -82,6 +82,12 @@ function expiryOf(item, ttl) {
   return ["The key ", leaves, "will never expire."];
 }
 
+/** For a write that lost to an equal one. A browser repeats a request whose answer was lost, so that may be its own. */
+export function sameValueNotice() {
+  const advice = "Somebody else wrote it, or an earlier attempt whose answer was lost. Check the key's expiry.";
+  return notice("warn", "The key already has this value", advice);
+}
+
 /** The field for a new TTL, and a sentence on when the key will then expire. */
 export class Expiry {
   input = input({ name: "ttl", placeholder: "30s, 12h or never" });
@@ -263,8 +269,7 @@ export class Editor {
       const value = valueOf(this.#draft);
       if (!(await mayReplace(expected, value))) return;
       const { succeeded, current } = await swap(key, expected, value, this.#draft.ttl);
-      // An equal value is usually this edit's own, from an attempt whose answer was lost. It proves no new TTL.
-      if (!succeeded && (current?.value !== value || this.#draft.ttl)) return this.#showConflict(key, current, value);
+      if (!succeeded) return this.#showConflict(key, current, value);
       toast("Saved");
       this.#close(key);
     } catch (error) {
@@ -311,9 +316,10 @@ export class Editor {
     const advice = theirs
       ? "To keep both changes, merge them in the field above, then overwrite."
       : couldExpire && "Without a new TTL in the field above, it comes back as a permanent key.";
+    const verdict = theirs?.value === mine ? sameValueNotice() : notice("bad", `Not saved: ${cause}`, advice);
     this.#expiry.describe(theirs);
     fill(this.#warning);
-    fill(this.#problem, h("div", "stack conflict", notice("bad", `Not saved: ${cause}`, advice), sides, choices));
+    fill(this.#problem, h("div", "stack conflict", verdict, sides, choices));
     this.#problem.focus();
   }
 }

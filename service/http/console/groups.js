@@ -1,11 +1,11 @@
 // The groups view: all groups, and for one of them who owns which shards, and which do not run.
 
-import { breakShard, getNamed, listNamed } from "./api.js";
+import { breakShard, breaksWait, getNamed, listNamed } from "./api.js";
 import { fromJson } from "./bytes.js";
 import { badge, button, card, data, empty, h, muted, name, pageHeader, table, twoLines, update } from "./dom.js";
 import { count, duration, plural } from "./format.js";
 import { isAdmin, listableLocks } from "./rights.js";
-import { processLink } from "./sessions.js";
+import { aftermath, processLink, waitOf } from "./sessions.js";
 import { preview } from "./value.js";
 import { Pages, act, chained, filterForm, href, refreshing } from "./view.js";
 
@@ -64,7 +64,7 @@ function detail(id, signal) {
     if (!group) return update(body, empty("This group has no worker", name(id)));
     const size = muted(`${plural(group.shard_count, "shard")}, ${plural(group.worker_count, "worker")}`);
     const title = h("div", "row", h("h2", "", name(id)), size, groupCondition(group));
-    update(body, title, troubles(group, now), owners(group));
+    update(body, title, troubles(group, now, signal), owners(group));
   };
   const { problem, now } = refreshing(signal, load, { body });
   return h("div", "stack group", pageHeader("Group", h("a", { href: href("groups") }, "All groups")), problem, body);
@@ -94,9 +94,9 @@ function owners({ workers = [], shards = [] }) {
 
 /**
  * The shards that fail or hang, then those that are wanted back, each longest first, then those without an owner.
- * @param {Group} group @param {() => void} refresh
+ * @param {Group} group @param {() => void} refresh @param {AbortSignal} signal
  */
-function troubles({ name: id, workers = [], shards = [] }, refresh) {
+function troubles({ name: id, workers = [], shards = [] }, refresh, signal) {
   /** @param {Shard} shard */
   const owner = (shard) => {
     const worker = workers.find(({ session }) => session === shard.session);
@@ -104,7 +104,8 @@ function troubles({ name: id, workers = [], shards = [] }, refresh) {
     return twoLines(worker ? processLink(worker, worker.session) : muted("none"), id);
   };
   /** @param {Shard} shard */
-  const state = ({ wanted, wanted_ms, delay_ms, trouble, trouble_ms = 0, reason, session, lent_by }) => {
+  const state = ({ wanted, wanted_ms, delay_ms, trouble, trouble_ms = 0, reason, session, lent_by, stopping }) => {
+    if (stopping) return badge("warn", waitOf({ stopping, delay_ms }));
     if (trouble === "waiting") return badge("warn", `Waits ${duration(trouble_ms)} more for its worker`);
     if (trouble) {
       const why = reason ? data(fromJson(reason)) : wanted && "It is wanted back, and its work does not stop.";
@@ -112,19 +113,21 @@ function troubles({ name: id, workers = [], shards = [] }, refresh) {
     }
     if (wanted) return badge("warn", `Wanted back for ${duration(wanted_ms)}`);
     if (session) return twoLines(badge("warn", "Lent"), `It kept failing in session ${lent_by}.`);
-    return badge("bad", delay_ms > 0 ? `Lost; delay ends in ${duration(delay_ms)}` : "Waits for a worker");
+    return badge("bad", delay_ms > 0 ? waitOf({ delay_ms }) : "Waits for a worker");
   };
   /** @param {Shard} shard */
   const askToBreak = (shard) => {
     const run = () => breakShard(fromJson(id), shard).then(() => "Broken");
-    const advice = shard.session
-      ? "It moves at once, or after its delay. The owner may go on working until it notices."
-      : "It moves to another worker at once. That also ends its delay, if it has one.";
-    return act(`Break shard ${shard.number}?`, "Break", run, owner(shard), h("p", "muted", advice)).then(refresh);
+    const effect = shard.session
+      ? "The owner loses it. Any delay still applies. "
+      : "This ends all waits for it. If its former owner still works, the next one works beside it.";
+    const advice = h("p", "muted", effect);
+    if (shard.session) breaksWait(signal).then((waits) => advice.append(aftermath(waits)), () => {});
+    return act(`Break shard ${shard.number}?`, "Break", run, owner(shard), advice).then(refresh);
   };
   /** @param {Shard} shard */
   const breaker = (shard) => {
-    const helps = shard.wanted || shard.trouble === "waiting";
+    const helps = shard.wanted || shard.stopping || shard.trouble === "waiting";
     return isAdmin() && helps && button("Break", () => askToBreak(shard), "quiet danger");
   };
   /** @param {Shard} shard */

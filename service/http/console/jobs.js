@@ -89,7 +89,9 @@ function detail(id, signal) {
       { label: "Duration", class: "number", cell: took },
       { label: "Host", cell: ({ host, pid }) => twoLines(host && text(host), pid ? `pid ${pid}` : "") },
     ]);
-    const title = h("div", "row", h("h2", "", name(id)), muted(plural(job.run_count, "run")), jobCondition(job));
+    const older = job.older_ids ? `, and ${plural(job.older_ids, "older id")}` : "";
+    const size = muted(plural(job.run_count, "run") + older);
+    const title = h("div", "row", h("h2", "", name(id)), size, jobCondition(job));
     update(body, title, card("Latest runs", rows, pages.footer(now)));
   };
   const { problem, now } = refreshing(signal, load, { body });

@@ -5,7 +5,7 @@ import { formatName, toArray } from "./bytes.js";
 import {
   badge, button, card, confirmed, data, empty, facts, fill, h, muted, name, notice, pageHeader, toast, update,
 } from "./dom.js";
-import { Editor, Expiry, drafts, newDraft } from "./editor.js";
+import { Editor, Expiry, drafts, newDraft, sameValueNotice } from "./editor.js";
 import { size, timestamp } from "./format.js";
 import { childOf } from "./request.js";
 import { allowed, mayWrite } from "./rights.js";
@@ -254,11 +254,11 @@ class KeyPanel {
   /** @param {Item | null} expected what the user saw @param {Bytes | null} value @param {string} done */
   async #write(expected, value, done, ttl = "") {
     try {
-      const result = await swap(this.#key, expected, value, ttl);
-      // A browser repeats a request whose response was lost, and then finds its own change. That proves no new TTL.
-      const succeeded = result.succeeded || (!ttl && (result.current?.value ?? null) === value);
+      const { succeeded, current } = await swap(this.#key, expected, value, ttl);
       const advice = "The key was changed meanwhile. Check its new state, then try again.";
-      fill(this.#outcome, !succeeded && notice("bad", `Not ${done.toLowerCase()}`, advice));
+      const isSame = (current?.value ?? null) === value;
+      const same = value === null ? notice("warn", "The key is already gone") : sameValueNotice();
+      fill(this.#outcome, !succeeded && (isSame ? same : notice("bad", `Not ${done.toLowerCase()}`, advice)));
       if (succeeded) toast(done);
     } catch (error) {
       fill(this.#outcome, failedChange(error));

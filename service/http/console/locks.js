@@ -1,12 +1,12 @@
 // The locks view: locks and elections with their holders, fencing tokens and queues.
 
-import { breakLock, getLease, getNamed, listNamed } from "./api.js";
+import { breakLock, breaksWait, getLease, getNamed, listNamed } from "./api.js";
 import { fromJson } from "./bytes.js";
 import { badge, button, card, empty, h, muted, name, pageHeader, table, text, update } from "./dom.js";
-import { count, duration, exactDuration, plural, timestamp } from "./format.js";
+import { count, exactDuration, plural, timestamp } from "./format.js";
 import { pastHolds } from "./holds.js";
 import { allowed, describeRange, isAdmin, isPrefix, isSingle } from "./rights.js";
-import { processLink } from "./sessions.js";
+import { aftermath, processLink, waitOf } from "./sessions.js";
 import { preview } from "./value.js";
 import { Pages, act, chained, filterForm, href, refreshing } from "./view.js";
 
@@ -102,25 +102,27 @@ function terms({ mode, permits = 1 }, claim) {
 
 /**
  * What becomes of the lock without `holder`, by the rule of Locks::has_room().
- * @param {Lock} lock @param {import("./api.js").Holder} holder
+ * @param {Lock} lock @param {import("./api.js").Holder} holder @param {boolean} waits as breaksWait()
  */
-function succession({ mode, permits = 1, holders, delayed, waiters: [next] }, holder) {
+function succession({ mode, permits = 1, holders, delayed, waiters: [next] }, holder, waits) {
   const others = [...holders, ...delayed].filter(({ token }) => token !== holder.token);
   const kept = holders.length > 1 ? `${plural(holders.length - 1, "other holder")} will keep it. ` : "";
   const delay = holder.delay_ms > 0 && `delay of ${exactDuration(holder.delay_ms)}`;
-  if (!next) return `${kept}Nobody is queued.${delay ? ` A ${delay} starts.` : ""}`;
+  if (!next) return `${kept}Nobody is queued.${delay ? ` A ${delay} ${waits ? "applies" : "starts"}.` : ""}`;
   const fits = mode === "shared" || others.reduce((sum, { take }) => sum + take, next.take) <= permits;
   if (others.length > 0 && !(next.mode === mode && fits)) return `${kept}The next in the queue must go on waiting.`;
   const condition = next.name_count > 1 ? ", if its other locks are free" : "";
-  return `${kept}The next in the queue can take it ${delay ? `after a ${delay}` : "at once"}${condition}.`;
+  const when = [waits && "when this holder has stopped", delay && `after a ${delay}`].filter(Boolean).join(", and ");
+  return `${kept}The next in the queue can take it ${when || "at once"}${condition}.`;
 }
 
 /** @param {Lock} lock @param {import("./api.js").Holder} holder @param {AbortSignal} signal */
 async function effectOfBreak(lock, holder, signal) {
   const job = lock.mode ? await getNamed("jobs", fromJson(lock.name), signal, { limit: kRunSearchMax }) : null;
   const isLastAttempt = job?.runs.some((run) => run.outcome === "running" && run.no_retry);
-  if (!isLastAttempt) return succession(lock, holder);
-  return "This run of the job allows no retry. It stays undone, and the callers that wait for it give up.";
+  const waits = await breaksWait(signal);
+  const last = "This run of the job allows no retry. It stays undone, and the callers that wait for it give up.";
+  return `${isLastAttempt ? last : succession(lock, holder, waits)} ${aftermath(waits)}`;
 }
 
 /**
@@ -152,26 +154,34 @@ function askToBreak(lock, holder, signal) {
   const run = () => breakLock(lock.mode ? "locks" : "elections", id, holder.token).then(() => "Broken");
   const subject = h("p", "", name(id), muted(" is held by "), processLink(holder, holder.session));
   const set = holder.name_count > 1 && lostSet(holder, signal);
-  const advice = h("p", "muted", "The holder may go on working until it notices.");
+  const advice = h("p", "muted");
   effectOfBreak(lock, holder, signal)
     .catch(() => "The effect on the queue is unknown.")
-    .then((effect) => advice.prepend(effect, " "));
+    .then((effect) => advice.append(effect));
   return act(lock.mode ? "Break this lock?" : "Depose this leader?", "Break", run, subject, set, advice);
+}
+
+/** @param {Lock} lock @param {import("./api.js").Holder} former */
+function askToEndWait(lock, former) {
+  const kind = lock.mode ? "locks" : "elections";
+  const run = () => breakLock(kind, fromJson(lock.name), former.token, true).then(() => "Ended");
+  const advice = h("p", "muted", "If this former holder still works, the next one works beside it.");
+  return act("End the wait?", "End", run, processLink(former, former.session), advice);
 }
 
 /** @param {Lock} lock @param {number} limit @param {() => void} refresh @param {AbortSignal} signal */
 function claims(lock, limit, refresh, signal) {
   /** @param {import("./api.js").Holder} row */
-  const breaker = (row) =>
-    isAdmin() &&
-    lock.holders.some(({ token }) => token === row.token) &&
-    button("Break", () => askToBreak(lock, row, signal).then(refresh), "quiet danger");
+  const breaker = (row) => {
+    /** @param {import("./api.js").Holder[]} list */
+    const isIn = (list) => isAdmin() && list.some(({ token }) => token === row.token);
+    if (isIn(lock.delayed)) return button("End the wait", () => askToEndWait(lock, row).then(refresh), "quiet danger");
+    return isIn(lock.holders) && button("Break", () => askToBreak(lock, row, signal).then(refresh), "quiet danger");
+  };
   const title = lock.mode ? "Holder" : "Leader";
   const rows = [
     ...lock.holders.slice(0, limit).map((holder) => ({ ...holder, place: badge("good", title) })),
-    ...lock.delayed.slice(0, limit).map((former) => {
-      return { ...former, delay_ms: 0, place: badge("warn", `Lost; delay ends in ${duration(former.delay_ms)}`) };
-    }),
+    ...lock.delayed.slice(0, limit).map((former) => ({ ...former, delay_ms: 0, place: badge("warn", waitOf(former)) })),
     ...lock.waiters.slice(0, limit).map((waiter, index) => ({ ...waiter, place: muted(`Queued ${index + 1}`) })),
   ];
   /** @type {import("./dom.js").Column<(typeof rows)[number]>[]} */

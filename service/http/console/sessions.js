@@ -1,6 +1,6 @@
 // The sessions view: sessions and plain leases, and one of them with its keys and locks.
 
-import { end, getLease, list } from "./api.js";
+import { breaksWait, end, getLease, list } from "./api.js";
 import { containsIgnoringCase, fromJson, fromText } from "./bytes.js";
 import {
   badge, button, card, data, empty, facts, h, meter, muted, name, pageHeader, table, text, update,
@@ -28,6 +28,22 @@ export function processLink({ name, host, pid }, id) {
   return h("span", "", link, " ", h("span", "muted small", data(place)));
 }
 
+/**
+ * What follows a break or a kill, for its dialog.
+ * @param {boolean} waits as breaksWait()
+ */
+export const aftermath = (waits) =>
+  waits
+    ? "Nobody takes over until the holder has stopped, or its TTL has passed."
+    : "The holder may go on working until it notices.";
+
+/**
+ * Why a lock or a shard is not granted again yet.
+ * @param {{stopping?: boolean, delay_ms: number}} former
+ */
+export const waitOf = ({ stopping, delay_ms }) =>
+  `${stopping ? "Broken, still stopping; the wait" : "Lost; delay"} ends in ${duration(delay_ms)}`;
+
 /** @param {Lease} lease */
 function remaining({ remaining_ms, ttl_ms }) {
   const tone = remaining_ms < ttl_ms / 3 ? "warn" : "info";
@@ -38,11 +54,12 @@ function remaining({ remaining_ms, ttl_ms }) {
 /** @param {Lease} lease */
 const kindOf = (lease) => (lease.session ? badge("info", "Session") : badge("plain", "Lease"));
 
-/** @param {Lease} lease @param {() => void} refresh */
-function endButton(lease, refresh) {
+/** @param {Lease} lease @param {() => void} refresh @param {AbortSignal} signal */
+function endButton(lease, refresh, signal) {
   const ask = () => {
-    const losses = `deletes ${plural(lease.attached_keys, "key")} and releases ${plural(lease.held.length, "lock")}`;
-    const advice = h("p", "muted", `This ${losses} and any shards. The client may go on working until it notices.`);
+    const losses = `deletes ${plural(lease.attached_keys, "key")} and breaks ${plural(lease.held.length, "lock")}`;
+    const advice = h("p", "muted", `This ${losses} and any shards. `);
+    breaksWait(signal).then((waits) => advice.append(aftermath(waits)), () => {});
     const run = () => end("leases", lease.id).then(() => "Ended");
     return act(`End this ${lease.session ? "session" : "lease"}?`, "End", run, processLink(lease, lease.id), advice);
   };
@@ -74,7 +91,7 @@ function overview(find, signal) {
       { label: "Keys", class: "number", cell: (lease) => count(lease.attached_keys) },
       { label: "Locks", class: "number", cell: (lease) => count(lease.held.length) },
       { label: "Time left", class: "wide", cell: remaining },
-      { label: "Action", class: "action", cell: (lease) => endButton(lease, now) },
+      { label: "Action", class: "action", cell: (lease) => endButton(lease, now, signal) },
     ];
     const shown = columns.filter(({ label }) => label !== "User" || leases.some((lease) => lease.owner));
     update(body, table(leases, (lease) => lease.id, shown), pages.footer(now));
@@ -121,7 +138,7 @@ function detail(id, signal) {
     const keys = (lease.keys ?? []).slice(0, kLinksMax).map(fromJson);
     update(
       body,
-      h("section", "card pad row spread", summary, endButton(lease, now)),
+      h("section", "card pad row spread", summary, endButton(lease, now, signal)),
       lockCard("Locks held", lease.held),
       lockCard("Waits for", lease.waiting),
       linkCard("Keys", lease.attached_keys, keys.map((key) => h("a", { href: href("keys", { key }) }, name(key)))),

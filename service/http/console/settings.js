@@ -23,24 +23,25 @@ function valuesOf({ members }, which) {
   return h("ul", "", ...lines);
 }
 
-/** @param {string} name @param {string | null} value */
-async function change(name, value) {
-  const { unconfirmed } = await changeSetting(name, value);
+/** @param {Setting} setting as the user saw it @param {string | null} value */
+async function change(setting, value) {
+  const { unconfirmed } = await changeSetting(setting, value);
   const rest = unconfirmed.length > 0 ? `, but not yet on ${unconfirmed.join(", ")}` : "";
-  return `${name} is ${value === null ? "unset" : "set"}${rest}`;
+  return `${setting.name} is ${value === null ? "unset" : "set"}${rest}`;
 }
 
 /** @param {Setting} setting */
-function askToSet({ name, cluster, members }) {
+function askToSet(setting) {
+  const { name, cluster, members } = setting;
   const box = input({ class: "mono", value: cluster ?? members[0]?.value, autofocus: true });
   const advice = h("p", "muted", "It takes effect at once on all members, and overrides their own values.");
-  return act(`Set ${name}?`, "Set", () => change(name, box.value.trim()), field("Value", box), advice);
+  return act(`Set ${name}?`, "Set", () => change(setting, box.value.trim()), field("Value", box), advice);
 }
 
 /** @param {Setting} setting */
 function askToUnset(setting) {
   const own = [h("p", "muted", "Each member returns to its own value:"), valuesOf(setting, "own")];
-  return act(`Unset ${setting.name}?`, "Unset", () => change(setting.name, null), ...own);
+  return act(`Unset ${setting.name}?`, "Unset", () => change(setting, null), ...own);
 }
 
 /** @type {import("./view.js").View} */
